@@ -28,7 +28,7 @@ const SEEN_MAX: usize = 1 << 16;
 /// Inputs are not longer than this, or than twice the longest that a target begins with.
 const INPUT_BYTES_MAX: usize = 2048;
 /// After how many inputs the memory is looked at.
-const MEMORY_INTERVAL: u64 = 32;
+const MEMORY_INTERVAL: usize = 32;
 
 /// What the last panic said.
 static PANIC: Mutex<String> = Mutex::new(String::new());
@@ -65,14 +65,9 @@ pub struct Finding {
     pub fault: Fault,
 }
 
-/// A target and the inputs that went new ways.
-pub struct Fuzzer {
+/// Runs a target on inputs, wherever they come from, and looks at panics, time and memory.
+pub struct Judge {
     target: &'static Target,
-    mutator: Mutator,
-    corpus: Vec<Vec<u8>>,
-    seen: HashSet<u64>,
-    /// Seeds that were not run yet, the last first.
-    waiting: Vec<Vec<u8>>,
     /// Inputs since the memory was looked at.
     recent: Vec<Vec<u8>>,
     peak: u64,
@@ -80,23 +75,77 @@ pub struct Fuzzer {
     slowest: Duration,
 }
 
+impl Judge {
+    /// One that has seen nothing yet.
+    #[must_use]
+    pub const fn new(target: &'static Target) -> Self {
+        Self { target, recent: Vec::new(), peak: 0, executions: 0, slowest: Duration::ZERO }
+    }
+
+    /// Takes an input, and gives the number of the way that it went.
+    ///
+    /// # Errors
+    /// A panic, or too much time.
+    pub fn take(&mut self, input: &[u8]) -> Result<u64, Fault> {
+        let begin = Instant::now();
+        let ran = run(self.target, input);
+        self.executions += 1;
+        let took = begin.elapsed();
+        let features = ran?;
+        if took > TIME_MAX
+            && let Some(fault) = slowness(self.target, input)
+        {
+            return Err(fault);
+        }
+        self.slowest = self.slowest.max(took);
+        self.recent.push(input.to_vec());
+        Ok(features)
+    }
+
+    /// Of a memory that grew, the inputs that may have made it grow, for [`replay`] in processes of
+    /// their own. To be asked after each input.
+    pub fn suspects(&mut self) -> Vec<Vec<u8>> {
+        if self.recent.len() >= MEMORY_INTERVAL {
+            let suspects = std::mem::take(&mut self.recent);
+            let (now, peak) = measure::address_space();
+            if peak > self.peak.max(now + MEMORY_MAX) {
+                self.peak = peak;
+                return suspects;
+            }
+        }
+        Vec::new()
+    }
+}
+
+/// How long inputs may be that are made out of these.
+#[must_use]
+pub fn input_bytes_max(seeds: &[Vec<u8>]) -> usize {
+    let longest = seeds.iter().map(Vec::len).max().unwrap_or_default();
+    (2 * longest).max(INPUT_BYTES_MAX)
+}
+
+/// A target and the inputs that went new ways.
+pub struct Fuzzer {
+    judge: Judge,
+    mutator: Mutator,
+    corpus: Vec<Vec<u8>>,
+    seen: HashSet<u64>,
+    /// Seeds that were not run yet, the last first.
+    waiting: Vec<Vec<u8>>,
+}
+
 impl Fuzzer {
     /// Begins with a target's seeds.
     #[must_use]
     pub fn new(target: &'static Target, seed: u64) -> Self {
         let mut waiting = (target.seeds)();
-        let longest = waiting.iter().map(Vec::len).max().unwrap_or_default();
         waiting.push(Vec::new());
         Self {
-            target,
-            mutator: Mutator::new(seed, target.words, (2 * longest).max(INPUT_BYTES_MAX)),
+            judge: Judge::new(target),
+            mutator: Mutator::new(seed, target.words, input_bytes_max(&waiting)),
             corpus: Vec::new(),
             seen: HashSet::new(),
             waiting,
-            recent: Vec::new(),
-            peak: 0,
-            executions: 0,
-            slowest: Duration::ZERO,
         }
     }
 
@@ -105,36 +154,16 @@ impl Fuzzer {
         self.waiting.pop().unwrap_or_else(|| self.mutator.next(&self.corpus))
     }
 
-    /// Takes an input, and gives what it found; of a memory that grew, the inputs that may have made
-    /// it grow, for [`replay`] in processes of their own.
+    /// Takes an input, and gives what it found, or [`Judge::suspects`].
     pub fn take(&mut self, input: Vec<u8>) -> Result<Vec<Vec<u8>>, Finding> {
-        let begin = Instant::now();
-        let ran = run(self.target, &input);
-        self.executions += 1;
-        let took = begin.elapsed();
-        let features = match ran {
+        let features = match self.judge.take(&input) {
             Ok(features) => features,
             Err(fault) => return Err(Finding { input, fault }),
         };
-        if took > TIME_MAX
-            && let Some(fault) = slowness(self.target, &input)
-        {
-            return Err(Finding { input, fault });
-        }
-        self.slowest = self.slowest.max(took);
         if self.seen.len() < SEEN_MAX && self.seen.insert(features) {
-            self.keep(input.clone());
+            self.keep(input);
         }
-        self.recent.push(input);
-        if self.executions.is_multiple_of(MEMORY_INTERVAL) {
-            let suspects = std::mem::take(&mut self.recent);
-            let (now, peak) = measure::address_space();
-            if peak > self.peak.max(now + MEMORY_MAX) {
-                self.peak = peak;
-                return Ok(suspects);
-            }
-        }
-        Ok(Vec::new())
+        Ok(self.judge.suspects())
     }
 
     fn keep(&mut self, input: Vec<u8>) {
@@ -149,7 +178,7 @@ impl Fuzzer {
     /// How many inputs were taken.
     #[must_use]
     pub const fn executions(&self) -> u64 {
-        self.executions
+        self.judge.executions
     }
 
     /// How many ways were seen.
@@ -161,7 +190,7 @@ impl Fuzzer {
     /// The longest that an input took, with whatever else the machine did.
     #[must_use]
     pub const fn slowest(&self) -> Duration {
-        self.slowest
+        self.judge.slowest
     }
 }
 

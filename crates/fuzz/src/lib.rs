@@ -8,6 +8,8 @@
 //! more than 64 MiB allocated at a time. Targets compare with a model, or with what an encoder makes
 //! of what was decoded, wherever there is one.
 //!
+//! With `--guided` the inputs are libFuzzer's, which sees what code each of them reaches ([`guided`]).
+//!
 //! What has no target since it does not exist here: the JSON gateway, WebSockets, JSON web tokens,
 //! an interval tree (ranges are merged lists), discovery by SRV records.
 //!
@@ -15,6 +17,7 @@
 
 pub mod engine;
 pub mod features;
+pub mod guided;
 pub mod input;
 pub mod measure;
 pub mod mutate;

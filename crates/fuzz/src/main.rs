@@ -8,10 +8,12 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use fuzz::engine::{Finding, Fuzzer, catch_panics, replay};
+use fuzz::guided::Guide;
 use fuzz::target::Target;
 use fuzz::targets;
 
 const USAGE: &str = "fuzz TARGET | --all | --list
+    --guided        let libFuzzer make the inputs, by the code that they reach; needs a C++ compiler
     --seconds N     how long each target runs (60)
     --seed S        where its inputs begin (1)
     --findings DIR  where inputs that found something go (target/fuzz)
@@ -27,6 +29,7 @@ const FINDINGS_MAX: usize = 5;
 
 struct Options {
     targets: Vec<&'static Target>,
+    is_guided: bool,
     seconds: u64,
     seed: u64,
     findings: PathBuf,
@@ -37,6 +40,7 @@ struct Options {
 fn options() -> Result<Options, String> {
     let mut options = Options {
         targets: Vec::new(),
+        is_guided: false,
         seconds: 60,
         seed: 1,
         findings: PathBuf::from("target/fuzz"),
@@ -48,6 +52,7 @@ fn options() -> Result<Options, String> {
         let mut value = || arguments.next().ok_or(format!("{argument} wants a value"));
         let number = |text: String| text.parse::<u64>().map_err(|error| format!("{text}: {error}"));
         match argument.as_str() {
+            "--guided" => options.is_guided = true,
             "--seconds" => options.seconds = number(value()?)?,
             "--seed" => options.seed = number(value()?)?,
             "--findings" => options.findings = value()?.into(),
@@ -59,13 +64,16 @@ fn options() -> Result<Options, String> {
                 std::process::exit(0);
             }
             name => {
-                let named = targets::all().find(|target| target.name == name);
+                let named = targets::named(name);
                 options.targets.push(named.ok_or(format!("there is no {name}\n{USAGE}"))?);
             }
         }
     }
     if options.targets.is_empty() || options.seconds == 0 {
         return Err(USAGE.to_owned());
+    }
+    if options.is_guided && (options.record.is_some() || options.replay.is_some()) {
+        return Err("--record and --replay go without --guided".to_owned());
     }
     Ok(options)
 }
@@ -85,8 +93,19 @@ fn main() -> ExitCode {
     if let Some(path) = &options.replay {
         return replay_file(options.targets[0], path);
     }
-    let findings: usize = options.targets.iter().map(|target| run(target, &options)).sum();
-    if findings == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    let findings = if options.is_guided {
+        run_guided(&options)
+    } else {
+        Ok(options.targets.iter().map(|target| run(target, &options)).sum())
+    };
+    match findings {
+        Ok(0) => ExitCode::SUCCESS,
+        Ok(_) => ExitCode::FAILURE,
+        Err(error) => {
+            eprintln!("--guided: {error}");
+            ExitCode::from(2)
+        }
+    }
 }
 
 /// Goes on in a process whose threads allocate from one place: else each thread that begins takes so
@@ -158,7 +177,31 @@ fn run(target: &'static Target, options: &Options) -> usize {
     findings
 }
 
-/// Which of these inputs made the memory grow is told by processes of their own.
+/// Lets libFuzzer run each target for its time; gives how many findings there were.
+fn run_guided(options: &Options) -> std::io::Result<usize> {
+    let guide = Guide::build()?;
+    let mut all = 0;
+    for target in &options.targets {
+        let folder = options.findings.join(target.name);
+        let run = guide.run(target, &folder, options.seconds, options.seed)?;
+        let mut findings = suspects_found(target, options, run.suspects);
+        if let Some(finding) = &run.finding {
+            findings += 1;
+            report(target, options, finding);
+        }
+        println!(
+            "{:24} {:>11} inputs, {:>6} edges, {:>3} s, {findings} findings",
+            target.name,
+            run.inputs,
+            run.edges,
+            run.took.as_secs(),
+        );
+        all += findings;
+    }
+    Ok(all)
+}
+
+/// Which of these inputs take too much memory or time is told by processes of their own.
 fn suspects_found(target: &Target, options: &Options, suspects: Vec<Vec<u8>>) -> usize {
     let Ok(program) = std::env::current_exe() else { return 0 };
     let mut found = 0;
@@ -171,7 +214,7 @@ fn suspects_found(target: &Target, options: &Options, suspects: Vec<Vec<u8>>) ->
             let _ = std::fs::remove_file(&path);
         } else {
             found += 1;
-            println!("{}: memory: {}", target.name, path.display());
+            println!("{}: memory or time: {}", target.name, path.display());
         }
     }
     found

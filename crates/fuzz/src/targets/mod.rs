@@ -36,3 +36,9 @@ pub fn all() -> impl Iterator<Item = &'static Target> {
     .into_iter()
     .flatten()
 }
+
+/// The target of a name.
+#[must_use]
+pub fn named(name: &str) -> Option<&'static Target> {
+    all().find(|target| target.name == name)
+}

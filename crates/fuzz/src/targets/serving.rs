@@ -4,6 +4,8 @@
 //! many inputs, and a finding if it fails. Some answers take as long as they take: time is not looked
 //! at closely here.
 
+mod peers;
+
 use std::convert::Infallible;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -19,12 +21,11 @@ use http_body_util::{BodyExt, Full};
 use httpd::{Address, Endpoints, Listener};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
-use node::network::{Alone, Network, Question};
+use node::network::{Alone, Network};
 use node::{Member, Options};
 use peer::{Inbound, Transport};
 use prost::Message;
 use proto::etcdserverpb as pb;
-use proto::raftpb::{self, MessageType};
 use rpc::Grpc;
 use snap::Snapshots;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -32,6 +33,7 @@ use tokio::net::UnixStream;
 use tokio::runtime::Runtime;
 use types::{ClusterId, MemberId};
 
+use self::peers::{peer_questions, peer_requests, peer_seeds, question_seeds};
 use crate::features::Features;
 use crate::input::Input;
 use crate::target::Target;
@@ -306,6 +308,17 @@ const CALLS: &[&str] = &[
     "Auth/AuthDisable",
 ];
 
+/// Those of other packages.
+const OTHER_CALLS: &[&str] = &[
+    "v3lockpb.Lock/Lock",
+    "v3lockpb.Lock/Unlock",
+    "v3electionpb.Election/Campaign",
+    "v3electionpb.Election/Proclaim",
+    "v3electionpb.Election/Leader",
+    "v3electionpb.Election/Resign",
+    "grpc.health.v1.Health/Check",
+];
+
 /// A call: which, its metadata, and its body as it stands or as one message in its frame.
 fn grpc(input: &[u8]) -> u64 {
     let mut input = Input::new(input);
@@ -313,6 +326,7 @@ fn grpc(input: &[u8]) -> u64 {
     let path = match input.below(24) {
         0 => format!("/{}", input.text()),
         1 => format!("/etcdserverpb.KV/{}", input.text()),
+        3 => format!("/{}", OTHER_CALLS[input.below(OTHER_CALLS.len())]),
         _ => format!("/etcdserverpb.{}", CALLS[input.below(CALLS.len())]),
     };
     let mut request = Request::builder().method(Method::POST).uri(path.as_str());
@@ -453,132 +467,12 @@ fn http_seeds() -> Vec<Vec<u8>> {
     let headers = [&[0, 0, 6, 1, 5, 0, 0, 0, 1][..], &head].concat();
     seeds.push([&preface[..], &settings, &headers].concat());
     // The same as a call of gRPC, with its path and type written out and a frame behind.
-    let mut head = vec![0x83, 0x86, 0x04, 25];
-    head.extend(b"/etcdserverpb.KV/Range\0\0\0");
+    let mut head = vec![0x83, 0x86, 0x04, 22];
+    head.extend(b"/etcdserverpb.KV/Range");
     head.extend([0x41, 1, b'a', 0x0f, 0x10, 16]);
     head.extend(b"application/grpc");
     let headers = [&[0, 0, head.len() as u8, 1, 4, 0, 0, 0, 1][..], &head].concat();
     let data = [&[0, 0, 5, 0, 1, 0, 0, 0, 1][..], &[0; 5]].concat();
     seeds.push([&preface[..], &settings, &headers, &data].concat());
     seeds
-}
-
-const QUESTIONS: [&str; 9] = [
-    "/members",
-    "/members/promote/5",
-    "/members/promote/",
-    "/members/hashkv",
-    "/version",
-    "/downgrade/enabled",
-    "/leases",
-    "/leases/internal",
-    "/nothing",
-];
-
-/// What members ask each other.
-fn peer_questions(input: &[u8]) -> u64 {
-    let mut input = Input::new(input);
-    let mut features = Features::default();
-    let mut path = QUESTIONS[input.below(QUESTIONS.len())].to_owned();
-    if input.one_in(4) {
-        path.push_str(&input.text());
-    }
-    let Some(method) = node::endpoints::method(&path) else { return 1 };
-    let cluster = input.one_in(3).then(|| ClusterId(input.number()));
-    let token = input.one_in(6).then(|| input.text());
-    let body = Some(("", Bytes::copy_from_slice(input.rest())));
-    let url = String::new();
-    let question =
-        Question { url, method, path: path.clone(), cluster, token, body, timeout: PATIENCE };
-    serving(|serving| {
-        let answered = serving.runtime.block_on(async {
-            tokio::time::timeout(PATIENCE, serving.node().answer(question)).await
-        });
-        if let Ok(answer) = answered {
-            features.note(u64::from(answer.status));
-            features.size(answer.body.len());
-        }
-    });
-    features.note(QUESTIONS.iter().position(|known| *known == path).unwrap_or(9) as u64);
-    features.number()
-}
-
-fn question_seeds() -> Vec<Vec<u8>> {
-    let with = |path: u8, body: &[u8]| [&[path, 0, 0, 0][..], body].concat();
-    let inner = pb::LeaseTimeToLiveRequest { id: 7, keys: true };
-    let asked = proto::leasepb::LeaseInternalRequest { lease_time_to_live_request: Some(inner) };
-    vec![
-        with(0, b""),
-        with(1, b""),
-        with(3, br#"{"revision":1}"#),
-        with(4, b""),
-        with(5, b""),
-        with(6, &pb::LeaseKeepAliveRequest { id: 7 }.encode_to_vec()),
-        with(7, &asked.encode_to_vec()),
-    ]
-}
-
-/// What members send each other: messages, snapshots with a database behind, streams.
-fn peer_requests(input: &[u8]) -> u64 {
-    let mut input = Input::new(input);
-    let mut features = Features::default();
-    let (method, mut path) = match input.below(6) {
-        0 | 1 => (Method::POST, "/raft".to_owned()),
-        2 | 3 => (Method::POST, "/raft/snapshot".to_owned()),
-        4 => (Method::GET, "/raft/probing".to_owned()),
-        _ => (Method::GET, format!("/raft/stream/{}/2", ["message", "msgapp"][input.below(2)])),
-    };
-    if input.one_in(10) {
-        path.extend(input.text().chars().filter(char::is_ascii_graphic));
-    }
-    let method = if input.one_in(12) { Method::PUT } else { method };
-    let mut request = Request::builder().method(method).uri(path.as_str());
-    for (name, sound) in [
-        ("x-etcd-cluster-id", "c1"),
-        ("x-server-from", "2"),
-        ("x-server-version", "3.7.1"),
-        ("x-min-cluster-version", "3.0.0"),
-        ("x-raft-to", "1"),
-        ("x-peerurls", "http://127.0.0.1:1"),
-    ] {
-        let value = if input.one_in(10) { input.text() } else { sound.to_owned() };
-        if let Ok(value) = HeaderValue::from_str(&value) {
-            request = request.header(name, value);
-        }
-    }
-    let body = Full::new(Bytes::copy_from_slice(input.rest()));
-    let Ok(request) = request.body(body) else { return 1 };
-    serving(|serving| {
-        let answered = serving.runtime.block_on(async {
-            tokio::time::timeout(PATIENCE, serving.transport.serve(request)).await
-        });
-        if let Ok(answer) = answered {
-            features.note(u64::from(answer.status().as_u16()));
-        }
-    });
-    features.size(path.len());
-    features.number()
-}
-
-fn peer_seeds() -> Vec<Vec<u8>> {
-    let message = super::raft_message().encode_to_vec();
-    let metadata = raftpb::SnapshotMetadata { index: 9, term: 2, ..Default::default() };
-    let snapshot = raftpb::Snapshot { data: Bytes::new(), metadata };
-    let snapshot = raftpb::Message {
-        message_type: MessageType::Snap,
-        entries: Vec::new(),
-        snapshot: Some(Box::new(snapshot)),
-        ..super::raft_message()
-    };
-    let snapshot = snapshot.encode_to_vec();
-    let length = (snapshot.len() as u64).to_be_bytes();
-    // No second path, method or header of the input's own.
-    let sound = [0; 8];
-    vec![
-        [&[0][..], &sound, &message].concat(),
-        [&[2][..], &sound, &length, &snapshot, b"database"].concat(),
-        [&[4][..], &sound].concat(),
-        [&[5, 0][..], &sound].concat(),
-        [&[5, 1][..], &sound].concat(),
-    ]
 }
