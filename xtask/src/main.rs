@@ -2,6 +2,7 @@
 
 mod acceptance;
 mod bench;
+mod hunt;
 mod layers;
 mod outcome;
 mod programs;
@@ -17,6 +18,7 @@ const USAGE: &str = "Usage: cargo xtask <command>
 
   test       everything that must pass: formatting, clippy, tidy, all tests, acceptance programs
   bench      costs beside the real etcd 3.5.16, as a table (bench --help)
+  hunt       plants each known bug, or those named, and says how soon the simulator or a test finds it
   tidy       the layer table, sizes of functions and files, headers, calls that only `env` may make
   reference  prints the folder of the reference binaries, and installs them where they are missing
 ";
@@ -36,6 +38,7 @@ fn command(arguments: &[&str]) -> Result<()> {
     match arguments {
         ["test"] => test_command::run(),
         ["bench", arguments @ ..] => bench::run(arguments),
+        ["hunt", bugs @ ..] => hunt::run(bugs),
         ["tidy"] => tidy::run(),
         ["reference"] => {
             println!("{}", harness::reference()?.folder.display());

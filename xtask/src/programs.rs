@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Mutex, PoisonError, mpsc};
+use std::time::Duration;
 
 /// All packages but the simulator, whose tests run in a build of their own
 /// ([`acceptance`](crate::acceptance)).
@@ -65,11 +66,27 @@ impl Program {
         Some(Self { name, path, folder })
     }
 
-    /// How cargo runs it.
+    /// Whose tests they are.
+    pub fn package(&self) -> &str {
+        self.name.split(' ').next().unwrap_or_default()
+    }
+
+    /// What runs it, and ends it after a time that is not zero.
+    pub fn within(&self, time: Duration) -> Command {
+        let mut command = self.command(Path::new("timeout"));
+        command.arg(time.as_secs_f64().to_string()).arg(&self.path);
+        command
+    }
+
     fn job(self) -> Job {
-        let mut command = Command::new(self.path);
-        command.env("CARGO_MANIFEST_DIR", &self.folder).current_dir(self.folder);
-        Job { name: self.name, command }
+        Job { command: self.command(&self.path), name: self.name }
+    }
+
+    /// A command in the surroundings that cargo gives to these tests.
+    fn command(&self, program: &Path) -> Command {
+        let mut command = Command::new(program);
+        command.env("CARGO_MANIFEST_DIR", &self.folder).current_dir(&self.folder);
+        command
     }
 }
 
@@ -80,9 +97,9 @@ pub struct Job {
     pub command: Command,
 }
 
-/// Builds all test programs. Gives them, or what the compiler said.
+/// Builds the programs of a `cargo test`. Gives them, or what the compiler said.
 pub fn build(mut cargo: Command) -> Result<Result<Vec<Program>, String>> {
-    cargo.arg("test").args(TESTED).args(["--no-run", "--quiet"]);
+    cargo.args(["--no-run", "--quiet"]);
     cargo.arg("--message-format=json-render-diagnostics");
     let (mut programs, mut said) = (Vec::new(), String::new());
     let status = lines(cargo, |line| match serde_json::from_str(line) {

@@ -5,7 +5,7 @@
 
 use crate::outcome::{Counts, Outcome, lines};
 use crate::programs::{self, Job, Program};
-use crate::{acceptance, tidy};
+use crate::{acceptance, tidy, workspace};
 use anyhow::{Result, bail};
 use signal_hook::consts::SIGINT;
 use std::process::Command;
@@ -45,7 +45,9 @@ pub fn run() -> Result<()> {
     });
     let mut programs = Vec::new();
     report.gate("build", || {
-        Ok(match programs::build(cargo_command(&[]))? {
+        let mut tests = workspace::cargo(&["test"]);
+        tests.args(programs::TESTED);
+        Ok(match programs::build(tests)? {
             Ok(built) => {
                 programs = built;
                 None
@@ -91,7 +93,7 @@ impl Report {
         }
         let start = Instant::now();
         let (mut beside, alone) = programs::arranged(programs)?;
-        let mut doc_tests = cargo_command(&["test", "--doc", "--no-fail-fast"]);
+        let mut doc_tests = workspace::cargo(&["test", "--doc", "--no-fail-fast"]);
         doc_tests.args(programs::TESTED);
         beside.push(Job { name: "doc tests".to_owned(), command: doc_tests });
         let mut sum = Outcome::default();
@@ -134,14 +136,8 @@ fn tidy_faults() -> Result<Option<String>> {
     Ok((!faults.is_empty()).then(|| faults.join("\n")))
 }
 
-fn cargo_command(arguments: &[&str]) -> Command {
-    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    command.args(arguments);
-    command
-}
-
 fn cargo(arguments: &[&str]) -> Result<Option<String>> {
-    output(cargo_command(arguments))
+    output(workspace::cargo(arguments))
 }
 
 /// What a command printed, if it failed.

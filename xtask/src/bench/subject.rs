@@ -103,11 +103,9 @@ impl Subjects {
 
 /// Builds ours and gives their folder, which is where cargo has been told to build.
 fn build() -> Result<PathBuf> {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let output = Command::new(cargo)
-        .args(["build", "--quiet", "--release", "--package=etcd", "--package=benchmark"])
+    let output = workspace::cargo(&["build", "--quiet", "--release"])
+        .args(["--package=etcd", "--package=benchmark"])
         .arg("--message-format=json-render-diagnostics")
-        .current_dir(workspace::root())
         .stderr(Stdio::inherit())
         .output()
         .context("run cargo build")?;
