@@ -29,6 +29,8 @@ pub struct Sum {
     pub of_three: (Duration, Duration),
     /// How many bytes of memory the largest held.
     pub held: u64,
+    /// A hash over all their traces, in whatever order they ended.
+    pub hash: u64,
     /// What was counted, by name.
     pub counts: BTreeMap<&'static str, u64>,
     /// In how many seeds each mark was reached.
@@ -72,6 +74,7 @@ impl Sum {
             eprintln!("seed {}: {wrong}", outcome.seed);
         }
         self.seeds += 1;
+        self.hash = self.hash.wrapping_add(outcome.hash);
         self.time += outcome.time;
         self.held = self.held.max(outcome.held);
         for (name, count) in outcome.counts.named() {
@@ -102,10 +105,11 @@ impl fmt::Display for Sum {
         writeln!(
             f,
             "{} seeds, {} went wrong; {hours:.3} virtual hours in {took:.1} s, {speed:.0} times \
-             real time; {} MiB at most in one",
+             real time; {} MiB at most in one; traces {:016x}",
             self.seeds,
             self.wrong.len(),
-            self.held >> 20
+            self.held >> 20,
+            self.hash
         )?;
         let (time, took) = self.of_three;
         if !took.is_zero() {

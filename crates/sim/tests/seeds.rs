@@ -120,3 +120,10 @@ fn a_seed_gives_the_same_trace_each_time() {
         assert_ne!(once.hash, run(&Plan::of(seed + 1), Lines::Last(0)).hash);
     }
 }
+
+/// Nothing of a run stays with its thread, and nothing comes from the run beside it.
+#[test]
+fn a_seed_gives_the_same_trace_whatever_ran_before_and_beside_it() {
+    let (in_turn, at_once) = (Sum::of(20..24, 1), Sum::of(20..24, 4));
+    assert_eq!((in_turn.hash, in_turn.counts), (at_once.hash, at_once.counts));
+}
