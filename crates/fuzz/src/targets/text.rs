@@ -230,7 +230,8 @@ fn urls(input: &[u8]) -> u64 {
             let printed = url.to_string();
             match printed.parse::<Url>() {
                 Ok(again) => {
-                    assert_eq!(again.to_string(), printed);
+                    // As in Go: blanks before an empty fragment are printed, and then cut off.
+                    assert_eq!(again.to_string(), printed.trim_end());
                     assert!(url.is_same_place(&again));
                 }
                 // As in Go: what is no ASCII in a zone is printed in a form that cannot be read.
@@ -272,6 +273,7 @@ fn url_seeds() -> Vec<Vec<u8>> {
         "http://[fe80::1%25eth0]:1",
         "http://user@a:1",
         "http://a:",
+        "unix:a #",
     ];
     texts.iter().map(|text| text.as_bytes().to_vec()).collect()
 }
