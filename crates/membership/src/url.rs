@@ -5,7 +5,7 @@
 //! names.
 //!
 //! Invariants: a URL of scheme `http` or `https` has a host and a port and no path; `parse` of what
-//! is printed prints the same.
+//! is printed prints the same, but for blanks at its end.
 
 use std::fmt;
 use std::net::IpAddr;
