@@ -80,7 +80,6 @@ fn no_text_breaks_the_parser() {
 
 #[test]
 fn blanks_before_an_empty_fragment_are_printed_as_in_go() {
-    let printed = |text: &str| text.parse::<Url>().unwrap().to_string();
     assert_eq!(printed("unix:a #"), "unix:a ");
     assert_eq!(printed("http://a:1?b #"), "http://a:1?b ");
     assert_eq!(printed("http://a:1?b "), "http://a:1?b");
