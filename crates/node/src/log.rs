@@ -448,6 +448,13 @@ mod tests {
         let wal = Wal::create(disk.clone(), &dir.join("wal"), b"", wal::Options::new(clock));
         let keep = Keep { wals: None, snapshots: None };
         let mut log = Log::new(disk.clone(), wal.unwrap(), snapshots, keep);
+        // A record beyond what is committed would be passed over, and the test could not fail.
+        let committed = Append {
+            hard_state: Some(HardState { term: 2, vote: 1, commit: 2 }),
+            entries: vec![entry(1), entry(2)],
+            ..Append::default()
+        };
+        log.run(&mut vec![Task::Append(committed)]).unwrap();
         disk.set_fault(|_, path| {
             let is_log = path.to_string_lossy().contains("wal");
             (!is_log).then_some(simenv::Fault::Error(std::io::ErrorKind::StorageFull))
