@@ -57,6 +57,8 @@ mod planted {
 
     /// A bug that shows only with faults.
     const BUG: &str = "ack-before-sync";
+    /// Where a failure is looked for. The first goes wrong early, so that its runs are short.
+    const SEEDS: std::ops::Range<u64> = 10..110;
     /// How many runs making it shorter may take.
     const RUNS_MAX: u32 = 60;
     /// Some failures need nearly all that comes before them: so many are tried.
@@ -72,7 +74,7 @@ mod planted {
         env::planted::plant(Some(BUG));
         std::panic::set_hook(Box::new(|_| {}));
         let fails = |seed: &u64| !run(&Plan::of(*seed), Lines::Last(0)).wrong.is_empty();
-        let failures = (0..100).filter(fails).take(FAILURES_MAX);
+        let failures = SEEDS.filter(fails).take(FAILURES_MAX);
         let is_half = |least: &Minimized| faults(least).1 < faults(least).0 / 2;
         let least = failures.filter_map(|seed| minimize(Part::all(seed), RUNS_MAX)).find(is_half);
         let _ = std::panic::take_hook();

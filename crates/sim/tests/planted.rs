@@ -4,9 +4,10 @@ use std::time::Duration;
 
 /// Bugs that few seeds or images give away; `OXETCD_BUGS` for others, or for `all`.
 const QUICK: &str = "ack-before-sync,auth-off-after-restore,closed-stream-watches-on,\
-    compare-needs-no-right,compare-of-records-holds,index-ahead-of-entry,lease-needs-no-right,\
-    log-repair-missing,negative-start-taken,progress-before-events,range-decides-txn,\
-    read-before-first-commit,watch-hears-the-past,watch-id-zero-is-none,watch-skips-compacted";
+    compare-needs-no-right,compare-of-records-holds,defrag-keeps-old-index,index-ahead-of-entry,\
+    lease-needs-no-right,log-repair-missing,progress-before-events,range-decides-txn,\
+    read-before-first-commit,slow-watch-loses,watch-hears-the-past,watch-id-zero-is-none,\
+    watch-skips-compacted";
 /// How long each may be hunted.
 const TIME_MAX: Duration = Duration::from_secs(90);
 
