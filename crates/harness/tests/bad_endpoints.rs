@@ -5,6 +5,7 @@
 //! |---|---|
 //! | methods, odd paths and escapes, `exclude`, `serializable`, `verbose`, single checks | `answers_are_the_same` |
 //! | what is no HTTP, HTTP/1.0, pipelines, bodies and chunks that are none, long heads and paths | `answers_are_the_same` |
+//! | what is no request, right behind a body that nobody reads | `garbage_behind_an_unread_body_leaves_its_answer_whole` |
 //! | debug pages and the log level's | `debug_pages_are_not_there_unasked` |
 //! | half-open connections by the thousand, readers that do not read, or a byte at a time | `slow_readers_delay_nobody` |
 //! | client versions, methods and user agents that are made up | `metrics_do_not_grow_with_what_clients_say` |
@@ -103,6 +104,27 @@ fn answers_are_the_same() {
     assert!(idle.is_empty(), "listed, but equal:\n{}", idle.join("\n"));
     assert_eq!(tested.member.server().pid(), pid);
     assert_eq!(get(tested.member.client_port(), "/readyz").status, 200);
+}
+
+/// hyper begins its refusal of the garbage inside the answer, if a body that nobody reads is kept until
+/// that answer is made.
+#[test]
+fn garbage_behind_an_unread_body_leaves_its_answer_whole() {
+    let served = Served::started("bad-endpoints-garbage", server_under_test(), &[]);
+    let head = "POST /none HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n";
+    for listener in [Listener::Clients, Listener::Metrics, Listener::Peers] {
+        for chunks in 0..3 {
+            let request = format!("{head}{}0\r\n\r\n\0\r\n", "3\r\nabc\r\n".repeat(chunks));
+            let mut stream = connect(served.port(listener), request.as_bytes());
+            stream.set_read_timeout(Some(PROMPT)).unwrap();
+            let answer = std::io::read_to_string(&mut stream).unwrap();
+            let (first, rest) = answer.split_once("\r\n\r\n").unwrap_or_default();
+            assert!(
+                first.starts_with("HTTP/1.1 404") && rest.starts_with("404 page not found\n"),
+                "{listener:?}, {chunks} chunks: {answer:?}"
+            );
+        }
+    }
 }
 
 #[test]
