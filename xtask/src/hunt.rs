@@ -98,8 +98,9 @@ fn simulate(bug: &str, first: u64, time: Duration) -> Result<Option<String>> {
     command.args(["--seconds", &time.as_secs().max(1).to_string()]);
     let mut finder = None;
     lines(command, |line| {
-        if let Some((by, _)) = line.split_once(" tries  ").and_then(|(_, by)| by.split_once(':')) {
-            finder = Some(format!("the simulator, {by}"));
+        if let Some((by, what)) = line.split_once(" tries  ").and_then(|(_, by)| by.split_once(':'))
+        {
+            finder = Some(format!("the simulator, {by}: `{}`", what.trim()));
         }
     })?;
     Ok(finder)
