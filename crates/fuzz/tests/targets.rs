@@ -8,10 +8,11 @@ use fuzz::targets;
 #[test]
 fn no_input_does_harm() {
     catch_panics();
-    let factor = std::env::var("OXETCD_FUZZ_INPUTS").ok().and_then(|text| text.parse().ok());
+    let factor = std::env::var("OXETCD_FUZZ_INPUTS")
+        .map_or(1, |text| text.parse::<u64>().expect("OXETCD_FUZZ_INPUTS is a whole number"));
     for target in targets::all() {
         let mut fuzzer = Fuzzer::new(target, 1);
-        for _ in 0..u64::from(target.tested) * factor.unwrap_or(1) {
+        for _ in 0..u64::from(target.tested) * factor {
             let input = fuzzer.next_input();
             if let Err(Finding { input, fault }) = fuzzer.take(input) {
                 panic!("{}: {fault}, by {input:?}", target.name);
