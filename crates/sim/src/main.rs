@@ -10,6 +10,10 @@ use sim::{Lines, Minimized, Part, Sum, run_with, say};
 use crate::arguments::{Arguments, USAGE};
 
 fn main() -> ExitCode {
+    if std::env::args().any(|word| word == "--help") {
+        say(format_args!("{USAGE}"));
+        return ExitCode::SUCCESS;
+    }
     let arguments = match Arguments::read(std::env::args().skip(1)) {
         Ok(arguments) => arguments,
         Err(text) => {

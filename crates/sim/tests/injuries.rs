@@ -65,8 +65,9 @@ fn damaged_files_are_noticed_and_healed() {
     // What went wrong may have been either.
     let rate = |count: u64| 100.0 * count as f64 / (count + wrong.len() as u64).max(1) as f64;
     sim::remark(&format!(
-        "of the damage where something is in use {:.2} % was noticed ({noticed}); of what others had \
+        "{noticed} were noticed: {:.2} % of all, {:.2} % of those that had to be; of what others had \
          {:.2} % was repaired ({repaired})",
+        100.0 * noticed as f64 / (all.values().sum::<u64>() + wrong.len() as u64) as f64,
         rate(noticed),
         rate(repaired),
     ));
