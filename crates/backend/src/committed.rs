@@ -113,6 +113,13 @@ impl Committed {
         Ok(self.view.get(bucket.as_bytes(), key)?)
     }
 
+    /// Whether the checksums were found damaged when the file was opened, and were made anew from its
+    /// pages.
+    #[must_use]
+    pub fn had_lost_checksums(&self) -> bool {
+        self.view.had_lost_checksums()
+    }
+
     /// Whether the file was found damaged, and answers nothing any more.
     #[must_use]
     pub fn is_damaged(&self) -> bool {

@@ -132,19 +132,10 @@ impl Committer {
         Ok(Defrag { stage: Stage::Bulk(Box::new(bulk?)), source, file, room })
     }
 
-    /// While it is uncertain which file stands at the path there must be no checksums beside it.
-    fn forget_checksums(&self) -> Result<()> {
+    fn checksums(&self) -> Option<PathBuf> {
         match &self.bolt_options().checksums {
-            Checksums::At(path) => Ok(bolt::forget_checksums(&**self.disk(), path)?),
-            Checksums::Off | Checksums::InMemory => Ok(()),
-        }
-    }
-
-    fn keep_checksums(&mut self) -> Result<()> {
-        let disk = Arc::clone(self.disk());
-        match self.bolt_options().checksums.clone() {
-            Checksums::At(path) => Ok(self.writer().keep_checksums(&*disk, &path)?),
-            Checksums::Off | Checksums::InMemory => Ok(()),
+            Checksums::At(path) => Some(path.clone()),
+            Checksums::Off | Checksums::InMemory => None,
         }
     }
 
@@ -164,9 +155,12 @@ impl Committer {
         };
         env::fail_point!("defragBeforeRename");
         let path = Arc::clone(self.state().path());
-        self.forget_checksums()?;
-        if let Err(error) = defrag.file.rename_to(&path) {
-            self.keep_checksums()?;
+        let (disk, checksums) = (Arc::clone(self.disk()), self.checksums());
+        let announced = checksums.as_ref().map_or(Ok(()), |at| writer.announce(&*disk, at));
+        if let Err(error) = announced.map_err(failed).and_then(|()| defrag.file.rename_to(&path)) {
+            if let Some(at) = &checksums {
+                writer.withdraw(&*disk, at);
+            }
             return Err(error);
         }
         let state = self.state().moved_to(writer.view().clone());
@@ -177,7 +171,9 @@ impl Committer {
             self.stop();
             return Err(Error::Io { doing: "sync the directory", path: dir.to_path_buf(), source });
         }
-        self.keep_checksums()?;
+        if let Some(at) = &checksums {
+            self.writer().succeed(&*disk, at)?;
+        }
         Ok(self.maintained())
     }
 }

@@ -41,7 +41,7 @@ pub use defrag::{Defrag, DefragProgress};
 pub use error::{Error, Result};
 pub use image::Image;
 pub use open::{
-    BATCH_BYTES, BATCH_OPERATIONS, BUFFER_BYTES_MAX, CACHE_BYTES, Options, forget_checksums, open,
+    BATCH_BYTES, BATCH_OPERATIONS, BUFFER_BYTES_MAX, CACHE_BYTES, Options, announce, open,
     open_read_only,
 };
 pub use position::{Generation, Position};

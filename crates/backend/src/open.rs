@@ -104,12 +104,13 @@ pub fn open_read_only(disk: &dyn Disk, path: &Path) -> Result<Committed> {
     Committed::found(view, path.into(), Generation::default())
 }
 
-/// Removes the checksums of a file that another one is about to take the place of.
+/// Makes durable checksums of a file that is about to take the place of the one with those at
+/// `checksums`. Whichever of the two [`open`] finds there is guarded by its own.
 ///
 /// # Errors
-/// As the disk says.
-pub fn forget_checksums(disk: &dyn Disk, path: &Path) -> Result<()> {
-    Ok(bolt::forget_checksums(disk, path)?)
+/// As the disk says, or when the file is none of a database.
+pub fn announce(disk: &dyn Disk, successor: &Path, checksums: &Path) -> Result<()> {
+    Ok(bolt::announce(disk, successor, checksums)?)
 }
 
 /// Creates the buckets that are not there, in one transaction.

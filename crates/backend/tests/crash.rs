@@ -332,7 +332,7 @@ fn a_file_opens_without_room_for_checksums() {
         let mut node = Node::start(disk.clone(), 5).expect("start");
         node.commit().expect("commit");
         let disk = disk.killed(disk.operations());
-        backend::forget_checksums(&disk, Path::new(CHECKSUMS)).expect("remove the checksums");
+        env::Disk::remove_file(&disk, Path::new(CHECKSUMS)).expect("remove the checksums");
         disk.set_fault(move |found, path| {
             let is_it = found == operation && path == Path::new(CHECKSUMS);
             is_it.then_some(Fault::Half(io::ErrorKind::StorageFull))

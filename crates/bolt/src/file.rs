@@ -14,6 +14,7 @@ use bytes::Bytes;
 
 use crate::cache::Cache;
 use crate::error::{Error, Fault, Result};
+use crate::found::Found;
 use crate::page::{Header, Page, PageId, Txid};
 use crate::sums::Sums;
 
@@ -52,6 +53,11 @@ impl PageFile {
 
     pub(crate) const fn sums(&self) -> Option<&Sums> {
         self.sums.as_ref()
+    }
+
+    /// As whoever opened it now would find it.
+    pub(crate) fn found(&self) -> Result<Found<'_>> {
+        Found::of(&*self.file, &self.path)
     }
 
     pub(crate) const fn page_size(&self) -> usize {

@@ -14,15 +14,14 @@ use env::{Disk, File, Lock, OpenMode};
 use crate::create::{create, is_unfinished};
 use crate::error::{Error, Fault, Result};
 use crate::file::PageFile;
-use crate::meta::{META_BYTES, Meta, PAGE_SIZES, is_page_size};
+use crate::found::Found;
+use crate::meta::{PAGE_SIZES, is_page_size};
 use crate::options::{Checksums, Options, Sync};
-use crate::page::{HEADER_BYTES, PageId};
-use crate::sums::{Bond, Sums};
+use crate::page::HEADER_BYTES;
+use crate::succession;
+use crate::sums::{self, Bond, Sums};
 use crate::view::View;
 use crate::writer::Writer;
-
-/// How many pages are read at once to learn their checksums.
-const PAGES_AT_ONCE: usize = 256;
 
 /// Opens a file to read and write, or makes it where there is none (or an empty one).
 ///
@@ -66,6 +65,10 @@ fn open_or_create(disk: &dyn Disk, path: &Path, options: &Options) -> Result<Arc
     let file = match disk.open(path, OpenMode::Write) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            // To those of a file that is gone, an empty one may look like a state before its own.
+            if let Checksums::At(checksums) = &options.checksums {
+                sums::remove(disk, checksums)?;
+            }
             return create(disk, path, options);
         }
         Err(error) => return Err(Error::io(path, "open", error)),
@@ -101,17 +104,12 @@ fn read(
     disk: Option<&dyn Disk>,
 ) -> Result<View> {
     let shown = options.reported_path.as_deref().unwrap_or(path);
-    let meta = newest_meta(&*file, shown)?;
-    let page_size = meta.page_size as usize;
-    let len = file.len().map_err(|source| Error::io(shown, "look up the size of", source))?;
-    if meta.high_water * page_size as u64 > len {
-        let expected = format!("{} pages of {page_size} bytes", meta.high_water);
-        let fault = Fault::new(0, expected, format!("a file of {len} bytes"));
-        return Err(fault.at(shown, meta.page_id().0 * page_size as u64));
-    }
+    let found = Found::of(&*file, shown)?;
+    let (meta, page_size) = (found.meta, found.meta.page_size as usize);
     let sums = match (disk, &options.checksums) {
-        (Some(disk), Checksums::At(path)) if options.sync == Sync::Required => {
-            Some(checksums(disk, path, &*file, shown, &meta)?)
+        (Some(disk), Checksums::At(beside)) if options.sync == Sync::Required => {
+            succession::settle(disk, path, beside, &found)?;
+            Some(checksums(disk, beside, &found)?)
         }
         (Some(_), Checksums::InMemory) => Some(Sums::new(page_size)),
         _ => None,
@@ -121,13 +119,8 @@ fn read(
 }
 
 /// The checksums at a path, made anew from the pages as far as they are not there.
-fn checksums(
-    disk: &dyn Disk,
-    path: &Path,
-    file: &dyn File,
-    shown: &Path,
-    meta: &Meta,
-) -> Result<Sums> {
+fn checksums(disk: &dyn Disk, path: &Path, found: &Found<'_>) -> Result<Sums> {
+    let Found { meta, shown, .. } = found;
     let (sums, bond) = Sums::open(disk, path, meta)?;
     let page_size = u64::from(meta.page_size);
     let is_foreign = bond == Bond::Foreign;
@@ -141,75 +134,14 @@ fn checksums(
             return Err(fault.at(shown, newer % 2 * page_size));
         }
     };
-    let mut buffer = Vec::new();
     for pages in missing {
-        let end = pages.end.min(meta.high_water);
-        for first in (pages.start..end).step_by(PAGES_AT_ONCE) {
-            let count = (end - first).min(PAGES_AT_ONCE as u64);
-            buffer.resize((count * page_size) as usize, 0);
-            let read = file.read_exact_at(&mut buffer, first * page_size);
-            read.map_err(|source| Error::io(shown, "read", source))?;
-            sums.believe(first, &buffer);
-        }
+        found.read(pages, |first, bytes| sums.believe(first, bytes))?;
     }
     if is_foreign {
-        sums.keep(disk, path, meta.seal())?;
+        sums.keep(disk, path, found)?;
     } else {
         // Without the file, damage that was not met yet would be believed by the next who opens it.
         sums.store(meta.seal(), meta.seal())?;
     }
     Ok(sums)
-}
-
-/// The valid meta page with the higher transaction.
-fn newest_meta(file: &dyn File, path: &Path) -> Result<Meta> {
-    let first = read_meta(file, path, 0)?;
-    let second = match &first {
-        Ok(meta) => {
-            let offset = u64::from(meta.page_size);
-            read_meta(file, path, offset)?.ok().filter(|second| second.page_size == meta.page_size)
-        }
-        Err(_) => find_second(file, path)?,
-    };
-    match (first, second) {
-        (Ok(first), Some(second)) if second.txid > first.txid => Ok(second),
-        (Ok(first), _) => Ok(first),
-        (Err(_), Some(second)) => Ok(second),
-        (Err(fault), None) => Err(fault.at(path, 0)),
-    }
-}
-
-/// Looks for the second meta page where no first one tells the page size.
-fn find_second(file: &dyn File, path: &Path) -> Result<Option<Meta>> {
-    let mut page_size = *PAGE_SIZES.start();
-    while page_size <= *PAGE_SIZES.end() {
-        let found = read_meta(file, path, page_size as u64)?;
-        if let Ok(meta) = found
-            && meta.page_size as usize == page_size
-        {
-            return Ok(Some(meta));
-        }
-        page_size *= 2;
-    }
-    Ok(None)
-}
-
-/// Reads the meta page at an offset; the inner error says why it is none.
-fn read_meta(file: &dyn File, path: &Path, offset: u64) -> Result<Result<Meta, Fault>> {
-    let mut page = [0; META_BYTES];
-    let read = file.read_at(&mut page, offset).map_err(|source| Error::io(path, "read", source))?;
-    if read < page.len() {
-        return Ok(Err(Fault::new(0, "a meta page", format!("{read} bytes"))));
-    }
-    let meta = Meta::parse(&page);
-    let expected = |meta: &Meta| PageId(offset / u64::from(meta.page_size));
-    // The page id is outside of the checksum; a meta page that says it is another one was copied
-    // here or written over in part.
-    Ok(meta.and_then(|meta| {
-        let header = crate::page::Header::parse(&page, expected(&meta))?;
-        match header.kind {
-            crate::page::Kind::Meta => Ok(meta),
-            kind => Err(Fault::new(8, "a meta page", format!("{kind:?}"))),
-        }
-    }))
 }

@@ -27,6 +27,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, Rw
 use env::{Disk, File, OpenMode};
 
 use crate::error::{Error, Result};
+use crate::found::Found;
 use crate::meta::Meta;
 use crate::page::{u32_at, u64_at};
 
@@ -63,6 +64,8 @@ pub(crate) struct Sums {
     writing: RwLock<()>,
     /// What is known of free pages is right, too.
     is_settled: AtomicBool,
+    /// Their file was found damaged, so that pages were taken as they are.
+    pub(crate) were_lost: bool,
     side: Mutex<Side>,
 }
 
@@ -82,6 +85,7 @@ impl Sums {
             known: RwLock::default(),
             writing: RwLock::default(),
             is_settled: AtomicBool::new(false),
+            were_lost: false,
             side: Mutex::default(),
         }
     }
@@ -91,7 +95,7 @@ impl Sums {
         let exists = disk.exists(path).map_err(|source| Error::io(path, "look for", source))?;
         match Self::open_file(disk, path, meta, !exists) {
             Err(error) if !exists && error.is_for_want_of_room() => {
-                let _ = forget_checksums(disk, path);
+                let _ = remove(disk, path);
                 Ok((Self::new(meta.page_size as usize), Bond::Foreign))
             }
             opened => opened,
@@ -99,25 +103,35 @@ impl Sums {
     }
 
     fn open_file(disk: &dyn Disk, path: &Path, meta: &Meta, is_new: bool) -> Result<(Self, Bond)> {
-        let sums = Self::new(meta.page_size as usize);
         let failed = |action| move |source| Error::io(path, action, source);
         let file = disk.open(path, OpenMode::Create).map_err(failed("open"))?;
         // What an earlier process could not write counts as written for the system.
         file.sync_data().map_err(failed("sync"))?;
         let len = file.len().map_err(failed("read the size of"))?;
         file.forget_cached(0, len);
-        let sectors = (meta.high_water as usize).div_ceil(PER_SECTOR) + HEADS;
-        let mut bytes = vec![0; sectors * SECTOR];
-        file.read_at(&mut bytes, 0).map_err(failed("read"))?;
-        if is_new && let Some(dir) = path.parent() {
-            disk.sync_dir(dir).map_err(failed("sync the directory of"))?;
+        let (sums, bond) = Self::read(&*file, path, meta)?;
+        if is_new {
+            sync_name(disk, path)?;
         }
-        let bond = sums.take_in(&bytes, meta);
         if bond == Bond::Foreign && len > 0 {
             // A power loss must not leave a new head before old checksums.
             file.set_len(0).and_then(|()| file.sync_all()).map_err(failed("empty"))?;
         }
         sums.side().file = Some((file, path.to_path_buf()));
+        Ok((sums, bond))
+    }
+
+    /// What a file says of a state, in memory only.
+    pub(crate) fn read(file: &dyn File, path: &Path, meta: &Meta) -> Result<(Self, Bond)> {
+        let sectors = (meta.high_water as usize).div_ceil(PER_SECTOR) + HEADS;
+        let mut bytes = vec![0; sectors * SECTOR];
+        let len = file.read_at(&mut bytes, 0).map_err(|source| Error::io(path, "read", source))?;
+        let mut sums = Self::new(meta.page_size as usize);
+        let bond = sums.take_in(&bytes, meta);
+        sums.were_lost = match &bond {
+            Bond::Right { missing, .. } => !missing.is_empty(),
+            _ => len > 0 && !(0..HEADS).any(|head| is_whole(head, &bytes[head * SECTOR..])),
+        };
         Ok((sums, bond))
     }
 
@@ -128,7 +142,7 @@ impl Sums {
             .filter(|(number, head)| is_whole(*number, head))
             .filter_map(|(_, head)| read_head(head, self.page_size))
             .collect();
-        let newest = heads.iter().max_by_key(|[_, base, _]| base.0);
+        let newest = heads.iter().max_by_key(|[_, base, next]| (base.0, next.0));
         let Some(states @ [before, base, next]) = newest.copied() else { return Bond::Foreign };
         let found = meta.seal();
         if found != base && found != next {
@@ -239,8 +253,8 @@ impl Sums {
         let side = &mut *self.side();
         let Some((file, path)) = &side.file else { return Ok(()) };
         let before = match side.states {
-            [_, before, last] if last == base => before,
             [before, last, _] if last == base => before,
+            [_, before, last] if last == base => before,
             _ => base,
         };
         side.states = [before, base, next];
@@ -254,55 +268,61 @@ impl Sums {
         Ok(())
     }
 
-    /// Makes a file for what is known of a database that took another one's place. The file of that
-    /// one must have been [removed](forget_checksums) before.
-    pub(crate) fn attach(&self, disk: &dyn Disk, path: &Path, state: Seal) -> Result<()> {
-        self.unless_full(disk, path, self.create(disk, path, state))
+    /// Makes a file for what is known of a database, which nobody writes meanwhile.
+    pub(crate) fn attach(&self, disk: &dyn Disk, path: &Path, found: &Found<'_>) -> Result<()> {
+        let file = disk.open(path, OpenMode::Truncate);
+        let file = file.map_err(|source| Error::io(path, "create", source))?;
+        let stale = (0..self.known().len().div_ceil(PER_SECTOR)).collect();
+        let file = Some((file, path.to_path_buf()));
+        *self.side() = Side { file, stale, ..Side::default() };
+        self.store_first(found)?;
+        sync_name(disk, path)
     }
 
-    /// Makes what was just learned of all pages durable for a state, if there is room.
-    pub(crate) fn keep(&self, disk: &dyn Disk, path: &Path, state: Seal) -> Result<()> {
-        self.unless_full(disk, path, self.store(state, state))
+    /// Their file has another name now.
+    pub(crate) fn moved_to(&self, path: &Path) {
+        if let Some((_, name)) = &mut self.side().file {
+            path.clone_into(name);
+        }
     }
 
-    /// Goes on without the file where there was no room for it: what is known in memory still guards
-    /// the pages, and the next who opens the database makes the file anew.
-    fn unless_full(&self, disk: &dyn Disk, path: &Path, written: Result<()>) -> Result<()> {
-        match written {
+    /// Makes what was just learned of all pages durable. Goes on without the file where there is no room
+    /// for it: what is known in memory still guards the pages, and the next who opens the database makes
+    /// the file anew.
+    pub(crate) fn keep(&self, disk: &dyn Disk, path: &Path, found: &Found<'_>) -> Result<()> {
+        match self.store_first(found) {
             Err(error) if error.is_for_want_of_room() => {
                 self.side().file = None;
                 // What stays of it is right for this state, and of no other.
-                let _ = forget_checksums(disk, path);
+                let _ = remove(disk, path);
                 Ok(())
             }
             written => written,
         }
     }
 
-    fn create(&self, disk: &dyn Disk, path: &Path, state: Seal) -> Result<()> {
-        let failed = |source| Error::io(path, "create", source);
-        let file = disk.open(path, OpenMode::Truncate).map_err(failed)?;
-        path.parent().map_or(Ok(()), |dir| disk.sync_dir(dir)).map_err(failed)?;
-        let stale = (0..self.known().len().div_ceil(PER_SECTOR)).collect();
-        let file = Some((file, path.to_path_buf()));
-        *self.side() = Side { file, stale, ..Side::default() };
+    /// The older state is named, so that the loss of the newer meta page is not taken for the work of
+    /// somebody else: in a copy it may be a state that has only some of the rows.
+    fn store_first(&self, found: &Found<'_>) -> Result<()> {
+        let state = found.meta.seal();
+        self.side().states = [found.older.seal(), state, state];
         self.store(state, state)
     }
 }
 
-/// Removes the checksums of a database that another one is about to take the place of.
-///
-/// # Errors
-/// [`Error::Io`].
-pub fn forget_checksums(disk: &dyn Disk, path: &Path) -> Result<()> {
+/// Removes a file of checksums for good, if it is there.
+pub(crate) fn remove(disk: &dyn Disk, path: &Path) -> Result<()> {
     match disk.remove_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(source) => Err(Error::io(path, "remove", source)),
-        Ok(()) => path
-            .parent()
-            .map_or(Ok(()), |dir| disk.sync_dir(dir))
-            .map_err(|source| Error::io(path, "sync the directory of", source)),
+        Ok(()) => sync_name(disk, path),
     }
+}
+
+/// Makes durable what stands at a path, or that nothing does.
+pub(crate) fn sync_name(disk: &dyn Disk, path: &Path) -> Result<()> {
+    let synced = path.parent().map_or(Ok(()), |dir| disk.sync_dir(dir));
+    synced.map_err(|source| Error::io(path, "sync the directory of", source))
 }
 
 fn checksum(page: &[u8]) -> u32 {

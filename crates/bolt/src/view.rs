@@ -203,6 +203,13 @@ impl View {
         Ok(footprint)
     }
 
+    /// Whether the checksums were found damaged when the file was opened, and were made anew from its
+    /// pages.
+    #[must_use]
+    pub fn had_lost_checksums(&self) -> bool {
+        self.file().sums().is_some_and(|sums| sums.were_lost)
+    }
+
     /// Whether a page was found that has other bytes than were written: nothing more is read then.
     #[must_use]
     pub fn is_damaged(&self) -> bool {

@@ -15,11 +15,12 @@ use bytes::Bytes;
 use env::Disk;
 
 use crate::commit::Prepared;
-use crate::error::{Error, Result};
+use crate::error::{Error, Fault, Result};
 use crate::file::PageFile;
 use crate::freelist::Freelist;
 use crate::options::{Fill, Sync};
 use crate::page::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use crate::succession;
 use crate::sweep::Footprint;
 use crate::view::View;
 
@@ -208,15 +209,36 @@ impl Writer {
         }
     }
 
-    /// Keeps the checksums of a file that took another one's place at a path from now on. Those of
-    /// that one must have been [forgotten](crate::forget_checksums) before. Does nothing for a file
-    /// without any.
+    /// As [`announce`](crate::announce), by what was written to this file. Does nothing for a file
+    /// without checksums.
     ///
     /// # Errors
-    /// When they cannot be written.
-    pub fn keep_checksums(&self, disk: &dyn Disk, path: &Path) -> Result<()> {
+    /// When they cannot be written; [`Error::Corrupted`] when the file has lost its last commit.
+    pub fn announce(&self, disk: &dyn Disk, checksums: &Path) -> Result<()> {
         let Some(sums) = self.file.sums() else { return Ok(()) };
-        sums.attach(disk, path, self.view.meta().seal())
+        let (found, meta) = (self.file.found()?, self.view.meta());
+        if found.meta.seal() != meta.seal() {
+            let fault = Fault::new(0, "the meta page of the last commit", "another one");
+            return Err(self.file.damaged(meta.page_id(), fault));
+        }
+        sums.attach(disk, &succession::waiting(checksums), &found)
+    }
+
+    /// Keeps the checksums that were [announced](Self::announce) at `checksums` from now on: the file
+    /// has taken the other one's place, and that is durable.
+    ///
+    /// # Errors
+    /// When they cannot be renamed.
+    pub fn succeed(&self, disk: &dyn Disk, checksums: &Path) -> Result<()> {
+        let Some(sums) = self.file.sums() else { return Ok(()) };
+        sums.moved_to(checksums);
+        succession::promote(disk, checksums)
+    }
+
+    /// Gives up a file that was [announced](Self::announce) and does not take the other one's place.
+    pub fn withdraw(self, disk: &dyn Disk, checksums: &Path) {
+        // What stays is removed by the next who opens the other one.
+        let _ = disk.remove_file(&succession::waiting(checksums));
     }
 
     fn change(&mut self, bucket: &[u8]) -> Result<&mut Change> {

@@ -228,3 +228,13 @@ fn either_copy_of_the_head_is_enough() {
         assert!(is_noticed(&disk, at), "without copy {copy}, then without the other");
     }
 }
+
+#[test]
+fn checksums_that_are_lost_are_told_once() {
+    for (sectors, is_lost) in [(0..1, false), (0..2, true), (2..3, true)] {
+        let (disk, _) = filled(6);
+        sectors.for_each(|sector| disk.damage(Path::new(SUMS), sector * 512, &[0; 512]));
+        let told = [(); 2].map(|()| open(&disk).unwrap().view().had_lost_checksums());
+        assert_eq!(told, [is_lost, false]);
+    }
+}

@@ -557,7 +557,7 @@ impl Node {
     #[must_use]
     pub fn can_be_healed(&self) -> bool {
         let view = self.view();
-        let is_damaged = view.read.committed().is_damaged() || self.0.has_damaged_log();
+        let is_damaged = view.read.committed().is_damaged() || self.0.has_damaged_file();
         is_damaged && !self.other_members().is_empty()
     }
 

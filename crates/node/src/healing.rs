@@ -87,7 +87,9 @@ impl Damage {
             Error::Backend(file)
             | Error::Apply(apply::Error::Backend(file))
             | Error::Unreadable(mvcc::Error::Backend(file)) => file,
-            Error::DatabaseMissing { .. } => return Some((Self::Database, Certainty::Read)),
+            Error::DatabaseMissing { .. } | Error::Snap(snap::Error::Corrupted { .. }) => {
+                return Some((Self::Database, Certainty::Read));
+            }
             Error::Metadata(_) | Error::Entry { .. } => return Some((Self::Log, Certainty::Read)),
             Error::Wal(log) if log.is_damage() => return Some((Self::Log, Certainty::Read)),
             Error::Wal(log) if log.is_unreadable() => return Some((Self::Log, Certainty::Unread)),
@@ -100,6 +102,11 @@ impl Damage {
             _ => None,
         }
     }
+}
+
+/// Whether a start that meets an error asks the others for their data.
+pub(crate) fn is_damage(error: &Error) -> bool {
+    Damage::of(error).is_some_and(|(_, certainty)| certainty == Certainty::Read)
 }
 
 /// Opens a member's files, and lets others heal what is damaged of them.
@@ -426,7 +433,7 @@ impl Patient<'_> {
             }
         }
         let checksums = options.paths.checksums();
-        install::replace_damaged(&*world.disk, snapshots, &checksums, copy.index)
+        install::replace(&*world.disk, snapshots, &checksums, copy.index)
     }
 
     /// Has a log go on behind a snapshot.

@@ -3,6 +3,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use apply::{Applier, Parts};
@@ -14,9 +15,9 @@ use snap::Snapshots;
 use types::{Index, MemberId, Term};
 
 use crate::commit::{Install, Loaded};
-use crate::document;
 use crate::start::{Error, Options};
 use crate::world::World;
+use crate::{document, healing};
 
 /// How long to wait for the database's lock before saying so, and how often to try.
 const LOCK_WARNING: Duration = Duration::from_secs(10);
@@ -30,6 +31,11 @@ pub(crate) async fn open(world: &World, options: &Options) -> Result<(Backend, C
     loop {
         match backend::open(Arc::clone(&world.disk), how.clone()) {
             Err(backend::Error::Locked { .. }) => {}
+            Ok(opened) if opened.0.last_committed().had_lost_checksums() => {
+                tracing::warn!(path = %options.paths.checksums().display(),
+                    "checksums were damaged; their pages of the database are taken as they are");
+                return Ok(opened);
+            }
             opened => return Ok(opened?),
         }
         if !warned && world.clock.now().since(start) >= LOCK_WARNING {
@@ -53,30 +59,16 @@ fn how(options: &Options) -> backend::Options {
 }
 
 /// Puts the database that was received with the snapshot at an index in the place of this member's.
-pub(crate) fn replace(
-    disk: &dyn Disk,
-    snapshots: &Snapshots,
-    options: &Options,
-    index: Index,
-) -> Result<(), Error> {
-    snapshots.database(index)?;
-    backend::forget_checksums(disk, &options.paths.checksums())?;
-    snapshots.install_database(index)?;
-    Ok(())
-}
-
-/// Puts the copy that was received for an index in the place of a damaged database.
 ///
-/// The checksums go last: a damaged database without them would count as sound after a crash. To the
-/// copy they say nothing, or that it is to be fetched once more.
-pub(crate) fn replace_damaged(
+/// Its checksums are made before it is compared with what was received: so they are of that.
+pub(crate) fn replace(
     disk: &dyn Disk,
     snapshots: &Snapshots,
     checksums: &Path,
     index: Index,
 ) -> Result<(), Error> {
+    backend::announce(disk, &snapshots.database(index)?, checksums)?;
     snapshots.install_database(index)?;
-    backend::forget_checksums(disk, checksums)?;
     Ok(())
 }
 
@@ -121,6 +113,8 @@ pub(crate) struct Installer {
     pub(crate) snapshots: Snapshots,
     pub(crate) member: MemberId,
     pub(crate) sizes: Sizes,
+    /// Set when what was received is damaged: the next start heals that.
+    pub(crate) has_damaged_file: Arc<AtomicBool>,
 }
 
 impl Installer {
@@ -138,7 +132,11 @@ impl Installer {
         env::fail_point!("applyBeforeOpenSnapshot");
         let index = Index(snapshot.metadata.index);
         let wrong = |reason: String| apply::Error::Entry { index, reason };
-        let installed = replace(&*self.disk, &self.snapshots, &self.options, index);
+        let installed =
+            replace(&*self.disk, &self.snapshots, &self.options.paths.checksums(), index);
+        if installed.as_ref().is_err_and(healing::is_damage) {
+            self.has_damaged_file.store(true, Ordering::Relaxed);
+        }
         installed.map_err(|error| wrong(format!("install the snapshot's database: {error}")))?;
         let how = backend::Options { generation, sizes: self.sizes.clone(), ..how(&self.options) };
         let (mut backend, committer) = backend::open(Arc::clone(&self.disk), how)?;
@@ -164,9 +162,9 @@ impl Installer {
 
 #[cfg(test)]
 mod tests {
-    use backend::Position;
+    use backend::{DefragProgress, Position};
     use bytes::Bytes;
-    use env::RealClock;
+    use env::{RealClock, SeededRng};
     use simenv::SimDisk;
     use types::{RecordKey, Revision};
 
@@ -175,6 +173,8 @@ mod tests {
     const DATABASE: &str = "/member/snap/db";
     const CHECKSUMS: &str = "/member/db.sums";
     const VALUE: &[u8] = b"what the cluster has agreed on";
+    /// As long, so that its file has the same meta pages.
+    const OTHER: &[u8] = b"what the cluster has agreed to";
 
     fn open_on(disk: &SimDisk) -> Result<(Backend, Committer), backend::Error> {
         let mut how = backend::Options::new(DATABASE);
@@ -182,15 +182,15 @@ mod tests {
         backend::open(Arc::new(disk.clone()), how)
     }
 
-    /// A disk with a database to which the value was written by so many commits.
-    fn disk_with_value(commits: u64) -> SimDisk {
+    /// A disk with a database to which a value was written by so many commits.
+    fn disk_with(value: &'static [u8], commits: u64) -> SimDisk {
         let disk = SimDisk::new();
         disk.put_dir(Path::new("/member/snap"));
         let (mut backend, mut committer) = open_on(&disk).unwrap();
         for index in 1..=commits {
             let revision = Revision::new(index as i64 + 1, 0);
             let key = RecordKey { revision, tombstone: false };
-            backend.put_record(key, Bytes::from_static(VALUE));
+            backend.put_record(key, Bytes::from_static(value));
             let position = Position { index: Index(index), ..Position::default() };
             committer.prepare(backend.freeze(position)).unwrap();
             backend.committed(committer.finish().unwrap());
@@ -215,10 +215,99 @@ mod tests {
         }
     }
 
+    fn snapshots_on(disk: &SimDisk) -> Snapshots {
+        Snapshots::new(
+            Arc::new(disk.clone()),
+            Arc::new(RealClock::new()),
+            Path::new("/member/snap"),
+        )
+    }
+
+    fn install_on(disk: &SimDisk) -> Result<(), Error> {
+        replace(disk, &snapshots_on(disk), Path::new(CHECKSUMS), Index(3))
+    }
+
+    fn defragment_on(disk: &SimDisk) {
+        let (_, mut committer) = open_on(disk).unwrap();
+        let mut defrag = committer.start_defrag().unwrap();
+        while defrag.step().unwrap() == DefragProgress::More {}
+        committer.finish_defrag(defrag).unwrap();
+    }
+
+    /// What crashes leave, each as it is and with a byte of each value changed wherever it stands.
+    fn sound_and_damaged(disk: &SimDisk) -> Vec<[SimDisk; 2]> {
+        let mut rng = SeededRng::new(1);
+        let images = disk.crashes().flat_map(|crash| {
+            [crash.nothing(), crash.everything(), crash.sampled(&mut rng), crash.sampled(&mut rng)]
+        });
+        let both = |sound: SimDisk| {
+            let damaged = sound.killed(sound.operations());
+            for file in sound.files() {
+                let bytes = sound.content(&file).unwrap();
+                let places = (0..1 << 16).zip(bytes.windows(4)).filter(|(_, word)| word == b"what");
+                places.for_each(|(at, _)| damaged.damage(&file, at, b"W"));
+            }
+            [sound, damaged]
+        };
+        images.map(both).collect()
+    }
+
+    #[test]
+    fn a_received_database_is_guarded_wherever_its_installation_is_cut_short() {
+        for commits in [1, 3] {
+            let disk = disk_with(VALUE, commits);
+            let mut writer = snapshots_on(&disk).receive(Index(3)).unwrap();
+            writer.write(&disk_with(OTHER, 3).content(Path::new(DATABASE)).unwrap()).unwrap();
+            writer.finish().unwrap();
+            install_on(&disk).unwrap();
+            assert_eq!(value_on(&disk).as_deref(), Some(OTHER));
+            for [sound, damaged] in sound_and_damaged(&disk) {
+                assert!(matches!(value_on(&sound).as_deref(), Some(VALUE | OTHER)));
+                assert_eq!(value_on(&damaged), None);
+                if snapshots_on(&sound).database(Index(3)).is_ok() {
+                    install_on(&sound).unwrap();
+                    assert_eq!(value_on(&sound).as_deref(), Some(OTHER));
+                    snapshots_on(&damaged).clean().unwrap();
+                    assert!(healing::is_damage(&install_on(&damaged).unwrap_err()));
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_database_is_guarded_wherever_its_defragmentation_is_cut_short() {
+        let disk = disk_with(VALUE, 3);
+        defragment_on(&disk);
+        defragment_on(&disk);
+        for [sound, damaged] in sound_and_damaged(&disk) {
+            assert_eq!(value_on(&sound).as_deref(), Some(VALUE));
+            assert_eq!(value_on(&damaged), None);
+        }
+    }
+
+    #[test]
+    fn a_defragmented_database_without_its_newest_meta_page_is_not_taken_for_half_of_it() {
+        let found = [0, 4096].map(|meta| {
+            let disk = disk_with(VALUE, 3);
+            defragment_on(&disk);
+            disk.damage(Path::new(DATABASE), meta, &[0xff; 512]);
+            value_on(&disk)
+        });
+        assert!(found.contains(&None) && found.contains(&Some(VALUE.to_vec())), "{found:?}");
+    }
+
+    #[test]
+    fn the_checksums_of_a_database_that_was_removed_do_not_judge_a_new_one() {
+        let disk = disk_with(VALUE, 3);
+        defragment_on(&disk);
+        disk.remove_file(Path::new(DATABASE)).unwrap();
+        assert_eq!(value_on(&disk), Some(Vec::new()));
+    }
+
     #[test]
     fn a_crash_while_a_damaged_database_is_replaced_does_not_make_it_count_as_sound() {
-        let disk = disk_with_value(1);
-        let copy = disk_with_value(3).content(Path::new(DATABASE)).unwrap();
+        let disk = disk_with(VALUE, 1);
+        let copy = disk_with(VALUE, 3).content(Path::new(DATABASE)).unwrap();
         disk.put_file(Path::new("/member/snap/0000000000000003.snap.db"), &copy);
         let bytes = disk.content(Path::new(DATABASE)).unwrap();
         let at = bytes.windows(VALUE.len()).rposition(|window| window == VALUE).unwrap();
@@ -226,9 +315,7 @@ mod tests {
         assert_eq!(value_on(&disk), None, "the damage is noticed");
 
         let disk = disk.crash(disk.operations()).everything();
-        let clock = Arc::new(RealClock::new());
-        let snapshots = Snapshots::new(Arc::new(disk.clone()), clock, Path::new("/member/snap"));
-        replace_damaged(&disk, &snapshots, Path::new(CHECKSUMS), Index(3)).unwrap();
+        install_on(&disk).unwrap();
         assert_eq!(value_on(&disk).as_deref(), Some(VALUE));
         let mut noticed = 0;
         for crash in disk.crashes() {

@@ -153,7 +153,8 @@ pub(crate) struct Shared {
     pub(crate) removed: channel::Sender<bool>,
     pub(crate) stopping: channel::Sender<bool>,
     pub(crate) failure: channel::Sender<Option<String>>,
-    has_damaged_log: AtomicBool,
+    /// The log is damaged, or a database that was received.
+    pub(crate) has_damaged_file: Arc<AtomicBool>,
     /// Somebody looks through the log for damage.
     pub(crate) is_checking_log: AtomicBool,
 }
@@ -224,7 +225,7 @@ impl Shared {
             removed: channel::Sender::new(is_removed),
             stopping: channel::Sender::new(false),
             failure: channel::Sender::new(None),
-            has_damaged_log: AtomicBool::new(false),
+            has_damaged_file: Arc::default(),
             is_checking_log: AtomicBool::new(false),
         }
     }
@@ -280,12 +281,12 @@ impl Shared {
 
     /// Ends the process since entries of the log cannot be read back.
     pub(crate) fn fail_to_read_log(&self, error: &wal::Error) {
-        self.has_damaged_log.store(error.is_damage(), Ordering::Relaxed);
+        self.has_damaged_file.fetch_or(error.is_damage(), Ordering::Relaxed);
         self.fail(error.to_string());
     }
 
-    pub(crate) fn has_damaged_log(&self) -> bool {
-        self.has_damaged_log.load(Ordering::Relaxed)
+    pub(crate) fn has_damaged_file(&self) -> bool {
+        self.has_damaged_file.load(Ordering::Relaxed)
     }
 
     /// Tells everybody that the member is about to stop.

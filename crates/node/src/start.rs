@@ -344,6 +344,7 @@ pub(crate) async fn assemble_once(
         snapshots: snapshots.clone(),
         member: member_id,
         sizes: applier.sizes(),
+        has_damaged_file: Arc::clone(&shared.has_damaged_file),
     };
     let pace = pace(options);
     let log = Log::new(Arc::clone(disk), booted.wal, snapshots, options.keep);
@@ -483,7 +484,12 @@ async fn with_snapshot(
     if ground.snapshots.database(index).is_err() {
         return Err(Error::DatabaseMissing { database, applied, snapshot: index });
     }
-    install::replace(&*ground.world.disk, ground.snapshots, ground.options, index)?;
+    install::replace(
+        &*ground.world.disk,
+        ground.snapshots,
+        &ground.options.paths.checksums(),
+        index,
+    )?;
     let opened = install::open(ground.world, ground.options).await?;
     let applied = opened.0.last_committed().position().index;
     if applied < index {

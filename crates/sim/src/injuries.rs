@@ -287,7 +287,7 @@ impl Injury {
         for file in now.files() {
             let organ = match file.extension().and_then(|extension| extension.to_str()) {
                 Some("wal") if file.parent() == Some(&paths.wal) => Organ::Log,
-                Some("snap") => Organ::Snapshot,
+                Some("snap" | "db") => Organ::Snapshot,
                 _ if file == paths.database() => Organ::Database,
                 _ if file == paths.checksums() => Organ::Checksums,
                 _ => continue,

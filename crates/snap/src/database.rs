@@ -2,8 +2,11 @@
 //!
 //! A database goes to a `tmp*` file piece by piece, and gets its name when it is whole and durable.
 //! Knows nothing of what is in it.
+//!
+//! Invariant: before it gets its name, a receipt with its CRC is durable; it is installed only as it was
+//! received. One without a receipt is etcd's, and is taken as it is.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,6 +23,9 @@ const UNFINISHED_MAX: u32 = 1000;
 /// After as many bytes they are made durable: who shares the disk would else have to wait until all
 /// of them are, which takes seconds for a large database.
 const SYNC_BYTES: u64 = 16 << 20;
+
+/// How many bytes are read at once to compare a database with its receipt.
+const READ_BYTES: usize = 256 << 10;
 
 /// What receiving did, for metrics.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -41,7 +47,8 @@ pub struct DatabaseWriter {
     temporary: PathBuf,
     index: Index,
     bytes: u64,
-    /// How many of them are durable, and how long that took.
+    crc: u32,
+    /// How many bytes are durable, and how long that took.
     synced: u64,
     sync: Duration,
     started: Monotonic,
@@ -61,6 +68,7 @@ impl Snapshots {
             temporary,
             index,
             bytes: 0,
+            crc: 0,
             synced: 0,
             sync: Duration::ZERO,
             started: self.clock.now(),
@@ -83,13 +91,39 @@ impl Snapshots {
     /// Makes the database received at `index` the live one, `db`, in place of what is there.
     ///
     /// # Errors
-    /// [`Error::NoDatabase`], [`Error::Io`].
+    /// [`Error::NoDatabase`], [`Error::Io`]; [`Error::Corrupted`] when it is not what was received.
     pub fn install_database(&self, index: Index) -> Result<PathBuf> {
         let from = self.database(index)?;
+        self.check_received(&from, index)?;
         let to = self.dir.join("db");
         self.disk.rename(&from, &to).context("rename", &from)?;
         self.disk.sync_dir(&self.dir).context("sync", &self.dir)?;
+        self.remove_receipts(|at| at == index)?;
         Ok(to)
+    }
+
+    fn receipts(&self, of: impl Fn(Index) -> bool) -> Result<Vec<String>> {
+        self.names(|name| name::parse_receipt(name).is_some_and(|(at, _)| of(at)))
+    }
+
+    fn remove_receipts(&self, of: impl Fn(Index) -> bool) -> Result<()> {
+        self.receipts(of)?.iter().try_for_each(|name| self.remove(name).map(drop))
+    }
+
+    /// There may be several receipts: two members' files of the same index differ.
+    fn check_received(&self, path: &Path, index: Index) -> Result<()> {
+        let receipts = self.receipts(|at| at == index)?;
+        let Some(receipt) = receipts.first() else { return Ok(()) };
+        let file = self.disk.open(path, OpenMode::Read).context("open", path)?;
+        let (mut buffer, mut offset, mut crc) = (vec![0; READ_BYTES], 0, 0);
+        while let len @ 1.. = file.read_at(&mut buffer, offset).context("read", path)? {
+            crc = crc32c::crc32c_append(crc, &buffer[..len]);
+            offset += len as u64;
+        }
+        if receipts.contains(&name::receipt(index, crc)) {
+            return Ok(());
+        }
+        Err(Error::corrupted(path, format!("the crc in {receipt}"), format!("crc {crc:08x}")))
     }
 
     /// Removes received databases of an index below `index`: the member has applied that one, and so
@@ -99,16 +133,21 @@ impl Snapshots {
     /// [`Error::Io`].
     pub fn release_databases(&self, index: Index) -> Result<Vec<PathBuf>> {
         let is_old = |name: &str| name::parse_database(name).is_some_and(|at| at < index);
+        self.remove_receipts(|at| at < index)?;
         self.names(is_old)?.iter().map(|name| self.remove(name)).collect()
     }
 
-    /// Removes what an earlier process left unfinished: received databases (`tmp*`) and
-    /// defragmentations (`db.tmp*`). Only before anything of this process is under way. Returns which.
+    /// Removes what an earlier process left unfinished: received databases (`tmp*`), defragmentations
+    /// and receipts for nothing (`db.tmp*`). Only before anything of this process is under way. Returns
+    /// which.
     ///
     /// # Errors
     /// [`Error::Io`].
     pub fn clean(&self) -> Result<Vec<PathBuf>> {
-        let is_left = |name: &str| name.starts_with("tmp") || name.starts_with("db.tmp");
+        let is_left = |name: &str| match name::parse_receipt(name) {
+            Some((index, _)) => matches!(self.database(index), Err(Error::NoDatabase { .. })),
+            None => name.starts_with("tmp") || name.starts_with("db.tmp"),
+        };
         self.names(is_left)?.iter().map(|name| self.remove(name)).collect()
     }
 
@@ -133,6 +172,7 @@ impl DatabaseWriter {
     pub fn write(&mut self, piece: &[u8]) -> Result<()> {
         self.file.write_at(piece, self.bytes).context("write", &self.temporary)?;
         self.bytes += piece.len() as u64;
+        self.crc = crc32c::crc32c_append(self.crc, piece);
         if self.bytes >= self.synced + SYNC_BYTES {
             self.sync(|file| file.sync_data())?;
         }
@@ -164,6 +204,9 @@ impl DatabaseWriter {
         let dir = &self.snapshots.dir;
         let path = dir.join(name::database(self.index));
         if !disk.exists(&path).context("look for", &path)? {
+            let receipt = dir.join(name::receipt(self.index, self.crc));
+            disk.open(&receipt, OpenMode::Create).context("create", &receipt)?;
+            disk.sync_dir(dir).context("sync", dir)?;
             disk.rename(&self.temporary, &path).context("rename", &self.temporary)?;
             self.finished = true;
             disk.sync_dir(dir).context("sync", dir)?;

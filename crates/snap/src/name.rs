@@ -37,6 +37,18 @@ pub(crate) fn parse_database(name: &str) -> Option<Index> {
     hex16(name.strip_suffix(".snap.db")?).map(Index)
 }
 
+/// The name of an empty file that says what was received at an index, by its CRC-32C. etcd removes
+/// `db.tmp*` when it starts, so that none is there for what it has received itself.
+pub(crate) fn receipt(index: Index, crc: u32) -> String {
+    format!("db.tmp-{:016x}-{crc:08x}.crc", index.0)
+}
+
+/// The index and the CRC in the name of a receipt.
+pub(crate) fn parse_receipt(name: &str) -> Option<(Index, u32)> {
+    let (index, crc) = name.strip_prefix("db.tmp-")?.strip_suffix(".crc")?.split_once('-')?;
+    Some((Index(hex16(index)?), u32::from_str_radix(crc, 16).ok()?))
+}
+
 fn hex16(digits: &str) -> Option<u64> {
     let plain = digits.len() == 16 && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
     plain.then(|| u64::from_str_radix(digits, 16).ok())?

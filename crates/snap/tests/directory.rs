@@ -85,6 +85,14 @@ fn a_saved_snapshot_survives_a_crash_at_any_point() {
     }
 }
 
+/// The names, of which each received database has one more: its receipt.
+fn but_receipts(disk: &SimDisk) -> Vec<String> {
+    let (receipts, others): (Vec<_>, Vec<_>) =
+        names(disk).into_iter().partition(|name| name.starts_with("db.tmp-"));
+    assert_eq!(receipts.len(), others.iter().filter(|name| name.ends_with(".snap.db")).count());
+    others
+}
+
 #[test]
 fn a_received_database_survives_a_crash_at_any_point() {
     let mut rng = SeededRng::new(8);
@@ -106,7 +114,7 @@ fn a_received_database_survives_a_crash_at_any_point() {
             let mark = crash.mark();
             on(&after).clean().expect("clean");
             let found: Vec<PathBuf> =
-                names(&after).iter().map(|name| Path::new(DIR).join(name)).collect();
+                but_receipts(&after).iter().map(|name| Path::new(DIR).join(name)).collect();
             assert!(found.len() <= 1, "{found:?}");
             if let Some(path) = found.first() {
                 assert!(read(&after, path) == data, "behind operation {count}, image {number}");
@@ -161,7 +169,7 @@ fn a_database_that_is_not_finished_leaves_nothing() {
     third.write(b"three").expect("write");
     let received = third.finish().expect("finish");
     assert_eq!(read(&disk, &received.path), b"two", "the first to finish stays");
-    assert_eq!(names(&disk), ["0000000000000003.snap.db"]);
+    assert_eq!(but_receipts(&disk), ["0000000000000003.snap.db"]);
 }
 
 #[test]
@@ -190,7 +198,7 @@ fn old_files_go_and_new_ones_stay() {
     expected
         .extend(["db", "other", "0000000000000001-0000000000000000.snap.broken"].map(String::from));
     expected.sort();
-    assert_eq!(names(&disk), expected);
+    assert_eq!(but_receipts(&disk), expected);
 }
 
 /// The log thread and the commit thread both let go of old databases.
