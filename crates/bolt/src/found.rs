@@ -38,6 +38,12 @@ impl<'a> Found<'a> {
         Ok(Self { file, shown, meta, older })
     }
 
+    /// Whether the meta pages are as commits leave them: one transaction apart, or two where the first
+    /// commit to an [`Image`](crate::Image) has written over its newer one.
+    pub(crate) const fn has_both_metas(&self) -> bool {
+        matches!(self.meta.txid.0 - self.older.txid.0, 1 | 2)
+    }
+
     /// Shows pages, as far as they are below the high-water mark, in runs: the first id, the bytes.
     pub(crate) fn read(&self, pages: Range<u64>, mut look: impl FnMut(u64, &[u8])) -> Result<()> {
         let (page_size, end) =

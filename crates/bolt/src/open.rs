@@ -65,23 +65,28 @@ fn open_or_create(disk: &dyn Disk, path: &Path, options: &Options) -> Result<Arc
     let file = match disk.open(path, OpenMode::Write) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            // To those of a file that is gone, an empty one may look like a state before its own.
-            if let Checksums::At(checksums) = &options.checksums {
-                sums::remove(disk, checksums)?;
-            }
-            return create(disk, path, options);
+            return create_anew(disk, path, options);
         }
         Err(error) => return Err(Error::io(path, "open", error)),
     };
     lock(&*file, path, Lock::FlockExclusive)?;
     let unfinished = is_unfinished(&*file, options.page_size);
     if unfinished.map_err(|source| Error::io(path, "read", source))? {
-        return create(disk, path, options);
+        return create_anew(disk, path, options);
     }
     if options.sync == Sync::Required {
         settle(&*file).map_err(|source| Error::io(path, "sync", source))?;
     }
     Ok(file)
+}
+
+/// To the checksums of a file that is gone, an empty one may look like a state before their own.
+fn create_anew(disk: &dyn Disk, path: &Path, options: &Options) -> Result<Arc<dyn File>> {
+    if let Checksums::At(checksums) = &options.checksums {
+        sums::remove(disk, &succession::waiting(checksums))?;
+        sums::remove(disk, checksums)?;
+    }
+    create(disk, path, options)
 }
 
 /// Lets the meta pages be read from the disk and not from the system's memory of it.
@@ -121,7 +126,7 @@ fn read(
 /// The checksums at a path, made anew from the pages as far as they are not there.
 fn checksums(disk: &dyn Disk, path: &Path, found: &Found<'_>) -> Result<Sums> {
     let Found { meta, shown, .. } = found;
-    let (sums, bond) = Sums::open(disk, path, meta)?;
+    let (sums, bond) = Sums::open(disk, path, found)?;
     let page_size = u64::from(meta.page_size);
     let is_foreign = bond == Bond::Foreign;
     let missing = match bond {

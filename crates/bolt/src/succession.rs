@@ -71,7 +71,7 @@ pub(crate) fn settle(
 }
 
 fn look_at(disk: &dyn Disk, path: &Path, meta: &Meta) -> Result<Option<(Sums, Bond)>> {
-    let file = match disk.open(path, OpenMode::Read) {
+    let file = match disk.open(path, OpenMode::Write) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         opened => opened.map_err(|source| Error::io(path, "open", source))?,
     };

@@ -3,7 +3,8 @@
 //! ```text
 //! sector 0   "oxetcdcs"  version u32  page size u32  3 * (transaction u64, its meta's checksum u64)
 //! sector 1   the same
-//! sector n   127 checksums u32, of the pages from (n - 2) * 127 on; 0: not known
+//! sector n   125 checksums u32, of the pages from (n - 2) * 125 on; 0: not known
+//!            the transaction u64 that was durable when the sector was written
 //! ```
 //! Each sector ends with a CRC-32C of the rest of it and its number. Little endian, all of it.
 //!
@@ -33,9 +34,10 @@ use crate::page::{u32_at, u64_at};
 
 const SECTOR: usize = 512;
 const CRC_AT: usize = SECTOR - 4;
-const PER_SECTOR: usize = CRC_AT / 4;
+const STAMP_AT: usize = CRC_AT - 8;
+const PER_SECTOR: usize = STAMP_AT / 4;
 const MAGIC: &[u8; 8] = b"oxetcdcs";
-const VERSION: u32 = 2;
+const VERSION: u32 = 3;
 /// Copies of the head.
 const HEADS: usize = 2;
 /// A page of which nothing is known.
@@ -47,8 +49,8 @@ pub(crate) type Seal = (u64, u64);
 /// What the file beside a database says of the state that the database shows.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Bond {
-    /// It is right for it, but for pages of which it has lost the checksums. It is whole if it has
-    /// lost nothing, no copy of its head either.
+    /// It is right for it, but for pages of which it may have lost the checksums. It is whole if it
+    /// has lost nothing, no copy of its head either.
     Right { missing: Vec<Range<u64>>, is_whole: bool },
     /// The database has had a newer state, which is gone.
     Back(u64),
@@ -91,29 +93,35 @@ impl Sums {
     }
 
     /// Reads the file beside a database; makes it if there is none, and room for one.
-    pub(crate) fn open(disk: &dyn Disk, path: &Path, meta: &Meta) -> Result<(Self, Bond)> {
+    pub(crate) fn open(disk: &dyn Disk, path: &Path, found: &Found<'_>) -> Result<(Self, Bond)> {
         let exists = disk.exists(path).map_err(|source| Error::io(path, "look for", source))?;
-        match Self::open_file(disk, path, meta, !exists) {
+        match Self::open_file(disk, path, found, !exists) {
             Err(error) if !exists && error.is_for_want_of_room() => {
                 let _ = remove(disk, path);
-                Ok((Self::new(meta.page_size as usize), Bond::Foreign))
+                Ok((Self::new(found.meta.page_size as usize), Bond::Foreign))
             }
             opened => opened,
         }
     }
 
-    fn open_file(disk: &dyn Disk, path: &Path, meta: &Meta, is_new: bool) -> Result<(Self, Bond)> {
+    fn open_file(
+        disk: &dyn Disk,
+        path: &Path,
+        found: &Found<'_>,
+        is_new: bool,
+    ) -> Result<(Self, Bond)> {
         let failed = |action| move |source| Error::io(path, action, source);
         let file = disk.open(path, OpenMode::Create).map_err(failed("open"))?;
-        // What an earlier process could not write counts as written for the system.
-        file.sync_data().map_err(failed("sync"))?;
-        let len = file.len().map_err(failed("read the size of"))?;
-        file.forget_cached(0, len);
-        let (sums, bond) = Self::read(&*file, path, meta)?;
+        let (sums, bond) = Self::read(&*file, path, &found.meta)?;
+        let [_, (base, _), _] = sums.side().states;
+        // Another program's file may be at a lower transaction, but has both of its meta pages.
+        if bond == Bond::Foreign && found.meta.txid.0 < base && !found.has_both_metas() {
+            return Ok((sums, Bond::Back(base)));
+        }
         if is_new {
             sync_name(disk, path)?;
         }
-        if bond == Bond::Foreign && len > 0 {
+        if bond == Bond::Foreign && file.len().map_err(failed("read the size of"))? > 0 {
             // A power loss must not leave a new head before old checksums.
             file.set_len(0).and_then(|()| file.sync_all()).map_err(failed("empty"))?;
         }
@@ -125,9 +133,17 @@ impl Sums {
     pub(crate) fn read(file: &dyn File, path: &Path, meta: &Meta) -> Result<(Self, Bond)> {
         let sectors = (meta.high_water as usize).div_ceil(PER_SECTOR) + HEADS;
         let mut bytes = vec![0; sectors * SECTOR];
-        let len = file.read_at(&mut bytes, 0).map_err(|source| Error::io(path, "read", source))?;
+        // What an earlier process could not write counts as written for the system.
+        file.sync_data().map_err(|source| Error::io(path, "sync", source))?;
+        let len = file.len().map_err(|source| Error::io(path, "read the size of", source))?;
+        file.forget_cached(0, len);
+        file.read_at(&mut bytes, 0).map_err(|source| Error::io(path, "read", source))?;
         let mut sums = Self::new(meta.page_size as usize);
-        let bond = sums.take_in(&bytes, meta);
+        let sectors = bytes.chunks_exact_mut(SECTOR).enumerate();
+        let mended: Vec<usize> =
+            sectors.filter_map(|(number, sector)| mend(number, sector).then_some(number)).collect();
+        sums.side().stale.extend(mended.iter().filter_map(|number| number.checked_sub(HEADS)));
+        let bond = sums.take_in(&bytes, meta, mended.is_empty());
         sums.were_lost = match &bond {
             Bond::Right { missing, .. } => !missing.is_empty(),
             _ => len > 0 && !(0..HEADS).any(|head| is_whole(head, &bytes[head * SECTOR..])),
@@ -135,7 +151,7 @@ impl Sums {
         Ok((sums, bond))
     }
 
-    fn take_in(&self, bytes: &[u8], meta: &Meta) -> Bond {
+    fn take_in(&self, bytes: &[u8], meta: &Meta, is_as_read: bool) -> Bond {
         let mut sectors = bytes.chunks_exact(SECTOR).enumerate();
         let heads = sectors.by_ref().take(HEADS);
         let heads: Vec<[Seal; 3]> = heads
@@ -144,6 +160,7 @@ impl Sums {
             .collect();
         let newest = heads.iter().max_by_key(|[_, base, next]| (base.0, next.0));
         let Some(states @ [before, base, next]) = newest.copied() else { return Bond::Foreign };
+        self.side().states = states;
         let found = meta.seal();
         if found != base && found != next {
             return if found == before { Bond::Back(base.0) } else { Bond::Foreign };
@@ -151,8 +168,12 @@ impl Sums {
         let (mut known, mut missing) = (self.known_mut(), Vec::new());
         for (number, sector) in sectors {
             let is_whole = is_whole(number, sector);
-            let sum = |at| if is_whole { u32_at(sector, at) } else { UNKNOWN };
-            known.extend((0..CRC_AT).step_by(4).map(sum));
+            // A power cut may keep a sector and lose its head: it knows pages that were used anew.
+            if is_whole && u64_at(sector, STAMP_AT) > found.0 {
+                return Bond::Back(u64_at(sector, STAMP_AT));
+            }
+            // Of one that a failed write has torn, both halves are right for the pages of this state.
+            known.extend((0..STAMP_AT).step_by(4).map(|at| u32_at(sector, at)));
             if !is_whole {
                 let first = (number - HEADS) * PER_SECTOR;
                 missing.push(first as u64..(first + PER_SECTOR) as u64);
@@ -160,9 +181,8 @@ impl Sums {
         }
         // A commit that was cut short may have written what is behind, or not.
         known.truncate(meta.high_water as usize);
-        let is_whole = missing.is_empty() && heads.len() == HEADS && heads[0] == heads[1];
-        drop(known);
-        self.side().states = states;
+        let is_whole =
+            is_as_read && missing.is_empty() && heads.len() == HEADS && heads[0] == heads[1];
         Bond::Right { missing, is_whole }
     }
 
@@ -231,9 +251,12 @@ impl Sums {
         write()
     }
 
-    /// Takes pages for what they are.
+    /// Takes pages of which nothing is known for what they are.
     pub(crate) fn believe(&self, first: u64, bytes: &[u8]) {
-        let sums: Vec<u32> = bytes.chunks(self.page_size).map(checksum).collect();
+        let known = |id: usize| self.known().get(id).copied().filter(|sum| *sum != UNKNOWN);
+        let pages = (first as usize..).zip(bytes.chunks(self.page_size));
+        let sums: Vec<u32> =
+            pages.map(|(id, page)| known(id).unwrap_or_else(|| checksum(page))).collect();
         self.learn(first, &sums);
     }
 
@@ -259,7 +282,7 @@ impl Sums {
         };
         side.states = [before, base, next];
         let known = self.known();
-        let written = write_sectors(&**file, &side.stale, &known)
+        let written = write_sectors(&**file, &side.stale, &known, base.0)
             .and_then(|()| file.write_at(&heads(self.page_size, side.states), 0))
             .and_then(|()| file.sync_data());
         drop(known);
@@ -270,7 +293,9 @@ impl Sums {
 
     /// Makes a file for what is known of a database, which nobody writes meanwhile.
     pub(crate) fn attach(&self, disk: &dyn Disk, path: &Path, found: &Found<'_>) -> Result<()> {
-        let file = disk.open(path, OpenMode::Truncate);
+        // No sector of an earlier one may show through.
+        remove(disk, path)?;
+        let file = disk.open(path, OpenMode::CreateNew);
         let file = file.map_err(|source| Error::io(path, "create", source))?;
         let stale = (0..self.known().len().div_ceil(PER_SECTOR)).collect();
         let file = Some((file, path.to_path_buf()));
@@ -338,6 +363,22 @@ fn is_whole(number: usize, sector: &[u8]) -> bool {
     u32_at(sector, CRC_AT) == seal(number, sector)
 }
 
+/// Puts a sector right in which one bit is flipped, and says so. No two whole sectors differ in fewer than
+/// six bits (Koopman, 32-bit cyclic redundancy codes for Internet applications).
+fn mend(number: usize, sector: &mut [u8]) -> bool {
+    if is_whole(number, sector) || sector.iter().all(|byte| *byte == 0) {
+        return false;
+    }
+    for bit in 0..8 * SECTOR {
+        sector[bit / 8] ^= 1 << (bit % 8);
+        if is_whole(number, sector) {
+            return true;
+        }
+        sector[bit / 8] ^= 1 << (bit % 8);
+    }
+    false
+}
+
 fn finish(number: usize, sector: &mut [u8]) {
     let crc = seal(number, sector);
     sector[CRC_AT..].copy_from_slice(&crc.to_le_bytes());
@@ -367,7 +408,12 @@ fn heads(page_size: usize, states: [Seal; 3]) -> [u8; HEADS * SECTOR] {
 }
 
 /// Writes groups of checksums, each to its sector behind the heads, neighbours with one call.
-fn write_sectors(file: &dyn File, groups: &BTreeSet<usize>, known: &[u32]) -> io::Result<()> {
+fn write_sectors(
+    file: &dyn File,
+    groups: &BTreeSet<usize>,
+    known: &[u32],
+    durable: u64,
+) -> io::Result<()> {
     let groups: Vec<usize> = groups.iter().copied().collect();
     for row in groups.chunk_by(|one, next| one + 1 == *next) {
         let mut bytes = vec![0; row.len() * SECTOR];
@@ -376,6 +422,7 @@ fn write_sectors(file: &dyn File, groups: &BTreeSet<usize>, known: &[u32]) -> io
             for (sum, place) in sums.zip(sector.chunks_exact_mut(4)) {
                 place.copy_from_slice(&sum.to_le_bytes());
             }
+            sector[STAMP_AT..CRC_AT].copy_from_slice(&durable.to_le_bytes());
             finish(group + HEADS, sector);
         }
         file.write_at(&bytes, ((row[0] + HEADS) * SECTOR) as u64)?;

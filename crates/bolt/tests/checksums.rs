@@ -211,12 +211,36 @@ fn is_noticed(disk: &SimDisk, at: u64) -> bool {
     matches!(read, Err(Error::Corrupted { .. }))
 }
 
+/// The last byte of a page in use: only its checksum tells when that changes.
+fn byte_in_use(disk: &SimDisk) -> u64 {
+    (3..100).map(|page| page * PAGE - 1).find(|at| is_noticed(disk, *at)).unwrap()
+}
+
+#[test]
+fn a_flipped_bit_in_each_sector_of_the_checksums_loses_nothing() {
+    let (disk, model) = filled(6);
+    let (at, sums) = (byte_in_use(&disk), disk.content(Path::new(SUMS)).unwrap());
+    for byte in [20, 512 + 40, 1024 + at / PAGE * 4] {
+        disk.damage(Path::new(SUMS), byte, &[sums[byte as usize] ^ 4]);
+    }
+    assert!(is_noticed(&disk, at));
+    assert_eq!(read_all(open(&disk).unwrap().view()).unwrap(), model);
+}
+
+#[test]
+fn a_torn_sector_of_the_checksums_still_guards_its_pages() {
+    let (disk, model) = filled(6);
+    let (at, earlier) = (byte_in_use(&disk), disk.earlier(Path::new(SUMS), 2));
+    disk.damage(Path::new(SUMS), 1024 + 500, &earlier.last().unwrap()[500..]);
+    assert!(is_noticed(&disk, at));
+    assert_eq!(read_all(open(&disk).unwrap().view()).unwrap(), model);
+}
+
 /// Without the head of the checksums nothing would guard the pages.
 #[test]
 fn either_copy_of_the_head_is_enough() {
     let (disk, _) = filled(6);
-    let len = disk.content(Path::new(PATH)).unwrap().len() as u64;
-    let at = (2 * PAGE..len).step_by(100).find(|at| is_noticed(&disk, *at)).unwrap();
+    let at = byte_in_use(&disk);
     let lose = |disk: &SimDisk, copy: u64| disk.damage(Path::new(SUMS), copy * 512, &[0; 512]);
     for copy in [0, 1_u64] {
         let disk = disk.killed(disk.operations());
@@ -236,5 +260,37 @@ fn checksums_that_are_lost_are_told_once() {
         sectors.for_each(|sector| disk.damage(Path::new(SUMS), sector * 512, &[0; 512]));
         let told = [(); 2].map(|()| open(&disk).unwrap().view().had_lost_checksums());
         assert_eq!(told, [is_lost, false]);
+    }
+}
+
+#[test]
+fn a_stale_meta_page_beside_a_damaged_one_is_not_taken_for_another_programs_work() {
+    let (disk, _) = filled(8);
+    let stale = disk.earlier(Path::new(PATH), 0);
+    disk.damage(Path::new(PATH), 0, &stale[stale.len() - 2]);
+    disk.damage(Path::new(PATH), PAGE, &[0xff; 512]);
+    assert!(matches!(open(&disk), Err(Error::Corrupted { .. })));
+}
+
+/// A commit that was cut short has written over the state that the older meta page shows.
+#[test]
+fn pages_that_were_used_anew_are_not_taken_for_those_of_the_state_before() {
+    let (disk, mut rng) = (new_disk(), SeededRng::new(9));
+    let mut writer = open(&disk).unwrap();
+    writer.create_bucket(b"key").unwrap();
+    for _ in 0..6 {
+        let next = writer.view().txid().0 + 1;
+        writer.put(b"key", "txid".into(), vec![next as u8; 500].into()).unwrap();
+        writer.commit().unwrap();
+        disk.mark(next);
+    }
+    for crash in disk.crashes() {
+        let Some(newest @ 3..) = crash.mark() else { continue };
+        for image in [crash.everything(), crash.sampled(&mut rng), crash.sampled(&mut rng)] {
+            image.damage(Path::new(PATH), newest % 2 * PAGE, &[0xff; 512]);
+            let Ok(writer) = open(&image) else { continue };
+            let Ok(value) = writer.view().get(b"key", b"txid") else { continue };
+            assert_eq!(u64::from(value.unwrap()[0]), writer.view().txid().0);
+        }
     }
 }

@@ -33,7 +33,7 @@ pub(crate) async fn open(world: &World, options: &Options) -> Result<(Backend, C
             Err(backend::Error::Locked { .. }) => {}
             Ok(opened) if opened.0.last_committed().had_lost_checksums() => {
                 tracing::warn!(path = %options.paths.checksums().display(),
-                    "checksums were damaged; their pages of the database are taken as they are");
+                    "checksums were damaged; pages that have lost theirs are taken as they are");
                 return Ok(opened);
             }
             opened => return Ok(opened?),

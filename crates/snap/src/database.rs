@@ -133,8 +133,10 @@ impl Snapshots {
     /// [`Error::Io`].
     pub fn release_databases(&self, index: Index) -> Result<Vec<PathBuf>> {
         let is_old = |name: &str| name::parse_database(name).is_some_and(|at| at < index);
+        let removed =
+            self.names(is_old)?.iter().map(|name| self.remove(name)).collect::<Result<_>>()?;
         self.remove_receipts(|at| at < index)?;
-        self.names(is_old)?.iter().map(|name| self.remove(name)).collect()
+        Ok(removed)
     }
 
     /// Removes what an earlier process left unfinished: received databases (`tmp*`), defragmentations
@@ -203,10 +205,15 @@ impl DatabaseWriter {
         let disk = Arc::clone(&self.snapshots.disk);
         let dir = &self.snapshots.dir;
         let path = dir.join(name::database(self.index));
-        if !disk.exists(&path).context("look for", &path)? {
+        let is_there = || disk.exists(&path).context("look for", &path);
+        let is_first = !is_there()?;
+        if is_first {
             let receipt = dir.join(name::receipt(self.index, self.crc));
             disk.open(&receipt, OpenMode::Create).context("create", &receipt)?;
             disk.sync_dir(dir).context("sync", dir)?;
+        }
+        // Another one may have come during that sync.
+        if is_first && !is_there()? {
             disk.rename(&self.temporary, &path).context("rename", &self.temporary)?;
             self.finished = true;
             disk.sync_dir(dir).context("sync", dir)?;
