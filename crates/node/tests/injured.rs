@@ -20,21 +20,27 @@ use support::{Folder, get, get_here, options, put, soon, until};
 /// Bytes that stand in the files of whoever stored them, and nowhere else.
 const MARKED: &str = "a value that is easily found in a file";
 
-/// The last place in a file where the marked value stands.
-fn find(file: &Path) -> u64 {
+/// The places in a file where the marked value stands. Of a database's, any may be in a free page.
+fn places(file: &Path) -> Vec<u64> {
     let mut bytes = std::fs::read(file).unwrap();
     // The rest is room to grow.
     bytes.truncate(256 << 10);
-    let marked = MARKED.as_bytes();
-    bytes.windows(marked.len()).rposition(|window| window == marked).unwrap() as u64
+    let windows = (0..).zip(bytes.windows(MARKED.len()));
+    windows.filter(|(_, window)| *window == MARKED.as_bytes()).map(|(at, _)| at).collect()
 }
 
-/// Flips a bit there.
-fn flip(file: &Path) -> u64 {
-    let at = find(file) + 3;
+/// The last of them.
+fn find(file: &Path) -> u64 {
+    places(file).pop().unwrap()
+}
+
+/// Flips a bit in each of them; where.
+fn flip(file: &Path) -> Vec<u64> {
+    let flipped: Vec<u64> = places(file).iter().map(|place| place + 3).collect();
+    assert!(!flipped.is_empty(), "{} has the value", file.display());
     let open = std::fs::OpenOptions::new().write(true).open(file).unwrap();
-    open.write_all_at(&[MARKED.as_bytes()[3] ^ 4], at).unwrap();
-    at
+    flipped.iter().for_each(|at| open.write_all_at(&[MARKED.as_bytes()[3] ^ 4], *at).unwrap());
+    flipped
 }
 
 fn segments(cluster: &Cluster, number: usize) -> Vec<PathBuf> {
@@ -108,7 +114,7 @@ async fn a_damaged_log_is_begun_anew_behind_another_members_state() {
     let (mut cluster, injured) = cluster_with_value("injured-log", 3).await;
     cluster.stop(injured);
     let segment = segments(&cluster, injured).pop().unwrap();
-    let at = flip(&segment);
+    let at = flip(&segment)[0];
     let open = std::fs::OpenOptions::new().write(true).open(&segment).unwrap();
     // Hard states are lost with it, which nobody else has.
     open.write_all_at(&[7; 200], at).unwrap();
@@ -170,13 +176,10 @@ async fn a_member_that_is_alone_says_what_is_damaged_where() {
     cluster.stop(1);
     let database = cluster.options[0].paths.database();
     let whole = std::fs::read(&database).unwrap();
-    let at = flip(&database);
+    let flipped = flip(&database);
     let refused = cluster.start(1).err().unwrap().to_string();
-    let page = at / 4096 * 4096;
-    assert!(
-        refused.starts_with(&format!("{} is corrupted at offset {page}:", database.display())),
-        "{refused}"
-    );
+    let says = |page| format!("{} is corrupted at offset {page}:", database.display());
+    assert!(flipped.iter().any(|at| refused.starts_with(&says(at / 4096 * 4096))), "{refused}");
     std::fs::write(&database, whole).unwrap();
     cluster.start(1).unwrap();
     cluster.stop(1);
