@@ -76,7 +76,8 @@ fn restart_at(sim: &mut Sim, number: usize, to: Version) {
 /// version again. Whether that was it.
 pub(crate) fn was_hasty(sim: &mut Sim, number: usize, reason: &str) -> bool {
     let machine = &mut sim.machines[number];
-    let index = machine.running().map(|running| running.node().view().index);
+    // The entries that end it may be applied in one go with those of the downgrade.
+    let index = machine.running().map(|_| machine.opened_at);
     let comes_later = index.is_some() && index < sim.downgrade_known;
     let is_it = reason.contains("invalid downgrade")
         || comes_later && reason.contains("held at") && reason.contains("--max-cluster-version");

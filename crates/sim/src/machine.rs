@@ -47,6 +47,8 @@ pub struct Machine {
     pub(crate) id: Option<MemberId>,
     /// Its files have been opened once.
     pub(crate) has_run: bool,
+    /// What its database had applied when they were last opened.
+    pub(crate) opened_at: Index,
     /// It has applied more than its cluster was founded with.
     pub(crate) has_begun: bool,
     /// The number of the process, or of the last one.
@@ -88,6 +90,7 @@ impl Machine {
             standing: Standing::Member,
             id: None,
             has_run: false,
+            opened_at: Index(0),
             has_begun: false,
             process: 0,
             stage: Stage::Down,

@@ -384,6 +384,7 @@ impl Sim {
         };
         let node = by_hand.node();
         (machine.id, machine.has_run) = (Some(node.ids().1), true);
+        machine.opened_at = node.view().index;
         self.kernel.note(
             &machine.name(),
             format_args!(
