@@ -13,7 +13,7 @@ use crate::plan::Plan;
 use crate::run::run;
 use crate::trace::Lines;
 
-/// After so many seeds come the images of a life.
+/// Before so many seeds come the images of a life of each story, which take less than one of them.
 const SEEDS_PER_LIFE: u64 = 8;
 /// Images by chance of each moment.
 const BY_CHANCE: u64 = 2;
@@ -61,16 +61,17 @@ pub fn hunt(name: &'static str, first: u64, most: Duration, jobs: usize) -> Hunt
     Hunt { name, found, took: start.elapsed(), tries }
 }
 
-/// One seed, or some images of a life.
+/// One seed, or some images of each story.
 fn attempt(number: u64) -> Option<(String, String)> {
     let (round, rest) = (number / (SEEDS_PER_LIFE + 1), number % (SEEDS_PER_LIFE + 1));
-    if rest == SEEDS_PER_LIFE {
-        let story = Story::ALL[round as usize % Story::ALL.len()];
-        let looked = catch_unwind(AssertUnwindSafe(|| look(story, round)));
-        let wrong = looked.unwrap_or_else(|_| Some("a panic".to_owned()))?;
-        return Some((format!("images of {story:?} {round}"), wrong));
+    if rest == 0 {
+        return Story::ALL.into_iter().find_map(|story| {
+            let looked = catch_unwind(AssertUnwindSafe(|| look(story, round)));
+            let wrong = looked.unwrap_or_else(|_| Some("a panic".to_owned()))?;
+            Some((format!("images of {story:?} {round}"), wrong))
+        });
     }
-    let seed = round * SEEDS_PER_LIFE + rest;
+    let seed = round * SEEDS_PER_LIFE + rest - 1;
     let outcome = run(&Plan::of(seed), Lines::Last(0));
     let wrong = outcome.wrong.into_iter().next()?;
     Some((format!("seed {seed}"), wrong))
