@@ -33,7 +33,10 @@ pub enum Task {
     /// Take the outcome of a [`PrepareJob`].
     Prepared(Box<wal::Result<Prepared>>),
     /// Remove files beyond the number that is kept.
-    Purge,
+    Purge {
+        /// How far the member has applied: a received database behind that may wait to be installed.
+        applied: Index,
+    },
     /// Look for damage.
     Check,
     /// Let go of a damaged segment, if nobody needs it.
@@ -190,7 +193,7 @@ impl Log {
                 }
                 Task::Check => round.done.push(Done::Check(self.wal.check_jobs())),
                 Task::Damaged(segment, error) => damaged.push((segment, error)),
-                Task::Purge => round.done.push(Done::Purged(self.purge()?)),
+                Task::Purge { applied } => round.done.push(Done::Purged(self.purge(applied)?)),
                 Task::Read { low, high, bytes_max } => {
                     self.flush(sync, &mut pending, &mut round)?;
                     env::mark!("raft: entries are read from the log");
@@ -284,7 +287,7 @@ impl Log {
         true
     }
 
-    fn purge(&self) -> Result<Vec<PathBuf>, Error> {
+    fn purge(&self, applied: Index) -> Result<Vec<PathBuf>, Error> {
         let mut removed = Vec::new();
         if let Some(keep) = self.keep.wals {
             removed.extend(wal::purge(&*self.disk, self.wal.dir(), keep)?);
@@ -293,7 +296,7 @@ impl Log {
             // Nobody can start from a document behind the newest record. Before the first record it is not
             // known which of those found at the start has one.
             removed.extend(self.snapshots.purge(Purge::Snapshots(self.recorded), keep)?);
-            removed.extend(self.snapshots.purge(Purge::Databases, keep)?);
+            removed.extend(self.snapshots.purge(Purge::Databases(applied), keep)?);
         }
         Ok(removed)
     }
@@ -397,16 +400,37 @@ mod tests {
         assert_eq!(records.last().map(|record| record.index), Some(12));
     }
 
+    /// How many files a purge removes.
+    fn purged(log: &mut Log, applied: Index) -> usize {
+        match log.run(&mut vec![Task::Purge { applied }]).unwrap().done.pop() {
+            Some(Done::Purged(files)) => files.len(),
+            _ => panic!("nothing is told of the purge"),
+        }
+    }
+
+    #[test]
+    fn a_database_that_waits_to_be_installed_is_not_purged() {
+        let dir = std::env::temp_dir().join(format!("oxetcd-node-waits-{}", std::process::id()));
+        let _ = std::fs::remove_dir_all(&dir);
+        let (mut log, snapshots) = new_log(&dir);
+        log.keep.snapshots = Some(1);
+        let all = [4, 5, 10, 12].map(Index);
+        for index in all {
+            snapshots.receive(index).unwrap().finish().unwrap();
+        }
+        log.run(&mut vec![received(10), received(12)]).unwrap();
+        purged(&mut log, Index(9));
+        assert_eq!(all.map(|index| snapshots.database(index).is_ok()), [false, true, true, true]);
+        std::fs::remove_dir_all(&dir).unwrap();
+    }
+
     #[test]
     fn a_snapshot_is_kept_until_the_next_is_noted() {
         let dir = std::env::temp_dir().join(format!("oxetcd-node-kept-{}", std::process::id()));
         let _ = std::fs::remove_dir_all(&dir);
         let (mut log, snapshots) = new_log(&dir);
         log.keep.snapshots = Some(1);
-        let purge = |log: &mut Log| match log.run(&mut vec![Task::Purge]).unwrap().done.pop() {
-            Some(Done::Purged(files)) => files.len(),
-            _ => panic!("nothing is told of the purge"),
-        };
+        let purge = |log: &mut Log| purged(log, Index(0));
         snapshots.save(&snapshot_at(10)).unwrap();
         log.run(&mut vec![Task::Snapshot(snapshot_at(10))]).unwrap();
         snapshots.save(&snapshot_at(12)).unwrap();

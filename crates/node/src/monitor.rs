@@ -196,7 +196,7 @@ async fn compact(node: Node, retention: crate::compactor::Retention) {
 
 async fn purge(node: Node) {
     loop {
-        node.0.log.complete(log::Task::Purge);
+        node.0.log.complete(log::Task::Purge { applied: node.view().index });
         node.sleep(PURGE_INTERVAL).await;
     }
 }

@@ -7,7 +7,7 @@
 //! received. One without a receipt is etcd's, and is taken as it is.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use env::{File, Monotonic, OpenMode};
@@ -103,7 +103,7 @@ impl Snapshots {
     }
 
     fn receipts(&self, of: impl Fn(Index) -> bool) -> Result<Vec<String>> {
-        self.names(|name| name::parse_receipt(name).is_some_and(|(at, _)| of(at)))
+        self.names(|name| name::parse_receipt(name).is_some_and(&of))
     }
 
     fn remove_receipts(&self, of: impl Fn(Index) -> bool) -> Result<()> {
@@ -147,7 +147,7 @@ impl Snapshots {
     /// [`Error::Io`].
     pub fn clean(&self) -> Result<Vec<PathBuf>> {
         let is_left = |name: &str| match name::parse_receipt(name) {
-            Some((index, _)) => matches!(self.database(index), Err(Error::NoDatabase { .. })),
+            Some(index) => matches!(self.database(index), Err(Error::NoDatabase { .. })),
             None => name.starts_with("tmp") || name.starts_with("db.tmp"),
         };
         self.names(is_left)?.iter().map(|name| self.remove(name)).collect()
@@ -205,19 +205,16 @@ impl DatabaseWriter {
         let disk = Arc::clone(&self.snapshots.disk);
         let dir = &self.snapshots.dir;
         let path = dir.join(name::database(self.index));
-        let is_there = || disk.exists(&path).context("look for", &path);
-        let is_first = !is_there()?;
-        if is_first {
+        let _naming = self.snapshots.naming.lock().unwrap_or_else(PoisonError::into_inner);
+        if !disk.exists(&path).context("look for", &path)? {
             let receipt = dir.join(name::receipt(self.index, self.crc));
             disk.open(&receipt, OpenMode::Create).context("create", &receipt)?;
             disk.sync_dir(dir).context("sync", dir)?;
-        }
-        // Another one may have come during that sync.
-        if is_first && !is_there()? {
             disk.rename(&self.temporary, &path).context("rename", &self.temporary)?;
             self.finished = true;
-            disk.sync_dir(dir).context("sync", dir)?;
         }
+        // Who named the one that is there may have failed to sync that.
+        disk.sync_dir(dir).context("sync", dir)?;
         let total = self.snapshots.clock.now().since(self.started);
         Ok(Received { path, bytes: self.bytes, sync: self.sync, total })
     }

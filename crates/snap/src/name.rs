@@ -43,10 +43,10 @@ pub(crate) fn receipt(index: Index, crc: u32) -> String {
     format!("db.tmp-{:016x}-{crc:08x}.crc", index.0)
 }
 
-/// The index and the CRC in the name of a receipt.
-pub(crate) fn parse_receipt(name: &str) -> Option<(Index, u32)> {
-    let (index, crc) = name.strip_prefix("db.tmp-")?.strip_suffix(".crc")?.split_once('-')?;
-    Some((Index(hex16(index)?), u32::from_str_radix(crc, 16).ok()?))
+/// The index in the name of a receipt.
+pub(crate) fn parse_receipt(name: &str) -> Option<Index> {
+    let (index, _) = name.strip_prefix("db.tmp-")?.strip_suffix(".crc")?.split_once('-')?;
+    hex16(index).map(Index)
 }
 
 fn hex16(digits: &str) -> Option<u64> {

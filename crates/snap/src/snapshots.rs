@@ -4,7 +4,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,7 +15,7 @@ use types::{Index, Term};
 
 use crate::error::{Context, Error, Result};
 use crate::file;
-use crate::name::SnapName;
+use crate::name::{SnapName, parse_database};
 
 /// A snapshot directory. Cheap to clone; holds no files open.
 #[derive(Clone)]
@@ -23,6 +23,8 @@ pub struct Snapshots {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) dir: PathBuf,
+    /// Held by who gives a received database its name: none takes the place of one that is in use.
+    pub(crate) naming: Arc<Mutex<()>>,
 }
 
 /// What saving did, for metrics.
@@ -63,15 +65,15 @@ pub struct Broken {
 pub enum Purge {
     /// `.snap`, up to this index.
     Snapshots(Index),
-    /// `.snap.db`.
-    Databases,
+    /// `.snap.db`, up to this index.
+    Databases(Index),
 }
 
 impl Snapshots {
     /// The snapshots in a directory, which must exist when it is used.
     #[must_use]
     pub fn new(disk: Arc<dyn Disk>, clock: Arc<dyn Clock>, dir: &Path) -> Self {
-        Self { disk, clock, dir: dir.to_path_buf() }
+        Self { disk, clock, dir: dir.to_path_buf(), naming: Arc::default() }
     }
 
     /// Writes a snapshot and makes it durable under its name. The log's snapshot record comes after.
@@ -138,7 +140,7 @@ impl Snapshots {
     pub fn purge(&self, what: Purge, keep_max: usize) -> Result<Vec<PathBuf>> {
         let names = self.names(|name| match what {
             Purge::Snapshots(last) => SnapName::parse(name).is_some_and(|name| name.index <= last),
-            Purge::Databases => name.ends_with(".snap.db"),
+            Purge::Databases(last) => parse_database(name).is_some_and(|index| index <= last),
         })?;
         let excess = names.len().saturating_sub(keep_max);
         names[..excess].iter().map(|name| self.remove(name)).collect()

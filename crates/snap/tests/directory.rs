@@ -173,6 +173,17 @@ fn a_database_that_is_not_finished_leaves_nothing() {
 }
 
 #[test]
+fn a_database_that_comes_again_is_durable_though_the_first_ones_name_was_not() {
+    let disk = disk();
+    let first = disk.open(&Path::new(DIR).join("0000000000000003.snap.db"), OpenMode::Create);
+    first.expect("create").sync_data().expect("sync");
+    let is_durable = || on(&disk.crash(disk.operations()).nothing()).database(Index(3)).is_ok();
+    assert!(!is_durable());
+    on(&disk).receive(Index(3)).expect("begin").finish().expect("finish");
+    assert!(is_durable());
+}
+
+#[test]
 fn old_files_go_and_new_ones_stay() {
     let disk = disk();
     let snapshots = on(&disk);
@@ -188,7 +199,7 @@ fn old_files_go_and_new_ones_stay() {
     assert_eq!(snapshots.clean().expect("clean").len(), 2);
     let purge = |up_to| snapshots.purge(Purge::Snapshots(Index(up_to)), 5).expect("purge").len();
     assert_eq!([purge(5), purge(7), purge(7)], [0, 2, 0]);
-    assert_eq!(snapshots.purge(Purge::Databases, 6).expect("purge").len(), 1);
+    assert_eq!(snapshots.purge(Purge::Databases(Index(7)), 6).expect("purge").len(), 1);
     assert_eq!(snapshots.release_databases(Index(5)).expect("release").len(), 3);
     assert!(matches!(snapshots.database(Index(4)), Err(Error::NoDatabase { index: Index(4) })));
     assert!(snapshots.database(Index(5)).is_ok());
