@@ -38,7 +38,9 @@ impl Node {
             // Whoever asked may be gone.
             let _ = sender.send(done);
         }));
-        receiver.await.map_err(|_| Known::Stopped)?
+        receiver.await.map_err(|_| Known::Stopped)??;
+        // Status and quota go by the applying side, which hears of the new file before this is given.
+        self.ticket().await.map(drop)
     }
 
     async fn rewrite(&self) -> Result<(), Status> {

@@ -136,6 +136,26 @@ async fn a_compaction_and_a_defragmentation_keep_what_is_newest() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn who_waited_for_a_defragmentation_sees_the_smaller_size() {
+    const LARGE: u64 = 200_000;
+    let folder = Folder::new("defragmented");
+    let member = start(&folder.0);
+    let node = member.node();
+    for _ in 0..50 {
+        put(&member, "k", &"v".repeat(LARGE as usize)).await;
+        let revision = put(&member, "k", "small").await;
+        let compaction = Some(CompactionRequest { revision, physical: true });
+        let request = InternalRaftRequest { compaction, ..InternalRaftRequest::default() };
+        node.propose(Identity::default(), request).await.unwrap();
+        node.compacted(revision).await.unwrap();
+        assert!(node.sizes().size() > LARGE);
+        node.defragment().await.unwrap();
+        assert!(node.sizes().size() < LARGE);
+    }
+    support::stop(member);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn defragmentations_at_once_wait_for_each_other() {
     let folder = Folder::new("defragmentations");
     let member = start(&folder.0);
