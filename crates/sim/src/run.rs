@@ -14,7 +14,7 @@ use node::Node;
 use proto::etcdserverpb::RangeRequest;
 use proto::mvccpb::Event;
 
-use crate::clients::{self, Tally, Writer};
+use crate::clients::{self, Probe, Tally, Writer};
 use crate::faults::{Strike, Struck};
 use crate::leftovers;
 use crate::machine::Machine;
@@ -172,10 +172,11 @@ fn live(sim: &mut Sim, record: &Arc<Record>, plan: &Plan, strikes: &[Strike]) ->
     within(sim, DISKS_MAX, "a quorum's disks are done", |sim| quorum_is_done(sim))?;
     let all_are_done = |sim: &mut Sim| !members(sim).any(|machine| is_busy(sim, machine));
     if plan.flags.has_small_quota() {
+        commit_soon(sim, record, Probe::Delete, commit_max(plan), all_run)?;
         // A single member without room keeps all from writing, and room is made by its disk.
         within(sim, DISKS_MAX, "all disks are done", all_are_done)?;
     }
-    commit_soon(sim, record, commit_max(plan), all_run)?;
+    commit_soon(sim, record, Probe::Put, commit_max(plan), all_run)?;
     within(sim, DISKS_MAX, "all disks are done", all_are_done)?;
     record.end();
     let idle = Arc::clone(record);
@@ -208,8 +209,12 @@ fn majority_serves(sim: &mut Sim, record: &Arc<Record>, plan: &Plan) -> Option<(
     within(sim, START_MAX, "a majority runs", run)?;
     let are_done = |sim: &mut Sim| !healed.iter().any(|one| is_busy(sim, &sim.machines[*one]));
     within(sim, DISKS_MAX, "a majority's disks are done", are_done)?;
-    let room = if plan.flags.has_small_quota() { ROOM_MAX } else { Duration::ZERO };
-    commit_soon(sim, record, commit_max(plan) + room, |_| true)
+    let mut time = commit_max(plan);
+    if plan.flags.has_small_quota() {
+        commit_soon(sim, record, Probe::Delete, time, |_| true)?;
+        time += ROOM_MAX;
+    }
+    commit_soon(sim, record, Probe::Put, time, |_| true)
 }
 
 /// Whether all members run, and nobody waits for a change of them.
@@ -320,13 +325,14 @@ fn report_late(sim: &mut Sim, time: Duration, what: &str) {
 fn commit_soon(
     sim: &mut Sim,
     record: &Arc<Record>,
+    probe: Probe,
     time: Duration,
     mut all_run: impl FnMut(&mut Sim) -> bool,
 ) -> Option<()> {
     let done = Arc::new(AtomicBool::new(false));
-    let (told, probe) = (Arc::clone(&done), Writer::new(record));
+    let (told, writer) = (Arc::clone(&done), Writer::new(record));
     sim.spawn(Box::pin(async move {
-        probe.put_once().await;
+        writer.write_once(probe).await;
         told.store(true, Ordering::Relaxed);
     }));
     loop {

@@ -32,7 +32,7 @@ use crate::sim::Sim;
 pub use alarm::Disarmings;
 pub use tally::Tally;
 pub use watcher::Place;
-pub use writer::Writer;
+pub use writer::{Probe, Writer};
 
 /// The longest value.
 const VALUE_BYTES_MAX: u64 = 300;

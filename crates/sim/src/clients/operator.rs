@@ -43,13 +43,25 @@ pub(super) async fn run(mut session: Session) {
 }
 
 async fn defragment(session: &Session, served: &Served) {
-    let server = std::sync::Arc::clone(&served.server);
+    let (server, node) = (std::sync::Arc::clone(&served.server), served.node.clone());
     let defragmented = async move {
+        // A learner refuses the call, as etcd's does, and would raise the alarm for ever: its operator
+        // has the file rewritten by other means.
+        if node.is_learner() {
+            return node.defragment().await.map_err(|status| status.to_string());
+        }
         let caller = log_in(&server, ROOT).await;
-        server.defragment(&caller, DefragmentRequest {}).await.is_ok()
+        let done = server.defragment(&caller, DefragmentRequest {}).await;
+        done.map(drop).map_err(|status| status.to_string())
     };
     // Who is down, or too slow, raises the alarm again.
-    session.serve(served, defragmented).await;
+    let came = match session.serve(served, defragmented).await {
+        Some(Ok(())) => format!("{} bytes", served.node.sizes().size()),
+        Some(Err(reason)) => reason,
+        None => "not known".to_owned(),
+    };
+    let who = format!("m{}", served.number + 1);
+    session.record.kernel.note(&who, format_args!("is defragmented for room: {came}"));
 }
 
 /// Takes back what each member has raised, unless the one that is asked does not answer.
