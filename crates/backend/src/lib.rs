@@ -41,8 +41,8 @@ pub use defrag::{Defrag, DefragProgress};
 pub use error::{Error, Result};
 pub use image::Image;
 pub use open::{
-    BATCH_BYTES, BATCH_OPERATIONS, BUFFER_BYTES_MAX, CACHE_BYTES, Options, announce, open,
-    open_read_only,
+    BATCH_BYTES, BATCH_OPERATIONS, BUFFER_BYTES_MAX, CACHE_BYTES, Options, announce,
+    discard_checksums, open, open_read_only,
 };
 pub use position::{Generation, Position};
 pub use schema::Bucket;

@@ -113,6 +113,14 @@ pub fn announce(disk: &dyn Disk, successor: &Path, checksums: &Path) -> Result<(
     Ok(bolt::announce(disk, successor, checksums)?)
 }
 
+/// Removes the checksums at a path: [`open`] makes them anew, from the file as it is then.
+///
+/// # Errors
+/// As the disk says.
+pub fn discard_checksums(disk: &dyn Disk, checksums: &Path) -> Result<()> {
+    Ok(bolt::discard_checksums(disk, checksums)?)
+}
+
 /// Creates the buckets that are not there, in one transaction.
 fn create_buckets(writer: &mut Writer) -> Result<()> {
     for bucket in Bucket::ALL {

@@ -67,7 +67,7 @@ pub use image::Image;
 pub use open::{open, open_read_only};
 pub use options::{CACHE_BYTES_DEFAULT, Checksums, Fill, Options, PAGE_SIZE_DEFAULT, Sync};
 pub use page::{KEY_BYTES_MAX, PageId, Txid, VALUE_BYTES_MAX};
-pub use succession::announce;
+pub use succession::{announce, discard_checksums};
 pub use sweep::Footprint;
 pub use view::View;
 pub use writer::Writer;

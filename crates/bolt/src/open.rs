@@ -19,7 +19,7 @@ use crate::meta::{PAGE_SIZES, is_page_size};
 use crate::options::{Checksums, Options, Sync};
 use crate::page::HEADER_BYTES;
 use crate::succession;
-use crate::sums::{self, Bond, Sums};
+use crate::sums::{Bond, Sums};
 use crate::view::View;
 use crate::writer::Writer;
 
@@ -83,8 +83,7 @@ fn open_or_create(disk: &dyn Disk, path: &Path, options: &Options) -> Result<Arc
 /// To the checksums of a file that is gone, an empty one may look like a state before their own.
 fn create_anew(disk: &dyn Disk, path: &Path, options: &Options) -> Result<Arc<dyn File>> {
     if let Checksums::At(checksums) = &options.checksums {
-        sums::remove(disk, &succession::waiting(checksums))?;
-        sums::remove(disk, checksums)?;
+        succession::discard_checksums(disk, checksums)?;
     }
     create(disk, path, options)
 }

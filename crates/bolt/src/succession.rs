@@ -37,6 +37,16 @@ pub fn announce(disk: &dyn Disk, successor: &Path, checksums: &Path) -> Result<(
     sums.attach(disk, &waiting(checksums), &found)
 }
 
+/// Removes the checksums at a path for good, and those that wait there: the next who
+/// [opens](crate::open()) their file takes its pages as they are.
+///
+/// # Errors
+/// [`Error::Io`].
+pub fn discard_checksums(disk: &dyn Disk, checksums: &Path) -> Result<()> {
+    sums::remove(disk, &waiting(checksums))?;
+    sums::remove(disk, checksums)
+}
+
 /// Lets the checksums that wait take the place of those in use. Their file's name must be durable.
 pub(crate) fn promote(disk: &dyn Disk, checksums: &Path) -> Result<()> {
     let waiting = waiting(checksums);

@@ -23,6 +23,16 @@ use crate::{document, healing};
 const LOCK_WARNING: Duration = Duration::from_secs(10);
 const LOCK_RETRY: Duration = Duration::from_millis(50);
 
+/// Lets go of the checksums if Go's etcd has run since. The meta pages alone need not tell that: a
+/// defragmentation counts transactions from the beginning again.
+pub(crate) fn discard_outdated_checksums(disk: &dyn Disk, options: &Options) -> Result<(), Error> {
+    if wal::is_written_by_another(disk, &options.paths.wal)? {
+        tracing::info!("another program has written the log: checksums are made anew");
+        backend::discard_checksums(disk, &options.paths.checksums())?;
+    }
+    Ok(())
+}
+
 /// Opens the database, waiting for whoever has it.
 pub(crate) async fn open(world: &World, options: &Options) -> Result<(Backend, Committer), Error> {
     let how = how(options);

@@ -433,6 +433,7 @@ async fn boot(ground: &Ground<'_>) -> Result<Booted, Error> {
     let has_log = wal::exists(disk, &paths.wal)?;
     if has_log {
         data_dir::check_log(disk, paths)?;
+        install::discard_outdated_checksums(disk, ground.options)?;
     }
     let has_database = disk
         .exists(&paths.database())

@@ -4,7 +4,7 @@
 
 mod support;
 
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -135,8 +135,11 @@ async fn files_that_cannot_be_read_are_replaced_by_another_members() {
     let (mut cluster, injured) = cluster_with_value("unreadable", 3).await;
     cluster.stop(injured);
     let database = cluster.options[injured - 1].paths.database();
-    cluster.databases[injured - 1].lose(&database, find(&database));
+    let inode = || std::fs::metadata(&database).unwrap().ino();
+    let before = inode();
+    places(&database).iter().for_each(|at| cluster.databases[injured - 1].lose(&database, *at));
     cluster.start(injured).unwrap();
+    assert_ne!(inode(), before, "the file is replaced");
     holds_all(&cluster, injured).await;
     cluster.stop(injured);
     let segment = segments(&cluster, injured).pop().unwrap();
@@ -191,6 +194,27 @@ async fn a_member_that_is_alone_says_what_is_damaged_where() {
         "{refused}"
     );
     cluster.stop_all();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn checksums_are_made_anew_if_another_program_has_written_the_log() {
+    let (mut cluster, _) = cluster_with_value("written-by-another", 1).await;
+    cluster.stop(1);
+    let paths = cluster.options[0].paths.clone();
+    // Other rows under the same meta pages.
+    flip(&paths.database());
+    let (at, how) =
+        (proto::walpb::Snapshot::default(), wal::Options::new(Arc::new(RealClock::new())));
+    let (mut log, mut contents) = wal::Wal::open(Arc::new(RealDisk), &paths.wal, &at, how).unwrap();
+    contents.hard_state.term += 1;
+    log.append(Some(contents.hard_state), &[]).unwrap();
+    log.close().unwrap();
+    cluster.start(1).unwrap();
+    assert_eq!(get_here(cluster.node(1), "marked"), Some(MARKED.replace("val", "vel").into()));
+    put(cluster.node(cluster.leader().await), "marked", MARKED).await.unwrap();
+    cluster.stop(1);
+    flip(&paths.database());
+    assert!(cluster.start(1).is_err(), "the new ones guard it");
 }
 
 #[tokio::test(flavor = "multi_thread")]

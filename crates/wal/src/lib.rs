@@ -38,6 +38,7 @@
 
 mod batch;
 mod check;
+mod closing;
 mod create;
 mod entries;
 mod error;
@@ -57,6 +58,7 @@ mod scan;
 mod segment;
 
 pub use check::CheckJob;
+pub use closing::is_written_by_another;
 pub use entries::EntryId;
 pub use error::{Error, Result};
 pub use log::{Flushed, Sync, Wal};

@@ -21,6 +21,7 @@ use proto::walpb;
 use types::Index;
 
 use crate::batch::Batch;
+use crate::closing;
 use crate::error::{Context, Error, Result};
 use crate::marks::{Mark, Marks};
 use crate::options::{Durability, Options};
@@ -223,15 +224,23 @@ impl Wal {
             NextSegment::Ready(prepared) => prepared.discard()?,
             NextSegment::None | NextSegment::UnderWay => {}
         }
+        if self.marks.is_some() {
+            // Without the note it is as after a kill, which is no reason to fail.
+            let _ = closing::note(&*self.disk, &self.dir, self.mark());
+        }
         Ok(done)
     }
 
     /// Notes that all that was written is durable, if it is.
     pub(crate) fn note_end(&mut self) {
-        let mark = Mark { end: self.end(), crc: self.batch.crc() };
+        let mark = self.mark();
         if let Some(marks) = self.marks.as_mut().filter(|_| !self.unsynced) {
             marks.note(mark);
         }
+    }
+
+    fn mark(&self) -> Mark {
+        Mark { end: self.end(), crc: self.batch.crc() }
     }
 
     /// Where the next record will be.

@@ -47,10 +47,7 @@ impl Marks {
     pub(crate) fn open(disk: &dyn Disk, dir: &Path) -> Result<Self> {
         let path = dir.join(NAME);
         let file = disk.open(&path, OpenMode::Create).context("open", &path)?;
-        let mut bytes = [0; BYTES];
-        let read = file.read_at(&mut bytes, 0).context("read", &path)?;
-        let is_whole = read == BYTES && bytes.starts_with(MAGIC);
-        let marks = if is_whole { parse(&bytes) } else { Vec::new() };
+        let marks = read(&*file, &path)?;
         Ok(Self { file, marks })
     }
 
@@ -109,6 +106,14 @@ impl Check {
     }
 }
 
+/// The marks in a file; none unless it is whole.
+pub(crate) fn read(file: &dyn File, path: &Path) -> Result<Vec<Mark>> {
+    let mut bytes = [0; BYTES];
+    let read = file.read_at(&mut bytes, 0).context("read", path)?;
+    let is_whole = read == BYTES && bytes.starts_with(MAGIC);
+    Ok(if is_whole { parse(&bytes) } else { Vec::new() })
+}
+
 fn parse(bytes: &[u8; BYTES]) -> Vec<Mark> {
     let word = |at: usize| {
         let mut word = [0; 8];
@@ -132,7 +137,7 @@ fn parse(bytes: &[u8; BYTES]) -> Vec<Mark> {
     marks.take_while(|mark| mark.end.offset > 0).collect()
 }
 
-fn encode(marks: &[Mark]) -> [u8; BYTES] {
+pub(crate) fn encode(marks: &[Mark]) -> [u8; BYTES] {
     let mut bytes = [0; BYTES];
     bytes[..MAGIC.len()].copy_from_slice(MAGIC);
     for (place, mark) in bytes[MAGIC.len()..CRC_AT].chunks_exact_mut(MARK_BYTES).zip(marks) {

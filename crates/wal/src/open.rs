@@ -8,6 +8,7 @@ use proto::walpb;
 use types::Index;
 
 use crate::batch::Batch;
+use crate::closing;
 use crate::error::{Context, Error, Result};
 use crate::log::{Flushed, NextSegment, Wal};
 use crate::marks::Marks;
@@ -104,7 +105,7 @@ impl Wal {
 
     /// Prepares the tail for appending.
     fn make_ready(&mut self) -> Result<()> {
-        self.remove_temporary_segments()?;
+        self.remove_leftovers()?;
         let tail = self.tail();
         segment::clear_tail(&*tail.file, &tail.path, self.offset, self.options.segment_bytes)?;
         // What an earlier process wrote without living to sync it was read like all else, and from
@@ -124,9 +125,10 @@ impl Wal {
         Ok(())
     }
 
-    /// Removes segments that an earlier process made ahead and did not use.
-    fn remove_temporary_segments(&self) -> Result<()> {
-        for name in ["0.tmp", "1.tmp"] {
+    /// Removes segments that an earlier process made ahead and did not use, and its note of the end.
+    fn remove_leftovers(&self) -> Result<()> {
+        let note = self.marks.is_some().then_some(closing::NAME);
+        for name in ["0.tmp", "1.tmp"].into_iter().chain(note) {
             let path = self.dir.join(name);
             match self.disk.remove_file(&path) {
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}

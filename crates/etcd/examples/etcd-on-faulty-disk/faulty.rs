@@ -159,7 +159,7 @@ fn kind(path: &Path) -> &'static str {
     let is_in = |dir: &str| path.components().any(|part| part.as_os_str() == dir);
     if name.starts_with("db.tmp.") {
         "copy"
-    } else if name == "end.tmp" {
+    } else if matches!(name, "end.tmp" | "closed.tmp") {
         "mark"
     } else if name == "db" {
         "db"

@@ -21,8 +21,8 @@ pub struct Switch {
     changed: Condvar,
     /// How many syncs commits have waited for.
     by_commits: AtomicUsize,
-    /// What can no longer be read of the file with this number, whatever its name.
-    lost: Mutex<Option<(u64, Range<u64>)>>,
+    /// What can no longer be read of the files with these numbers, whatever their names.
+    lost: Mutex<Vec<(u64, Range<u64>)>>,
 }
 
 impl Switch {
@@ -48,12 +48,12 @@ impl Switch {
     /// Makes a byte of a file unreadable, with those around it.
     pub fn lose(&self, file: &Path, at: u64) {
         let number = std::fs::metadata(file).unwrap().ino();
-        *self.lost.lock().unwrap() = Some((number, at / 4096 * 4096..at / 4096 * 4096 + 4096));
+        self.lost.lock().unwrap().push((number, at / 4096 * 4096..at / 4096 * 4096 + 4096));
     }
 
     fn check_read(&self, number: u64, bytes: Range<u64>) -> io::Result<()> {
         let lost = self.lost.lock().unwrap();
-        let is_lost = lost.as_ref().is_some_and(|(file, lost)| {
+        let is_lost = lost.iter().any(|(file, lost)| {
             *file == number && bytes.start < lost.end && lost.start < bytes.end
         });
         // EIO.
