@@ -210,7 +210,7 @@ async fn checksums_are_made_anew_if_another_program_has_written_the_log() {
     log.append(Some(contents.hard_state), &[]).unwrap();
     log.close().unwrap();
     cluster.start(1).unwrap();
-    assert_eq!(get_here(cluster.node(1), "marked"), Some(MARKED.replace("val", "vel").into()));
+    assert_eq!(get_here(cluster.node(1), "marked"), Some(MARKED.replace("val", "vel")));
     put(cluster.node(cluster.leader().await), "marked", MARKED).await.unwrap();
     cluster.stop(1);
     flip(&paths.database());
