@@ -30,16 +30,16 @@ pub(crate) fn note(disk: &dyn Disk, dir: &Path, tail: Mark) -> io::Result<()> {
 /// # Errors
 /// [`Error::Io`].
 pub fn is_written_by_another(disk: &dyn Disk, dir: &Path) -> Result<bool> {
-    let Some(closed) = noted(disk, dir) else { return Ok(false) };
+    let Some(closed) = noted(disk, &dir.join(NAME)) else { return Ok(false) };
     let is_other = tail(disk, dir)?.is_some_and(|tail| tail.end >= closed.end && tail != closed);
-    // No lock is held: a second process of ours may have opened the log meanwhile.
-    Ok(is_other && noted(disk, dir) == Some(closed))
+    // The note may be a stale sector, or a second process of ours may have opened the log meanwhile.
+    let went_on = noted(disk, &dir.join(marks::NAME)).is_some_and(|ours| ours.end > closed.end);
+    Ok(is_other && !went_on)
 }
 
-/// A note that cannot be read is none: the log is no worse for it.
-fn noted(disk: &dyn Disk, dir: &Path) -> Option<Mark> {
-    let path = dir.join(NAME);
-    marks::read(&*disk.open(&path, OpenMode::Read).ok()?, &path).ok()?.pop()
+/// The newest mark in a file. One that cannot be read is none: the log is no worse for it.
+fn noted(disk: &dyn Disk, path: &Path) -> Option<Mark> {
+    marks::read(&*disk.open(path, OpenMode::Read).ok()?, path).ok()?.first().copied()
 }
 
 /// The end of the last segment's sound records. Damage behind them is told by who opens the log.

@@ -106,12 +106,21 @@ impl Check {
     }
 }
 
-/// The marks in a file; none unless it is whole.
+/// The marks in a file; none unless it is whole, or so but for one bit.
 pub(crate) fn read(file: &dyn File, path: &Path) -> Result<Vec<Mark>> {
     let mut bytes = [0; BYTES];
     let read = file.read_at(&mut bytes, 0).context("read", path)?;
-    let is_whole = read == BYTES && bytes.starts_with(MAGIC);
-    Ok(if is_whole { parse(&bytes) } else { Vec::new() })
+    let flipped = (0..8 * read).map(|bit| {
+        let mut flipped = bytes;
+        flipped[bit / 8] ^= 1 << (bit % 8);
+        flipped
+    });
+    let whole = std::iter::once(bytes).chain(flipped).find(is_whole);
+    Ok(whole.as_ref().map(parse).unwrap_or_default())
+}
+
+fn is_whole(bytes: &[u8; BYTES]) -> bool {
+    bytes.starts_with(MAGIC) && bytes[CRC_AT..] == crc32c::crc32c(&bytes[..CRC_AT]).to_le_bytes()
 }
 
 fn parse(bytes: &[u8; BYTES]) -> Vec<Mark> {
@@ -125,9 +134,6 @@ fn parse(bytes: &[u8; BYTES]) -> Vec<Mark> {
         half.copy_from_slice(&bytes[at..at + 4]);
         u32::from_le_bytes(half)
     };
-    if half(CRC_AT) != crc32c::crc32c(&bytes[..CRC_AT]) {
-        return Vec::new();
-    }
     let places = (MAGIC.len()..CRC_AT).step_by(MARK_BYTES);
     let marks = places.map(|at| Mark {
         end: Position { sequence: word(at), offset: word(at + 8) },

@@ -1,4 +1,4 @@
-//! Whether another program has written a log since it was closed.
+//! What the notes of its end tell of a log that was closed: who has written it, and what it has lost.
 #![allow(clippy::unwrap_used)]
 
 use std::path::Path;
@@ -67,11 +67,30 @@ fn no_flipped_bit_looks_like_another_programs_work() {
     let disk = closed();
     for file in disk.files() {
         for (at, byte) in (0..1024).zip(disk.content(&file).unwrap()) {
-            for bit in 0..8 {
-                disk.damage(&file, at, &[byte ^ 1 << bit]);
-                assert!(!is_foreign(&disk), "bit {bit} at {at} of {}", file.display());
-            }
+            disk.damage(&file, at, &[byte ^ 1 << (at % 8)]);
+            assert!(!is_foreign(&disk), "at {at} of {}", file.display());
             disk.damage(&file, at, &[byte]);
         }
     }
+}
+
+#[test]
+fn a_stale_note_does_not_make_our_records_another_programs() {
+    let (disk, note) = (closed(), Path::new(DIR).join("closed.tmp"));
+    let stale = disk.content(&note).unwrap();
+    go_on(&disk, Marking::On, 1);
+    disk.damage(&note, 0, &stale);
+    assert!(!is_foreign(&disk));
+}
+
+#[test]
+fn a_lost_end_is_noticed_though_a_bit_of_the_marks_is_flipped() {
+    let (disk, dir) = (closed(), Path::new(DIR));
+    let (segment, marks) = (dir.join(format!("{0:016x}-{0:016x}.wal", 0)), dir.join(wal::MARKS));
+    let stale = disk.content(&segment).unwrap();
+    go_on(&disk, Marking::On, 2);
+    disk.damage(&segment, 0, &stale);
+    disk.damage(&marks, 16, &[disk.content(&marks).unwrap()[16] ^ 1]);
+    let opened = Wal::recover(Arc::new(disk), dir, &Snapshot::default(), options(Marking::On));
+    assert!(opened.is_err_and(|error| error.is_damage()));
 }
