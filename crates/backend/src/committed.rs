@@ -113,7 +113,7 @@ impl Committed {
         Ok(self.view.get(bucket.as_bytes(), key)?)
     }
 
-    /// Whether the checksums were found damaged when the file was opened, and were made anew from its
+    /// Whether the checksums were damaged or outdated when the file was opened, and made anew from its
     /// pages.
     #[must_use]
     pub fn had_lost_checksums(&self) -> bool {

@@ -3,7 +3,7 @@
 //! Order on the disk: grow, pages in ascending order, sync, their checksums, meta page, sync. Between the syncs a
 //! crash keeps the old state; a meta page is never written before all it names is durable.
 //!
-//! Invariants: `txid == base txid + 1`; the meta page written is the one that does not hold the
+//! Invariants: transactions are counted up; the meta page written is the one that does not hold the
 //! base state.
 
 use std::io::IoSlice;
@@ -17,6 +17,7 @@ use crate::free_pages;
 use crate::meta::Meta;
 use crate::options::{Fill, Sync};
 use crate::page::{Page, PageId, Txid};
+use crate::sums;
 use crate::sweep::Run;
 use crate::transaction::{Edit, Fresh, Transaction};
 use crate::view::{Buckets, View};
@@ -91,8 +92,10 @@ impl Prepared {
             writer.phase = Phase::Open;
             return Ok(writer.view.clone());
         };
-        let base = writer.view.txid();
-        assert!(state.meta.txid.0 == base.0 + 1, "a commit is finished by its own writer");
+        assert!(
+            state.meta.txid == next_txid(&writer.view),
+            "a commit is finished by its own writer"
+        );
         let page = state.meta.page();
         writer.file.write(state.meta.page_id(), &[IoSlice::new(&page)])?;
         if writer.sync == Sync::Required {
@@ -100,6 +103,11 @@ impl Prepared {
         }
         publish(writer, state)
     }
+}
+
+fn next_txid(base: &View) -> Txid {
+    let next = base.txid().0 + 1;
+    Txid(if base.file().sums().is_some() { sums::guarded(next) } else { next })
 }
 
 /// Makes the committed state the newest one.
@@ -149,8 +157,7 @@ fn build(writer: &mut Writer) -> Result<Option<(NewState, Vec<Fresh>)>> {
     let root = transaction.write_tree(node, Fill::HALF)?;
     let Transaction { high_water, fresh, mut freed, .. } = transaction;
     freed.extend(free_pages::persisted_list(&base)?.map(|list| list.run));
-    let meta =
-        Meta { root, freelist: None, high_water, txid: Txid(base.txid().0 + 1), ..*base.meta() };
+    let meta = Meta { root, freelist: None, high_water, txid: next_txid(&base), ..*base.meta() };
     let allocated = fresh.iter().map(|fresh| fresh.id).collect();
     Ok(Some((NewState { meta, buckets, branches: Vec::new(), allocated, freed }, fresh)))
 }

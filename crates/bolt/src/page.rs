@@ -35,7 +35,8 @@ impl std::fmt::Display for PageId {
     }
 }
 
-/// The number of a transaction. A new file has 0 and 1; each commit takes the next.
+/// The number of a transaction. A new file has 0 and 1; each commit takes the next, but that the first
+/// one with checksums skips 2^32.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Txid(pub u64);
 

@@ -43,6 +43,17 @@ const HEADS: usize = 2;
 /// A page of which nothing is known.
 const UNKNOWN: u32 = 0;
 
+/// Transactions that are written with checksums have numbers from here on. bbolt counts from 0 again in
+/// each file that it defragments, and could else come to a meta page of ours with other pages below it.
+const GUARDED: u64 = 1 << 32;
+/// The transactions of other programs: those before are of a file that is still empty.
+const UNGUARDED: Range<u64> = 2..GUARDED;
+
+/// The number of a transaction that is written with checksums; it goes to the same meta page.
+pub(crate) const fn guarded(txid: u64) -> u64 {
+    if txid < GUARDED { txid + GUARDED } else { txid }
+}
+
 /// A state of the database: its transaction, and the checksum in its meta page.
 pub(crate) type Seal = (u64, u64);
 
@@ -66,7 +77,7 @@ pub(crate) struct Sums {
     writing: RwLock<()>,
     /// What is known of free pages is right, too.
     is_settled: AtomicBool,
-    /// Their file was found damaged, so that pages were taken as they are.
+    /// Their file was found damaged or outdated, so that pages were taken as they are.
     pub(crate) were_lost: bool,
     side: Mutex<Side>,
 }
@@ -146,7 +157,7 @@ impl Sums {
         let bond = sums.take_in(&bytes, meta, mended.is_empty());
         sums.were_lost = match &bond {
             Bond::Right { missing, .. } => !missing.is_empty(),
-            _ => len > 0 && !(0..HEADS).any(|head| is_whole(head, &bytes[head * SECTOR..])),
+            _ => len > 0,
         };
         Ok((sums, bond))
     }
@@ -162,6 +173,10 @@ impl Sums {
         let Some(states @ [before, base, next]) = newest.copied() else { return Bond::Foreign };
         self.side().states = states;
         let found = meta.seal();
+        // The state that was taken over may have been made again, of newer rows.
+        if UNGUARDED.contains(&found.0) && next.0 >= GUARDED {
+            return Bond::Foreign;
+        }
         if found != base && found != next {
             return if found == before { Bond::Back(base.0) } else { Bond::Foreign };
         }

@@ -203,7 +203,7 @@ impl View {
         Ok(footprint)
     }
 
-    /// Whether the checksums were found damaged when the file was opened, and were made anew from its
+    /// Whether the checksums were damaged or outdated when the file was opened, and made anew from its
     /// pages.
     #[must_use]
     pub fn had_lost_checksums(&self) -> bool {

@@ -264,6 +264,35 @@ fn checksums_that_are_lost_are_told_once() {
 }
 
 #[test]
+fn checksums_with_stale_heads_are_told_to_be_lost() {
+    let (disk, _) = filled(6);
+    let stale = disk.content(Path::new(SUMS)).unwrap();
+    change(&mut open(&disk).unwrap(), &mut SeededRng::new(1));
+    disk.damage(Path::new(SUMS), 0, &stale[..1024]);
+    assert!(open(&disk).unwrap().view().had_lost_checksums());
+}
+
+#[test]
+fn a_file_that_another_program_has_defragmented_twice_is_not_taken_for_damaged() {
+    let write = |mut writer: Writer, value: u8, commits: u8| {
+        writer.create_bucket(b"key").unwrap();
+        for commit in 0..commits {
+            writer.put(b"key", "k".into(), vec![value, commit].into()).unwrap();
+            writer.commit().unwrap();
+        }
+    };
+    for (ours, theirs) in (1..5).flat_map(|ours| (1..5).map(move |theirs| (ours, theirs))) {
+        let disk = new_disk();
+        let other = || bolt::open(&disk, Path::new(PATH), &options(Checksums::Off)).unwrap().0;
+        write(other(), 1, 1);
+        write(open(&disk).unwrap(), 2, ours);
+        env::Disk::remove_file(&disk, Path::new(PATH)).unwrap();
+        write(other(), 3, theirs);
+        assert_eq!(open(&disk).unwrap().view().get(b"key", b"k").unwrap().unwrap()[0], 3);
+    }
+}
+
+#[test]
 fn a_stale_meta_page_beside_a_damaged_one_is_not_taken_for_another_programs_work() {
     let (disk, _) = filled(8);
     let stale = disk.earlier(Path::new(PATH), 0);
@@ -290,7 +319,7 @@ fn pages_that_were_used_anew_are_not_taken_for_those_of_the_state_before() {
             image.damage(Path::new(PATH), newest % 2 * PAGE, &[0xff; 512]);
             let Ok(writer) = open(&image) else { continue };
             let Ok(value) = writer.view().get(b"key", b"txid") else { continue };
-            assert_eq!(u64::from(value.unwrap()[0]), writer.view().txid().0);
+            assert_eq!(value.unwrap()[0], writer.view().txid().0 as u8);
         }
     }
 }
