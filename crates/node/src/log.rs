@@ -4,8 +4,8 @@
 //! its driver hands in all tasks that wait and delivers what comes back.
 //!
 //! Invariants: a completion is given only after a sync that covers it; tasks take effect in their
-//! order, but that a snapshot is noted behind what came with it; after an error nothing is completed
-//! any more.
+//! order, but that a snapshot is noted, and files are purged, behind what came with them; after an
+//! error nothing is completed any more.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -157,6 +157,7 @@ impl Log {
         let mut pending = Vec::new();
         let mut sync = Sync::Skippable;
         let (mut restored, mut noted, mut damaged) = (None, None, Vec::new());
+        let mut purges = Vec::new();
         for task in tasks.drain(..) {
             match task {
                 Task::Append(append) => {
@@ -193,7 +194,7 @@ impl Log {
                 }
                 Task::Check => round.done.push(Done::Check(self.wal.check_jobs())),
                 Task::Damaged(segment, error) => damaged.push((segment, error)),
-                Task::Purge { applied } => round.done.push(Done::Purged(self.purge(applied)?)),
+                Task::Purge { applied } => purges.push(applied),
                 Task::Read { low, high, bytes_max } => {
                     self.flush(sync, &mut pending, &mut round)?;
                     env::mark!("raft: entries are read from the log");
@@ -208,6 +209,10 @@ impl Log {
         if let Some(index) = restored {
             self.wal.release_to(index);
             env::fail_point!("raftAfterWALRelease");
+        }
+        // Only now is the commit index durable without which nobody starts from a received snapshot.
+        for applied in purges {
+            round.done.push(Done::Purged(self.purge(applied)?));
         }
         damaged.retain(|(segment, error)| !self.set_aside(*segment, error));
         round.done.extend(damaged.into_iter().map(|(_, error)| Done::Damaged(error)));
@@ -463,15 +468,34 @@ mod tests {
         assert_eq!((round.done.len(), round.syncs.len()), (3, 1));
     }
 
-    #[test]
-    fn a_snapshot_whose_document_cannot_be_written_is_not_promised_by_the_log() {
+    fn simulated_log(dir: &Path) -> (Log, Arc<simenv::SimDisk>) {
         let (disk, clock) = (Arc::new(simenv::SimDisk::new()), Arc::new(RealClock::new()));
-        let dir = Path::new("/member");
         disk.put_dir(dir);
         let snapshots = Snapshots::new(disk.clone(), clock.clone(), dir);
         let wal = Wal::create(disk.clone(), &dir.join("wal"), b"", wal::Options::new(clock));
-        let keep = Keep { wals: None, snapshots: None };
-        let mut log = Log::new(disk.clone(), wal.unwrap(), snapshots, keep);
+        let keep = Keep { wals: None, snapshots: Some(1) };
+        (Log::new(disk.clone(), wal.unwrap(), snapshots, keep), disk)
+    }
+
+    #[test]
+    fn a_purge_right_behind_a_received_snapshot_leaves_one_to_start_from() {
+        let dir = Path::new("/member");
+        let (mut log, disk) = simulated_log(dir);
+        log.run(&mut vec![received(10)]).unwrap();
+        let before = disk.operations();
+        log.run(&mut vec![received(12), Task::Purge { applied: Index(10) }]).unwrap();
+        for moment in before..=disk.operations() {
+            let left = Arc::new(disk.killed(moment));
+            let records = wal::valid_snapshot_entries(&*left, &dir.join("wal")).unwrap();
+            let snapshots = Snapshots::new(left, Arc::new(RealClock::new()), dir);
+            assert!(snapshots.load_newest_of(&records).unwrap().snapshot.is_some(), "at {moment}");
+        }
+    }
+
+    #[test]
+    fn a_snapshot_whose_document_cannot_be_written_is_not_promised_by_the_log() {
+        let dir = Path::new("/member");
+        let (mut log, disk) = simulated_log(dir);
         // A record beyond what is committed would be passed over, and the test could not fail.
         let committed = Append {
             hard_state: Some(HardState { term: 2, vote: 1, commit: 2 }),
