@@ -22,7 +22,8 @@ impl Node {
     /// end, even if the caller leaves: the next one would else meet the copy of this one.
     ///
     /// # Errors
-    /// With the reason, when the copy cannot be made: the database is as before.
+    /// With the reason, when the copy cannot be made: the database is as before. If that is damaged,
+    /// the member ends.
     pub async fn defragment(&self) -> Result<(), Status> {
         let turn = Arc::clone(&self.0.defragmenting).lock_owned().await;
         let (sender, receiver) = oneshot::channel();
@@ -31,8 +32,12 @@ impl Node {
             let start = node.now();
             let under_way = node.metrics().storage.defragmentation();
             let done = node.rewrite().await;
-            if done.is_ok() {
-                under_way.done(node.now().since(start));
+            match &done {
+                Ok(()) => under_way.done(node.now().since(start)),
+                Err(status) if node.view().read.committed().is_damaged() => {
+                    node.fail(format!("read the database: {}", status.message));
+                }
+                Err(_) => {}
             }
             drop(turn);
             // Whoever asked may be gone.

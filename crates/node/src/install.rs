@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use apply::{Applier, Parts};
 use backend::{Backend, Committer, Generation, Sizes};
-use env::Disk;
+use env::{Disk, Lock, OpenMode};
 use membership::Store as Members;
 use proto::raftpb::{ConfState, Snapshot};
 use snap::Snapshots;
@@ -23,14 +23,20 @@ use crate::{document, healing};
 const LOCK_WARNING: Duration = Duration::from_secs(10);
 const LOCK_RETRY: Duration = Duration::from_millis(50);
 
-/// Lets go of the checksums if Go's etcd has run since. The meta pages alone need not tell that: a
-/// defragmentation counts transactions from the beginning again.
+/// Lets go of the checksums if Go's etcd has run since. The meta pages alone need not tell that: it
+/// may have put another file in the database's place.
 pub(crate) fn discard_outdated_checksums(disk: &dyn Disk, options: &Options) -> Result<(), Error> {
     if wal::is_written_by_another(disk, &options.paths.wal)? {
         tracing::info!("another program has written the log: checksums are made anew");
         backend::discard_checksums(disk, &options.paths.checksums())?;
     }
     Ok(())
+}
+
+/// Whether another process has the database, and with it the files beside it.
+pub(crate) fn is_in_use(disk: &dyn Disk, options: &Options) -> bool {
+    let file = disk.open(&options.paths.database(), OpenMode::Read);
+    matches!(file.and_then(|file| file.try_lock(Lock::FlockShared)), Ok(false))
 }
 
 /// Opens the database, waiting for whoever has it.
@@ -43,7 +49,7 @@ pub(crate) async fn open(world: &World, options: &Options) -> Result<(Backend, C
             Err(backend::Error::Locked { .. }) => {}
             Ok(opened) if opened.0.last_committed().had_lost_checksums() => {
                 tracing::warn!(path = %options.paths.checksums().display(),
-                    "checksums were damaged; pages that have lost theirs are taken as they are");
+                    "checksums were damaged or outdated; pages that have lost theirs are taken as they are");
                 return Ok(opened);
             }
             opened => return Ok(opened?),

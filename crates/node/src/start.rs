@@ -426,10 +426,11 @@ async fn boot(ground: &Ground<'_>) -> Result<Booted, Error> {
     if data_dir::identify(disk, &paths.data)? == Kind::Proxy {
         return Err(Error::Proxy(paths.data.clone()));
     }
-    // What was left unfinished may take the room that a file needs. There may be no directory yet.
-    let _ = ground.snapshots.clean();
+    if !install::is_in_use(disk, ground.options) {
+        // What was left unfinished may take the room that a file needs. There may be no directory yet.
+        let _ = ground.snapshots.clean();
+    }
     data_dir::create(disk, paths)?;
-    ground.snapshots.clean()?;
     let has_log = wal::exists(disk, &paths.wal)?;
     if has_log {
         data_dir::check_log(disk, paths)?;
@@ -439,6 +440,7 @@ async fn boot(ground: &Ground<'_>) -> Result<Booted, Error> {
         .exists(&paths.database())
         .map_err(|source| Error::io("look for", &paths.database(), source))?;
     let (backend, committer) = install::open(ground.world, ground.options).await?;
+    ground.snapshots.clean()?;
     if !has_log {
         data_dir::sync_names(disk, paths)?;
         return ground.begin(backend, committer).await;

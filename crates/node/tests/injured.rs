@@ -241,6 +241,23 @@ async fn damage_that_is_found_while_it_runs_ends_a_member_before_it_answers() {
     cluster.stop_all();
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn damage_that_a_defragmentation_finds_ends_the_member() {
+    let (mut cluster, _) = cluster_with_value("injured-defragmented", 1).await;
+    // So that the value has a page which no later commit touches.
+    for key in ["a", "b", "c", "d", "e", "f"] {
+        put(cluster.node(1), key, &"v".repeat(3000)).await.unwrap();
+    }
+    cluster.stop(1);
+    cluster.start(1).unwrap();
+    soon("a ready member", cluster.node(1).ready()).await;
+    cluster.node(1).ticket().await.unwrap();
+    flip(&cluster.options[0].paths.database());
+    assert!(cluster.node(1).defragment().await.is_err());
+    assert!(cluster.node(1).failure().unwrap().contains("is corrupted at offset"));
+    cluster.stop_all();
+}
+
 /// A clock that can be set forward.
 #[derive(Default)]
 struct Ahead(RealClock, AtomicU64);

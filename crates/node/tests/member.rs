@@ -6,6 +6,7 @@ mod support;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use auth::Identity;
@@ -169,20 +170,20 @@ async fn defragmentations_at_once_wait_for_each_other() {
 /// `etcdctl defrag` waits for five seconds, and is then called again.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_defragmentation_goes_on_when_its_caller_leaves() {
-    let folder = Folder::new("defragmentation-left");
-    let copy: Arc<Switch> = Arc::default();
-    let disk = StallingDisk { copy: Arc::clone(&copy), ..StallingDisk::default() };
-    let member = start_on(disk, &folder.0);
-    let node = member.node();
-    put(&member, "k", "v").await;
-    let database = options(&folder.0).paths.database();
-    let file = || std::fs::metadata(&database).unwrap().ino();
-    let is_copying = || {
-        let names = std::fs::read_dir(database.parent().unwrap()).unwrap();
-        let mut names = names.map(|entry| entry.unwrap().file_name());
-        names.any(|name| name.to_string_lossy().starts_with("db.tmp"))
-    };
     for is_called_again in [false, true] {
+        let folder = Folder::new("defragmentation-left");
+        let copy: Arc<Switch> = Arc::default();
+        let disk = StallingDisk { copy: Arc::clone(&copy), ..StallingDisk::default() };
+        let member = start_on(disk, &folder.0);
+        let node = member.node();
+        put(&member, "k", "v").await;
+        let database = options(&folder.0).paths.database();
+        let file = || std::fs::metadata(&database).unwrap().ino();
+        let is_copying = || {
+            let names = std::fs::read_dir(database.parent().unwrap()).unwrap();
+            let mut names = names.map(|entry| entry.unwrap().file_name());
+            names.any(|name| name.to_string_lossy().starts_with("db.tmp"))
+        };
         let before = file();
         copy.set(true);
         tokio::select! {
@@ -197,8 +198,8 @@ async fn a_defragmentation_goes_on_when_its_caller_leaves() {
             until("the copy takes the file's place", || file() != before).await;
         }
         assert_eq!(get(&member, "k").await.as_deref(), Some("v"));
+        support::stop(member);
     }
-    support::stop(member);
 }
 
 /// Else the longer the copy takes the longer they wait after it.
@@ -586,4 +587,38 @@ async fn more_learners_than_the_flag_allows_end_the_start() {
     let refused = support::start(&options, &wire.end("http://127.0.0.1:2380")).err().unwrap();
     assert_eq!(refused.to_string(), "membership: too many learner members in cluster");
     tokio::task::block_in_place(|| start(&folder.0).stop());
+}
+
+/// A clock that counts the looks at it: who waits for the database's lock takes one with each try.
+#[derive(Default)]
+struct Watched(env::RealClock, AtomicU64);
+
+impl env::Clock for Watched {
+    fn now(&self) -> env::Monotonic {
+        self.1.fetch_add(1, Ordering::Relaxed);
+        self.0.now()
+    }
+
+    fn wall(&self) -> env::WallTime {
+        self.0.wall()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_process_leaves_the_unfinished_files_of_the_first_alone() {
+    let folder = Folder::new("second");
+    let (first, options) = (start(&folder.0), options(&folder.0));
+    let unfinished = options.paths.snap.join("tmp.1.0");
+    std::fs::write(&unfinished, "half of a database").unwrap();
+    let clock = Arc::new(Watched::default());
+    let (disk, its_clock) = (Arc::new(env::RealDisk), Arc::clone(&clock));
+    let second = tokio::task::spawn_blocking(move || {
+        let network: Arc<dyn node::network::Network> = Arc::new(node::network::Alone);
+        node::start(disk, its_clock, &network, &telemetry::Registry::new(), &options)
+    });
+    until("it waits", || clock.1.load(Ordering::Relaxed) > 10).await;
+    let was_left = unfinished.exists();
+    support::stop(first);
+    support::stop(second.await.unwrap().unwrap());
+    assert_eq!((was_left, unfinished.exists()), (true, false));
 }
