@@ -58,6 +58,7 @@ impl Prepared {
         };
         state.branches = parse_branches(writer, &fresh)?;
         grow(writer, state.meta.high_water)?;
+        let base = take_over(writer)?;
         write_pages(writer, &fresh)?;
         if env::planted!("pages-after-meta") {
             return Ok(Self { state: Some(state) });
@@ -66,7 +67,7 @@ impl Prepared {
             writer.file.sync()?;
         }
         if let Some(sums) = writer.file.sums() {
-            sums.store(writer.view.meta().seal(), state.meta.seal())?;
+            sums.store(base.seal(), state.meta.seal())?;
         }
         Ok(Self { state: Some(state) })
     }
@@ -96,13 +97,34 @@ impl Prepared {
             state.meta.txid == next_txid(&writer.view),
             "a commit is finished by its own writer"
         );
-        let page = state.meta.page();
-        writer.file.write(state.meta.page_id(), &[IoSlice::new(&page)])?;
-        if writer.sync == Sync::Required {
-            writer.file.sync()?;
-        }
+        write_meta(writer, &state.meta)?;
         publish(writer, state)
     }
+}
+
+fn write_meta(writer: &Writer, meta: &Meta) -> Result<()> {
+    writer.file.write(meta.page_id(), &[IoSlice::new(&meta.page())])?;
+    if writer.sync == Sync::Required {
+        writer.file.sync()?;
+    }
+    Ok(())
+}
+
+/// Writes another program's state to both meta pages under guarded numbers, as two commits that change
+/// nothing: the checksums then name no state that it could make again of other rows. Gives the newest.
+fn take_over(writer: &Writer) -> Result<Meta> {
+    let mut base = *writer.view.meta();
+    let found = base.txid.0;
+    let Some(sums) = writer.file.sums().filter(|_| sums::UNGUARDED.contains(&found)) else {
+        return Ok(base);
+    };
+    for txid in [found - 1, found] {
+        let next = Meta { txid: Txid(sums::guarded(txid)), ..base };
+        sums.store(base.seal(), next.seal())?;
+        write_meta(writer, &next)?;
+        base = next;
+    }
+    Ok(base)
 }
 
 fn next_txid(base: &View) -> Txid {

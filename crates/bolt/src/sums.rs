@@ -47,7 +47,7 @@ const UNKNOWN: u32 = 0;
 /// each file that it defragments, and could else come to a meta page of ours with other pages below it.
 const GUARDED: u64 = 1 << 32;
 /// The transactions of other programs: those before are of a file that is still empty.
-const UNGUARDED: Range<u64> = 2..GUARDED;
+pub(crate) const UNGUARDED: Range<u64> = 2..GUARDED;
 
 /// The number of a transaction that is written with checksums; it goes to the same meta page.
 pub(crate) const fn guarded(txid: u64) -> u64 {
@@ -173,10 +173,6 @@ impl Sums {
         let Some(states @ [before, base, next]) = newest.copied() else { return Bond::Foreign };
         self.side().states = states;
         let found = meta.seal();
-        // The state that was taken over may have been made again, of newer rows.
-        if UNGUARDED.contains(&found.0) && next.0 >= GUARDED {
-            return Bond::Foreign;
-        }
         if found != base && found != next {
             return if found == before { Bond::Back(base.0) } else { Bond::Foreign };
         }

@@ -293,6 +293,31 @@ fn a_file_that_another_program_has_defragmented_twice_is_not_taken_for_damaged()
 }
 
 #[test]
+fn another_programs_file_stays_guarded_wherever_the_first_commits_are_cut_short() {
+    for (commits, is_image) in [(1, false), (2, false), (2, true), (3, true)] {
+        let (disk, mut rng) = (new_disk(), SeededRng::new(commits));
+        let (mut other, _) = bolt::open(&disk, Path::new(PATH), &options(Checksums::Off)).unwrap();
+        (0..commits).for_each(|_| drop(change(&mut other, &mut rng)));
+        let mut models = vec![read_all(other.view()).unwrap()];
+        let image = read_image(other.view()).unwrap();
+        let file = if is_image { image } else { disk.content(Path::new(PATH)).unwrap() };
+        let disk = new_disk();
+        disk.put_file(Path::new(PATH), &file);
+        let mut writer = open(&disk).unwrap();
+        let opened = disk.operations();
+        models.extend((0..2).map(|_| read_all(&change(&mut writer, &mut rng)).unwrap()));
+        for crash in (opened..=disk.operations()).map(|moment| disk.crash(moment)) {
+            for left in [crash.nothing(), crash.everything(), crash.sampled(&mut rng)] {
+                let mut writer = open(&left).unwrap();
+                assert!(!writer.view().had_lost_checksums());
+                assert!(models.contains(&read_all(writer.view()).unwrap()));
+                change(&mut writer, &mut rng);
+            }
+        }
+    }
+}
+
+#[test]
 fn a_stale_meta_page_beside_a_damaged_one_is_not_taken_for_another_programs_work() {
     let (disk, _) = filled(8);
     let stale = disk.earlier(Path::new(PATH), 0);
