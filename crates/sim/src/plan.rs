@@ -29,6 +29,8 @@ const QUOTA: u64 = 2 << 30;
 /// of these.
 const SMALL_QUOTA: u64 = 112 << 10;
 const SMALL_QUOTA_OF_KEY: u64 = 512;
+/// About what a record takes of the database.
+const RECORD_BYTES: u64 = 128;
 /// One in so many limits is small.
 const SMALL: u64 = 3;
 
@@ -130,6 +132,12 @@ impl Flags {
     /// Whether a run may come to the quota.
     pub(crate) const fn has_small_quota(&self) -> bool {
         self.quota < QUOTA
+    }
+
+    /// For how long these flags let the compaction rest that makes room in a full database.
+    pub(crate) fn rests_for_room(&self) -> Duration {
+        let records = if self.has_small_quota() { self.quota / RECORD_BYTES } else { 0 };
+        self.compaction_sleep * (records / self.compaction_batch as u64) as u32
     }
 
     fn of(rng: &mut SeededRng) -> Self {

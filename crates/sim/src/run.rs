@@ -176,7 +176,7 @@ fn live(sim: &mut Sim, record: &Arc<Record>, plan: &Plan, strikes: &[Strike]) ->
         // A single member without room keeps all from writing, and room is made by its disk.
         within(sim, DISKS_MAX, "all disks are done", all_are_done)?;
     }
-    commit_soon(sim, record, Probe::Put, commit_max(plan), all_run)?;
+    commit_soon(sim, record, Probe::Put, commit_max(plan) + plan.flags.rests_for_room(), all_run)?;
     within(sim, DISKS_MAX, "all disks are done", all_are_done)?;
     record.end();
     let idle = Arc::clone(record);
@@ -212,7 +212,7 @@ fn majority_serves(sim: &mut Sim, record: &Arc<Record>, plan: &Plan) -> Option<(
     let mut time = commit_max(plan);
     if plan.flags.has_small_quota() {
         commit_soon(sim, record, Probe::Delete, time, |_| true)?;
-        time += ROOM_MAX;
+        time += ROOM_MAX + plan.flags.rests_for_room();
     }
     commit_soon(sim, record, Probe::Put, time, |_| true)
 }

@@ -30,8 +30,10 @@ pub(super) async fn run(mut session: Session) {
             let request = CompactionRequest { revision, physical: true };
             match session.call(Call::Compact(request)).await {
                 None => return,
-                // Another member may answer.
-                Some(Outcome::Unknown) => continue,
+                // Another member may answer. A compaction that is only slow makes room as it goes.
+                Some(Outcome::Unknown) if served.node.view().read.compact_revision() < revision => {
+                    continue;
+                }
                 Some(_) => compacted = revision,
             }
         }
