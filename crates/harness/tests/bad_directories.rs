@@ -239,8 +239,7 @@ fn damage_a_page(member: &Member) -> i64 {
     panic!("no record is at the start of a page");
 }
 
-/// Whatever reads it first: nobody gets anything wrong, and the process ends with the place. Only a
-/// defragmentation, which reads for a copy, leaves the server as it was.
+/// Whatever reads it first: nobody gets anything wrong, and the process ends with the place.
 #[test]
 fn a_page_damaged_under_the_running_server() {
     for reader in [
@@ -267,23 +266,15 @@ fn a_page_damaged_under_the_running_server() {
         runtime.block_on(async {
             let api = member.api().await;
             let answer = read_by(reader, &member, &api, revision).await;
-            if reader == Reader::Defragmentation {
-                let refusal = answer.unwrap_err();
-                assert!(refusal.contains("is corrupted at offset"), "{refusal}");
-                api.put(b"after", b"1").await.unwrap();
-            } else if reader != Reader::Compaction {
+            if reader != Reader::Compaction {
                 answer.unwrap_err();
             }
         });
-        if reader == Reader::Defragmentation {
-            member.kill();
-        } else {
-            let code = member.wait(END_MAX);
-            assert_refused(&ended(&member, code), &format!("{reader:?}"));
-            std::fs::remove_file(&member.options.log).unwrap();
-            let code = member.start_and_fail(END_MAX);
-            assert_refused(&ended(&member, code), &format!("{reader:?}, the next start"));
-        }
+        let code = member.wait(END_MAX);
+        assert_refused(&ended(&member, code), &format!("{reader:?}"));
+        std::fs::remove_file(&member.options.log).unwrap();
+        let code = member.start_and_fail(END_MAX);
+        assert_refused(&ended(&member, code), &format!("{reader:?}, the next start"));
     }
 }
 
