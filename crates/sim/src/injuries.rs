@@ -390,7 +390,7 @@ fn wounded(
     wound: Wound,
     rng: &mut SeededRng,
 ) -> Option<(u64, Vec<u8>, Vec<u8>)> {
-    let content = now.content(file)?;
+    let content = now.written(file)?;
     let used = content.len() - content.iter().rev().take_while(|byte| **byte == 0).count();
     let sector = rng.below((used as u64).div_ceil(SECTOR).max(1));
     let start = (sector * SECTOR) as usize;

@@ -100,6 +100,15 @@ impl Content {
         }
     }
 
+    /// The bytes up to the end of the last block that is not all zeros, or of the first.
+    pub(crate) fn written(&self) -> Vec<u8> {
+        let last = self.blocks.iter().rfind(|(_, block)| ***block != [0; BLOCK]);
+        let end = last.map_or(1, |(index, _)| index + 1) * BLOCK as u64;
+        let mut bytes = vec![0; end.min(self.len) as usize];
+        self.read(0, &mut bytes);
+        bytes
+    }
+
     pub(crate) fn to_vec(&self) -> Vec<u8> {
         let mut bytes = vec![0; self.len as usize];
         self.read(0, &mut bytes);

@@ -88,6 +88,14 @@ impl SimDisk {
         state.live.file(id).ok().map(Content::to_vec)
     }
 
+    /// [`content`](Self::content) without most of the zeros at its end, which for a segment of a log may
+    /// be 64 MB; in whole sectors, as far as the file has them.
+    #[must_use]
+    pub fn written(&self, path: &Path) -> Option<Vec<u8>> {
+        let state = self.state();
+        state.live.find(path).and_then(|id| state.live.file(id)).ok().map(Content::written)
+    }
+
     /// A number that disks with the same files have, and others hardly ever.
     #[must_use]
     pub fn digest(&self) -> u64 {
