@@ -11,9 +11,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use env::{Clock, Monotonic, RealClock, RealDisk, WallTime};
-use node::Node;
 use node::network::{Answer, Method, Question};
-use support::cluster::Cluster;
+use node::{MaxClusterVersion, Node};
+use support::cluster::{Cluster, url};
 use support::wire::Wire;
 use support::{Folder, get, get_here, options, put, soon, until};
 
@@ -124,6 +124,37 @@ async fn a_damaged_log_is_begun_anew_behind_another_members_state() {
     let leader = cluster.leader().await;
     put(cluster.node(leader), "later", "3").await.unwrap();
     cluster.stop(injured);
+    cluster.start(injured).unwrap();
+    holds_all(&cluster, injured).await;
+    cluster.stop_all();
+}
+
+/// At version 3.5 a member cannot start from a snapshot without its file, nor from an older one.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_is_healed_whose_log_ends_with_a_received_snapshot_that_is_damaged() {
+    let mut cluster = Cluster::found_with("injured-snapshot", 3, |options| {
+        options.settings.max_cluster_version = MaxClusterVersion::At(proto::version::V3_5);
+        // A leader that stays writes nothing behind its snapshot.
+        options.election_ticks = 40;
+    });
+    let (leader, injured) = (cluster.leader().await, cluster.follower().await);
+    for number in 1..=3 {
+        soon("a ready member", cluster.node(number).ready()).await;
+    }
+    until("the version is known", || cluster.node(leader).view().cluster.version().is_some()).await;
+    cluster.wire.isolate(&url(injured));
+    for (key, value) in [("marked", MARKED); 60].into_iter().chain([("after", "2")]) {
+        put(cluster.node(leader), key, value).await.unwrap();
+    }
+    cluster.wire.heal();
+    until("it catches up", || get_here(cluster.node(injured), "after").is_some()).await;
+    cluster.stop(injured);
+    let files = std::fs::read_dir(&cluster.options[injured - 1].paths.snap).unwrap();
+    let files = files.map(|entry| entry.unwrap().path());
+    let received = files.filter(|path| path.extension() == Some("snap".as_ref())).max().unwrap();
+    let mut bytes = std::fs::read(&received).unwrap();
+    bytes[100] ^= 4;
+    std::fs::write(&received, bytes).unwrap();
     cluster.start(injured).unwrap();
     holds_all(&cluster, injured).await;
     cluster.stop_all();

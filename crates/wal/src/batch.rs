@@ -17,7 +17,7 @@ use proto::raftpb::{Entry, HardState};
 use proto::walpb;
 
 use crate::frame;
-use crate::record::Kind;
+use crate::kind::Kind;
 
 /// Entry data from this size on goes to the file from where it is; below, copying is cheaper than
 /// one more buffer in the system call.

@@ -9,9 +9,10 @@ use std::sync::Arc;
 use env::Disk;
 
 use crate::error::{Context, Result};
+use crate::kind::Kind;
 use crate::log::Wal;
 use crate::name::{self, SegmentName};
-use crate::record::{End, Kind, Records};
+use crate::record::{End, Records};
 use crate::scan::open_sources;
 
 /// A look through one segment for damage: a job for another thread.

@@ -49,6 +49,12 @@ impl Entries {
         self.kept.back().map_or(self.before.index, |entry| Index(entry.index))
     }
 
+    /// Whether an entry is among them, also among those that were left out.
+    pub(crate) fn has(&self, id: EntryId) -> bool {
+        let run = self.terms[..self.terms.partition_point(|run| run.index <= id.index)].last();
+        id.index <= self.last() && run.is_some_and(|run| run.term == id.term)
+    }
+
     /// Adds an entry; it replaces one of its index and all behind that. `Err` if there is a gap
     /// before it: the index that should come next. Entries up to the snapshot are left out.
     pub(crate) fn push(&mut self, entry: Entry) -> Result<(), Index> {

@@ -85,6 +85,17 @@ pub enum Error {
         /// The index that stands there.
         found: Index,
     },
+    /// A snapshot that was received from a peer took the place of the entries, which end before it or
+    /// were never committed. The log can be opened at that snapshot, and at no older one.
+    #[error("wal: {} goes on at offset {offset} behind a snapshot at index {index}, whose file is missing or damaged", file.display())]
+    Bypassed {
+        /// The segment.
+        file: PathBuf,
+        /// Where the snapshot's record starts.
+        offset: u64,
+        /// The snapshot's index.
+        index: Index,
+    },
     /// The log ends before what it is known to have held. Nothing of it was changed.
     #[error("wal: {} ends at offset {offset} with entry {last}, but entries up to {needed} were stored", file.display())]
     Short {
@@ -131,6 +142,7 @@ impl Error {
             Self::Corrupted { .. }
                 | Self::Torn { .. }
                 | Self::Gap { .. }
+                | Self::Bypassed { .. }
                 | Self::Short { .. }
                 | Self::NotFound { .. }
                 | Self::SnapshotNotFound { .. }

@@ -12,9 +12,10 @@ use types::Index;
 
 use crate::batch::Batch;
 use crate::error::{Context, Error, Result};
+use crate::kind::Kind;
 use crate::marks::{Mark, Marks};
 use crate::name;
-use crate::record::{End, Kind, Position, Records, Source};
+use crate::record::{End, Position, Records, Source};
 use crate::scan::open_sources;
 
 /// The first place at which a log cannot be read.

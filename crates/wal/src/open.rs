@@ -10,6 +10,7 @@ use types::Index;
 use crate::batch::Batch;
 use crate::closing;
 use crate::error::{Context, Error, Result};
+use crate::kind::Place;
 use crate::log::{Flushed, NextSegment, Wal};
 use crate::marks::Marks;
 use crate::name;
@@ -30,7 +31,8 @@ impl Wal {
     /// [`Error::Torn`] if the last record is not whole: [`recover`](Self::recover) deals with that.
     /// [`Error::NotFound`], [`Error::SnapshotNotFound`], [`Error::SnapshotMismatch`] if the log does
     /// not fit the snapshot; [`Error::Short`] if it does not reach [`Options::needed`] or what its
-    /// hard state says to be committed; [`Error::Gap`]; [`Error::Locked`]; [`Error::Corrupted`]; [`Error::Io`].
+    /// hard state says to be committed; [`Error::Gap`], [`Error::Bypassed`] if it goes on behind a
+    /// later snapshot; [`Error::Locked`]; [`Error::Corrupted`]; [`Error::Io`].
     pub fn open(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -66,7 +68,8 @@ impl Wal {
             options,
             metadata: contents.metadata.clone(),
             segments: segments.into(),
-            offset: records.offset(),
+            // A head without its metadata is written anew.
+            offset: if records.place() == Place::BehindCrc { 0 } else { records.offset() },
             batch: Batch::new(records.crc()),
             sync_due: false,
             unsynced: false,

@@ -7,9 +7,10 @@ use proto::raftpb::Entry;
 use types::Index;
 
 use crate::error::{Context, Error, Result};
+use crate::kind::Kind;
 use crate::log::Wal;
 use crate::positions::Breaks;
-use crate::record::{End, Kind, Records, Source};
+use crate::record::{End, Records, Source};
 use crate::scan::undecoded;
 
 /// How far a finished segment is read.

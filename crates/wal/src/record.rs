@@ -1,7 +1,7 @@
-//! Records: the kinds of them, and reading them one behind the other across segments.
+//! Reading records one behind the other, across segments.
 //!
-//! [`Records`] checks framing and the CRC chain, and tells a torn end from damage as etcd does
-//! (spec/wal.md 3.7). It does not know what the data of a record means.
+//! [`Records`] checks framing, the CRC chain and each record's type, and tells a torn end from damage
+//! as etcd does (spec/wal.md 3.7). It does not know what the data of a record means.
 //!
 //! Invariants: `offset` is the end of the last good record of the current segment; a record is
 //! handed out only if its stored CRC equals the running one; no allocation is larger than the file
@@ -16,6 +16,7 @@ use proto::walpb;
 
 use crate::error::{Context, Error, Result};
 use crate::frame;
+use crate::kind::{Kind, Place};
 
 /// How many bytes one read of the file fetches.
 const READ_BYTES: usize = 256 * 1024;
@@ -28,29 +29,6 @@ const FRAME_LEN: u64 = frame::FRAME_BYTES as u64;
 /// How many bytes of a record come before its data at most: three keys, and numbers of one, five
 /// and ten bytes.
 const HEAD_BYTES_MAX: usize = 19;
-
-/// What a record is.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Kind {
-    /// `etcdserverpb.Metadata`: whose log this is. At the head of each segment.
-    Metadata = walpb::Record::METADATA as isize,
-    /// `raftpb.Entry`.
-    Entry = walpb::Record::ENTRY as isize,
-    /// `raftpb.HardState`.
-    State = walpb::Record::STATE as isize,
-    /// The running CRC at the end of the segment before; no data.
-    Crc = walpb::Record::CRC as isize,
-    /// `walpb.Snapshot`.
-    Snapshot = walpb::Record::SNAPSHOT as isize,
-}
-
-impl Kind {
-    fn from_number(number: i64) -> Option<Self> {
-        [Self::Metadata, Self::Entry, Self::State, Self::Crc, Self::Snapshot]
-            .into_iter()
-            .find(|kind| *kind as i64 == number)
-    }
-}
 
 /// A place in the log. Ordered as records are.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
@@ -102,6 +80,8 @@ pub struct Records {
     offset: u64,
     /// Where the record handed out last starts.
     record_at: u64,
+    /// That record is the running CRC.
+    is_behind_crc: bool,
     crc: u32,
     end: End,
     buffer: Vec<u8>,
@@ -118,7 +98,17 @@ impl Records {
     /// From a record in the middle of the first segment; `crc` is the running one before it.
     pub(crate) fn resume(sources: Vec<Source>, end: End, offset: u64, crc: u32) -> Self {
         let (record_at, buffer, buffer_at) = (offset, Vec::new(), 0);
-        Self { sources, current: 0, offset, record_at, crc, end, buffer, buffer_at }
+        Self {
+            sources,
+            current: 0,
+            offset,
+            record_at,
+            is_behind_crc: false,
+            crc,
+            end,
+            buffer,
+            buffer_at,
+        }
     }
 
     /// The end of the last record handed out, in the segment that it is in. After the last record:
@@ -130,6 +120,15 @@ impl Records {
     /// [`offset`](Self::offset) with the segment.
     pub(crate) fn end(&self) -> Position {
         Position { sequence: self.source().sequence, offset: self.offset }
+    }
+
+    /// Where the next record stands in its segment.
+    pub(crate) const fn place(&self) -> Place {
+        match (self.offset, self.is_behind_crc) {
+            (0, _) => Place::First,
+            (_, true) => Place::BehindCrc,
+            (_, false) => Place::Later,
+        }
     }
 
     /// The running CRC.
@@ -204,6 +203,7 @@ impl Records {
         let record = self.check(decoded, &body)?;
         self.crc = record.crc;
         self.record_at = self.offset;
+        self.is_behind_crc = record.kind == Kind::Crc;
         self.offset = body_at + record_len + padding;
         Ok(record)
     }
@@ -233,6 +233,9 @@ impl Records {
         })?;
         let position = Position { sequence: self.source().sequence, offset: self.offset };
         let data = decoded.data.unwrap_or_default();
+        if let Some(expected) = kind.misfit(self.place(), &data) {
+            return Err(self.corrupted(expected, &format!("type {}", decoded.record_type)));
+        }
         Ok(Record { kind, position, crc: decoded.crc, crc_before, data })
     }
 

@@ -7,16 +7,17 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use env::{Disk, OpenMode};
-use proto::raftpb::{Entry, EntryType, HardState};
+use proto::raftpb::{Entry, HardState};
 use proto::walpb;
 use types::{Index, Term};
 
 use crate::entries::{Entries, EntryId, Kept};
 use crate::error::{Context, Error, Result};
+use crate::kind::Kind;
 use crate::marks::Check;
 use crate::name::{self, SegmentName};
 use crate::positions::{Mark, Positions};
-use crate::record::{End, Kind, Position, Record, Records, Source};
+use crate::record::{End, Position, Record, Records, Source};
 
 /// What a log holds behind a snapshot.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -58,6 +59,8 @@ pub(crate) struct Scan {
     hard_state: HardState,
     first_vote: Option<Term>,
     snapshot_found: bool,
+    /// The snapshots behind that one, each with the segment and the byte of its record.
+    later_snapshots: Vec<(EntryId, PathBuf, u64)>,
     entries: Entries,
     pub(crate) positions: Positions,
     /// The index of the last entry record, or of a snapshot record behind it if that is higher.
@@ -76,6 +79,7 @@ impl Scan {
             hard_state: HardState::default(),
             first_vote: None,
             snapshot_found: false,
+            later_snapshots: Vec::new(),
             entries: Entries::new(at, entries_bytes_max),
             positions: Positions::default(),
             last_index: Index(0),
@@ -106,14 +110,18 @@ impl Scan {
     }
 
     /// Refuses a log that ends before an entry that is known to have been in it, or that its own
-    /// hard state says to be committed.
+    /// hard state says to be committed; and one whose entries up to there are not the committed ones.
     pub(crate) fn check_reaches(&self, needed: Index) -> Result<()> {
         let needed = needed.max(Index(self.hard_state.commit));
-        if self.last_index >= needed {
-            return Ok(());
+        if self.last_index < needed {
+            let (file, offset) = self.end.clone();
+            return Err(Error::Short { file, offset, last: self.last_index, needed });
         }
-        let (file, offset) = self.end.clone();
-        Err(Error::Short { file, offset, last: self.last_index, needed })
+        let mut covered = self.later_snapshots.iter().filter(|(id, ..)| id.index <= needed);
+        match covered.find(|(id, ..)| !self.entries.has(*id)).cloned() {
+            Some((id, file, offset)) => Err(Error::Bypassed { file, offset, index: id.index }),
+            None => Ok(()),
+        }
     }
 
     /// The newest hard state.
@@ -142,12 +150,7 @@ impl Scan {
             Kind::Metadata => self.on_metadata(records, record)?,
             Kind::Entry => self.on_entry(records, &record)?,
             Kind::State => self.on_state(records, record)?,
-            Kind::Snapshot => {
-                let decoded = walpb::Snapshot::decode(record.data);
-                self.on_snapshot(
-                    &decoded.map_err(|error| undecoded(records, "snapshot", &error))?,
-                )?;
-            }
+            Kind::Snapshot => self.on_snapshot(records, record)?,
         }
         Ok(())
     }
@@ -168,8 +171,6 @@ impl Scan {
     fn on_state(&mut self, records: &Records, record: Record) -> Result<()> {
         let state =
             HardState::decode(record.data).map_err(|error| undecoded(records, "state", &error))?;
-        // A record's type is not covered by its CRC. What was an entry reads as a state of its
-        // type's number as term.
         if state.term < self.hard_state.term {
             let expected = format!("a state of term {} or later", self.hard_state.term);
             let found = format!("one of term {}", state.term);
@@ -183,12 +184,6 @@ impl Scan {
     fn on_entry(&mut self, records: &Records, record: &Record) -> Result<()> {
         let entry = Entry::decode(record.data.clone())
             .map_err(|error| undecoded(records, "entry", &error))?;
-        // The same the other way round: a state has no data, and its term is no type of an entry
-        // without any.
-        if entry.entry_type != EntryType::Normal && entry.data.is_empty() {
-            let found = format!("an empty one of type {:?}", entry.entry_type);
-            return Err(records.corrupted_record("an entry", &found));
-        }
         let index = Index(entry.index);
         self.entries.push(entry).map_err(|expected| Error::Gap {
             file: records.path().to_path_buf(),
@@ -204,12 +199,17 @@ impl Scan {
         Ok(())
     }
 
-    fn on_snapshot(&mut self, snapshot: &walpb::Snapshot) -> Result<()> {
+    fn on_snapshot(&mut self, records: &Records, record: Record) -> Result<()> {
+        let snapshot = walpb::Snapshot::decode(record.data)
+            .map_err(|error| undecoded(records, "snapshot", &error))?;
         if snapshot.index == self.at.index.0 {
             if snapshot.term != self.at.term.0 {
                 return Err(Error::SnapshotMismatch);
             }
             self.snapshot_found = true;
+        } else if snapshot.index > self.at.index.0 {
+            let id = EntryId { index: Index(snapshot.index), term: Term(snapshot.term) };
+            self.later_snapshots.push((id, records.path().to_path_buf(), record.position.offset));
         }
         self.last_index = self.last_index.max(Index(snapshot.index));
         Ok(())

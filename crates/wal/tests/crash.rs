@@ -102,12 +102,13 @@ impl Workload {
         {
             self.wal().accept(job.run()).expect("prepare a segment");
         }
-        let last = model.entries.len() as u64;
+        // Snapshots are of committed entries, which nothing replaces.
+        let commit = model.hard_state.commit;
         let done = match rng.below(6) {
             0 => self.wal().flush(Sync::Required),
-            1 if last > 0 => {
+            1 if commit > 0 => {
                 let conf_state = Some(ConfState { voters: vec![1], ..ConfState::default() });
-                let index = rng.below(last) + 1;
+                let index = rng.below(commit) + 1;
                 let term = model.entries[index as usize - 1].term;
                 self.wal().save_snapshot(&Snapshot { index, term, conf_state })
             }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use env::RealDisk;
 use place::{Place, SEGMENT_BYTES, entry, options, put, records};
-use proto::raftpb::HardState;
+use proto::raftpb::{ConfState, Entry, EntryType, HardState};
 use proto::walpb::Snapshot;
 use types::Index;
 use wal::{Error, Options, Wal};
@@ -167,33 +167,79 @@ fn a_log_that_ends_too_early_is_left_as_it_is() {
     }
 }
 
-/// The type of a record is not covered by its CRC: a state that reads as an entry would take an
-/// entry's place, and the other way round.
+/// The type of a record is not covered by its CRC. Who took it as it stands would pass over an entry, or
+/// take a state for one, or the member's id for the index of a snapshot.
 #[test]
-fn a_record_with_another_ones_type_is_damage() {
+fn a_record_with_another_ones_type_is_damage_to_every_reader() {
     let place = Place::new("type");
     let mut wal = place.create();
-    put(&mut wal, entry(1, 1, 100));
-    let state = HardState { term: 1, vote: 7, commit: 1 };
-    wal.append(Some(state), &[]).expect("append");
-    put(&mut wal, entry(2, 1, 100));
-    drop(wal);
-    let (file, offsets) = records(&place);
-    let good = fs::read(&file).expect("read");
-    for (number, &offset) in offsets.iter().enumerate() {
-        let kind = good[offset as usize + 9];
-        for bit in 0..7 {
-            overwrite(&file, &[kind ^ (1 << bit)], offset + 9);
-            let opened = wal::read_only(&RealDisk, &place.wal(), &Snapshot::default());
-            // The first record of a log says nothing that is not said by the others.
-            let same = opened.as_ref().is_ok_and(|contents| contents.entries.len() == 2);
-            let refused = matches!(
-                &opened,
-                Err(Error::Corrupted { .. } | Error::Gap { .. } | Error::SnapshotNotFound { .. })
-            );
-            assert!(refused || (same && number == 0), "record {number}, bit {bit}: {opened:?}");
+    let change = Entry { entry_type: EntryType::ConfChange, ..entry(1, 1, 5) };
+    let entries = [change, entry(2, 2, 0), entry(3, 2, 3), entry(4, 7, 9000), entry(5, 7, 9000)];
+    for entry in &entries {
+        let state = HardState { term: entry.term, vote: entry.index - 1, commit: entry.index };
+        wal.append(Some(state), &[]).expect("append");
+        put(&mut wal, entry.clone());
+    }
+    let mut records = wal::records(&RealDisk, &place.wal()).expect("open");
+    let all: Vec<_> = std::iter::from_fn(|| records.next().expect("read")).collect();
+    assert_eq!(place.names().len(), 3, "the last segment has nothing but its head");
+    for (record, bit) in all.iter().flat_map(|record| (0..8).map(move |bit| (record, bit))) {
+        let file = place.wal().join(&place.names()[record.position.sequence as usize]);
+        let (kind, at) = (record.kind as u8, record.position.offset);
+        overwrite(&file, &[kind ^ (1 << bit)], at + 9);
+        let mut outcomes = vec![
+            wal.check_jobs().into_iter().try_for_each(wal::CheckJob::run),
+            wal::verify(&RealDisk, &place.wal(), &Snapshot::default()).map(drop),
+        ];
+        if record.kind == wal::Kind::Entry {
+            outcomes.push(wal.read(Index(1), Index(6), u64::MAX).expect("there").run().map(drop));
+            let damaged =
+                wal::find_damaged(&RealDisk, &place.wal()).expect("look").expect("damage");
+            let right = &entries[damaged.index().get() as usize - 1..][..1];
+            assert!(damaged.mend(&RealDisk, right).expect("mend"));
         }
-        overwrite(&file, &[kind], offset + 9);
+        for outcome in outcomes {
+            let is_told = matches!(&outcome, Err(Error::Corrupted { file: of, offset, .. })
+                if (of, *offset) == (&file, at));
+            assert!(is_told, "{:?} at {:?}, bit {bit}: {outcome:?}", record.kind, record.position);
+        }
+        overwrite(&file, &[kind], at + 9);
+    }
+}
+
+#[test]
+fn a_head_without_its_metadata_is_written_anew() {
+    let place = Place::new("head");
+    put(&mut place.create(), entry(1, 1, 9000));
+    let second = place.wal().join(&place.names()[1]);
+    let crc_record = 16;
+    cut(&second, crc_record);
+    put(&mut place.open().expect("open").0, entry(2, 1, 10));
+    assert_eq!(place.open().expect("open").1.entries.len(), 2);
+}
+
+/// So it is where the file of a received snapshot is damaged. The entries before its record end too
+/// early, or are those of a leader that was replaced.
+#[test]
+fn entries_that_a_received_snapshot_has_replaced_do_not_pass_for_committed() {
+    for (last, term, is_replaced) in [(3, 2, true), (6, 2, true), (6, 1, false)] {
+        let place = Place::new("replaced");
+        let mut wal = place.create();
+        (1..=last).for_each(|index| put(&mut wal, entry(index, 1, 10)));
+        let snapshot = Snapshot { index: 5, term, conf_state: Some(ConfState::default()) };
+        wal.save_snapshot(&snapshot).expect("save");
+        drop(wal);
+        let (file, offsets) = records(&place);
+        let mut wal = place.open().expect("nothing of it is committed yet").0;
+        wal.append(Some(HardState { term: 2, vote: 0, commit: 5 }), &[]).expect("append");
+        wal.close().expect("close");
+        match place.open().map(drop) {
+            Err(Error::Bypassed { file: of, offset, index: Index(5) }) if is_replaced => {
+                assert_eq!((of, Some(&offset)), (file, offsets.last()));
+            }
+            opened => assert!(opened.is_ok() && !is_replaced, "{last}, {term}: {opened:?}"),
+        }
+        Wal::open(Arc::new(RealDisk), &place.wal(), &snapshot, options()).expect("open");
     }
 }
 

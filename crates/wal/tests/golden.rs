@@ -33,6 +33,7 @@ struct Log {
 }
 
 fn logs(folder: &str) -> Vec<Log> {
+    let _held = LOCKS.lock().unwrap_or_else(PoisonError::into_inner);
     let mut logs = Vec::new();
     for archive in golden::archives(folder) {
         let unpacked = golden::unpack(folder, &archive);

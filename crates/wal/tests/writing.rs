@@ -315,9 +315,9 @@ fn ranges_read_back_as_they_were_written_last() {
             let back = if rng.below(5) == 0 { rng.below(model.len().min(9) as u64 + 1) } else { 0 };
             model.truncate(model.len() - back as usize);
             let first = model.len() as u64 + 1;
-            let term = wal.hard_state().term + back;
+            let term = wal.hard_state().term.max(1) + back;
             let run: Vec<_> = (first..first + u64::from(back > 0) + rng.below(5))
-                .map(|index| entry(index, term.max(1), rng.below(1500) as usize))
+                .map(|index| entry(index, term, rng.below(1500) as usize))
                 .collect();
             model.extend(run.iter().cloned());
             wal.append(Some(state(term, 1, 0)), &run).expect("append");

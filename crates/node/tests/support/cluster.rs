@@ -30,6 +30,10 @@ pub fn url(number: usize) -> String {
 
 impl Cluster {
     pub fn found(name: &str, size: usize) -> Self {
+        Self::found_with(name, size, |_| {})
+    }
+
+    pub fn found_with(name: &str, size: usize, change: fn(&mut Options)) -> Self {
         let initial: Vec<String> =
             (1..=size).map(|number| format!("m{number}={}", url(number))).collect();
         let folder = Folder::new(name);
@@ -42,7 +46,8 @@ impl Cluster {
             databases: Vec::new(),
         };
         for number in 1..=size {
-            let options = cluster.options_of(number, &initial.join(","));
+            let mut options = cluster.options_of(number, &initial.join(","));
+            change(&mut options);
             cluster.options.push(options);
             cluster.members.push(None);
             cluster.switches.push(Arc::default());
