@@ -66,7 +66,7 @@ impl Node {
 }
 
 fn panics_at(name: &'static str, node: &mut Node, work: impl FnOnce(&mut Node)) {
-    enable(name, "panic").expect(name);
+    enable(name, &format!("panic({name:?})")).expect(name);
     let hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(|_| {}));
     let result = catch_unwind(AssertUnwindSafe(|| work(node)));

@@ -31,6 +31,8 @@ pub fn start() -> Result<(), String> {
         eprintln!("panic: {text}");
         std::process::exit(2);
     });
+    // In Go a goroutine sleeps, and not all that share its thread.
+    fail::block_by(|terms| tokio::task::block_in_place(terms));
     if let Ok(list) = std::env::var("GOFAIL_FAILPOINTS") {
         let armed = fail::parse_list(&list);
         for (name, terms) in armed.map_err(|error| format!("fail to parse failpoint: {error}"))? {

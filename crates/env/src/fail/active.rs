@@ -3,7 +3,7 @@
 //! Invariant: while somebody holds the guard of [`without_panics`], no point ends the process.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use super::terms::{Order, Terms, Value};
 use super::{POINTS, Takes};
@@ -38,19 +38,27 @@ impl std::error::Error for Failure {}
 struct Point {
     /// It is told something: looked at first, as that costs next to nothing.
     armed: AtomicBool,
-    terms: Mutex<Option<Terms>>,
-    /// Held by whoever carries out a term: one after another, also where they sleep.
+    told: Mutex<Option<Arc<Told>>>,
+}
+
+struct Told {
+    terms: Mutex<Terms>,
+    /// Held by whoever carries out one of these terms: one after another, also where they sleep. Terms
+    /// that the point is told later do not wait for that.
     turn: Mutex<()>,
 }
 
-static ACTIVE: [Point; POINTS.len()] = [const {
-    Point { armed: AtomicBool::new(false), terms: Mutex::new(None), turn: Mutex::new(()) }
-}; POINTS.len()];
+static ACTIVE: [Point; POINTS.len()] =
+    [const { Point { armed: AtomicBool::new(false), told: Mutex::new(None) } }; POINTS.len()];
 
 /// Ends the process; given what to say.
 pub type PanicAction = fn(&str);
 
+/// Runs what may block its thread.
+pub type Blocking = fn(&mut dyn FnMut());
+
 static ON_PANIC: OnceLock<PanicAction> = OnceLock::new();
+static BLOCKING: OnceLock<Blocking> = OnceLock::new();
 static NO_PANICS: Mutex<()> = Mutex::new(());
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -72,7 +80,7 @@ pub fn enable(name: &str, terms: &str) -> Result<(), Failure> {
         println!("failed to enable \"{name}={terms}\" ({})", Failure::BadParse);
         return Err(Failure::BadParse);
     };
-    *locked(&point.terms) = Some(parsed);
+    *locked(&point.told) = Some(Arc::new(Told { terms: Mutex::new(parsed), turn: Mutex::new(()) }));
     point.armed.store(true, Ordering::Release);
     Ok(())
 }
@@ -98,7 +106,7 @@ pub fn parse_list(list: &str) -> Result<Vec<(&str, &str)>, Failure> {
 pub fn disable(name: &str) -> Result<(), Failure> {
     let point = find(name)?;
     point.armed.store(false, Ordering::Release);
-    locked(&point.terms).take().map(drop).ok_or(Failure::Disabled)
+    locked(&point.told).take().map(drop).ok_or(Failure::Disabled)
 }
 
 /// What a point is told, and how often it has obeyed since.
@@ -106,8 +114,8 @@ pub fn disable(name: &str) -> Result<(), Failure> {
 /// # Errors
 /// As [`disable`].
 pub fn status(name: &str) -> Result<(String, u64), Failure> {
-    let terms = locked(&find(name)?.terms);
-    let terms = terms.as_ref().ok_or(Failure::Disabled)?;
+    let told = locked(&find(name)?.told).clone().ok_or(Failure::Disabled)?;
+    let terms = locked(&told.terms);
     Ok((terms.text().to_owned(), terms.count()))
 }
 
@@ -123,6 +131,13 @@ pub fn list() -> Vec<(&'static str, String)> {
 pub fn on_panic(action: PanicAction) {
     // Who comes second wants the same.
     let _ = ON_PANIC.set(action);
+}
+
+/// Sets by what terms are carried out. For a process whose threads are shared by many tasks, of which
+/// only the one is to sleep that has come to the point.
+pub fn block_by(blocking: Blocking) {
+    // Who comes second wants the same.
+    let _ = BLOCKING.set(blocking);
 }
 
 /// No point ends the process while the guard lives.
@@ -141,8 +156,19 @@ pub fn evaluate(point: usize) -> Option<String> {
     if !point.armed.load(Ordering::Acquire) {
         return None;
     }
-    let _turn = locked(&point.turn);
-    let order = locked(&point.terms).as_mut()?.next(&mut RealRng);
+    let told = locked(&point.told).clone()?;
+    let mut returned = None;
+    let mut carry_out = || returned = obey(name, takes, &told);
+    match BLOCKING.get() {
+        Some(blocking) => blocking(&mut carry_out),
+        None => carry_out(),
+    }
+    returned
+}
+
+fn obey(name: &str, takes: Takes, told: &Told) -> Option<String> {
+    let _turn = locked(&told.turn);
+    let order = locked(&told.terms).next(&mut RealRng);
     match order {
         Order::Nothing | Order::Return(Value::None) => {}
         Order::Return(Value::Unit) if takes == Takes::Nothing => return Some(String::new()),
@@ -161,7 +187,7 @@ pub fn evaluate(point: usize) -> Option<String> {
 
 fn end(name: &str, value: &Value) {
     let text = match value {
-        Value::None | Value::Unit => format!("failpoint panic: {name}"),
+        Value::None => format!("failpoint panic: {name}"),
         value => format!("failpoint panic: {value}"),
     };
     let guard = without_panics();
@@ -199,9 +225,25 @@ mod tests {
         assert!(list().contains(&(name, "1*return()->sleep(30)".to_owned())));
         enable(name, "panic").unwrap();
         let panicked = catch_unwind(|| reach("walBeforeSync")).unwrap_err();
-        assert_eq!(panicked.downcast_ref::<String>().unwrap(), "failpoint panic: walBeforeSync");
+        assert_eq!(panicked.downcast_ref::<String>().unwrap(), "failpoint panic: {}");
         disable(name).unwrap();
         assert_eq!(reach(name), None);
+    }
+
+    #[test]
+    fn new_terms_do_not_wait_for_a_sleep_of_the_old_ones() {
+        let name = "walAfterSync";
+        enable(name, "sleep(\"1m\")").unwrap();
+        let sleeper = std::thread::spawn(move || reach(name));
+        let started = Instant::now();
+        while status(name).unwrap().1 == 0 {
+            assert!(started.elapsed() < Duration::from_secs(30), "the point is not reached");
+            std::thread::yield_now();
+        }
+        enable(name, "return()").unwrap();
+        assert_eq!(reach(name), Some(String::new()));
+        assert!(started.elapsed() < Duration::from_secs(60) && !sleeper.is_finished());
+        disable(name).unwrap();
     }
 
     #[test]

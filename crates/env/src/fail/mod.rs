@@ -14,8 +14,8 @@ mod terms;
 
 #[cfg(feature = "failpoints")]
 pub use active::{
-    Failure, PanicAction, disable, enable, evaluate, list, on_panic, parse_list, status,
-    without_panics,
+    Blocking, Failure, PanicAction, block_by, disable, enable, evaluate, list, on_panic,
+    parse_list, status, without_panics,
 };
 
 /// What a fail point makes of `return`.

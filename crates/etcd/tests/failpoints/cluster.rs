@@ -111,7 +111,7 @@ fn a_panic_at_any_point_of_a_cluster_ends_its_member_and_it_comes_back() {
                 three.end_of_a_leader(name)
             }
             _ => {
-                three.restart_behind(2, &format!("{name}=panic"));
+                three.restart_behind(2, &format!("{name}=panic({name:?})"));
                 let exit = three.cluster.member(2).wait_end(REACHED_MAX);
                 (2, exit.unwrap_or_else(|error| panic!("{name}: {error:#}")).code)
             }
@@ -132,7 +132,7 @@ impl Three {
     fn end_of_a_leader(&mut self, name: &str) -> (usize, i32) {
         let _traffic: Vec<Traffic> = (0..3).map(|position| self.traffic(position)).collect();
         for control in &self.controls {
-            assert_eq!(control.put(&format!("/{name}"), "panic").0, 204);
+            assert_eq!(control.put(&format!("/{name}"), &format!("panic({name:?})")).0, 204);
         }
         let started = Instant::now();
         let position = loop {

@@ -115,7 +115,8 @@ fn a_panic_at_any_point_ends_the_process_and_it_starts_again() {
     let mut member = Member::start("panics", "");
     for name in of_one_member().filter(|name| *name != "beforePublishing") {
         let traffic = member.traffic();
-        assert_eq!(member.control.put(&format!("/{name}"), "panic").0, 204, "{name}");
+        let panic = format!("panic({name:?})");
+        assert_eq!(member.control.put(&format!("/{name}"), &panic).0, 204, "{name}");
         let exit = member.server().wait(REACHED_MAX).unwrap();
         drop(traffic);
         let exit = exit.unwrap_or_else(|| panic!("{name}: the process lives"));
@@ -128,6 +129,7 @@ fn a_panic_at_any_point_ends_the_process_and_it_starts_again() {
     assert_eq!(member.server.take().unwrap().terminate().unwrap().code, 143);
     let mut server = Server::spawn(&member.options, &member.client, &member.peer).unwrap();
     assert_eq!(server.wait(REACHED_MAX).unwrap().unwrap().code, 2);
+    assert!(server.log().contains("panic: failpoint panic: {}\n"));
 }
 
 #[test]
@@ -147,6 +149,24 @@ fn a_sleeping_point_holds_what_passes_it() {
     }
     assert!(held >= Duration::from_millis(650), "{held:?}");
     assert_eq!(member.control.delete("/beforeApplyOneEntryNormal").0, 204);
+}
+
+#[test]
+fn a_call_that_sleeps_at_a_point_holds_no_other() {
+    let point = "beforeLookupWhenLeaseTimeToLive";
+    let mut member = Member::start("sleeps-alone", &format!("{point}=sleep(\"1h\")"));
+    let endpoint = member.server().endpoint();
+    // More of them than the server has threads for its clients.
+    let sleepers = 2 * std::thread::available_parallelism().unwrap().get();
+    let _sleeping = Traffic::start(&endpoint, &vec![traffic::Kind::Leases; sleepers]);
+    let (traffic, started) = (Traffic::quiet(&endpoint), Instant::now());
+    // Each has put a key by then, with which its way to the point begins.
+    while traffic.version_of("leased").unwrap() < sleepers as i64
+        || member.control.count(point) == 0
+    {
+        assert!(started.elapsed() < REACHED_MAX, "the point is not reached");
+    }
+    (0..50).for_each(|_| traffic.put("awake").unwrap());
 }
 
 #[test]

@@ -81,14 +81,26 @@ impl Traffic {
 
     /// One put.
     pub fn put(&self, key: &'static str) -> Result<(), String> {
-        let put = put(self.channel.clone(), key.to_owned(), 0);
-        self.runtime.as_ref().unwrap().block_on(put).map_err(|error| error.to_string())
+        self.call(put(self.channel.clone(), key.to_owned(), 0))
+    }
+
+    /// How often a key was put.
+    pub fn version_of(&self, key: &'static str) -> Result<i64, String> {
+        let range = RangeRequest { key: key.into(), ..RangeRequest::default() };
+        let found = self.call(KvClient::new(self.channel.clone()).range(range))?.into_inner();
+        let Some(kv) = found.kvs.into_iter().next() else { return Ok(0) };
+        Ok(proto::decode::<proto::mvccpb::KeyValue>(kv).unwrap().version)
     }
 
     /// One defragmentation.
     pub fn defragment(&self) -> Result<(), String> {
-        let defragment = defragment(self.channel.clone());
-        self.runtime.as_ref().unwrap().block_on(defragment).map_err(|error| error.to_string())
+        self.call(defragment(self.channel.clone()))
+    }
+
+    fn call<T>(&self, call: impl Future<Output = Result<T, tonic::Status>>) -> Result<T, String> {
+        let timely = async { tokio::time::timeout(ROUND_MAX, call).await };
+        let answer = self.runtime.as_ref().unwrap().block_on(timely);
+        answer.map_err(|late| late.to_string())?.map_err(|error| error.to_string())
     }
 }
 
