@@ -12,7 +12,7 @@ use std::time::Duration;
 use backend::Bucket;
 use env::{Disk as _, Monotonic, Rng as _, SeededRng};
 use node::data_dir::Paths;
-use node::{Node, Options};
+use node::{MaxClusterVersion, Node, Options};
 use simenv::{Crash, SimDisk};
 use types::RecordKey;
 
@@ -91,23 +91,31 @@ struct Injury {
 pub struct Ward {
     options: Vec<Options>,
     disks: Vec<SimDisk>,
+    /// Who was killed while catching up; nobody else is injured then.
+    laggard: Option<usize>,
     end: Monotonic,
     oracles: Oracles,
 }
 
 impl Ward {
     /// Lets a cluster of one or three live for a while. At the end the third of three hears nothing any
-    /// more, so that the last writes are with the other two.
+    /// more, so that the last writes are with the other two; in one cluster of three it is then killed
+    /// while it catches up by a snapshot.
     ///
     /// # Panics
     /// When something goes wrong, which has nothing to do with injuries.
     #[must_use]
     pub fn of(seed: u64) -> Self {
-        let is_alone = seed % 4 == 3;
+        let (is_alone, catches_up) = (seed % 4 == 3, seed % 4 == 2);
         let mut plan = plan(if is_alone { Story::Segments } else { Story::Snapshot }, seed);
         plan.faults = Faults::NONE;
         let mut options = plan.options();
         options.iter_mut().for_each(|options| options.scrub_interval = SCRUB_INTERVAL);
+        if seed % 8 == 2 {
+            // At this version a member cannot start without the file of its snapshot.
+            let level = MaxClusterVersion::At(proto::version::V3_5);
+            options.iter_mut().for_each(|options| options.settings.max_cluster_version = level);
+        }
         let mut sim = Sim::new(seed, options.clone(), Lines::Last(0));
         sim.is_recording = true;
         let tasks = SimTasks::outside(&sim.kernel);
@@ -115,6 +123,8 @@ impl Ward {
         (0..options.len()).for_each(|number| sim.start(number, 0, 0));
         let mut rng = SeededRng::new(seed);
         put(&mut sim, &record, 20 + rng.below(80));
+        let mut disks: Vec<_> = sim.machines.iter().map(|machine| machine.disk.clone()).collect();
+        let mut laggard = None;
         if !is_alone {
             let third = rng.below(3) as usize;
             for other in (0..3).filter(|other| *other != third) {
@@ -122,10 +132,14 @@ impl Ward {
                 sim.wire.cut(third, other);
             }
             put(&mut sim, &record, 1 + rng.below(20));
+            if catches_up {
+                put(&mut sim, &record, 2 * plan.flags.snapshot_count);
+                disks[third] = catching_up(&mut sim, third, &mut rng);
+                laggard = Some(third);
+            }
         }
         assert!(!sim.oracles.has_spoken(), "{:?}", sim.oracles.spoken());
-        let disks = sim.machines.iter().map(|machine| machine.disk.clone()).collect();
-        Self { options, disks, end: sim.kernel.now(), oracles: sim.oracles }
+        Self { options, disks, laggard, end: sim.kernel.now(), oracles: sim.oracles }
     }
 
     /// Injures one member, has all of them go on, and says what came of it.
@@ -135,7 +149,7 @@ impl Ward {
     pub fn treat(&self, seed: u64) -> Result<(Organ, Wound, Course), String> {
         let mut rng = SeededRng::new(seed);
         let rng = &mut SeededRng::new(rng.next_u64());
-        let number = rng.below(self.disks.len() as u64) as usize;
+        let number = self.laggard.unwrap_or(rng.below(self.disks.len() as u64) as usize);
         let (disk, paths) = (&self.disks[number], &self.options[number].paths);
         let injury = Injury::of((&disk.killed_at(self.end), disk), paths, rng);
         let injury = injury.ok_or("there is nothing to injure")?;
@@ -272,6 +286,19 @@ impl Ward {
     }
 }
 
+/// Lets a member catch up that was cut off; what a kill at some moment of that leaves of its disk.
+fn catching_up(sim: &mut Sim, number: usize, rng: &mut SeededRng) -> SimDisk {
+    let disk = sim.machines[number].disk.clone();
+    let (first, newest) = (disk.operations(), sim.oracles.ledger.newest());
+    sim.wire.mend();
+    let has_all = sim.run_until(sim.kernel.now() + PATIENCE, |sim| {
+        let running = sim.machines[number].running();
+        running.is_some_and(|running| running.node().view().read.revision() >= newest)
+    });
+    assert!(has_all, "m{} does not catch up", number + 1);
+    disk.killed(first + rng.below((disk.operations() - first + 1) as u64) as usize)
+}
+
 /// How often a place for an injury is looked for.
 const ATTEMPTS: u64 = 50;
 
@@ -345,7 +372,11 @@ impl Injury {
         match self.organ {
             // Of the newest transaction, the log has everything, too.
             Organ::Database if self.sector < META_SECTORS => false,
-            Organ::Database => rows(&whole, paths) != rows(&injured, paths),
+            // One whose place a received one takes at the start need not be read any more.
+            Organ::Database => {
+                rows(&whole, paths) != rows(&injured, paths)
+                    && !Promises::of(&whole, paths).is_some_and(|promises| promises.is_installing)
+            }
             // What no sync had promised may be taken for a write that was cut short.
             Organ::Log => {
                 let promises = Promises::of(&crash.nothing(), paths);

@@ -15,6 +15,8 @@ pub(crate) struct Promises {
     log: wal::Contents,
     /// What the state in the files was made of.
     pub(crate) state: Index,
+    /// That state is of a received database, which has not taken the place of the member's own yet.
+    pub(crate) is_installing: bool,
 }
 
 impl Promises {
@@ -26,7 +28,7 @@ impl Promises {
         let database = backend::open_read_only(disk, &paths.database());
         let stored = database.map(|database| database.position().index).unwrap_or_default();
         let state = stored.max(Index(from.index));
-        Some(Self { from, log, state })
+        Some(Self { from, log, state, is_installing: stored < state })
     }
 
     /// Whether the log on another disk has all of them.

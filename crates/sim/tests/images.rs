@@ -1,65 +1,99 @@
 //! Whatever a power cut leaves of a member's files, at whatever moment, the member goes on from it
 //! with everything that was acknowledged.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use sim::{Images, Life, Story};
 use simenv::{Crash, SimDisk};
 
-/// How many images a debug build recovers of each story; `OXETCD_IMAGES` for another number.
+/// How many different images a debug build recovers for each story; `OXETCD_IMAGES` for another number.
 const IMAGES: u64 = 60;
 /// Images by chance of each moment.
 const BY_CHANCE: u64 = 3;
 /// New images of a moment, about.
 const EACH: usize = 8;
+/// Of a life so many images are wanted at least: its first moment is that of every other.
+const FEWEST: usize = 4 * EACH;
+/// A story fails whose lives leave less than a new disk each, but for so many.
+const LIVES_SPARE: u64 = 20;
 /// The life that comes first; the next has the next seed.
 const FIRST_LIFE: u64 = 7;
 
 #[test]
 fn every_image_of_a_life_is_recovered() {
-    let wanted = sim::count("OXETCD_IMAGES", IMAGES) as usize;
-    let all = std::sync::atomic::AtomicUsize::new(0);
-    std::thread::scope(|scope| {
-        for story in Story::ALL {
-            let all = &all;
-            scope.spawn(move || {
-                let (mut images, mut moments, mut lives) = (0, 0, 0);
-                for seed in FIRST_LIFE.. {
-                    let life = Life::of(story, seed);
-                    let (images_here, moments_here) = recover(story, &life, wanted - images);
-                    images += images_here;
-                    moments += moments_here;
-                    lives += 1;
-                    if images >= wanted {
-                        break;
-                    }
-                }
-                all.fetch_add(images, std::sync::atomic::Ordering::Relaxed);
-                println!("{story:?}: {images} images of {moments} moments in {lives} lives");
-            });
-        }
-    });
-    let all = all.into_inner();
-    sim::remark(&format!("{all} crash images of {} stories recovered", Story::ALL.len()));
-    assert!(all >= Story::ALL.len() * wanted, "{all} images");
+    let wanted = Story::ALL.len() * sim::count("OXETCD_IMAGES", IMAGES) as usize;
+    let mut tellings = Story::ALL.map(Telling::of);
+    // Lives begin alike, and a disk may be left at several moments: each disk counts once.
+    let mut disks = BTreeSet::<u64>::new();
+    while disks.len() < wanted {
+        let more = (wanted - disks.len()).div_ceil(Story::ALL.len());
+        std::thread::scope(|scope| {
+            for telling in &mut tellings {
+                scope.spawn(move || telling.go_on(more));
+            }
+        });
+        disks.extend(tellings.iter().flat_map(|telling| &telling.disks));
+    }
+    for Telling { story, lives, moments, recoveries, disks } in &tellings {
+        let disks = disks.len();
+        println!(
+            "{story:?}: {disks} disks, {recoveries} recoveries, {moments} moments, {lives} lives"
+        );
+    }
+    let recoveries: usize = tellings.iter().map(|telling| telling.recoveries).sum();
+    sim::remark(&format!(
+        "{} crash images of {} stories, no two alike, in {recoveries} recoveries",
+        disks.len(),
+        Story::ALL.len()
+    ));
 }
 
-/// Recovers the images of as many moments of a life as are wanted, spread over all of it: how many
-/// images, each another one, and of how many moments.
-fn recover(story: Story, life: &Life, wanted: usize) -> (usize, usize) {
-    let step = (life.moments() * EACH / wanted).max(1);
-    let (mut images, mut recovered, mut moments) = (Images::default(), 0, 0);
-    for (moment, crash) in life.crashes().enumerate().step_by(step) {
-        let those = images.of(&crash, BY_CHANCE, moment as u64);
-        moments += usize::from(!those.is_empty());
-        for (number, image) in those.into_iter().enumerate() {
-            life.recover(&crash, image, moment as u64).unwrap_or_else(|wrong| {
-                panic!("{story:?}, moment {moment}, image {number}: {wrong}")
-            });
-            recovered += 1;
+/// What was recovered of the lives of a story.
+struct Telling {
+    story: Story,
+    lives: u64,
+    moments: usize,
+    recoveries: usize,
+    /// Their digests.
+    disks: BTreeSet<u64>,
+}
+
+impl Telling {
+    const fn of(story: Story) -> Self {
+        Self { story, lives: 0, moments: 0, recoveries: 0, disks: BTreeSet::new() }
+    }
+
+    /// Goes through further lives until they have left so many new disks.
+    fn go_on(&mut self, more: usize) {
+        let (wanted, lives_max) = (self.disks.len() + more, self.lives + more as u64 + LIVES_SPARE);
+        while self.disks.len() < wanted {
+            let (story, disks) = (self.story, self.disks.len());
+            assert!(self.lives < lives_max, "{story:?}: {disks} images of {wanted}");
+            self.recover(&Life::of(story, FIRST_LIFE + self.lives), wanted - disks);
+            self.lives += 1;
         }
     }
-    (recovered, moments)
+
+    /// Recovers the images of as many moments of a life as are wanted, spread over all of it.
+    fn recover(&mut self, life: &Life, wanted: usize) {
+        let (story, step) = (self.story, (life.moments() * EACH / wanted.max(FEWEST)).max(1));
+        let mut images = Images::default();
+        for (moment, crash) in life.crashes().enumerate().step_by(step) {
+            let those = images.of(&crash, BY_CHANCE, moment as u64);
+            self.moments += usize::from(!those.is_empty());
+            for (number, image) in those.into_iter().enumerate() {
+                self.disks.insert(image.digest());
+                life.recover(&crash, image, moment as u64).unwrap_or_else(|wrong| {
+                    panic!(
+                        "{story:?}, life {}, moment {moment}, image {number}: {wrong}",
+                        self.lives
+                    )
+                });
+                self.recoveries += 1;
+            }
+        }
+    }
 }
 
 #[test]
