@@ -88,8 +88,7 @@ impl Traffic {
     pub fn version_of(&self, key: &'static str) -> Result<i64, String> {
         let range = RangeRequest { key: key.into(), ..RangeRequest::default() };
         let found = self.call(KvClient::new(self.channel.clone()).range(range))?.into_inner();
-        let Some(kv) = found.kvs.into_iter().next() else { return Ok(0) };
-        Ok(proto::decode::<proto::mvccpb::KeyValue>(kv).unwrap().version)
+        Ok(found.kvs.first().map_or(0, |kv| kv.version))
     }
 
     /// One defragmentation.
