@@ -68,4 +68,8 @@ pub const PROGRAMS: &[Program] = &[
             "--test=failpoints",
         ],
     },
+    Program {
+        name: "terms of fail points",
+        command: &["cargo", "test", "--quiet", "--package=env", "--features=failpoints", "--lib"],
+    },
 ];
