@@ -17,7 +17,7 @@ const STATE_BYTES_MAX: usize = 33;
 pub(crate) enum Place {
     /// At its beginning.
     First,
-    /// Right behind the running CRC.
+    /// Second, behind the running CRC.
     BehindCrc,
     /// Anywhere else.
     Later,
@@ -50,7 +50,7 @@ impl Kind {
         match (self, place) {
             (Self::Metadata, Place::BehindCrc) => None,
             (_, Place::BehindCrc) => Some("the metadata"),
-            (Self::Metadata, _) => Some("no metadata here"),
+            (Self::Metadata, _) | (Self::Crc, Place::Later) => Some("no record of a head"),
             (Self::Snapshot, Place::First) if data.is_empty() => Some("the running crc"),
             (Self::State, _) if is_entry(data) => Some("an entry"),
             (Self::Entry, _) if is_state(data) => Some("a state"),

@@ -16,6 +16,8 @@ use types::Index;
 use wal::{Error, Options, Wal};
 
 const SECTOR_BYTES: u64 = 512;
+/// The first record of a segment, with its frame.
+const CRC_RECORD_BYTES: u64 = 16;
 
 fn overwrite(file: &Path, bytes: &[u8], offset: u64) {
     let file = fs::OpenOptions::new().write(true).open(file).expect("open");
@@ -212,10 +214,23 @@ fn a_head_without_its_metadata_is_written_anew() {
     let place = Place::new("head");
     put(&mut place.create(), entry(1, 1, 9000));
     let second = place.wal().join(&place.names()[1]);
-    let crc_record = 16;
-    cut(&second, crc_record);
+    cut(&second, CRC_RECORD_BYTES);
     put(&mut place.open().expect("open").0, entry(2, 1, 10));
     assert_eq!(place.open().expect("open").1.entries.len(), 2);
+}
+
+#[test]
+fn a_running_crc_behind_entries_is_not_taken_for_a_head() {
+    let place = Place::new("late-head");
+    put(&mut place.create(), entry(1, 1, 9000));
+    let [first, second] = [0, 1].map(|number| place.wal().join(&place.names()[number]));
+    let mut bytes = fs::read(&first).expect("read");
+    let end = bytes.len() as u64;
+    bytes.extend(&fs::read(&second).expect("read")[..CRC_RECORD_BYTES as usize]);
+    fs::write(&first, &bytes).expect("write");
+    fs::remove_file(second).expect("remove");
+    assert!(matches!(place.open(), Err(Error::Corrupted { offset, .. }) if offset == end));
+    assert!(fs::read(&first).expect("read") == bytes, "nothing was changed");
 }
 
 /// So it is where the file of a received snapshot is damaged. The entries before its record end too
