@@ -30,7 +30,7 @@ use proto::walpb;
 use snap::Snapshots;
 use telemetry::Registry;
 use types::{ClusterId, Index, MemberId, Term};
-use wal::{Contents, Wal};
+use wal::{Contents, EntryId, Wal};
 
 use crate::ask;
 use crate::boot::{Base, Ground, identity, metadata};
@@ -180,15 +180,6 @@ struct WholeLog {
     wal: Wal,
     contents: Contents,
     base: Base,
-}
-
-impl WholeLog {
-    /// Whether a committed entry is in it, so that it goes on behind that by itself.
-    fn has(&self, index: Index, term: Term) -> bool {
-        let runs = &self.contents.terms;
-        let run = runs[..runs.partition_point(|run| run.index <= index)].last();
-        index <= self.wal.last_index() && run.is_some_and(|run| run.term == term)
-    }
 }
 
 /// A copy of another member's database that is on the disk.
@@ -413,7 +404,10 @@ impl Patient<'_> {
         let Ground { world, options, snapshots } = self.ground;
         let term = copy.snapshot.metadata.term;
         match log {
-            Some(log) if log.has(copy.index, Term(term)) => drop(log),
+            // It goes on behind the copy by itself.
+            Some(log) if log.contents.has(EntryId { index: copy.index, term: Term(term) }) => {
+                drop(log)
+            }
             Some(log) => {
                 let known = log.contents.hard_state;
                 let vote = if term > known.term { 0 } else { known.vote };

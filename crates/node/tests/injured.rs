@@ -160,6 +160,31 @@ async fn a_member_is_healed_whose_log_ends_with_a_received_snapshot_that_is_dama
     cluster.stop_all();
 }
 
+/// A kill right behind a received snapshot's record leaves it, and nothing that it stands for.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_record_of_a_snapshot_that_was_never_taken_up_does_not_pass_for_entries() {
+    let (mut cluster, injured) = cluster_with_value("injured-record-alone", 3).await;
+    cluster.stop(injured);
+    let paths = cluster.options[injured - 1].paths.clone();
+    let how = wal::Options::new(Arc::new(RealClock::new()));
+    let mut log =
+        wal::Wal::open(Arc::new(RealDisk), &paths.wal, &Default::default(), how).unwrap().0;
+    let (term, conf_state) = (log.hard_state().term, Some(Default::default()));
+    log.save_snapshot(&proto::walpb::Snapshot { index: 1000, term, conf_state }).unwrap();
+    drop(log);
+    flip(&paths.database());
+    let inode = || std::fs::metadata(paths.database()).unwrap().ino();
+    let before = inode();
+    // Or the checksums would be let go of, as after Go's etcd.
+    std::fs::remove_file(paths.wal.join("closed.tmp")).unwrap();
+    put(cluster.node(cluster.leader().await), "later", "3").await.unwrap();
+    until("both have it", || cluster.running().all(|node| get_here(node, "later").is_some())).await;
+    cluster.start(injured).unwrap();
+    assert_ne!(inode(), before, "the file is replaced");
+    holds_all(&cluster, injured).await;
+    cluster.stop_all();
+}
+
 /// A sector that cannot be read stays so.
 #[tokio::test(flavor = "multi_thread")]
 async fn files_that_cannot_be_read_are_replaced_by_another_members() {

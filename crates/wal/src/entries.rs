@@ -16,6 +16,14 @@ pub struct EntryId {
     pub term: Term,
 }
 
+impl EntryId {
+    /// Whether it is in a log that ends at `last`, and whose runs of equal terms begin at `terms`.
+    pub(crate) fn is_among(self, terms: &[Self], last: Index) -> bool {
+        let run = terms[..terms.partition_point(|run| run.index <= self.index)].last();
+        self.index <= last && run.is_some_and(|run| run.term == self.term)
+    }
+}
+
 /// The newest entries.
 #[derive(Debug)]
 pub(crate) struct Entries {
@@ -51,8 +59,7 @@ impl Entries {
 
     /// Whether an entry is among them, also among those that were left out.
     pub(crate) fn has(&self, id: EntryId) -> bool {
-        let run = self.terms[..self.terms.partition_point(|run| run.index <= id.index)].last();
-        id.index <= self.last() && run.is_some_and(|run| run.term == id.term)
+        id.is_among(&self.terms, self.last())
     }
 
     /// Adds an entry; it replaces one of its index and all behind that. `Err` if there is a gap

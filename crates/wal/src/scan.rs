@@ -40,6 +40,14 @@ pub struct Contents {
 }
 
 impl Contents {
+    /// Whether an entry is in the log, or the snapshot's last. The record of a later snapshot stands for
+    /// none.
+    #[must_use]
+    pub fn has(&self, id: EntryId) -> bool {
+        let last = self.entries.last().map_or(self.before.index, |entry| Index(entry.index));
+        id.is_among(&self.terms, last)
+    }
+
     /// Forgets the entries behind an index that is not before the snapshot's.
     pub fn truncate(&mut self, last: Index) {
         self.entries.truncate(self.entries.partition_point(|entry| entry.index <= last.get()));
@@ -207,7 +215,8 @@ impl Scan {
                 return Err(Error::SnapshotMismatch);
             }
             self.snapshot_found = true;
-        } else if snapshot.index > self.at.index.0 {
+        } else if snapshot.index > self.at.index.0 && snapshot.term >= self.at.term.0 {
+            // One of an earlier term is of a history that `--force-new-cluster` has left.
             let id = EntryId { index: Index(snapshot.index), term: Term(snapshot.term) };
             self.later_snapshots.push((id, records.path().to_path_buf(), record.position.offset));
         }

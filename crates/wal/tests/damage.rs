@@ -258,6 +258,21 @@ fn entries_that_a_received_snapshot_has_replaced_do_not_pass_for_committed() {
     }
 }
 
+/// The member was killed behind the record, and then made a cluster of its own.
+#[test]
+fn a_snapshot_of_a_history_that_was_left_is_passed_over() {
+    let place = Place::new("left");
+    let mut wal = place.create();
+    let snapshot = |index, term| Snapshot { index, term, conf_state: Some(ConfState::default()) };
+    wal.save_snapshot(&snapshot(5, 2)).expect("save");
+    let entries: Vec<_> = (1..=6).map(|index| entry(index, 3, 10)).collect();
+    wal.append(Some(HardState { term: 3, vote: 1, commit: 6 }), &entries).expect("append");
+    wal.save_snapshot(&snapshot(2, 3)).expect("save");
+    drop(wal);
+    let opened = Wal::open(Arc::new(RealDisk), &place.wal(), &snapshot(2, 3), options());
+    assert_eq!(opened.expect("open").1.entries, entries[2..]);
+}
+
 #[test]
 fn damage_is_told_with_its_place_and_not_repaired() {
     let place = Place::new("damage");
