@@ -21,6 +21,9 @@ const BANNED: [(usize, &[&str], &str); 3] = [
     (7, &["println!", "eprintln!", "print!", "eprint!"], "lines for people come from the binaries"),
 ];
 
+/// The packages whose tasks the simulator runs.
+const SIMULATED: [&str; 3] = ["node", "api", "sim"];
+
 /// Checks the workspace and prints what is wrong.
 pub fn run() -> Result<()> {
     let faults = check()?;
@@ -77,7 +80,20 @@ fn check_file(package: &Package, path: &Path, text: &str) -> Vec<String> {
         banned(package, &code, production)
             .map(|(line, word, why)| format!("{shown}:{line}: {word} in {}: {why}", package.name)),
     );
+    if SIMULATED.contains(&package.name.as_str()) {
+        faults.extend(unbiased_selects(&code).map(|line| {
+            format!("{shown}:{line}: `select!` without `biased;` draws by chance that is no seed's")
+        }));
+    }
     faults
+}
+
+/// Their lines.
+fn unbiased_selects(code: &str) -> impl Iterator<Item = usize> {
+    code.match_indices("select! {").filter_map(|(at, select)| {
+        let is_biased = code[at + select.len()..].trim_start().starts_with("biased;");
+        (!is_biased).then(|| code[..at].matches('\n').count() + 1)
+    })
 }
 
 /// Whether a file is part of a crate, not a test of it or its build script.
@@ -145,6 +161,14 @@ mod tests {
         assert_eq!(faults("raft", "crates/raft/src/lib.rs", &lib).len(), 1);
         assert_eq!(faults("raft", "crates/raft/src/a.rs", "fn f() {}\n").len(), 1);
         assert_eq!(faults("raft", "crates/raft/src/a_test.rs", &long).len(), 0);
+    }
+
+    #[test]
+    fn a_select_that_draws_by_chance_is_found_in_what_is_simulated() {
+        let select = |head: &str| format!("//! x\nfn f() {{ select! {{\n{head} a = b => c }} }}\n");
+        assert_eq!(faults("api", "crates/api/src/a.rs", &select("")).len(), 1);
+        assert_eq!(faults("api", "crates/api/src/a.rs", &select("biased;")).len(), 0);
+        assert_eq!(faults("peer", "crates/peer/src/a.rs", &select("")).len(), 0);
     }
 
     #[test]

@@ -57,6 +57,7 @@ impl Node {
                 && self.wait_applied(index).await.is_ok()
         };
         tokio::select! {
+            biased;
             reached = self.timeout(self.patience(), reaching) => reached.unwrap_or(false),
             () = self.stopped() => false,
         }

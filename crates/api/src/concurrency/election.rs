@@ -110,6 +110,7 @@ pub async fn observe<S: Service + Clone>(
         let prefix = prefix(&request.name);
         let observed = observe_all(&service, &caller, &prefix, &sender);
         tokio::select! {
+            biased;
             _ = observed => {}
             () = sender.closed() => {}
         }

@@ -132,6 +132,7 @@ impl Server {
             Known::NoLeader
         };
         let why = tokio::select! {
+            biased;
             why = stopped => why,
             why = leaderless => why,
         };

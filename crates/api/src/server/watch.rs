@@ -65,6 +65,7 @@ async fn forward(
         // Without a slot the hub keeps, and counts, what comes next.
         let Ok(slot) = sender.reserve().await else { return };
         let response = tokio::select! {
+            biased;
             response = responses.next() => response,
             () = sender.closed() => return,
         };
