@@ -8,16 +8,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use auth::Identity;
-use env::RealDisk;
+use env::{RealClock, RealDisk};
 use membership::Change;
 use node::network::{Method, Question};
-use node::{ClusterState, Node, Options};
+use node::{ClusterState, MaxClusterVersion, Node, Options};
 use prost::Message;
 use proto::error::Error as Known;
 use proto::etcdserverpb::{
     InternalRaftRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseTimeToLiveRequest,
 };
-use proto::raftpb::{ConfChange, Entry, EntryType};
+use proto::raftpb::{ConfChange, ConfState, Entry, EntryType};
+use proto::version;
 use support::cluster::{Cluster, url};
 use support::wire::Wire;
 use support::{Folder, get, get_here, options, put, soon, start, until};
@@ -236,6 +237,38 @@ async fn one_of_three_goes_on_alone_when_it_is_forced_to() {
         assert_eq!(get(cluster.node(alone), "k").await.as_deref(), Some("w"));
     }
     cluster.stop_all();
+}
+
+/// The member was killed right behind the record of a snapshot that it had received.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_forced_cluster_does_not_start_from_a_snapshot_of_the_one_that_it_has_left() {
+    let at_3_5: fn(&mut Options) =
+        |options| options.settings.max_cluster_version = MaxClusterVersion::At(version::V3_5);
+    for level in [|_: &mut Options| {}, at_3_5] {
+        let mut cluster = Cluster::found_with("forced-snapshot", 3, level);
+        let alone = cluster.leader().await;
+        put(cluster.node(alone), "k", "old").await.unwrap();
+        let voters =
+            cluster.node(alone).view().cluster.members().map(|member| member.id.get()).collect();
+        (1..=3).for_each(|number| cluster.stop(number));
+        let how = wal::Options::new(Arc::new(RealClock::new()));
+        let dir = &cluster.options[alone - 1].paths.wal;
+        let mut log = wal::Wal::open(Arc::new(RealDisk), dir, &Default::default(), how).unwrap().0;
+        let (index, term) = (log.last_index().get() + 8, log.hard_state().term);
+        let conf_state = Some(ConfState { voters, ..ConfState::default() });
+        log.save_snapshot(&proto::walpb::Snapshot { index, term, conf_state }).unwrap();
+        drop(log);
+        for force in [true, false] {
+            cluster.options[alone - 1].force_new_cluster = force;
+            cluster.options[alone - 1].snapshot_count = 1000;
+            cluster.start(alone).unwrap();
+            for _ in 0..10 {
+                put(cluster.node(alone), "k", "new").await.unwrap();
+            }
+            assert_eq!(cluster.node(alone).view().cluster.members().count(), 1);
+            cluster.stop(alone);
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

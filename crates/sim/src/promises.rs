@@ -2,6 +2,7 @@
 //!
 //! Knows nothing of what was acknowledged: of several members, that may be with the others.
 
+use env::Disk as _;
 use node::data_dir::Paths;
 use proto::walpb;
 use simenv::SimDisk;
@@ -28,7 +29,9 @@ impl Promises {
         let database = backend::open_read_only(disk, &paths.database());
         let stored = database.map(|database| database.position().index).unwrap_or_default();
         let state = stored.max(Index(from.index));
-        Some(Self { from, log, state, is_installing: stored < state })
+        let received = paths.snap.join(format!("{:016x}.snap.db", from.index));
+        let is_installing = stored < state && disk.exists(&received).is_ok_and(|is| is);
+        Some(Self { from, log, state, is_installing })
     }
 
     /// Whether the log on another disk has all of them.

@@ -3,6 +3,7 @@
 //! Knows nothing of writing. Invariants: all metadata records are equal; entries have no gap; an
 //! entry record replaces earlier ones of its index and behind; the last hard state wins.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -67,7 +68,8 @@ pub(crate) struct Scan {
     hard_state: HardState,
     first_vote: Option<Term>,
     snapshot_found: bool,
-    /// The snapshots behind that one, each with the segment and the byte of its record.
+    /// The snapshots behind that one that the log has gone on from, each with the segment and the byte
+    /// of its record.
     later_snapshots: Vec<(EntryId, PathBuf, u64)>,
     entries: Entries,
     pub(crate) positions: Positions,
@@ -199,6 +201,10 @@ impl Scan {
             expected,
             found: index,
         })?;
+        if index <= self.last_index {
+            // What a snapshot covers is committed, and not written again once that was taken up.
+            self.later_snapshots.retain(|(id, ..)| id.index < index);
+        }
         self.last_index = index;
         if index > self.at.index {
             let (position, crc_before) = (record.position, record.crc_before);
@@ -215,8 +221,7 @@ impl Scan {
                 return Err(Error::SnapshotMismatch);
             }
             self.snapshot_found = true;
-        } else if snapshot.index > self.at.index.0 && snapshot.term >= self.at.term.0 {
-            // One of an earlier term is of a history that `--force-new-cluster` has left.
+        } else if snapshot.index > self.at.index.0 {
             let id = EntryId { index: Index(snapshot.index), term: Term(snapshot.term) };
             self.later_snapshots.push((id, records.path().to_path_buf(), record.position.offset));
         }
@@ -296,11 +301,16 @@ fn scan_read_only(
 /// The snapshot records of all segments that are not newer than the newest hard state's commit, in
 /// file order. A snapshot beyond was announced, but what it stands on may never have been stored.
 ///
+/// If the log goes on with entries that such a snapshot covers, it counts only once its last entry is
+/// among them: `--force-new-cluster` may have begun another history, whose commit reaches it as well.
+///
 /// # Errors
 /// [`Error::NotFound`] without segments; [`Error::Corrupted`], [`Error::Io`].
 pub fn valid_snapshot_entries(disk: &dyn Disk, dir: &Path) -> Result<Vec<walpb::Snapshot>> {
     let mut records = records(disk, dir)?;
     let mut snapshots = Vec::new();
+    // By index and place in `snapshots`: whether the entries behind its record agree with it.
+    let mut agreed = BTreeMap::new();
     let mut commit = 0;
     loop {
         let record = match records.next() {
@@ -309,20 +319,32 @@ pub fn valid_snapshot_entries(disk: &dyn Disk, dir: &Path) -> Result<Vec<walpb::
             Err(error) => return Err(error),
         };
         match record.kind {
-            Kind::Snapshot => snapshots.push(
-                walpb::Snapshot::decode(record.data)
-                    .map_err(|error| undecoded(&records, "snapshot", &error))?,
-            ),
+            Kind::Snapshot => {
+                let snapshot = walpb::Snapshot::decode(record.data)
+                    .map_err(|error| undecoded(&records, "snapshot", &error))?;
+                agreed.insert((snapshot.index, snapshots.len()), true);
+                snapshots.push(snapshot);
+            }
+            Kind::Entry => {
+                let entry = Entry::decode(record.data)
+                    .map_err(|error| undecoded(&records, "entry", &error))?;
+                for (&(index, place), agrees) in agreed.range_mut((entry.index, 0)..) {
+                    *agrees = (index, snapshots[place].term) == (entry.index, entry.term);
+                }
+            }
             Kind::State => {
                 commit = HardState::decode(record.data)
                     .map_err(|error| undecoded(&records, "state", &error))?
                     .commit;
             }
-            Kind::Metadata | Kind::Entry | Kind::Crc => {}
+            Kind::Metadata | Kind::Crc => {}
         }
     }
-    snapshots.retain(|snapshot| snapshot.index <= commit);
-    Ok(snapshots)
+    let valid = snapshots
+        .into_iter()
+        .enumerate()
+        .filter(|(place, snapshot)| snapshot.index <= commit && agreed[&(snapshot.index, *place)]);
+    Ok(valid.map(|(_, snapshot)| snapshot).collect())
 }
 
 /// What the log was created with, as any segment says: also if there is damage elsewhere. The newest

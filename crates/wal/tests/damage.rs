@@ -258,19 +258,25 @@ fn entries_that_a_received_snapshot_has_replaced_do_not_pass_for_committed() {
     }
 }
 
-/// The member was killed behind the record, and then made a cluster of its own.
+/// The member was killed behind the record. Then it was sent the entries instead, or it made a cluster
+/// of its own, whose terms may be lower as well.
 #[test]
 fn a_snapshot_of_a_history_that_was_left_is_passed_over() {
-    let place = Place::new("left");
-    let mut wal = place.create();
     let snapshot = |index, term| Snapshot { index, term, conf_state: Some(ConfState::default()) };
-    wal.save_snapshot(&snapshot(5, 2)).expect("save");
-    let entries: Vec<_> = (1..=6).map(|index| entry(index, 3, 10)).collect();
-    wal.append(Some(HardState { term: 3, vote: 1, commit: 6 }), &entries).expect("append");
-    wal.save_snapshot(&snapshot(2, 3)).expect("save");
-    drop(wal);
-    let opened = Wal::open(Arc::new(RealDisk), &place.wal(), &snapshot(2, 3), options());
-    assert_eq!(opened.expect("open").1.entries, entries[2..]);
+    for (term, valid) in [(2, &[0, 2][..]), (3, &[0, 5, 2]), (4, &[0, 2])] {
+        let place = Place::new("left");
+        let mut wal = place.create();
+        wal.save_snapshot(&snapshot(5, term)).expect("save");
+        let entries: Vec<_> = (1..=6).map(|index| entry(index, 3, 10)).collect();
+        wal.append(Some(HardState { term: 3, vote: 1, commit: 6 }), &entries).expect("append");
+        wal.save_snapshot(&snapshot(2, 3)).expect("save");
+        drop(wal);
+        let listed = wal::valid_snapshot_entries(&RealDisk, &place.wal()).expect("list");
+        assert_eq!(listed.iter().map(|record| record.index).collect::<Vec<_>>(), valid);
+        assert_eq!(place.open().expect("open").1.entries, entries);
+        let opened = Wal::open(Arc::new(RealDisk), &place.wal(), &snapshot(2, 3), options());
+        assert_eq!(opened.expect("open").1.entries, entries[2..]);
+    }
 }
 
 #[test]
