@@ -335,6 +335,9 @@ impl Ground<'_> {
         let (cluster_id, member_id) = identity(&contents.metadata)?;
         let (members, conf_state) = self.members(&mut backend, base, &wal, applied)?;
         self.check_origin(members.cluster(), base, member_id)?;
+        // They were never taken up. Once the log reached one, it would count among those that a purge
+        // keeps, in the place of the one that a start needs.
+        self.snapshots.discard_behind(applied.max(Index(contents.hard_state.commit)))?;
         if self.options.force_new_cluster {
             let at = (members.cluster(), &conf_state, applied);
             self.force(&mut wal, &mut contents, at, member_id)?;
@@ -396,6 +399,12 @@ impl Ground<'_> {
             return Err(Error::Removed { member: me });
         }
         let urls: Vec<String> = self.options.peer_urls.iter().map(Url::to_string).collect();
+        // No entry of the new history may pass for the last of a snapshot of the old one.
+        for unused in wal::unused_snapshot_entries(&*self.world.disk, &self.wal_dir())? {
+            if unused.index > commit && unused.term >= contents.hard_state.term {
+                contents.hard_state = HardState { term: unused.term + 1, vote: 0, commit };
+            }
+        }
         let term = Term(contents.hard_state.term);
         let entries = force::entries(me, &urls, &conf_state, Index(commit), term);
         let given_up = wal.last_index().get().saturating_sub(commit);

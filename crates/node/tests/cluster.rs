@@ -17,8 +17,8 @@ use proto::error::Error as Known;
 use proto::etcdserverpb::{
     InternalRaftRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseTimeToLiveRequest,
 };
-use proto::raftpb::{ConfChange, ConfState, Entry, EntryType};
-use proto::version;
+use proto::raftpb::{ConfChange, ConfState, Entry, EntryType, Snapshot, SnapshotMetadata};
+use proto::{version, walpb};
 use support::cluster::{Cluster, url};
 use support::wire::Wire;
 use support::{Folder, get, get_here, options, put, soon, start, until};
@@ -239,25 +239,36 @@ async fn one_of_three_goes_on_alone_when_it_is_forced_to() {
     cluster.stop_all();
 }
 
-/// The member was killed right behind the record of a snapshot that it had received.
+/// Leaves what a kill does right behind the record of a received snapshot, so far behind the log's end;
+/// its record.
+fn receive_in_vain(options: &Options, voters: Vec<u64>, ahead: u64) -> walpb::Snapshot {
+    let (disk, clock) = (Arc::new(RealDisk), Arc::new(RealClock::new()));
+    let how = wal::Options::new(clock.clone());
+    let mut log =
+        wal::Wal::open(disk.clone(), &options.paths.wal, &Default::default(), how).unwrap().0;
+    let (index, term) = (log.last_index().get() + ahead, log.hard_state().term);
+    let conf_state = ConfState { voters, ..ConfState::default() };
+    let metadata = SnapshotMetadata { conf_state: conf_state.clone(), index, term };
+    let document = Snapshot { data: "{}".into(), metadata };
+    snap::Snapshots::new(disk, clock, &options.paths.snap).save(&document).unwrap();
+    let record = walpb::Snapshot { index, term, conf_state: Some(conf_state) };
+    log.save_snapshot(&record).unwrap();
+    record
+}
+
+/// Its index is that of an entry that lets a member go, or of a later one.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_forced_cluster_does_not_start_from_a_snapshot_of_the_one_that_it_has_left() {
     let at_3_5: fn(&mut Options) =
         |options| options.settings.max_cluster_version = MaxClusterVersion::At(version::V3_5);
-    for level in [|_: &mut Options| {}, at_3_5] {
+    for (level, ahead) in [(at_3_5, 8), (|_| {}, 2)] {
         let mut cluster = Cluster::found_with("forced-snapshot", 3, level);
         let alone = cluster.leader().await;
         put(cluster.node(alone), "k", "old").await.unwrap();
         let voters =
             cluster.node(alone).view().cluster.members().map(|member| member.id.get()).collect();
         (1..=3).for_each(|number| cluster.stop(number));
-        let how = wal::Options::new(Arc::new(RealClock::new()));
-        let dir = &cluster.options[alone - 1].paths.wal;
-        let mut log = wal::Wal::open(Arc::new(RealDisk), dir, &Default::default(), how).unwrap().0;
-        let (index, term) = (log.last_index().get() + 8, log.hard_state().term);
-        let conf_state = Some(ConfState { voters, ..ConfState::default() });
-        log.save_snapshot(&proto::walpb::Snapshot { index, term, conf_state }).unwrap();
-        drop(log);
+        let left = receive_in_vain(&cluster.options[alone - 1], voters, ahead);
         for force in [true, false] {
             cluster.options[alone - 1].force_new_cluster = force;
             cluster.options[alone - 1].snapshot_count = 1000;
@@ -268,6 +279,10 @@ async fn a_forced_cluster_does_not_start_from_a_snapshot_of_the_one_that_it_has_
             assert_eq!(cluster.node(alone).view().cluster.members().count(), 1);
             cluster.stop(alone);
         }
+        let paths = &cluster.options[alone - 1].paths;
+        assert!(!wal::valid_snapshot_entries(&RealDisk, &paths.wal).unwrap().contains(&left));
+        let document = format!("{:016x}-{:016x}.snap", left.term, left.index);
+        assert!(!paths.snap.join(document).exists(), "a purge would keep it");
     }
 }
 

@@ -49,7 +49,10 @@ pub fn hunt(name: &'static str, first: u64, most: Duration, jobs: usize) -> Hunt
                 while !is_over() {
                     let number = next.fetch_add(1, Ordering::Relaxed);
                     if let Some(what) = attempt(number) {
-                        found.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(what);
+                        found
+                            .lock()
+                            .unwrap_or_else(PoisonError::into_inner)
+                            .get_or_insert((number, what));
                     }
                 }
             });
@@ -57,8 +60,10 @@ pub fn hunt(name: &'static str, first: u64, most: Duration, jobs: usize) -> Hunt
     });
     env::planted::plant(None);
     let found = found.into_inner().unwrap_or_else(PoisonError::into_inner);
-    let tries = next.into_inner() - first;
-    Hunt { name, found, took: start.elapsed(), tries }
+    let (tries, took) = (next.into_inner() - first, start.elapsed());
+    // What goes wrong without the bug, too, has not found it.
+    let found = found.filter(|(number, _)| attempt(*number).is_none()).map(|(_, what)| what);
+    Hunt { name, found, took, tries }
 }
 
 /// One seed, or some images of each story.

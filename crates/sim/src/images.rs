@@ -136,7 +136,12 @@ impl Life {
         let Some(running) = sim.machines[0].running().filter(|_| runs) else {
             return Err(format!("{:?}: it does not run", self.story));
         };
-        let Some(promises) = Promises::of(promised, paths) else { return Ok(()) };
+        let Some(promises) = Promises::of(promised, paths) else {
+            return match wal::exists(promised, &paths.wal) {
+                Ok(false) => Ok(()),
+                _ => Err(format!("{:?}: what its log had promised cannot be read", self.story)),
+            };
+        };
         let index = running.node().view().index;
         if index < promises.state {
             let had = promises.state;

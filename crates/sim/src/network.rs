@@ -259,15 +259,18 @@ impl Network for End {
         let (Owner::Process(from, _), Some(to)) = (self.owner, number_of(&question.url)) else {
             return Box::pin(async move { Err(unreachable) });
         };
-        match question.path.as_str() {
-            COPIES => self.wire.state().fates.copies += 1,
-            path if path.starts_with(ENTRIES) => self.wire.state().fates.entries += 1,
-            _ => {}
-        }
+        let (is_copy, is_entry) = (question.path == COPIES, question.path.starts_with(ENTRIES));
+        self.wire.state().fates.copies += u64::from(is_copy);
+        self.wire.state().fates.entries += u64::from(is_entry);
         let (sender, receiver) = oneshot::channel();
         let timeout = question.timeout;
         let latency = self.wire.latency();
-        self.wire.kernel.after(latency, move |sim| sim.asked(from, to, question, sender));
+        self.wire.kernel.after(latency, move |sim| {
+            if is_copy || is_entry {
+                crate::oracle::healing::asks_for_data(sim, from);
+            }
+            sim.asked(from, to, question, sender);
+        });
         let answer = env::timeout(&*self.tasks, timeout, receiver);
         Box::pin(async move {
             match answer.await {

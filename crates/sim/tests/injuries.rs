@@ -62,14 +62,13 @@ fn damaged_files_are_noticed_and_healed() {
     let of = |courses: &[Course]| courses.iter().filter_map(|course| all.get(course)).sum::<u64>();
     let repaired = of(&[Course::Mended, Course::Healed]);
     let noticed = repaired + of(&[Course::SetAside, Course::Refused]);
-    // What went wrong may have been either.
-    let rate = |count: u64| 100.0 * count as f64 / (count + wrong.len() as u64).max(1) as f64;
+    // What had to be noticed or repaired, and was not, is among what went wrong.
+    let rate = |count: u64, of: u64| 100.0 * count as f64 / (of + wrong.len() as u64).max(1) as f64;
     sim::remark(&format!(
-        "{noticed} were noticed: {:.2} % of all, {:.2} % of those that had to be; of what others had \
-         {:.2} % was repaired ({repaired})",
-        100.0 * noticed as f64 / (all.values().sum::<u64>() + wrong.len() as u64) as f64,
-        rate(noticed),
-        rate(repaired),
+        "{noticed} were noticed: {:.2} % of all; {repaired} were repaired by others: {:.2} % of those \
+         that ended one of several members",
+        rate(noticed, all.values().sum()),
+        rate(repaired, repaired),
     ));
     assert!(wrong.is_empty(), "{wrong:?}");
     assert!(all.values().sum::<u64>() >= wanted, "{all:?}");

@@ -146,6 +146,20 @@ impl Snapshots {
         names[..excess].iter().map(|name| self.remove(name)).collect()
     }
 
+    /// Removes the documents behind an index, durably; returns which.
+    ///
+    /// # Errors
+    /// [`Error::Io`].
+    pub fn discard_behind(&self, index: Index) -> Result<Vec<PathBuf>> {
+        let names =
+            self.names(|name| SnapName::parse(name).is_some_and(|name| name.index > index))?;
+        let removed = names.iter().map(|name| self.remove(name)).collect::<Result<Vec<_>>>()?;
+        if !removed.is_empty() {
+            self.disk.sync_dir(&self.dir).context("sync", &self.dir)?;
+        }
+        Ok(removed)
+    }
+
     /// The names that a test accepts, sorted.
     pub(crate) fn names(&self, accept: impl Fn(&str) -> bool) -> Result<Vec<String>> {
         let mut entries = self.disk.list(&self.dir).context("list", &self.dir)?;

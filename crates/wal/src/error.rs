@@ -119,8 +119,13 @@ pub enum Error {
         index: Index,
     },
     /// The log has a snapshot record of the same index, with another term.
-    #[error("wal: snapshot mismatch")]
-    SnapshotMismatch,
+    #[error("wal: snapshot mismatch: the record at offset {offset} of {} has another term", file.display())]
+    SnapshotMismatch {
+        /// The segment.
+        file: PathBuf,
+        /// Where the record begins.
+        offset: u64,
+    },
     /// The entries asked for are not behind the snapshot at which the log was opened, or their
     /// segments were released.
     #[error("wal: entries before {first} are gone")]
@@ -146,7 +151,7 @@ impl Error {
                 | Self::Short { .. }
                 | Self::NotFound { .. }
                 | Self::SnapshotNotFound { .. }
-                | Self::SnapshotMismatch
+                | Self::SnapshotMismatch { .. }
         )
     }
 

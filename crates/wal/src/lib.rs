@@ -57,6 +57,7 @@ mod record;
 mod repair;
 mod scan;
 mod segment;
+mod snapshots;
 
 pub use check::CheckJob;
 pub use closing::is_written_by_another;
@@ -73,5 +74,6 @@ pub use purge::purge;
 pub use read::ReadJob;
 pub use record::{Position, Record, Records};
 pub use repair::{Repaired, repair};
-pub use scan::{Contents, find_metadata, read_only, records, valid_snapshot_entries, verify};
+pub use scan::{Contents, find_metadata, read_only, records, verify};
 pub use segment::{Fill, PrepareJob, Prepared, SEGMENT_BYTES};
+pub use snapshots::{unused_snapshot_entries, valid_snapshot_entries};

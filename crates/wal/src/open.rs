@@ -61,6 +61,7 @@ impl Wal {
         scan.run(&mut records, &mut check)?;
         marks.iter_mut().for_each(|marks| marks.settle(&check));
         scan.check_reaches(options.needed)?;
+        let earlier = scan.look_back(&*disk, dir, at)?;
         let (contents, positions, last_index) = scan.finish()?;
         let mut wal = Self {
             disk,
@@ -81,6 +82,10 @@ impl Wal {
             marks,
         };
         wal.make_ready()?;
+        // Its segment is not held, and may be purged from now on.
+        if let Some(record) = earlier.filter(|record| record.conf_state.is_some()) {
+            wal.save_snapshot(&record)?;
+        }
         Ok((wal, contents))
     }
 

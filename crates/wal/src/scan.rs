@@ -3,7 +3,6 @@
 //! Knows nothing of writing. Invariants: all metadata records are equal; entries have no gap; an
 //! entry record replaces earlier ones of its index and behind; the last hard state wins.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -19,6 +18,7 @@ use crate::marks::Check;
 use crate::name::{self, SegmentName};
 use crate::positions::{Mark, Positions};
 use crate::record::{End, Position, Record, Records, Source};
+use crate::snapshots;
 
 /// What a log holds behind a snapshot.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -68,6 +68,8 @@ pub(crate) struct Scan {
     hard_state: HardState,
     first_vote: Option<Term>,
     snapshot_found: bool,
+    /// Segment and byte of a record with that snapshot's index and another term.
+    mismatch: Option<(PathBuf, u64)>,
     /// The snapshots behind that one that the log has gone on from, each with the segment and the byte
     /// of its record.
     later_snapshots: Vec<(EntryId, PathBuf, u64)>,
@@ -89,6 +91,7 @@ impl Scan {
             hard_state: HardState::default(),
             first_vote: None,
             snapshot_found: false,
+            mismatch: None,
             later_snapshots: Vec::new(),
             entries: Entries::new(at, entries_bytes_max),
             positions: Positions::default(),
@@ -139,11 +142,27 @@ impl Scan {
         self.hard_state
     }
 
+    /// The record of the snapshot that the scan started from, if it stands in a segment before those
+    /// that were read. So it does where the entries came in the snapshot's place, and filled a segment.
+    pub(crate) fn look_back(
+        &mut self,
+        disk: &dyn Disk,
+        dir: &Path,
+        at: &walpb::Snapshot,
+    ) -> Result<Option<walpb::Snapshot>> {
+        let record = if self.snapshot_found { None } else { snapshots::find(disk, dir, at)? };
+        self.snapshot_found |= record.is_some();
+        Ok(record)
+    }
+
     /// What was found. The log must hold the record of the snapshot that the scan started from.
     pub(crate) fn finish(self) -> Result<(Contents, Positions, Index)> {
         let (file, offset) = self.end;
         if !self.snapshot_found {
-            return Err(Error::SnapshotNotFound { file, offset, index: self.at.index });
+            return Err(match self.mismatch {
+                Some((file, offset)) => Error::SnapshotMismatch { file, offset },
+                None => Error::SnapshotNotFound { file, offset, index: self.at.index },
+            });
         }
         let metadata = self.metadata.ok_or_else(|| {
             Error::corrupted(&file, offset, "a metadata record", "a log without one")
@@ -216,16 +235,17 @@ impl Scan {
     fn on_snapshot(&mut self, records: &Records, record: Record) -> Result<()> {
         let snapshot = walpb::Snapshot::decode(record.data)
             .map_err(|error| undecoded(records, "snapshot", &error))?;
-        if snapshot.index == self.at.index.0 {
-            if snapshot.term != self.at.term.0 {
-                return Err(Error::SnapshotMismatch);
-            }
+        let id = EntryId { index: Index(snapshot.index), term: Term(snapshot.term) };
+        let (file, offset) = (records.path().to_path_buf(), record.position.offset);
+        if id == self.at {
             self.snapshot_found = true;
-        } else if snapshot.index > self.at.index.0 {
-            let id = EntryId { index: Index(snapshot.index), term: Term(snapshot.term) };
-            self.later_snapshots.push((id, records.path().to_path_buf(), record.position.offset));
+        } else if id.index == self.at.index {
+            // It may be of a history that was left, beside the right one.
+            self.mismatch = Some((file, offset));
+        } else if id.index > self.at.index {
+            self.later_snapshots.push((id, file, offset));
         }
-        self.last_index = self.last_index.max(Index(snapshot.index));
+        self.last_index = self.last_index.max(id.index);
         Ok(())
     }
 }
@@ -293,58 +313,9 @@ fn scan_read_only(
     let mut records = Records::new(open_sources(disk, dir, &names)?, End::MayBeTorn);
     let mut scan = Scan::new(at, entries_bytes_max);
     match scan.run(&mut records, &mut Check::default()) {
-        Ok(()) | Err(Error::Torn { .. }) => Ok(scan),
+        Ok(()) | Err(Error::Torn { .. }) => scan.look_back(disk, dir, at).map(|_| scan),
         Err(error) => Err(error),
     }
-}
-
-/// The snapshot records of all segments that are not newer than the newest hard state's commit, in
-/// file order. A snapshot beyond was announced, but what it stands on may never have been stored.
-///
-/// If the log goes on with entries that such a snapshot covers, it counts only once its last entry is
-/// among them: `--force-new-cluster` may have begun another history, whose commit reaches it as well.
-///
-/// # Errors
-/// [`Error::NotFound`] without segments; [`Error::Corrupted`], [`Error::Io`].
-pub fn valid_snapshot_entries(disk: &dyn Disk, dir: &Path) -> Result<Vec<walpb::Snapshot>> {
-    let mut records = records(disk, dir)?;
-    let mut snapshots = Vec::new();
-    // By index and place in `snapshots`: whether the entries behind its record agree with it.
-    let mut agreed = BTreeMap::new();
-    let mut commit = 0;
-    loop {
-        let record = match records.next() {
-            Ok(Some(record)) => record,
-            Ok(None) | Err(Error::Torn { .. }) => break,
-            Err(error) => return Err(error),
-        };
-        match record.kind {
-            Kind::Snapshot => {
-                let snapshot = walpb::Snapshot::decode(record.data)
-                    .map_err(|error| undecoded(&records, "snapshot", &error))?;
-                agreed.insert((snapshot.index, snapshots.len()), true);
-                snapshots.push(snapshot);
-            }
-            Kind::Entry => {
-                let entry = Entry::decode(record.data)
-                    .map_err(|error| undecoded(&records, "entry", &error))?;
-                for (&(index, place), agrees) in agreed.range_mut((entry.index, 0)..) {
-                    *agrees = (index, snapshots[place].term) == (entry.index, entry.term);
-                }
-            }
-            Kind::State => {
-                commit = HardState::decode(record.data)
-                    .map_err(|error| undecoded(&records, "state", &error))?
-                    .commit;
-            }
-            Kind::Metadata | Kind::Crc => {}
-        }
-    }
-    let valid = snapshots
-        .into_iter()
-        .enumerate()
-        .filter(|(place, snapshot)| snapshot.index <= commit && agreed[&(snapshot.index, *place)]);
-    Ok(valid.map(|(_, snapshot)| snapshot).collect())
 }
 
 /// What the log was created with, as any segment says: also if there is damage elsewhere. The newest

@@ -280,6 +280,43 @@ fn a_snapshot_of_a_history_that_was_left_is_passed_over() {
 }
 
 #[test]
+fn a_snapshot_of_a_history_that_was_left_may_have_the_index_of_one_of_this() {
+    let place = Place::new("same-index");
+    let snapshot = |term| Snapshot { index: 2, term, conf_state: Some(ConfState::default()) };
+    let mut wal = place.create();
+    wal.save_snapshot(&snapshot(2)).expect("save");
+    let entries: Vec<_> = (1..=3).map(|index| entry(index, 3, 10)).collect();
+    wal.append(Some(HardState { term: 3, vote: 1, commit: 3 }), &entries).expect("append");
+    wal.save_snapshot(&snapshot(3)).expect("save");
+    drop(wal);
+    let opened = Wal::open(Arc::new(RealDisk), &place.wal(), &snapshot(3), options());
+    assert_eq!(opened.expect("open").1.entries, entries[2..]);
+}
+
+/// The member was killed behind the record, and another leader sent the entries instead.
+#[test]
+fn a_log_opens_at_a_snapshot_whose_record_is_segments_before_its_last_entry() {
+    let place = Place::new("early-record");
+    let snapshot = Snapshot { index: 3, term: 1, conf_state: Some(ConfState::default()) };
+    let mut wal = place.create();
+    wal.save_snapshot(&snapshot).expect("save");
+    (1..=4).for_each(|index| put(&mut wal, entry(index, 1, 9000)));
+    wal.append(Some(HardState { term: 1, vote: 1, commit: 4 }), &[]).expect("append");
+    wal.close().expect("close");
+    let behind = [entry(4, 1, 9000)];
+    assert_eq!(wal::read_only(&RealDisk, &place.wal(), &snapshot).expect("read").entries, behind);
+    for _ in 0..2 {
+        let valid = wal::valid_snapshot_entries(&RealDisk, &place.wal()).expect("list");
+        assert_eq!(valid.last(), Some(&snapshot));
+        let opened = Wal::open(Arc::new(RealDisk), &place.wal(), &snapshot, options());
+        let (_wal, contents) = opened.expect("open");
+        assert_eq!(contents.entries, behind);
+        wal::purge(&RealDisk, &place.wal(), 1).expect("purge");
+        assert!(!place.names()[0].starts_with("0000000000000000-"));
+    }
+}
+
+#[test]
 fn damage_is_told_with_its_place_and_not_repaired() {
     let place = Place::new("damage");
     let mut wal = place.create();

@@ -1,5 +1,6 @@
 //! What has to be so, whatever happens. Each oracle looks on and speaks when something is not.
 
+pub(crate) mod healing;
 mod ledger;
 mod raft;
 mod states;
