@@ -335,8 +335,7 @@ impl Ground<'_> {
         let (cluster_id, member_id) = identity(&contents.metadata)?;
         let (members, conf_state) = self.members(&mut backend, base, &wal, applied)?;
         self.check_origin(members.cluster(), base, member_id)?;
-        // They were never taken up. Once the log reached one, it would count among those that a purge
-        // keeps, in the place of the one that a start needs.
+        // They were never taken up; a purge would keep them in the place of one that a start needs.
         self.snapshots.discard_behind(applied.max(Index(contents.hard_state.commit)))?;
         if self.options.force_new_cluster {
             let at = (members.cluster(), &conf_state, applied);
@@ -483,8 +482,7 @@ impl Ground<'_> {
         Ok(())
     }
 
-    /// Where to go on from: the newest snapshot that the log has a record of and whose document is
-    /// there; from 3.6 on the record alone is enough.
+    /// Where to go on from: the newest snapshot with a valid record and, before 3.6, a document.
     pub(crate) fn base(&self, document_needed: bool) -> Result<Base, Error> {
         if !self.options.unsafe_no_fsync {
             wal::settle(&*self.world.disk, &self.wal_dir())?;
