@@ -127,3 +127,10 @@ fn a_seed_gives_the_same_trace_whatever_ran_before_and_beside_it() {
     let (in_turn, at_once) = (Sum::of(20..24, 1), Sum::of(20..24, 4));
     assert_eq!((in_turn.hash, in_turn.counts), (at_once.hash, at_once.counts));
 }
+
+/// Its only member restarts so often that no token lasts until the database is full.
+#[test]
+fn who_makes_room_compacts_again_when_its_token_was_refused() {
+    let outcome = run(&Plan::of(40_003_211), Lines::Last(0));
+    assert_eq!(outcome.wrong, Vec::<String>::new());
+}

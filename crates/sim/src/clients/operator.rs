@@ -5,11 +5,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use api::Service as _;
-use checker::{Call, Outcome};
+use checker::{Call, Outcome, Refusal};
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest, DefragmentRequest};
 
-use crate::clients::login::{ROOT, log_in};
+use crate::clients::login::{ROOT, is_wanted, log_in};
 use crate::clients::session::Session;
 use crate::servers::Served;
 
@@ -32,6 +32,10 @@ pub(super) async fn run(mut session: Session) {
                 None => return,
                 // Another member may answer. A compaction that is only slow makes room as it goes.
                 Some(Outcome::Unknown) if served.node.view().read.compact_revision() < revision => {
+                    continue;
+                }
+                // It has logged in anew.
+                Some(Outcome::Refused { reason: Refusal::Other(why), .. }) if is_wanted(&why) => {
                     continue;
                 }
                 Some(_) => compacted = revision,
