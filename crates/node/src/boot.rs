@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use backend::{Backend, Committer};
 use bytes::Bytes;
-use membership::{Cluster, InitialCluster, Member, Store as Members, Url};
+use membership::{Cluster, InitialCluster, Member, Store as Members};
 use prost::Message;
 use proto::etcdserverpb::Metadata;
 use proto::raftpb::{ConfState, HardState, Snapshot, SnapshotMetadata};
@@ -22,7 +22,6 @@ use types::{ClusterId, Index, MemberId, Term};
 use wal::{Contents, Wal};
 
 use crate::document;
-use crate::force;
 use crate::founding::{self, Beginning, Witnesses};
 use crate::probation::{Mark, Probation, Trial};
 use crate::replay;
@@ -136,7 +135,7 @@ impl Ground<'_> {
         options
     }
 
-    fn wal_dir(&self) -> PathBuf {
+    pub(crate) fn wal_dir(&self) -> PathBuf {
         self.options.paths.wal.clone()
     }
 
@@ -379,42 +378,6 @@ impl Ground<'_> {
             remotes: Vec::new(),
             joined: None,
         })
-    }
-
-    /// Gives up what is not committed, and lets the other members go.
-    fn force(
-        &self,
-        wal: &mut Wal,
-        contents: &mut Contents,
-        (cluster, conf_state, applied): (&Cluster, &ConfState, Index),
-        me: MemberId,
-    ) -> Result<(), Error> {
-        let (mut cluster, mut conf_state) = (cluster.clone(), conf_state.clone());
-        let commit = contents.hard_state.commit.max(applied.get());
-        let (behind, learners_max) = (applied.next(), self.options.settings.learners_max);
-        let range = behind..Index(commit).next();
-        replay::entries(&mut cluster, &mut conf_state, wal, range, learners_max)?;
-        if cluster.is_removed(me) {
-            return Err(Error::Removed { member: me });
-        }
-        let urls: Vec<String> = self.options.peer_urls.iter().map(Url::to_string).collect();
-        // No entry of the new history may pass for the last of a snapshot of the old one.
-        for unused in wal::unused_snapshot_entries(&*self.world.disk, &self.wal_dir())? {
-            if unused.index > commit && unused.term >= contents.hard_state.term {
-                contents.hard_state = HardState { term: unused.term + 1, vote: 0, commit };
-            }
-        }
-        let term = Term(contents.hard_state.term);
-        let entries = force::entries(me, &urls, &conf_state, Index(commit), term);
-        let given_up = wal.last_index().get().saturating_sub(commit);
-        contents.truncate(Index(commit));
-        contents.hard_state.commit = commit + entries.len() as u64;
-        wal.append(Some(contents.hard_state), &entries)?;
-        wal.flush(wal::Sync::Required)?;
-        contents.entries.extend(entries);
-        tracing::info!("number-of-discarded-entries" = given_up, "local-member-id" = %me,
-            "commit-index" = contents.hard_state.commit, "forcing restart member");
-        Ok(())
     }
 
     /// Members and configuration as of the database's index. From 3.6 on the database's rows are

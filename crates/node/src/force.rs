@@ -2,15 +2,68 @@
 //!
 //! What was not known to be committed is given up. The others leave by entries of the log, which
 //! every part of the state then follows as it follows any change of members.
+//!
+//! Invariant: the databases of the history that is left are gone before an entry of the new one is
+//! written.
 
-use membership::{Change, Member};
-use proto::raftpb::{ConfState, Entry};
+use membership::{Change, Cluster, Member, Url};
+use proto::raftpb::{ConfState, Entry, HardState};
 use raft::confchange::ConfChangeEntry;
 use types::{Index, MemberId, Term};
+use wal::{Contents, Wal};
+
+use crate::boot::Ground;
+use crate::replay;
+use crate::start::Error;
+
+impl Ground<'_> {
+    /// Gives up what is not committed, and lets the other members go.
+    pub(crate) fn force(
+        &self,
+        wal: &mut Wal,
+        contents: &mut Contents,
+        (cluster, conf_state, applied): (&Cluster, &ConfState, Index),
+        me: MemberId,
+    ) -> Result<(), Error> {
+        let (mut cluster, mut conf_state) = (cluster.clone(), conf_state.clone());
+        let commit = contents.hard_state.commit.max(applied.get());
+        let (behind, learners_max) = (applied.next(), self.options.settings.learners_max);
+        let range = behind..Index(commit).next();
+        replay::entries(&mut cluster, &mut conf_state, wal, range, learners_max)?;
+        if cluster.is_removed(me) {
+            return Err(Error::Removed { member: me });
+        }
+        let urls: Vec<String> = self.options.peer_urls.iter().map(Url::to_string).collect();
+        self.disown_snapshots(&mut contents.hard_state, commit)?;
+        let term = Term(contents.hard_state.term);
+        let entries = entries(me, &urls, &conf_state, Index(commit), term);
+        let given_up = wal.last_index().get().saturating_sub(commit);
+        contents.truncate(Index(commit));
+        contents.hard_state.commit = commit + entries.len() as u64;
+        wal.append(Some(contents.hard_state), &entries)?;
+        wal.flush(wal::Sync::Required)?;
+        contents.entries.extend(entries);
+        tracing::info!("number-of-discarded-entries" = given_up, "local-member-id" = %me,
+            "commit-index" = contents.hard_state.commit, "forcing restart member");
+        Ok(())
+    }
+
+    /// Sees to it that no snapshot which was received behind the commit passes for one of the new
+    /// history: neither its database, nor its record by an entry of the same index and term.
+    fn disown_snapshots(&self, state: &mut HardState, commit: u64) -> Result<(), Error> {
+        self.snapshots.discard_databases_behind(Index(commit))?;
+        for unused in wal::unused_snapshot_entries(&*self.world.disk, &self.wal_dir())? {
+            if unused.index > commit && unused.term >= state.term {
+                *state = HardState { term: unused.term.saturating_add(1), vote: 0, commit };
+            }
+        }
+        Ok(())
+    }
+}
 
 /// The changes that leave this member alone and with a vote, as entries behind `last`. It comes
 /// before the others go: nobody may ever be without a voter.
-pub(crate) fn entries(
+fn entries(
     me: MemberId,
     peer_urls: &[String],
     conf_state: &ConfState,

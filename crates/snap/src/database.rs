@@ -139,6 +139,20 @@ impl Snapshots {
         Ok(removed)
     }
 
+    /// Removes received databases behind an index, durably: the member leaves their history there, and
+    /// [`DatabaseWriter::finish`] would keep them in the place of those of the new one.
+    ///
+    /// # Errors
+    /// [`Error::Io`].
+    pub fn discard_databases_behind(&self, index: Index) -> Result<()> {
+        for name in self.names(|name| name::parse_database(name).is_some_and(|at| at > index))? {
+            self.remove(&name)?;
+        }
+        // Also where none was found: who removed them may have been killed before this.
+        self.disk.sync_dir(&self.dir).context("sync", &self.dir)?;
+        self.remove_receipts(|at| at > index)
+    }
+
     /// Removes what an earlier process left unfinished: received databases (`tmp*`), defragmentations
     /// and receipts for nothing (`db.tmp*`). Only before anything of this process is under way. Returns
     /// which.
@@ -196,7 +210,7 @@ impl DatabaseWriter {
     }
 
     /// Makes the database durable under its name. One that is there already is kept, and this one
-    /// dropped: they are of the same index.
+    /// dropped: they are of the same index and history.
     ///
     /// # Errors
     /// [`Error::DiskFull`], [`Error::Io`].

@@ -212,6 +212,20 @@ fn old_files_go_and_new_ones_stay() {
     assert_eq!(but_receipts(&disk), expected);
 }
 
+#[test]
+fn discarded_databases_stay_away_after_a_power_cut() {
+    let disk = disk();
+    for index in 4..=6 {
+        on(&disk).receive(Index(index)).expect("begin").finish().expect("finish");
+    }
+    on(&disk).discard_databases_behind(Index(4)).expect("discard");
+    let after = disk.crash(disk.operations()).nothing();
+    on(&after).clean().expect("clean");
+    for disk in [disk, after] {
+        assert_eq!(but_receipts(&disk), ["0000000000000004.snap.db"]);
+    }
+}
+
 /// The log thread and the commit thread both let go of old databases.
 #[test]
 fn what_another_thread_has_removed_meanwhile_is_removed() {
