@@ -19,7 +19,7 @@ use proto::walpb;
 use raft::{MemoryStorage, Peer, Storage as _};
 use snap::Snapshots;
 use types::{ClusterId, Index, MemberId, Term};
-use wal::{Contents, Wal};
+use wal::{Contents, Standing, Wal};
 
 use crate::document;
 use crate::founding::{self, Beginning, Witnesses};
@@ -157,6 +157,7 @@ impl Ground<'_> {
             synced.map_err(|source| Error::io("sync", parent, source))?;
         }
         let trial = self.trial_of(&beginning)?;
+        self.discard_snapshots_behind(Index(0))?;
         let wal = Wal::create(
             Arc::clone(&self.world.disk),
             &self.wal_dir(),
@@ -334,8 +335,7 @@ impl Ground<'_> {
         let (cluster_id, member_id) = identity(&contents.metadata)?;
         let (members, conf_state) = self.members(&mut backend, base, &wal, applied)?;
         self.check_origin(members.cluster(), base, member_id)?;
-        // They were never taken up; a purge would keep them in the place of one that a start needs.
-        self.snapshots.discard_behind(applied.max(Index(contents.hard_state.commit)))?;
+        self.discard_snapshots_behind(applied.max(Index(contents.hard_state.commit)))?;
         if self.options.force_new_cluster {
             let at = (members.cluster(), &conf_state, applied);
             self.force(&mut wal, &mut contents, at, member_id)?;
@@ -378,6 +378,16 @@ impl Ground<'_> {
             remotes: Vec::new(),
             joined: None,
         })
+    }
+
+    /// Removes snapshots that were never taken up. The log may go on in another history: a database
+    /// would then pass for a later one of its index, and a purge keep a document in the place of one
+    /// that a start needs.
+    fn discard_snapshots_behind(&self, commit: Index) -> Result<(), Error> {
+        for path in self.snapshots.discard_behind(commit)? {
+            tracing::info!(path = %path.display(), "removed a snapshot that was never taken up");
+        }
+        Ok(())
     }
 
     /// Members and configuration as of the database's index. From 3.6 on the database's rows are
@@ -446,11 +456,18 @@ impl Ground<'_> {
     }
 
     /// Where to go on from: the newest snapshot with a valid record and, before 3.6, a document.
-    pub(crate) fn base(&self, document_needed: bool) -> Result<Base, Error> {
+    /// One that entries have overtaken brings no database, and counts only up to `applied`.
+    pub(crate) fn base(&self, document_needed: bool, applied: Index) -> Result<Base, Error> {
         if !self.options.unsafe_no_fsync {
             wal::settle(&*self.world.disk, &self.wal_dir())?;
         }
-        let records = wal::valid_snapshot_entries(&*self.world.disk, &self.wal_dir())?;
+        let usable = |(record, standing): (walpb::Snapshot, Standing)| match standing {
+            Standing::TakenUp => Some(record),
+            Standing::Overtaken => (record.index <= applied.get()).then_some(record),
+            Standing::Unused => None,
+        };
+        let records = wal::snapshot_entries(&*self.world.disk, &self.wal_dir())?;
+        let records: Vec<_> = records.into_iter().filter_map(usable).collect();
         let loaded = self.snapshots.load_newest_of(&records)?;
         for broken in &loaded.broken {
             tracing::warn!(path = %broken.path.display(), reason = %broken.reason,

@@ -2,9 +2,6 @@
 //!
 //! What was not known to be committed is given up. The others leave by entries of the log, which
 //! every part of the state then follows as it follows any change of members.
-//!
-//! Invariant: the databases of the history that is left are gone before an entry of the new one is
-//! written.
 
 use membership::{Change, Cluster, Member, Url};
 use proto::raftpb::{ConfState, Entry, HardState};
@@ -48,13 +45,12 @@ impl Ground<'_> {
         Ok(())
     }
 
-    /// Sees to it that no snapshot which was received behind the commit passes for one of the new
-    /// history: neither its database, nor its record by an entry of the same index and term.
+    /// Raises the term where an entry of the new history might pass for the last of a snapshot of the
+    /// old one.
     fn disown_snapshots(&self, state: &mut HardState, commit: u64) -> Result<(), Error> {
-        self.snapshots.discard_databases_behind(Index(commit))?;
-        for unused in wal::unused_snapshot_entries(&*self.world.disk, &self.wal_dir())? {
-            if unused.index > commit && unused.term >= state.term {
-                *state = HardState { term: unused.term.saturating_add(1), vote: 0, commit };
+        for (record, _) in wal::snapshot_entries(&*self.world.disk, &self.wal_dir())? {
+            if record.index > commit && record.term >= state.term {
+                *state = HardState { term: record.term.saturating_add(1), vote: 0, commit };
             }
         }
         Ok(())

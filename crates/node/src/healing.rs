@@ -259,7 +259,8 @@ impl Patient<'_> {
 
     fn open_log(&self) -> Result<WholeLog, Error> {
         let ground = self.ground;
-        let base = ground.base(false)?;
+        // The copy will be of its index or a later one.
+        let base = ground.base(false, Index(u64::MAX))?;
         let (index, term) = (base.metadata.index, base.metadata.term);
         let at = walpb::Snapshot { index, term, conf_state: None };
         let (disk, dir) = (Arc::clone(&ground.world.disk), &ground.options.paths.wal);

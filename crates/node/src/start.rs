@@ -446,7 +446,8 @@ async fn boot(ground: &Ground<'_>) -> Result<Booted, Error> {
         return ground.begin(backend, committer).await;
     }
     check_schema(&backend)?;
-    let base = ground.base(document::is_authority(&backend)?)?;
+    let applied = backend.last_committed().position().index;
+    let base = ground.base(document::is_authority(&backend)?, applied)?;
     let (backend, committer) = with_snapshot(ground, backend, committer, &base).await?;
     if !has_database && base.metadata.index == 0 {
         tracing::warn!("there is no database: it is made anew from the log");

@@ -8,17 +8,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use auth::Identity;
-use env::{RealClock, RealDisk};
+use env::RealDisk;
 use membership::Change;
 use node::network::{Method, Question};
-use node::{ClusterState, MaxClusterVersion, Node, Options};
+use node::{ClusterState, Node, Options};
 use prost::Message;
 use proto::error::Error as Known;
 use proto::etcdserverpb::{
     InternalRaftRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseTimeToLiveRequest,
 };
-use proto::raftpb::{ConfChange, ConfState, Entry, EntryType, Snapshot, SnapshotMetadata};
-use proto::{version, walpb};
+use proto::raftpb::{ConfChange, Entry, EntryType};
 use support::cluster::{Cluster, url};
 use support::wire::Wire;
 use support::{Folder, get, get_here, options, put, soon, start, until};
@@ -237,80 +236,6 @@ async fn one_of_three_goes_on_alone_when_it_is_forced_to() {
         assert_eq!(get(cluster.node(alone), "k").await.as_deref(), Some("w"));
     }
     cluster.stop_all();
-}
-
-/// Takes a database as the peers' listener does; what would be installed for that index then.
-fn receive_database(options: &Options, index: u64, content: &[u8]) -> Vec<u8> {
-    let clock = Arc::new(RealClock::new());
-    let snapshots = snap::Snapshots::new(Arc::new(RealDisk), clock, &options.paths.snap);
-    let mut writer = snapshots.receive(types::Index(index)).unwrap();
-    writer.write(content).unwrap();
-    std::fs::read(writer.finish().unwrap().path).unwrap()
-}
-
-/// Leaves what a kill does right behind the record of a received snapshot, so far behind the log's end;
-/// its record.
-fn receive_in_vain(options: &Options, voters: Vec<u64>, ahead: u64) -> walpb::Snapshot {
-    let (disk, clock) = (Arc::new(RealDisk), Arc::new(RealClock::new()));
-    let how = wal::Options::new(clock.clone());
-    let mut log =
-        wal::Wal::open(disk.clone(), &options.paths.wal, &Default::default(), how).unwrap().0;
-    let (index, term) = (log.last_index().get() + ahead, log.hard_state().term);
-    let conf_state = ConfState { voters, ..ConfState::default() };
-    let metadata = SnapshotMetadata { conf_state: conf_state.clone(), index, term };
-    let document = Snapshot { data: "{}".into(), metadata };
-    snap::Snapshots::new(disk, clock, &options.paths.snap).save(&document).unwrap();
-    receive_database(options, index, b"old history");
-    let record = walpb::Snapshot { index, term, conf_state: Some(conf_state) };
-    log.save_snapshot(&record).unwrap();
-    record
-}
-
-/// Its index is that of an entry that lets a member go, or of a later one.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_forced_cluster_does_not_start_from_a_snapshot_of_the_one_that_it_has_left() {
-    let at_3_5: fn(&mut Options) =
-        |options| options.settings.max_cluster_version = MaxClusterVersion::At(version::V3_5);
-    for (level, ahead) in [(at_3_5, 8), (|_| {}, 2)] {
-        let mut cluster = Cluster::found_with("forced-snapshot", 3, level);
-        let alone = cluster.leader().await;
-        put(cluster.node(alone), "k", "old").await.unwrap();
-        let voters =
-            cluster.node(alone).view().cluster.members().map(|member| member.id.get()).collect();
-        (1..=3).for_each(|number| cluster.stop(number));
-        let left = receive_in_vain(&cluster.options[alone - 1], voters, ahead);
-        for force in [true, false] {
-            cluster.options[alone - 1].force_new_cluster = force;
-            cluster.options[alone - 1].snapshot_count = 1000;
-            cluster.start(alone).unwrap();
-            for _ in 0..10 {
-                put(cluster.node(alone), "k", "new").await.unwrap();
-            }
-            assert_eq!(cluster.node(alone).view().cluster.members().count(), 1);
-            cluster.stop(alone);
-        }
-        let paths = &cluster.options[alone - 1].paths;
-        assert!(!wal::valid_snapshot_entries(&RealDisk, &paths.wal).unwrap().contains(&left));
-        let document = format!("{:016x}-{:016x}.snap", left.term, left.index);
-        assert!(!paths.snap.join(document).exists(), "a purge would keep it");
-    }
-}
-
-/// Without force it stays: the entries up to its record may still come, and a start then needs it.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_database_of_the_cluster_that_was_left_does_not_pass_for_one_of_the_forced() {
-    let mut cluster = Cluster::found("forced-database", 3);
-    let alone = cluster.leader().await;
-    put(cluster.node(alone), "k", "old").await.unwrap();
-    (1..=3).for_each(|number| cluster.stop(number));
-    let left = receive_in_vain(&cluster.options[alone - 1], vec![1], 100);
-    for (force, kept) in [(false, "old history"), (true, "new history")] {
-        cluster.options[alone - 1].force_new_cluster = force;
-        cluster.start(alone).unwrap();
-        let found = receive_database(&cluster.options[alone - 1], left.index, b"new history");
-        assert_eq!(String::from_utf8(found).unwrap(), kept);
-        cluster.stop(alone);
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -106,7 +106,7 @@ impl Snapshots {
         self.names(|name| name::parse_receipt(name).is_some_and(&of))
     }
 
-    fn remove_receipts(&self, of: impl Fn(Index) -> bool) -> Result<()> {
+    pub(crate) fn remove_receipts(&self, of: impl Fn(Index) -> bool) -> Result<()> {
         self.receipts(of)?.iter().try_for_each(|name| self.remove(name).map(drop))
     }
 
@@ -137,20 +137,6 @@ impl Snapshots {
             self.names(is_old)?.iter().map(|name| self.remove(name)).collect::<Result<_>>()?;
         self.remove_receipts(|at| at < index)?;
         Ok(removed)
-    }
-
-    /// Removes received databases behind an index, durably: the member leaves their history there, and
-    /// [`DatabaseWriter::finish`] would keep them in the place of those of the new one.
-    ///
-    /// # Errors
-    /// [`Error::Io`].
-    pub fn discard_databases_behind(&self, index: Index) -> Result<()> {
-        for name in self.names(|name| name::parse_database(name).is_some_and(|at| at > index))? {
-            self.remove(&name)?;
-        }
-        // Also where none was found: who removed them may have been killed before this.
-        self.disk.sync_dir(&self.dir).context("sync", &self.dir)?;
-        self.remove_receipts(|at| at > index)
     }
 
     /// Removes what an earlier process left unfinished: received databases (`tmp*`), defragmentations
@@ -210,7 +196,8 @@ impl DatabaseWriter {
     }
 
     /// Makes the database durable under its name. One that is there already is kept, and this one
-    /// dropped: they are of the same index and history.
+    /// dropped: they are of the same index, and of the same history if each start has called
+    /// [`Snapshots::discard_behind`].
     ///
     /// # Errors
     /// [`Error::DiskFull`], [`Error::Io`].

@@ -146,17 +146,19 @@ impl Snapshots {
         names[..excess].iter().map(|name| self.remove(name)).collect()
     }
 
-    /// Removes the documents behind an index, durably; returns which.
+    /// Removes the documents and the received databases behind an index, durably; returns which.
     ///
     /// # Errors
     /// [`Error::Io`].
     pub fn discard_behind(&self, index: Index) -> Result<Vec<PathBuf>> {
-        let names =
-            self.names(|name| SnapName::parse(name).is_some_and(|name| name.index > index))?;
+        let index_of =
+            |name: &str| SnapName::parse(name).map(|name| name.index).or(parse_database(name));
+        let names = self.names(|name| index_of(name).is_some_and(|at| at > index))?;
         let removed = names.iter().map(|name| self.remove(name)).collect::<Result<Vec<_>>>()?;
         if !removed.is_empty() {
             self.disk.sync_dir(&self.dir).context("sync", &self.dir)?;
         }
+        self.remove_receipts(|at| at > index)?;
         Ok(removed)
     }
 

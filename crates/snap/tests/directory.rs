@@ -218,7 +218,7 @@ fn discarded_databases_stay_away_after_a_power_cut() {
     for index in 4..=6 {
         on(&disk).receive(Index(index)).expect("begin").finish().expect("finish");
     }
-    on(&disk).discard_databases_behind(Index(4)).expect("discard");
+    on(&disk).discard_behind(Index(4)).expect("discard");
     let after = disk.crash(disk.operations()).nothing();
     on(&after).clean().expect("clean");
     for disk in [disk, after] {

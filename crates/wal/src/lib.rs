@@ -76,4 +76,4 @@ pub use record::{Position, Record, Records};
 pub use repair::{Repaired, repair};
 pub use scan::{Contents, find_metadata, read_only, records, verify};
 pub use segment::{Fill, PrepareJob, Prepared, SEGMENT_BYTES};
-pub use snapshots::{unused_snapshot_entries, valid_snapshot_entries};
+pub use snapshots::{Standing, snapshot_entries, valid_snapshot_entries};

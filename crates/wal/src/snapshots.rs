@@ -17,6 +17,17 @@ use crate::error::{Error, Result};
 use crate::kind::Kind;
 use crate::scan::{records, undecoded};
 
+/// What has become of a snapshot, as the log behind its record tells.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Standing {
+    /// It is committed, and stands for the entries that it covers.
+    TakenUp,
+    /// It is committed because its entries have come since. Its database was never installed.
+    Overtaken,
+    /// It is not committed, or of another history.
+    Unused,
+}
+
 /// The snapshot records that are not newer than the newest hard state's commit, in file order. A
 /// snapshot beyond was announced, but what it stands on may never have been stored. One that the log
 /// has gone on below counts only if its last entry has come since.
@@ -24,15 +35,11 @@ use crate::scan::{records, undecoded};
 /// # Errors
 /// [`Error::NotFound`] without segments; [`Error::Corrupted`], [`Error::Io`].
 pub fn valid_snapshot_entries(disk: &dyn Disk, dir: &Path) -> Result<Vec<Snapshot>> {
-    Ok(read(disk, dir)?.0)
-}
-
-/// All other snapshot records, in file order.
-///
-/// # Errors
-/// As [`valid_snapshot_entries`].
-pub fn unused_snapshot_entries(disk: &dyn Disk, dir: &Path) -> Result<Vec<Snapshot>> {
-    Ok(read(disk, dir)?.1)
+    let all = snapshot_entries(disk, dir)?.into_iter();
+    Ok(all
+        .filter(|(_, standing)| *standing != Standing::Unused)
+        .map(|(record, _)| record)
+        .collect())
 }
 
 /// The valid record with this index and term, in whichever segment.
@@ -41,12 +48,15 @@ pub(crate) fn find(disk: &dyn Disk, dir: &Path, at: &Snapshot) -> Result<Option<
     Ok(valid.find(|record| (record.index, record.term) == (at.index, at.term)))
 }
 
-/// The valid records, and the others.
-fn read(disk: &dyn Disk, dir: &Path) -> Result<(Vec<Snapshot>, Vec<Snapshot>)> {
+/// All snapshot records, in file order.
+///
+/// # Errors
+/// As [`valid_snapshot_entries`].
+pub fn snapshot_entries(disk: &dyn Disk, dir: &Path) -> Result<Vec<(Snapshot, Standing)>> {
     let mut records = records(disk, dir)?;
     let mut snapshots: Vec<Snapshot> = Vec::new();
-    // By index and place in `snapshots`: whether the entries behind its record agree with it.
-    let mut agreed = BTreeMap::new();
+    // By index and place in `snapshots`: what it is if it is committed.
+    let mut standings = BTreeMap::new();
     let mut commit = 0;
     loop {
         let record = match records.next() {
@@ -58,13 +68,14 @@ fn read(disk: &dyn Disk, dir: &Path) -> Result<(Vec<Snapshot>, Vec<Snapshot>)> {
         match record.kind {
             Kind::Snapshot => {
                 let snapshot = Snapshot::decode(record.data).map_err(|e| damaged("snapshot", e))?;
-                agreed.insert((snapshot.index, snapshots.len()), true);
+                standings.insert((snapshot.index, snapshots.len()), Standing::TakenUp);
                 snapshots.push(snapshot);
             }
             Kind::Entry => {
                 let entry = Entry::decode(record.data).map_err(|e| damaged("entry", e))?;
-                for (&(index, place), agrees) in agreed.range_mut((entry.index, 0)..) {
-                    *agrees = (index, snapshots[place].term) == (entry.index, entry.term);
+                for (&(index, place), standing) in standings.range_mut((entry.index, 0)..) {
+                    let is_last = (index, snapshots[place].term) == (entry.index, entry.term);
+                    *standing = if is_last { Standing::Overtaken } else { Standing::Unused };
                 }
             }
             Kind::State => {
@@ -73,10 +84,10 @@ fn read(disk: &dyn Disk, dir: &Path) -> Result<(Vec<Snapshot>, Vec<Snapshot>)> {
             Kind::Metadata | Kind::Crc => {}
         }
     }
-    let (mut valid, mut unused) = (Vec::new(), Vec::new());
-    for (place, snapshot) in snapshots.into_iter().enumerate() {
-        let is_valid = snapshot.index <= commit && agreed[&(snapshot.index, place)];
-        if is_valid { &mut valid } else { &mut unused }.push(snapshot);
-    }
-    Ok((valid, unused))
+    let judge = |(place, snapshot): (usize, Snapshot)| {
+        let standing = standings[&(snapshot.index, place)];
+        let standing = if snapshot.index <= commit { standing } else { Standing::Unused };
+        (snapshot, standing)
+    };
+    Ok(snapshots.into_iter().enumerate().map(judge).collect())
 }
