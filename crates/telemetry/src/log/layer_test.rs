@@ -24,8 +24,13 @@ impl Sink {
     }
 }
 
+/// Held while a logger exists. A server has one, and `tracing` keeps one answer per call site
+/// for the whole process: beside a logger of another level, that would be the answer of both.
+static ONLY_LOGGER: Mutex<()> = Mutex::new(());
+
 /// What `log` prints, with line numbers in this file replaced by `N`.
 fn printed(format: Format, level: Level, log: impl FnOnce(LevelHandle)) -> String {
+    let _only = ONLY_LOGGER.lock().unwrap_or_else(PoisonError::into_inner);
     let sink = Sink::default();
     let time = || Timestamp { unix_nanos: 1_795_486_674_123_456_789, offset_seconds: 0 };
     let logger = Logger::new(LoggerOptions {
