@@ -3,7 +3,8 @@
 //! The simulator has a short turn, then the tests of the crates that the bug is in, then the simulator
 //! again for the rest of the time. Knows nothing of who is likely to find what.
 //!
-//! Invariant: a test has found a bug only if it passes without it.
+//! Invariants: a test has found a bug only if it passes without it. Each turn ends, though the bug be
+//! a loop without an end.
 
 use crate::outcome::{Outcome, lines};
 use crate::programs::{self, Program};
@@ -11,12 +12,15 @@ use crate::workspace::{self, cargo};
 use anyhow::{Result, anyhow, ensure};
 use env::planted::BUGS;
 use std::collections::{BTreeMap, BTreeSet};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// How long a bug is hunted, and until when the first two turns last.
 const TIME_MAX: Duration = Duration::from_secs(180);
 const FIRST_TURN: Duration = Duration::from_secs(10);
 const SECOND_TURN: Duration = Duration::from_secs(90);
+/// Until when the seeds that have begun in the first turn may run.
+const FIRST_TURN_MAX: Duration = Duration::from_secs(60);
 /// Where the simulator's tries begin in its last turn: behind all of its first.
 const LATER_TRIES: u64 = 900;
 /// So many in a hundred have to be found.
@@ -81,7 +85,7 @@ fn hunt<'a>(
     programs: impl Iterator<Item = &'a Program>,
     start: Instant,
 ) -> Result<Option<String>> {
-    if let Some(finder) = simulate(bug, 0, FIRST_TURN)? {
+    if let Some(finder) = found_by(&simulator(bug, 0, FIRST_TURN), FIRST_TURN_MAX)? {
         return Ok(Some(finder));
     }
     for program in programs {
@@ -89,13 +93,27 @@ fn hunt<'a>(
             return Ok(Some(finder));
         }
     }
-    simulate(bug, LATER_TRIES, TIME_MAX.saturating_sub(start.elapsed()))
+    let left = TIME_MAX.saturating_sub(start.elapsed());
+    found_by(&simulator(bug, LATER_TRIES, left), left)
 }
 
-fn simulate(bug: &str, first: u64, time: Duration) -> Result<Option<String>> {
+/// The simulator, which begins seeds for so long.
+fn simulator(bug: &str, first: u64, time: Duration) -> Command {
     let mut command = cargo(&["run"]);
     command.args(SIMULATOR).args(["--", "--hunt", bug, "--seed", &first.to_string()]);
     command.args(["--seconds", &time.as_secs().max(1).to_string()]);
+    command
+}
+
+/// What a simulator says that it has found, before it is ended after `limit`.
+fn found_by(simulator: &Command, limit: Duration) -> Result<Option<String>> {
+    // To `timeout`, no time means no limit.
+    if limit.is_zero() {
+        return Ok(None);
+    }
+    let mut command = Command::new("timeout");
+    command.arg(limit.as_secs_f64().to_string());
+    command.arg(simulator.get_program()).args(simulator.get_args());
     let mut finder = None;
     lines(command, |line| {
         if let Some((by, what)) = line.split_once(" tries  ").and_then(|(_, by)| by.split_once(':'))
@@ -139,5 +157,14 @@ mod tests {
         let homeless: Vec<_> = homes.iter().filter(|(_, packages)| packages.is_empty()).collect();
         assert!(homeless.is_empty(), "{homeless:?}");
         assert!(homes["old-term-commits"].contains("raft"));
+    }
+
+    #[test]
+    fn a_seed_without_an_end_does_not_hold_the_hunt() {
+        let mut slow = Command::new("sh");
+        slow.args(["-c", "sleep 20; echo 'bug 20.0 s 1 tries  seed 0: too late'"]);
+        for limit in [Duration::ZERO, Duration::from_millis(100)] {
+            assert_eq!(found_by(&slow, limit).unwrap(), None);
+        }
     }
 }
