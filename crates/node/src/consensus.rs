@@ -75,7 +75,7 @@ pub enum Event<R> {
     /// come together.
     Told(Reach),
     /// No other voter has seen this member: it has promised nothing. Or without those on probation
-    /// there can be no leader.
+    /// there can be no leader. Or it has applied all that a leader calls committed.
     Trusted,
     /// The log has stored an append.
     Appended(Append),

@@ -7,7 +7,8 @@
 //!
 //! - A leader has brought it up to date. All that was committed is in a leader's log (raft's leader
 //!   completeness); this member knows as committed what its leader does, and that reaches into the
-//!   leader's term.
+//!   leader's term. A leader says so with its entries; one that has none to send is asked, as for a
+//!   linearizable read.
 //! - Or all other voters have told, twice, that they have not seen it; or so many that the rest and
 //!   this member are no quorum. Where the cluster has begun without them having heard of this member, it
 //!   may have stored something all the same. Of an odd number of voters a quorum is then possible that
@@ -242,6 +243,7 @@ impl Trial {
             // Its sender lives as long as the member.
             proof = ended.wait_for(Option::is_some) => proof.ok().and_then(|proof| *proof),
             never = self.inquire(node) => match never {},
+            never = ask_leader(node) => match never {},
         };
         let mut applied = node.0.applied.subscribe();
         // What is applied is durable.
@@ -302,6 +304,23 @@ impl Trial {
             }
         }
         std::future::pending().await
+    }
+}
+
+/// Ends the probation once all is applied that a leader calls committed. An idle one sends nothing but
+/// heartbeats to who has its whole log, be it by a snapshot or from before a restart, and these do not
+/// tell. Does not end.
+async fn ask_leader(node: &Node) -> std::convert::Infallible {
+    loop {
+        node.sleep(node.0.settings.election).await;
+        // Not by `linearize`: to catch up may take longer than a read, and none has failed then.
+        if node.has_leader()
+            && let Ok(committed) = node.read_index().await
+            && node.wait_applied(committed).await.is_ok()
+        {
+            node.0.consensus.complete(consensus::Event::Trusted);
+            return std::future::pending().await;
+        }
     }
 }
 

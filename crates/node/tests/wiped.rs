@@ -234,6 +234,31 @@ async fn probation_ends_with_a_leader_and_leaves_no_mark() {
     cluster.stop_all();
 }
 
+/// The leader's log ends with its snapshot, so nothing but heartbeats follows that.
+#[tokio::test(flavor = "multi_thread")]
+async fn who_joins_an_idle_cluster_by_a_snapshot_serves_and_votes() {
+    let mut cluster = Cluster::found("idle", 2);
+    all_have_started(&cluster, 2).await;
+    no_mark_is_left(&cluster).await;
+    for number in 1..=2 {
+        cluster.stop(number);
+        let options = &mut cluster.options[number - 1];
+        (options.snapshot_count, options.catchup_entries) = (0, 0);
+        cluster.start(number).unwrap();
+    }
+    for number in 1..=2 {
+        soon("a ready member", cluster.node(number).ready()).await;
+    }
+    let third = cluster.add(false).await;
+    cluster.start(third).unwrap();
+    soon("a ready member", cluster.node(third).ready()).await;
+    assert!(cluster.wire.snapshots() > 0);
+    let leader = cluster.leader().await;
+    cluster.stop(leader);
+    soon("a leader", until_put(&cluster, third, "v")).await;
+    cluster.stop_all();
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn two_of_two_go_on_though_one_has_just_joined() {
     let mut cluster = Cluster::found("two", 1);
