@@ -8,7 +8,8 @@
 //! - A leader has brought it up to date. All that was committed is in a leader's log (raft's leader
 //!   completeness); this member knows as committed what its leader does, and that reaches into the
 //!   leader's term. A leader says so with its entries; one that has none to send is asked, as for a
-//!   linearizable read.
+//!   linearizable read. This takes it that the leader has not been replaced with this member's
+//!   forgotten help: one that stood still meanwhile finds its quorum in this member.
 //! - Or all other voters have told, twice, that they have not seen it; or so many that the rest and
 //!   this member are no quorum. Where the cluster has begun without them having heard of this member, it
 //!   may have stored something all the same. Of an odd number of voters a quorum is then possible that
@@ -312,16 +313,22 @@ impl Trial {
 /// tell. Does not end.
 async fn ask_leader(node: &Node) -> std::convert::Infallible {
     loop {
-        node.sleep(node.0.settings.election).await;
-        // Not by `linearize`: to catch up may take longer than a read, and none has failed then.
-        if node.has_leader()
-            && let Ok(committed) = node.read_index().await
-            && node.wait_applied(committed).await.is_ok()
-        {
+        node.sleep(node.0.settings.tick).await;
+        if node.has_leader() && has_caught_up(node).await {
             node.0.consensus.complete(consensus::Event::Trusted);
             return std::future::pending().await;
         }
     }
+}
+
+/// Whether the leader says what is committed, and that is applied while its term lasts. Not by
+/// `linearize`: to catch up may take longer than a read, and none has failed then.
+async fn has_caught_up(node: &Node) -> bool {
+    let term = node.raft().term;
+    // A question that is left open is asked again, and warned of, for as long as nobody leads.
+    let answer = node.timeout(node.0.settings.election, node.read_index()).await;
+    let Ok(Ok(committed)) = answer else { return false };
+    node.wait_applied(committed).await.is_ok() && node.raft().term == term
 }
 
 /// Ends a member that founded its cluster alone, and of which somebody leads that cluster whom it has

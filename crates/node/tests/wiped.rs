@@ -348,6 +348,30 @@ async fn a_member_that_joined_and_knows_only_a_term_votes_once_it_is_known_to_be
     cluster.stop_all();
 }
 
+/// Its database names nobody whom it could ask, and without its vote there is no leader.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_joined_and_was_killed_before_it_applied_anything_asks_the_others() {
+    let mut cluster = Cluster::found("unapplied", 1);
+    until_put(&cluster, 1, "v").await;
+    let second = cluster.add(false).await;
+    let (of, first) = cluster.node(1).ids();
+    let members = cluster.node(1).view().cluster.clone();
+    let me = members.members().find(|member| member.id != first).unwrap().id;
+    let founder = membership::Change::Add(members.member(first).unwrap().clone());
+    let (entry_type, data) = ConfChangeEntry::V1(founder.to_conf_change(0)).encode();
+    let mut log = begin_log(&cluster, second, (of.get(), me.get()));
+    let state = proto::raftpb::HardState { term: 2, vote: 0, commit: 1 };
+    log.append(Some(state), &[Entry { index: 1, term: 1, entry_type, data }]).unwrap();
+    log.flush(wal::Sync::Required).unwrap();
+    drop(log);
+    std::fs::write(cluster.options[second - 1].paths.probation(), []).unwrap();
+    cluster.stop(1);
+    cluster.start(1).unwrap();
+    cluster.start(second).unwrap();
+    soon("a leader", until_put(&cluster, second, "w")).await;
+    cluster.stop_all();
+}
+
 /// One of the three who founded a cluster of five is away when the other two start.
 #[tokio::test(flavor = "multi_thread")]
 async fn late_founders_of_five_vote_though_one_of_the_others_is_away() {
