@@ -288,29 +288,28 @@ impl Ground<'_> {
         if !has_passed {
             mark.set()?;
         }
-        let known = match is_founder && is_founding_alone {
-            true => founders,
-            false => self.acquaintances(me, cluster, founders),
+        let witnesses = match is_founder && is_founding_alone {
+            true => Witnesses::new(me, &founders),
+            false => self.witnesses(me, cluster, founders),
         };
-        let witnesses = Witnesses::new(me, &known);
         let is_fresh = is_fresh || has_passed;
         Ok(Some(Trial { mark, probation, witnesses, is_fresh, has_passed }))
     }
 
-    /// Whom a member on probation asks first; their answers tell who the members are. A database that
-    /// does not name it yet may name nobody, or only those who have left.
-    fn acquaintances(&self, me: MemberId, cluster: &Cluster, founders: Vec<Member>) -> Vec<Member> {
+    /// Whom a member on probation asks. A database that does not name it yet may name nobody, or only
+    /// those who have left.
+    fn witnesses(&self, me: MemberId, cluster: &Cluster, founders: Vec<Member>) -> Witnesses {
         let mut known: Vec<Member> = cluster.members().cloned().collect();
-        if cluster.member(me).is_none() {
-            // A restart needs no `--initial-cluster`, so it does not end at a wrong one.
-            for other in founders.into_iter().chain(self.named().unwrap_or_default()) {
-                let is_same = |one: &Member| one.id == other.id || one.peer_urls == other.peer_urls;
-                if !known.iter().any(is_same) {
-                    known.push(other);
-                }
+        if cluster.member(me).is_some() {
+            return Witnesses::new(me, &known);
+        }
+        // A restart needs no `--initial-cluster`, so it does not end at a wrong one.
+        for other in founders.into_iter().chain(self.named().unwrap_or_default()) {
+            if !known.iter().any(|one| one.id == other.id || one.peer_urls == other.peer_urls) {
+                known.push(other);
             }
         }
-        known
+        Witnesses::guessed(me, &known)
     }
 
     async fn beginning(&self) -> Result<Beginning, Error> {

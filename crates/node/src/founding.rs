@@ -64,6 +64,8 @@ pub(crate) struct Beginning {
 pub(crate) struct Witnesses {
     me: MemberId,
     others: Vec<Member>,
+    /// They need not be the voters, and nobody has said yet who these are.
+    is_guessed: bool,
     /// Whose last answer was that they have not seen this member.
     unseen: BTreeSet<MemberId>,
     /// The members that each of them named last.
@@ -96,7 +98,12 @@ impl Witnesses {
     pub(crate) fn new(me: MemberId, members: &[Member]) -> Self {
         let others = others(me, members);
         let (unseen, named, led) = (BTreeSet::new(), BTreeMap::new(), BTreeMap::new());
-        Self { me, others, unseen, named, knows_a_leader: false, led }
+        Self { me, others, is_guessed: false, unseen, named, knows_a_leader: false, led }
+    }
+
+    /// The same where these are only whom to ask first: the first answer that counts takes their place.
+    pub(crate) fn guessed(me: MemberId, members: &[Member]) -> Self {
+        Self { is_guessed: true, ..Self::new(me, members) }
     }
 
     /// Whether any of them knows that there has been a leader.
@@ -122,7 +129,13 @@ impl Witnesses {
             knows_a_leader |= members.iter().any(has_started);
             reaches.insert(other, reach);
             match self.seen(other, &members) {
-                Some(true) => return Verdict::Known,
+                Some(true) => {
+                    drop(asked);
+                    if std::mem::take(&mut self.is_guessed) {
+                        self.others = others(self.me, &members);
+                    }
+                    return Verdict::Known;
+                }
                 Some(false) => {
                     unseen.insert(other);
                     lists.push(others(self.me, &members));
@@ -143,6 +156,7 @@ impl Witnesses {
             }
             let all = lists.iter().flatten().map(|member| (member.id, member.clone()));
             self.others = all.collect::<BTreeMap<_, _>>().into_values().collect();
+            self.is_guessed = false;
         }
         let count = self.others.iter().filter(|other| settled.contains(&other.id)).count();
         if count == 0 {

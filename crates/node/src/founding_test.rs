@@ -76,6 +76,19 @@ async fn verdicts_of(
     verdicts
 }
 
+/// `a` knew only of `b`. While `c` is away, the two are no standstill that would end a probation.
+#[tokio::test]
+async fn those_who_were_guessed_do_not_pass_for_all_voters() {
+    let b = vec![list(3, &["a", "b", "c"])];
+    let answers = [("http://b:1".to_owned(), b), ("http://c:1".to_owned(), vec![None])];
+    let network = Script(Mutex::new(answers.into()), BTreeMap::new());
+    let guessed = list(2, &[]).unwrap();
+    let mut witnesses = Witnesses::guessed(local(&guessed, "a").unwrap(), &guessed);
+    assert!(witnesses.are_too_few(&network).await, "so it seems before anybody has answered");
+    assert_eq!(witnesses.ask(&network).await, Verdict::Known);
+    assert!(!witnesses.are_too_few(&network).await);
+}
+
 #[tokio::test]
 async fn who_replays_its_log_is_not_believed_yet() {
     use Verdict::{Known, New, NewToAll, Open};

@@ -314,7 +314,9 @@ impl Trial {
 async fn ask_leader(node: &Node) -> std::convert::Infallible {
     loop {
         node.sleep(node.0.settings.tick).await;
-        if node.has_leader() && has_caught_up(node).await {
+        // Who has nothing is sent something, and its leader may have no quorum to answer with.
+        let has_applied = *node.0.applied.borrow() > Index(0);
+        if has_applied && node.has_leader() && has_caught_up(node).await {
             node.0.consensus.complete(consensus::Event::Trusted);
             return std::future::pending().await;
         }

@@ -325,18 +325,21 @@ async fn a_founder_alone_that_lost_its_data_serves_nothing_before_the_leader_tel
     cluster.stop_all();
 }
 
-/// It was killed when it had heard who leads, and had no entry yet.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_joined_and_knows_only_a_term_votes_once_it_is_known_to_be_new() {
-    let mut cluster = Cluster::found("term", 1);
+/// A second member was killed with so much of the first one's log, and none of it applied. Without its
+/// vote there is no leader.
+async fn votes_after_an_early_kill(name: &str, commit: u64) {
+    let mut cluster = Cluster::found(name, 1);
     until_put(&cluster, 1, "v").await;
     let second = cluster.add(false).await;
     let (of, first) = cluster.node(1).ids();
     let members = cluster.node(1).view().cluster.clone();
     let me = members.members().find(|member| member.id != first).unwrap().id;
+    let founder = membership::Change::Add(members.member(first).unwrap().clone());
+    let (entry_type, data) = ConfChangeEntry::V1(founder.to_conf_change(0)).encode();
+    let founding = [Entry { index: 1, term: 1, entry_type, data }];
     let mut log = begin_log(&cluster, second, (of.get(), me.get()));
-    let state = proto::raftpb::HardState { term: 2, vote: 0, commit: 0 };
-    log.append(Some(state), &[]).unwrap();
+    let state = proto::raftpb::HardState { term: 2, vote: 0, commit };
+    log.append(Some(state), &founding[..commit as usize]).unwrap();
     log.flush(wal::Sync::Required).unwrap();
     drop(log);
     std::fs::write(cluster.options[second - 1].paths.probation(), []).unwrap();
@@ -348,28 +351,16 @@ async fn a_member_that_joined_and_knows_only_a_term_votes_once_it_is_known_to_be
     cluster.stop_all();
 }
 
-/// Its database names nobody whom it could ask, and without its vote there is no leader.
+/// It had heard who leads, and had no entry yet.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_joined_and_knows_only_a_term_votes_once_it_is_known_to_be_new() {
+    votes_after_an_early_kill("term", 0).await;
+}
+
+/// Its database names nobody whom it could ask.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_joined_and_was_killed_before_it_applied_anything_asks_the_others() {
-    let mut cluster = Cluster::found("unapplied", 1);
-    until_put(&cluster, 1, "v").await;
-    let second = cluster.add(false).await;
-    let (of, first) = cluster.node(1).ids();
-    let members = cluster.node(1).view().cluster.clone();
-    let me = members.members().find(|member| member.id != first).unwrap().id;
-    let founder = membership::Change::Add(members.member(first).unwrap().clone());
-    let (entry_type, data) = ConfChangeEntry::V1(founder.to_conf_change(0)).encode();
-    let mut log = begin_log(&cluster, second, (of.get(), me.get()));
-    let state = proto::raftpb::HardState { term: 2, vote: 0, commit: 1 };
-    log.append(Some(state), &[Entry { index: 1, term: 1, entry_type, data }]).unwrap();
-    log.flush(wal::Sync::Required).unwrap();
-    drop(log);
-    std::fs::write(cluster.options[second - 1].paths.probation(), []).unwrap();
-    cluster.stop(1);
-    cluster.start(1).unwrap();
-    cluster.start(second).unwrap();
-    soon("a leader", until_put(&cluster, second, "w")).await;
-    cluster.stop_all();
+    votes_after_an_early_kill("unapplied", 1).await;
 }
 
 /// One of the three who founded a cluster of five is away when the other two start.
