@@ -3,8 +3,8 @@
 //! The simulator has a short turn, then the tests of the crates that the bug is in, then the simulator
 //! again for the rest of the time. Knows nothing of who is likely to find what.
 //!
-//! Invariants: a test has found a bug only if it passes without it. Each turn ends, though the bug be
-//! a loop without an end.
+//! Invariants: a test has found a bug only if it fails with it a second time, and passes without it.
+//! Each turn ends, though the bug be a loop without an end.
 
 use crate::outcome::{Outcome, lines};
 use crate::programs::{self, Program};
@@ -137,9 +137,10 @@ fn test(bug: &str, program: &Program, time: Duration) -> Result<Option<String>> 
         failed.extend(name.map(str::to_owned));
     })?;
     for name in failed {
-        let mut sound = program.within(time);
+        let (mut again, mut sound) = (program.within(time), program.within(time));
+        again.args(["--exact", &name]).env("OXETCD_PLANTED_BUG", bug);
         sound.args(["--exact", &name]).env_remove("OXETCD_PLANTED_BUG");
-        if Outcome::of(sound)?.counts.passed == 1 {
+        if Outcome::of(again)?.counts.failed == 1 && Outcome::of(sound)?.counts.passed == 1 {
             let name = name.rsplit("::").next().unwrap_or_default();
             return Ok(Some(format!("{}, `{name}`", program.package())));
         }

@@ -469,7 +469,8 @@ async fn a_leader_takes_on_no_more_than_its_slow_database_can_follow() {
         if let Ok(Some(done)) = tokio::time::timeout(LOOK, puts.join_next()).await {
             done.unwrap();
         }
-        most = most.max(slow.raft().committed.get() - slow.view().index.get());
+        // More may be applied by the time of the second look than was committed at the first.
+        most = most.max(slow.raft().committed.get().saturating_sub(slow.view().index.get()));
     }
     assert!((32..128).contains(&most), "{most} entries waited to be applied");
     cluster.stop_all();
