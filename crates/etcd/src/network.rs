@@ -223,6 +223,10 @@ impl Peers for Links {
         self.0.active_since(id)
     }
 
+    fn contacts(&self) -> node::network::Contacts {
+        self.0.contacts()
+    }
+
     fn set_level(&self, level: Version) {
         self.0.set_level(level);
     }

@@ -22,10 +22,11 @@ use types::{ClusterId, Index, MemberId, Term};
 use wal::{Contents, Standing, Wal};
 
 use crate::document;
-use crate::founding::{self, Beginning, Witnesses};
+use crate::founding::{self, Beginning};
 use crate::probation::{Mark, Probation, Trial};
 use crate::replay;
 use crate::start::{Error, Options};
+use crate::witnesses::Witnesses;
 use crate::world::World;
 
 /// The term of the entries that a cluster is founded with.
@@ -216,7 +217,7 @@ impl Ground<'_> {
 
     /// Lets a member run that cannot ask those whom it joins yet: it goes on asking.
     fn joins_later(&self, booted: Booted) -> Result<Booted, Error> {
-        let witnesses = Witnesses::new(booted.member_id, &self.named()?);
+        let witnesses = Witnesses::new(booted.member_id, []).hearing_of(self.named()?);
         let trial = Some(self.first_trial(Probation::of_joiner(), witnesses)?);
         Ok(Booted { trial, ..booted })
     }
@@ -290,26 +291,12 @@ impl Ground<'_> {
         }
         let witnesses = match is_founder && is_founding_alone {
             true => Witnesses::new(me, &founders),
-            false => self.witnesses(me, cluster, founders),
+            // A restart needs no `--initial-cluster`, so it does not end at a wrong one.
+            false => Witnesses::of(me, cluster)
+                .hearing_of(founders.into_iter().chain(self.named().unwrap_or_default())),
         };
         let is_fresh = is_fresh || has_passed;
         Ok(Some(Trial { mark, probation, witnesses, is_fresh, has_passed }))
-    }
-
-    /// Whom a member on probation asks. A database that does not name it yet may name nobody, or only
-    /// those who have left.
-    fn witnesses(&self, me: MemberId, cluster: &Cluster, founders: Vec<Member>) -> Witnesses {
-        let mut known: Vec<Member> = cluster.members().cloned().collect();
-        if cluster.member(me).is_some() {
-            return Witnesses::new(me, &known);
-        }
-        // A restart needs no `--initial-cluster`, so it does not end at a wrong one.
-        for other in founders.into_iter().chain(self.named().unwrap_or_default()) {
-            if !known.iter().any(|one| one.id == other.id || one.peer_urls == other.peer_urls) {
-                known.push(other);
-            }
-        }
-        Witnesses::guessed(me, &known)
     }
 
     async fn beginning(&self) -> Result<Beginning, Error> {

@@ -63,6 +63,7 @@ mod transfer;
 mod turns;
 pub mod waiters;
 mod watching;
+mod witnesses;
 mod world;
 
 pub use boot::{ClusterState, MaxClusterVersion};

@@ -5,6 +5,7 @@
 //! [`Peers`] sends what raft wants sent. Sending never waits: what cannot be sent is lost, which
 //! raft allows, and comes back as [`Incoming::Unreachable`].
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::io::Read;
 use std::pin::Pin;
@@ -125,6 +126,9 @@ pub struct Identity {
     pub level: Version,
 }
 
+/// Members and their peer URLs.
+pub type Contacts = BTreeMap<MemberId, Vec<String>>;
+
 /// Other members as this one reaches them.
 pub trait Peers: Send + Sync {
     /// Sends messages, each to whom it names; those to strangers are dropped.
@@ -145,6 +149,9 @@ pub trait Peers: Send + Sync {
 
     /// Since when the member is connected; `None` while it is not.
     fn active_since(&self, id: MemberId) -> Option<Monotonic>;
+
+    /// All who can be sent to: the peers, and strangers who have called and said where they are.
+    fn contacts(&self) -> Contacts;
 
     /// The member speaks for another version now.
     fn set_level(&self, level: Version);
@@ -207,6 +214,9 @@ impl Peers for Alone {
     fn remove_peer(&self, _: MemberId) {}
     fn active_since(&self, _: MemberId) -> Option<Monotonic> {
         None
+    }
+    fn contacts(&self) -> Contacts {
+        Contacts::new()
     }
     fn set_level(&self, _: Version) {}
     fn stop(&self) {}

@@ -39,11 +39,11 @@ use types::{Index, MemberId, Term};
 
 use crate::boot::FOUNDING_TERM;
 use crate::consensus;
-use crate::founding::{SETTLED, Verdict, Witnesses};
 use crate::handle::Node;
 use crate::network::Reach;
 use crate::shared::Shared;
 use crate::start::Error;
+use crate::witnesses::{SETTLED, Verdict, Witnesses};
 
 /// For so many election timeouts there has to be no leader, and no way to one.
 const STANDSTILL: u32 = 5;
@@ -260,6 +260,7 @@ impl Trial {
         let (mut since, mut led, mut heard) = (node.now(), node.now(), node.now());
         loop {
             node.sleep(SETTLED).await;
+            witnesses.hear_of(node.0.peers.transport().contacts());
             let verdict = witnesses.ask(node.network()).await;
             if verdict == Verdict::Known && self.is_fresh {
                 let member = node.ids().1;
@@ -285,7 +286,10 @@ impl Trial {
                 Verdict::Behind(_) => {}
                 _ => heard = node.now(),
             }
-            if verdict != Verdict::New || node.has_leader() {
+            // Founders who wait for one another have nothing to decide.
+            let has_begun = self.probation.has_begun || witnesses.know_a_leader();
+            let waits = verdict == Verdict::New || verdict == Verdict::Open && has_begun;
+            if !waits || node.has_leader() {
                 led = node.now();
             } else if node.now().since(led) >= PATIENCE {
                 led = node.now();

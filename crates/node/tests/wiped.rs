@@ -327,7 +327,7 @@ async fn a_founder_alone_that_lost_its_data_serves_nothing_before_the_leader_tel
 
 /// A second member was killed with so much of the first one's log, and none of it applied. Without its
 /// vote there is no leader.
-async fn votes_after_an_early_kill(name: &str, commit: u64) {
+async fn votes_after_an_early_kill(name: &str, commit: u64, has_flags: bool) {
     let mut cluster = Cluster::found(name, 1);
     until_put(&cluster, 1, "v").await;
     let second = cluster.add(false).await;
@@ -343,6 +343,9 @@ async fn votes_after_an_early_kill(name: &str, commit: u64) {
     log.flush(wal::Sync::Required).unwrap();
     drop(log);
     std::fs::write(cluster.options[second - 1].paths.probation(), []).unwrap();
+    if !has_flags {
+        cluster.options[second - 1].initial_cluster = format!("m{second}={}", url(second));
+    }
     cluster.stop(1);
     cluster.start(1).unwrap();
     cluster.start(second).unwrap();
@@ -354,13 +357,19 @@ async fn votes_after_an_early_kill(name: &str, commit: u64) {
 /// It had heard who leads, and had no entry yet.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_joined_and_knows_only_a_term_votes_once_it_is_known_to_be_new() {
-    votes_after_an_early_kill("term", 0).await;
+    votes_after_an_early_kill("term", 0, true).await;
 }
 
 /// Its database names nobody whom it could ask.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_joined_and_was_killed_before_it_applied_anything_asks_the_others() {
-    votes_after_an_early_kill("unapplied", 1).await;
+    votes_after_an_early_kill("unapplied", 1, true).await;
+}
+
+/// Its log and its flags name nobody either.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_knows_nobody_asks_those_who_call_it() {
+    votes_after_an_early_kill("called", 0, false).await;
 }
 
 /// One of the three who founded a cluster of five is away when the other two start.
@@ -389,6 +398,30 @@ async fn a_fourth_member_votes_though_one_of_the_others_is_away() {
     cluster.stop(3);
     cluster.start(fourth).unwrap();
     soon("a leader", until_put(&cluster, 1, "w")).await;
+    cluster.stop_all();
+}
+
+/// The leader that added it is gone, and of the other two one has not heard of that.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fourth_member_votes_though_one_of_the_others_has_missed_that_it_was_added() {
+    let mut cluster = Cluster::found("missed", 3);
+    until_put(&cluster, 1, "v").await;
+    all_have_started(&cluster, 3).await;
+    no_mark_is_left(&cluster).await;
+    let leader = cluster.leader().await;
+    let (knowing, lagging) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    cluster.wire.starve(&url(lagging));
+    let fourth = cluster.add(false).await;
+    let count = |number| cluster.node(number).view().cluster.members().count();
+    until("one of them knows of it", || count(knowing) == 4).await;
+    assert_eq!(count(lagging), 3);
+    cluster.stop(leader);
+    // Who joins goes by the first of the others who answers.
+    cluster.stop(lagging);
+    cluster.start(fourth).unwrap();
+    cluster.wire.heal();
+    cluster.start(lagging).unwrap();
+    soon("a leader", until_put(&cluster, knowing, "w")).await;
     cluster.stop_all();
 }
 

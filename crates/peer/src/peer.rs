@@ -105,6 +105,10 @@ impl Peer {
         }
     }
 
+    pub(crate) fn urls(&self) -> Vec<PeerUrl> {
+        self.contact.all_urls()
+    }
+
     pub(crate) fn set_urls(&self, urls: Vec<PeerUrl>) {
         self.contact.set_urls(urls);
     }
@@ -150,6 +154,10 @@ impl Remote {
                 complain(&self.contact, &message, pipeline::NAME);
             }
         }
+    }
+
+    pub(crate) fn urls(&self) -> Vec<PeerUrl> {
+        self.contact.all_urls()
     }
 
     /// A peer takes its place. What it was given is not lost: a member that joins has acknowledged

@@ -9,7 +9,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use env::{Monotonic, Tasks};
-use node::network::{Asking, Database, Identity, Incoming, Network, Peers, Question, Resolving};
+use node::network::{
+    Asking, Contacts, Database, Identity, Incoming, Network, Peers, Question, Resolving,
+};
 use proto::raftpb::{Message, MessageType};
 use proto::version::Version;
 use tokio::sync::oneshot;
@@ -386,6 +388,14 @@ impl Peers for Links {
         let state = self.wire.state();
         let is_whole = !state.cuts.contains(&(from, to)) && !state.cuts.contains(&(to, from));
         (is_whole && state.up.contains(&to)).then_some(Monotonic(0))
+    }
+
+    fn contacts(&self) -> Contacts {
+        let Owner::Process(me, _) = self.owner else { return Contacts::new() };
+        let mut ids: Vec<MemberId> = self.known().keys().copied().collect();
+        let callers = (me, MemberId(0))..(me + 1, MemberId(0));
+        ids.extend(self.wire.state().learned.range(callers).map(|((_, id), _)| id));
+        ids.into_iter().filter_map(|id| Some((id, vec![url(self.way_to(id)?.1)]))).collect()
     }
 
     fn set_level(&self, _: Version) {}

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use env::{Monotonic, RealClock, RealDisk};
 use node::Node;
 use node::network::{
-    Answer, Asking, Database, Identity, Incoming, Network, Peers, Question, Resolving,
+    Answer, Asking, Contacts, Database, Identity, Incoming, Network, Peers, Question, Resolving,
 };
 use proto::raftpb::{Message, MessageType};
 use proto::version::Version;
@@ -33,6 +33,8 @@ struct State {
     questions_max: usize,
     /// Who was removed, in the eyes of whom.
     removed: BTreeSet<(String, MemberId)>,
+    /// Who has called the member at a URL since it listens, and from where.
+    callers: BTreeMap<String, BTreeMap<MemberId, String>>,
     /// Who cannot send to whom.
     cuts: BTreeSet<(String, String)>,
     /// Who gets neither entries nor snapshots.
@@ -60,7 +62,9 @@ impl Wire {
 
     /// The member at a URL listens no more.
     pub fn leave(&self, url: &str) {
-        self.lock().members.remove(url);
+        let mut state = self.lock();
+        state.members.remove(url);
+        state.callers.remove(url);
     }
 
     /// Cuts a member off from all others.
@@ -179,8 +183,19 @@ struct Links {
 }
 
 impl Links {
+    fn urls(&self) -> BTreeMap<MemberId, String> {
+        let mut urls = BTreeMap::new();
+        {
+            let state = self.wire.lock();
+            urls.extend(state.callers.get(&self.url).cloned().unwrap_or_default());
+            urls.retain(|id, _| !state.removed.contains(&(self.url.clone(), *id)));
+        }
+        urls.extend(self.known.lock().unwrap().clone());
+        urls
+    }
+
     fn url_of(&self, id: MemberId) -> Option<String> {
-        self.known.lock().unwrap().get(&id).cloned()
+        self.urls().remove(&id)
     }
 
     /// Tells this member something.
@@ -211,7 +226,15 @@ impl Peers for Links {
                 continue;
             }
             match self.wire.reach(&self.url, &url) {
-                Some((node, _)) => node.receive(Incoming::Message(Box::new(message))),
+                Some((node, _)) => {
+                    self.wire
+                        .lock()
+                        .callers
+                        .entry(url)
+                        .or_default()
+                        .insert(self.me, self.url.clone());
+                    node.receive(Incoming::Message(Box::new(message)));
+                }
                 None => self.report(Incoming::Unreachable(to)),
             }
         }
@@ -266,6 +289,10 @@ impl Peers for Links {
     fn active_since(&self, id: MemberId) -> Option<Monotonic> {
         let url = self.url_of(id)?;
         self.wire.reach(&self.url, &url).map(|_| Monotonic(0))
+    }
+
+    fn contacts(&self) -> Contacts {
+        self.urls().into_iter().map(|(id, url)| (id, vec![url])).collect()
     }
 
     fn set_level(&self, _: Version) {}

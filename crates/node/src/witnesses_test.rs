@@ -1,9 +1,10 @@
-//! What a founder makes of what the others say of it.
+//! What a member makes of what the others say of it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use types::Index;
+use membership::{Change, InitialCluster};
+use types::{ClusterId, Index};
 
 use crate::network::{Answer, Asking, Identity, Peers, Question, Resolving};
 
@@ -42,6 +43,10 @@ fn founders() -> Vec<Member> {
     initial.members("token").unwrap()
 }
 
+fn local(members: &[Member], name: &str) -> Option<MemberId> {
+    members.iter().find(|member| member.attributes.name == name).map(|member| member.id)
+}
+
 /// The first so many founders, of whom the named have told their client URLs.
 fn list(count: usize, started: &[&str]) -> Option<Vec<Member>> {
     let mut members = founders();
@@ -76,17 +81,66 @@ async fn verdicts_of(
     verdicts
 }
 
+/// What a database says that has these members.
+fn database(members: Vec<Member>) -> Cluster {
+    let mut cluster = Cluster::default();
+    for member in members {
+        cluster.apply(&Change::Add(member));
+    }
+    cluster
+}
+
+/// `b` and `c` answer the same for ever.
+fn answering(b: Option<Vec<Member>>, c: Option<Vec<Member>>) -> Script {
+    let answers = [("http://b:1".to_owned(), vec![b]), ("http://c:1".to_owned(), vec![c])];
+    Script(Mutex::new(answers.into()), BTreeMap::new())
+}
+
 /// `a` knew only of `b`. While `c` is away, the two are no standstill that would end a probation.
-#[tokio::test]
-async fn those_who_were_guessed_do_not_pass_for_all_voters() {
-    let b = vec![list(3, &["a", "b", "c"])];
-    let answers = [("http://b:1".to_owned(), b), ("http://c:1".to_owned(), vec![None])];
-    let network = Script(Mutex::new(answers.into()), BTreeMap::new());
-    let guessed = list(2, &[]).unwrap();
-    let mut witnesses = Witnesses::guessed(local(&guessed, "a").unwrap(), &guessed);
-    assert!(witnesses.are_too_few(&network).await, "so it seems before anybody has answered");
+async fn assert_no_standstill(mut witnesses: Witnesses) {
+    let network = answering(list(3, &["a", "b", "c"]), None);
     assert_eq!(witnesses.ask(&network).await, Verdict::Known);
     assert!(!witnesses.are_too_few(&network).await);
+}
+
+#[tokio::test]
+async fn those_who_were_guessed_do_not_pass_for_all_voters() {
+    let me = local(&founders(), "a").unwrap();
+    assert_no_standstill(Witnesses::new(me, []).hearing_of(list(2, &[]).unwrap())).await;
+}
+
+#[tokio::test]
+async fn those_whom_an_old_database_names_do_not_pass_for_all_voters() {
+    let me = local(&founders(), "a").unwrap();
+    assert_no_standstill(Witnesses::of(me, &database(list(2, &[]).unwrap()))).await;
+}
+
+#[tokio::test]
+async fn who_is_known_to_be_removed_does_not_keep_up_a_standstill() {
+    let mut cluster = database(founders());
+    cluster.apply(&Change::Remove(local(&founders(), "c").unwrap()));
+    let mut witnesses = Witnesses::of(local(&founders(), "a").unwrap(), &cluster);
+    let network = answering(list(3, &["a", "b", "c"]), None);
+    assert_eq!(witnesses.ask(&network).await, Verdict::Known);
+    assert!(witnesses.are_too_few(&network).await);
+}
+
+/// By the database of `a`, `c` votes and `b` learns. Since then `b` was promoted and `c` removed.
+#[tokio::test]
+async fn a_learner_is_asked_when_the_voters_are_gone() {
+    let mut old = list(3, &["b", "c"]).unwrap();
+    old[1].is_learner = true;
+    let mut witnesses = Witnesses::of(old[0].id, &database(old.clone())).hearing_of(old);
+    let network = answering(list(2, &["b"]), None);
+    for verdict in [Verdict::Open, Verdict::Open, Verdict::NewToAll] {
+        assert_eq!(witnesses.ask(&network).await, verdict);
+    }
+}
+
+#[tokio::test]
+async fn those_who_have_not_heard_of_a_member_do_not_say_who_its_voters_are() {
+    let without = || list(3, &["b", "c"]).map(|members| members[1..].to_vec());
+    assert_eq!(verdicts(vec![without()], vec![without()]).await, [Verdict::Open; 5]);
 }
 
 #[tokio::test]
