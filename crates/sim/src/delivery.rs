@@ -1,11 +1,12 @@
 //! The other end of the network: what members get.
 
-use env::Disk;
+use env::{Disk, Monotonic};
 use node::Node;
 use node::network::{Answer, Incoming, Question};
 use proto::raftpb::Message;
 use snap::Snapshots;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::oneshot;
 use types::{Index, MemberId};
 
@@ -15,6 +16,20 @@ use crate::sim::Sim;
 /// How many bytes of a database are written at a time.
 const PIECE: usize = 64 << 10;
 
+/// Within this time the sender of a snapshot learns that the receiver's process has ended.
+const RESET_MAX: Duration = Duration::from_secs(1);
+
+/// A snapshot whose bytes have come.
+struct Transfer {
+    from: Owner,
+    receiver: Owner,
+    to: MemberId,
+    /// When the receiver's disk is done with them.
+    done: Monotonic,
+    /// Its message, if they are a database then.
+    message: Option<Box<Message>>,
+}
+
 impl Sim {
     /// A member, if it runs.
     pub(crate) fn node(&self, number: usize) -> Option<Node> {
@@ -23,12 +38,15 @@ impl Sim {
 
     /// Tells a process something of what it sent.
     pub(crate) fn report(&self, owner: Owner, incoming: Incoming) {
-        if let Owner::Process(number, process) = owner
-            && self.machines[number].process == process
-            && let Some(node) = self.node(number)
-        {
+        if let Some(node) = self.node_of(owner) {
             node.receive(incoming);
         }
+    }
+
+    /// The member in a process, if that runs.
+    fn node_of(&self, owner: Owner) -> Option<Node> {
+        let Owner::Process(number, process) = owner else { return None };
+        self.node(number).filter(|_| self.machines[number].process == process)
     }
 
     /// A message arrives.
@@ -72,15 +90,24 @@ impl Sim {
         );
         let done = machine.disk.time().max(self.kernel.now());
         machine.busy_until = machine.busy_until.max(done);
-        let process = machine.process;
-        self.kernel.at(done, move |sim| {
-            if arrived {
-                sim.report(Owner::Process(to, process), Incoming::Snapshot(Box::new(message)));
-            }
-            let wait = sim.wire.latency();
-            let sent = Incoming::SnapshotSent { to: id, arrived };
-            sim.kernel.after(wait, move |sim| sim.report(from, sent));
-        });
+        let receiver = Owner::Process(to, machine.process);
+        let message = arrived.then(|| Box::new(message));
+        self.store_snapshot(Transfer { from, receiver, to: id, done, message });
+    }
+
+    /// Lets the sender of a snapshot wait for the receiver's disk, as long as that process lives.
+    fn store_snapshot(&self, transfer: Transfer) {
+        let (now, lives) = (self.kernel.now(), self.node_of(transfer.receiver).is_some());
+        if lives && now < transfer.done {
+            let next = transfer.done.min(now + RESET_MAX);
+            return self.kernel.at(next, move |sim| sim.store_snapshot(transfer));
+        }
+        let Transfer { from, receiver, to, message, .. } = transfer;
+        let sent = Incoming::SnapshotSent { to, arrived: lives && message.is_some() };
+        if let Some(message) = message {
+            self.report(receiver, Incoming::Snapshot(message));
+        }
+        self.kernel.after(self.wire.latency(), move |sim| sim.report(from, sent));
     }
 
     /// A question arrives.

@@ -134,3 +134,10 @@ fn who_makes_room_compacts_again_when_its_token_was_refused() {
     let outcome = run(&Plan::of(40_003_211), Lines::Last(0));
     assert_eq!(outcome.wrong, Vec::<String>::new());
 }
+
+/// A member loses power while a snapshot waits for a sync of its disk that was to take a minute.
+#[test]
+fn the_sender_of_a_snapshot_does_not_wait_for_the_disk_of_a_process_that_has_ended() {
+    let outcome = run(&Plan::of(48_000_297), Lines::Last(0));
+    assert_eq!(outcome.wrong, Vec::<String>::new());
+}
