@@ -9,7 +9,7 @@ use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue};
 use node::Node;
 use node::network::{
-    Answer, Asking, Database, Identity, Incoming, Method, Network, Peers, Question, Reach,
+    Answer, Asking, Database, Identity, Incoming, Method, Network, Peers, Question, Reach, Recency,
     Resolving,
 };
 use peer::client::{Client, Request};
@@ -28,6 +28,8 @@ const CLUSTER_ID: &str = "x-etcd-cluster-id";
 pub(crate) const PROBATION: &str = "x-oxetcd-probation";
 /// Only members of ours say so, and only while they have no leader.
 pub(crate) const REACH: &str = "x-oxetcd-log";
+/// Only members of ours say so.
+pub(crate) const RECENCY: &str = "x-oxetcd-members";
 
 /// The network of a member.
 pub struct PeerNetwork {
@@ -190,6 +192,7 @@ async fn ask(client: &Client, question: Question) -> Result<Answer, String> {
         cluster: cluster.and_then(membership::ids::parse).map(ClusterId),
         is_on_probation: answer.headers.contains_key(PROBATION),
         reach: reach.and_then(Reach::parse),
+        recency: header(RECENCY).and_then(Recency::parse),
         content_type: None,
         body: answer.body,
     })

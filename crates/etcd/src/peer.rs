@@ -21,7 +21,7 @@ use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use types::ClusterId;
 
-use crate::network::{PROBATION, REACH};
+use crate::network::{PROBATION, REACH, RECENCY};
 
 /// What a request's body may weigh, in bytes.
 const BODY_BYTES_MAX: usize = 64 << 10;
@@ -138,10 +138,12 @@ fn reply(answer: Answer) -> Response<Full<Bytes>> {
     if answer.is_on_probation {
         headers.insert(PROBATION, HeaderValue::from_static("true"));
     }
-    if let Some(reach) = answer.reach
-        && let Ok(reach) = HeaderValue::from_str(&reach.to_string())
-    {
-        headers.insert(REACH, reach);
+    let reach = answer.reach.map(|reach| (REACH, reach.to_string()));
+    let recency = answer.recency.map(|recency| (RECENCY, recency.to_string()));
+    for (name, text) in reach.into_iter().chain(recency) {
+        if let Ok(value) = HeaderValue::from_str(&text) {
+            headers.insert(name, value);
+        }
     }
     reply
 }

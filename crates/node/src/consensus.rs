@@ -20,6 +20,7 @@ use raft::confchange::ConfChangeEntry;
 use raft::{MemoryStorage, RawNode, Role, SnapshotStatus, SoftState, Storage};
 use types::{Index, MemberId, Term};
 
+use crate::changes;
 use crate::in_flight::InFlight;
 use crate::log::Append;
 use crate::network::Reach;
@@ -178,6 +179,8 @@ pub struct Status {
     pub committed: Index,
     /// The term and the index of the last entry of the log.
     pub last: (Term, Index),
+    /// The last entry of the log that may change the members, if that was not applied at the start.
+    pub changed: Index,
     /// This member votes for nobody yet.
     pub is_on_probation: bool,
 }
@@ -209,6 +212,8 @@ pub struct Consensus<R> {
     listening: u32,
     /// The last of the entries that the log was begun with at this start.
     founding: Index,
+    /// See [`Status::changed`].
+    changed: Index,
     /// What it must not do yet: its log began empty.
     probation: Option<Probation>,
     /// Snapshots on their way to others.
@@ -230,6 +235,7 @@ impl<R> Consensus<R> {
     ) -> Self {
         Self {
             me,
+            changed: changes::last_stored(raw.storage(), raw.applied()),
             raw,
             reads: Reads::new(is_abandoned),
             ids,
@@ -288,6 +294,7 @@ impl<R> Consensus<R> {
             term: self.raw.term(),
             committed: Index(state.commit),
             last: self.last(),
+            changed: self.changed,
             is_on_probation: self.probation.is_some(),
         }
     }
@@ -542,6 +549,7 @@ impl<R> Consensus<R> {
         }
         self.send(ready.messages, actions);
         if let Some(append) = ready.append {
+            self.changed = self.changed.max(changes::last_appended(&append));
             let raft::StorageAppend { hard_state, snapshot, entries, responses } = append;
             let snapshot = snapshot.map(Box::new);
             actions.push(Action::Append(Append { hard_state, snapshot, entries, responses }));

@@ -15,7 +15,7 @@ use crate::ask::{
 };
 use crate::handle::Node;
 use crate::leases::{Asker, Refusal};
-use crate::network::{Answer, Method, Question};
+use crate::network::{Answer, Method, Question, Recency};
 use crate::runtime::blocking;
 
 /// How the path of a request to the peer listener is to be asked for.
@@ -41,7 +41,7 @@ impl Node {
             return text(405, "Method Not Allowed");
         }
         let answer = match path.as_str() {
-            MEMBERS => json(self.members_json()),
+            MEMBERS => self.answer_members(),
             VERSION => json(self.versions_json()),
             DOWNGRADE_ENABLED => self.answer_downgrade().await,
             HASH_KV => self.answer_hash(&question).await,
@@ -65,8 +65,10 @@ impl Node {
         Answer { cluster, is_on_probation, reach, ..answer }
     }
 
-    fn members_json(&self) -> String {
-        format!("{}\n", Member::list_to_json(self.view().cluster.members()))
+    fn answer_members(&self) -> Answer {
+        let view = self.view();
+        let recency = Some(Recency { applied: view.index, changed: self.0.status().changed });
+        Answer { recency, ..json(format!("{}\n", Member::list_to_json(view.cluster.members()))) }
     }
 
     fn versions_json(&self) -> String {

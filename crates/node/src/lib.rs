@@ -16,6 +16,7 @@ mod ask;
 mod boot;
 mod brake;
 pub mod by_hand;
+mod changes;
 mod cluster_version;
 mod coalesce;
 pub mod commit;

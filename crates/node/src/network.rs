@@ -75,6 +75,8 @@ pub struct Answer {
     pub is_on_probation: bool,
     /// `X-Oxetcd-Log`: how far whoever answers has come, while it has no leader.
     pub reach: Option<Reach>,
+    /// `X-Oxetcd-Members`: how recent the members are that whoever answers names.
+    pub recency: Option<Recency>,
     /// `Content-Type`.
     pub content_type: Option<&'static str>,
     /// The whole body.
@@ -110,6 +112,30 @@ impl std::fmt::Display for Reach {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { term, last: (last, index) } = self;
         write!(f, "{} {} {}", term.0, last.0, index.0)
+    }
+}
+
+/// How recent a member's list of members is.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Recency {
+    /// The list is as of this entry.
+    pub applied: Index,
+    /// No later entry of its log than this one, or than the applied one, changes the members.
+    pub changed: Index,
+}
+
+impl Recency {
+    /// Reads what [`Display`](std::fmt::Display) writes.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let (applied, changed) = text.split_once(' ')?;
+        Some(Self { applied: Index(applied.parse().ok()?), changed: Index(changed.parse().ok()?) })
+    }
+}
+
+impl std::fmt::Display for Recency {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} {}", self.applied.0, self.changed.0)
     }
 }
 
@@ -225,6 +251,16 @@ impl Peers for Alone {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn how_recent_members_are_is_read_as_it_is_written() {
+        let recency = Recency { applied: Index(7), changed: Index(9) };
+        assert_eq!(recency.to_string(), "7 9");
+        assert_eq!(Recency::parse("7 9"), Some(recency));
+        for wrong in ["", "7", "7 9 1", "7 x", "-7 9"] {
+            assert_eq!(Recency::parse(wrong), None, "{wrong}");
+        }
+    }
 
     #[test]
     fn how_far_a_member_has_come_is_read_as_it_is_written() {

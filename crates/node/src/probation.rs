@@ -14,7 +14,8 @@
 //!   this member are no quorum. Where the cluster has begun without them having heard of this member, it
 //!   may have stored something all the same. Of an odd number of voters a quorum is then possible that
 //!   shares nobody but this member with the next one; so it votes only for who has come as far as any
-//!   of them. This takes it that no second member has lost its data at the same time.
+//!   of them. This takes it that no second member has lost its data at the same time. Nobody may
+//!   be away while a log holds a change of the voters that none of those who answer has applied.
 //! - Or there can be no leader without it: for some election timeouts all others have answered, and too
 //!   many of them are on probation as well. So it is where etcd went on with the data of members whose
 //!   probation had not ended: it takes no notice of it.
@@ -184,8 +185,7 @@ impl Mark {
 
     /// Tells the operator why there is no leader, and the way out.
     fn tell_who_is_missed(&self, witnesses: &Witnesses) {
-        let missed: Vec<_> = witnesses.silent().map(|id| id.to_string()).collect();
-        tracing::warn!("missing-members" = %missed.join(","), mark = %self.path.display(),
+        tracing::warn!("missing-members" = %witnesses.silent().join(","), mark = %self.path.display(),
             "this member votes for nobody: its log began empty, and those who could tell whether it \
              ever held anything are away; start them, or, if it is certainly new, stop it, write \
              `passed` into the mark, and start it again");
@@ -260,7 +260,10 @@ impl Trial {
         let (mut since, mut led, mut heard) = (node.now(), node.now(), node.now());
         loop {
             node.sleep(SETTLED).await;
-            witnesses.hear_of(node.0.peers.transport().contacts());
+            // Who founds a cluster anew is not held up by what is left of the old one.
+            if self.probation.has_begun {
+                witnesses.hear_of(node.0.peers.transport().contacts());
+            }
             let verdict = witnesses.ask(node.network()).await;
             if verdict == Verdict::Known && self.is_fresh {
                 let member = node.ids().1;

@@ -2,7 +2,7 @@
 //! their answers. What the member may then do is [`crate::probation`]'s to say.
 //!
 //! What a member knows of the voters may be old, or nothing, so each answer that counts corrects it.
-//! While too few of them answer, everybody else is asked whom it has heard of.
+//! While none of them does that, everybody else is asked whom it has heard of.
 //!
 //! Invariant: only voters are counted, as its database or an answer names them.
 
@@ -11,9 +11,9 @@ use std::future::Future;
 use std::time::Duration;
 
 use membership::{Cluster, Member};
-use types::{MemberId, Term};
+use types::{Index, MemberId, Term};
 
-use crate::ask;
+use crate::ask::{self, Listing};
 use crate::boot::FOUNDING_TERM;
 use crate::network::{Contacts, Network, Reach};
 
@@ -38,7 +38,7 @@ pub(crate) struct Witnesses {
     removed: BTreeSet<MemberId>,
     /// Who else may know the voters.
     contacts: Contacts,
-    /// When they were asked last, too few answered to be a quorum with this member.
+    /// When they were asked last, nobody said who the voters are.
     are_missed: bool,
     /// Whose last answer was that they have not seen this member.
     unseen: BTreeSet<MemberId>,
@@ -125,16 +125,17 @@ impl Witnesses {
         let mut asked: Vec<_> =
             whom.iter().map(|(id, urls)| Box::pin(ask_one(network, *id, urls))).collect();
         let (mut unseen, mut lists, mut named) = (BTreeSet::new(), Vec::new(), BTreeMap::new());
-        let mut reaches = BTreeMap::new();
+        let (mut reaches, mut applied, mut changed) = (BTreeMap::new(), None, Index(0));
         while !asked.is_empty() {
             let (answer, position) = first_of(&mut asked).await;
             drop(asked.swap_remove(position));
-            let Some((other, members, reach)) = answer else { continue };
+            let Some((other, Listing { members, reach, recency, .. })) = answer else { continue };
             if let Some(reach) = reach {
                 self.led.insert(other, reach.last.0 > Term(FOUNDING_TERM));
             }
             self.knows_a_leader |= members.iter().any(has_started);
             reaches.insert(other, reach);
+            changed = recency.map_or(changed, |recency| changed.max(recency.changed));
             match self.seen(other, &members) {
                 Some(Seen::Started) => {
                     self.add_voters(&members);
@@ -143,6 +144,7 @@ impl Witnesses {
                 Some(Seen::Added) => {
                     unseen.insert(other);
                     lists.push(others(self.me, &members));
+                    applied = applied.max(recency.map(|recency| recency.applied));
                 }
                 Some(Seen::Nothing) => drop(unseen.insert(other)),
                 None => {}
@@ -153,10 +155,14 @@ impl Witnesses {
         (self.unseen, self.named) = (unseen, named);
         self.take_voters(&mut lists);
         let count = self.others.iter().filter(|other| settled.contains(&other.id)).count();
+        // Who is away may have gone on with other voters, of which it and this member were a quorum.
+        let may_be_others = count < self.others.len() && applied.is_some_and(|at| changed > at);
         if count == 0 || lists.is_empty() {
             // Nobody has said who the voters are.
             Verdict::Open
-        } else if let Some(verdict) = self.for_all(&lists, &settled, &reaches) {
+        } else if let Some(verdict) = self.for_all(&lists, &settled, &reaches)
+            && !may_be_others
+        {
             verdict
         } else if count >= self.others.len().div_ceil(2) {
             Verdict::New
@@ -196,7 +202,7 @@ impl Witnesses {
             let all = lists.iter().flatten().map(|member| (member.id, member.clone()));
             self.others = all.collect::<BTreeMap<_, _>>().into_values().collect();
         }
-        self.are_missed = lists.is_empty() || 2 * self.silent().count() > self.others.len();
+        self.are_missed = lists.is_empty();
     }
 
     /// What it means that some have not seen this member, if they can speak for all: in a cluster that
@@ -229,9 +235,14 @@ impl Witnesses {
         Some(together.map_or(Verdict::New, Verdict::Behind))
     }
 
-    /// Who did not say that they have not seen this member when they were asked last.
-    pub(crate) fn silent(&self) -> impl Iterator<Item = MemberId> {
-        self.others.iter().map(|other| other.id).filter(|id| !self.unseen.contains(id))
+    /// Who did not say that they have not seen this member when they were asked last: the ids of
+    /// voters, or while none is known the URLs of those who might name them.
+    pub(crate) fn silent(&self) -> Vec<String> {
+        if self.others.is_empty() {
+            return self.whom_to_ask().into_values().flatten().collect();
+        }
+        let silent = self.others.iter().filter(|other| !self.unseen.contains(&other.id));
+        silent.map(|other| other.id.to_string()).collect()
     }
 
     /// Whether all of them answer, and those who vote are no majority: then there is no leader until
@@ -271,10 +282,10 @@ async fn ask_one(
     network: &dyn Network,
     id: MemberId,
     urls: &[String],
-) -> Option<(MemberId, Vec<Member>, Option<Reach>)> {
+) -> Option<(MemberId, Listing)> {
     for url in urls {
-        if let Ok((_, members, reach)) = ask::members_and_reach(network, url, TIMEOUT).await {
-            return Some((id, members, reach));
+        if let Ok(listing) = ask::listing(network, url, TIMEOUT).await {
+            return Some((id, listing));
         }
     }
     None

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use membership::{Change, InitialCluster};
-use types::{ClusterId, Index};
+use types::ClusterId;
 
 use crate::network::{Answer, Asking, Identity, Peers, Question, Resolving};
 
@@ -135,6 +135,35 @@ async fn a_learner_is_asked_when_the_voters_are_gone() {
     for verdict in [Verdict::Open, Verdict::Open, Verdict::NewToAll] {
         assert_eq!(witnesses.ask(&network).await, verdict);
     }
+}
+
+/// `c` is a learner that has missed that the other voters were removed, and answers before `b` does.
+#[tokio::test]
+async fn a_learner_that_lags_behind_is_not_asked_once_a_voter_answers() {
+    let initial: InitialCluster =
+        "a=http://a:1,b=http://b:1,c=http://c:1,d=http://d:1,e=http://e:1".parse().unwrap();
+    let mut old = initial.members("token").unwrap();
+    for member in old.iter_mut().filter(|member| member.attributes.name == "c") {
+        (member.is_learner, member.attributes.client_urls) = (true, vec!["http://x:2".to_owned()]);
+    }
+    let is_left = |member: &&Member| !["d", "e"].contains(&&*member.attributes.name);
+    let left: Vec<Member> = old.iter().filter(is_left).cloned().collect();
+    let (b, c) = (vec![None, Some(left)], vec![Some(old.clone())]);
+    let answers = [("b", b), ("c", c), ("d", vec![None]), ("e", vec![None])];
+    let answers = answers.map(|(name, answers)| (format!("http://{name}:1"), answers));
+    let network = Script(Mutex::new(answers.into()), BTreeMap::new());
+    let mut witnesses = Witnesses::new(local(&old, "a").unwrap(), []).hearing_of(old);
+    for verdict in [Verdict::Open, Verdict::Open, Verdict::NewToAll] {
+        assert_eq!(witnesses.ask(&network).await, verdict);
+    }
+}
+
+#[tokio::test]
+async fn who_knows_no_voter_names_the_urls_that_do_not_answer() {
+    let me = local(&founders(), "a").unwrap();
+    let mut witnesses = Witnesses::new(me, []).hearing_of(list(2, &[]).unwrap());
+    assert_eq!(witnesses.ask(&answering(None, None)).await, Verdict::Open);
+    assert_eq!(witnesses.silent(), ["http://b:1"]);
 }
 
 #[tokio::test]

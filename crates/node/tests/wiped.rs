@@ -425,6 +425,51 @@ async fn a_fourth_member_votes_though_one_of_the_others_has_missed_that_it_was_a
     cluster.stop_all();
 }
 
+/// Of four, one is removed; then the leader and the fourth are a quorum. The other two believe in four
+/// voters still, and one of them has the removal in its log.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wiped_member_does_not_go_by_voters_that_an_entry_may_have_changed() {
+    let mut cluster = Cluster::found_with("changing", 3, |options| {
+        options.settings.request_timeout = Duration::from_secs(3);
+        options.settings.strict_reconfig_check = false;
+    });
+    until_put(&cluster, 1, "v").await;
+    all_have_started(&cluster, 3).await;
+    no_mark_is_left(&cluster).await;
+    let leader = cluster.leader().await;
+    // Who joins goes by the first of the others, which has to know of it.
+    let (holder, removed) = [(2, 3), (1, 3), (1, 2)][leader - 1];
+    cluster.wire.starve(&url(removed));
+    let fourth = cluster.add(false).await;
+    until("it knows four", || cluster.node(holder).view().cluster.members().count() == 4).await;
+    cluster.wire.starve(&url(fourth));
+    cluster.start(fourth).unwrap();
+    let added = cluster.node(leader).raft().changed;
+    let removal = membership::Change::Remove(cluster.node(removed).ids().1);
+    assert!(cluster.node(leader).change_members(removal).await.is_err(), "two of four store it");
+    assert!(cluster.node(holder).raft().changed > added);
+    cluster.stop(holder);
+    cluster.wire.feed(&url(fourth));
+    until_put(&cluster, leader, "acknowledged").await;
+    [leader, removed, fourth].into_iter().for_each(|number| cluster.stop(number));
+    wipe(&cluster, fourth);
+    cluster.wire.heal();
+
+    cluster.start(holder).unwrap();
+    until("it knows four", || cluster.node(holder).view().cluster.members().count() == 4).await;
+    cluster.start(fourth).unwrap();
+    cluster.start(removed).unwrap();
+    for _ in 0..3 {
+        assert!(put(cluster.node(holder), "k", "other").await.is_err());
+    }
+    assert_eq!(cluster.node(holder).raft().leader, MemberId(0));
+    cluster.start(leader).unwrap();
+    until("it leads again", || cluster.node(leader).raft().is_leader).await;
+    let value = soon("an answer", get(cluster.node(holder), "k")).await;
+    assert_eq!(value.as_deref(), Some("acknowledged"));
+    cluster.stop_all();
+}
+
 /// It was known to be new, got nothing that it could store, was started again, and lost power.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_joined_is_not_known_before_it_has_stored_anything() {

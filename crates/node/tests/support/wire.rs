@@ -82,6 +82,11 @@ impl Wire {
         self.lock().starved.insert(url.to_owned());
     }
 
+    /// Lets it get what it could store again.
+    pub fn feed(&self, url: &str) {
+        self.lock().starved.remove(url);
+    }
+
     /// Loses every other piece of a copy from now on, the next one at first.
     pub fn lose_pieces(&self) {
         self.lock().pieces = Some(0);
