@@ -549,7 +549,7 @@ impl<R> Consensus<R> {
         }
         self.send(ready.messages, actions);
         if let Some(append) = ready.append {
-            self.changed = self.changed.max(changes::last_appended(&append));
+            self.changed = changes::last_after(self.changed, &append);
             let raft::StorageAppend { hard_state, snapshot, entries, responses } = append;
             let snapshot = snapshot.map(Box::new);
             actions.push(Action::Append(Append { hard_state, snapshot, entries, responses }));

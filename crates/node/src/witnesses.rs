@@ -135,8 +135,9 @@ impl Witnesses {
             }
             self.knows_a_leader |= members.iter().any(has_started);
             reaches.insert(other, reach);
-            changed = recency.map_or(changed, |recency| changed.max(recency.changed));
-            match self.seen(other, &members) {
+            let seen = self.seen(other, &members);
+            changed = seen.and(recency).map_or(changed, |recency| changed.max(recency.changed));
+            match seen {
                 Some(Seen::Started) => {
                     self.add_voters(&members);
                     return Verdict::Known;
@@ -219,8 +220,10 @@ impl Witnesses {
         if !self.know_a_leader() {
             return (away(&common) == 0).then_some(Verdict::NewToAll);
         }
-        // Where their lists differ, the voters may be these or those.
-        let voters = [common, self.others.iter().map(|other| other.id).collect()];
+        // Where their lists differ, the voters may be those of any, of all, or of each.
+        let of = |list: &Vec<Member>| list.iter().map(|member| member.id).collect();
+        let mut voters: Vec<Vec<MemberId>> = lists.iter().map(of).collect();
+        voters.extend([common, of(&self.others)]);
         if voters.iter().any(|others| away(others) >= others.len().div_ceil(2)) {
             return None;
         }
@@ -228,7 +231,7 @@ impl Witnesses {
         if voters.iter().all(|others| others.len() % 2 == 1) {
             return Some(Verdict::NewToAll);
         }
-        let here = voters[1].iter().filter(|id| settled.contains(id));
+        let here = self.others.iter().map(|other| &other.id).filter(|id| settled.contains(id));
         let reaches = here.map(|id| *reaches.get(id)?);
         let together = reaches.reduce(|one, next| Some(one?.max(next?))).flatten();
         // One of them has a leader, or is a real etcd, which does not say.

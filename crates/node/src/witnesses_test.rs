@@ -283,3 +283,28 @@ async fn who_was_removed_since_the_founding_is_not_waited_for() {
     }
     assert_eq!(last, Verdict::NewToAll);
 }
+
+/// `f` has taken the place of `e`, which `c` has missed. Their lists together name six voters, and
+/// have four in common; but there are five, of whom two quorums may share only `a`.
+#[tokio::test]
+async fn lists_that_differ_by_a_replacement_do_not_pass_for_an_even_number_of_voters() {
+    let flags = ["a", "b", "c", "d", "e", "f"].map(|name| format!("{name}=http://{name}:1"));
+    let initial: InitialCluster = flags.join(",").parse().unwrap();
+    let mut all = initial.members("token").unwrap();
+    for member in all.iter_mut().filter(|member| member.attributes.name != "a") {
+        member.attributes.client_urls = vec!["http://x:2".to_owned()];
+    }
+    let without = |name: &str| -> Option<Vec<Member>> {
+        Some(all.iter().filter(|member| member.attributes.name != name).cloned().collect())
+    };
+    let (old, new) = (without("f"), without("e"));
+    let answers = [("b", new.clone()), ("c", old.clone()), ("d", None), ("e", None), ("f", new)];
+    let answers = answers.map(|(name, list)| (format!("http://{name}:1"), vec![list]));
+    let network = Script(Mutex::new(answers.into()), BTreeMap::new());
+    let mut witnesses = Witnesses::new(local(&all, "a").unwrap(), &old.unwrap());
+    let mut last = Verdict::Open;
+    for _ in 0..3 {
+        last = witnesses.ask(&network).await;
+    }
+    assert_eq!(last, Verdict::New);
+}
