@@ -6,8 +6,9 @@
 //! Invariants: a test has found a bug only if it fails with it a second time, and passes without it.
 //! Each turn ends, though the bug be a loop without an end.
 
-use crate::outcome::{Outcome, lines};
+use crate::outcome::Outcome;
 use crate::programs::{self, Program};
+use crate::running::lines;
 use crate::workspace::{self, cargo};
 use anyhow::{Result, anyhow, ensure};
 use env::planted::BUGS;

@@ -6,6 +6,7 @@ mod hunt;
 mod layers;
 mod outcome;
 mod programs;
+mod running;
 mod source;
 mod test_command;
 mod tidy;

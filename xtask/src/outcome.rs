@@ -2,15 +2,17 @@
 //!
 //! Knows neither which commands there are nor in which order they run.
 
-use crate::workspace;
-use anyhow::{Context, Result};
-use std::io::{BufRead, BufReader};
+use crate::running::lines_within;
+use anyhow::Result;
 use std::ops::AddAssign;
-use std::process::{Command, ExitStatus, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// How lines begin that a test writes past the test runner, to be seen also when all is well.
 const REMARKS: [&str; 2] = ["ran: ", "not run: "];
+
+/// No program's tests take a third of this. One that hangs is ended, so that its name is seen.
+const TIME_MAX: Duration = Duration::from_mins(20);
 
 /// Tests counted.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
@@ -44,12 +46,16 @@ impl Outcome {
     /// # Errors
     /// If it can't be run.
     pub fn of(command: Command) -> Result<Self> {
+        Self::within(command, TIME_MAX)
+    }
+
+    fn within(command: Command, limit: Duration) -> Result<Self> {
         let start = Instant::now();
         let mut outcome = Self::default();
         let mut are_tests = false;
         // The output since the last test program ended well.
         let mut pending: Vec<String> = Vec::new();
-        let status = lines(command, |line| {
+        let status = lines_within(command, limit, |line| {
             if REMARKS.iter().any(|remark| line.starts_with(remark)) {
                 outcome.remarks.push(line.to_owned());
             }
@@ -63,12 +69,16 @@ impl Outcome {
                 pending.clear();
             }
         })?;
-        outcome.counts.passed += u64::from(!are_tests && status.success());
-        if !status.success() && outcome.counts.failed == 0 {
+        let is_success = status.is_some_and(|status| status.success());
+        outcome.counts.passed += u64::from(!are_tests && is_success);
+        if !is_success && (outcome.counts.failed == 0 || status.is_none()) {
             // One that could not even be built, or that was ended by something else.
             outcome.failures.push(failure(&pending));
-            outcome.failures.push(format!("ended with {status}"));
-            outcome.counts.failed = 1;
+            outcome.failures.push(match status {
+                Some(status) => format!("ended with {status}"),
+                None => format!("killed: not done after {limit:?}"),
+            });
+            outcome.counts.failed += 1;
         }
         outcome.took = start.elapsed();
         Ok(outcome)
@@ -99,28 +109,6 @@ fn failure(output: &[String]) -> String {
         !passed && !building.iter().any(|word| line.trim_start().starts_with(word))
     });
     shown.map(String::as_str).collect::<Vec<_>>().join("\n")
-}
-
-/// Runs a command, in the workspace unless it says where, and gives its lines, of both outputs, as
-/// they come.
-///
-/// # Errors
-/// If it can't be run.
-pub fn lines(mut command: Command, mut each: impl FnMut(&str)) -> Result<ExitStatus> {
-    let (reader, writer) = std::io::pipe().context("make a pipe")?;
-    let program = command.get_program().to_string_lossy().into_owned();
-    if command.get_current_dir().is_none() {
-        command.current_dir(workspace::root());
-    }
-    command.stdin(Stdio::null());
-    command.stdout(writer.try_clone().context("copy a pipe")?).stderr(writer);
-    let mut child = command.spawn().with_context(|| format!("run {program}"))?;
-    // The command holds the writing ends of the pipe; while it lives, so does the reading loop.
-    drop(command);
-    for line in BufReader::new(reader).split(b'\n') {
-        each(&String::from_utf8_lossy(&line.context("read a command's output")?));
-    }
-    child.wait().with_context(|| format!("wait for {program}"))
 }
 
 /// The counts in a line such as `test result: ok. 12 passed; 0 failed; 0 ignored; ...`.
@@ -164,6 +152,15 @@ mod tests {
         assert_eq!(counts("echo 'test result: FAILED. 4 passed; 2 failed; 0'; exit 1"), (4, 2));
         // Some tests passed, then a program could not be built.
         assert_eq!(counts("echo 'test result: ok. 4 passed; 0 failed; 0'; exit 1"), (4, 1));
+    }
+
+    #[test]
+    fn a_program_that_hangs_fails_with_what_it_has_said() {
+        let mut command = Command::new("sh");
+        command.args(["-c", "echo 'test a has been running'; sleep 600"]);
+        let outcome = Outcome::within(command, Duration::from_secs(3)).unwrap();
+        assert_eq!(outcome.counts, Counts { passed: 0, failed: 1 });
+        assert_eq!(outcome.failures, ["test a has been running", "killed: not done after 3s"]);
     }
 
     #[test]

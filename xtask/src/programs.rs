@@ -1,7 +1,8 @@
 //! The workspace's test programs: built at once, then run several at a time, since many of them wait
 //! for elections, leases and deadlines while the processors idle.
 
-use crate::outcome::{Outcome, lines};
+use crate::outcome::Outcome;
+use crate::running::lines;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use std::collections::VecDeque;

@@ -3,8 +3,9 @@
 //! Prints a line per step, the output of what failed, the slowest test programs, and at the end
 //! `N passed, N failed`.
 
-use crate::outcome::{Counts, Outcome, lines};
+use crate::outcome::{Counts, Outcome};
 use crate::programs::{self, Job, Program};
+use crate::running::lines;
 use crate::{acceptance, tidy, workspace};
 use anyhow::{Result, bail};
 use signal_hook::consts::SIGINT;

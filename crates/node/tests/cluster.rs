@@ -20,7 +20,7 @@ use proto::etcdserverpb::{
 use proto::raftpb::{ConfChange, Entry, EntryType};
 use support::cluster::{Cluster, url};
 use support::wire::Wire;
-use support::{Folder, get, get_here, options, put, soon, start, until};
+use support::{Folder, get, get_here, options, put, soon, start, until, until_ok};
 use tokio::task::JoinSet;
 use types::{LeaseId, MemberId};
 
@@ -139,7 +139,7 @@ async fn a_learner_joins_becomes_a_voter_and_leaves() {
     // A follower asks the leader, who knows whether the learner is ready.
     let follower = cluster.follower().await;
     let promoted = async || cluster.node(follower).promote_member(id, None).await;
-    while promoted().await.is_err() {}
+    until_ok("the promotion", &promoted).await;
     assert_eq!(promoted().await, Err(Known::MemberNotLearner.into()));
     let unknown = cluster.node(follower).promote_member(MemberId(1), None).await;
     assert_eq!(unknown, Err(Known::MemberNotFound.into()));
@@ -181,7 +181,7 @@ async fn a_voter_is_not_called_a_learner_by_who_has_not_heard_of_its_promotion()
     until("it knows the learner", knows).await;
     cluster.wire.starve(&url(behind));
     let leader = cluster.leader().await;
-    while cluster.node(leader).promote_member(id, None).await.is_err() {}
+    until_ok("the promotion", async || cluster.node(leader).promote_member(id, None).await).await;
     let peer_urls = vec![url(learner), url(9)];
     let update = cluster.node(behind).change_members(Change::Update { id, peer_urls });
     let (updated, ()) = tokio::join!(update, async { cluster.wire.heal() });

@@ -14,7 +14,7 @@ use prost::Message as _;
 use proto::raftpb::Entry;
 use raft::confchange::ConfChangeEntry;
 use support::cluster::{Cluster, url};
-use support::{get, put, soon, until};
+use support::{get, get_here, put, soon, until, until_ok};
 use types::MemberId;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -54,7 +54,7 @@ async fn a_founder_takes_no_part_before_it_is_known_to_be_new() {
 async fn a_member_that_joined_and_lost_its_data_is_refused() {
     let mut cluster = Cluster::found("lost", 1);
     let learner = cluster.add_learner().await;
-    soon("a ready member", cluster.node(learner).ready()).await;
+    all_have_started(&cluster, 2).await;
     cluster.stop(learner);
     std::fs::remove_dir_all(&cluster.options[learner - 1].paths.data).unwrap();
     let refused = cluster.start(learner).err().unwrap().to_string();
@@ -117,7 +117,7 @@ async fn nothing_is_forgotten(mut cluster: Cluster, [first, holder, unknowing]: 
 
 /// Puts as soon as there is a leader.
 async fn until_put(cluster: &Cluster, number: usize, value: &str) {
-    while put(cluster.node(number), "k", value).await.is_err() {}
+    until_ok("a put", async || put(cluster.node(number), "k", value).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -136,8 +136,6 @@ async fn a_wiped_member_that_joined_votes_for_nobody_who_was_away_when_it_was_st
     let mut cluster = Cluster::found("away-joiner", 2);
     let [holder, unknowing] = [1, 2];
     let first = cluster.add(false).await;
-    let count = || cluster.running().all(|node| node.view().cluster.members().count() == 3);
-    until("all know that it was added", count).await;
     nothing_is_forgotten(cluster, [first, holder, unknowing]).await;
 }
 
@@ -412,9 +410,7 @@ async fn a_fourth_member_votes_though_one_of_the_others_has_missed_that_it_was_a
     let (knowing, lagging) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     cluster.wire.starve(&url(lagging));
     let fourth = cluster.add(false).await;
-    let count = |number| cluster.node(number).view().cluster.members().count();
-    until("one of them knows of it", || count(knowing) == 4).await;
-    assert_eq!(count(lagging), 3);
+    assert_eq!(cluster.node(lagging).view().cluster.members().count(), 3);
     cluster.stop(leader);
     // Who joins goes by the first of the others who answers.
     cluster.stop(lagging);
@@ -425,6 +421,11 @@ async fn a_fourth_member_votes_though_one_of_the_others_has_missed_that_it_was_a
     cluster.stop_all();
 }
 
+/// Sets the election timeout, in ticks.
+fn keep_a_leader_for(options: &mut node::Options, ticks: u32) {
+    (options.election_ticks, options.settings.election) = (ticks, ticks * options.tick);
+}
+
 /// Of four, one is removed; then the leader and the fourth are a quorum. The other two believe in four
 /// voters still, and one of them has the removal in its log.
 #[tokio::test(flavor = "multi_thread")]
@@ -432,6 +433,9 @@ async fn a_wiped_member_does_not_go_by_voters_that_an_entry_may_have_changed() {
     let mut cluster = Cluster::found_with("changing", 3, |options| {
         options.settings.request_timeout = Duration::from_secs(3);
         options.settings.strict_reconfig_check = false;
+        // A leader of another term would not know that the holder has stored the removal.
+        keep_a_leader_for(options, 100);
+        options.unsafe_no_fsync = true;
     });
     until_put(&cluster, 1, "v").await;
     all_have_started(&cluster, 3).await;
@@ -441,7 +445,6 @@ async fn a_wiped_member_does_not_go_by_voters_that_an_entry_may_have_changed() {
     let (holder, removed) = [(2, 3), (1, 3), (1, 2)][leader - 1];
     cluster.wire.starve(&url(removed));
     let fourth = cluster.add(false).await;
-    until("it knows four", || cluster.node(holder).view().cluster.members().count() == 4).await;
     cluster.wire.starve(&url(fourth));
     cluster.start(fourth).unwrap();
     let added = cluster.node(leader).raft().changed;
@@ -454,6 +457,7 @@ async fn a_wiped_member_does_not_go_by_voters_that_an_entry_may_have_changed() {
     [leader, removed, fourth].into_iter().for_each(|number| cluster.stop(number));
     wipe(&cluster, fourth);
     cluster.wire.heal();
+    cluster.options.iter_mut().for_each(|options| keep_a_leader_for(options, 10));
 
     cluster.start(holder).unwrap();
     until("it knows four", || cluster.node(holder).view().cluster.members().count() == 4).await;
@@ -465,8 +469,8 @@ async fn a_wiped_member_does_not_go_by_voters_that_an_entry_may_have_changed() {
     assert_eq!(cluster.node(holder).raft().leader, MemberId(0));
     cluster.start(leader).unwrap();
     until("it leads again", || cluster.node(leader).raft().is_leader).await;
-    let value = soon("an answer", get(cluster.node(holder), "k")).await;
-    assert_eq!(value.as_deref(), Some("acknowledged"));
+    until_ok("a read", async || cluster.node(holder).linearize().await).await;
+    assert_eq!(get_here(cluster.node(holder), "k").as_deref(), Some("acknowledged"));
     cluster.stop_all();
 }
 

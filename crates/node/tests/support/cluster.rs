@@ -1,7 +1,6 @@
 //! Several members with a network in memory between them.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use membership::Change;
 use node::{ClusterState, Member, Options};
@@ -10,7 +9,7 @@ use types::MemberId;
 
 use super::stall::{StallingDisk, Switch};
 use super::wire::Wire;
-use super::{Folder, options, start_on, stop, until};
+use super::{Folder, options, start_on, stop, until, until_ok};
 
 /// A cluster, with each member's options by which it is started again.
 pub struct Cluster {
@@ -138,14 +137,18 @@ impl Cluster {
         let has_version = || self.node(leader).view().cluster.version().is_some();
         until("a version, without which nobody can join", has_version).await;
         // Connections have to be five seconds old, which strict checks ask for.
-        let unhealthy = Err(Known::Unhealthy.into());
-        let add = async || self.node(leader).change_members(Change::Add(added.clone())).await;
-        let mut all = add().await;
-        while all == unhealthy {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-            all = add().await;
+        let add = async || match self.node(leader).change_members(Change::Add(added.clone())).await
+        {
+            Err(error) if error == Known::Unhealthy.into() => Err(error),
+            all => Ok(all.unwrap()),
+        };
+        assert_eq!(until_ok("adding a member", add).await.len(), number);
+        // Who joins goes by the first of the others who answers.
+        for other in (1..number).filter(|other| !self.wire.is_starved(&url(*other))) {
+            let Some(member) = &self.members[other - 1] else { continue };
+            let knows = || member.node().view().cluster.member(added.id).is_some();
+            until("the others know of it", knows).await;
         }
-        assert_eq!(all.unwrap().len(), number);
         let initial: Vec<String> =
             (1..=number).map(|number| format!("m{number}={}", url(number))).collect();
         let options = Options {

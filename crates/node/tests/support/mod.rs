@@ -142,6 +142,21 @@ pub async fn soon<T>(what: &str, coming: impl Future<Output = T>) -> T {
     came.unwrap_or_else(|_| panic!("{what} does not come"))
 }
 
+/// Tries until it succeeds. One try may take as long as a request may, so there is more time.
+pub async fn until_ok<T, E: std::fmt::Debug>(
+    what: &str,
+    attempt: impl AsyncFn() -> Result<T, E>,
+) -> T {
+    let start = Instant::now();
+    loop {
+        match attempt().await {
+            Ok(done) => return done,
+            Err(error) => assert!(start.elapsed() < 3 * PATIENCE, "{what} fails: {error:?}"),
+        }
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
 /// Waits until something is so.
 pub async fn until(what: &str, condition: impl Fn() -> bool) {
     let start = Instant::now();

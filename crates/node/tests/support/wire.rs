@@ -131,7 +131,8 @@ impl Wire {
         asking
     }
 
-    fn is_starved(&self, url: &str) -> bool {
+    /// Whether it gets nothing that it could store.
+    pub fn is_starved(&self, url: &str) -> bool {
         self.lock().starved.contains(url)
     }
 
