@@ -77,8 +77,12 @@ impl Sim {
         let machine = &mut self.machines[to];
         let (id, is_whole) = (MemberId(message.to), kept == content.len());
         let index = message.snapshot.as_ref().map_or(0, |snapshot| snapshot.metadata.index);
+        // The disk shows at once what a job will have done. One that receives the same index would find
+        // the other's file before that has its name, and a crash would leave what never was.
+        machine.receiving.retain(|_, done| *done > self.kernel.now());
+        let begin = machine.receiving.get(&index).copied().unwrap_or(self.kernel.now());
         let arrived = machine.running().is_some() && {
-            machine.disk.begin_at(self.kernel.now());
+            machine.disk.begin_at(begin);
             let disk: Arc<dyn Disk> = Arc::new(machine.disk.clone());
             let dir = &machine.options.paths.snap;
             let snapshots = Snapshots::new(disk, Arc::new(machine.clock.clone()), dir);
@@ -90,6 +94,9 @@ impl Sim {
         );
         let done = machine.disk.time().max(self.kernel.now());
         machine.busy_until = machine.busy_until.max(done);
+        if arrived {
+            machine.receiving.insert(index, done);
+        }
         let receiver = Owner::Process(to, machine.process);
         let message = arrived.then(|| Box::new(message));
         self.store_snapshot(Transfer { from, receiver, to: id, done, message });

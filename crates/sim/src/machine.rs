@@ -1,5 +1,6 @@
 //! A member's machine: its disk, and the process that runs on it, if one does.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -72,6 +73,8 @@ pub struct Machine {
     pub(crate) unread_until: Monotonic,
     /// Until when the disk is busy with what was asked of it so far.
     pub(crate) busy_until: Monotonic,
+    /// Until when the process is storing the databases of snapshots, by their indexes.
+    pub(crate) receiving: BTreeMap<u64, Monotonic>,
     /// Until when the process does not get to run.
     pub(crate) paused_until: Monotonic,
 }
@@ -104,6 +107,7 @@ impl Machine {
             closed: None,
             unread_until: Monotonic(0),
             busy_until: Monotonic(0),
+            receiving: BTreeMap::new(),
             paused_until: Monotonic(0),
         }
     }
@@ -178,6 +182,7 @@ impl Machine {
         self.clock = self.clocks.clock(now, wall_off);
         self.errors_before = self.errors();
         self.disk_until = now;
+        self.receiving.clear();
         self.free_at = [now; Part::ALL.len()];
         let tasks = Arc::new(SimTasks::new(kernel.clone(), self.owner(), self.clocks));
         let random = kernel.clone();

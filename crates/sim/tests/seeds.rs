@@ -141,3 +141,10 @@ fn the_sender_of_a_snapshot_does_not_wait_for_the_disk_of_a_process_that_has_end
     let outcome = run(&Plan::of(48_000_297), Lines::Last(0));
     assert_eq!(outcome.wrong, Vec::<String>::new());
 }
+
+/// Two leaders send the same snapshot while the first one's file waits for a sync; then the member stops.
+#[test]
+fn the_receiver_of_a_snapshot_does_not_find_a_file_that_is_yet_to_be_named() {
+    let outcome = run(&Plan::of(50_005_333), Lines::Last(0));
+    assert_eq!(outcome.wrong, Vec::<String>::new());
+}
