@@ -11,8 +11,8 @@
 //! With `--guided` the inputs are libFuzzer's, which sees what code each of them reaches ([`guided`]).
 //!
 //! What has no target since it does not exist here: the JSON gateway, WebSockets, JSON web tokens,
-//! an interval tree (ranges are merged lists), discovery by SRV records. Hashes of the store are compared
-//! with the model's; with those of Go's etcd the tests of `harness` compare them.
+//! discovery by SRV records. Hashes of the store are compared with the model's; with those of Go's etcd
+//! the tests of `harness` compare them.
 //!
 //! Knows nothing of a server that runs on its own; nothing here is part of one.
 

@@ -57,8 +57,8 @@ fn did_enough(sum: &Sum) {
     assert!(sum.time.as_secs() >= 110 * sum.seeds, "{:?}", sum.time);
 }
 
-/// Of many seeds each kind of fault has to be there, and as much of everything as they had when the
-/// floors were last raised, but for a third.
+/// Of many seeds each kind of fault has to be there, and as much of everything as the long runs had
+/// when the floors were last raised, but for a third at most.
 fn did_everything(sum: &Sum) {
     for (name, count) in &sum.counts {
         assert!(*count > 0, "{name}: none in {} seeds", sum.seeds);
@@ -68,40 +68,40 @@ fn did_everything(sum: &Sum) {
     }
     // In thousandths of one for each seed.
     let floors = [
-        ("operations checked", 1_600_000),
-        ("watch events checked", 1_100_000),
-        ("compared: states at an index", 1_700_000),
-        ("compared: changes at a revision", 4_000_000),
-        ("compared: whole stores", 1600),
-        ("compared: acknowledged writes", 1_600_000),
-        ("messages sent", 13_000_000),
-        ("lease ends checked", 3500),
+        ("operations checked", 2_100_000),
+        ("watch events checked", 1_600_000),
+        ("compared: states at an index", 2_500_000),
+        ("compared: changes at a revision", 4_900_000),
+        ("compared: whole stores", 1700),
+        ("compared: acknowledged writes", 1_700_000),
+        ("messages sent", 18_000_000),
+        ("lease ends checked", 10_000),
         ("crashes: killed", 19_000),
         ("crashes: power cut", 24_000),
         ("crashes: in start-up", 18_000),
-        ("crashes: disk failed", 2000),
+        ("crashes: disk failed", 4500),
         ("faults: all lose power", 6500),
-        ("faults: cut", 10_000),
+        ("faults: cut", 11_000),
         ("faults: pause", 8000),
         ("faults: slow disk", 4500),
-        ("snapshots sent", 2400),
-        ("snapshots interrupted", 200),
-        ("stops", 333),
-        ("asked for: change of members", 4800),
-        ("asked for: change of users", 1000),
-        ("asked for: downgrade", 200),
-        ("restarts at another version", 300),
-        ("majorities healed alone", 150),
+        ("snapshots sent", 3600),
+        ("snapshots interrupted", 890),
+        ("stops", 3700),
+        ("asked for: change of members", 6200),
+        ("asked for: change of users", 13_000),
+        ("asked for: downgrade", 310),
+        ("restarts at another version", 520),
+        ("majorities healed alone", 210),
         ("faults: full disk", 1500),
-        ("faults: half of a write", 600),
-        ("calls denied", 60_000),
-        ("compared: rights with what was done", 500_000),
-        ("leases: keys given to another", 2000),
+        ("faults: half of a write", 640),
+        ("calls denied", 130_000),
+        ("compared: rights with what was done", 520_000),
+        ("leases: keys given to another", 2500),
         ("leases: keys taken away", 1900),
-        ("compaction: rounds won", 9000),
-        ("compaction: rounds lost", 5000),
-        ("watches: streams refused", 35_000),
-        ("watches: streams cut", 500),
+        ("compaction: rounds won", 10_000),
+        ("compaction: rounds lost", 5800),
+        ("watches: streams refused", 38_000),
+        ("watches: streams cut", 650),
         ("watches: denied", 15_000),
     ];
     for (name, thousandths) in floors {

@@ -4,6 +4,7 @@ mod applying;
 mod consensus;
 mod decode;
 mod files;
+mod intervals;
 mod leases;
 mod peer_streams;
 mod serving;
@@ -29,6 +30,7 @@ pub fn all() -> impl Iterator<Item = &'static Target> {
         consensus::TARGETS,
         leases::TARGETS,
         watching::TARGETS,
+        intervals::TARGETS,
         users::TARGETS,
         applying::TARGETS,
         serving::TARGETS,
