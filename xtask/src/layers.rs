@@ -4,15 +4,16 @@ use crate::workspace::{DependencyKind, Package};
 
 /// The crates, layer by layer. A crate depends on lower layers only; crates of one layer don't know
 /// each other; every crate may use layer 0. A new crate needs a place here.
-const LAYERS: [&[&str]; 9] = [
+const LAYERS: [&[&str]; 10] = [
     &["types", "proto", "env", "telemetry"],
-    &["raft", "wal", "snap", "bolt"],
+    &["raft", "wal", "snap", "bolt", "tls"],
     &["backend"],
     &["mvcc", "lease", "auth", "membership"],
     &["apply", "watch", "peer"],
     &["node"],
     &["api", "client", "config"],
-    &["rpc", "httpd", "proxy", "discovery", "v2"],
+    &["rpc", "httpd", "gateway", "proxy", "discovery", "v2"],
+    &["server"],
     &["etcd", "etcdctl", "etcdutl", "benchmark"],
 ];
 

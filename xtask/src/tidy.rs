@@ -18,7 +18,7 @@ const BANNED: [(usize, &[&str], &str); 3] = [
         "files, clocks and randomness come through the traits of `env`",
     ),
     (4, &["thread::spawn", "thread::Builder"], "threads belong to `node`"),
-    (7, &["println!", "eprintln!", "print!", "eprint!"], "lines for people come from the binaries"),
+    (8, &["println!", "eprintln!", "print!", "eprint!"], "lines for people come from the binaries"),
 ];
 
 /// The packages whose tasks the simulator runs.

@@ -1,22 +1,38 @@
-//! Who calls, as the transport found it.
+//! The caller of a request, as the transport identified it.
 
 use std::sync::Arc;
 
-/// Where a caller is, in words: what a transport attaches to its requests for the log.
+/// The remote end of a connection. A transport attaches it to each request.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Remote(Arc<str>);
+pub struct Remote {
+    address: Arc<str>,
+    common_name: Option<Arc<str>>,
+}
 
 impl Remote {
-    /// A caller at this address.
+    /// A client at this address.
     #[must_use]
     pub fn new(address: &str) -> Self {
-        Self(address.into())
+        Self { address: address.into(), common_name: None }
     }
 
-    /// The address.
+    /// Adds the common name, possibly empty, of the client's verified certificate. The name is a
+    /// user, so the server adds it only under `--client-cert-auth`.
+    #[must_use]
+    pub fn with_common_name(self, common_name: &str) -> Self {
+        Self { common_name: Some(common_name.into()), ..self }
+    }
+
+    /// The address, as logs show it.
     #[must_use]
     pub fn as_str(&self) -> &str {
-        &self.0
+        &self.address
+    }
+
+    /// See [`with_common_name`](Self::with_common_name).
+    #[must_use]
+    pub const fn common_name(&self) -> Option<&Arc<str>> {
+        self.common_name.as_ref()
     }
 }
 
