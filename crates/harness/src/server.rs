@@ -55,6 +55,8 @@ pub struct Address {
 pub struct Server {
     child: Child,
     client: SocketAddr,
+    /// Where readiness is probed over plain HTTP.
+    probe: SocketAddr,
     log: PathBuf,
 }
 
@@ -123,7 +125,8 @@ impl Server {
             .stderr(log);
         let child = command.spawn();
         let child = child.with_context(|| format!("start {}", options.program.display()))?;
-        Ok(Self { child, client: address.client, log: options.log.clone() })
+        let probe = metrics_address(&options.arguments).unwrap_or(address.client);
+        Ok(Self { child, probe, client: address.client, log: options.log.clone() })
     }
 
     /// Waits until the server serves: `/readyz` is 200, or, where there is none, `/health`.
@@ -149,7 +152,7 @@ impl Server {
         if let Some(status) = self.child.try_wait().context("wait for a server")? {
             bail!("the server ended with {}; {}", process::code(status), self.log_end());
         }
-        let good = |path| http_get_at(self.client, path).is_ok_and(|r| r.status == 200);
+        let good = |path| http_get_at(self.probe, path).is_ok_and(|r| r.status == 200);
         Ok(good("/readyz") || good("/health"))
     }
 
@@ -219,6 +222,15 @@ impl Server {
         let last = &lines[lines.len().saturating_sub(20)..];
         format!("the end of its log:\n{}", last.join("\n"))
     }
+}
+
+/// The plain-text metrics listener of a server whose client listener uses TLS.
+fn metrics_address(arguments: &[String]) -> Option<SocketAddr> {
+    let value = |flag| arguments.iter().rev().find_map(|argument| argument.strip_prefix(flag));
+    let client_urls = value("--listen-client-urls=")?;
+    let metrics = value("--listen-metrics-urls=")?.split(',');
+    let mut addresses = metrics.filter_map(|url| url.strip_prefix("http://")?.parse().ok());
+    addresses.next().filter(|_| !client_urls.starts_with("http://"))
 }
 
 impl Drop for Server {
