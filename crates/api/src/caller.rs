@@ -37,10 +37,24 @@ impl Remote {
 }
 
 /// What comes with a request besides its message.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Default)]
 pub struct Caller {
     /// The token of the `token` (or `authorization`) metadata, as sent.
     pub token: Option<String>,
     /// The `hasleader` metadata is `true`: rather an error than an answer while there is no leader.
     pub requires_leader: bool,
+    /// The common name of the client's verified certificate, which is the user if there is no
+    /// token. Never set for the JSON gateway.
+    pub common_name: Option<Arc<str>>,
+}
+
+impl std::fmt::Debug for Caller {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter
+            .debug_struct("Caller")
+            .field("token", &self.token.as_ref().map(|_| "<redacted>"))
+            .field("requires_leader", &self.requires_leader)
+            .field("common_name", &self.common_name)
+            .finish()
+    }
 }

@@ -5,7 +5,8 @@
 //! - [`View`] is a picture of it for readers: every check of a request is made here, by
 //!   [`View::access`] for keys, [`View::check_request`] for what only an administrator may do;
 //! - [`password`] hashes and compares, for the caller to run where it may take its time;
-//! - [`TokenProvider`] is what this member knows of logins. Time is an argument.
+//! - [`TokenProvider`] is what this member knows of logins. Time is an argument;
+//! - [`jwt`] signs and verifies tokens that need no state.
 //!
 //! Knows nothing of raft, leases, the wire or where a token stands in a request. Reads no clock.
 //!
@@ -22,6 +23,7 @@
 mod access;
 mod error;
 mod identity;
+pub mod jwt;
 pub mod password;
 mod permissions;
 mod roles;

@@ -49,9 +49,7 @@ fn perform_one(shared: &Arc<Shared>, index: Index, effect: Effect) {
         Effect::Auth(effect) => shared.tokens().follow(&effect),
         Effect::LoggedIn(login) => {
             let now = shared.clock.now();
-            if let Err(error) = shared.tokens().assign(now, &login) {
-                tracing::warn!(%error, user = %login.user, "failed to assign a token");
-            }
+            shared.tokens().assign(now, &login);
         }
         Effect::NoSpace => raise_no_space(shared),
         Effect::ClusterVersion { from, to } => {

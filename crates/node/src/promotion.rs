@@ -18,7 +18,8 @@ impl Node {
     /// the leader checks again.
     ///
     /// # Errors
-    /// The refusal; a time-out; that nobody leads.
+    /// The refusal; a time-out; that nobody leads. "Not leader" on a follower if authentication is
+    /// on and there is no token to forward, as with a user from a client certificate.
     pub async fn promote_member(
         &self,
         id: MemberId,
@@ -29,6 +30,9 @@ impl Node {
                 match self.promote_here(id).await {
                     Err(error) if error == Known::NotLeader.into() => {}
                     answer => return answer,
+                }
+                if token.is_none() && self.view().auth.is_enabled() {
+                    return Err(Known::NotLeader.into());
                 }
                 self.wait_for_leader().await;
                 for url in self.leader_urls() {

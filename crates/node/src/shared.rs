@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use apply::{Response, View};
 use auth::TokenProvider;
+use auth::jwt::Jwt;
 use backend::{Sizes, Ticket};
 use env::{Clock, Monotonic, Rng, Tasks};
 use lease::Deadlines;
@@ -129,6 +130,8 @@ pub(crate) struct Shared {
     /// Renewals that are asked of the leader elsewhere.
     pub(crate) renewals: Semaphore,
     pub(crate) tokens: Mutex<TokenProvider>,
+    /// Set if tokens are JWTs, which are signed and verified without locking `tokens`.
+    pub(crate) jwt: Option<Arc<Jwt>>,
     pub(crate) hashes: Mutex<Hashes>,
 
     /// Held by the defragmentation that is under way.
@@ -208,6 +211,7 @@ impl Shared {
             lent: Waiters::default(),
             deadlines: Mutex::new(parts.deadlines),
             renewals: Semaphore::new(RENEWALS_MAX),
+            jwt: parts.tokens.jwt(),
             tokens: Mutex::new(parts.tokens),
             hashes: Mutex::default(),
             defragmenting: Arc::default(),

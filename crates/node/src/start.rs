@@ -300,6 +300,8 @@ pub(crate) async fn assemble_once(
     options: &Options,
 ) -> Result<Assembled, Error> {
     let World { disk, clock, network, .. } = world;
+    let mut tokens = TokenProvider::new(&options.auth_token, options.auth_token_ttl, &**disk)
+        .map_err(|error| Error::AuthToken(error.to_string()))?;
     let snapshots = Snapshots::new(Arc::clone(disk), Arc::clone(clock), &options.paths.snap);
     let booted = boot(&Ground { world, options, snapshots: &snapshots }).await?;
     check_cluster(world, options, &booted).await?;
@@ -312,8 +314,6 @@ pub(crate) async fn assemble_once(
     let Loaded { applier, compaction } =
         install::load(options, member_id, booted.backend, booted.members, at)?;
     let view = applier.view();
-    let mut tokens = TokenProvider::new(&options.auth_token, options.auth_token_ttl)
-        .map_err(|error| Error::AuthToken(error.to_string()))?;
     tokens.begin(view.auth.is_enabled());
     check_data(world, options, cluster_id, member_id, &view).await?;
     let identity = identity(options, cluster_id, member_id, &view, booted.joined);

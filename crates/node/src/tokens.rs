@@ -1,7 +1,9 @@
-//! Who a caller's token belongs to, at a member that may be behind with applying.
+//! Issues tokens, and resolves them to users on a member whose apply may be lagging.
 
 use apply::View;
-use auth::{Identity, Lookup};
+use auth::jwt::Jwt;
+use auth::{Identity, Login, Lookup, Simple, TokenProvider};
+use proto::error::{Code, Error as EtcdError, Status};
 use types::Index;
 
 use crate::handle::{APPLY_TIMEOUT, Node};
@@ -12,6 +14,16 @@ impl Node {
     /// # Errors
     /// [`auth::Error::InvalidAuthToken`].
     pub async fn identify(&self, token: &str) -> Result<Identity, auth::Error> {
+        let token = without_scheme(token);
+        if let Some(jwt) = &self.0.jwt {
+            let identity = self.verify(jwt, token)?;
+            if identity.revision > self.view().auth.revision() {
+                // The token was issued by a member that has applied more. Without a quorum the
+                // request is checked against the local state, as in Go.
+                let _ = self.linearize().await;
+            }
+            return Ok(identity);
+        }
         for _ in 0..2 {
             let (index, revision) = {
                 let view = self.view();
@@ -36,7 +48,46 @@ impl Node {
     /// # Errors
     /// [`auth::Error::InvalidAuthToken`].
     pub fn identify_again(&self, view: &View, token: &str) -> Result<Identity, auth::Error> {
-        self.lookup(token, view.index, view.auth.revision()).identity()
+        let token = without_scheme(token);
+        match &self.0.jwt {
+            Some(jwt) => self.verify(jwt, token),
+            None => self.lookup(token, view.index, view.auth.revision()).identity(),
+        }
+    }
+
+    /// True if tokens are JWTs, whose identity does not depend on the member's state.
+    #[must_use]
+    pub fn has_signed_tokens(&self) -> bool {
+        self.0.jwt.is_some()
+    }
+
+    /// Returns the token for an applied login. A JWT is signed here, on a blocking thread, so only
+    /// the member that the client called pays for it.
+    ///
+    /// # Errors
+    /// The member has no private key, or `--auth-token` is empty.
+    pub async fn issue_token(&self, login: Login) -> Result<String, Status> {
+        let Some(jwt) = self.0.jwt.clone() else {
+            let is_simple = matches!(*self.0.tokens(), TokenProvider::Simple(_));
+            return if is_simple {
+                Ok(login.simple_token)
+            } else {
+                Err(EtcdError::AuthFailed.into())
+            };
+        };
+        let (now, identity) =
+            (self.0.clock.wall(), Identity { user: login.user, revision: login.revision });
+        let signed = self.blocking(move || jwt.sign(now, &identity)).await;
+        let signed = signed.ok_or(EtcdError::Stopped)?;
+        signed.map_err(|error| Status::new(Code::Unknown, error.to_string()))
+    }
+
+    fn verify(&self, jwt: &Jwt, token: &str) -> Result<Identity, auth::Error> {
+        jwt.verify(self.0.clock.wall(), token).map_err(|error| {
+            // Not a warning: any client could flood the log with it.
+            tracing::debug!(%error, "failed to parse a JWT token");
+            auth::Error::InvalidAuthToken
+        })
     }
 
     fn lookup(&self, token: &str, applied: Index, revision: u64) -> Lookup {
@@ -63,10 +114,15 @@ impl Node {
         }
     }
 
-    /// The random part of a new token.
+    /// The random part of a new simple token. A member that issues JWTs proposes one too, because
+    /// members that still use simple tokens would otherwise record a guessable token.
     #[must_use]
     pub fn token_prefix(&self) -> String {
-        let mut rng = (self.0.randomness)();
-        self.0.tokens().prefix(&mut *rng)
+        Simple::prefix(&mut *(self.0.randomness)())
     }
+}
+
+/// Strips the scheme that HTTP clients put before a token.
+fn without_scheme(token: &str) -> &str {
+    token.strip_prefix("Bearer ").unwrap_or(token)
 }

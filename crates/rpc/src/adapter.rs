@@ -72,7 +72,7 @@ macro_rules! unary {
                 Self: 'async_trait,
             {
                 Box::pin(async move {
-                    let caller = crate::metadata::caller(request.metadata().as_ref());
+                    let caller = crate::metadata::caller(&request);
                     let remote = request.extensions().get::<api::Remote>().cloned();
                     let reply: Result<$reply, _> =
                         crate::adapter::ask!(self, $name, caller, remote, request.into_inner());

@@ -1,6 +1,6 @@
 //! What of a call's metadata the API wants to know.
 
-use api::Caller;
+use api::{Caller, Remote};
 use http::HeaderMap;
 
 /// Metadata key of the token.
@@ -9,12 +9,23 @@ const TOKEN: &str = "token";
 const AUTHORIZATION: &str = "authorization";
 /// Metadata key by which a client asks for an error while there is no leader.
 const HAS_LEADER: &str = "hasleader";
+/// Metadata key that Go's JSON gateway adds. That gateway dials with the server's certificate, so
+/// the common name is not its client's (CVE-2018-16886).
+const GATEWAY_ACCEPT: &str = "grpcgateway-accept";
 
-/// Reads the caller off a call's metadata; what is not text counts as absent, as in Go.
-pub(crate) fn caller(metadata: &HeaderMap) -> Caller {
-    let text = |key| metadata.get(key).and_then(|value| value.to_str().ok());
+/// The caller of a request that went through tonic.
+pub(crate) fn caller<T>(request: &tonic::Request<T>) -> Caller {
+    caller_of(request.metadata().as_ref(), request.extensions().get())
+}
+
+/// The caller by a call's metadata and its connection. A token that is not text is kept, so that it
+/// is rejected and the certificate does not take its place.
+pub(crate) fn caller_of(metadata: &HeaderMap, remote: Option<&Remote>) -> Caller {
+    let token = metadata.get(TOKEN).or_else(|| metadata.get(AUTHORIZATION));
+    let common_name = remote.and_then(Remote::common_name);
     Caller {
-        token: text(TOKEN).or_else(|| text(AUTHORIZATION)).map(str::to_owned),
-        requires_leader: text(HAS_LEADER) == Some("true"),
+        token: token.map(|token| String::from_utf8_lossy(token.as_bytes()).into_owned()),
+        requires_leader: metadata.get(HAS_LEADER).is_some_and(|value| value == "true"),
+        common_name: common_name.filter(|_| !metadata.contains_key(GATEWAY_ACCEPT)).cloned(),
     }
 }

@@ -203,7 +203,7 @@ impl<S: Service> Grpc<S> {
             let (mut head, body) = request.into_parts();
             match unary::read(body, services.message_bytes_max).await {
                 Arrived::Message(message) => {
-                    let caller = metadata::caller(&head.headers);
+                    let caller = metadata::caller_of(&head.headers, remote.as_ref());
                     drop(head);
                     Ok(method(services.adapter.clone(), caller, remote, message).await)
                 }

@@ -41,7 +41,7 @@ pub(crate) enum Rule {
 pub(crate) struct Admitted {
     /// As the transport found it.
     pub(crate) caller: Arc<Caller>,
-    /// Who it is; nobody without a token.
+    /// The default for a caller with neither token nor certificate.
     pub(crate) identity: Identity,
 }
 
@@ -69,8 +69,8 @@ impl Server {
         Ok(Admitted { caller: Arc::new(caller.clone()), identity })
     }
 
-    /// Who the caller's token says it is. Without authentication nobody asks; a token that is
-    /// unknown is an error, none is nobody.
+    /// The user of the caller's token or, without one, of its certificate. An invalid token is an
+    /// error even with a certificate. While authentication is off, both are ignored.
     async fn identify(&self, caller: &Caller, rule: Rule) -> Result<Identity, Error> {
         if matches!(rule, Rule::Open | Rule::Recipe) {
             return Ok(Identity::default());
@@ -80,11 +80,12 @@ impl Server {
 
     /// Who the caller is now, whatever is to be done.
     pub(crate) async fn identity(&self, caller: &Caller) -> Result<Identity, ::auth::Error> {
-        match caller.token.as_deref() {
+        match (caller.token.as_deref(), &caller.common_name) {
             // Boxed: most calls have no token, and each would carry the place for the search.
-            Some(token) if self.node.view().auth.is_enabled() => {
+            (Some(token), _) if self.node.view().auth.is_enabled() => {
                 Box::pin(self.node.identify(token)).await
             }
+            (None, Some(_)) => Ok(certificate_user(&self.node.view(), caller)),
             _ => Ok(Identity::default()),
         }
     }
@@ -92,18 +93,26 @@ impl Server {
     /// Who a caller that was admitted is in a view: users and roles may have changed since.
     pub(crate) fn identity_in(&self, view: &View, who: &Admitted) -> Result<Identity, Error> {
         match who.caller.token.as_deref() {
-            Some(token) if view.auth.is_enabled() => {
-                Ok(self.node.identify_again(view, token).map_err(Known::from)?)
-            }
-            _ => Ok(Identity::default()),
+            Some(_) if !view.auth.is_enabled() => Ok(Identity::default()),
+            Some(_) if self.has_verified_jwt(who) => Ok(who.identity.clone()),
+            Some(token) => Ok(self.node.identify_again(view, token).map_err(Known::from)?),
+            None => Ok(certificate_user(view, &who.caller)),
         }
     }
 
     /// Returns when a read is linearizable, with the caller as the state knows it that is read then.
     pub(crate) async fn linearize(&self, who: &Admitted) -> Result<Admitted, Error> {
         self.node.linearize().await?;
-        let identity = self.identity(&who.caller).await.map_err(Known::from)?;
+        let identity = match self.has_verified_jwt(who) {
+            true => self.identity_in(&self.node.view(), who)?,
+            false => self.identity(&who.caller).await.map_err(Known::from)?,
+        };
         Ok(Admitted { caller: Arc::clone(&who.caller), identity })
+    }
+
+    /// True if the identity comes from a JWT, whose signature is then not checked a second time.
+    fn has_verified_jwt(&self, who: &Admitted) -> bool {
+        who.caller.token.is_some() && who.identity.revision != 0 && self.node.has_signed_tokens()
     }
 
     /// Whether this member serves the call at all.
@@ -137,5 +146,16 @@ impl Server {
             why = leaderless => why,
         };
         why.into()
+    }
+}
+
+/// The user that a client certificate names, at the view's auth revision. As in Go, the name may be
+/// empty or unknown: such a caller counts as authenticated and has no permissions.
+fn certificate_user(view: &View, caller: &Caller) -> Identity {
+    match &caller.common_name {
+        Some(name) if view.auth.is_enabled() => {
+            Identity { user: name.as_ref().to_owned(), revision: view.auth.revision() }
+        }
+        _ => Identity::default(),
     }
 }

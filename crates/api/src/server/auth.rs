@@ -182,7 +182,7 @@ pub(crate) async fn authenticate(
         let Answer { revision: at, response, .. } = server.propose(who, login).await?;
         let Response::Login(login) = response else { unreachable!("{response:?}") };
         if login.revision == revision {
-            let token = login.simple_token;
+            let token = server.node.issue_token(login).await?;
             return Ok(pb::AuthenticateResponse { header: server.header(at), token });
         }
         tracing::info!("revision when password checked became stale; retrying");

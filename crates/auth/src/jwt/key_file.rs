@@ -1,0 +1,102 @@
+//! Reads the key files and unwraps their containers: PEM, and the certificate around a public key.
+
+use std::io;
+use std::path::Path;
+
+use env::{Disk, OpenMode};
+
+use crate::SpecError;
+use crate::jwt::{Key, KeyError, Options};
+
+/// The size limit of a key file.
+const FILE_BYTES_MAX: usize = 1 << 20;
+/// A shorter HMAC secret is logged, because a single token is enough to search for it offline.
+const SECRET_BYTES_ADVISED: usize = 32;
+
+const DER_INTEGER: u8 = 0x02;
+const DER_SEQUENCE: u8 = 0x30;
+/// The tag of a certificate's version, which version 1 omits.
+const DER_VERSION: u8 = 0xa0;
+
+/// Loads the private key if there is one, and otherwise the public key.
+pub(super) fn load(options: &Options, disk: &dyn Disk) -> Result<Key, SpecError> {
+    let method = options.method;
+    let load_one = |path: &Path, parse: fn(_, &[u8]) -> Result<Key, KeyError>| {
+        let contents = read(disk, path)
+            .map_err(|source| SpecError::Unreadable { path: path.to_owned(), source })?;
+        let key = parse(method, &contents)
+            .map_err(|source| SpecError::Key { path: path.to_owned(), source })?;
+        if method.is_hmac() && contents.len() < SECRET_BYTES_ADVISED {
+            tracing::warn!(path = %path.display(), "the JWT secret is shorter than 32 bytes");
+        }
+        Ok(key)
+    };
+    let public = options.public_key_file.as_deref().filter(|_| !method.is_hmac());
+    match (options.private_key_file.as_deref(), public) {
+        (None, None) => Err(SpecError::MissingKey(method)),
+        (None, Some(public)) => load_one(public, Key::public),
+        (Some(private), None) => load_one(private, Key::private),
+        (Some(private), Some(public)) => {
+            let key = load_one(private, Key::private)?;
+            if !key.matches(&load_one(public, Key::public)?) {
+                let (private, public) = (private.to_owned(), public.to_owned());
+                return Err(SpecError::KeyMismatch { private, public });
+            }
+            Ok(key)
+        }
+    }
+}
+
+fn read(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
+    let file = disk.open(path, OpenMode::Read)?;
+    let (mut contents, mut chunk) = (Vec::new(), [0; 4096]);
+    while contents.len() <= FILE_BYTES_MAX {
+        match file.read_at(&mut chunk, contents.len() as u64)? {
+            0 => return Ok(contents),
+            length => contents.extend_from_slice(&chunk[..length]),
+        }
+    }
+    Err(io::Error::other("the file is larger than 1 MiB"))
+}
+
+/// Decodes the first PEM block, whatever its label, as Go does. Skips the parameters that
+/// `openssl ecparam -genkey` writes before a key.
+pub(super) fn pem_contents(file: &[u8]) -> Result<Vec<u8>, KeyError> {
+    // The parser's own error can quote the file.
+    let blocks = pem::parse_many(file).map_err(|_| KeyError::NotPem)?;
+    let block = blocks.into_iter().find(|block| block.tag() != "EC PARAMETERS");
+    let block = block.ok_or(KeyError::NotPem)?;
+    if block.tag().starts_with("ENCRYPTED") || block.headers().get("DEK-Info").is_some() {
+        return Err(KeyError::Encrypted);
+    }
+    Ok(block.into_contents())
+}
+
+/// Returns the `SubjectPublicKeyInfo` of a certificate (RFC 5280, 4.1), or `None` if `der` is not a
+/// certificate.
+pub(super) fn certificate_key(der: &[u8]) -> Option<&[u8]> {
+    let (certificate, _) = split_element(der, DER_SEQUENCE)?;
+    let (mut fields, _) = split_element(certificate, DER_SEQUENCE)?;
+    if let Some((_, rest)) = split_element(fields, DER_VERSION) {
+        fields = rest;
+    }
+    // Serial number, signature algorithm, issuer, validity, subject.
+    for tag in [DER_INTEGER, DER_SEQUENCE, DER_SEQUENCE, DER_SEQUENCE, DER_SEQUENCE] {
+        (_, fields) = split_element(fields, tag)?;
+    }
+    let (_, rest) = split_element(fields, DER_SEQUENCE)?;
+    fields.get(..fields.len() - rest.len())
+}
+
+/// Splits `der` into the contents of its first element, which must have `tag`, and what follows.
+fn split_element(der: &[u8], tag: u8) -> Option<(&[u8], &[u8])> {
+    let (&first, rest) = der.strip_prefix(&[tag])?.split_first()?;
+    match first {
+        0..=0x7f => rest.split_at_checked(first.into()),
+        0x81..=0x83 => {
+            let (length, rest) = rest.split_at_checked((first & 0x7f).into())?;
+            rest.split_at_checked(length.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte)))
+        }
+        _ => None,
+    }
+}
