@@ -19,6 +19,7 @@ mod log_line;
 mod mask;
 mod network;
 mod ours;
+pub mod pki;
 mod port;
 mod process;
 mod protobuf;

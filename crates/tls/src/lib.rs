@@ -1,5 +1,49 @@
-//! TLS with Go etcd's rules.
+//! TLS for listeners and dials: rustls for the protocol, Go etcd's rules for certificates.
+//!
+//! A [`Context`] holds the files that one set of [`Options`] names. An [`Acceptor`] and a
+//! [`Connector`] run handshakes with it on any stream.
+//!
+//! Does not know: sockets, HTTP, flags, members or users.
+//!
+//! Invariants: every handshake uses the files as they are on disk, or else the last good ones;
+//! an unreadable revocation list refuses. No session is resumed, so every connection passes every
+//! check. A [`Certificate`] leaves this crate only after it was verified. No error or log line
+//! holds key material.
 
+mod acceptor;
+mod address;
+mod auto;
+mod connector;
+mod context;
+mod error;
+mod expiry;
+#[doc(hidden)]
+pub mod fuzzing;
 mod options;
+mod pem_file;
+mod pending;
+mod reload;
+mod suites;
+mod system_roots;
+mod verifier;
+mod x509;
 
+use std::time::Duration;
+
+pub use acceptor::{Acceptor, ListenerKind};
+pub use auto::self_signed;
+pub use connector::{Connector, Protocol};
+pub use context::Context;
+pub use error::{Error, describe};
+pub use expiry::register_metrics;
 pub use options::{Options, Version};
+pub use suites::is_cipher_suite;
+pub use tokio_rustls::client::TlsStream as ClientStream;
+pub use tokio_rustls::server::TlsStream as ServerStream;
+pub use x509::Certificate;
+
+/// The deadline of a handshake, including the checks that follow it.
+pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The most unfinished handshakes of one [`Acceptor`]. One more evicts the oldest.
+pub const HANDSHAKES_MAX: usize = 2048;

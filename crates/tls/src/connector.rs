@@ -1,0 +1,83 @@
+//! The client side of a handshake.
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+
+use rustls::ClientConfig;
+use rustls::client::Resumption;
+use rustls::pki_types::ServerName;
+use rustls::sign::SingleCertAndKey;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_rustls::TlsConnector;
+
+use crate::error::{HandshakeError, describe_io};
+use crate::verifier::Verifier;
+use crate::{ClientStream, Context, HANDSHAKE_TIMEOUT};
+
+/// What the caller speaks on the connection.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Protocol {
+    /// No ALPN is offered: a Go peer would select `h2` and then speak HTTP/1.1.
+    Http1,
+    /// ALPN `h2`.
+    Http2,
+}
+
+/// Starts TLS on outgoing connections.
+#[derive(Clone, Debug)]
+pub struct Connector {
+    context: Arc<Context>,
+    protocol: Protocol,
+}
+
+impl Connector {
+    /// A connector that presents the context's client certificate, if there is one.
+    #[must_use]
+    pub fn new(context: &Arc<Context>, protocol: Protocol) -> Self {
+        Self { context: context.clone(), protocol }
+    }
+
+    /// Runs the handshake with `host`, a DNS name or an IP address without a port.
+    ///
+    /// # Errors
+    /// In Go's words, if the handshake fails or exceeds [`HANDSHAKE_TIMEOUT`]. In TLS 1.3 the
+    /// server's refusal of a client certificate comes from the first read; see [`crate::describe`].
+    pub async fn connect<S>(&self, host: &str, stream: S) -> io::Result<ClientStream<S>>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        let verifier = Verifier::for_dial(&self.context, host);
+        // The verifier matches `host` itself. For an address, rustls sends no server name.
+        let server_name = ServerName::try_from(host.to_owned())
+            .unwrap_or_else(|_| IpAddr::from(Ipv4Addr::UNSPECIFIED).into());
+        let connector = TlsConnector::from(Arc::new(self.config(verifier.clone())));
+        let handshake = Box::pin(connector.connect(server_name, stream));
+        let (kind, reason) = match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await {
+            Ok(Ok(stream)) => return Ok(stream),
+            Ok(Err(error)) => {
+                (error.kind(), verifier.refusal().unwrap_or_else(|| describe_io(&error)))
+            }
+            Err(_) => (io::ErrorKind::TimedOut, "TLS handshake timeout".to_owned()),
+        };
+        Err(io::Error::new(kind, HandshakeError(reason)))
+    }
+
+    fn config(&self, verifier: Arc<Verifier>) -> ClientConfig {
+        let protocols = &self.context.protocols;
+        let builder = ClientConfig::builder_with_provider(protocols.provider.clone())
+            .with_protocol_versions(&protocols.versions)
+            .expect("every version has a cipher suite")
+            .dangerous()
+            .with_custom_certificate_verifier(verifier);
+        let mut config = match self.context.client_key() {
+            Some(key) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key))),
+            None => builder.with_no_client_auth(),
+        };
+        config.resumption = Resumption::disabled();
+        if self.protocol == Protocol::Http2 {
+            config.alpn_protocols = vec![b"h2".to_vec()];
+        }
+        config
+    }
+}

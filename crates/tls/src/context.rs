@@ -1,0 +1,173 @@
+//! The loaded files of one set of [`Options`], shared by its listeners and dials.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+
+use env::{Clock, Disk};
+use rustls::sign::CertifiedKey;
+
+use crate::reload::{Content, Reloading};
+use crate::suites::Protocols;
+use crate::x509::{Certificate, RevocationList, format_serial};
+use crate::{Error, Options, expiry, pem_file, system_roots};
+
+/// Certificates, keys, trusted roots and the revocation list, kept current with their files.
+pub struct Context {
+    pub(crate) options: Options,
+    pub(crate) protocols: Protocols,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) identity: Option<Reloading<Identity, 2>>,
+    pub(crate) client_identity: Option<Reloading<Identity, 2>>,
+    pub(crate) roots: Option<Reloading<Vec<Certificate>, 1>>,
+    pub(crate) crl: Option<Reloading<RevocationList, 1>>,
+    /// Loaded at first use and never reloaded, as in Go.
+    system_roots: OnceLock<Arc<Vec<Certificate>>>,
+    disk: Arc<dyn Disk>,
+}
+
+/// A certificate chain and its private key.
+pub(crate) struct Identity {
+    key: Arc<CertifiedKey>,
+    /// The leaf and those of the other certificates that parse.
+    pub certificates: Vec<Certificate>,
+}
+
+impl Context {
+    /// Loads and checks every file that `options` names.
+    ///
+    /// # Errors
+    /// If the options are inconsistent, or a file is missing, unreadable or unusable.
+    pub fn load(
+        options: Options,
+        disk: Arc<dyn Disk>,
+        clock: Arc<dyn Clock>,
+    ) -> Result<Arc<Self>, Error> {
+        let Options { allowed_common_names: names, allowed_hostnames: hosts, .. } = &options;
+        if !names.is_empty() && !hosts.is_empty() {
+            return Err(Error::Options(format!(
+                "AllowedCNs and AllowedHostnames are mutually exclusive (cns={names:?}, hostnames={hosts:?})"
+            )));
+        }
+        let identity =
+            load_identity(&*disk, "KeyFile and CertFile", &options.cert_file, &options.key_file)?;
+        let client_identity = load_identity(
+            &*disk,
+            "ClientKeyFile and ClientCertFile",
+            &options.client_cert_file,
+            &options.client_key_file,
+        )?;
+        let roots = options.trusted_ca_file.clone().map(|path| {
+            Reloading::load(&*disk, [path], |[(path, file)]| {
+                pem_file::roots(&file).map_err(|why| Error::content(path, why))
+            })
+        });
+        let crl = options.crl_file.clone().map(|path| {
+            Reloading::load(&*disk, [path], |[(path, file)]| {
+                pem_file::revocation_list(&file).map_err(|why| Error::content(path, why))
+            })
+        });
+        Ok(Arc::new(Self {
+            protocols: Protocols::new(&options)?,
+            options,
+            clock,
+            identity,
+            client_identity,
+            roots: roots.transpose()?,
+            crl: crl.transpose()?,
+            system_roots: OnceLock::new(),
+            disk,
+        }))
+    }
+
+    /// Reloads changed files, and warns of expiring certificates and an outdated revocation list,
+    /// once a day for each file. Handshakes see new files without this call; metrics need it.
+    pub fn refresh(&self) {
+        for identity in self.identity.iter().chain(&self.client_identity) {
+            let (current, _) = identity.reload(&*self.disk);
+            expiry::warn_of_expiry(self, identity, &current.certificates);
+        }
+        if let Some(roots) = &self.roots {
+            expiry::warn_of_expiry(self, roots, &roots.reload(&*self.disk).0);
+        }
+        if let Some(crl) = &self.crl {
+            expiry::warn_of_outdated_crl(self, crl, &crl.reload(&*self.disk).0);
+        }
+    }
+
+    /// Seconds since 1970.
+    pub(crate) fn now(&self) -> i64 {
+        i64::try_from(self.clock.wall().unix_seconds()).unwrap_or(i64::MAX)
+    }
+
+    pub(crate) fn server_key(&self) -> Option<Arc<CertifiedKey>> {
+        Some(self.identity.as_ref()?.reload(&*self.disk).0.key.clone())
+    }
+
+    pub(crate) fn client_key(&self) -> Option<Arc<CertifiedKey>> {
+        let identity = self.client_identity.as_ref().or(self.identity.as_ref())?;
+        Some(identity.reload(&*self.disk).0.key.clone())
+    }
+
+    pub(crate) fn trusted_roots(&self) -> Arc<Vec<Certificate>> {
+        match &self.roots {
+            Some(roots) => roots.reload(&*self.disk).0,
+            None => {
+                self.system_roots.get_or_init(|| system_roots::load(&*self.disk).into()).clone()
+            }
+        }
+    }
+
+    /// Fails if any of `presented` is revoked, or if the list cannot be read now.
+    pub(crate) fn check_revocation(&self, presented: &[Certificate]) -> Result<(), String> {
+        let Some(crl) = &self.crl else { return Ok(()) };
+        let list = match crl.reload(&*self.disk) {
+            (list, None) => list,
+            (_, Some(failure)) => return Err(failure),
+        };
+        match presented.iter().find(|certificate| list.contains(certificate)) {
+            Some(revoked) => Err(format!(
+                "transport: certificate serial {} revoked",
+                format_serial(revoked.serial())
+            )),
+            None => Ok(()),
+        }
+    }
+}
+
+impl fmt::Debug for Context {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Context").field("options", &self.options).finish_non_exhaustive()
+    }
+}
+
+fn load_identity(
+    disk: &dyn Disk,
+    names: &str,
+    cert: &Option<PathBuf>,
+    key: &Option<PathBuf>,
+) -> Result<Option<Reloading<Identity, 2>>, Error> {
+    match (cert.clone(), key.clone()) {
+        (None, None) => Ok(None),
+        (Some(cert), Some(key)) => Reloading::load(disk, [cert, key], parse_identity).map(Some),
+        (cert, key) => Err(Error::Options(format!(
+            "{names} must both be present[key: {}, cert: {}]",
+            key.unwrap_or_default().display(),
+            cert.unwrap_or_default().display()
+        ))),
+    }
+}
+
+fn parse_identity(
+    [(cert_path, cert), (key_path, key)]: [Content<'_>; 2],
+) -> Result<Identity, Error> {
+    let (leaf, chain) = pem_file::chain(&cert).map_err(|why| Error::content(cert_path, why))?;
+    let key = pem_file::private_key(&key).map_err(|why| Error::content(key_path, why))?;
+    // rustls's own comparison parses the certificate with webpki, which refuses version 1.
+    if key.public_key().is_none_or(|spki| *spki != *leaf.key().spki) {
+        let why = format!("tls: private key does not match public key of {}", cert_path.display());
+        return Err(Error::content(key_path, why));
+    }
+    let certificates = chain.iter().filter_map(|der| Certificate::parse(der).ok()).collect();
+    Ok(Identity { key: Arc::new(CertifiedKey::new(chain, key)), certificates })
+}

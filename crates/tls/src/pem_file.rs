@@ -1,0 +1,133 @@
+//! Decodes the content of certificate, key, CA and CRL files.
+//!
+//! Errors are fixed texts: they never quote a file, which may hold a private key.
+
+use std::sync::Arc;
+
+use base64::Engine;
+use rustls::crypto::aws_lc_rs::sign::any_supported_type;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::SigningKey;
+
+use crate::x509::{Certificate, RevocationList};
+
+pub struct Block<'a> {
+    pub label: &'a [u8],
+    pub der: Vec<u8>,
+    /// The block has OpenSSL's legacy encryption header.
+    is_encrypted: bool,
+}
+
+/// The PEM blocks of a file. As in Go, other text and blocks that do not decode are skipped.
+/// A file that ends inside a block is an error, since it is probably still being written.
+pub fn blocks(file: &[u8]) -> Result<Vec<Block<'_>>, String> {
+    let mut blocks = Vec::new();
+    let mut open: Option<Block<'_>> = None;
+    for line in file.split(|&byte| byte == b'\n').map(<[u8]>::trim_ascii_end) {
+        let label = |marker: &[u8]| line.strip_prefix(marker)?.strip_suffix(b"-----");
+        if let Some(label) = label(b"-----BEGIN ") {
+            open = Some(Block { label, der: Vec::new(), is_encrypted: false });
+        } else if let Some(label) = label(b"-----END ") {
+            let Some(block) = open.take().filter(|block| block.label == label) else { continue };
+            let decoded = base64::engine::general_purpose::STANDARD.decode(&block.der);
+            blocks.extend(decoded.ok().map(|der| Block { der, ..block }));
+        } else if let Some(block) = &mut open {
+            if block.der.is_empty() && line.contains(&b':') {
+                block.is_encrypted |= line.ends_with(b"ENCRYPTED");
+            } else {
+                block.der.extend(line.iter().filter(|byte| !byte.is_ascii_whitespace()));
+            }
+        }
+    }
+    match open {
+        Some(_) => Err("tls: PEM data ends in the middle of a block".to_owned()),
+        None => Ok(blocks),
+    }
+}
+
+/// The leaf of a certificate file, and the whole chain as it is sent.
+pub fn chain(file: &[u8]) -> Result<(Certificate, Vec<CertificateDer<'static>>), String> {
+    let (certificates, others): (Vec<_>, Vec<_>) =
+        blocks(file)?.into_iter().partition(|block| block.label == b"CERTIFICATE");
+    let Some(first) = certificates.first() else {
+        return Err(match others.first() {
+            None => "tls: failed to find any PEM data in certificate input",
+            Some(block) if is_key(block) => {
+                "tls: failed to find certificate PEM data in certificate input, but did find a \
+                 private key; PEM inputs may have been switched"
+            }
+            Some(_) => "tls: failed to find \"CERTIFICATE\" PEM block in certificate input",
+        }
+        .to_owned());
+    };
+    let leaf = Certificate::parse(&first.der).map_err(|error| error.to_string())?;
+    leaf.key().check_usable().map_err(|why| format!("tls: {why}"))?;
+    Ok((leaf, certificates.into_iter().map(|block| block.der.into()).collect()))
+}
+
+/// The first block whose label ends in `PRIVATE KEY`, in any encoding, whatever the label says.
+pub fn private_key(file: &[u8]) -> Result<Arc<dyn SigningKey>, String> {
+    let blocks = blocks(file)?;
+    let Some(block) = blocks.iter().find(|block| is_key(block)) else {
+        return Err(match blocks.first().map(|block| block.label) {
+            None => "tls: failed to find any PEM data in key input",
+            Some(b"CERTIFICATE") => {
+                "tls: found a certificate rather than a key in the PEM for the private key"
+            }
+            Some(_) => {
+                "tls: failed to find PEM block with type ending in \"PRIVATE KEY\" in key input"
+            }
+        }
+        .to_owned());
+    };
+    let der = block.der.as_slice();
+    [
+        PrivateKeyDer::Pkcs1(der.into()),
+        PrivateKeyDer::Pkcs8(der.into()),
+        PrivateKeyDer::Sec1(der.into()),
+    ]
+    .iter()
+    .find_map(|key| any_supported_type(key).ok())
+    .ok_or_else(|| {
+        let why = match block.is_encrypted || block.label.starts_with(b"ENCRYPTED") {
+            true => "the key is encrypted",
+            false => "not RSA of 2048 to 8192 bits, ECDSA P-256, P-384, P-521 or Ed25519",
+        };
+        format!("tls: failed to parse private key: {why}")
+    })
+}
+
+/// The certificates of a CA file. As in Go etcd, every block must be one.
+pub fn roots(file: &[u8]) -> Result<Vec<Certificate>, String> {
+    let parse = |block: &Block<'_>| {
+        let root = Certificate::parse(&block.der).map_err(|error| error.to_string())?;
+        root.key().check_size().map_err(|why| format!("tls: {why}: {:?}", root.subject()))?;
+        Ok(root)
+    };
+    let roots = blocks(file)?.iter().map(parse).collect::<Result<Vec<_>, String>>()?;
+    if roots.is_empty() {
+        return Err("tls: failed to find any PEM data in CA input".to_owned());
+    }
+    Ok(roots)
+}
+
+/// A CRL file: DER, or any number of PEM blocks.
+pub fn revocation_list(file: &[u8]) -> Result<RevocationList, String> {
+    let mut list = RevocationList::default();
+    let Err(not_der) = list.add(file) else { return Ok(list) };
+    let blocks = blocks(file)?;
+    let is_start = |line: &&[u8]| line.starts_with(b"-----BEGIN ");
+    // Skipping a block that does not decode would silently lift its revocations.
+    if blocks.is_empty() || blocks.len() != file.split(|&it| it == b'\n').filter(is_start).count() {
+        return Err(not_der.to_string());
+    }
+    let mut list = RevocationList::default();
+    for block in blocks {
+        list.add(&block.der).map_err(|error| error.to_string())?;
+    }
+    Ok(list)
+}
+
+fn is_key(block: &Block<'_>) -> bool {
+    block.label == b"PRIVATE KEY" || block.label.ends_with(b" PRIVATE KEY")
+}

@@ -1,0 +1,134 @@
+//! Values that are loaded from files and follow their changes.
+//!
+//! Every use reads the files and compares a digest; only changed content is parsed. This detects
+//! in-place writes, renames and symlink swaps alike, whatever the timestamps say.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use aws_lc_rs::digest;
+use env::{Disk, Monotonic, OpenMode};
+
+use crate::Error;
+
+/// The largest file that is read.
+const FILE_BYTES_MAX: u64 = 64 << 20;
+/// How often a warning about unchanged content is repeated.
+const WARNING_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// A file's path and content.
+pub type Content<'a> = (&'a Path, Vec<u8>);
+
+/// A value parsed from `N` files.
+pub struct Reloading<T, const N: usize> {
+    paths: [PathBuf; N],
+    parse: fn([Content<'_>; N]) -> Result<T, Error>,
+    state: Mutex<State<T>>,
+}
+
+struct State<T> {
+    last_good: Arc<T>,
+    /// Of the content last parsed, successfully or not; `None` after a failed read.
+    digest: Option<Vec<u8>>,
+    /// Why the files on disk are not the ones in use.
+    failure: Option<String>,
+    warned_at: Option<Monotonic>,
+}
+
+impl<T, const N: usize> Reloading<T, N> {
+    pub fn load(
+        disk: &dyn Disk,
+        paths: [PathBuf; N],
+        parse: fn([Content<'_>; N]) -> Result<T, Error>,
+    ) -> Result<Self, Error> {
+        let (contents, digest) = read_all(disk, &paths)?;
+        let last_good = Arc::new(parse(contents)?);
+        let state = State { last_good, digest: Some(digest), failure: None, warned_at: None };
+        Ok(Self { paths, parse, state: Mutex::new(state) })
+    }
+
+    /// The first file, which names the value in logs and metrics.
+    pub fn path(&self) -> &Path {
+        self.paths.first().expect("N is at least 1")
+    }
+
+    /// Reads the files again. Returns the last good value, and the reason if it is not current.
+    pub fn reload(&self, disk: &dyn Disk) -> (Arc<T>, Option<String>) {
+        // Reading under the lock keeps older content from overwriting newer content.
+        let mut state = self.lock();
+        let (digest, parsed) = match read_all(disk, &self.paths) {
+            Ok((_, digest)) if state.digest.as_ref() == Some(&digest) => {
+                return (state.last_good.clone(), state.failure.clone());
+            }
+            Ok((contents, digest)) => (Some(digest), (self.parse)(contents)),
+            Err(error) => (None, Err(error)),
+        };
+        let path = self.path().display();
+        match parsed {
+            Ok(value) => {
+                tracing::info!(%path, "reloaded TLS file");
+                (state.last_good, state.failure, state.warned_at) = (Arc::new(value), None, None);
+            }
+            Err(error) => {
+                let error = error.to_string();
+                if digest.is_some() || state.failure.as_ref() != Some(&error) {
+                    tracing::warn!(%path, error, "failed to reload TLS file");
+                }
+                state.failure = Some(error);
+            }
+        }
+        state.digest = digest;
+        (state.last_good.clone(), state.failure.clone())
+    }
+
+    /// The last good value and whether the last reload failed, without reading.
+    pub fn cached(&self) -> (Arc<T>, bool) {
+        let state = self.lock();
+        (state.last_good.clone(), state.failure.is_some())
+    }
+
+    /// Returns true at most once per [`WARNING_INTERVAL`] for the same content.
+    pub fn take_warning(&self, now: Monotonic) -> bool {
+        let mut state = self.lock();
+        let is_due = state.warned_at.is_none_or(|last| now.since(last) >= WARNING_INTERVAL);
+        if is_due {
+            state.warned_at = Some(now);
+        }
+        is_due
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State<T>> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn read_all<'a, const N: usize>(
+    disk: &dyn Disk,
+    paths: &'a [PathBuf; N],
+) -> Result<([Content<'a>; N], Vec<u8>), Error> {
+    let mut contents = paths.each_ref().map(|path| (path.as_path(), Vec::new()));
+    let mut digests = Vec::new();
+    for (path, bytes) in &mut contents {
+        *bytes = read(disk, path)?;
+        digests.extend(digest::digest(&digest::SHA256, bytes).as_ref());
+    }
+    Ok((contents, digests))
+}
+
+pub fn read(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, Error> {
+    let file = disk.open(path, OpenMode::Read).map_err(Error::io("open", path))?;
+    let read_whole = || {
+        let len = file.len()?;
+        if len > FILE_BYTES_MAX {
+            return Err(io::Error::other(format!("larger than {FILE_BYTES_MAX} bytes")));
+        }
+        // One spare byte, so that an empty directory fails as a directory.
+        let mut bytes = vec![0; len as usize + 1];
+        let count = file.read_at(&mut bytes, 0)?;
+        bytes.truncate(count);
+        Ok(bytes)
+    };
+    read_whole().map_err(Error::io("read", path))
+}

@@ -1,0 +1,52 @@
+//! Certificate revocation lists of version 1 and 2.
+//!
+//! As in Go etcd, the file is trusted as configuration: its signature and issuer are not checked,
+//! and a serial number is revoked under every issuer.
+
+use std::collections::BTreeSet;
+
+use super::der::{INTEGER, Reader, SEQUENCE, constructed};
+use super::{Certificate, Malformed};
+
+/// The union of one or more lists.
+#[derive(Default)]
+pub struct RevocationList {
+    serials: BTreeSet<Vec<u8>>,
+    /// The earliest time at which a newer list was due, in seconds since 1970.
+    pub next_update: Option<i64>,
+}
+
+impl RevocationList {
+    /// Adds the entries of a DER-encoded list.
+    pub fn add(&mut self, der: &[u8]) -> Result<(), Malformed> {
+        let mut input = Reader(der);
+        while self.add_next(&mut input).is_some() {
+            if input.0.trim_ascii().is_empty() {
+                return Ok(());
+            }
+        }
+        Err(Malformed("malformed crl"))
+    }
+
+    pub fn contains(&self, certificate: &Certificate) -> bool {
+        self.serials.contains(certificate.serial())
+    }
+
+    fn add_next(&mut self, input: &mut Reader<'_>) -> Option<()> {
+        let mut outer = input.sequence()?;
+        let mut tbs = outer.sequence()?;
+        outer.content(SEQUENCE)?;
+        outer.bits()?;
+        if tbs.next_is(INTEGER) {
+            tbs.unsigned(INTEGER).filter(|&version| version <= 1)?;
+        }
+        let (_algorithm, _issuer, _this_update) = (tbs.sequence()?, tbs.sequence()?, tbs.time()?);
+        if tbs.next_is_time() {
+            let due = tbs.time()?;
+            self.next_update = Some(self.next_update.map_or(due, |known| known.min(due)));
+        }
+        self.serials.extend(tbs.optional(SEQUENCE)?.all(|entries| entries.sequence()?.serial())?);
+        tbs.optional(constructed(0))?;
+        tbs.is_empty().then_some(())
+    }
+}
