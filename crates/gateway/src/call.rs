@@ -1,0 +1,217 @@
+//! One RPC, independent of the transport: JSON requests in, JSON responses out.
+//!
+//! Streams are admitted and cut off under the same conditions as in `rpc`.
+//!
+//! Invariants: an error is the last item of a stream; dropping the output cancels the call.
+
+use std::future::Future;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Poll, ready};
+
+use api::{Caller, Error, Replies, Service};
+use bytes::Bytes;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt};
+use prost::{Message, Name};
+use prost_reflect::MessageDescriptor;
+use proto::error::Code;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use crate::input::{Chunks, Input, Transport};
+use crate::metadata::Metadata;
+use crate::metrics::CallMetrics;
+use crate::{Gateway, Route, json, routes};
+
+/// Lease renewals of one stream that run concurrently, so that they share a round to the leader.
+const RENEWALS_MAX: usize = 128;
+
+/// The result of a call that has started.
+pub(crate) enum Output {
+    /// The response of a unary method.
+    Unary(Bytes),
+    /// One `{"result":...}` line for each response, newline included.
+    Stream(BoxStream<'static, Result<Bytes, Error>>),
+}
+
+/// What the handler of a route works with.
+pub(crate) struct Call<S> {
+    pub(crate) service: Arc<S>,
+    pub(crate) caller: Caller,
+    /// Taken by the handler.
+    input: Option<Input>,
+    response: MessageDescriptor,
+    deadline: Option<Instant>,
+    metrics: Arc<dyn CallMetrics>,
+}
+
+/// Runs the route's RPC until its response is ready or its stream is open.
+pub(crate) async fn run<S: Service>(
+    gateway: Gateway<S>,
+    route: &Route,
+    metadata: Metadata,
+    transport: Transport,
+    chunks: Chunks,
+) -> Result<Output, Error> {
+    let method = route.descriptor();
+    let deadline = metadata.timeout.and_then(|timeout| Instant::now().checked_add(timeout));
+    let mut call = Call {
+        service: gateway.service,
+        caller: metadata.caller,
+        input: Some(Input::new(chunks, transport, method.input(), gateway.message_bytes_max)),
+        response: method.output(),
+        deadline,
+        metrics: gateway.metrics.start(route).into(),
+    };
+    let output = tokio::select! {
+        biased;
+        error = expired(deadline) => Err(error),
+        output = routes::dispatch(route, &mut call) => output,
+    };
+    output.inspect_err(|error| call.metrics.finish(error.code))
+}
+
+impl<S: Service> Call<S> {
+    pub(crate) async fn single_request<M: Message + Name + Default>(&mut self) -> Result<M, Error> {
+        let request = self.take_input().single().await?;
+        self.metrics.received();
+        Ok(request)
+    }
+
+    pub(crate) fn respond(&self, response: &impl Message) -> Result<Output, Error> {
+        let body = render(&self.response, &response.encode_to_vec(), "", "")?;
+        self.metrics.sent();
+        self.metrics.finish(Code::Ok);
+        Ok(Output::Unary(body))
+    }
+
+    pub(crate) async fn snapshot(&mut self) -> Result<Output, Error> {
+        let request = self.single_request().await?;
+        let responses = self.service.snapshot(&self.caller, request).await?;
+        Ok(self.stream(into_stream(responses), std::future::pending()))
+    }
+
+    pub(crate) async fn observe(&mut self) -> Result<Output, Error> {
+        let request = self.single_request().await?;
+        self.service.admit_stream(&self.caller)?;
+        let responses = self.service.observe(&self.caller, request).await?;
+        Ok(self.stream(into_stream(responses), std::future::pending()))
+    }
+
+    /// The watches continue after the last request, until the client disconnects.
+    pub(crate) async fn watch(&mut self) -> Result<Output, Error> {
+        self.service.admit_stream(&self.caller)?;
+        let (sender, responses) = self.service.watch(&self.caller).await?;
+        let requests = self.take_input().into_stream(Arc::clone(&self.metrics));
+        let forward = async move {
+            let mut requests = pin!(requests);
+            while let Some(request) = requests.next().await {
+                match request {
+                    Ok(request) => _ = sender.send(request).await,
+                    Err(error) => return error,
+                }
+            }
+            // Keeps the sender alive, and with it the watch stream.
+            std::future::pending().await
+        };
+        Ok(self.stream(into_stream(responses), forward))
+    }
+
+    /// The stream finishes once the last request has its response.
+    pub(crate) async fn keep_alive(&mut self) -> Result<Output, Error> {
+        self.service.admit_stream(&self.caller)?;
+        let requests = self.take_input().into_stream(Arc::clone(&self.metrics));
+        let (service, caller) = (Arc::clone(&self.service), self.caller.clone());
+        let renewals = requests.map(move |request| {
+            let (service, caller) = (Arc::clone(&service), caller.clone());
+            // A task, so that a client that does not read cannot stall a renewal that others share.
+            let mut task = JoinSet::new();
+            task.spawn(async move { service.lease_keep_alive(&caller, request?).await });
+            async move {
+                let result = task.join_next().await.and_then(Result::ok);
+                result.unwrap_or_else(|| Err(Error::new(Code::Internal, "lease renewal failed")))
+            }
+        });
+        Ok(self.stream(renewals.buffered(RENEWALS_MAX), std::future::pending()))
+    }
+
+    fn take_input(&mut self) -> Input {
+        self.input.take().expect("a handler takes the input once")
+    }
+
+    /// Renders the responses until they end or fail, `failure` resolves, the deadline passes or the
+    /// server cuts the stream off.
+    fn stream<M: Message>(
+        &self,
+        responses: impl Stream<Item = Result<M, Error>> + Send + 'static,
+        failure: impl Future<Output = Error> + Send + 'static,
+    ) -> Output {
+        let (service, caller) = (Arc::clone(&self.service), self.caller.clone());
+        let deadline = self.deadline;
+        let mut abort = async move {
+            tokio::select! {
+                biased;
+                error = service.cut(&caller) => error,
+                error = expired(deadline) => error,
+                error = failure => error,
+            }
+        }
+        .boxed();
+        let (message, metrics) = (self.response.clone(), Arc::clone(&self.metrics));
+        let mut responses = responses.map_ok(|response| response.encode_to_vec()).boxed();
+        let (mut aborted, mut is_finished) = (None, false);
+        let lines = stream::poll_fn(move |context| {
+            if is_finished {
+                return Poll::Ready(None);
+            }
+            // Polled first, because `failure` also forwards requests, which a busy watch would starve.
+            if aborted.is_none()
+                && let Poll::Ready(error) = abort.poll_unpin(context)
+            {
+                aborted = Some(error);
+            }
+            let next = match responses.poll_next_unpin(context) {
+                // Responses that are ready go out before the error.
+                Poll::Pending if aborted.is_some() => aborted.take().map(Err),
+                next => ready!(next),
+            };
+            let line = next.map(|encoded| render(&message, &encoded?, "{\"result\":", "}\n"));
+            match &line {
+                Some(Ok(_)) => metrics.sent(),
+                Some(Err(error)) => metrics.finish(error.code),
+                None => metrics.finish(Code::Ok),
+            }
+            is_finished = !matches!(line, Some(Ok(_)));
+            Poll::Ready(line)
+        });
+        Output::Stream(lines.boxed())
+    }
+}
+
+fn into_stream<M>(mut responses: Replies<M>) -> impl Stream<Item = Result<M, Error>> {
+    stream::poll_fn(move |context| responses.poll_next(context))
+}
+
+async fn expired(deadline: Option<Instant>) -> Error {
+    match deadline {
+        Some(deadline) if deadline <= Instant::now() => {}
+        Some(deadline) => tokio::time::sleep_until(deadline).await,
+        None => std::future::pending().await,
+    }
+    Error::new(Code::DeadlineExceeded, "context deadline exceeded")
+}
+
+fn render(
+    message: &MessageDescriptor,
+    encoded: &[u8],
+    prefix: &str,
+    suffix: &str,
+) -> Result<Bytes, Error> {
+    let mut text = String::with_capacity(encoded.len() / 2 * 3 + 256);
+    text.push_str(prefix);
+    json::from_protobuf(message, encoded, &mut text)
+        .ok_or_else(|| Error::new(Code::Internal, "failed to marshal the response"))?;
+    text.push_str(suffix);
+    Ok(text.into())
+}

@@ -1,0 +1,138 @@
+//! Reads request messages from an HTTP body or a WebSocket, under the size limits of gRPC.
+
+use std::sync::Arc;
+
+use api::Error;
+use bytes::Bytes;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{Stream, StreamExt};
+use prost::{Message, Name};
+use prost_reflect::MessageDescriptor;
+use proto::error::{Code, Error as EtcdError};
+use proto::etcdserverpb::TxnRequest;
+
+use crate::json::{self, Splitter};
+use crate::metrics::CallMetrics;
+
+/// How much longer than the protobuf limit a message's JSON may be. Base64 alone takes 4/3.
+const JSON_EXPANSION_MAX: usize = 2;
+/// How much of an HTTP body is read and discarded after its request or an error. A client that is
+/// still writing when the connection closes may never see the response.
+const DISCARDED_BYTES_MAX: usize = 64 << 20;
+
+/// The bytes that a client sends.
+pub(crate) type Chunks = BoxStream<'static, Result<Bytes, Error>>;
+
+/// Where the chunks come from.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Transport {
+    Http,
+    /// The chunks end only when the client disconnects.
+    WebSocket,
+}
+
+/// The request messages of one call.
+pub(crate) struct Input {
+    chunks: stream::Fuse<Chunks>,
+    transport: Transport,
+    /// The part of the last chunk that has not been scanned.
+    unread: Bytes,
+    splitter: Splitter,
+    message: MessageDescriptor,
+    message_bytes_max: usize,
+}
+
+/// The limit on the JSON text of one message.
+pub(crate) const fn json_bytes_max(message_bytes_max: usize) -> usize {
+    message_bytes_max.saturating_mul(JSON_EXPANSION_MAX)
+}
+
+impl Input {
+    pub(crate) fn new(
+        chunks: Chunks,
+        transport: Transport,
+        message: MessageDescriptor,
+        message_bytes_max: usize,
+    ) -> Self {
+        let splitter = Splitter::new(json_bytes_max(message_bytes_max));
+        let (chunks, unread) = (chunks.fuse(), Bytes::new());
+        Self { chunks, transport, unread, splitter, message, message_bytes_max }
+    }
+
+    /// The request of a method that takes one. As in Go, an empty body is an empty message and
+    /// whatever follows the first JSON value is ignored.
+    pub(crate) async fn single<M: Message + Name + Default>(mut self) -> Result<M, Error> {
+        let encoded = self.next_encoded().await;
+        if self.transport == Transport::Http {
+            self.discard_rest().await?;
+        }
+        self.decode(encoded?.unwrap_or_default())
+    }
+
+    /// The requests of a client stream. An error is the last item.
+    pub(crate) fn into_stream<M: Message + Name + Default>(
+        self,
+        metrics: Arc<dyn CallMetrics>,
+    ) -> impl Stream<Item = Result<M, Error>> + Send {
+        let requests = stream::try_unfold(self, |mut input| async move {
+            let Some(encoded) = input.next_encoded().await? else { return Ok(None) };
+            Ok(Some((input.decode(encoded)?, input)))
+        });
+        requests.inspect(move |request| {
+            if request.is_ok() {
+                metrics.received();
+            }
+        })
+    }
+
+    /// The next message in the protobuf wire format.
+    async fn next_encoded(&mut self) -> Result<Option<Vec<u8>>, Error> {
+        // One chunk can hold thousands of messages.
+        tokio::task::coop::consume_budget().await;
+        let value = loop {
+            match self.splitter.next(&mut self.unread) {
+                Ok(None) => {}
+                value => break value,
+            }
+            match self.chunks.next().await {
+                Some(chunk) => self.unread = chunk?,
+                None => break self.splitter.finish(),
+            }
+        };
+        let transcode = |value| json::to_protobuf(&self.message, &value);
+        let encoded = value.and_then(|value| value.map(transcode).transpose());
+        encoded.map_err(|error| self.status(&error))
+    }
+
+    fn decode<M: Message + Name + Default>(&self, encoded: Vec<u8>) -> Result<M, Error> {
+        let message: M = proto::decode(encoded)
+            .map_err(|error| Error::new(Code::InvalidArgument, error.to_string()))?;
+        // The transcoder's output is not canonical, so its length is not what gRPC would carry.
+        match message.encoded_len() {
+            size if size > self.message_bytes_max => {
+                Err(Error::message_too_large(size, self.message_bytes_max))
+            }
+            _ => Ok(message),
+        }
+    }
+
+    async fn discard_rest(&mut self) -> Result<(), Error> {
+        let mut discarded = 0;
+        while discarded <= DISCARDED_BYTES_MAX {
+            let Some(chunk) = self.chunks.next().await else { break };
+            discarded += chunk?.len();
+        }
+        Ok(())
+    }
+
+    fn status(&self, error: &json::Error) -> Error {
+        match error {
+            // The same error as over gRPC.
+            json::Error::TooDeep if self.message.name() == TxnRequest::NAME => {
+                EtcdError::TooManyOps.into()
+            }
+            json::Error::TooLong { .. } => Error::new(Code::ResourceExhausted, error.to_string()),
+            _ => Error::new(Code::InvalidArgument, error.to_string()),
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Turns the output of a call into an HTTP response.
+
+use std::convert::Infallible;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use api::Error;
+use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::{self, BoxStream};
+use http::header::{CONTENT_TYPE, WWW_AUTHENTICATE};
+use http::{HeaderValue, Response, StatusCode};
+use http_body::{Frame, SizeHint};
+use proto::error::Code;
+
+use crate::call::Output;
+use crate::{Route, error};
+
+/// The body of a gateway response: one JSON value, or a stream of lines.
+pub struct Body(Content);
+
+enum Content {
+    /// Empty once it has been sent.
+    Whole(Bytes),
+    Lines(BoxStream<'static, Bytes>),
+}
+
+/// The response to a call. As in Go, a stream's headers wait for its first message, so that an
+/// early error determines the HTTP status.
+pub(crate) async fn from_output(route: &Route, output: Result<Output, Error>) -> Response<Body> {
+    let mut lines = match output {
+        Ok(Output::Unary(body)) => return json(StatusCode::OK, Content::Whole(body)),
+        Ok(Output::Stream(lines)) => lines,
+        Err(error) if route.descriptor().is_server_streaming() => return stream_error(&error),
+        Err(error) => return unary_error(&error),
+    };
+    match lines.next().await {
+        Some(Ok(first)) => {
+            let rest = lines.map(|line| line.unwrap_or_else(|error| error::stream_line(&error)));
+            json(StatusCode::OK, Content::Lines(stream::iter([first]).chain(rest).boxed()))
+        }
+        Some(Err(error)) => stream_error(&error),
+        None => Response::new(Body::empty()),
+    }
+}
+
+pub(crate) fn unary_error(error: &Error) -> Response<Body> {
+    let mut response =
+        json(error::http_status(error.code), Content::Whole(error::unary_body(error)));
+    if error.code == Code::Unauthenticated
+        && let Ok(challenge) = HeaderValue::from_str(&error.message)
+    {
+        response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
+    }
+    response
+}
+
+fn stream_error(error: &Error) -> Response<Body> {
+    json(error::http_status(error.code), Content::Whole(error::stream_line(error)))
+}
+
+fn json(status: StatusCode, content: Content) -> Response<Body> {
+    let mut response = Response::new(Body(content));
+    *response.status_mut() = status;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    response
+}
+
+impl Body {
+    pub(crate) const fn empty() -> Self {
+        Self(Content::Whole(Bytes::new()))
+    }
+
+    /// The body as a stream of chunks. Each chunk is one JSON value.
+    pub(crate) fn into_chunks(self) -> BoxStream<'static, Bytes> {
+        match self.0 {
+            Content::Whole(bytes) => stream::iter((!bytes.is_empty()).then_some(bytes)).boxed(),
+            Content::Lines(lines) => lines,
+        }
+    }
+}
+
+impl http_body::Body for Body {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        let chunk = match &mut self.0 {
+            Content::Whole(bytes) if bytes.is_empty() => Poll::Ready(None),
+            Content::Whole(bytes) => Poll::Ready(Some(std::mem::take(bytes))),
+            Content::Lines(lines) => lines.poll_next_unpin(context),
+        };
+        chunk.map(|chunk| chunk.map(|chunk| Ok(Frame::data(chunk))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        matches!(&self.0, Content::Whole(bytes) if bytes.is_empty())
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match &self.0 {
+            Content::Whole(bytes) => SizeHint::with_exact(bytes.len() as u64),
+            Content::Lines(_) => SizeHint::default(),
+        }
+    }
+}

@@ -1,0 +1,182 @@
+//! Calls over WebSocket, compatible with Go's grpc-websocket-proxy.
+//!
+//! The client's messages form the request body, and each JSON value of the response body is sent as
+//! one text message. The server closes the socket when the call is over.
+//!
+//! Invariant: the socket is read only while at most one message waits for the call.
+
+use std::time::Duration;
+
+use api::{Caller, Error, Service};
+use bytes::Bytes;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{FutureExt, SinkExt, StreamExt};
+use http::header::{
+    CONNECTION, COOKIE, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL,
+    SEC_WEBSOCKET_VERSION, UPGRADE,
+};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode};
+use hyper::upgrade::{OnUpgrade, Upgraded};
+use hyper_util::rt::TokioIo;
+use proto::error::Code;
+use tokio::sync::mpsc;
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
+use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
+use tokio_tungstenite::tungstenite::{self, Message};
+
+use crate::input::{self, Transport};
+use crate::metadata::Metadata;
+use crate::response::{self, Body};
+use crate::{Gateway, Route, call};
+
+/// How long a client has for the closing handshake, and for reading after the server has stopped.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+const READ_BUFFER_BYTES: usize = 8 << 10;
+
+type Socket = WebSocketStream<TokioIo<Upgraded>>;
+
+/// Whether the request asks for a WebSocket upgrade.
+pub(crate) fn is_upgrade(headers: &HeaderMap) -> bool {
+    has_token(headers, &CONNECTION, "upgrade") && has_token(headers, &UPGRADE, "websocket")
+}
+
+/// Responds to the opening handshake and serves the socket in a task of its own.
+pub(crate) fn accept<S: Service, B>(
+    gateway: Gateway<S>,
+    route: &'static Route,
+    mut request: Request<B>,
+) -> Result<Response<Body>, Error> {
+    let upgrade = request.extensions_mut().remove::<OnUpgrade>();
+    let headers = request.headers();
+    let is_valid =
+        request.method() == Method::GET && has_token(headers, &SEC_WEBSOCKET_VERSION, "13");
+    let key = headers.get(SEC_WEBSOCKET_KEY).filter(|key| is_valid && !key.is_empty());
+    let (Some(key), Some(upgrade)) = (key, upgrade) else {
+        let error = Error::new(Code::InvalidArgument, "invalid WebSocket handshake");
+        let mut response = response::unary_error(&error);
+        response.headers_mut().insert(SEC_WEBSOCKET_VERSION, HeaderValue::from_static("13"));
+        return Ok(response);
+    };
+    let mut metadata = Metadata::parse(headers)?;
+    if let Some(token) = browser_token(headers) {
+        metadata.caller.token = Some(token.to_owned());
+    }
+    let mut response = Response::builder()
+        .status(StatusCode::SWITCHING_PROTOCOLS)
+        .header(UPGRADE, "websocket")
+        .header(CONNECTION, "Upgrade")
+        .header(SEC_WEBSOCKET_ACCEPT, derive_accept_key(key.as_bytes()));
+    if subprotocols(headers).starts_with("Bearer") {
+        response = response.header(SEC_WEBSOCKET_PROTOCOL, "Bearer");
+    }
+    tokio::spawn(serve(gateway, route, metadata, upgrade).boxed());
+    Ok(response.body(Body::empty()).expect("the headers are valid"))
+}
+
+async fn serve<S: Service>(
+    gateway: Gateway<S>,
+    route: &'static Route,
+    metadata: Metadata,
+    upgrade: OnUpgrade,
+) {
+    let Ok(connection) = upgrade.await else { return };
+    let bytes_max = Some(input::json_bytes_max(gateway.message_bytes_max));
+    let config = WebSocketConfig::default()
+        .read_buffer_size(READ_BUFFER_BYTES)
+        .max_message_size(bytes_max)
+        .max_frame_size(bytes_max);
+    let socket =
+        Socket::from_raw_socket(TokioIo::new(connection), Role::Server, Some(config)).await;
+
+    let service = std::sync::Arc::clone(&gateway.service);
+    let (sender, mut receiver) = mpsc::channel(1);
+    // Messages are separated like lines of a body, which also ends a top-level number.
+    let chunks = stream::poll_fn(move |context| receiver.poll_recv(context))
+        .flat_map(|message| stream::iter([Ok(message), Ok(Bytes::from_static(b"\n"))]));
+    let responses = async move {
+        let output =
+            call::run(gateway, route, metadata, Transport::WebSocket, chunks.boxed()).await;
+        response::from_output(route, output).await.into_body().into_chunks()
+    };
+    let stopped = async {
+        service.cut(&Caller::default()).await;
+        tokio::time::sleep(CLOSE_TIMEOUT).await;
+    };
+    tokio::select! {
+        () = relay_and_close(socket, sender, responses.flatten_stream().boxed()) => {}
+        () = stopped => {}
+    }
+}
+
+async fn relay_and_close(
+    mut socket: Socket,
+    requests: mpsc::Sender<Bytes>,
+    responses: BoxStream<'static, Bytes>,
+) {
+    let code = match relay(&mut socket, requests, responses).await {
+        Ok(()) => CloseCode::Normal,
+        Err(tungstenite::Error::Capacity(_)) => CloseCode::Size,
+        Err(tungstenite::Error::Utf8(_)) => CloseCode::Invalid,
+        Err(_) => CloseCode::Protocol,
+    };
+    let handshake = async {
+        // This fails if the client closed first; reading then sends the reply to its close frame.
+        let _ = socket.close(Some(CloseFrame { code, reason: "".into() })).await;
+        while let Some(Ok(_)) = socket.next().await {}
+    };
+    let _ = tokio::time::timeout(CLOSE_TIMEOUT, handshake).await;
+}
+
+/// Passes messages both ways until the call is over or the client closes the socket.
+async fn relay(
+    socket: &mut Socket,
+    requests: mpsc::Sender<Bytes>,
+    mut responses: BoxStream<'static, Bytes>,
+) -> Result<(), tungstenite::Error> {
+    let mut pending: Option<Bytes> = None;
+    loop {
+        tokio::select! {
+            response = responses.next() => {
+                let Some(response) = response else { return Ok(()) };
+                let text = response.slice(..response.trim_ascii_end().len());
+                socket.send(Message::Text(text.try_into()?)).await?;
+            }
+            permit = requests.reserve(), if pending.is_some() => {
+                // A call that takes a single request has closed the channel; the rest is ignored.
+                if let (Some(message), Ok(permit)) = (pending.take(), permit) {
+                    permit.send(message);
+                }
+            }
+            message = socket.next(), if pending.is_none() => match message.transpose()? {
+                Some(Message::Text(text)) => pending = Some(text.into()),
+                Some(Message::Binary(bytes)) => pending = Some(bytes),
+                // Waits for the pong to be written, so that pongs cannot pile up in memory.
+                Some(Message::Ping(_)) => socket.flush().await?,
+                Some(Message::Pong(_) | Message::Frame(_)) => {}
+                Some(Message::Close(_)) | None => return Ok(()),
+            },
+        }
+    }
+}
+
+/// The token in one of the two forms that a browser can send: the cookie `token`, or the
+/// subprotocols `Bearer, <token>`.
+fn browser_token(headers: &HeaderMap) -> Option<&str> {
+    let lines = headers.get_all(COOKIE).iter().filter_map(|line| line.to_str().ok());
+    let mut cookies = lines.flat_map(|line| line.split(';'));
+    let cookie = cookies.find_map(|cookie| cookie.trim().strip_prefix("token="));
+    let subprotocol = || Some(subprotocols(headers).split_once("Bearer,")?.1.trim());
+    cookie.map(|token| token.trim_matches('"')).or_else(subprotocol)
+}
+
+fn subprotocols(headers: &HeaderMap) -> &str {
+    headers.get(SEC_WEBSOCKET_PROTOCOL).and_then(|value| value.to_str().ok()).unwrap_or_default()
+}
+
+/// Whether a comma-separated header lists the token.
+fn has_token(headers: &HeaderMap, name: &HeaderName, token: &str) -> bool {
+    let lines = headers.get_all(name).iter().filter_map(|line| line.to_str().ok());
+    lines.flat_map(|line| line.split(',')).any(|item| item.trim().eq_ignore_ascii_case(token))
+}
