@@ -15,6 +15,7 @@ use serde_json::Value;
 const PLACES: &[(&str, &str)] = &[
     ("client-transport-security.allowed-hostname", "client-cert-allowed-hostname"),
     ("client-transport-security.auto-tls", "auto-tls"),
+    ("client-transport-security.ca-file", "ca-file"),
     ("client-transport-security.cert-file", "cert-file"),
     ("client-transport-security.client-cert-auth", "client-cert-auth"),
     ("client-transport-security.client-cert-file", "client-cert-file"),
@@ -38,6 +39,7 @@ const PLACES: &[(&str, &str)] = &[
     ("peer-transport-security.allowed-cn", "peer-cert-allowed-cn"),
     ("peer-transport-security.allowed-hostname", "peer-cert-allowed-hostname"),
     ("peer-transport-security.auto-tls", "peer-auto-tls"),
+    ("peer-transport-security.ca-file", "peer-ca-file"),
     ("peer-transport-security.cert-file", "peer-cert-file"),
     ("peer-transport-security.client-cert-auth", "peer-client-cert-auth"),
     ("peer-transport-security.client-cert-file", "peer-client-cert-file"),

@@ -96,7 +96,7 @@ fn an_empty_file_is_all_defaults() {
 
 #[test]
 fn sections_hold_flags_of_other_names() {
-    let (_, notices) = started(
+    let (config, notices) = started(
         "client-transport-security:\n  cert-file: a\n  auto-tls: false\n\
          peer-transport-security:\n  allowed-cn: [a, b]\n  trusted-ca-file: b\n  nothing: 1\n\
          socket-options: {reuse-port: true}\n\
@@ -109,18 +109,10 @@ fn sections_hold_flags_of_other_names() {
             _ => None,
         })
         .collect();
-    let expected = [
-        "--auto-tls",
-        "--cert-file",
-        "--peer-cert-allowed-cn",
-        "--peer-trusted-ca-file",
-        "--socket-reuse-port",
-    ];
-    assert_eq!(whats[..], expected);
-    let secure = "listen-client-urls: https://127.0.0.1:1\n\
-                  client-transport-security: {cert-file: a, key-file: b}\n";
-    let fault = "--listen-client-urls=https://127.0.0.1:1: TLS is not supported yet";
-    assert_eq!(refused(secure), fault);
+    assert_eq!(whats, ["--socket-reuse-port"]);
+    assert_eq!(config.client_tls.options.cert_file, Some("a".into()));
+    assert_eq!(config.peer_tls.options.allowed_common_names, ["a", "b"]);
+    assert_eq!(config.peer_tls.options.trusted_ca_file, Some("b".into()));
     let discovery = "discovery-config: {token: a, client: {endpoints: [b]}}\n";
     assert_eq!(refused(discovery), "--discovery-endpoints is not supported yet");
     assert_eq!(refused("peer-transport-security:\n"), "invalid peer-transport-security");

@@ -22,6 +22,7 @@ mod logging;
 mod notice;
 mod parse;
 mod quote;
+mod security;
 mod settings;
 mod table;
 mod validate;
@@ -35,7 +36,8 @@ pub use gates::{FeatureGates, Gate};
 pub use help::{ETCD_VERSION, GO_VERSION, version_text};
 pub use logging::{LogOutput, Logging};
 pub use notice::Notice;
-pub use parse::{Outcome, Surroundings, parse};
+pub use parse::{Outcome, Surroundings, from_flags, parse};
+pub use security::Tls;
 
 /// Why a command line is refused.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]

@@ -106,6 +106,28 @@ pub fn parse(arguments: &[String], surroundings: &Surroundings<'_>) -> Outcome {
     }
 }
 
+/// Builds a configuration from flags alone, for a program that embeds a server. Environment
+/// variables and `--config-file` are not read, and notices are not logged.
+///
+/// # Errors
+/// If the flags are invalid, or request something other than a server, such as `--help`.
+pub fn from_flags(flags: impl IntoIterator<Item = impl Into<String>>) -> Result<Config, Error> {
+    let arguments: Vec<String> =
+        std::iter::once("etcd".to_owned()).chain(flags.into_iter().map(Into::into)).collect();
+    let read_file = &|_: &str| Err("an embedded server does not read --config-file".to_owned());
+    let surroundings = Surroundings { variables: Vec::new(), default_host: None, read_file };
+    match parse(&arguments, &surroundings) {
+        Outcome::Start { config, .. } => Ok(*config),
+        Outcome::Refused { reason, .. } => Err(reason),
+        Outcome::Exit { code: 0, .. } => {
+            Err(Error::Invalid("--help and --version do not configure a server".to_owned()))
+        }
+        Outcome::Exit { stderr, .. } => {
+            Err(Error::Invalid(stderr.lines().next().unwrap_or_default().to_owned()))
+        }
+    }
+}
+
 impl Error {
     /// Logs why the program ends.
     pub fn log(&self) {

@@ -221,7 +221,7 @@ fn what_does_not_act_says_so_and_what_would_mislead_is_refused() {
             _ => None,
         })
         .collect();
-    assert_eq!(whats, ["--cors", "--host-whitelist", "--memory-mlock"]);
+    assert_eq!(whats, ["--memory-mlock"]);
     let (_, notices) = started(&["--feature-gates=PriorityRequest=true"], &[]);
     let what = "feature gate PriorityRequest=true".to_owned();
     assert!(notices.contains(&Notice::NotYet { what }));
@@ -232,7 +232,38 @@ fn what_does_not_act_says_so_and_what_would_mislead_is_refused() {
         assert_eq!(refused(&[argument], &[]), format!("--{name} is not supported yet"));
     }
     started(&["--proxy=off", "--config-file="], &[]);
-    assert_eq!(refused(&["--auth-token=jwt,x=y"], &[]), "--auth-token=jwt is not supported yet");
+}
+
+#[test]
+fn tls_flags_reach_their_side() {
+    let config = crate::from_flags([
+        "--cert-file=c.crt",
+        "--client-crl-file=c.crl",
+        "--client-cert-auth",
+        "--client-cert-allowed-hostname=",
+        "--peer-client-key-file=p.key",
+        "--peer-ca-file=p-ca.crt",
+        "--peer-cert-allowed-cn=a,b",
+        "--peer-auto-tls",
+        "--tls-max-version=TLS1.2",
+    ])
+    .unwrap();
+    let version = Some(tls::Version::Tls12);
+    let both = tls::Options { min_version: version, max_version: version, ..Default::default() };
+    let client = tls::Options {
+        cert_file: Some("c.crt".into()),
+        crl_file: Some("c.crl".into()),
+        client_cert_auth: true,
+        ..both.clone()
+    };
+    let peer = tls::Options {
+        client_key_file: Some("p.key".into()),
+        trusted_ca_file: Some("p-ca.crt".into()),
+        allowed_common_names: vec!["a".to_owned(), "b".to_owned()],
+        ..both
+    };
+    assert_eq!(config.client_tls, crate::Tls { options: client, auto: false });
+    assert_eq!(config.peer_tls, crate::Tls { options: peer, auto: true });
 }
 
 #[test]
@@ -372,7 +403,7 @@ fn rules_between_flags_in_etcds_words() {
         assert_eq!(refused(arguments, &[]), fault);
     }
     let tls = ["--listen-client-urls=https://127.0.0.1:1", "--advertise-client-urls=https://a:1"];
-    assert!(refused(&tls, &[]).contains("not supported yet"));
+    assert!(started(&tls, &[]).0.listen_client_urls[0].is_tls());
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use crate::flag::{FlagSet, Value};
 use membership::Url;
+use std::path::PathBuf;
 use std::time::Duration;
 use telemetry::GoDuration;
 
@@ -29,6 +30,20 @@ impl Settings<'_> {
             Value::Uint(value) => *value,
             other => panic!("--{name} is {other:?}, not a uint"),
         }
+    }
+
+    pub fn uint32(self, name: &str) -> u32 {
+        u32::try_from(self.uint(name)).expect("the flag's type has 32 bits")
+    }
+
+    /// A number of milliseconds.
+    pub fn millis(self, name: &str) -> Duration {
+        Duration::from_millis(self.uint(name))
+    }
+
+    /// `None` for an empty flag.
+    pub fn path(self, name: &str) -> Option<PathBuf> {
+        Some(self.text(name)).filter(|text| !text.is_empty()).map(PathBuf::from)
     }
 
     /// As Go has it, maybe negative.

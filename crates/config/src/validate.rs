@@ -51,7 +51,7 @@ pub fn check(
         let time = settings.go_duration("compact-hash-check-time");
         return invalid(format!("--compact-hash-check-time must be >0 (set to {time})"));
     }
-    check_tls_versions(settings)?;
+    crate::security::check(settings)?;
     check_auth(settings, notices)?;
     if settings.int("max-learners") < 0 {
         return invalid("membership: too many learner members in cluster");
@@ -88,13 +88,14 @@ fn check_urls(settings: Settings<'_>, notices: &mut Vec<Notice>) -> Result<(), E
     })?;
     check_split(settings)?;
     let mut metrics = settings.urls("listen-metrics-urls").into_iter();
-    let has_certificate = ["cert-file", "key-file"].iter().any(|name| settings.is_set(name));
+    let has_certificate = settings.bool("auto-tls")
+        || ["cert-file", "key-file"].iter().any(|name| !settings.text(name).is_empty());
     if metrics.any(|url| url.is_tls()) && !has_certificate {
         return invalid(
             "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url",
         );
     }
-    refuse_tls(settings)
+    Ok(())
 }
 
 /// gRPC and plain HTTP have listeners of their own, or share all of them.
@@ -109,22 +110,6 @@ fn check_split(settings: Settings<'_>) -> Result<(), Error> {
         )),
         None => Ok(()),
     }
-}
-
-fn refuse_tls(settings: Settings<'_>) -> Result<(), Error> {
-    let names = [
-        "listen-peer-urls",
-        "listen-client-urls",
-        "listen-client-http-urls",
-        "listen-metrics-urls",
-        "initial-advertise-peer-urls",
-    ];
-    for name in names {
-        if let Some(url) = settings.urls(name).iter().find(|url| url.is_tls()) {
-            return Err(Error::NotYet(format!("{name}={url}: TLS")));
-        }
-    }
-    Ok(())
 }
 
 /// What is listened on is an address, not a name.
@@ -187,25 +172,6 @@ fn check_tracing(settings: Settings<'_>) -> Result<(), Error> {
     ))
 }
 
-/// The versions are checked also where nothing speaks TLS.
-fn check_tls_versions(settings: Settings<'_>) -> Result<(), Error> {
-    let (least, most) = (settings.text("tls-min-version"), settings.text("tls-max-version"));
-    for version in [&least, &most] {
-        if !["", "TLS1.2", "TLS1.3"].contains(&version.as_str()) {
-            let known = "must be one of: TLS1.2, TLS1.3";
-            return invalid(format!("unexpected TLS version {} ({known})", quote(version)));
-        }
-    }
-    // The names sort as the versions do, and nothing before all.
-    if !most.is_empty() && least > most {
-        return invalid(format!("min version ({least}) is greater than max version ({most})"));
-    }
-    if least == "TLS1.3" && !settings.texts("cipher-suites").is_empty() {
-        return invalid("cipher suites cannot be configured when only TLS1.3 is enabled");
-    }
-    Ok(())
-}
-
 fn check_leases(gates: &FeatureGates, notices: &mut Vec<Notice>) -> Result<(), Error> {
     match (gates.is_on(Gate::LeaseCheckpoint), gates.is_on(Gate::LeaseCheckpointPersist)) {
         (true, false) => {
@@ -241,8 +207,7 @@ fn check_token(text: &str) -> Result<(), Error> {
         None => false,
     });
     match kind {
-        "simple" | "" if has_form => Ok(()),
-        "jwt" if has_form => Err(Error::NotYet("auth-token=jwt".to_owned())),
+        "simple" | "jwt" | "" if has_form => Ok(()),
         _ => invalid("auth: invalid auth options"),
     }
 }

@@ -1,28 +1,13 @@
-//! The server: reads its flags, starts a member, puts listeners in front of it, and stops in order
-//! when it is told to.
+//! The `etcd` program: flags, logger, signals and exit code around the `server` library.
 //!
-//! Wiring only: what each part does is in its own crate. The program is [`main`] over the machine's
-//! disk; tests run the same over one that fails.
+//! [`main`] takes the disk as an argument, so that tests can run the same program on one that fails.
 
-mod descriptors;
 #[cfg(feature = "failpoints")]
 mod failpoints;
-mod http2_debug;
-mod listeners;
 mod logs;
-mod member;
-mod network;
 mod notify;
-mod peer;
-mod process;
 mod run;
-mod runtimes;
-mod service;
 mod signals;
-mod stand_ins;
-mod start_line;
-mod system;
-mod variables;
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -30,8 +15,7 @@ use std::sync::Arc;
 
 use config::{Logging, Notice, Outcome, Surroundings};
 use env::{Disk, OpenMode};
-
-use crate::system::words;
+use server::{Environment, go_error_text};
 
 /// Reads the process's arguments and environment and runs the server over a disk, to its end.
 #[must_use]
@@ -64,7 +48,10 @@ pub fn main(disk: Arc<dyn Disk>) -> ExitCode {
                 return refuse_log(&notices, &error);
             }
             notices.iter().for_each(Notice::log);
-            run::run(&config, disk)
+            // Go looks for the setting anywhere in the variable.
+            let http2_debug =
+                std::env::var("GODEBUG").is_ok_and(|all| all.contains("http2debug=2"));
+            run::run(*config, Environment { disk, command_line: arguments, http2_debug })
         }
     }
 }
@@ -74,7 +61,8 @@ const CONFIG_FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// A configuration file, or what is wrong with it in Go's words.
 fn read_file(disk: &dyn Disk, path: &str) -> Result<Vec<u8>, String> {
-    let fault = |what: &str, error: &std::io::Error| format!("{what} {path}: {}", words(error));
+    let fault =
+        |what: &str, error: &std::io::Error| format!("{what} {path}: {}", go_error_text(error));
     let file = disk.open(path.as_ref(), OpenMode::Read).map_err(|error| fault("open", &error))?;
     let length = file.len().map_err(|error| fault("stat", &error))?.min(CONFIG_FILE_BYTES_MAX);
     let mut content = vec![0; length as usize];

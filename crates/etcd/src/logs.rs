@@ -4,7 +4,6 @@ use std::fs::OpenOptions;
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 
-use crate::system;
 use config::{LogOutput, Logging};
 use env::{Clock, RealClock};
 use telemetry::{Logger, LoggerOptions, Timestamp};
@@ -14,7 +13,7 @@ const QUIET: [&str; 5] = ["h2", "hyper", "hyper_util", "tower", "tonic"];
 
 /// A file for the log that cannot be opened; in Go's words.
 #[derive(Debug, thiserror::Error)]
-#[error("open sink {path:?}: open {path}: {}", system::words(source))]
+#[error("open sink {path:?}: open {path}: {}", server::go_error_text(source))]
 pub struct Error {
     path: String,
     source: io::Error,

@@ -15,6 +15,10 @@ use crate::health::{self, Group, Metrics};
 use crate::query::Query;
 use crate::reply::{self, Reply};
 
+/// Every path that is served here. One that ends in `/` is a prefix.
+pub const ROUTES: &[&str] =
+    &["/version", "/debug/vars", "/metrics", "/health", "/livez", "/livez/", "/readyz", "/readyz/"];
+
 /// Answers plain HTTP requests.
 pub struct Endpoints<S> {
     service: Arc<S>,
@@ -23,7 +27,7 @@ pub struct Endpoints<S> {
     scrapes: Scrapes,
     scope: Scope,
     /// What the process says of itself, as members of a JSON object.
-    process: fn() -> String,
+    process: Arc<dyn Fn() -> String + Send + Sync>,
 }
 
 /// Which endpoints there are.
@@ -43,7 +47,7 @@ impl<S> Clone for Endpoints<S> {
             metrics: self.metrics.clone(),
             scrapes: self.scrapes.clone(),
             scope: self.scope,
-            process: self.process,
+            process: Arc::clone(&self.process),
         }
     }
 }
@@ -52,7 +56,12 @@ impl<S: Service> Endpoints<S> {
     /// The endpoints over an API; `registry` is what `/metrics` shows, `process` what `/debug/vars`
     /// tells before raft's state: members of a JSON object.
     #[must_use]
-    pub fn new(service: Arc<S>, registry: Registry, process: fn() -> String) -> Self {
+    pub fn new(
+        service: Arc<S>,
+        registry: Registry,
+        process: impl Fn() -> String + Send + Sync + 'static,
+    ) -> Self {
+        let process = Arc::new(process);
         let (metrics, scrapes) = (Metrics::new(&registry), Scrapes::new(&registry));
         Self { service, registry, metrics, scrapes, scope: Scope::Clients, process }
     }
@@ -174,19 +183,18 @@ enum Endpoint<'a> {
 
 impl<'a> Endpoint<'a> {
     fn of(path: &'a str, scope: Scope) -> Option<Self> {
-        let check = |group, rest: &'a str| match rest {
-            "" => Some(Self::Checks(group, None)),
-            rest => Some(Self::Checks(group, Some(rest.strip_prefix('/')?))),
-        };
-        match path {
+        let is_match =
+            |route: &&str| path == *route || (route.ends_with('/') && path.starts_with(route));
+        let route = ROUTES.iter().copied().find(is_match)?;
+        let check = route.ends_with('/').then(|| &path[route.len()..]);
+        match route {
             "/version" if scope == Scope::Clients => Some(Self::Version),
             "/debug/vars" if scope == Scope::Clients => Some(Self::Variables),
             "/metrics" => Some(Self::Metrics),
             "/health" => Some(Self::Health),
-            path => path
-                .strip_prefix("/livez")
-                .and_then(|rest| check(Group::Livez, rest))
-                .or_else(|| check(Group::Readyz, path.strip_prefix("/readyz")?)),
+            "/livez" | "/livez/" => Some(Self::Checks(Group::Livez, check)),
+            "/readyz" | "/readyz/" => Some(Self::Checks(Group::Readyz, check)),
+            _ => None,
         }
     }
 

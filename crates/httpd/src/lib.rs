@@ -7,6 +7,7 @@
 //! after [`limits::FIRST_BYTES_TIMEOUT`].
 
 mod begin;
+mod connection;
 mod endpoints;
 mod gather;
 pub mod head;
@@ -18,7 +19,8 @@ mod query;
 mod reply;
 pub mod serve;
 
-pub use endpoints::Endpoints;
+pub use connection::{Connection, Security};
+pub use endpoints::{Endpoints, ROUTES};
 pub use listener::{Address, Listener, Stream};
 pub use reply::Reply;
 pub use serve::{Limits, serve};

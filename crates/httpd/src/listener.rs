@@ -142,36 +142,30 @@ pub enum Stream {
     Tcp(TcpStream),
     /// A unix socket.
     Unix(UnixStream),
+    /// TLS over one of the others.
+    Tls(Box<tls::ServerStream<Self>>),
 }
 
 impl Stream {
-    /// Where the other end is, as Go prints it: a unix socket's client has no name.
-    #[must_use]
-    pub fn remote(&self) -> Option<String> {
+    /// The client's address; `None` on a unix socket.
+    ///
+    /// # Errors
+    /// If the client has already reset the connection.
+    pub fn remote(&self) -> io::Result<Option<SocketAddr>> {
         match self {
-            Self::Tcp(stream) => Some(plain(stream.peer_addr().ok()?).to_string()),
-            Self::Unix(_) => Some("@".to_owned()),
+            Self::Tcp(stream) => Ok(Some(plain(stream.peer_addr()?))),
+            Self::Unix(_) => Ok(None),
+            Self::Tls(stream) => stream.get_ref().0.remote(),
         }
     }
-
-    fn inner(self: Pin<&mut Self>) -> Inner<'_> {
-        match self.get_mut() {
-            Self::Tcp(stream) => Inner::Tcp(Pin::new(stream)),
-            Self::Unix(stream) => Inner::Unix(Pin::new(stream)),
-        }
-    }
-}
-
-enum Inner<'a> {
-    Tcp(Pin<&'a mut TcpStream>),
-    Unix(Pin<&'a mut UnixStream>),
 }
 
 macro_rules! forward {
-    ($self:expr, $stream:ident => $call:expr) => {
-        match $self.inner() {
-            Inner::Tcp($stream) => $call,
-            Inner::Unix($stream) => $call,
+    ($self:expr, $method:ident($($argument:expr),*)) => {
+        match $self.get_mut() {
+            Stream::Tcp(stream) => Pin::new(stream).$method($($argument),*),
+            Stream::Unix(stream) => Pin::new(stream).$method($($argument),*),
+            Stream::Tls(stream) => Pin::new(stream).$method($($argument),*),
         }
     };
 }
@@ -182,7 +176,7 @@ impl AsyncRead for Stream {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        forward!(self, stream => stream.poll_read(context, buffer))
+        forward!(self, poll_read(context, buffer))
     }
 }
 
@@ -192,7 +186,7 @@ impl AsyncWrite for Stream {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        forward!(self, stream => stream.poll_write(context, bytes))
+        forward!(self, poll_write(context, bytes))
     }
 
     fn poll_write_vectored(
@@ -200,7 +194,7 @@ impl AsyncWrite for Stream {
         context: &mut Context<'_>,
         buffers: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        forward!(self, stream => stream.poll_write_vectored(context, buffers))
+        forward!(self, poll_write_vectored(context, buffers))
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -208,11 +202,11 @@ impl AsyncWrite for Stream {
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        forward!(self, stream => stream.poll_flush(context))
+        forward!(self, poll_flush(context))
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        forward!(self, stream => stream.poll_shutdown(context))
+        forward!(self, poll_shutdown(context))
     }
 }
 
@@ -261,7 +255,7 @@ mod tests {
                 let client = TcpStream::connect((*one, port(&listener))).await.expect("connect");
                 let accepted = listener.accept().await.expect("accept");
                 let address = client.local_addr().expect("address");
-                assert_eq!(accepted.remote(), Some(address.to_string()));
+                assert_eq!(accepted.remote().expect("connected"), Some(address));
             }
         }
     }

@@ -4,7 +4,6 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::Remote;
 use http::{Request, Response};
 use http_body::Body;
 use hyper::body::Incoming;
@@ -15,6 +14,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
 
 use crate::begin::Begin;
+use crate::connection::{Connection, Security};
 use crate::gather::Gathering;
 use crate::limits;
 use crate::linger::Lingering;
@@ -50,11 +50,11 @@ impl Default for Limits {
 }
 
 /// Accepts and serves until `stop` turns true; then lets connections finish what they are at, for
-/// at most [`limits::DRAIN_TIMEOUT`]. Each connection has a service of its own, which is told who is
-/// at the other end.
+/// at most [`limits::DRAIN_TIMEOUT`]. `service` creates the service of each connection.
 pub async fn serve<S, B>(
     listener: Listener,
-    service: impl Fn(Option<Remote>) -> S + Send,
+    security: Security,
+    service: impl Fn(Connection) -> S + Send + Sync + 'static,
     settings: Limits,
     stop: watch::Receiver<bool>,
 ) where
@@ -65,6 +65,7 @@ pub async fn serve<S, B>(
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
     let builder = builder(&settings);
+    let shared = Arc::new((security, service));
     let mut connections = JoinSet::new();
     let mut stopped = stop.clone();
     loop {
@@ -74,11 +75,17 @@ pub async fn serve<S, B>(
             Some(_) = connections.join_next() => {}
             (permit, accepted) = accept(&listener, settings.connections.as_ref()) => match accepted {
                 Ok(stream) => {
-                    let remote = stream.remote().map(|remote| Remote::new(&remote));
-                    let served =
-                        connection(builder.clone(), stream, service(remote), stop.clone());
+                    let (builder, shared) = (builder.clone(), Arc::clone(&shared));
+                    let mut stop = stop.clone();
                     connections.spawn(async move {
-                        served.await;
+                        let (security, service) = &*shared;
+                        let established = tokio::select! {
+                            established = security.establish(stream) => established,
+                            () = told(&mut stop) => None,
+                        };
+                        if let Some((stream, remote)) = established {
+                            connection(builder, stream, service(remote), stop).await;
+                        }
                         drop(permit);
                     });
                 }
@@ -147,7 +154,7 @@ async fn connection<S, B>(
         begun.done();
         service.call(request)
     });
-    let served = builder.serve_connection(
+    let served = builder.serve_connection_with_upgrades(
         TokioIo::new(begin.watch(Gathering::new(Lingering::new(stream)))),
         service,
     );
@@ -200,7 +207,7 @@ mod tests {
                 Ok::<_, Infallible>(Response::new(Full::new(bytes::Bytes::from_static(b"here"))))
             })
         };
-        (address, stop, tokio::spawn(serve(listener, service, settings, stopped)))
+        (address, stop, tokio::spawn(serve(listener, Security::Plain, service, settings, stopped)))
     }
 
     #[tokio::test]

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use http::Response;
 use http_body_util::Full;
-use httpd::{Address, Limits, Listener, serve};
+use httpd::{Address, Limits, Listener, Security, serve};
 use hyper::service::service_fn;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::TcpStream;
@@ -63,7 +63,7 @@ impl Slow {
                 }
             })
         };
-        let task = serve(listener, service, Limits::default(), stopped);
+        let task = serve(listener, Security::Plain, service, Limits::default(), stopped);
         Self { address, begun, permits, stop, task: tokio::spawn(task) }
     }
 }

@@ -18,16 +18,40 @@ use crate::leases::{Asker, Refusal};
 use crate::network::{Answer, Method, Question, Recency};
 use crate::runtime::blocking;
 
-/// How the path of a request to the peer listener is to be asked for.
+/// Every path that is served here. One that ends in `/` is a prefix.
+pub const ROUTES: &[&str] = &[
+    MEMBERS,
+    PROMOTE,
+    HASH_KV,
+    VERSION,
+    DOWNGRADE_ENABLED,
+    LEASES,
+    LEASES_INTERNAL,
+    COPIES,
+    PIECES,
+    ENTRIES,
+];
+
+fn route(path: &str) -> Option<&'static str> {
+    let is_match =
+        |route: &&str| path == *route || (route.ends_with('/') && path.starts_with(route));
+    ROUTES.iter().copied().find(is_match)
+}
+
+/// The method that a path takes; `None` if there is no such route.
 #[must_use]
 pub fn method(path: &str) -> Option<Method> {
-    match path {
-        MEMBERS | HASH_KV | VERSION | DOWNGRADE_ENABLED => Some(Method::Get),
-        LEASES | LEASES_INTERNAL | COPIES => Some(Method::Post),
-        path if path.starts_with(PIECES) || path.starts_with(ENTRIES) => Some(Method::Get),
-        path if path.starts_with(PROMOTE) => Some(Method::Post),
-        _ => None,
-    }
+    route(path).map(|route| match route {
+        LEASES | LEASES_INTERNAL | COPIES | PROMOTE => Method::Post,
+        _ => Method::Get,
+    })
+}
+
+/// Whether a path is one of the routes that oxetcd adds for repairs. They serve stored data, so
+/// the transport must admit only other members.
+#[must_use]
+pub fn is_repair_route(path: &str) -> bool {
+    matches!(route(path), Some(COPIES | PIECES | ENTRIES))
 }
 
 impl Node {

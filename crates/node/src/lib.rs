@@ -75,7 +75,7 @@ pub use limits::{Limits, WatchLimits};
 pub use metrics::{Metrics, ReadKind, Requests, Sent, Slow, Storage, Store, Watches};
 pub use scrub::SCRUB_INTERVAL;
 pub use shared::{Answer, Leadership, Settings};
-pub use start::{Error, Member, Options, Stage, start};
+pub use start::{Error, Member, Options, Stage, open, start};
 pub use wal::SEGMENT_BYTES;
 pub use watching::{WatchRequests, WatchStream};
 pub use world::World;

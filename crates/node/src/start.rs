@@ -263,11 +263,10 @@ impl Member {
     }
 }
 
-/// Opens or makes a member's files and starts it. Blocks; to be called within a tokio runtime, which
-/// then runs the member's timers.
+/// Blocks on [`open`]; to be called on a thread that has entered a tokio runtime.
 ///
 /// # Errors
-/// [`Error`]; nothing was lost.
+/// See [`open`].
 pub fn start(
     disk: Arc<dyn Disk>,
     clock: Arc<dyn Clock>,
@@ -275,10 +274,24 @@ pub fn start(
     registry: &Registry,
     options: &Options,
 ) -> Result<Member, Error> {
+    tokio::runtime::Handle::current().block_on(open(disk, clock, network, registry, options))
+}
+
+/// Opens or creates a member's files and starts it. The current tokio runtime runs its timers.
+///
+/// Disk I/O blocks the polling thread. Dropping the future is as safe as a crash.
+///
+/// # Errors
+/// [`Error`]; nothing was lost.
+pub async fn open(
+    disk: Arc<dyn Disk>,
+    clock: Arc<dyn Clock>,
+    network: &Arc<dyn Network>,
+    registry: &Registry,
+    options: &Options,
+) -> Result<Member, Error> {
     let world = World::new(disk, clock, Arc::clone(network));
-    let runtime = tokio::runtime::Handle::current();
-    let Assembled { shared, cores, trial } =
-        runtime.block_on(assemble(&world, registry, options))?;
+    let Assembled { shared, cores, trial } = Box::pin(assemble(&world, registry, options)).await?;
     let threads = Threads::start(&shared, cores)
         .map_err(|source| Error::io("start the threads of", &options.paths.data, source))?;
     let node = Node(shared);

@@ -42,6 +42,15 @@ impl PeerUrl {
         self.is_secure
     }
 
+    /// The name or IP address that the peer's certificate must be valid for.
+    #[must_use]
+    pub fn server_name(&self) -> &str {
+        match self.url.hostname().split('%').next() {
+            None | Some("") => "localhost",
+            Some(host) => host,
+        }
+    }
+
     /// What a request's `Host` header says.
     #[must_use]
     pub fn host_header(&self) -> &str {

@@ -4,6 +4,7 @@ use std::future::Future;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -52,21 +53,53 @@ impl Connector for Plain {
                 let reason = format!("{url}: there is no TLS here");
                 return Err(io::Error::new(io::ErrorKind::Unsupported, reason));
             }
-            let io: Box<dyn Io> = match url.address() {
-                Address::Tcp { host, port } => {
-                    let stream = dial(resolve(host, *port).await?).await?;
-                    set_options(&stream)?;
-                    Box::new(stream)
-                }
-                Address::Unix(path) => Box::new(UnixStream::connect(path).await?),
-            };
+            open(url.address()).await
+        })
+    }
+}
+
+/// Opens connections with TLS to `https` and `unixs` URLs, and without it to the others.
+#[derive(Clone)]
+pub struct Secure(tls::Connector);
+
+impl Secure {
+    /// Dials with the peer certificates. Offers only HTTP/1.1: Go's peer listener would agree to
+    /// HTTP/2 and then not speak it.
+    #[must_use]
+    pub fn new(context: &Arc<tls::Context>) -> Self {
+        Self(tls::Connector::new(context, tls::Protocol::Http1))
+    }
+}
+
+impl Connector for Secure {
+    fn connect<'a>(&'a self, url: &'a PeerUrl) -> Connecting<'a> {
+        Box::pin(async move {
+            let io = open(url.address()).await?;
+            if !url.is_secure() {
+                return Ok(io);
+            }
+            let io: Box<dyn Io> = Box::new(Box::pin(self.0.connect(url.server_name(), io)).await?);
             Ok(io)
         })
     }
 }
 
-/// The addresses of a host.
-async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+async fn open(address: &Address) -> io::Result<Box<dyn Io>> {
+    Ok(match address {
+        Address::Tcp { host, port } => {
+            let stream = dial(resolve(host, *port).await?).await?;
+            set_options(&stream)?;
+            Box::new(stream)
+        }
+        Address::Unix(path) => Box::new(UnixStream::connect(path).await?),
+    })
+}
+
+/// The addresses of a host name or IP address.
+///
+/// # Errors
+/// If the lookup fails.
+pub async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     match host.parse::<IpAddr>() {
         Ok(address) => Ok(vec![SocketAddr::new(address, port)]),
         Err(_) => LOOKUPS.find(host, port).await,
@@ -132,6 +165,9 @@ pub enum Error {
 
 /// An error of hyper's with what caused it, which it does not print by itself.
 fn cause_of(error: &hyper::Error) -> String {
+    if let Some(tls_error) = tls::describe(error) {
+        return tls_error;
+    }
     match std::error::Error::source(error) {
         Some(cause) => format!("{error}: {cause}"),
         None => error.to_string(),

@@ -43,10 +43,11 @@ mod transport;
 
 pub use address::{Address, PeerUrl};
 pub use chunks::Chunks;
-pub use connect::{Connector, Io, Plain};
+pub use connect::{Connector, Io, Plain, Secure, resolve};
 pub use frame::Error as StreamError;
 pub use inbound::{Event, Inbound, SnapshotOutcome};
 pub use membership::UrlError;
 pub use options::Options;
 pub use reply::ReplyBody;
+pub use serve::ROUTES;
 pub use transport::Transport;

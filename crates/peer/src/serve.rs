@@ -22,6 +22,14 @@ use crate::stream_kind::StreamKind;
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
+const MESSAGE: &str = "/raft";
+const SNAPSHOT: &str = "/raft/snapshot";
+const PROBING: &str = "/raft/probing";
+const STREAM: &str = "/raft/stream/";
+
+/// Every path that is served here. One that ends in `/` is a prefix.
+pub const ROUTES: &[&str] = &[MESSAGE, SNAPSHOT, PROBING, STREAM];
+
 /// Answers a request.
 pub(crate) async fn serve<B>(shared: &Shared, members: &Members, request: Request<B>) -> Reply
 where
@@ -29,14 +37,15 @@ where
     B::Error: Into<BoxError>,
 {
     let (head, body) = request.into_parts();
-    match head.uri.path() {
-        "/raft" => message(shared, members, &head, body).await,
-        "/raft/snapshot" => snapshot(shared, members, &head, body).await,
-        "/raft/probing" => probing(shared),
-        path => match path.strip_prefix("/raft/stream/") {
-            Some(rest) => stream(shared, members, &head, rest),
-            None => reply::not_found(),
-        },
+    let path = head.uri.path();
+    let is_match =
+        |route: &&str| path == *route || (route.ends_with('/') && path.starts_with(route));
+    match ROUTES.iter().copied().find(is_match) {
+        Some(MESSAGE) => message(shared, members, &head, body).await,
+        Some(SNAPSHOT) => snapshot(shared, members, &head, body).await,
+        Some(PROBING) => probing(shared),
+        Some(STREAM) => stream(shared, members, &head, &path[STREAM.len()..]),
+        _ => reply::not_found(),
     }
 }
 

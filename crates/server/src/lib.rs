@@ -1,1 +1,39 @@
-//! server.
+//! An etcd server as a library: the counterpart of Go's `embed` package.
+//!
+//! ```no_run
+//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//! let config = config::from_flags(["--name=embedded", "--data-dir=embedded.etcd"])?;
+//! let server = server::Server::start(config)?;
+//! server.ready().await?;
+//! // Clients can connect to localhost:2379 now.
+//! server.stop().await?;
+//! # Ok(()) }
+//! ```
+//!
+//! The start-up sequence is `Instance::start` in `instance.rs`. Each server has its own threads,
+//! runtimes and metrics, so one process can run several, from any runtime or from none.
+//!
+//! The library leaves the process to its caller: it reads no arguments, installs no logger (it logs
+//! through `tracing`), catches no signals and never exits.
+
+mod environment;
+mod error;
+mod handle;
+mod http2_debug;
+mod instance;
+mod listeners;
+mod member;
+mod metrics;
+mod peers;
+mod router;
+mod runtimes;
+mod startup_log;
+mod supervisor;
+mod system;
+mod transport_security;
+
+pub use environment::Environment;
+pub use error::Error;
+pub use handle::Handle;
+pub use supervisor::Server;
+pub use system::go_error_text;

@@ -8,7 +8,7 @@ const V2_STAGES: &[&str] = &["gone", "write-only", "write-only-drop-data", "writ
 /// Sorted by name.
 #[rustfmt::skip]
 pub const FLAGS: &[Flag] = &[
-    flag("ca-file", Kind::Text, "", Status::NotYet, "Old client CA file option"),
+    flag("ca-file", Kind::Text, "", Status::Alias("trusted-ca-file"), "Old client CA file option"),
     flag("cluster-active-size", Kind::Ignored, "", Status::Ignored, "Accepted and ignored; takes a value, warns"),
     flag("cluster-remove-delay", Kind::Ignored, "", Status::Ignored, "Accepted and ignored; takes a value, warns"),
     flag("cluster-sync-interval", Kind::Ignored, "", Status::Ignored, "Accepted and ignored; takes a value, warns"),
@@ -48,7 +48,7 @@ pub const FLAGS: &[Flag] = &[
     flag("max-result-buffer", Kind::Ignored, "", Status::Ignored, "Accepted and ignored; takes a value, warns"),
     flag("max-retry-attempts", Kind::Ignored, "", Status::Ignored, "Accepted and ignored; takes a value, warns"),
     flag("next-cluster-version-compatible", Kind::Bool, "false", Status::NotYet, "3.4 only: allow running next to 3.5 members during downgrade"),
-    flag("peer-ca-file", Kind::Text, "", Status::NotYet, "Old peer CA file option"),
+    flag("peer-ca-file", Kind::Text, "", Status::Alias("peer-trusted-ca-file"), "Old peer CA file option"),
     flag("peer-election-timeout", Kind::Ignored, "", Status::Ignored, "Accepted and ignored; takes a value, warns"),
     flag("peer-heartbeat-interval", Kind::Ignored, "", Status::Ignored, "Accepted and ignored; takes a value, warns"),
     flag("proxy", Kind::Choice(&["off", "readonly", "on"]), "off", Status::Refused, "V2 proxy mode: off, readonly, on"),

@@ -10,7 +10,7 @@ pub const FLAGS: &[Flag] = &[
     flag("backend-bbolt-freelist-type", Kind::Text, "", Status::NotYet, "Db freelist layout: array or map (empty = map)"),
     flag("data-dir", Kind::Text, "", Status::Acts, "Data folder (empty = <name>.etcd)"),
     flag("election-timeout", Kind::Uint, "1000", Status::Acts, "Election timeout in ms; >=5x heartbeat, max 50000"),
-    flag("enable-grpc-gateway", Kind::Bool, "true", Status::NotYet, "Serve JSON gateway under /v3/"),
+    flag("enable-grpc-gateway", Kind::Bool, "true", Status::Acts, "Serve JSON gateway under /v3/"),
     flag("grpc-keepalive-interval", Kind::Duration, "2h0m0s", Status::Acts, "Server ping period, at least 1s (0 = 2h)"),
     flag("grpc-keepalive-min-time", Kind::Duration, "5s", Status::NotYet, "Shortest client ping gap tolerated"),
     flag("grpc-keepalive-timeout", Kind::Duration, "20s", Status::Acts, "Wait after ping before closing (0 = 20s)"),

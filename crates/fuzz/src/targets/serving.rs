@@ -242,7 +242,8 @@ async fn listen(
     stop: tokio::sync::watch::Receiver<bool>,
 ) {
     let limits = httpd::Limits { concurrent_streams_max: 100, ..httpd::Limits::default() };
-    let service = move |remote: Option<api::Remote>| {
+    let service = move |connection: httpd::Connection| {
+        let remote = Some(api::Remote::new(&connection.remote_text()));
         let (grpc, endpoints) = (grpc.clone(), endpoints.clone());
         service_fn(move |request: Request<Incoming>| {
             let (grpc, endpoints, remote) = (grpc.clone(), endpoints.clone(), remote.clone());
@@ -260,7 +261,7 @@ async fn listen(
             }
         })
     };
-    httpd::serve(listener, service, limits, stop).await;
+    httpd::serve(listener, httpd::Security::Plain, service, limits, stop).await;
 }
 
 /// Calls that take a message and give one.

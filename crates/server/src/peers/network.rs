@@ -13,7 +13,7 @@ use node::network::{
     Resolving,
 };
 use peer::client::{Client, Request};
-use peer::{Event, Inbound, SnapshotOutcome, Transport};
+use peer::{Connector, Event, Inbound, SnapshotOutcome, Transport};
 use proto::raftpb::Message;
 use proto::version::Version;
 use snap::Snapshots;
@@ -34,6 +34,7 @@ pub(crate) const RECENCY: &str = "x-oxetcd-members";
 /// The network of a member.
 pub struct PeerNetwork {
     client: Client,
+    connector: Arc<dyn Connector>,
     advertised: Vec<String>,
     dial_timeout: Duration,
     read_timeout: Duration,
@@ -52,11 +53,13 @@ impl PeerNetwork {
         config: &Config,
         snapshots: Snapshots,
         clock: Arc<dyn Clock>,
+        connector: Arc<dyn Connector>,
         registry: &Registry,
         runtime: &Handle,
     ) -> Self {
         Self {
-            client: Client::default(),
+            client: Client::new(Arc::clone(&connector)),
+            connector,
             advertised: config.advertise_peer_urls.iter().map(ToString::to_string).collect(),
             dial_timeout: Duration::from_secs(1) + config.election,
             read_timeout: config.raft_read_timeout,
@@ -140,6 +143,7 @@ impl Network for PeerNetwork {
             dial_timeout: self.dial_timeout,
             read_timeout: self.read_timeout,
             write_timeout: self.write_timeout,
+            connector: Arc::clone(&self.connector),
             ..usual
         });
         let mut entered = self.entered.lock().unwrap_or_else(PoisonError::into_inner);

@@ -6,7 +6,7 @@
 use telemetry::{Kind, Registry};
 use tokio::runtime::Handle;
 
-use crate::process;
+use super::process;
 
 /// Gauges without anything here that they could tell.
 const ZERO_GAUGES: &[&str] = &[

@@ -1,23 +1,11 @@
-//! The process: how it begins again, and what `/metrics` says of it (`process_*` and `os_fd_*`, read
-//! from `/proc` when it is asked for).
+//! The `process_*` and `os_fd_*` metrics, read from `/proc` at each scrape.
 //!
-//! Knows nothing of etcd. What cannot be read is left out.
+//! A value that cannot be read is left out.
 
-use std::os::unix::process::CommandExt;
-use std::process::Command;
-use std::{env, fs, io};
+use std::fs;
 
 use rustix::process::{Resource, getrlimit};
 use telemetry::{Kind, Registry};
-
-/// Lets the program begin again in the place of this process, with the same flags; comes back only
-/// with the reason why it cannot. Files and connections are closed, and their locks released.
-pub fn begin_again() -> io::Error {
-    match env::current_exe() {
-        Ok(program) => Command::new(program).args(env::args_os().skip(1)).exec(),
-        Err(error) => error,
-    }
-}
 
 /// Registers the metrics.
 pub fn register(registry: &Registry) {

@@ -12,6 +12,7 @@ use http::header::{ALLOW, AUTHORIZATION, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use http::{HeaderValue, Request, Response, StatusCode};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::{BodyExt, Full, Limited};
+use httpd::Connection;
 use hyper::body::Incoming;
 use node::Node;
 use node::endpoints;
@@ -21,7 +22,8 @@ use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use types::ClusterId;
 
-use crate::network::{PROBATION, REACH, RECENCY};
+use super::network::{PROBATION, REACH, RECENCY};
+use super::repair_access;
 
 /// What a request's body may weigh, in bytes.
 const BODY_BYTES_MAX: usize = 64 << 10;
@@ -48,9 +50,20 @@ impl PeerService {
     pub fn new(node: Node, transport: Transport) -> Self {
         Self { node, transport, others: Handle::current() }
     }
+
+    /// The service for one connection.
+    pub fn for_connection(&self, connection: Connection) -> PeerRouter {
+        PeerRouter { service: self.clone(), connection }
+    }
 }
 
-impl hyper::service::Service<Request<Incoming>> for PeerService {
+/// The service of one peer connection.
+pub struct PeerRouter {
+    service: PeerService,
+    connection: Connection,
+}
+
+impl hyper::service::Service<Request<Incoming>> for PeerRouter {
     type Response = Reply;
     type Error = Infallible;
     type Future = Pin<Box<dyn Future<Output = Result<Reply, Infallible>> + Send>>;
@@ -63,13 +76,16 @@ impl hyper::service::Service<Request<Incoming>> for PeerService {
         };
         let request = Request::from_parts(parts, body);
         if path == "/raft" || path.starts_with("/raft/") {
-            let transport = self.transport.clone();
+            let transport = self.service.transport.clone();
             return Box::pin(async move { Ok(transport.serve(request).await.map(PeerBody::Raft)) });
         }
-        let node = self.node.clone();
+        let (node, connection) = (self.service.node.clone(), self.connection.clone());
         // A set, so that the work ends when the asker leaves.
         let mut work = JoinSet::new();
-        work.spawn_on(async move { answer(&node, path, request).await }, &self.others);
+        work.spawn_on(
+            async move { answer(&node, &connection, path, request).await },
+            &self.service.others,
+        );
         Box::pin(async move {
             let answered = work.join_next().await.and_then(Result::ok);
             let failed = || text(StatusCode::INTERNAL_SERVER_ERROR, "Internal Server Error");
@@ -78,11 +94,27 @@ impl hyper::service::Service<Request<Incoming>> for PeerService {
     }
 }
 
-async fn answer(node: &Node, path: String, request: Request<Incoming>) -> Response<Full<Bytes>> {
+async fn answer(
+    node: &Node,
+    connection: &Connection,
+    path: String,
+    request: Request<Incoming>,
+) -> Response<Full<Bytes>> {
     let (parts, body) = request.into_parts();
     let Some(wanted) = endpoints::method(&path) else {
         return text(StatusCode::NOT_FOUND, "404 page not found");
     };
+    if endpoints::is_repair_route(&path) && !repair_access::is_from_member(node, connection).await {
+        let common_name = connection.certificate.as_ref().map(tls::Certificate::common_name);
+        tracing::warn!(
+            "remote-addr" = connection.remote_text(),
+            "common-name" = common_name,
+            path,
+            "refused a repair request: neither the caller's certificate nor its address matches \
+             the peer URL of another member"
+        );
+        return text(StatusCode::FORBIDDEN, "the caller is not a member of this cluster");
+    }
     let (method, name) = match wanted {
         Method::Get => (http::Method::GET, "GET"),
         Method::Post => (http::Method::POST, "POST"),

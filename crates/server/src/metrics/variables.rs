@@ -1,6 +1,6 @@
 //! What `/debug/vars` tells of the process, under the names of Go's `expvar`.
 
-use crate::process;
+use super::process;
 
 /// Numbers of Go's heap: here all of the process's memory.
 const HEAP: [&str; 6] = ["Alloc", "TotalAlloc", "Sys", "HeapAlloc", "HeapSys", "HeapInuse"];
@@ -14,9 +14,8 @@ const NOTHING: [&str; 19] = [
 ];
 
 /// Members of a JSON object, sorted by name.
-pub fn of_process() -> String {
-    let arguments = std::env::args_os().map(|argument| argument.to_string_lossy().into_owned());
-    let line = telemetry::json_strings(arguments);
+pub fn debug_variables(command_line: &[String]) -> String {
+    let line = telemetry::json_strings(command_line.iter().cloned());
     let descriptors = process::descriptors_max();
     let resident = process::resident_bytes().unwrap_or(0.0) as u64;
     let heap = HEAP.iter().map(|name| format!("\"{name}\":{resident}"));

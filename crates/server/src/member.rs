@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use auth::password::Cost;
 use config::{AutoCompaction, ClusterState, Config, MaxClusterVersion, Quota};
 use env::{Disk, RealClock};
 use node::compactor::Retention;
@@ -15,37 +16,48 @@ use snap::Snapshots;
 use telemetry::Registry;
 use tokio::runtime::Handle;
 
-use crate::network::PeerNetwork;
-use crate::start_line;
+use crate::peers::PeerNetwork;
+use crate::{Error, startup_log};
 
-/// Says with which settings, and starts the member; blocks. Gives the transport to its peers, too,
-/// which goes on in a runtime of its own.
+/// Starts the member and its peer transport, which runs in `peer_runtime`. Blocks the calling thread
+/// while it loads the data directory.
 ///
 /// # Errors
-/// As [`node::start`].
-pub fn start(
+/// If the member cannot start.
+pub async fn start(
     config: &Config,
-    disk: Arc<dyn Disk>,
+    disk: &Arc<dyn Disk>,
+    connector: Arc<dyn peer::Connector>,
     registry: &Registry,
-    peers: &Handle,
-) -> Result<(Member, Transport), node::Error> {
-    start_line::log(config, &*disk);
+    peer_runtime: &Handle,
+) -> Result<(Member, Transport), Error> {
+    startup_log::log(config, &**disk);
     let options = options(config);
     let clock = Arc::new(RealClock::new());
     let snapshots = Snapshots::new(disk.clone(), clock.clone(), &options.paths.snap);
-    let network = PeerNetwork::new(config, snapshots, clock.clone(), registry, peers);
+    let network =
+        PeerNetwork::new(config, snapshots, clock.clone(), connector, registry, peer_runtime);
     let network = Arc::new(network);
-    let entrance: Arc<dyn Network> = network.clone();
-    let member = node::start(disk, clock, &entrance, registry, &options)?;
+    let as_trait: Arc<dyn Network> = network.clone();
+    let started = node::open(Arc::clone(disk), clock, &as_trait, registry, &options).await;
+    let member = started.inspect_err(|error| {
+        if error.stage() == node::Stage::Bootstrap {
+            tracing::error!(%error, "bootstrap failed");
+        }
+    })?;
     let transport = network.attach(member.node());
+    if let Some(threshold) = config.bootstrap_defrag
+        && let Err(error) = defragment_at_bootstrap(member.node(), threshold).await
+    {
+        tokio::task::block_in_place(|| member.stop());
+        return Err(error);
+    }
     Ok((member, transport))
 }
 
-/// Defragments the database if that frees so many bytes.
-///
-/// # Errors
-/// When it fails.
-pub async fn defragment_if_worth(node: &Node, threshold: u64) -> Result<(), String> {
+/// Defragments the database if that frees at least `threshold` bytes. A failure of the member is
+/// not an error here: the caller handles it like any later one, which may lead to a repair.
+async fn defragment_at_bootstrap(node: &Node, threshold: u64) -> Result<(), Error> {
     let (size, in_use) = (node.sizes().size(), node.sizes().in_use());
     if size.saturating_sub(in_use) < threshold {
         tracing::info!(
@@ -56,18 +68,22 @@ pub async fn defragment_if_worth(node: &Node, threshold: u64) -> Result<(), Stri
         );
         return Ok(());
     }
-    node.defragment().await.map_err(|error| format!("defragment the database: {error}"))
+    tokio::select! {
+        biased;
+        _ = node.failed() => Ok(()),
+        done = node.defragment() => {
+            done.map_err(|error| Error::Fatal(format!("defragment the database: {error}")))
+        }
+    }
 }
 
-/// Shows in the metrics which features are on.
-pub fn show_features(config: &Config, registry: &Registry) {
-    let features = registry.gauges(
-        "etcd_server_feature_enabled",
-        "1 for features that are on, 0 for others.",
-        &["name", "stage"],
-    );
-    for (name, stage, on) in config.feature_gates.shown() {
-        features.with(&[name, stage]).set(f64::from(u8::from(on)));
+/// The flags that the API layer needs.
+pub fn api_settings(config: &Config) -> api::Settings {
+    api::Settings {
+        txn_ops_max: usize::try_from(config.max_txn_ops).unwrap_or(usize::MAX),
+        request_bytes_max: usize::try_from(config.max_request_bytes).unwrap_or(usize::MAX),
+        bcrypt_cost: Cost::new(config.bcrypt_cost).unwrap_or(Cost::DEFAULT),
+        election: config.election,
     }
 }
 

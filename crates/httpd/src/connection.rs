@@ -1,0 +1,79 @@
+//! From an accepted socket to a connection: the TLS handshake, and the identity of the client.
+
+use std::io;
+use std::net::SocketAddr;
+
+use rustix::net::{RecvFlags, recv};
+use tls::{Acceptor, Certificate};
+use tokio::io::Interest;
+
+use crate::limits::FIRST_BYTES_TIMEOUT;
+use crate::listener::Stream;
+
+/// The first byte of a TLS handshake record. No HTTP request starts with it.
+const TLS_HANDSHAKE: u8 = 0x16;
+
+/// The remote end of a connection.
+#[derive(Clone, Debug)]
+pub struct Connection {
+    /// `None` on a unix socket. IPv4 addresses are never in their IPv6-mapped form.
+    pub address: Option<SocketAddr>,
+    /// The connection is encrypted.
+    pub is_tls: bool,
+    /// The client's certificate, if the listener verified one.
+    pub certificate: Option<Certificate>,
+}
+
+impl Connection {
+    /// The address as Go prints it; a client on a unix socket is `@`.
+    #[must_use]
+    pub fn remote_text(&self) -> String {
+        self.address.map_or_else(|| "@".to_owned(), |address| address.to_string())
+    }
+}
+
+/// Whether a listener uses TLS.
+#[derive(Clone)]
+pub enum Security {
+    /// Plain text only.
+    Plain,
+    /// TLS only.
+    Tls(Acceptor),
+    /// Either, as the client's first byte shows.
+    PlainOrTls(Acceptor),
+}
+
+impl Security {
+    /// Completes the handshake, if there is one. `None` if the client is refused or gone.
+    pub(crate) async fn establish(&self, stream: Stream) -> Option<(Stream, Connection)> {
+        let address = stream.remote().ok()?;
+        let acceptor = match self {
+            Self::Plain => None,
+            Self::Tls(acceptor) => Some(acceptor),
+            Self::PlainOrTls(acceptor) => {
+                let first = tokio::time::timeout(FIRST_BYTES_TIMEOUT, peek(&stream)).await;
+                (first.ok()?.ok()? == TLS_HANDSHAKE).then_some(acceptor)
+            }
+        };
+        let Some(acceptor) = acceptor else {
+            return Some((stream, Connection { address, is_tls: false, certificate: None }));
+        };
+        // Boxed, so that an open connection does not keep the memory of its handshake.
+        let (stream, certificate) = Box::pin(acceptor.accept(stream, address)).await?;
+        Some((Stream::Tls(Box::new(stream)), Connection { address, is_tls: true, certificate }))
+    }
+}
+
+/// Waits for the first byte and leaves it unread. Returns 0 at the end of the stream.
+async fn peek(stream: &Stream) -> io::Result<u8> {
+    fn first_byte(socket: impl std::os::fd::AsFd) -> io::Result<u8> {
+        let mut byte = [0];
+        recv(socket, &mut byte, RecvFlags::PEEK)?;
+        Ok(byte[0])
+    }
+    match stream {
+        Stream::Tcp(socket) => socket.async_io(Interest::READABLE, || first_byte(socket)).await,
+        Stream::Unix(socket) => socket.async_io(Interest::READABLE, || first_byte(socket)).await,
+        Stream::Tls(_) => Err(io::ErrorKind::Unsupported.into()),
+    }
+}

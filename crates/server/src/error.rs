@@ -1,0 +1,31 @@
+//! Fatal errors of a server.
+
+/// The reason that a server failed to start or had to stop.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum Error {
+    /// A listener, a certificate or the cluster configuration prevented the start. Go's
+    /// `embed.StartEtcd` returns an error in the same cases.
+    #[error("{0}")]
+    Start(String),
+    /// The member cannot run, usually because of its storage.
+    #[error("{0}")]
+    Fatal(String),
+    /// The server stopped, on request or because it was removed, before it became ready.
+    #[error("the server stopped before it was ready")]
+    Stopped,
+}
+
+impl From<node::Error> for Error {
+    fn from(error: node::Error) -> Self {
+        match error.stage() {
+            node::Stage::Bootstrap | node::Stage::Later => Self::Start(error.to_string()),
+            node::Stage::None => Self::Fatal(error.to_string()),
+        }
+    }
+}
+
+impl From<tls::Error> for Error {
+    fn from(error: tls::Error) -> Self {
+        Self::Start(error.to_string())
+    }
+}

@@ -1,0 +1,70 @@
+//! The caller's side of a running server.
+
+use tokio::sync::watch;
+
+use crate::Error;
+
+/// The state that the supervisor publishes.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Status {
+    /// Clients are being served. False again while a repair restarts the member.
+    pub is_ready: bool,
+    /// Set at the moment of a failure, before the server has released its resources.
+    pub error: Option<Error>,
+}
+
+/// A running server. Dropping the handle stops the server without waiting for it.
+#[derive(Debug)]
+#[must_use = "dropping the handle stops the server"]
+pub struct Handle {
+    /// The supervisor drops the sender when the server has stopped.
+    pub(crate) status: watch::Receiver<Status>,
+    pub(crate) stop: watch::Sender<bool>,
+}
+
+impl Handle {
+    /// Waits until the member has joined its cluster and serves clients.
+    ///
+    /// # Errors
+    /// If the server fails or stops first.
+    pub async fn ready(&self) -> Result<(), Error> {
+        let status = self.wait_for(|status| status.is_ready || status.error.is_some()).await;
+        match status.error {
+            Some(error) => Err(error),
+            None if status.is_ready => Ok(()),
+            None => Err(Error::Stopped),
+        }
+    }
+
+    /// Returns a fatal error as soon as it occurs, or `None` once the server has stopped without
+    /// one. Unlike [`stopped`](Self::stopped), it does not wait for a failed disk.
+    pub async fn errors(&self) -> Option<Error> {
+        self.wait_for(|status| status.error.is_some()).await.error
+    }
+
+    /// Waits until the server has closed its listeners and released its data directory: after
+    /// [`stop`](Self::stop), after a fatal error, or after the member's removal from its cluster.
+    ///
+    /// # Errors
+    /// The fatal error, if there was one.
+    pub async fn stopped(&self) -> Result<(), Error> {
+        self.wait_for(|_| false).await.error.map_or(Ok(()), Err)
+    }
+
+    /// Starts a graceful shutdown at once: transfers leadership, closes client connections and
+    /// commits the backend. The returned future is [`stopped`](Self::stopped).
+    ///
+    /// # Errors
+    /// The fatal error, if there was one.
+    pub fn stop(&self) -> impl Future<Output = Result<(), Error>> {
+        self.stop.send_replace(true);
+        self.stopped()
+    }
+
+    /// Returns the first status that meets the condition, or the final one.
+    async fn wait_for(&self, condition: impl FnMut(&Status) -> bool) -> Status {
+        let mut status = self.status.clone();
+        let met = status.wait_for(condition).await.map(|status| status.clone());
+        met.unwrap_or_else(|_| self.status.borrow().clone())
+    }
+}

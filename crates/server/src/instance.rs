@@ -1,0 +1,183 @@
+//! One run of a server, from binding its listeners to closing them.
+
+use std::io;
+use std::sync::Arc;
+
+use config::Config;
+use env::Disk;
+use httpd::Endpoints;
+use node::Member;
+use telemetry::Registry;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use crate::listeners::{self, ClientListeners, Listeners};
+use crate::peers::PeerService;
+use crate::router::Routes;
+use crate::runtimes::within;
+use crate::transport_security::TransportSecurity;
+use crate::{Environment, Error, go_error_text, member, metrics};
+
+/// The reason that a running instance has to exit.
+pub enum ExitReason {
+    /// The caller requested it.
+    Requested,
+    /// The member was removed from its cluster.
+    Removed,
+    /// The member's data is corrupt, and a restart can repair it from a peer.
+    Corrupt(String),
+    /// Any other fatal error.
+    Failed(String),
+}
+
+/// A running member with its listeners.
+pub struct Instance {
+    member: Member,
+    /// Turns true when the client listeners accept connections.
+    is_serving: watch::Receiver<bool>,
+    /// Closes all listeners.
+    shutdown: watch::Sender<bool>,
+    client_tasks: JoinSet<()>,
+    /// The peer and metrics listeners.
+    other_tasks: JoinSet<()>,
+}
+
+impl Instance {
+    /// Starts an instance in the order of Go's `embed.StartEtcd`. Peers are served in
+    /// `peer_runtime`, everything else in the current runtime.
+    pub async fn start(
+        config: &Config,
+        environment: &Environment,
+        peer_runtime: &tokio::runtime::Handle,
+    ) -> Result<Self, Error> {
+        let disk = &environment.disk;
+        let registry = metrics::registry(config);
+
+        // Validate.
+        check_data_dir(config, &**disk)?;
+        let security = TransportSecurity::load(config, disk)?;
+        security.monitor(&registry);
+
+        // Bind before the data directory is opened: a port conflict must leave it untouched.
+        let peers = within(peer_runtime, Listeners::for_peers(config, &security)).await?;
+        let clients = ClientListeners::bind(config, &security).await?;
+        let metrics = Listeners::for_metrics(config, &security).await?;
+
+        // Start the member.
+        let connector = security.peer_connector();
+        let (member, transport) =
+            member::start(config, disk, connector, &registry, peer_runtime).await?;
+        let node = member.node().clone();
+        let routes = routes(config, environment, &node, &security, &registry);
+        let (shutdown, is_shut_down) = watch::channel(false);
+        let limits = listeners::limits(config);
+
+        // Serve peers.
+        let mut other_tasks = JoinSet::new();
+        let service = PeerService::new(node.clone(), transport);
+        other_tasks.spawn_on(
+            peers.serve_peers(service, limits.clone(), is_shut_down.clone()),
+            peer_runtime,
+        );
+
+        // Serve clients, once the member has published itself to its cluster.
+        let mut client_tasks = JoinSet::new();
+        let (serving, is_serving) = watch::channel(false);
+        let serve_clients = clients.serve(routes.clone(), limits.clone(), is_shut_down.clone());
+        client_tasks.spawn(async move {
+            tokio::select! {
+                () = node.ready() => {}
+                () = node.stopped() => return,
+            }
+            tracing::info!("ready to serve client requests");
+            serving.send_replace(true);
+            serve_clients.await;
+        });
+
+        // Serve metrics.
+        other_tasks.spawn(metrics.serve_metrics(routes, limits, is_shut_down));
+
+        Ok(Self { member, is_serving, shutdown, client_tasks, other_tasks })
+    }
+
+    /// Serves until there is a reason to exit. Calls `on_ready` when clients are served.
+    pub async fn run(
+        &mut self,
+        stop_requested: impl Future<Output = ()>,
+        on_ready: impl FnOnce(),
+    ) -> ExitReason {
+        let node = self.member.node();
+        let report_ready = async {
+            if self.is_serving.wait_for(|is_serving| *is_serving).await.is_ok() {
+                on_ready();
+            }
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            reason = node.failed() => if node.can_be_healed() {
+                ExitReason::Corrupt(reason)
+            } else {
+                ExitReason::Failed(reason)
+            },
+            () = node.removed() => ExitReason::Removed,
+            () = stop_requested => ExitReason::Requested,
+            never = report_ready => never,
+        }
+    }
+
+    /// Transfers leadership, closes the listeners and stops the member.
+    ///
+    /// # Errors
+    /// If the member fails during a requested stop.
+    pub async fn stop_gracefully(mut self, reason: &ExitReason) -> Result<(), Error> {
+        let node = self.member.node().clone();
+        let is_requested = matches!(reason, ExitReason::Requested);
+        if is_requested && *self.is_serving.borrow() {
+            node.hand_over().await;
+        }
+        node.begin_stop();
+        self.shutdown.send_replace(true);
+        while self.client_tasks.join_next().await.is_some() {}
+        tokio::task::block_in_place(|| self.member.stop());
+        while self.other_tasks.join_next().await.is_some() {}
+        match node.failure() {
+            Some(reason) if is_requested => Err(Error::Fatal(reason)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Cuts all connections and joins the threads of a member that has failed.
+    pub async fn abort(mut self) {
+        self.client_tasks.shutdown().await;
+        self.other_tasks.shutdown().await;
+        tokio::task::block_in_place(|| self.member.stop());
+    }
+}
+
+/// Refuses a data directory that exists but cannot be listed.
+fn check_data_dir(config: &Config, disk: &dyn Disk) -> Result<(), Error> {
+    match disk.list(&config.data_dir) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::Fatal(format!(
+            "readdirent {}: {}",
+            config.data_dir.display(),
+            go_error_text(&error)
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Builds the handlers of the client and metrics listeners.
+fn routes(
+    config: &Config,
+    environment: &Environment,
+    node: &node::Node,
+    security: &TransportSecurity,
+    registry: &Registry,
+) -> Routes {
+    let api = Arc::new(api::Server::new(node.clone(), member::api_settings(config)));
+    let command_line = environment.command_line.clone();
+    let variables = move || metrics::debug_variables(&command_line);
+    let endpoints = Endpoints::new(Arc::clone(&api), registry.clone(), variables);
+    Routes::new(config, environment, api, endpoints, security.common_names_are_users(), registry)
+}

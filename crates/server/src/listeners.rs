@@ -1,0 +1,234 @@
+//! Binds the listeners and serves them.
+
+use std::io;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use config::Config;
+use httpd::{Address, Limits, Listener, Security};
+use membership::Url;
+use rustix::process::{Resource, getrlimit};
+use tls::ListenerKind;
+use tokio::sync::{Semaphore, watch};
+use tokio::task::JoinSet;
+
+use crate::peers::PeerService;
+use crate::router::{Routes, Traffic};
+use crate::transport_security::TransportSecurity;
+use crate::{Error, go_error_text};
+
+/// File descriptors that clients cannot use up: for the WAL, the database, snapshots and peers.
+const RESERVED_DESCRIPTORS: usize = 150;
+
+/// A bound socket.
+struct Bound {
+    /// Two if a client address is listed with and without TLS.
+    urls: Vec<Url>,
+    listener: Listener,
+    security: Security,
+}
+
+/// The sockets of one `--listen-*-urls` flag.
+pub struct Listeners(Vec<Bound>);
+
+impl Listeners {
+    /// Binds `--listen-peer-urls`.
+    pub async fn for_peers(config: &Config, security: &TransportSecurity) -> Result<Self, Error> {
+        Self::bind(&config.listen_peer_urls, ListenerKind::Peer, security).await
+    }
+
+    /// Binds `--listen-metrics-urls`.
+    pub async fn for_metrics(config: &Config, security: &TransportSecurity) -> Result<Self, Error> {
+        Self::bind(&config.listen_metrics_urls, ListenerKind::Metrics, security).await
+    }
+
+    async fn bind(
+        urls: &[Url],
+        kind: ListenerKind,
+        security: &TransportSecurity,
+    ) -> Result<Self, Error> {
+        let mut sockets: Vec<Bound> = Vec::new();
+        for url in urls {
+            let acceptor = security.acceptor(kind, url)?;
+            // As in Go, `http://` and `https://` can share a client address.
+            let shared = sockets.iter_mut().find(|bound| {
+                matches!(kind, ListenerKind::Client) && is_same_socket(&bound.urls[0], url)
+            });
+            let Some(bound) = shared else {
+                let security = acceptor.map_or(Security::Plain, Security::Tls);
+                sockets.push(Bound {
+                    urls: vec![url.clone()],
+                    listener: bind(url).await?,
+                    security,
+                });
+                continue;
+            };
+            if let (Security::Plain, Some(acceptor)) | (Security::Tls(acceptor), None) =
+                (bound.security.clone(), acceptor)
+            {
+                bound.security = Security::PlainOrTls(acceptor);
+                bound.urls.push(url.clone());
+            }
+        }
+        Ok(Self(sockets))
+    }
+
+    /// Serves peers until `stop` turns true.
+    pub async fn serve_peers(
+        self,
+        service: PeerService,
+        limits: Limits,
+        stop: watch::Receiver<bool>,
+    ) {
+        let mut tasks = JoinSet::new();
+        for Bound { urls, listener, security } in self.0 {
+            tracing::info!(address = %urls[0], "serving peer traffic");
+            let service = service.clone();
+            let service = move |connection| service.for_connection(connection);
+            tasks.spawn(httpd::serve(listener, security, service, limits.clone(), stop.clone()));
+        }
+        while tasks.join_next().await.is_some() {}
+    }
+
+    /// Serves metrics and health until `stop` turns true.
+    pub async fn serve_metrics(self, routes: Routes, limits: Limits, stop: watch::Receiver<bool>) {
+        self.serve(Traffic::Metrics, routes, limits, stop).await;
+    }
+
+    async fn serve(
+        self,
+        traffic: Traffic,
+        routes: Routes,
+        limits: Limits,
+        stop: watch::Receiver<bool>,
+    ) {
+        let mut tasks = JoinSet::new();
+        for Bound { urls, listener, security } in self.0 {
+            urls.iter().for_each(|url| log_serving(traffic, url));
+            let routes = routes.clone();
+            let service = move |connection| routes.router(traffic, connection);
+            tasks.spawn(httpd::serve(listener, security, service, limits.clone(), stop.clone()));
+        }
+        while tasks.join_next().await.is_some() {}
+    }
+}
+
+/// The sockets for clients, which share one limit on connections.
+pub struct ClientListeners {
+    grpc: Listeners,
+    /// `--listen-client-http-urls`. Without any, `grpc` serves HTTP too.
+    http: Listeners,
+    connections_max: usize,
+}
+
+impl ClientListeners {
+    /// Binds `--listen-client-urls` and `--listen-client-http-urls`.
+    pub async fn bind(config: &Config, security: &TransportSecurity) -> Result<Self, Error> {
+        let bind = |urls| Listeners::bind(urls, ListenerKind::Client, security);
+        Ok(Self {
+            connections_max: client_connections_max()?,
+            grpc: bind(&config.listen_client_urls).await?,
+            http: bind(&config.listen_client_http_urls).await?,
+        })
+    }
+
+    /// Serves clients until `stop` turns true.
+    pub async fn serve(self, routes: Routes, limits: Limits, stop: watch::Receiver<bool>) {
+        let connections = Some(Arc::new(Semaphore::new(self.connections_max)));
+        let limits = Limits { connections, ..limits };
+        let traffic = if self.http.0.is_empty() { Traffic::GrpcAndHttp } else { Traffic::Grpc };
+        tokio::join!(
+            self.grpc.serve(traffic, routes.clone(), limits.clone(), stop.clone()),
+            self.http.serve(Traffic::Http, routes, limits, stop),
+        );
+    }
+}
+
+/// The connection limits that the flags set.
+pub fn limits(config: &Config) -> Limits {
+    Limits {
+        concurrent_streams_max: config.max_concurrent_streams,
+        ping_interval: config.client_pings.interval,
+        ping_timeout: config.client_pings.timeout,
+        connections: None,
+    }
+}
+
+fn client_connections_max() -> Result<usize, Error> {
+    let limit = getrlimit(Resource::Nofile).current;
+    let limit = limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
+    if limit <= RESERVED_DESCRIPTORS {
+        return Err(Error::Fatal(format!(
+            "file descriptor limit of etcd process is too low; please set higher (limit: {limit}, \
+             recommended-limit: {RESERVED_DESCRIPTORS})"
+        )));
+    }
+    Ok((limit - RESERVED_DESCRIPTORS).min(Semaphore::MAX_PERMITS))
+}
+
+fn log_serving(traffic: Traffic, url: &Url) {
+    if traffic == Traffic::Metrics {
+        tracing::info!(address = %url, "serving metrics");
+    } else if url.is_tls() {
+        tracing::info!(traffic = traffic.name(), address = %url, "serving client traffic securely");
+    } else {
+        tracing::info!(traffic = traffic.name(), address = %url,
+            "serving client traffic insecurely; this is strongly discouraged!");
+    }
+}
+
+fn is_same_socket(one: &Url, other: &Url) -> bool {
+    one.host() == other.host() && one.socket_path() == other.socket_path()
+}
+
+/// Binds the address of a URL. Errors have Go's texts.
+async fn bind(url: &Url) -> Result<Listener, Error> {
+    let address = address(url).await?;
+    let network = if url.is_unix() { "unix" } else { "tcp" };
+    Listener::bind(&address).await.map_err(|error| {
+        Error::Start(format!("listen {network} {address}: bind: {}", go_error_text(&error)))
+    })
+}
+
+/// The address to listen on. A host name is resolved here, once.
+async fn address(url: &Url) -> Result<Address, Error> {
+    if let Some(path) = url.socket_path() {
+        return Ok(Address::Unix(PathBuf::from(path)));
+    }
+    let host = url.hostname();
+    let port = match url.port() {
+        "" => 0,
+        port => port
+            .parse::<u16>()
+            .map_err(|_| Error::Start(format!("listen tcp: address {port}: invalid port")))?,
+    };
+    let fail =
+        |error| Error::Start(format!("listen tcp: lookup {host}: {}", go_error_text(&error)));
+    let found = tokio::net::lookup_host((host, port)).await.map_err(fail)?;
+    let missing = || fail(io::Error::new(io::ErrorKind::NotFound, "no such host"));
+    choose(found).map(Address::Tcp).ok_or_else(missing)
+}
+
+/// The one address of a name that is listened at, Go's choice: the first of IPv4, else the first.
+/// Clients that are told of no endpoint ask at 127.0.0.1.
+fn choose(found: impl Iterator<Item = SocketAddr>) -> Option<SocketAddr> {
+    found.min_by_key(SocketAddr::is_ipv6)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn of_a_name_with_addresses_of_both_kinds_the_first_of_ipv4_is_taken() {
+        let choose = |found: &[&str]| {
+            let found = found.iter().map(|address| address.parse().unwrap());
+            choose(found).map(|address| address.to_string())
+        };
+        let taken = choose(&["[::1]:2379", "127.0.0.1:2379", "127.0.0.2:2379"]);
+        assert_eq!(taken.as_deref(), Some("127.0.0.1:2379"));
+        assert_eq!(choose(&["[::1]:2379", "[::2]:2379"]).as_deref(), Some("[::1]:2379"));
+        assert_eq!(choose(&[]), None);
+    }
+}

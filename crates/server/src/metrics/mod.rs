@@ -1,0 +1,26 @@
+//! The metrics and debug variables that describe the process rather than a part of the member.
+
+mod go_compat;
+mod process;
+mod variables;
+
+use config::Config;
+use telemetry::Registry;
+
+pub use variables::debug_variables;
+
+/// Creates the registry of an instance. Must be called in the runtime that serves clients.
+pub fn registry(config: &Config) -> Registry {
+    let registry = Registry::new();
+    process::register(&registry);
+    go_compat::register(&registry);
+    let features = registry.gauges(
+        "etcd_server_feature_enabled",
+        "1 for features that are on, 0 for others.",
+        &["name", "stage"],
+    );
+    for (name, stage, on) in config.feature_gates.shown() {
+        features.with(&[name, stage]).set(f64::from(u8::from(on)));
+    }
+    registry
+}

@@ -1,0 +1,157 @@
+//! The thread that owns a server: it runs one [`Instance`] after another until one exits for a
+//! reason other than corruption that a peer can repair.
+//!
+//! Invariant: an instance has joined its threads and dropped its runtimes, and with them its files
+//! and sockets, before the next one starts.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::time::Duration;
+
+use config::Config;
+use tokio::sync::watch;
+
+use crate::handle::Status;
+use crate::instance::{ExitReason, Instance};
+use crate::runtimes::Runtimes;
+use crate::{Environment, Error, Handle};
+
+/// The supervisor bootstraps the member, so it gets the stack of a main thread.
+const STACK_BYTES: usize = 8 << 20;
+/// How long a stop waits for blocking tasks. One can hang, for example in a DNS lookup.
+const STOP_TASKS_TIMEOUT: Duration = Duration::from_secs(1);
+/// The same before a repair, where a task that still reads the database would hold its lock.
+const REPAIR_TASKS_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The entry point of the library.
+#[derive(Debug)]
+pub struct Server;
+
+impl Server {
+    /// Starts a server. Blocks until its listeners are bound and its data is loaded; it does not
+    /// wait for a quorum, see [`Handle::ready`].
+    ///
+    /// # Errors
+    /// If a listener, a certificate, the data directory or the cluster prevents the start.
+    pub fn start(config: Config) -> Result<Handle, Error> {
+        Self::start_in(config, Environment::default())
+    }
+
+    /// Like [`start`](Self::start), in a given environment.
+    ///
+    /// # Errors
+    /// See [`start`](Self::start).
+    pub fn start_in(config: Config, environment: Environment) -> Result<Handle, Error> {
+        let (status, status_receiver) = watch::channel(Status::default());
+        let (stop_sender, stop) = watch::channel(false);
+        let (started, has_started) = sync_channel(1);
+        let supervisor = Supervisor { config, environment, status, stop, started };
+        std::thread::Builder::new()
+            .name("server".to_owned())
+            .stack_size(STACK_BYTES)
+            .spawn(|| supervisor.run())
+            .map_err(|error| Error::Fatal(format!("start the server's thread: {error}")))?;
+        match has_started.recv() {
+            Ok(()) => Ok(Handle { status: status_receiver, stop: stop_sender }),
+            Err(_) => Err(status_receiver.borrow().error.clone().unwrap_or(Error::Stopped)),
+        }
+    }
+}
+
+struct Supervisor {
+    config: Config,
+    environment: Environment,
+    status: watch::Sender<Status>,
+    stop: watch::Receiver<bool>,
+    /// Unblocks [`Server::start`].
+    started: SyncSender<()>,
+}
+
+impl Supervisor {
+    fn run(self) {
+        let instances = AssertUnwindSafe(|| while self.run_instance() == Next::Restart {});
+        if catch_unwind(instances).is_err() {
+            self.fail(Error::Fatal("the server's thread panicked".to_owned()));
+        }
+    }
+
+    fn run_instance(&self) -> Next {
+        let runtimes = match Runtimes::start() {
+            Ok(runtimes) => runtimes,
+            Err(error) => return self.fail(Error::Fatal(format!("start the runtime: {error}"))),
+        };
+        let next = runtimes.clients.block_on(self.serve(&runtimes));
+        runtimes.shut_down(match next {
+            Next::Restart => REPAIR_TASKS_TIMEOUT,
+            Next::Exit => STOP_TASKS_TIMEOUT,
+        });
+        next
+    }
+
+    async fn serve(&self, runtimes: &Runtimes) -> Next {
+        let starting = Instance::start(&self.config, &self.environment, runtimes.peers.handle());
+        // A repair can wait minutes for its peers. Abandoning it is as safe as a crash.
+        let started = tokio::select! {
+            biased;
+            () = self.stop_requested() => return Next::Exit,
+            started = Box::pin(starting) => started,
+        };
+        let mut instance = match started {
+            Ok(instance) => instance,
+            Err(error) => return self.fail(error),
+        };
+        // Only the first instance has a receiver.
+        let _ = self.started.try_send(());
+        let set_ready = |is_ready| self.status.send_modify(|status| status.is_ready = is_ready);
+        let reason = instance.run(self.stop_requested(), || set_ready(true)).await;
+        set_ready(false);
+        let next = match reason {
+            ExitReason::Requested | ExitReason::Removed => {
+                let stopped = instance.stop_gracefully(&reason).await;
+                return stopped.map_or_else(|error| self.fail(error), |()| Next::Exit);
+            }
+            ExitReason::Corrupt(reason) if may_restart(&self.config) => {
+                tracing::error!(error = %reason,
+                    "the data is damaged; starting again to get that of another member");
+                Next::Restart
+            }
+            ExitReason::Corrupt(reason) | ExitReason::Failed(reason) => {
+                self.fail(Error::Fatal(reason))
+            }
+        };
+        instance.abort().await;
+        next
+    }
+
+    async fn stop_requested(&self) {
+        // A dropped handle is a request too.
+        let _ = self.stop.clone().wait_for(|stop| *stop).await;
+    }
+
+    fn fail(&self, error: Error) -> Next {
+        self.status.send_replace(Status { is_ready: false, error: Some(error) });
+        Next::Exit
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Next {
+    Restart,
+    Exit,
+}
+
+/// A restart reuses the configuration, so `--force-new-cluster` would remove all peers again.
+const fn may_restart(config: &Config) -> bool {
+    !config.force_new_cluster
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_that_forced_a_new_cluster_is_not_restarted() {
+        assert!(may_restart(&config::from_flags(["--name=a"]).unwrap()));
+        assert!(!may_restart(&config::from_flags(["--force-new-cluster"]).unwrap()));
+    }
+}

@@ -1,0 +1,193 @@
+//! From the TLS flags to loaded certificates, for the peer side and the client side.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::{Config, Tls};
+use env::{Disk, RealClock};
+use membership::Url;
+use telemetry::{Registry, json_strings};
+use tls::{Acceptor, Context, ListenerKind, Options};
+
+use crate::Error;
+
+/// How often the files are checked for changes and expiry while no handshake reads them.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The TLS state of a server.
+pub struct TransportSecurity {
+    /// Present also without certificates: a member may dial `https` peers without having one.
+    peer: Arc<Context>,
+    /// Present if a client or metrics listener uses TLS. As in Go, the files are ignored otherwise.
+    client: Option<Arc<Context>>,
+    common_names_are_users: bool,
+}
+
+impl TransportSecurity {
+    /// Loads the certificates, after generating them for auto-TLS.
+    ///
+    /// # Errors
+    /// If a file is unusable, or a listener needs a certificate and has none.
+    pub fn load(config: &Config, disk: &Arc<dyn Disk>) -> Result<Self, Error> {
+        let load = |options| Context::load(options, Arc::clone(disk), Arc::new(RealClock::new()));
+
+        let suites = &config.peer_tls.options.cipher_suites;
+        if let Some(name) = suites.iter().find(|name| !tls::is_cipher_suite(name)) {
+            return Err(Error::Start(format!("unexpected TLS cipher suite {name:?}")));
+        }
+
+        let peer_urls = &config.listen_peer_urls;
+        let peer = effective_options(config, &**disk, "peer", &config.peer_tls, peer_urls)?;
+        check_peer_urls(&peer, peer_urls)?;
+        log_settings("peer", &peer);
+        let peer = load(peer)?;
+
+        let client_urls = [&*config.listen_client_urls, &config.listen_client_http_urls].concat();
+        let client =
+            effective_options(config, &**disk, "client", &config.client_tls, &client_urls)?;
+        check_client_urls(&client, &client_urls)?;
+        log_settings("client", &client);
+        let common_names_are_users = client.client_cert_auth;
+        let is_used = client_urls.iter().chain(&config.listen_metrics_urls).any(Url::is_tls);
+        let client = is_used.then(|| load(client)).transpose()?;
+        Ok(Self { peer, client, common_names_are_users })
+    }
+
+    /// The acceptor for a listener at `url`; `None` if the URL is plain text.
+    ///
+    /// # Errors
+    /// If the settings cannot serve TLS.
+    pub fn acceptor(&self, kind: ListenerKind, url: &Url) -> Result<Option<Acceptor>, Error> {
+        let context = match kind {
+            ListenerKind::Peer => Some(&self.peer),
+            ListenerKind::Client | ListenerKind::Metrics => self.client.as_ref(),
+        };
+        let context = context.filter(|_| url.is_tls());
+        Ok(context.map(|context| Acceptor::new(context, kind)).transpose()?)
+    }
+
+    /// Dials peers.
+    pub fn peer_connector(&self) -> Arc<dyn peer::Connector> {
+        Arc::new(peer::Secure::new(&self.peer))
+    }
+
+    /// Whether the common name of a client's certificate identifies a user.
+    pub const fn common_names_are_users(&self) -> bool {
+        self.common_names_are_users
+    }
+
+    /// Exports the expiry metrics, and refreshes the files until the runtime shuts down.
+    pub fn monitor(&self, registry: &Registry) {
+        let contexts: Arc<[_]> = self.client.iter().chain([&self.peer]).cloned().collect();
+        tls::register_metrics(registry, &contexts);
+        tokio::spawn(async move {
+            loop {
+                let contexts = Arc::clone(&contexts);
+                let refresh = move || contexts.iter().for_each(|context| context.refresh());
+                // A panic has been reported, and the last good files stay in use.
+                let _ = tokio::task::spawn_blocking(refresh).await;
+                tokio::time::sleep(REFRESH_INTERVAL).await;
+            }
+        });
+    }
+}
+
+const fn has_certificate(options: &Options) -> bool {
+    options.cert_file.is_some() || options.key_file.is_some()
+}
+
+/// Applies auto-TLS. As in Go, it replaces all settings of its side but versions and ciphers.
+fn effective_options(
+    config: &Config,
+    disk: &dyn Disk,
+    side: &str,
+    settings: &Tls,
+    urls: &[Url],
+) -> Result<Options, Error> {
+    let given = &settings.options;
+    if !settings.auto {
+        return Ok(given.clone());
+    }
+    if has_certificate(given) {
+        tracing::warn!("ignoring {side} auto TLS since certs given");
+        return Ok(given.clone());
+    }
+    if given.client_cert_auth || given.trusted_ca_file.is_some() {
+        tracing::warn!(
+            "{side} auto TLS does not verify certificates; ignoring the trusted CA \
+            file and client cert auth"
+        );
+    }
+    let dir = config.data_dir.join("fixtures").join(side);
+    let hosts: Vec<String> = urls.iter().map(|url| url.hostname().to_owned()).collect();
+    let years = config.self_signed_cert_validity_years;
+    Ok(Options {
+        cipher_suites: given.cipher_suites.clone(),
+        min_version: given.min_version,
+        max_version: given.max_version,
+        ..tls::self_signed(disk, &RealClock::new(), &dir, &hosts, years)?
+    })
+}
+
+fn check_peer_urls(options: &Options, urls: &[Url]) -> Result<(), Error> {
+    for url in urls {
+        if url.is_tls() && !has_certificate(options) {
+            let address = url.socket_path().unwrap_or_else(|| url.host().to_owned());
+            return Err(Error::Start(format!(
+                "cannot listen on TLS for {address}: KeyFile and CertFile are not presented"
+            )));
+        }
+        if !url.is_tls() && has_certificate(options) {
+            tracing::warn!("peer-url" = %url,
+                "scheme is HTTP while key and cert files are present; ignoring key and cert files");
+        }
+        if !url.is_tls() && options.client_cert_auth {
+            tracing::warn!("peer-url" = %url, "scheme is HTTP while --peer-client-cert-auth is \
+                enabled; ignoring client cert auth for this URL");
+        }
+    }
+    Ok(())
+}
+
+fn check_client_urls(options: &Options, urls: &[Url]) -> Result<(), Error> {
+    for url in urls {
+        if url.is_tls() && !has_certificate(options) {
+            return Err(Error::Start(format!(
+                "TLS key/cert (--cert-file, --key-file) must be provided for client url {url} \
+                 with HTTPS scheme"
+            )));
+        }
+        if !url.is_tls() && has_certificate(options) {
+            tracing::warn!("client-url" = %url, "scheme is http or unix while key and cert files \
+                are present; ignoring key and cert files");
+        }
+        if !url.is_tls() && options.client_cert_auth {
+            tracing::warn!("client-url" = %url, "scheme is http or unix while --client-cert-auth \
+                is enabled; ignoring client cert auth for this URL");
+        }
+    }
+    Ok(())
+}
+
+/// Logs the files of one side in the format of Go's `TLSInfo.String`.
+fn log_settings(side: &str, options: &Options) {
+    if !has_certificate(options) {
+        return;
+    }
+    let path = |path: &Option<std::path::PathBuf>| {
+        path.as_ref().map(|path| path.display().to_string()).unwrap_or_default()
+    };
+    let info = format!(
+        "cert = {}, key = {}, client-cert={}, client-key={}, trusted-ca = {}, \
+         client-cert-auth = {}, crl-file = {}",
+        path(&options.cert_file),
+        path(&options.key_file),
+        path(&options.client_cert_file),
+        path(&options.client_key_file),
+        path(&options.trusted_ca_file),
+        options.client_cert_auth,
+        path(&options.crl_file),
+    );
+    let suites = json_strings(options.cipher_suites.iter().cloned());
+    tracing::info!("tls-info" = info, "cipher-suites[]" = suites, "starting with {side} TLS");
+}
