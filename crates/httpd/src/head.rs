@@ -18,12 +18,7 @@ const HTML: HeaderValue = HeaderValue::from_static("text/html; charset=utf-8");
 /// # Errors
 /// The answer to a request for none.
 pub fn path(request: &Parts) -> Result<String, Box<Reply>> {
-    if let Some((status, text)) = fault(request) {
-        let mut reply = reply::bare(status, text);
-        reply.headers_mut().insert(CONNECTION, CLOSE);
-        if text.is_empty() {
-            reply.headers_mut().remove(CONTENT_TYPE);
-        }
+    if let Some(reply) = refuse_malformed(request) {
         return Err(Box::new(reply));
     }
     let path = request.uri.path();
@@ -38,6 +33,18 @@ pub fn path(request: &Parts) -> Result<String, Box<Reply>> {
         return Err(Box::new(reply::not_found()));
     }
     Ok(String::from_utf8_lossy(&segments.join(&b'/')).into_owned())
+}
+
+/// The response to a request with a malformed head.
+#[must_use]
+pub fn refuse_malformed(request: &Parts) -> Option<Reply> {
+    let (status, text) = fault(request)?;
+    let mut reply = reply::bare(status, text);
+    reply.headers_mut().insert(CONNECTION, CLOSE);
+    if text.is_empty() {
+        reply.headers_mut().remove(CONTENT_TYPE);
+    }
+    Some(reply)
 }
 
 /// What is wrong with a head.
@@ -100,7 +107,8 @@ fn plainer(path: &str) -> Option<String> {
 }
 
 /// Sends the client to another path.
-fn moved(request: &Parts, path: &str) -> Reply {
+#[must_use]
+pub fn moved(request: &Parts, path: &str) -> Reply {
     let place = match request.uri.query() {
         Some(query) => format!("{path}?{query}"),
         None => path.to_owned(),

@@ -12,6 +12,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Sleep;
 
 use crate::limits;
@@ -21,11 +22,19 @@ pub(crate) struct Lingering<S> {
     stream: S,
     /// Since this side is closed.
     end: Option<Pin<Box<Sleep>>>,
+    /// Counts the socket against the connection limit, also after an HTTP upgrade has moved it.
+    permit: Option<OwnedSemaphorePermit>,
 }
 
 impl<S> Lingering<S> {
     pub(crate) const fn new(stream: S) -> Self {
-        Self { stream, end: None }
+        Self { stream, end: None, permit: None }
+    }
+
+    /// Holds `permit` until the stream is dropped.
+    pub(crate) fn with_permit(mut self, permit: Option<OwnedSemaphorePermit>) -> Self {
+        self.permit = permit;
+        self
     }
 }
 

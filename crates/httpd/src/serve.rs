@@ -84,9 +84,9 @@ pub async fn serve<S, B>(
                             () = told(&mut stop) => None,
                         };
                         if let Some((stream, remote)) = established {
+                            let stream = Lingering::new(stream).with_permit(permit);
                             connection(builder, stream, service(remote), stop).await;
                         }
-                        drop(permit);
                     });
                 }
                 Err(error) => {
@@ -138,7 +138,7 @@ fn builder(settings: &Limits) -> auto::Builder<TokioExecutor> {
 
 async fn connection<S, B>(
     builder: auto::Builder<TokioExecutor>,
-    stream: Stream,
+    stream: Lingering<Stream>,
     service: S,
     mut stop: watch::Receiver<bool>,
 ) where
@@ -154,10 +154,8 @@ async fn connection<S, B>(
         begun.done();
         service.call(request)
     });
-    let served = builder.serve_connection_with_upgrades(
-        TokioIo::new(begin.watch(Gathering::new(Lingering::new(stream)))),
-        service,
-    );
+    let served = builder
+        .serve_connection_with_upgrades(TokioIo::new(begin.watch(Gathering::new(stream))), service);
     tokio::pin!(served);
     let ended = tokio::select! {
         ended = served.as_mut() => ended,

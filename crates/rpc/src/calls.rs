@@ -121,7 +121,7 @@ pub(crate) fn out_of_time(end: impl FnOnce()) {
 }
 
 /// A call that has begun; its end is counted when this goes.
-pub(crate) struct Call {
+pub struct Call {
     counts: Arc<Counts>,
     code: Code,
     /// When, if that is to be shown.
@@ -136,7 +136,7 @@ impl Call {
     }
 
     /// A message came.
-    pub(crate) fn received(&self) {
+    pub fn received(&self) {
         self.counts.received.inc();
     }
 
@@ -146,8 +146,13 @@ impl Call {
     }
 
     /// A message was given out.
-    pub(crate) fn sent(&self) {
+    pub fn sent(&self) {
         self.counts.sent.inc();
+    }
+
+    /// Sets the status that the call is counted with.
+    pub const fn finish(&mut self, code: proto::error::Code) {
+        self.code = Code::from_i32(code.number());
     }
 
     /// All was given out.
@@ -227,6 +232,13 @@ macro_rules! calls {
         }
 
         impl Calls {
+            pub(crate) fn find(&self, service: &str, method: &str) -> Option<&Method> {
+                match (service, method) {
+                    $($(($service, $name) => Some(&self.$field),)*)*
+                    _ => None,
+                }
+            }
+
             fn all(&self) -> Vec<Method> {
                 vec![$($(self.$field.clone(),)*)*]
             }

@@ -27,6 +27,7 @@ mod traffic;
 mod unary;
 mod watch;
 
+pub use calls::Call;
 pub use routes::{Answer, Grpc, Settings, is_grpc};
 pub use unary::GrpcBody;
 

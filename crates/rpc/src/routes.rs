@@ -123,6 +123,12 @@ impl<S: Service> Grpc<S> {
         }))
     }
 
+    /// Counts the start of a call that arrives by another transport. `None` for an unknown method.
+    #[must_use]
+    pub fn begin_call(&self, service: &str, method: &str) -> Option<calls::Call> {
+        self.0.adapter.calls.find(service, method).map(calls::Method::begin)
+    }
+
     /// Answers a request that came from here.
     pub fn call<B>(&self, mut request: Request<B>, remote: Option<&Remote>) -> Answer
     where

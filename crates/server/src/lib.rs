@@ -16,8 +16,10 @@
 //! The library leaves the process to its caller: it reads no arguments, installs no logger (it logs
 //! through `tracing`), catches no signals and never exits.
 
+mod access;
 mod environment;
 mod error;
+mod gateway_metrics;
 mod handle;
 mod http2_debug;
 mod instance;

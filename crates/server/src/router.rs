@@ -1,5 +1,5 @@
-//! Dispatches the requests of a client connection: gRPC to `rpc`, everything else to the HTTP
-//! handlers.
+//! Dispatches the requests of a client connection: gRPC to `rpc`, everything else through the
+//! access controller to the JSON gateway or to the HTTP endpoints.
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -10,15 +10,19 @@ use std::task::{Context, Poll};
 use api::Remote;
 use bytes::Bytes;
 use config::Config;
-use http::{Request, Response, StatusCode};
+use gateway::Gateway;
+use http::request::Parts;
+use http::{Method, Request, Response, StatusCode, Version};
 use http_body::{Body, Frame, SizeHint};
-use http_body_util::BodyExt;
 use http_body_util::combinators::UnsyncBoxBody;
-use httpd::{Connection, Endpoints};
+use http_body_util::{BodyExt, Empty};
+use httpd::{Connection, Endpoints, Reply};
 use hyper::body::Incoming;
 use rpc::{Grpc, GrpcBody};
 use telemetry::Registry;
 
+use crate::access::{self, AccessControl};
+use crate::gateway_metrics::GatewayMetrics;
 use crate::{Environment, http2_debug};
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
@@ -53,7 +57,11 @@ impl Traffic {
 pub struct Routes(Arc<Handlers>);
 
 struct Handlers {
+    api: Arc<api::Server>,
     grpc: Grpc<api::Server>,
+    /// `None` with `--enable-grpc-gateway=false`.
+    gateway: Option<Gateway<api::Server>>,
+    access: AccessControl,
     client_endpoints: Endpoints<api::Server>,
     metrics_endpoints: Endpoints<api::Server>,
     /// `--client-cert-auth` is in effect.
@@ -75,8 +83,16 @@ impl Routes {
             slow_call: config.warning_unary_request_duration,
             handling_times: config.extensive_metrics,
         };
+        let grpc = Grpc::new(Arc::clone(&api), settings, registry);
+        let gateway = config.enable_grpc_gateway.then(|| {
+            let metrics = Arc::new(GatewayMetrics(grpc.clone()));
+            Gateway::new(Arc::clone(&api), settings.request_bytes_max, metrics)
+        });
         Self(Arc::new(Handlers {
-            grpc: Grpc::new(api, settings, registry),
+            api,
+            grpc,
+            gateway,
+            access: AccessControl::new(config),
             metrics_endpoints: endpoints.of_metrics(),
             client_endpoints: endpoints,
             common_names_are_users,
@@ -106,20 +122,75 @@ pub struct Router {
 }
 
 impl Router {
-    /// Handles a request that is not gRPC. Its extensions hold the [`Connection`].
+    /// Handles a request that is not gRPC.
     async fn serve_http(self, request: Request<Incoming>) -> Response<ResponseBody> {
-        let endpoints = match self.traffic {
-            Traffic::GrpcAndHttp | Traffic::Http => &self.handlers.client_endpoints,
-            Traffic::Metrics => &self.handlers.metrics_endpoints,
-            Traffic::Grpc => {
-                let mut response = Response::new(ResponseBody::Http(UnsyncBoxBody::default()));
-                *response.status_mut() = StatusCode::UNSUPPORTED_MEDIA_TYPE;
-                return response;
+        match self.traffic {
+            Traffic::GrpcAndHttp | Traffic::Http => self.serve_client(request).await,
+            Traffic::Metrics => {
+                let (head, _) = request.into_parts();
+                self.handlers.metrics_endpoints.call(&head).await.map(ResponseBody::http)
+            }
+            Traffic::Grpc => empty_response(StatusCode::UNSUPPORTED_MEDIA_TYPE),
+        }
+    }
+
+    /// Applies the access controller, then passes the request to the gateway or to the endpoints.
+    async fn serve_client(&self, request: Request<Incoming>) -> Response<ResponseBody> {
+        let (head, body) = request.into_parts();
+        let gateway = self.handlers.gateway.as_ref().zip(gateway_path(&head));
+        if let Some(refusal) = self.refusal(&head, gateway.as_ref().map(|(_, path)| &**path)) {
+            return refusal.map(ResponseBody::http);
+        }
+        let origin = self.handlers.access.allowed_origin(&head);
+        let mut response = match gateway {
+            _ if head.method == Method::OPTIONS => empty_response(StatusCode::OK),
+            Some((_, path)) if path == "/v3" => {
+                httpd::head::moved(&head, "/v3/").map(ResponseBody::http)
+            }
+            Some((gateway, path)) => {
+                let request = Request::from_parts(head, body);
+                gateway.clone().call(&path, request).await.map(ResponseBody::http)
+            }
+            None => {
+                // While an unread body is held, hyper may interleave two responses.
+                drop(body);
+                self.handlers.client_endpoints.call(&head).await.map(ResponseBody::http)
             }
         };
-        let (head, _body) = request.into_parts();
-        endpoints.call(&head).await.map(ResponseBody::http)
+        if let Some(origin) = origin {
+            access::add_cors_headers(response.headers_mut(), origin);
+        }
+        response
     }
+
+    /// The response to a request that the access controller refuses.
+    fn refusal(&self, head: &Parts, gateway_path: Option<&str>) -> Option<Reply> {
+        if let Some(refusal) = httpd::head::refuse_malformed(head) {
+            return Some(refusal);
+        }
+        if !self.connection.is_tls {
+            return self.handlers.access.refuse_host(head);
+        }
+        let expects_certificate_auth = gateway_path.is_some_and(|path| path != "/v3")
+            && self.remote.common_name().is_some_and(|name| !name.is_empty())
+            && self.handlers.api.is_auth_enabled();
+        expects_certificate_auth.then(access::refuse_common_name)
+    }
+}
+
+/// The decoded path of a request for the gateway, with the alias `/v3beta/` replaced by `/v3/`.
+fn gateway_path(head: &Parts) -> Option<String> {
+    let path = httpd::head::path(head).ok()?;
+    match path.strip_prefix("/v3beta/") {
+        Some(rest) => Some(format!("/v3/{rest}")),
+        None => (path == "/v3" || path.starts_with("/v3/")).then_some(path),
+    }
+}
+
+fn empty_response(status: StatusCode) -> Response<ResponseBody> {
+    let mut response = Response::new(ResponseBody::http(Empty::new()));
+    *response.status_mut() = status;
+    response
 }
 
 impl hyper::service::Service<Request<Incoming>> for Router {
@@ -127,14 +198,18 @@ impl hyper::service::Service<Request<Incoming>> for Router {
     type Error = Infallible;
     type Future = ResponseFuture;
 
-    fn call(&self, mut request: Request<Incoming>) -> Self::Future {
+    fn call(&self, request: Request<Incoming>) -> Self::Future {
         if self.handlers.http2_debug {
             http2_debug::print_headers(&request);
         }
-        if matches!(self.traffic, Traffic::GrpcAndHttp | Traffic::Grpc) && rpc::is_grpc(&request) {
+        // Only HTTP/2 is gRPC, as in Go: a browser must not get past the host whitelist by setting
+        // the content type.
+        if matches!(self.traffic, Traffic::GrpcAndHttp | Traffic::Grpc)
+            && request.version() == Version::HTTP_2
+            && rpc::is_grpc(&request)
+        {
             return ResponseFuture::Grpc(self.handlers.grpc.call(request, Some(&self.remote)));
         }
-        request.extensions_mut().insert(self.connection.clone());
         ResponseFuture::Http(Box::pin(self.clone().serve_http(request)))
     }
 }

@@ -58,6 +58,12 @@ pub struct Server {
 }
 
 impl Server {
+    /// Whether authentication is enabled in this member's applied state.
+    #[must_use]
+    pub fn is_auth_enabled(&self) -> bool {
+        self.node.view().auth.is_enabled()
+    }
+
     /// The API over a member.
     #[must_use]
     pub fn new(node: Node, settings: Settings) -> Self {
