@@ -1,0 +1,91 @@
+//! Servers inside the test's process.
+
+#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
+
+use client::grpc::etcdserverpb::kv_client::KvClient;
+use client::{Channel, Options, connect};
+use config::Config;
+use harness::{Folder, Port};
+use proto::etcdserverpb::{PutRequest, RangeRequest};
+use server::{Error, Handle, Server};
+
+/// The ports and data directories of a cluster.
+struct Layout {
+    folder: Folder,
+    /// Client and peer port of each member.
+    ports: Vec<(Port, Port)>,
+}
+
+impl Layout {
+    fn new(size: usize) -> Self {
+        let ports = (0..size).map(|_| (Port::take().unwrap(), Port::take().unwrap())).collect();
+        Self { folder: Folder::new("embedded").unwrap(), ports }
+    }
+
+    fn config(&self, index: usize) -> Config {
+        let members = self.ports.iter().enumerate();
+        let cluster: Vec<_> =
+            members.map(|(i, (_, peer))| format!("m{i}={}", peer.url())).collect();
+        let (client, peer) = &self.ports[index];
+        config::from_flags([
+            format!("--name=m{index}"),
+            format!("--data-dir={}/m{index}", self.folder.path().display()),
+            format!("--listen-client-urls={}", client.url()),
+            format!("--advertise-client-urls={}", client.url()),
+            format!("--listen-peer-urls={}", peer.url()),
+            format!("--initial-advertise-peer-urls={}", peer.url()),
+            format!("--initial-cluster={}", cluster.join(",")),
+        ])
+        .unwrap()
+    }
+
+    async fn start_all(&self) -> Vec<Handle> {
+        let start = |index| Server::start(self.config(index)).unwrap();
+        let servers: Vec<Handle> = (0..self.ports.len()).map(start).collect();
+        for server in &servers {
+            server.ready().await.unwrap();
+        }
+        servers
+    }
+
+    async fn kv(&self, index: usize) -> KvClient<Channel> {
+        KvClient::new(connect(&self.ports[index].0.url(), &Options::default()).await.unwrap())
+    }
+}
+
+#[tokio::test]
+async fn three_members_stop_and_restart_in_one_process() {
+    let layout = Layout::new(3);
+    let servers = layout.start_all().await;
+    let put = PutRequest { key: "key".into(), value: "value".into(), ..PutRequest::default() };
+    layout.kv(0).await.put(put).await.unwrap();
+    for server in &servers {
+        server.stop().await.unwrap();
+        assert_eq!(server.errors().await, None);
+    }
+    // The old handles are alive, yet ports and file locks are free.
+    let restarted = layout.start_all().await;
+    let range = RangeRequest { key: "key".into(), ..RangeRequest::default() };
+    assert_eq!(layout.kv(2).await.range(range).await.unwrap().into_inner().kvs[0].value, "value");
+    for server in &restarted {
+        server.stop().await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_member_without_a_quorum_stops_before_it_is_ready() {
+    let layout = Layout::new(3);
+    let server = Server::start(layout.config(0)).unwrap();
+    server.stop().await.unwrap();
+    assert_eq!(server.ready().await, Err(Error::Stopped));
+}
+
+#[test]
+fn a_port_conflict_is_an_error_and_creates_no_data_directory() {
+    let layout = Layout::new(1);
+    let address = format!("127.0.0.1:{}", layout.ports[0].0.number());
+    let _conflict = std::net::TcpListener::bind(&address).unwrap();
+    let expected = Error::Start(format!("listen tcp {address}: bind: address already in use"));
+    assert_eq!(Server::start(layout.config(0)).unwrap_err(), expected);
+    assert!(!layout.config(0).data_dir.exists());
+}
