@@ -12,9 +12,11 @@ use proto::etcdserverpb::AuthenticateRequest;
 use tokio::sync::Mutex;
 use tonic::{Response, Status};
 
-use crate::connect::{Channel, Credentials, Options, connect_as};
+use crate::connect::{Channel, Credentials, Options, connect_as, system_tls};
 use crate::error::Error;
 use crate::grpc::etcdserverpb::auth_client::AuthClient;
+use crate::secure::Tls;
+use crate::target::Security;
 
 /// How often a read is tried while members answer that they can't just now (clientv3's limit).
 const READ_TRIES_MAX: u32 = 100;
@@ -59,6 +61,9 @@ pub struct Config {
 #[derive(Debug)]
 pub struct Client {
     config: Config,
+    tls: Option<Tls>,
+    /// The rule for endpoints whose scheme, and the first endpoint's, leave TLS open.
+    is_tls_by_default: bool,
     credentials: Credentials,
     connection: Mutex<Connection>,
 }
@@ -75,16 +80,35 @@ struct Connection {
 
 impl Client {
     /// Makes a client; with a user it authenticates at once, for at most the dial timeout.
+    /// `https://` and `unixs://` endpoints are verified against the system's roots.
     ///
     /// # Errors
     /// [`Error::NoEndpoints`]; what `Authenticate` answers, except that authentication is off.
     pub async fn new(config: Config) -> Result<Self, Error> {
+        Self::start(config, None).await
+    }
+
+    /// As [`new`](Self::new), with TLS for every endpoint but `http://` ones.
+    ///
+    /// # Errors
+    /// As [`new`](Self::new).
+    pub async fn with_tls(config: Config, tls: Tls) -> Result<Self, Error> {
+        Self::start(config, Some(tls)).await
+    }
+
+    async fn start(config: Config, tls: Option<Tls>) -> Result<Self, Error> {
         if config.endpoints.is_empty() {
             return Err(Error::NoEndpoints);
         }
         let credentials = Credentials::default();
         credentials.set(config.options.token.as_deref())?;
-        let client = Self { config, credentials, connection: Mutex::default() };
+        let is_tls_by_default = tls.is_some();
+        let tls = match tls {
+            Some(tls) => Some(tls),
+            None => system_tls(config.endpoints.iter().map(String::as_str))?,
+        };
+        let client =
+            Self { config, tls, is_tls_by_default, credentials, connection: Mutex::default() };
         if client.config.user.is_some() {
             let renewal = client.authenticate();
             tokio::time::timeout(client.config.options.dial_timeout, renewal)
@@ -186,7 +210,9 @@ impl Client {
             let count = self.config.endpoints.len();
             let endpoint = &self.config.endpoints[connection.position % count];
             let options = &self.config.options;
-            match connect_as(endpoint, options, self.credentials.clone()).await {
+            match connect_as(endpoint, options, self.tls_for(endpoint), self.credentials.clone())
+                .await
+            {
                 Ok(channel) => connection.channel = Some(channel),
                 Err(error @ Error::Endpoint { .. }) if tries as usize + 1 >= count => {
                     return Err(error);
@@ -198,6 +224,14 @@ impl Client {
                 }
             }
         }
+    }
+
+    fn tls_for(&self, endpoint: &str) -> Option<&Tls> {
+        self.tls.as_ref().filter(|_| match Security::in_list(endpoint, &self.config.endpoints[0]) {
+            Security::Required => true,
+            Security::Off => false,
+            Security::Optional => self.is_tls_by_default,
+        })
     }
 
     /// Leaves a connection over which a call failed, for the next endpoint.

@@ -2,10 +2,14 @@
 //!
 //! Knows nothing of several endpoints, of users, or of trying again.
 
+use std::io;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpStream, UnixStream};
+use tokio::sync::watch;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
@@ -13,6 +17,8 @@ use tonic::transport::{Endpoint, Uri};
 use tonic::{Request, Status};
 
 use crate::Error;
+use crate::secure::Tls;
+use crate::target::{Security, Target};
 
 /// How long to wait for a connection unless told otherwise (etcdctl's default).
 pub const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -88,51 +94,132 @@ impl Interceptor for Credentials {
 }
 
 /// Connects to one endpoint: `host:port`, `:port`, `http://host:port`, `unix://path` or `unix:path`.
+/// With `https` or `unixs` in their place it uses TLS and trusts the system's roots.
 ///
 /// # Errors
 /// [`Error::Endpoint`] for what is no address, [`Error::Connect`] when nobody answers in time,
-/// [`Error::Token`] for a token that can't be sent.
+/// [`Error::Token`] for a token that can't be sent. With TLS, as [`connect_tls`].
 pub async fn connect(endpoint: &str, options: &Options) -> Result<Channel, Error> {
     let credentials = Credentials::default();
     credentials.set(options.token.as_deref())?;
-    connect_as(endpoint, options, credentials).await
+    let tls = system_tls([endpoint])?;
+    connect_as(endpoint, options, tls.as_ref(), credentials).await
 }
 
-/// Connects with a token that may change later.
+/// As [`connect`], with TLS for every endpoint but an `http://` one.
+///
+/// # Errors
+/// As [`connect`], except that a failed TLS dial is an [`Error::Status`] with the code
+/// `Unavailable` and the cause, as in clientv3.
+pub async fn connect_tls(endpoint: &str, options: &Options, tls: &Tls) -> Result<Channel, Error> {
+    let credentials = Credentials::default();
+    credentials.set(options.token.as_deref())?;
+    let tls = (Security::of(endpoint) != Security::Off).then_some(tls);
+    connect_as(endpoint, options, tls, credentials).await
+}
+
+/// The default TLS settings, if one of the endpoints requires TLS.
+pub(crate) fn system_tls<'a>(
+    endpoints: impl IntoIterator<Item = &'a str>,
+) -> Result<Option<Tls>, Error> {
+    let secure =
+        endpoints.into_iter().find(|endpoint| Security::of(endpoint) == Security::Required);
+    let Some(endpoint) = secure else { return Ok(None) };
+    let tls = Tls::load(tls::Options::default()).map_err(|error| invalid(endpoint, &error))?;
+    Ok(Some(tls))
+}
+
+/// Connects, with TLS if `tls` is given, and with a token that may change later.
 pub(crate) async fn connect_as(
     endpoint: &str,
     options: &Options,
+    tls: Option<&Tls>,
     credentials: Credentials,
 ) -> Result<Channel, Error> {
-    let bad = |reason: String| Error::Endpoint { endpoint: endpoint.to_owned(), reason };
-    let failed = |source| Error::Connect { endpoint: endpoint.to_owned(), source };
-    let channel = match unix_path(endpoint) {
-        Some(path) => {
-            let configured = configure(Endpoint::from_static("http://localhost"), options);
-            let path = path.to_owned();
-            let connector = tower::service_fn(move |_: Uri| {
-                let path = path.clone();
-                async move { tokio::net::UnixStream::connect(path).await.map(TokioIo::new) }
-            });
-            configured.connect_with_connector(connector).await.map_err(failed)?
+    let target = Target::parse(endpoint).map_err(|reason| invalid(endpoint, &reason))?;
+    let channel = match tls {
+        Some(tls) => {
+            let dialed = tokio::time::timeout(options.dial_timeout, dial_tls(target, options, tls));
+            let dialed = dialed.await.unwrap_or_else(|_| Err("the dial timed out".to_owned()));
+            tls.record(endpoint, dialed.as_ref().err());
+            dialed
+                .map_err(|cause| Status::unavailable(format!("connect to {endpoint}: {cause}")))?
         }
         None => {
-            if endpoint.starts_with("https://") {
-                return Err(bad("TLS is not there yet".to_owned()));
-            }
-            let (scheme, address) = endpoint.split_once("://").unwrap_or(("http", endpoint));
-            // Without a host it is this machine.
-            let host = if address.starts_with(':') { "localhost" } else { "" };
-            let uri = format!("{scheme}://{host}{address}");
-            let target = Endpoint::from_shared(uri).map_err(|error| bad(error.to_string()))?;
-            configure(target, options).connect().await.map_err(failed)?
+            let dialed = dial_plain(target, options).await;
+            dialed.map_err(|source| Error::Connect { endpoint: endpoint.to_owned(), source })?
         }
     };
     Ok(InterceptedService::new(channel, credentials))
 }
 
-fn unix_path(endpoint: &str) -> Option<&str> {
-    endpoint.strip_prefix("unix://").or_else(|| endpoint.strip_prefix("unix:"))
+fn invalid(endpoint: &str, reason: &dyn std::fmt::Display) -> Error {
+    Error::Endpoint { endpoint: endpoint.to_owned(), reason: reason.to_string() }
+}
+
+async fn dial_plain(
+    target: Target,
+    options: &Options,
+) -> Result<tonic::transport::Channel, tonic::transport::Error> {
+    match target {
+        Target::Tcp(uri) => configure(uri.into(), options).connect().await,
+        Target::Unix(path) => {
+            let connector = tower::service_fn(move |_: Uri| {
+                let path = path.clone();
+                async move { UnixStream::connect(path).await.map(TokioIo::new) }
+            });
+            let endpoint = configure(Endpoint::from_static("http://localhost"), options);
+            endpoint.connect_with_connector(connector).await
+        }
+    }
+}
+
+/// Returns once the server has accepted the connection; the error is the cause of the failure.
+async fn dial_tls(
+    target: Target,
+    options: &Options,
+    tls: &Tls,
+) -> Result<tonic::transport::Channel, String> {
+    let authority = match &target {
+        Target::Tcp(uri) => uri.authority().map_or("localhost", |authority| authority.as_str()),
+        Target::Unix(_) => "localhost",
+    };
+    let endpoint = Endpoint::from_shared(format!("https://{authority}"));
+    let endpoint = configure(endpoint.map_err(|error| error.to_string())?, options);
+    let (sender, mut verdict) = watch::channel(None);
+    let tls = tls.clone();
+    let connector = tower::service_fn(move |_: Uri| {
+        let (target, tls, sender) = (target.clone(), tls.clone(), sender.clone());
+        async move {
+            let stream = open(&target).await.inspect_err(|error| {
+                sender.send_replace(Some(Err(error.to_string())));
+            })?;
+            tls.handshake(target.host(), stream, sender).await.map(TokioIo::new)
+        }
+    });
+    let channel = endpoint.connect_with_connector(connector).await;
+    if channel.is_ok() {
+        let _ = verdict.wait_for(Option::is_some).await;
+    }
+    let verdict = verdict.borrow().clone();
+    verdict.transpose()?;
+    channel.map_err(|error| tls::describe(&error).unwrap_or_else(|| error.to_string()))
+}
+
+/// A TCP or Unix socket.
+trait Socket: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket for S {}
+
+async fn open(target: &Target) -> io::Result<Box<dyn Socket>> {
+    match target {
+        Target::Unix(path) => Ok(Box::new(UnixStream::connect(path).await?)),
+        Target::Tcp(uri) => {
+            let stream = TcpStream::connect((target.host(), uri.port_u16().unwrap_or(443))).await?;
+            stream.set_nodelay(true)?;
+            Ok(Box::new(stream))
+        }
+    }
 }
 
 fn configure(endpoint: Endpoint, options: &Options) -> Endpoint {

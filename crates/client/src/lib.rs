@@ -2,7 +2,8 @@
 //! outlive a connection, sessions, locks and elections; and the generated calls.
 //!
 //! [`Client::call`] sends one call; [`Watch`], [`KeepAlive`], [`Session`], [`Mutex`],
-//! [`Leadership`] and [`Observer`] are built on it. [`connect`] gives one plain connection.
+//! [`Leadership`] and [`Observer`] are built on it. [`connect`] gives one connection.
+//! [`Client::with_tls`] and [`connect_tls`] take certificates, as a [`Tls`].
 //!
 //! Invariant: a call that may have changed something is never sent twice.
 
@@ -13,17 +14,22 @@ mod error;
 mod keepalive;
 mod mutex;
 mod queue;
+mod secure;
 mod session;
+mod target;
 mod watch;
 
 pub use client::{Client, Config, Safety, User};
-pub use connect::{Channel, Credentials, DIAL_TIMEOUT, Options, connect};
+pub use connect::{Channel, Credentials, DIAL_TIMEOUT, Options, connect, connect_tls};
 pub use election::{Leadership, Observer};
 pub use error::{Error, status_text};
 pub use keepalive::KeepAlive;
 pub use mutex::Mutex;
 pub use queue::end_of_prefix;
+pub use secure::Tls;
 pub use session::{SESSION_TTL, Session};
+pub use target::Security;
+pub use tls::{Error as TlsError, Options as TlsOptions};
 pub use watch::Watch;
 
 /// The generated calls, one module per service.

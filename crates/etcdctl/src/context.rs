@@ -3,18 +3,19 @@
 
 use bytes::Bytes;
 use client::grpc::etcdserverpb::kv_client::KvClient;
-use client::{Channel, Client, Config, Options, User};
+use client::{Channel, Client, Config, Options, Security, Tls, TlsOptions, User};
 use prost::Message;
 use std::future::Future;
 use std::io::{self, Write};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use tonic::Status;
 
 use crate::cli::{Arguments, Globals};
 use crate::command::password;
-use crate::failure::{BAD_ARGUMENTS, BAD_CONNECTION, BAD_FEATURE, ERROR, Failure};
+use crate::failure::{BAD_CONNECTION, BAD_FEATURE, ERROR, Failure};
 use crate::print::{self, Reply};
-use crate::say;
+use crate::quote::quote;
+use crate::say::{self, say};
 
 /// The largest request unless told otherwise, in bytes (clientv3's limit).
 const REQUEST_BYTES_MAX: usize = 2 << 20;
@@ -26,9 +27,36 @@ pub struct Context {
     pub globals: Globals,
     /// The rest.
     pub arguments: Arguments,
+    /// Loaded for the first client that needs it.
+    tls: OnceLock<Tls>,
+}
+
+/// Everything that a client is made from.
+pub struct Dialer {
+    /// Endpoints, timeouts and user.
+    pub config: Config,
+    tls: Option<Tls>,
+}
+
+impl Dialer {
+    /// Makes the client.
+    ///
+    /// # Errors
+    /// What the user's login returns.
+    pub async fn client(self) -> Result<Client, client::Error> {
+        match self.tls {
+            Some(tls) => Client::with_tls(self.config, tls).await,
+            None => Client::new(self.config).await,
+        }
+    }
 }
 
 impl Context {
+    /// The context of a parsed command line.
+    pub const fn new(globals: Globals, arguments: Arguments) -> Self {
+        Self { globals, arguments, tls: OnceLock::new() }
+    }
+
     /// A client of the members given.
     ///
     /// # Errors
@@ -42,23 +70,16 @@ impl Context {
     /// # Errors
     /// What the user's login answers.
     pub async fn client_of(&self, endpoints: Vec<String>) -> Result<Arc<Client>, Failure> {
-        let config = self.config(endpoints)?;
-        let client = Client::new(config).await;
+        let client = self.dialer(endpoints)?.client().await;
         client.map(Arc::new).map_err(|error| Failure::new(BAD_CONNECTION, error))
     }
 
     /// How to make a client; asks for the password where it is missing.
     ///
     /// # Errors
-    /// An endpoint that needs TLS.
-    pub fn config(&self, endpoints: Vec<String>) -> Result<Config, Failure> {
-        if let Some(secure) = endpoints
-            .iter()
-            .find(|endpoint| endpoint.starts_with("https://") || endpoint.starts_with("unixs:"))
-        {
-            let message = format!("{secure} is not supported yet: there is no TLS");
-            return Err(Failure::new(BAD_ARGUMENTS, message));
-        }
+    /// A certificate, key or CA file that cannot be used.
+    pub fn dialer(&self, endpoints: Vec<String>) -> Result<Dialer, Failure> {
+        let tls = self.tls(&endpoints)?;
         let globals = &self.globals;
         let options = Options {
             dial_timeout: globals.dial_timeout,
@@ -71,7 +92,31 @@ impl Context {
             // Without a password nobody logs in, as in Go's client.
             _ => Some(self.user()?).filter(|user| !user.password.is_empty()),
         };
-        Ok(Config { endpoints, options, user })
+        Ok(Dialer { config: Config { endpoints, options, user }, tls })
+    }
+
+    /// The TLS settings, if a flag or the first endpoint asks for TLS.
+    fn tls(&self, endpoints: &[String]) -> Result<Option<Tls>, Failure> {
+        let is_required =
+            endpoints.first().is_some_and(|first| Security::of(first) == Security::Required);
+        let options = self.globals.tls.clone().or_else(|| is_required.then(TlsOptions::default));
+        let Some(options) = options else { return Ok(None) };
+        if let Some(tls) = self.tls.get() {
+            return Ok(Some(tls.clone()));
+        }
+        let tls = Tls::load(options).map_err(Failure::arguments)?;
+        Ok(Some(self.tls.get_or_init(|| tls).clone()))
+    }
+
+    /// Prints why TLS dials failed. The command's own error is only "context deadline exceeded",
+    /// because the client redials until then, as Go's does.
+    pub fn report_dial_failures(&self) {
+        for (endpoint, cause) in self.tls.get().map(Tls::failures).unwrap_or_default() {
+            let (endpoint, cause) = (quote(endpoint.as_bytes()), quote(cause.as_bytes()));
+            say!(
+                r#"{{"level":"warn","msg":"failed to connect","endpoint":{endpoint},"error":{cause}}}"#
+            );
+        }
     }
 
     fn user(&self) -> Result<User, Failure> {

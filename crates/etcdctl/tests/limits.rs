@@ -1,4 +1,4 @@
-//! What Go's 3.5 has no flag for: limits on messages, TLS that is not there, and snapshots.
+//! What Go's 3.5 has no flag for: limits on messages, and snapshots.
 
 #![allow(clippy::unwrap_used)]
 
@@ -29,7 +29,7 @@ fn start(folder: &Folder) -> (Server, [Port; 2]) {
 }
 
 #[test]
-fn limits_hold_and_missing_tls_is_said() {
+fn message_size_limits_hold() {
     let folder = Folder::new("ctl-limits").unwrap();
     let (server, _ports) = start(&folder);
     let large = etcdctl(&server, &["put", "large"], &vec![b'x'; 3_000_000]);
@@ -41,11 +41,6 @@ fn limits_hold_and_missing_tls_is_said() {
     assert_eq!((allowed.code, allowed.out().as_str()), (0, "OK\n"));
     assert_eq!(etcdctl(&server, &["get", "large"], b"").stdout.len(), "large\n".len() + 1_000_001);
     assert_eq!(etcdctl(&server, &["--max-recv-bytes=1000", "get", "large"], b"").code, 1);
-    for flags in [["--cert=x"], ["--key=x"], ["--cacert=x"], ["--insecure-transport=false"]] {
-        let refused = etcdctl(&server, &[&flags[..], &["get", "a"]].concat(), b"");
-        assert_eq!(refused.code, 128);
-        assert!(refused.err().contains("not supported yet: there is no TLS"), "{}", refused.err());
-    }
 }
 
 #[test]

@@ -3,9 +3,11 @@
 
 use crate::say::say;
 use bytes::Bytes;
+use client::TlsOptions;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use super::parse::check;
@@ -76,6 +78,8 @@ pub struct Globals {
     pub password: String,
     /// A token made elsewhere; empty for none.
     pub token: String,
+    /// Set if a flag asks for TLS, which endpoints without a scheme then use too.
+    pub tls: Option<TlsOptions>,
 }
 
 impl Globals {
@@ -141,7 +145,9 @@ impl Globals {
         if arguments.is_set("debug") {
             show(arguments, inherited);
         }
-        refuse_tls(arguments)?;
+        if !arguments.text("discovery-srv").is_empty() {
+            return Err(Failure::new(BAD_ARGUMENTS, "--discovery-srv is not supported yet"));
+        }
         let size = |name| usize::try_from(arguments.int(name)).unwrap_or(0);
         let endpoints = arguments.texts("endpoints");
         Ok(Self {
@@ -158,6 +164,7 @@ impl Globals {
             user: arguments.text("user"),
             password: arguments.text("password"),
             token: arguments.text("auth-jwt-token"),
+            tls: tls_options(arguments)?,
         })
     }
 }
@@ -224,25 +231,23 @@ fn show(arguments: &Arguments, flags: &[Flag]) {
     }
 }
 
-/// TLS and discovery are accepted and not there: saying so is better than talking in the open.
-fn refuse_tls(arguments: &Arguments) -> Result<(), Failure> {
-    for name in ["cert", "key", "cacert"] {
-        if arguments.changed(name) {
-            let value = arguments.text(name);
-            let message = if value.is_empty() {
-                format!("empty string is passed to --{name} option")
-            } else {
-                format!("--{name} is not supported yet: there is no TLS")
-            };
-            return Err(Failure::new(BAD_ARGUMENTS, message));
-        }
+/// Any of the TLS flags turns TLS on, as in etcdctl 3.7.
+fn tls_options(arguments: &Arguments) -> Result<Option<TlsOptions>, Failure> {
+    let file = |name| match arguments.text(name) {
+        path if !path.is_empty() => Ok(Some(PathBuf::from(path))),
+        _ if !arguments.changed(name) => Ok(None),
+        _ => Err(Failure::arguments(format!("empty string is passed to --{name} option"))),
+    };
+    let options = TlsOptions {
+        cert_file: file("cert")?,
+        key_file: file("key")?,
+        trusted_ca_file: file("cacert")?,
+        insecure_skip_verify: arguments.is_set("insecure-skip-tls-verify"),
+        ..TlsOptions::default()
+    };
+    if options.cert_file.is_some() != options.key_file.is_some() {
+        return Err(Failure::arguments("--cert and --key must be given together"));
     }
-    if !arguments.is_set("insecure-transport") {
-        let message = "--insecure-transport=false is not supported yet: there is no TLS";
-        return Err(Failure::new(BAD_ARGUMENTS, message));
-    }
-    if !arguments.text("discovery-srv").is_empty() {
-        return Err(Failure::new(BAD_ARGUMENTS, "--discovery-srv is not supported yet"));
-    }
-    Ok(())
+    let is_on = options != TlsOptions::default() || !arguments.is_set("insecure-transport");
+    Ok(is_on.then_some(options))
 }

@@ -3,7 +3,7 @@
 use crate::say::say;
 use client::grpc::etcdserverpb::cluster_client::ClusterClient;
 use client::grpc::etcdserverpb::maintenance_client::MaintenanceClient;
-use client::{Client, Config, Safety};
+use client::{Client, Safety};
 use proto::error::Error as Known;
 use proto::etcdserverpb::{
     AlarmType, HashKvRequest, MemberListRequest, RangeRequest, StatusRequest,
@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 
 use super::alarm;
 use crate::cli::{Flag, Spec, bool_flag, int_flag};
-use crate::context::Context;
+use crate::context::{Context, Dialer};
 use crate::failure::{ERROR, Failure};
 use crate::print::{Hashes, Health, HealthList, Statuses};
 
@@ -95,8 +95,8 @@ pub fn took(time: Duration) -> GoDuration {
 async fn health(context: &Context) -> Result<(), Failure> {
     let mut asked = JoinSet::new();
     for endpoint in endpoints(context).await? {
-        let config = context.config(vec![endpoint])?;
-        asked.spawn(health_of(config, context.globals.command_timeout));
+        let dialer = context.dialer(vec![endpoint])?;
+        asked.spawn(health_of(dialer, context.globals.command_timeout));
     }
     let mut list = Vec::new();
     while let Some(answer) = asked.join_next().await {
@@ -108,10 +108,10 @@ async fn health(context: &Context) -> Result<(), Failure> {
 }
 
 /// Asks one endpoint: it is healthy if it answers a read that needs the cluster, and has no alarm.
-async fn health_of(config: Config, limit: Duration) -> Health {
-    let endpoint = config.endpoints.join(",");
+async fn health_of(dialer: Dialer, limit: Duration) -> Health {
+    let endpoint = dialer.config.endpoints.join(",");
     let unhealthy = Health { endpoint, ..Health::default() };
-    let client = match Client::new(config).await {
+    let client = match dialer.client().await {
         Ok(client) => Arc::new(client),
         Err(error) => return Health { error: error.to_string(), ..unhealthy },
     };

@@ -1,0 +1,102 @@
+//! What an endpoint's text says: where to dial, and whether with TLS. The rules are clientv3's.
+
+use tonic::transport::Uri;
+
+/// What an endpoint's scheme says about TLS.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Security {
+    /// `https` and `unixs`.
+    Required,
+    /// `http`.
+    Off,
+    /// `unix`, or no scheme: TLS if the client has TLS settings.
+    Optional,
+}
+
+impl Security {
+    /// The rule for one endpoint.
+    #[must_use]
+    pub fn of(endpoint: &str) -> Self {
+        let (scheme, rest) = endpoint.split_once(':').unwrap_or_default();
+        match (scheme, rest.starts_with("//")) {
+            ("unixs", _) => Self::Required,
+            (_, true) if scheme.eq_ignore_ascii_case("https") => Self::Required,
+            (_, true) if scheme.eq_ignore_ascii_case("http") => Self::Off,
+            _ => Self::Optional,
+        }
+    }
+
+    /// The rule for `endpoint` in a list that starts with `first`. clientv3 applies the first
+    /// endpoint's scheme to all; here an endpoint's own scheme wins, so that an `https://` endpoint
+    /// is never dialed in plain text.
+    pub(crate) fn in_list(endpoint: &str, first: &str) -> Self {
+        match Self::of(endpoint) {
+            Self::Optional => Self::of(first),
+            own => own,
+        }
+    }
+}
+
+/// Where to dial.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Target {
+    Unix(String),
+    Tcp(Uri),
+}
+
+impl Target {
+    /// Parses an endpoint; the error is the reason why it is no address.
+    pub(crate) fn parse(endpoint: &str) -> Result<Self, String> {
+        if let Some(("unix" | "unixs", path)) = endpoint.split_once(':') {
+            return Ok(Self::Unix(path.strip_prefix("//").unwrap_or(path).to_owned()));
+        }
+        let (scheme, address) = endpoint.split_once("://").unwrap_or(("http", endpoint));
+        // Without a host it is this machine.
+        let host = if address.starts_with(':') { "localhost" } else { "" };
+        let uri = format!("{scheme}://{host}{address}").parse();
+        uri.map(Self::Tcp).map_err(|_| "invalid URI".to_owned())
+    }
+
+    /// The host that the server's certificate must be valid for. For a socket it is the file name
+    /// without a `:port` suffix.
+    pub(crate) fn host(&self) -> &str {
+        match self {
+            Self::Unix(path) => {
+                let name = path.rsplit_once('/').map_or(path.as_str(), |(_, name)| name);
+                name.rsplit_once(':').map_or(name, |(host, _)| host)
+            }
+            Self::Tcp(uri) => uri.host().unwrap_or_default().trim_matches(['[', ']']),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn scheme_decides_on_tls_and_host_is_the_server_name() {
+        use Security::{Off, Optional, Required};
+        for (endpoint, security, host) in [
+            ("https://m1:2379", Required, "m1"),
+            ("HTTPS://[::1]:2379", Required, "::1"),
+            ("http://m1:2379", Off, "m1"),
+            ("https:2379", Optional, "https"),
+            (":2379", Optional, "localhost"),
+            ("unixs:///run/etcd/m1", Required, "m1"),
+            ("unixs://localhost:2379", Required, "localhost"),
+            ("unixs:m1", Required, "m1"),
+            ("unix://m1", Optional, "m1"),
+        ] {
+            assert_eq!(Security::of(endpoint), security, "{endpoint}");
+            assert_eq!(Target::parse(endpoint).unwrap().host(), host, "{endpoint}");
+        }
+    }
+
+    #[test]
+    fn first_endpoint_decides_for_those_without_a_scheme() {
+        assert_eq!(Security::in_list("b:1", "https://a:1"), Security::Required);
+        assert_eq!(Security::in_list("b:1", "http://a:1"), Security::Off);
+        assert_eq!(Security::in_list("https://b:1", "http://a:1"), Security::Required);
+    }
+}
