@@ -1,9 +1,11 @@
 //! All targets.
 
 mod applying;
+mod certificates;
 mod consensus;
 mod decode;
 mod files;
+mod gateway;
 mod intervals;
 mod leases;
 mod peer_streams;
@@ -11,6 +13,7 @@ mod serving;
 mod side_files;
 mod store;
 mod text;
+mod tokens;
 mod users;
 mod watching;
 
@@ -26,6 +29,8 @@ pub fn all() -> impl Iterator<Item = &'static Target> {
         side_files::TARGETS,
         peer_streams::TARGETS,
         text::TARGETS,
+        tokens::TARGETS,
+        certificates::TARGETS,
         store::TARGETS,
         consensus::TARGETS,
         leases::TARGETS,
@@ -34,6 +39,7 @@ pub fn all() -> impl Iterator<Item = &'static Target> {
         users::TARGETS,
         applying::TARGETS,
         serving::TARGETS,
+        gateway::TARGETS,
     ]
     .into_iter()
     .flatten()
