@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use aws_lc_rs::encoding::AsDer;
-use aws_lc_rs::signature::{self, EcdsaKeyPair};
+use aws_lc_rs::signature::{self, EcdsaKeyPair, Ed25519KeyPair};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DistinguishedName,
     DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose,
@@ -286,7 +286,11 @@ fn key_pem(kind: KeyType, key: &KeyPair) -> Result<String> {
             encode_pem("EC PRIVATE KEY", pair.private_key().as_der()?.as_ref())
         }
         KeyType::Rsa2048 => encode_pem("RSA PRIVATE KEY", &pkcs8[RSA_WRAPPER_BYTES..]),
-        KeyType::P384 | KeyType::P521 | KeyType::Ed25519 => key.serialize_pem(),
+        // rcgen writes version 2 of PKCS #8, which OpenSSL 3.0 cannot read.
+        KeyType::Ed25519 => {
+            encode_pem("PRIVATE KEY", Ed25519KeyPair::from_pkcs8(pkcs8)?.to_pkcs8v1()?.as_ref())
+        }
+        KeyType::P384 | KeyType::P521 => key.serialize_pem(),
     })
 }
 

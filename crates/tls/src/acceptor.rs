@@ -46,7 +46,7 @@ struct Attempt<S> {
     remote: Option<SocketAddr>,
     server_name: String,
     verifier: Option<Arc<Verifier>>,
-    /// The connection of a handshake that failed with an alert.
+    /// The connection of a refused client, to be drained.
     refused: Option<S>,
 }
 
@@ -121,22 +121,35 @@ impl Acceptor {
             attempt.verifier = Some(Verifier::for_listener(&self.context));
         }
         let config = Arc::new(self.config(attempt.verifier.clone()));
-        let stream =
+        let mut stream =
             hello.into_stream(config).into_fallible().await.map_err(|(error, stream)| {
                 attempt.refused = Some(stream);
                 let refusal = attempt.verifier.as_ref().and_then(|verifier| verifier.refusal());
                 refusal.map_or_else(|| error.into(), Failure::Refused)
             })?;
-        let presented = attempt.presented();
-        let Some(leaf) = presented.first().cloned() else { return Ok((stream, None)) };
-        self.context.check_revocation(presented).map_err(Failure::Refused)?;
-        if let Some(remote) = attempt.remote
-            && self.kind != ListenerKind::Client
-            && !options.skip_client_san_verification
-        {
-            address::check(&leaf, remote.ip()).await.map_err(Failure::Refused)?;
+        if let Err(reason) = self.check_client(attempt.presented(), attempt.remote).await {
+            // Without close_notify the client would report a truncated stream.
+            let _ = stream.shutdown().await;
+            attempt.refused = Some(stream.into_inner().0);
+            return Err(Failure::Refused(reason));
         }
-        Ok((stream, Some(leaf)))
+        Ok((stream, attempt.presented().first().cloned()))
+    }
+
+    /// The checks after the handshake: revocation, and the client's address.
+    async fn check_client(
+        &self,
+        presented: &[Certificate],
+        remote: Option<SocketAddr>,
+    ) -> Result<(), String> {
+        let Some(leaf) = presented.first() else { return Ok(()) };
+        self.context.check_revocation(presented)?;
+        let checks_address =
+            self.kind != ListenerKind::Client && !self.context.options.skip_client_san_verification;
+        match remote {
+            Some(remote) if checks_address => address::check(leaf, remote.ip()).await,
+            _ => Ok(()),
+        }
     }
 
     fn config(&self, verifier: Option<Arc<Verifier>>) -> ServerConfig {

@@ -110,3 +110,30 @@ fn write(disk: &dyn Disk, dir: &Path, path: &Path, text: &str) -> Result<(), Err
     };
     steps().map_err(Error::io("write", path))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use env::{RealClock, SeededRng};
+    use simenv::SimDisk;
+
+    use super::*;
+    use crate::Context;
+
+    #[test]
+    fn start_after_a_crash_at_any_point_has_a_matching_pair() {
+        let (dir, clock) = (Path::new("/data/fixtures/peer"), RealClock::new());
+        let start = |disk: &SimDisk| self_signed(disk, &clock, dir, &[], 1).unwrap();
+        let (disk, mut rng) = (SimDisk::new(), SeededRng::new(1));
+        start(&disk);
+        // The second start replaces a certificate whose key is gone.
+        disk.remove_file(&dir.join("key.pem")).unwrap();
+        start(&disk);
+        for crash in disk.crashes() {
+            for image in [crash.nothing(), crash.everything(), crash.sampled(&mut rng)] {
+                Context::load(start(&image), Arc::new(image), Arc::new(clock)).unwrap();
+            }
+        }
+    }
+}

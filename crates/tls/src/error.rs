@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use rustls::{AlertDescription, InvalidMessage, PeerIncompatible};
+use rustls::{AlertDescription, InvalidMessage, PeerIncompatible, PeerMisbehaved};
 
 /// Why TLS cannot be set up. Never holds key material.
 #[derive(Debug, thiserror::Error)]
@@ -114,6 +114,9 @@ fn describe_rustls(error: &rustls::Error) -> String {
         E::PeerIncompatible(
             SupportedVersionsExtensionRequired | Tls12NotOffered | Tls12NotOfferedOrEnabled,
         ) => "client offered only unsupported versions",
+        E::PeerMisbehaved(PeerMisbehaved::ServerNameMustContainOneHostName) => {
+            "client sent a server name that is not a valid DNS name"
+        }
         other => return format!("tls: {other}"),
     };
     format!("tls: {text}")
@@ -142,4 +145,20 @@ fn describe_alert(alert: AlertDescription) -> String {
         }
     };
     text.to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn alert_is_found_in_wrapped_and_in_flattened_errors() {
+        let alert = rustls::Error::AlertReceived(AlertDescription::BadCertificate);
+        let flattened = io::Error::other(alert.to_string());
+        let wrapped = io::Error::other(io::Error::new(io::ErrorKind::InvalidData, alert));
+        for error in [wrapped, flattened] {
+            assert_eq!(describe(&error).unwrap(), "remote error: tls: bad certificate");
+        }
+        assert_eq!(describe(&io::Error::from(io::ErrorKind::ConnectionReset)), None);
+    }
 }
