@@ -55,10 +55,13 @@ pub(super) fn bytes(token: &str) -> Option<Vec<u8>> {
     const URL_SAFE_ENGINE: GeneralPurpose = GeneralPurpose::new(&URL_SAFE, LENIENT);
 
     let mut text = string(token)?;
+    // Go decides by the length with line breaks whether it expects padding.
+    let is_padded = text.len().is_multiple_of(4);
     if text.contains('\n') || text.contains('\r') {
         text = Cow::Owned(text.replace(['\n', '\r'], ""));
     }
-    if text.ends_with('=') && !text.len().is_multiple_of(4) {
+    let is_complete = if is_padded { text.len().is_multiple_of(4) } else { !text.ends_with('=') };
+    if !is_complete {
         return None;
     }
     let is_url_safe = text.contains('-') || text.contains('_');
