@@ -21,6 +21,7 @@ const LANES: usize = 2;
 /// Begun first, in this order, because they take longest.
 const FIRST: &[&str] = &[
     "harness third_party",
+    "harness gateway",
     "harness etcdctl_differential",
     "harness bad_flags",
     "harness disk_faults",
