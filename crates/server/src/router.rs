@@ -121,13 +121,26 @@ pub struct Router {
     remote: Remote,
 }
 
+/// What a request for the gateway needs besides its head.
+struct GatewayCall {
+    gateway: Gateway<api::Server>,
+    path: String,
+    body: Incoming,
+}
+
 impl Router {
+    /// `None` if the request is not for the gateway. Its body is then dropped at once: if an unread
+    /// body lives until the response is polled and garbage follows it, hyper loses the response.
+    fn gateway_call(&self, head: &Parts, body: Incoming) -> Option<GatewayCall> {
+        let path = gateway_path(head)?;
+        Some(GatewayCall { gateway: self.handlers.gateway.clone()?, path, body })
+    }
+
     /// Handles a request that is not gRPC.
-    async fn serve_http(self, request: Request<Incoming>) -> Response<ResponseBody> {
+    async fn serve_http(self, head: Parts, call: Option<GatewayCall>) -> Response<ResponseBody> {
         match self.traffic {
-            Traffic::GrpcAndHttp | Traffic::Http => self.serve_client(request).await,
+            Traffic::GrpcAndHttp | Traffic::Http => self.serve_client(head, call).await,
             Traffic::Metrics => {
-                let (head, _) = request.into_parts();
                 self.handlers.metrics_endpoints.call(&head).await.map(ResponseBody::http)
             }
             Traffic::Grpc => empty_response(StatusCode::UNSUPPORTED_MEDIA_TYPE),
@@ -135,27 +148,20 @@ impl Router {
     }
 
     /// Applies the access controller, then passes the request to the gateway or to the endpoints.
-    async fn serve_client(&self, request: Request<Incoming>) -> Response<ResponseBody> {
-        let (head, body) = request.into_parts();
-        let gateway = self.handlers.gateway.as_ref().zip(gateway_path(&head));
-        if let Some(refusal) = self.refusal(&head, gateway.as_ref().map(|(_, path)| &**path)) {
+    async fn serve_client(&self, head: Parts, call: Option<GatewayCall>) -> Response<ResponseBody> {
+        if let Some(refusal) = self.refusal(&head, call.as_ref().map(|call| &*call.path)) {
             return refusal.map(ResponseBody::http);
         }
         let origin = self.handlers.access.allowed_origin(&head);
-        let mut response = match gateway {
+        let mut response = match call {
             _ if head.method == Method::OPTIONS => empty_response(StatusCode::OK),
-            Some((_, path)) if path == "/v3" => {
+            Some(call) if call.path == "/v3" => {
                 httpd::head::moved(&head, "/v3/").map(ResponseBody::http)
             }
-            Some((gateway, path)) => {
-                let request = Request::from_parts(head, body);
-                gateway.clone().call(&path, request).await.map(ResponseBody::http)
+            Some(GatewayCall { gateway, path, body }) => {
+                gateway.call(&path, Request::from_parts(head, body)).await.map(ResponseBody::http)
             }
-            None => {
-                // While an unread body is held, hyper may interleave two responses.
-                drop(body);
-                self.handlers.client_endpoints.call(&head).await.map(ResponseBody::http)
-            }
+            None => self.handlers.client_endpoints.call(&head).await.map(ResponseBody::http),
         };
         if let Some(origin) = origin {
             access::add_cors_headers(response.headers_mut(), origin);
@@ -210,7 +216,9 @@ impl hyper::service::Service<Request<Incoming>> for Router {
         {
             return ResponseFuture::Grpc(self.handlers.grpc.call(request, Some(&self.remote)));
         }
-        ResponseFuture::Http(Box::pin(self.clone().serve_http(request)))
+        let (head, body) = request.into_parts();
+        let call = self.gateway_call(&head, body);
+        ResponseFuture::Http(Box::pin(self.clone().serve_http(head, call)))
     }
 }
 
