@@ -2,19 +2,21 @@
 //!
 //! Invariants: a call that may have changed something is never sent twice; a call is sent again
 //! only if it reads, or if the server refused it before it looked at it (a token that is not valid
-//! any more), or if there was no connection to send it over.
+//! any more, an outdated auth revision), or if there was no connection to send it over.
 
 use std::future::Future;
 use std::time::Duration;
 
 use proto::error::Error as Known;
 use proto::etcdserverpb::AuthenticateRequest;
+use proto::grpc::health::v1::HealthCheckRequest;
 use tokio::sync::Mutex;
 use tonic::{Response, Status};
 
 use crate::connect::{Channel, Credentials, Options, connect_as, system_tls};
 use crate::error::Error;
 use crate::grpc::etcdserverpb::auth_client::AuthClient;
+use crate::grpc::health::health_client::HealthClient;
 use crate::secure::Tls;
 use crate::target::Security;
 
@@ -133,6 +135,28 @@ impl Client {
         Ok(self.connected().await?.0)
     }
 
+    /// Returns once a member responds to a health check, which an open but silent port does not.
+    /// Tries all of them, again and again: the caller sets the limit.
+    ///
+    /// # Errors
+    /// [`Error::Endpoint`] if none of them is an address.
+    pub async fn wait_connected(&self) -> Result<(), Error> {
+        let mut tries = 0;
+        loop {
+            let (channel, generation) = self.connected().await?;
+            let mut health = HealthClient::new(channel);
+            let check = health.check(HealthCheckRequest::default());
+            match tokio::time::timeout(self.config.options.dial_timeout, check).await {
+                Ok(Ok(_)) => return Ok(()),
+                // A refusal is a response too.
+                Ok(Err(status)) if !Error::from(status.clone()).is_unavailable() => return Ok(()),
+                Ok(Err(_)) | Err(_) => self.leave(generation).await,
+            }
+            tries += 1;
+            self.pause(tries).await;
+        }
+    }
+
     /// Calls a member.
     ///
     /// # Errors
@@ -155,6 +179,9 @@ impl Client {
                 continue;
             }
             tries += 1;
+            if tries < READ_TRIES_MAX && self.raced_with_auth_change(&error) {
+                continue;
+            }
             if !error.is_unavailable() {
                 return Err(error);
             }
@@ -197,6 +224,13 @@ impl Client {
     pub(crate) fn is_about_the_token(&self, error: &Error) -> bool {
         let renewable = [Known::InvalidAuthToken, Known::AuthOldRevision, Known::UserEmpty];
         self.config.user.is_some() && error.known().is_some_and(|known| renewable.contains(&known))
+    }
+
+    /// A user from a client certificate has no token to renew. Its call is refused, and changes
+    /// nothing, if a user or role changes while the call is in flight.
+    fn raced_with_auth_change(&self, error: &Error) -> bool {
+        let has_token = self.config.user.is_some() || self.config.options.token.is_some();
+        !has_token && error.known() == Some(Known::AuthOldRevision)
     }
 
     /// The connection in use, with its generation.

@@ -5,6 +5,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod certificate_user;
 mod etcdctl;
 mod fixture;
 mod grpc;
