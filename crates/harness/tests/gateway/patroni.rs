@@ -2,7 +2,7 @@
 //! fails over when the primary's node is killed.
 //!
 //! PostgreSQL refuses to run as root, so the nodes run as `nobody`. That user may be unable to
-//! reach the workspace, so everything the nodes need is copied to the system's temporary directory.
+//! reach the workspace, so everything the nodes need is placed in the system's temporary directory.
 
 use std::fs::File;
 use std::os::unix::process::CommandExt;
@@ -81,7 +81,7 @@ impl Sandbox {
         std::os::unix::fs::chown(&path, Some(NOBODY), Some(NOBODY)).expect("the test runs as root");
         copy(&packages.unwrap(), &path.join("python"));
         let postgres_bin = debian_postgres().unwrap_or_else(|| {
-            copy(&install::conda_package("postgresql=15").unwrap(), &path.join("postgres"));
+            install::conda_package("postgresql=15", &path.join("postgres")).unwrap();
             path.join("postgres/bin")
         });
         Self { path, postgres_bin }
