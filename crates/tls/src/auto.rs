@@ -70,17 +70,14 @@ pub fn self_signed(
     })
 }
 
-/// A P-521 certificate and its SEC1 key, both as PEM.
+/// A P-521 certificate and its SEC1 key, both as PEM. rcgen derives the serial from the new key.
 fn generate(
     hosts: &[String],
     not_before: i64,
     not_after: i64,
 ) -> Result<(String, String), Box<dyn std::error::Error>> {
     let key = EcdsaKeyPair::generate(&ECDSA_P521_SHA512_ASN1_SIGNING)?;
-    let mut serial = [0; 16];
-    aws_lc_rs::rand::fill(&mut serial)?;
     let mut params = CertificateParams::new(hosts)?;
-    params.serial_number = Some(serial.to_vec().into());
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::OrganizationName, "etcd");
     params.not_before = OffsetDateTime::from_unix_timestamp(not_before)?;
