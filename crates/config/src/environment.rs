@@ -4,6 +4,7 @@ use crate::Error;
 use crate::flag::FlagSet;
 use crate::notice::Notice;
 use crate::quote::quote;
+use crate::refusal::explain;
 use std::collections::BTreeSet;
 
 const PREFIX: &str = "ETCD_";
@@ -41,7 +42,7 @@ pub fn apply(
             }
             Err(error) => {
                 let text = format!("invalid value {} for {name}: {error}", quote(value));
-                fault = Some(Error::Invalid(text));
+                fault = Some(Error::Invalid(explain(text, value, &flag.kind.expected())));
             }
         }
         used.insert(name);

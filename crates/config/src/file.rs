@@ -1,14 +1,18 @@
 //! The configuration file: YAML whose keys are the names of flags, some of them in sections.
 //!
-//! Read as etcd does (server/embed/config.go): as JSON into typed fields. A key that is no setting
-//! is left out of account, one without a value leaves the default; a value has its setting's type,
-//! so that a text of digits stands in quotes; durations are nanoseconds.
+//! A key takes whatever its flag takes, and a list in place of comma-separated text. As in Go, a
+//! number is nanoseconds where a duration is expected, a key without a value leaves the default,
+//! and an unknown key is ignored, here with a warning.
+
+use serde_saphyr::Spanned;
 
 use crate::Error;
 use crate::flag::{FlagSet, Kind};
+use crate::notice::Notice;
 use crate::quote::quote;
+use crate::refusal::explain;
 use crate::table::{Flag, Status};
-use serde_json::Value;
+use crate::yaml::{self, Node, Value};
 
 /// Where etcd keeps a setting that has no key of its flag's name, and that flag.
 #[rustfmt::skip]
@@ -64,15 +68,11 @@ const NO_KEYS: [&str; 9] = [
     "version",
 ];
 
-/// Lists that a file holds as lists; others are comma-separated texts.
-const LISTS: [&str; 6] = [
-    "cipher-suites",
-    "client-cert-allowed-hostname",
-    "discovery-endpoints",
-    "log-outputs",
-    "peer-cert-allowed-cn",
-    "peer-cert-allowed-hostname",
-];
+/// Text flags whose value is comma-separated.
+const TEXT_LISTS: [&str; 2] = ["auth-token", "initial-cluster"];
+
+/// An unknown key that is this many edits from a known one is taken for a typo.
+const TYPO_DISTANCE_MAX: usize = 3;
 
 /// Why a file is refused.
 #[derive(PartialEq, Eq, Debug)]
@@ -86,6 +86,8 @@ pub enum Fault {
 /// A setting of the file, in the form that its flag takes.
 struct Setting {
     flag: &'static Flag,
+    path: String,
+    line: u64,
     text: String,
 }
 
@@ -93,16 +95,24 @@ struct Setting {
 ///
 /// # Errors
 /// The first fault.
-pub fn apply(flags: &mut FlagSet, content: &[u8]) -> Result<(), Fault> {
-    let document = parse(content)?;
-    let mut settings = Vec::new();
-    collect(flags, "", &document, &mut settings).map_err(|fault| {
-        invalid(format!("error unmarshaling JSON: while decoding JSON: json: cannot {fault}"))
-    })?;
-    if document.get("peer-transport-security").is_some_and(Value::is_null) {
-        return Err(invalid("invalid peer-transport-security".to_owned()));
+pub fn apply(flags: &mut FlagSet, content: &[u8], notices: &mut Vec<Notice>) -> Result<(), Fault> {
+    let syntax = |error: &dyn std::fmt::Display| {
+        invalid(format!("error converting YAML to JSON: yaml: {error}"))
+    };
+    let source = std::str::from_utf8(content).map_err(|error| syntax(&error))?;
+    let source = source.strip_prefix('\u{feff}').unwrap_or(source);
+    let mut reader = Reader { flags, source, notices, settings: Vec::new() };
+    match yaml::parse(source).map_err(|error| syntax(&error))? {
+        Value::Null => {}
+        Value::Map(entries) => reader.section("", &entries)?,
+        _ => {
+            let start = source.trim().lines().next().unwrap_or_default();
+            let start: String = start.chars().take(80).collect();
+            return Err(invalid(explain("invalid configuration file", &start, MAP_FORM)));
+        }
     }
-    // Gates are looked at before what else can be wrong with a text.
+    let mut settings = reader.settings;
+    // Go reports a bad feature gate before any other bad value.
     settings.sort_by_key(|setting| setting.flag.kind != Kind::Gates);
     for setting in settings {
         set(flags, &setting)?;
@@ -112,55 +122,117 @@ pub fn apply(flags: &mut FlagSet, content: &[u8]) -> Result<(), Fault> {
     Ok(())
 }
 
+const MAP_FORM: &str = "lines of the form `key: value`";
+
 fn invalid(text: String) -> Fault {
     Fault::Refused(Error::Invalid(text))
 }
 
-fn parse(content: &[u8]) -> Result<Value, Fault> {
-    let fault = |error: &dyn std::fmt::Display| {
-        invalid(format!("error converting YAML to JSON: yaml: {error}"))
-    };
-    let text = std::str::from_utf8(content).map_err(|error| fault(&error))?;
-    let options = serde_saphyr::options! {
-        duplicate_keys: serde_saphyr::options::DuplicateKeyPolicy::LastWins,
-        with_snippet: false,
-    };
-    serde_saphyr::from_str_with_options(text, options).map_err(|error| fault(&error))
+/// Collects the settings of a document.
+struct Reader<'a> {
+    flags: &'a FlagSet,
+    source: &'a str,
+    notices: &'a mut Vec<Notice>,
+    settings: Vec<Setting>,
 }
 
-/// Gathers the settings of a section, whose name ends in a dot, or of the whole document.
-fn collect(
-    flags: &FlagSet,
-    section: &str,
-    value: &Value,
-    into: &mut Vec<Setting>,
-) -> Result<(), String> {
-    let entries = match value {
-        Value::Null => return Ok(()),
-        Value::Object(entries) => entries,
-        other if section.is_empty() => {
-            return Err(format!(
-                "unmarshal {} into Go value of type embed.configYAML",
-                name(other)
-            ));
+impl Reader<'_> {
+    /// Reads the document, or a section whose `prefix` ends in a dot.
+    fn section(&mut self, prefix: &str, entries: &[(Spanned<String>, Node)]) -> Result<(), Fault> {
+        for (key, node) in entries {
+            let path = format!("{prefix}{}", key.value.to_ascii_lowercase());
+            let (line, inner) = (key.referenced.line(), format!("{path}."));
+            let wrong_shape = |expected: &str| {
+                let message = format!("invalid value for {path} on line {line}");
+                invalid(explain(message, &self.show(node), expected))
+            };
+            if PLACES.iter().any(|(place, _)| place.starts_with(&inner)) {
+                match &node.value {
+                    Value::Map(entries) => self.section(&inner, entries)?,
+                    Value::Null if path == "peer-transport-security" => {
+                        let message = format!("invalid {path}");
+                        let expected = format!("the section's keys below line {line}");
+                        return Err(invalid(explain(message, "", &expected)));
+                    }
+                    Value::Null => {}
+                    _ => return Err(wrong_shape(&format!("indented {MAP_FORM}"))),
+                }
+            } else if let Some(flag) = find(self.flags, &path) {
+                if !matches!(node.value, Value::Null) {
+                    let text = self.text(flag, node);
+                    let text = text.ok_or_else(|| wrong_shape(&flag.kind.expected()))?;
+                    self.settings.push(Setting { flag, path, line, text });
+                }
+            } else {
+                let hint = hint(self.flags, &path);
+                self.notices.push(Notice::UnknownKey {
+                    key: format!("{prefix}{}", key.value),
+                    line,
+                    hint,
+                });
+            }
         }
-        other => {
-            let path = section.trim_end_matches('.');
-            return Err(mismatch(path, &name(other), section_type(path)));
-        }
-    };
-    for (key, value) in entries {
-        let path = format!("{section}{}", key.to_ascii_lowercase());
-        let inner = format!("{path}.");
-        if PLACES.iter().any(|(place, _)| place.starts_with(&inner)) {
-            collect(flags, &inner, value, into)?;
-        } else if let Some(flag) = find(flags, &path)
-            && !value.is_null()
-        {
-            into.push(Setting { flag, text: text(flag, &path, value)? });
+        Ok(())
+    }
+
+    /// A value as its flag would be given it; `None` if it has the wrong shape.
+    fn text(&self, flag: &Flag, node: &Node) -> Option<String> {
+        match (&node.value, flag.kind) {
+            (Value::Bool(value), Kind::Bool) => Some(value.to_string()),
+            (Value::Number(Some(number)), Kind::Duration) => Some(format!("{number}ns")),
+            (Value::Number(Some(number)), Kind::Int | Kind::Uint | Kind::Uint32) => {
+                Some(number.to_string())
+            }
+            (Value::List(items), kind) if kind.is_list() || TEXT_LISTS.contains(&flag.name) => {
+                let items = items.iter().map(|item| yaml::spelling(item, self.source));
+                Some(items.collect::<Option<Vec<_>>>()?.join(","))
+            }
+            _ => yaml::spelling(node, self.source),
         }
     }
-    Ok(())
+
+    /// A value in YAML's one-line form, for an error message. Maps may hold passwords.
+    fn show(&self, node: &Node) -> String {
+        match &node.value {
+            Value::List(items) => {
+                let items: Vec<String> = items.iter().map(|item| self.show(item)).collect();
+                format!("[{}]", items.join(", "))
+            }
+            Value::Map(entries) => {
+                let keys: Vec<String> =
+                    entries.iter().map(|(key, _)| format!("{}: ...", key.value)).collect();
+                format!("{{{}}}", keys.join(", "))
+            }
+            _ => yaml::spelling(node, self.source).unwrap_or_default(),
+        }
+    }
+}
+
+/// What was probably meant by an unknown key.
+fn hint(flags: &FlagSet, path: &str) -> Option<String> {
+    let path = path.replace('_', "-");
+    let name = path.rsplit('.').next().unwrap_or_default().trim_start_matches('-');
+    let name = name.strip_prefix("etcd-").unwrap_or(name);
+    let is_peer = path.starts_with("peer-transport-security.");
+    let as_peer_flag = format!("peer-{name}");
+    let flag = flags.flag(&as_peer_flag).filter(|_| is_peer).or_else(|| flags.flag(name));
+    if let Some(flag) = flag.filter(|flag| flag.status != Status::Ignored) {
+        return Some(match key_of(flag) {
+            Some(key) => format!("did you mean {key}?"),
+            None => format!("--{} has no key and cannot be set in a configuration file", flag.name),
+        });
+    }
+    let keys = flags.flags().filter(|flag| flag.status != Status::Ignored).filter_map(key_of);
+    let sections = PLACES.iter().filter_map(|(place, _)| Some(place.rsplit_once('.')?.0));
+    let distances = keys.chain(sections).map(|key| (strsim::damerau_levenshtein(&path, key), key));
+    let (distance, key) = distances.min()?;
+    (distance <= TYPO_DISTANCE_MAX.min(name.len() / 3)).then(|| format!("did you mean {key}?"))
+}
+
+/// The key of a flag, with its sections.
+fn key_of(flag: &Flag) -> Option<&'static str> {
+    let place = PLACES.iter().find(|(_, name)| *name == flag.name).map(|(place, _)| *place);
+    place.or_else(|| (!NO_KEYS.contains(&flag.name)).then_some(flag.name))
 }
 
 /// The flag whose value stands at a place.
@@ -171,110 +243,6 @@ fn find(flags: &FlagSet, path: &str) -> Option<&'static Flag> {
         None => {
             flags.flag(path).filter(|flag| flag.status != Status::Ignored && !elsewhere(flag.name))
         }
-    }
-}
-
-/// A value as its flag would be given it.
-fn text(flag: &Flag, path: &str, value: &Value) -> Result<String, String> {
-    if LISTS.contains(&flag.name) {
-        let Value::Array(items) = value else {
-            return Err(mismatch(path, &name(value), "[]string"));
-        };
-        let items = items.iter().map(|item| match item {
-            Value::String(text) => Ok(text.as_str()),
-            other => Err(mismatch(path, &name(other), "string")),
-        });
-        return Ok(items.collect::<Result<Vec<_>, _>>()?.join(","));
-    }
-    let (kind, wanted) = match flag.kind {
-        Kind::Bool => ("bool", "bool"),
-        Kind::Int if flag.name == "quota-backend-bytes" => ("int", "int64"),
-        Kind::Int => ("int", "int"),
-        Kind::Uint if flag.name.contains("snapshot-c") => ("uint", "uint64"),
-        Kind::Uint => ("uint", "uint"),
-        Kind::Uint32 => ("uint", "uint32"),
-        Kind::Duration => ("int", "time.Duration"),
-        _ => ("text", "string"),
-    };
-    match (kind, value, whole(value)) {
-        ("bool", Value::Bool(value), _) => Ok(value.to_string()),
-        ("int", _, Some(number)) if i64::try_from(number).is_ok() => Ok(in_unit(flag, number)),
-        ("uint", _, Some(number)) if fits(flag.kind, number) => Ok(number.to_string()),
-        ("text", Value::String(text), _) => Ok(text.clone()),
-        ("int" | "uint", Value::Number(number), _) => {
-            Err(mismatch(path, &format!("number {number}"), wanted))
-        }
-        _ => Err(mismatch(path, &name(value), wanted)),
-    }
-}
-
-fn in_unit(flag: &Flag, number: i128) -> String {
-    let unit = if flag.kind == Kind::Duration { "ns" } else { "" };
-    format!("{number}{unit}")
-}
-
-fn fits(kind: Kind, number: i128) -> bool {
-    match kind {
-        Kind::Uint32 => u32::try_from(number).is_ok(),
-        _ => u64::try_from(number).is_ok(),
-    }
-}
-
-/// A number without a fraction, however it is written.
-fn whole(value: &Value) -> Option<i128> {
-    let Value::Number(number) = value else {
-        return None;
-    };
-    let exact = number.as_i64().map(i128::from).or_else(|| number.as_u64().map(i128::from));
-    // Beyond 2^53 such a number is no longer one that somebody meant.
-    let near = |float: &f64| float.fract() == 0.0 && float.abs() < 9_007_199_254_740_992.0;
-    exact.or_else(|| number.as_f64().filter(near).map(|float| float as i128))
-}
-
-/// What Go calls a value.
-fn name(value: &Value) -> String {
-    let name = match value {
-        Value::Null => "null",
-        Value::Bool(_) => "bool",
-        Value::Number(_) => "number",
-        Value::String(_) => "string",
-        Value::Array(_) => "array",
-        Value::Object(_) => "object",
-    };
-    name.to_owned()
-}
-
-fn mismatch(path: &str, value: &str, wanted: &str) -> String {
-    format!("unmarshal {value} into Go struct field {} of type {wanted}", field(path))
-}
-
-/// Where etcd keeps a setting: URLs and what is a text in files only are in another structure.
-fn field(path: &str) -> String {
-    let (section, last) = path.rsplit_once('.').unwrap_or(("", path));
-    let owner = match section {
-        "" => "configYAML",
-        "client-transport-security" | "peer-transport-security" => "securityConfig",
-        "socket-options" => "SocketOpts",
-        "discovery-config" => "DiscoveryConfig",
-        "discovery-config.client" => "ConfigSpec",
-        "discovery-config.client.secure" => "SecureConfig",
-        _ => "AuthConfig",
-    };
-    let texts = ["cors", "feature-gates", "host-whitelist"];
-    let urls = last.ends_with("-urls") && last != "listen-metrics-urls";
-    let security = path.contains("transport-security");
-    let inner = if texts.contains(&last) || urls || security { "configJSON" } else { "Config" };
-    format!("{owner}.{inner}.{path}")
-}
-
-fn section_type(path: &str) -> &'static str {
-    match path {
-        "client-transport-security" | "peer-transport-security" => "embed.securityConfig",
-        "socket-options" => "transport.SocketOpts",
-        "discovery-config" => "v3discovery.DiscoveryConfig",
-        "discovery-config.client" => "clientv3.ConfigSpec",
-        "discovery-config.client.secure" => "clientv3.SecureConfig",
-        _ => "clientv3.AuthConfig",
     }
 }
 
@@ -294,13 +262,24 @@ fn set(flags: &mut FlagSet, setting: &Setting) -> Result<(), Fault> {
         }
         _ => {}
     }
-    flags.set(name, text).map_err(|error| match setting.flag.kind {
-        Kind::Urls => Fault::Abrupt(format!("unexpected error setting up {name}: {error}\n")),
-        Kind::Choice(_) if name == "initial-cluster-state" => {
-            invalid(format!("unexpected clusterState {}", quote(text)))
+    flags.set(name, text).map_err(|error| {
+        let Setting { flag, path, line, .. } = setting;
+        let expected = flag.kind.expected();
+        let located = |message| explain(message, text, &format!("{expected} on line {line}"));
+        match flag.kind {
+            Kind::Urls => Fault::Abrupt(
+                located(format!("unexpected error setting up {name}: {error}")) + "\n",
+            ),
+            Kind::Choice(_) if name == "initial-cluster-state" => {
+                invalid(located(format!("unexpected clusterState {}", quote(text))))
+            }
+            Kind::Gates => invalid(located(error)),
+            _ => invalid(explain(
+                format!("invalid value for {path} on line {line}"),
+                text,
+                &expected,
+            )),
         }
-        Kind::Gates => invalid(error),
-        _ => invalid(format!("invalid value {} for {name}: {error}", quote(text))),
     })
 }
 

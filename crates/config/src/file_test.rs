@@ -115,61 +115,114 @@ fn sections_hold_flags_of_other_names() {
     assert_eq!(config.peer_tls.options.trusted_ca_file, Some("b".into()));
     let discovery = "discovery-config: {token: a, client: {endpoints: [b]}}\n";
     assert_eq!(refused(discovery), "--discovery-endpoints is not supported yet");
-    assert_eq!(refused("peer-transport-security:\n"), "invalid peer-transport-security");
+    assert!(refused("peer-transport-security:\n").starts_with("invalid peer-transport-security;"));
 }
 
 #[test]
-fn faults_of_a_file_are_in_etcds_words() {
-    let fields = [
-        ("max-txn-ops: -5", "number -5", "Config.max-txn-ops of type uint"),
-        ("max-txn-ops: \"5\"", "string", "Config.max-txn-ops of type uint"),
-        ("snapshot-count: 1.5", "number 1.5", "Config.snapshot-count of type uint64"),
-        ("pre-vote: 1", "number", "Config.pre-vote of type bool"),
-        ("log-outputs: stderr", "string", "Config.log-outputs of type []string"),
-        ("cipher-suites: [5, a]", "number", "Config.cipher-suites of type string"),
-        (
-            "auto-compaction-retention: 5",
-            "number",
-            "Config.auto-compaction-retention of type string",
-        ),
-        ("name: on", "bool", "Config.name of type string"),
-        ("name: [a]", "array", "Config.name of type string"),
-        ("quota-backend-bytes: x", "string", "Config.quota-backend-bytes of type int64"),
-        (
-            "max-concurrent-streams: 99999999999",
-            "number 99999999999",
-            "Config.max-concurrent-streams of type uint32",
-        ),
-        (
-            "grpc-keepalive-interval: 5s",
-            "string",
-            "Config.grpc-keepalive-interval of type time.Duration",
-        ),
-        ("listen-peer-urls: [a]", "array", "configJSON.listen-peer-urls of type string"),
+fn a_key_takes_what_its_flag_takes() {
+    let (config, _) = started(
+        "\u{feff}# f\u{fc}r m1\r\n\
+         watch-progress-notify-interval: 1s\r\n\
+         auto-compaction-retention: 1\n\
+         snapshot-count: \"5000\"\n\
+         unsafe-no-fsync: 'true'\n\
+         name: on # the spelling counts\n\
+         initial-cluster-token: &token 1.10\n\
+         data-dir: *token\n\
+         proxy: off\n\
+         log-outputs: stdout\n\
+         listen-peer-urls:\n  - http://127.0.0.1:1\n  - http://127.0.0.1:2\n\
+         initial-cluster: [a=http://a:1, b=http://b:1]\n\
+         peer-transport-security: {allowed-cn: m1}\n",
+    );
+    assert_eq!(config.watch_progress_notify_interval, Duration::from_secs(1));
+    let hour = Duration::from_secs(3600);
+    assert_eq!(config.auto_compaction, Some(crate::AutoCompaction::Periodic(hour)));
+    assert_eq!((config.snapshot_count, config.unsafe_no_fsync), (5000, true));
+    assert_eq!((&*config.name, &*config.initial_cluster_token), ("on", "1.10"));
+    assert_eq!(config.data_dir.to_str(), Some("1.10"));
+    assert_eq!(config.logging.outputs, [LogOutput::Stdout]);
+    assert_eq!(config.listen_peer_urls.len(), 2);
+    assert_eq!(config.initial_cluster, "a=http://a:1,b=http://b:1");
+    assert_eq!(config.peer_tls.options.allowed_common_names, ["m1"]);
+}
+
+#[test]
+fn an_unknown_key_is_ignored_with_its_line_and_the_key_that_was_meant() {
+    let (config, notices) = started(
+        "name: m1\n\
+         data_dir: /data\n\
+         quota-backend-byte: 1\n\
+         client-cert-auth: true\n\
+         peer-transport-security:\n  cert_file: a\n  peer-key-file: b\n\
+         client-transport-securty:\n  cert-file: a\n\
+         ETCD_WAL_DIR: /wal\n\
+         client-crl-file: a\n\
+         comment: none\n",
+    );
+    assert_eq!(config.data_dir.to_str(), Some("m1.etcd"));
+    assert!(!config.client_tls.options.client_cert_auth);
+    let warnings: Vec<String> = notices
+        .iter()
+        .filter_map(|notice| match notice {
+            Notice::UnknownKey { key, line, hint } => {
+                Some(format!("{line} {key}: {}", hint.as_deref().unwrap_or("-")))
+            }
+            _ => None,
+        })
+        .collect();
+    let expected = [
+        "2 data_dir: did you mean data-dir?",
+        "3 quota-backend-byte: did you mean quota-backend-bytes?",
+        "4 client-cert-auth: did you mean client-transport-security.client-cert-auth?",
+        "6 peer-transport-security.cert_file: did you mean peer-transport-security.cert-file?",
+        "7 peer-transport-security.peer-key-file: did you mean peer-transport-security.key-file?",
+        "8 client-transport-securty: did you mean client-transport-security?",
+        "10 ETCD_WAL_DIR: did you mean wal-dir?",
+        "11 client-crl-file: --client-crl-file has no key and cannot be set in a configuration file",
+        "12 comment: -",
     ];
-    let decoding = "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal";
-    for (content, value, field) in fields {
-        let expected = format!("{decoding} {value} into Go struct field configYAML.{field}");
-        assert_eq!(refused(content), expected);
+    assert_eq!(warnings, expected);
+}
+
+#[test]
+fn a_bad_value_is_refused_with_its_line_and_the_expected_form() {
+    let unsigned = "a non-negative 64-bit integer without a unit";
+    let cases = [
+        ("quota-backend-bytes", "8GB", "a 64-bit integer without a unit"),
+        ("max-txn-ops", "-5", unsigned),
+        ("snapshot-count", "1.5", unsigned),
+        ("max-concurrent-streams", "99999999999", "an integer from 0 to 4294967295"),
+        ("pre-vote", "7", "true or false"),
+        ("grpc-keepalive-interval", "5 s", "a duration with a unit, such as 500ms, 10s or 1h30m"),
+        ("name", "[a, b]", "a single value"),
+        ("socket-options", "5", "indented lines of the form `key: value`"),
+    ];
+    for (key, value, form) in cases {
+        let expected =
+            format!("invalid value for {key} on line 2; got \"{value}\", expected {form}");
+        assert_eq!(refused(&format!("# m1\n{key}: {value}\n")), expected);
     }
     assert_eq!(
-        refused("client-transport-security: {client-cert-auth: 7}"),
-        format!(
-            "{decoding} number into Go struct field \
-             securityConfig.configJSON.client-transport-security.client-cert-auth of type bool"
-        )
+        refused("client-transport-security:\n  client-cert-auth: 7"),
+        "invalid value for client-transport-security.client-cert-auth on line 2; got \"7\", \
+         expected true or false"
     );
     assert_eq!(
-        refused("socket-options: 5"),
-        format!(
-            "{decoding} number into Go struct field configYAML.Config.socket-options of type \
-             transport.SocketOpts"
-        )
+        refused("ETCD_NAME=m1"),
+        "invalid configuration file; got \"ETCD_NAME=m1\", expected lines of the form `key: value`"
     );
-    assert_eq!(refused("x"), format!("{decoding} string into Go value of type embed.configYAML"));
-    assert_eq!(refused("initial-cluster-state: foo"), "unexpected clusterState \"foo\"");
-    assert_eq!(refused("feature-gates: X=true"), "unrecognized feature gate: X");
-    assert_eq!(refused("heartbeat-interval: 0"), "--heartbeat-interval must be >0 (set to 0ms)");
+}
+
+#[test]
+fn other_faults_of_a_file_begin_with_gos_message() {
+    assert_eq!(
+        refused("initial-cluster-state: foo"),
+        "unexpected clusterState \"foo\"; got \"foo\", expected one of new, existing on line 1"
+    );
+    assert!(refused("feature-gates: X=true").starts_with("unrecognized feature gate: X; got "));
+    let heartbeat = "--heartbeat-interval must be >0 (set to 0ms); got \"0\"";
+    assert!(refused("heartbeat-interval: 0").starts_with(heartbeat));
     assert!(refused("a: ]\n").starts_with("error converting YAML to JSON: yaml: "));
     assert!(refused("a: b\n c: d\n").contains("mapping values are not allowed in this context"));
     let nowhere = run("", &["--config-file=nowhere"], &[]);
@@ -182,6 +235,7 @@ fn urls_of_a_file_that_are_none_end_the_program_at_once() {
     let outcome = run("listen-peer-urls: foo", &["--config-file=f.yml"], &[]);
     let Outcome::Exit { code: 1, stdout, stderr } = outcome else { panic!("{outcome:?}") };
     let expected = "unexpected error setting up listen-peer-urls: \
-                    URL scheme must be http, https, unix, or unixs: foo\n";
+                    URL scheme must be http, https, unix, or unixs: foo; got \"foo\", expected \
+                    comma-separated URLs, such as http://127.0.0.1:2379 on line 1\n";
     assert_eq!((stdout.as_str(), stderr.as_str()), ("", expected));
 }

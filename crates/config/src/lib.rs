@@ -22,10 +22,12 @@ mod logging;
 mod notice;
 mod parse;
 mod quote;
+mod refusal;
 mod security;
 mod settings;
 mod table;
 mod validate;
+mod yaml;
 
 pub use config::{
     AutoCompaction, ClusterState, Config, DEFAULT_NAME, MaxClusterVersion, Pings,

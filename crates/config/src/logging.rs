@@ -1,6 +1,7 @@
 //! Where and how to log.
 
 use crate::Error;
+use crate::refusal::refuse;
 use crate::settings::Settings;
 use telemetry::{Format, Level};
 
@@ -43,30 +44,39 @@ impl Logging {
     /// # Errors
     /// As etcd (server/embed/config_logging.go).
     pub(crate) fn from_settings(settings: Settings<'_>) -> Result<Self, Error> {
-        let invalid = |text: String| Err(Error::Invalid(text));
         match settings.text("logger").as_str() {
             "zap" => {}
-            "capnslog" => return invalid("--logger=capnslog is removed in v3.5".to_owned()),
+            "capnslog" => return refuse("--logger=capnslog is removed in v3.5", "capnslog", "zap"),
             other => {
-                return invalid(format!("unknown logger option {}", crate::quote::quote(other)));
+                return refuse(
+                    format!("unknown logger option {}", crate::quote::quote(other)),
+                    other,
+                    "zap",
+                );
             }
         }
-        let level = settings.text("log-level").parse::<Level>();
-        let level = level.map_err(|error| Error::Invalid(error.to_string()))?;
+        let name = settings.text("log-level");
+        let levels = "one of debug, info, warn, error, panic, fatal";
+        let level = name.parse::<Level>().or_else(|error| refuse(error, &name, levels))?;
         let format = match settings.text("log-format").as_str() {
             "json" | "" => Format::Json,
             "console" => Format::Console,
             other => {
                 let known = "supported values json, console";
-                return invalid(format!("unknown log format: {other}, {known}"));
+                return refuse(
+                    format!("unknown log format: {other}, {known}"),
+                    other,
+                    "json or console",
+                );
             }
         };
         let names = settings.texts("log-outputs");
         let files = names.iter().filter(|name| !OTHER_OUTPUTS.contains(&name.as_str())).count();
         if settings.bool("enable-log-rotation") && files != 1 {
-            return invalid(
-                "--log-outputs requires a single file path when --log-rotate-config-json is defined"
-                    .to_owned(),
+            return refuse(
+                "--log-outputs requires a single file path when --log-rotate-config-json is defined",
+                &names.join(","),
+                "exactly one file",
             );
         }
         Ok(Self { level, format, outputs: outputs(&names)? })
@@ -76,7 +86,7 @@ impl Logging {
 fn outputs(names: &[String]) -> Result<Vec<LogOutput>, Error> {
     if names.len() > 1 && names.iter().any(|name| name == "default") {
         let text = "multi logoutput for \"default\" is not supported yet";
-        return Err(Error::Invalid(text.to_owned()));
+        return refuse(text, &names.join(","), "default alone, or stderr in its place");
     }
     if names.iter().any(|name| name == "/dev/null") {
         return Ok(vec![LogOutput::Nowhere]);

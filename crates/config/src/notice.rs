@@ -49,6 +49,15 @@ pub enum Notice {
         /// Where it is.
         path: String,
     },
+    /// A key of the configuration file sets nothing.
+    UnknownKey {
+        /// With its sections, separated by dots.
+        key: String,
+        /// Counted from 1.
+        line: u64,
+        /// What was probably meant.
+        hint: Option<String>,
+    },
     /// No data directory was given.
     DefaultDataDir {
         /// The one that is used.
@@ -101,6 +110,10 @@ impl Notice {
                 "loaded server configuration, other configuration command line flags and \
                  environment variables will be ignored if provided"
             ),
+            Self::UnknownKey { key, line, hint } => {
+                let (key, hint) = (key.as_str(), hint.as_deref());
+                tracing::warn!(key, line, hint, "ignored an unknown key in the configuration file");
+            }
             Self::DefaultDataDir { data_dir } => tracing::warn!(
                 "data-dir" = data_dir.as_str(),
                 "'data-dir' was empty; using default"

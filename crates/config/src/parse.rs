@@ -9,6 +9,7 @@ use crate::help::{USAGE, help_text, version_text};
 use crate::logging::Logging;
 use crate::notice::Notice;
 use crate::quote::quote;
+use crate::refusal::refuse;
 use crate::settings::Settings;
 use crate::table::Status;
 use crate::{Error, validate};
@@ -77,7 +78,10 @@ pub fn parse(arguments: &[String], surroundings: &Surroundings<'_>) -> Outcome {
     }
     let mut notices = Vec::new();
     let outcome = match rest.first() {
-        Some(extra) => Err(Error::Invalid(format!("{} is not a valid flag", quote(extra)))),
+        Some(extra) => {
+            let message = format!("{} is not a valid flag", quote(extra));
+            refuse(message, extra, "--name=value; a boolean flag takes its value only after `=`")
+        }
         None => match file_name(settings, surroundings) {
             Some(path) => {
                 flags = FlagSet::new();
@@ -165,7 +169,7 @@ fn configure_from_file(
 ) -> Result<Config, file::Fault> {
     let content = (surroundings.read_file)(path)
         .map_err(|error| file::Fault::Refused(Error::Invalid(error)))?;
-    file::apply(flags, &content)?;
+    file::apply(flags, &content, notices)?;
     let config = configure(flags, surroundings, notices).map_err(file::Fault::Refused)?;
     notices.push(Notice::FileUsed { path: path.to_owned() });
     Ok(config)

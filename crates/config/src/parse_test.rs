@@ -26,8 +26,47 @@ fn config(arguments: &[&str]) -> Config {
 
 fn refused(arguments: &[&str], variables: &[(&str, &str)]) -> String {
     match run(arguments, variables) {
-        Outcome::Refused { reason, .. } => reason.to_string(),
+        Outcome::Refused { reason, .. } => go_message(&reason.to_string()),
         other => panic!("{arguments:?}: {other:?}"),
+    }
+}
+
+/// The part of a refusal that Go has too.
+fn go_message(refusal: &str) -> String {
+    refusal.split("; got \"").next().unwrap().to_owned()
+}
+
+#[test]
+fn a_refusal_quotes_what_was_read_and_names_what_was_expected() {
+    let message = |outcome| match outcome {
+        Outcome::Refused { reason, .. } => reason.to_string(),
+        Outcome::Exit { stderr, .. } => stderr.lines().next().unwrap().to_owned(),
+        started @ Outcome::Start { .. } => panic!("{started:?}"),
+    };
+    let integer = r#"; got "8GB", expected a 64-bit integer without a unit"#;
+    assert!(message(run(&["--quota-backend-bytes=8GB"], &[])).ends_with(integer));
+    assert!(message(run(&[], &[("ETCD_QUOTA_BACKEND_BYTES", "8GB")])).ends_with(integer));
+    for (flag, value) in [
+        ("auth-token", "oauth"),
+        ("auto-compaction-mode", "daily"),
+        ("auto-compaction-retention", "1d"),
+        ("cors", "example.com"),
+        ("election-timeout", "100"),
+        ("election-timeout", "60000"),
+        ("feature-gates", "Unknown=true"),
+        ("grpc-keepalive-interval", "5"),
+        ("heartbeat-interval", "0"),
+        ("initial-cluster-state", "old"),
+        ("listen-peer-urls", "127.0.0.1:2380"),
+        ("log-format", "text"),
+        ("log-level", "verbose"),
+        ("logger", "capnslog"),
+        ("max-learners", "-1"),
+        ("pre-vote", "yes"),
+        ("tls-min-version", "1.2"),
+    ] {
+        let message = message(run(&[&format!("--{flag}={value}")], &[]));
+        assert!(message.contains(&format!("; got \"{value}\", expected ")), "{message}");
     }
 }
 
@@ -36,7 +75,7 @@ fn bad_usage(arguments: &[&str]) -> String {
         Outcome::Exit { code: 2, stdout, stderr } if stdout.is_empty() => {
             let (fault, usage) = stderr.split_once('\n').unwrap();
             assert!(usage.starts_with("Usage:\n"), "{usage}");
-            fault.to_owned()
+            go_message(fault)
         }
         other => panic!("{arguments:?}: {other:?}"),
     }

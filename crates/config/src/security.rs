@@ -4,6 +4,7 @@ use tls::{Options, Version};
 
 use crate::Error;
 use crate::quote::quote;
+use crate::refusal::refuse;
 use crate::settings::Settings;
 
 /// The TLS settings for clients or for peers.
@@ -70,20 +71,29 @@ fn version(name: &str) -> Option<Version> {
 /// # Errors
 /// The first rule that is broken.
 pub fn check(settings: Settings<'_>) -> Result<(), Error> {
-    let invalid = |text: String| Err(Error::Invalid(text));
     let (min, max) = (settings.text("tls-min-version"), settings.text("tls-max-version"));
     for name in [&min, &max] {
         if !name.is_empty() && version(name).is_none() {
             let known = "must be one of: TLS1.2, TLS1.3";
-            return invalid(format!("unexpected TLS version {} ({known})", quote(name)));
+            return refuse(
+                format!("unexpected TLS version {} ({known})", quote(name)),
+                name,
+                "TLS1.2 or TLS1.3",
+            );
         }
     }
     if !max.is_empty() && version(&min) > version(&max) {
-        return invalid(format!("min version ({min}) is greater than max version ({max})"));
+        return refuse(
+            format!("min version ({min}) is greater than max version ({max})"),
+            &max,
+            &format!("at least {min}"),
+        );
     }
     if min == "TLS1.3" && !list(settings, "cipher-suites").is_empty() {
-        return invalid(
-            "cipher suites cannot be configured when only TLS1.3 is enabled".to_owned(),
+        return refuse(
+            "cipher suites cannot be configured when only TLS1.3 is enabled",
+            &list(settings, "cipher-suites").join(","),
+            "no --cipher-suites",
         );
     }
     Ok(())

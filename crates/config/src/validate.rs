@@ -7,11 +7,15 @@ use crate::gates::{FeatureGates, Gate};
 use crate::logging::Logging;
 use crate::notice::Notice;
 use crate::quote::quote;
+use crate::refusal::refuse;
 use crate::settings::Settings;
 use membership::Url;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
+
+const MODES: &str = "periodic or revision";
+const RETENTION: &str = "a non-negative number of hours or revisions, or a duration such as 30m";
 
 const ELECTION_MS_MAX: u64 = 50_000;
 
@@ -28,9 +32,9 @@ pub fn check(
     notices: &mut Vec<Notice>,
 ) -> Result<Logging, Error> {
     if settings.text("discovery-fallback") == "proxy" {
-        return invalid(
-            "v2 proxy is deprecated, and --discovery-fallback can't be configured as \"proxy\"",
-        );
+        let message =
+            "v2 proxy is deprecated, and --discovery-fallback can't be configured as \"proxy\"";
+        return refuse(message, "proxy", "exit");
     }
     let logging = Logging::from_settings(settings)?;
     check_urls(settings, notices)?;
@@ -42,25 +46,29 @@ pub fn check(
     }
     match settings.text("auto-compaction-mode").as_str() {
         "periodic" | "revision" => {}
-        "" => return invalid("undefined auto-compaction-mode"),
-        other => return invalid(format!("unknown auto-compaction-mode {}", quote(other))),
+        "" => return refuse("undefined auto-compaction-mode", "", MODES),
+        other => {
+            return refuse(format!("unknown auto-compaction-mode {}", quote(other)), other, MODES);
+        }
     }
     check_tracing(settings)?;
     check_leases(gates, notices)?;
     if settings.go_duration("compact-hash-check-time").0 <= 0 {
         let time = settings.go_duration("compact-hash-check-time");
-        return invalid(format!("--compact-hash-check-time must be >0 (set to {time})"));
+        return refuse(
+            format!("--compact-hash-check-time must be >0 (set to {time})"),
+            &time.to_string(),
+            "a positive duration",
+        );
     }
     crate::security::check(settings)?;
     check_auth(settings, notices)?;
-    if settings.int("max-learners") < 0 {
-        return invalid("membership: too many learner members in cluster");
+    let learners = settings.int("max-learners");
+    if learners < 0 {
+        let message = "membership: too many learner members in cluster";
+        return refuse(message, &learners.to_string(), "--max-learners to be 0 or more");
     }
     Ok(logging)
-}
-
-fn invalid<T>(text: impl Into<String>) -> Result<T, Error> {
-    Err(Error::Invalid(text.into()))
 }
 
 fn check_urls(settings: Settings<'_>, notices: &mut Vec<Notice>) -> Result<(), Error> {
@@ -90,10 +98,10 @@ fn check_urls(settings: Settings<'_>, notices: &mut Vec<Notice>) -> Result<(), E
     let mut metrics = settings.urls("listen-metrics-urls").into_iter();
     let has_certificate = settings.bool("auto-tls")
         || ["cert-file", "key-file"].iter().any(|name| !settings.text(name).is_empty());
-    if metrics.any(|url| url.is_tls()) && !has_certificate {
-        return invalid(
-            "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url",
-        );
+    if let Some(url) = metrics.find(Url::is_tls).filter(|_| !has_certificate) {
+        let message =
+            "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url";
+        return refuse(message, &url.to_string(), "a plain-text URL, or a certificate");
     }
     Ok(())
 }
@@ -104,10 +112,11 @@ fn check_split(settings: Settings<'_>) -> Result<(), Error> {
     let http = settings.urls("listen-client-http-urls");
     let place = |url: &Url| (url.host().to_owned(), url.socket_path());
     match http.iter().find(|url| clients.iter().any(|client| place(client) == place(url))) {
-        Some(url) => invalid(format!(
-            "cannot bind both --listen-client-urls and --listen-client-http-urls on the same url \
-             {url}"
-        )),
+        Some(url) => {
+            let message = "cannot bind both --listen-client-urls and --listen-client-http-urls on \
+                           the same url";
+            refuse(format!("{message} {url}"), &url.to_string(), "another address or port")
+        }
         None => Ok(()),
     }
 }
@@ -117,7 +126,11 @@ fn check_listeners(urls: &[Url]) -> Result<(), Error> {
     for url in urls.iter().filter(|url| !url.is_unix()) {
         let host = url.hostname();
         if host != "localhost" && host.parse::<IpAddr>().is_err() {
-            return invalid(format!("expected IP in URL for binding ({url})"));
+            return refuse(
+                format!("expected IP in URL for binding ({url})"),
+                host,
+                "an IP address or localhost",
+            );
         }
     }
     Ok(())
@@ -136,40 +149,54 @@ fn join(urls: &[Url]) -> String {
 }
 
 fn check_times(settings: Settings<'_>) -> Result<(), Error> {
+    const POSITIVE: &str = "a positive number of milliseconds";
     let heartbeat = settings.uint("heartbeat-interval");
     let election = settings.uint("election-timeout");
     if heartbeat == 0 {
-        return invalid(format!("--heartbeat-interval must be >0 (set to {heartbeat}ms)"));
+        return refuse(
+            format!("--heartbeat-interval must be >0 (set to {heartbeat}ms)"),
+            "0",
+            POSITIVE,
+        );
     }
     if election == 0 {
-        return invalid(format!("--election-timeout must be >0 (set to {election}ms)"));
+        return refuse(
+            format!("--election-timeout must be >0 (set to {election}ms)"),
+            "0",
+            POSITIVE,
+        );
     }
     if heartbeat.saturating_mul(5) > election {
-        return invalid(format!(
+        let message = format!(
             "--election-timeout[{election}ms] should be at least as 5 times as \
              --heartbeat-interval[{heartbeat}ms]"
-        ));
+        );
+        let expected = format!("at least {}", heartbeat.saturating_mul(5));
+        return refuse(message, &election.to_string(), &expected);
     }
     if election > ELECTION_MS_MAX {
-        return invalid(format!(
+        let message = format!(
             "--election-timeout[{election}ms] is too long, and should be set less than \
              {ELECTION_MS_MAX}ms"
-        ));
+        );
+        return refuse(message, &election.to_string(), &format!("at most {ELECTION_MS_MAX}"));
     }
     Ok(())
 }
 
 fn check_tracing(settings: Settings<'_>) -> Result<(), Error> {
-    let fault = match settings.int("distributed-tracing-sampling-rate") {
+    let rate = settings.int("distributed-tracing-sampling-rate");
+    let fault = match rate {
         _ if !settings.bool("enable-distributed-tracing") => return Ok(()),
         ..0 => "positive",
         0..=SAMPLES_MAX => return Ok(()),
         _ => "less than 1000000",
     };
     // Its misspelling is etcd's.
-    invalid(format!(
+    let message = format!(
         "distributed tracing configurition is not valid: (tracing sampling rate must be {fault})"
-    ))
+    );
+    refuse(message, &rate.to_string(), &format!("0 to {SAMPLES_MAX}"))
 }
 
 fn check_leases(gates: &FeatureGates, notices: &mut Vec<Notice>) -> Result<(), Error> {
@@ -180,9 +207,11 @@ fn check_leases(gates: &FeatureGates, notices: &mut Vec<Notice>) -> Result<(), E
             notices.push(Notice::Warning(text.to_owned()));
             Ok(())
         }
-        (false, true) => invalid(
+        (false, true) => refuse(
             "enabling feature gate LeaseCheckpointPersist requires enabling feature gate \
              LeaseCheckpoint",
+            "LeaseCheckpoint=false",
+            "LeaseCheckpoint=true",
         ),
         _ => Ok(()),
     }
@@ -208,7 +237,11 @@ fn check_token(text: &str) -> Result<(), Error> {
     });
     match kind {
         "simple" | "jwt" | "" if has_form => Ok(()),
-        _ => invalid("auth: invalid auth options"),
+        _ => refuse(
+            "auth: invalid auth options",
+            text,
+            "simple or jwt, then distinct name=value options",
+        ),
     }
 }
 
@@ -229,7 +262,13 @@ pub fn auto_compaction(settings: Settings<'_>) -> Result<Option<AutoCompaction>,
         Some(hours) => hours.saturating_mul(3_600_000_000_000),
         None => match parse_duration(&retention) {
             Ok(duration) => duration.0,
-            Err(error) => return invalid(format!("error parsing CompactionRetention: {error}")),
+            Err(error) => {
+                return refuse(
+                    format!("error parsing CompactionRetention: {error}"),
+                    &retention,
+                    RETENTION,
+                );
+            }
         },
     };
     if amount == 0 {
@@ -239,10 +278,9 @@ pub fn auto_compaction(settings: Settings<'_>) -> Result<Option<AutoCompaction>,
         return Ok(Some(AutoCompaction::Revision(amount)));
     }
     let Ok(nanos) = u64::try_from(amount) else {
-        return invalid(format!(
-            "error parsing CompactionRetention: {} is negative",
-            quote(&retention)
-        ));
+        let message =
+            format!("error parsing CompactionRetention: {} is negative", quote(&retention));
+        return refuse(message, &retention, RETENTION);
     };
     Ok(Some(AutoCompaction::Periodic(Duration::from_nanos(nanos))))
 }

@@ -69,8 +69,13 @@ impl FromStr for InitialCluster {
             let (name, url) = pair.split_once('=').unwrap_or((pair, ""));
             texts.entry(name).or_default().push(url);
         }
-        let urls =
-            texts.into_iter().map(|(name, urls)| Ok((name.to_owned(), Url::parse_all(&urls)?)));
+        let explain = |error| {
+            let expected = "name=URL pairs, such as a=http://10.0.0.1:2380,b=http://10.0.0.2:2380";
+            UrlError(format!("{error}; got {}, expected {expected}", quote(text)))
+        };
+        let urls = texts
+            .into_iter()
+            .map(|(name, urls)| Ok((name.to_owned(), Url::parse_all(&urls).map_err(explain)?)));
         Ok(Self { urls: urls.collect::<Result<_, UrlError>>()? })
     }
 }

@@ -26,7 +26,7 @@ pub struct Url {
 /// Why a text is no URL, in Go's words or etcd's.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct UrlError(String);
+pub struct UrlError(pub(crate) String);
 
 impl fmt::Display for Url {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

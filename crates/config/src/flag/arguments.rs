@@ -2,6 +2,7 @@
 
 use super::value::Value;
 use crate::quote::quote;
+use crate::refusal::explain;
 use crate::table::{FLAGS, Flag};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,7 +55,11 @@ impl FlagSet {
         let name = argument.strip_prefix("--").or_else(|| argument.strip_prefix('-'));
         let name = name.unwrap_or_default();
         if name.is_empty() || name.starts_with(['-', '=']) {
-            return Err(Fault::Usage(format!("bad flag syntax: {argument}")));
+            return Err(Fault::Usage(explain(
+                format!("bad flag syntax: {argument}"),
+                argument,
+                "--name=value",
+            )));
         }
         let (name, given) = match name.split_once('=') {
             Some((name, value)) => (name, Some(value)),
@@ -62,7 +67,8 @@ impl FlagSet {
         };
         let Some((flag, _)) = self.values.get(name) else {
             let help = matches!(name, "help" | "h");
-            let fault = Fault::Usage(format!("flag provided but not defined: -{name}"));
+            let fault = format!("flag provided but not defined: -{name}");
+            let fault = Fault::Usage(explain(fault, name, "a flag that `etcd --help` lists"));
             return Err(if help { Fault::Help } else { fault });
         };
         let kind = flag.kind;
@@ -72,12 +78,14 @@ impl FlagSet {
             (Some(value), _) => (value, rest, "value"),
             (None, Some((value, rest))) => (value.as_str(), rest, "value"),
             (None, None) => {
-                return Err(Fault::Usage(format!("flag needs an argument: -{name}")));
+                let message = format!("flag needs an argument: -{name}");
+                return Err(Fault::Usage(explain(message, "", &kind.expected())));
             }
         };
         let between = if kind.is_switch() { "for" } else { "for flag" };
         self.set(name, text).map_err(|error| {
-            Fault::Usage(format!("invalid {label} {} {between} -{name}: {error}", quote(text)))
+            let message = format!("invalid {label} {} {between} -{name}: {error}", quote(text));
+            Fault::Usage(explain(message, text, &kind.expected()))
         })?;
         Ok(rest)
     }

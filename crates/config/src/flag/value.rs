@@ -69,6 +69,38 @@ impl Kind {
         matches!(self, Self::Bool | Self::Ignored)
     }
 
+    /// Whether the value is comma-separated.
+    pub const fn is_list(self) -> bool {
+        matches!(
+            self,
+            Self::Urls | Self::Origins | Self::List | Self::Set | Self::Choices(_) | Self::Gates
+        )
+    }
+
+    /// The form of a valid value, for error messages.
+    pub fn expected(self) -> String {
+        let form = match self {
+            Self::Bool | Self::Ignored => "true or false",
+            Self::Int => "a 64-bit integer without a unit",
+            Self::Uint => "a non-negative 64-bit integer without a unit",
+            Self::Uint32 => "an integer from 0 to 4294967295",
+            Self::Duration => "a duration with a unit, such as 500ms, 10s or 1h30m",
+            Self::Text => "a single value",
+            Self::Urls => "comma-separated URLs, such as http://127.0.0.1:2379",
+            Self::Origins => "* or comma-separated URLs, such as https://example.com:443",
+            Self::List | Self::Set => "comma-separated values",
+            Self::Choice(choices) | Self::Choices(choices) => {
+                return format!("one of {}", choices.join(", "));
+            }
+            Self::Gates => {
+                let gates = gates::FeatureGates::default();
+                let names: Vec<&str> = gates.iter().map(|(gate, _)| gate.name()).collect();
+                return format!("Name=true or Name=false, with a name of {}", names.join(", "));
+            }
+        };
+        form.to_owned()
+    }
+
     /// Reads a value; `before` is what the flag holds already.
     ///
     /// # Errors

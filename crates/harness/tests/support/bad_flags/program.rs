@@ -88,7 +88,7 @@ pub fn said(text: &str) -> Vec<String> {
     for line in text.lines().map(LogLine::parse) {
         if line.level == "none" {
             if said.is_empty() {
-                said.push(without_version(&line.message));
+                said.push(without_version(go_message(&line.message)));
             }
             break;
         }
@@ -101,7 +101,7 @@ pub fn said(text: &str) -> Vec<String> {
         let about = ["variable-name", "variable-value", "environment-variable", "key", "value"];
         let about = about.iter().filter_map(|name| line.fields[*name].as_str());
         let complaint = match line.fields["error"].as_str() {
-            Some(error) => error.to_owned(),
+            Some(error) => go_message(error).to_owned(),
             None => [line.message.as_str()].into_iter().chain(about).collect::<Vec<_>>().join(" "),
         };
         if said.last() != Some(&complaint) {
@@ -109,6 +109,11 @@ pub fn said(text: &str) -> Vec<String> {
         }
     }
     said
+}
+
+/// oxetcd appends what it read and what it expected to Go's message.
+fn go_message(refusal: &str) -> &str {
+    refusal.split("; got \"").next().unwrap_or_default()
 }
 
 /// `--version` begins with the one thing that has to differ.
