@@ -1,55 +1,47 @@
-//! Whether a connection has said enough for whoever serves it to have a time limit of its own.
-//!
-//! The first bytes tell HTTP/2 from HTTP/1; until there are enough of them, nobody else counts the
-//! time.
+//! The deadline for a new connection: it must send HTTP/2's preface or a whole request head.
 
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Bytes of HTTP/2's preface: whatever begins differently is HTTP/1.
-const PREFACE_BYTES: usize = 24;
+const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// How much a connection has said.
+/// Whether a connection has met its deadline.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Begin(Arc<AtomicUsize>);
+pub(crate) struct Begin(Arc<AtomicBool>);
 
 impl Begin {
-    /// A request has come.
+    /// A request or the preface has arrived.
     pub(crate) fn done(&self) {
-        self.add(PREFACE_BYTES);
+        self.0.store(true, Ordering::Relaxed);
     }
 
-    /// Comes back after this time if nothing has begun by then, else never.
+    /// Resolves after `limit` if neither has arrived by then, else never.
     pub(crate) async fn missed(&self, limit: Duration) {
         tokio::time::sleep(limit).await;
-        if self.0.load(Ordering::Relaxed) >= PREFACE_BYTES {
+        if self.0.load(Ordering::Relaxed) {
             std::future::pending::<()>().await;
         }
     }
 
-    /// The connection, watched.
+    /// Wraps the stream to look for the preface.
     pub(crate) fn watch<T>(&self, inner: T) -> Watched<T> {
-        Watched { inner, begin: self.clone() }
-    }
-
-    fn add(&self, bytes: usize) {
-        if self.0.load(Ordering::Relaxed) < PREFACE_BYTES {
-            self.0.fetch_add(bytes.min(PREFACE_BYTES), Ordering::Relaxed);
-        }
+        Watched { inner, begin: self.clone(), expected: Some(PREFACE) }
     }
 }
 
-/// A connection whose first bytes are counted.
+/// A connection whose first bytes are compared with the preface.
 #[derive(Debug)]
 pub(crate) struct Watched<T> {
     inner: T,
     begin: Begin,
+    /// The rest of the preface; `None` once the comparison is over.
+    expected: Option<&'static [u8]>,
 }
 
 impl<T: AsyncRead + Unpin> AsyncRead for Watched<T> {
@@ -60,7 +52,13 @@ impl<T: AsyncRead + Unpin> AsyncRead for Watched<T> {
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         let polled = Pin::new(&mut self.inner).poll_read(context, buffer);
-        self.begin.add(buffer.filled().len() - before);
+        if let Some(expected) = self.expected {
+            let read = &buffer.filled()[before..];
+            if read.starts_with(expected) {
+                self.begin.done();
+            }
+            self.expected = expected.strip_prefix(read);
+        }
         polled
     }
 }

@@ -1,27 +1,36 @@
-//! The bounds of a connection (reliability.md 3.3). Each is far above what a client of etcd needs.
+//! The limits of a connection. Each is above what real clients do; `docs/security.md` lists them.
 
 use std::time::Duration;
 
-/// How long a new connection may take to tell which HTTP it speaks.
+/// How long a new connection may take to send HTTP/2's preface or the head of its first request.
+/// After that it may idle without limit, as with Go etcd.
 pub const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long nothing comes over a TCP connection before its other end is probed, and between two probes.
-/// A client that is gone without a word would else keep its connection, and its watches, for ever.
+/// The idle time before a TCP keep-alive probe, and between probes. Without probes a client that
+/// vanished would keep its connection and its watches forever.
 pub const PROBE_INTERVAL: Duration = Duration::from_secs(30);
-/// How long an HTTP/1 request may take to send its header.
-pub const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
-/// The header list of one HTTP/2 request, in bytes.
-pub const HEADER_LIST_BYTES_MAX: u32 = 16 << 10;
-/// The header of one HTTP/1 request, in bytes.
-pub const HTTP1_BUFFER_BYTES_MAX: usize = 64 << 10;
+/// Connections that wait to be accepted. The kernel lowers it to `net.core.somaxconn`, which is what
+/// Go uses.
+pub const BACKLOG: u32 = 65_535;
+/// The headers of one request, in bytes: the default of Go's `net/http`.
+pub const HEADER_BYTES_MAX: u32 = 1 << 20;
+/// The number of headers in one HTTP/1 request. hyper reserves room for them at each request.
+pub const HTTP1_HEADERS_MAX: usize = 1024;
 /// HTTP/2 flow control: a stream's window, in bytes.
 pub const STREAM_WINDOW_BYTES: u32 = 1 << 20;
-/// HTTP/2 flow control: a connection's window, in bytes.
-pub const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
-/// What one stream may hold back for a slow reader, in bytes.
+/// HTTP/2 flow control: a connection's window, in bytes. grpc-go does not limit this at all.
+///
+/// h2 charges about 256 bytes for each small unread frame and closes the connection when they sum
+/// to half this window. A stream window full of lease keep-alives, which a stall produces, must fit.
+pub const CONNECTION_WINDOW_BYTES: u32 = 128 << 20;
+/// What one stream may buffer for a slow reader, in bytes.
 pub const SEND_BUFFER_BYTES_MAX: usize = 256 << 10;
-/// Streams that a client reset and that the server has not seen to yet.
-pub const PENDING_RESETS_MAX: usize = 200;
-/// How long connections may take to end at an orderly stop.
+/// Streams that a client has reset before the server read them. After a stall, these are all calls
+/// that timed out meanwhile.
+pub const PENDING_RESETS_MAX: usize = 32_768;
+/// Streams that the server resets for a protocol error, over the life of a connection. A frame that
+/// was in flight when its call ended can count as one.
+pub const ERROR_RESETS_MAX: usize = 100_000;
+/// The default time that requests get to finish in a graceful shutdown.
 pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a connection that is closed on this side waits for the other side to close it, too.
 pub const LINGER_TIMEOUT: Duration = Duration::from_secs(1);

@@ -11,10 +11,7 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};
 
-use crate::limits::PROBE_INTERVAL;
-
-/// Connections that may wait to be accepted: as many as the standard library says.
-const BACKLOG: u32 = 128;
+use crate::limits::{BACKLOG, PROBE_INTERVAL};
 
 /// A place to listen.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -50,7 +47,7 @@ impl Listener {
     /// As the system says.
     pub async fn bind(address: &Address) -> io::Result<Self> {
         match address {
-            Address::Tcp(address) => Ok(Self::Tcp(bind_tcp(*address).await?)),
+            Address::Tcp(address) => Ok(Self::Tcp(bind_tcp(*address)?)),
             Address::Unix(path) => {
                 remove_stale(path).await?;
                 Ok(Self::Unix(UnixListener::bind(path)?, path.clone()))
@@ -98,15 +95,16 @@ impl Drop for Listener {
 
 /// Binds. All addresses of the machine are those of IPv4 and of IPv6, whichever of the two ways to
 /// write that was taken, as with Go's `net.Listen`.
-async fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
-    if address.ip().to_canonical().is_unspecified()
-        && let Ok(socket) = socket_of_both_kinds()
-    {
-        socket.set_reuseaddr(true)?;
-        socket.bind(SocketAddr::from((Ipv6Addr::UNSPECIFIED, address.port())))?;
-        return socket.listen(BACKLOG);
-    }
-    TcpListener::bind(address).await
+fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
+    let is_wildcard = address.ip().to_canonical().is_unspecified();
+    let (socket, address) = match is_wildcard.then(socket_of_both_kinds) {
+        Some(Ok(socket)) => (socket, SocketAddr::from((Ipv6Addr::UNSPECIFIED, address.port()))),
+        _ if address.is_ipv4() => (TcpSocket::new_v4()?, address),
+        _ => (TcpSocket::new_v6()?, address),
+    };
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
 }
 
 /// A socket for IPv6 and IPv4; fails where the machine has no IPv6.

@@ -35,6 +35,8 @@ pub struct Limits {
     /// How many connections there may be; shared by the listeners that count together. Who comes
     /// when all are taken waits in the system's queue.
     pub connections: Option<Arc<Semaphore>>,
+    /// How long requests may take to finish after the stop.
+    pub drain_timeout: Duration,
 }
 
 impl Default for Limits {
@@ -45,12 +47,13 @@ impl Default for Limits {
             ping_interval: Duration::from_secs(7200),
             ping_timeout: Duration::from_secs(20),
             connections: None,
+            drain_timeout: limits::DRAIN_TIMEOUT,
         }
     }
 }
 
 /// Accepts and serves until `stop` turns true; then lets connections finish what they are at, for
-/// at most [`limits::DRAIN_TIMEOUT`]. `service` creates the service of each connection.
+/// at most [`Limits::drain_timeout`]. `service` creates the service of each connection.
 pub async fn serve<S, B>(
     listener: Listener,
     security: Security,
@@ -99,7 +102,7 @@ pub async fn serve<S, B>(
     drop(listener);
     let drained = async { while connections.join_next().await.is_some() {} };
     // What is still open after that is cut when the set is dropped.
-    let _ = tokio::time::timeout(limits::DRAIN_TIMEOUT, drained).await;
+    let _ = tokio::time::timeout(settings.drain_timeout, drained).await;
 }
 
 /// Accepts a connection once there may be one more.
@@ -119,9 +122,10 @@ fn builder(settings: &Limits) -> auto::Builder<TokioExecutor> {
     let mut builder = auto::Builder::new(TokioExecutor::new());
     builder
         .http1()
-        .timer(TokioTimer::new())
-        .header_read_timeout(limits::HEADER_TIMEOUT)
-        .max_buf_size(limits::HTTP1_BUFFER_BYTES_MAX);
+        // hyper's header timeout would also close idle keep-alive connections.
+        .header_read_timeout(None)
+        .max_headers(limits::HTTP1_HEADERS_MAX)
+        .max_buf_size(limits::HEADER_BYTES_MAX as usize);
     builder
         .http2()
         .timer(TokioTimer::new())
@@ -131,7 +135,8 @@ fn builder(settings: &Limits) -> auto::Builder<TokioExecutor> {
         .initial_stream_window_size(limits::STREAM_WINDOW_BYTES)
         .initial_connection_window_size(limits::CONNECTION_WINDOW_BYTES)
         .max_send_buf_size(limits::SEND_BUFFER_BYTES_MAX)
-        .max_header_list_size(limits::HEADER_LIST_BYTES_MAX)
+        .max_header_list_size(limits::HEADER_BYTES_MAX)
+        .max_local_error_reset_streams(limits::ERROR_RESETS_MAX)
         .max_pending_accept_reset_streams(limits::PENDING_RESETS_MAX);
     builder
 }

@@ -1,20 +1,22 @@
 //! Single requests to the other endpoints of a peer: `/members`, `/version`, `/leases` and the like
 //! (spec/peer.md 5.7).
 //!
-//! Each request has a connection of its own, a time in which all of it has to be done, and a limit
-//! for the answer. Redirects are not followed.
+//! Each request has a deadline and a limit for its response. Connections are reused. Redirects are
+//! not followed.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{CONNECTION, HOST};
+use http::header::HOST;
 use http::{HeaderMap, Method, StatusCode};
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::{BodyExt, Limited};
 
 use crate::address::PeerUrl;
 pub use crate::connect::Error;
-use crate::connect::{Connection, Connector, Plain};
+use crate::connect::{Connection, Connector, Plain, RequestBody};
+use crate::exchange::whole;
+use crate::pool::Pool;
 
 /// A request to a peer.
 #[derive(Clone, Debug)]
@@ -50,13 +52,14 @@ pub struct Answer {
 #[derive(Clone)]
 pub struct Client {
     connector: Arc<dyn Connector>,
+    pool: Arc<Pool>,
 }
 
 impl Client {
     /// A client over connections of a kind.
     #[must_use]
-    pub const fn new(connector: Arc<dyn Connector>) -> Self {
-        Self { connector }
+    pub fn new(connector: Arc<dyn Connector>) -> Self {
+        Self { connector, pool: Arc::default() }
     }
 
     /// Sends a request and waits for the whole answer.
@@ -64,12 +67,40 @@ impl Client {
     /// # Errors
     /// If there is no answer in time, or it is larger than it may be.
     pub async fn send(&self, request: Request<'_>) -> Result<Answer, Error> {
-        let timeout = request.timeout;
-        let exchange = exchange(&*self.connector, request);
-        match tokio::time::timeout(timeout, exchange).await {
-            Ok(answer) => answer,
-            Err(_) => Err(Error::Timeout { action: "ask a peer" }),
+        let response = tokio::time::timeout(request.timeout, self.exchange(&request)).await;
+        let response = response.unwrap_or(Err(Error::Timeout { action: "ask a peer" }));
+        if response.is_err() {
+            // The other idle connections to this peer are probably dead too.
+            self.pool.clear(request.url);
         }
+        response
+    }
+
+    async fn exchange(&self, request: &Request<'_>) -> Result<Answer, Error> {
+        // The peer may have closed an idle connection. All of these endpoints are safe to retry.
+        if let Some(mut connection) = self.pool.take(request.url)
+            && let Ok(response) = connection.send(build(request)?).await
+        {
+            return self.finish(request, connection, response).await;
+        }
+        let mut connection =
+            Connection::open(&*self.connector, request.url, request.timeout).await?;
+        let response = connection.send(build(request)?).await?;
+        self.finish(request, connection, response).await
+    }
+
+    /// Reads the response's body and returns the connection to the pool.
+    async fn finish(
+        &self,
+        request: &Request<'_>,
+        connection: Connection,
+        response: http::Response<hyper::body::Incoming>,
+    ) -> Result<Answer, Error> {
+        let (parts, body) = response.into_parts();
+        let body = Limited::new(body, request.answer_bytes_max).collect().await;
+        let body = body.map_err(Error::Body)?.to_bytes();
+        self.pool.put(request.url, connection);
+        Ok(Answer { status: parts.status, headers: parts.headers, body })
     }
 }
 
@@ -80,19 +111,13 @@ impl Default for Client {
     }
 }
 
-async fn exchange(connector: &dyn Connector, request: Request<'_>) -> Result<Answer, Error> {
-    let mut connection = Connection::open(connector, request.url, request.timeout).await?;
+fn build(request: &Request<'_>) -> Result<http::Request<RequestBody>, http::Error> {
     let mut head = http::Request::builder()
-        .method(request.method)
+        .method(&request.method)
         .uri(request.path)
-        .header(HOST, request.url.host_header())
-        .header(CONNECTION, "close");
+        .header(HOST, request.url.host_header());
     if let Some(headers) = head.headers_mut() {
-        headers.extend(request.headers);
+        headers.extend(request.headers.clone());
     }
-    let body = Full::new(request.body).map_err(|error| match error {}).boxed_unsync();
-    let answer = connection.send(head.body(body)?).await?;
-    let (parts, body) = answer.into_parts();
-    let body = Limited::new(body, request.answer_bytes_max).collect().await.map_err(Error::Body)?;
-    Ok(Answer { status: parts.status, headers: parts.headers, body: body.to_bytes() })
+    head.body(whole(request.body.clone()))
 }

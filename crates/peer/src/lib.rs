@@ -30,6 +30,7 @@ mod options;
 mod outlet;
 mod peer;
 mod pipeline;
+mod pool;
 mod probe;
 mod queue;
 mod reader;

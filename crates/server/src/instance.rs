@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use config::Config;
 use env::Disk;
-use httpd::Endpoints;
+use httpd::{Endpoints, Limits};
 use node::Member;
 use telemetry::Registry;
 use tokio::sync::watch;
@@ -35,8 +35,11 @@ pub struct Instance {
     member: Member,
     /// Turns true when the client listeners accept connections.
     is_serving: watch::Receiver<bool>,
-    /// Closes all listeners.
-    shutdown: watch::Sender<bool>,
+    api: Arc<api::Server>,
+    /// Closes the client listeners.
+    close_clients: watch::Sender<bool>,
+    /// Closes the peer and metrics listeners.
+    close_others: watch::Sender<bool>,
     client_tasks: JoinSet<()>,
     /// The peer and metrics listeners.
     other_tasks: JoinSet<()>,
@@ -68,26 +71,29 @@ impl Instance {
         let (member, transport) =
             member::start(config, disk, connector, &registry, peer_runtime).await?;
         let node = member.node().clone();
-        let routes = routes(config, environment, &node, &security, &registry);
-        let (shutdown, is_shut_down) = watch::channel(false);
+        let api = Arc::new(api::Server::new(node.clone(), member::api_settings(config)));
+        let routes = routes(config, environment, Arc::clone(&api), &security, &registry);
+        let (close_others, others_closed) = watch::channel(false);
         let limits = listeners::limits(config);
 
         // Serve peers.
         let mut other_tasks = JoinSet::new();
         let service = PeerService::new(node.clone(), transport);
         other_tasks.spawn_on(
-            peers.serve_peers(service, limits.clone(), is_shut_down.clone()),
+            peers.serve_peers(service, limits.clone(), others_closed.clone()),
             peer_runtime,
         );
 
         // Serve clients, once the member has published itself to its cluster.
         let mut client_tasks = JoinSet::new();
         let (serving, is_serving) = watch::channel(false);
-        let serve_clients = clients.serve(routes.clone(), limits.clone(), is_shut_down.clone());
+        let (close_clients, mut clients_closed) = watch::channel(false);
+        let client_limits = Limits { drain_timeout: config.request_timeout(), ..limits.clone() };
+        let serve_clients = clients.serve(routes.clone(), client_limits, clients_closed.clone());
         client_tasks.spawn(async move {
             tokio::select! {
                 () = node.ready() => {}
-                () = node.stopped() => return,
+                _ = clients_closed.wait_for(|is_closed| *is_closed) => return,
             }
             tracing::info!("ready to serve client requests");
             serving.send_replace(true);
@@ -95,9 +101,9 @@ impl Instance {
         });
 
         // Serve metrics.
-        other_tasks.spawn(metrics.serve_metrics(routes, limits, is_shut_down));
+        other_tasks.spawn(metrics.serve_metrics(routes, limits, others_closed));
 
-        Ok(Self { member, is_serving, shutdown, client_tasks, other_tasks })
+        Ok(Self { member, is_serving, api, close_clients, close_others, client_tasks, other_tasks })
     }
 
     /// Serves until there is a reason to exit. Calls `on_ready` when clients are served.
@@ -126,7 +132,7 @@ impl Instance {
         }
     }
 
-    /// Transfers leadership, closes the listeners and stops the member.
+    /// Transfers leadership, sends GOAWAY, lets calls in flight finish, and stops the member.
     ///
     /// # Errors
     /// If the member fails during a requested stop.
@@ -136,9 +142,15 @@ impl Instance {
         if is_requested && *self.is_serving.borrow() {
             node.hand_over().await;
         }
-        node.begin_stop();
-        self.shutdown.send_replace(true);
+        if !is_requested {
+            // A removed member cannot finish any call.
+            node.begin_stop();
+        }
+        self.close_clients.send_replace(true);
+        self.api.drain();
         while self.client_tasks.join_next().await.is_some() {}
+        // Only now: the calls needed the peers.
+        self.close_others.send_replace(true);
         tokio::task::block_in_place(|| self.member.stop());
         while self.other_tasks.join_next().await.is_some() {}
         match node.failure() {
@@ -171,11 +183,10 @@ fn check_data_dir(config: &Config, disk: &dyn Disk) -> Result<(), Error> {
 fn routes(
     config: &Config,
     environment: &Environment,
-    node: &node::Node,
+    api: Arc<api::Server>,
     security: &TransportSecurity,
     registry: &Registry,
 ) -> Routes {
-    let api = Arc::new(api::Server::new(node.clone(), member::api_settings(config)));
     let command_line = environment.command_line.clone();
     let variables = move || metrics::debug_variables(&command_line);
     let endpoints = Endpoints::new(Arc::clone(&api), registry.clone(), variables);

@@ -151,7 +151,7 @@ pub fn limits(config: &Config) -> Limits {
         concurrent_streams_max: config.max_concurrent_streams,
         ping_interval: config.client_pings.interval,
         ping_timeout: config.client_pings.timeout,
-        connections: None,
+        ..Limits::default()
     }
 }
 

@@ -130,7 +130,7 @@ impl Server {
     /// Resolves when a stream of this caller has to end.
     pub(crate) async fn cut_off(&self, caller: &Caller) -> Error {
         let stopped = async {
-            self.node.stopped().await;
+            self.draining().await;
             Known::Stopped
         };
         if !caller.requires_leader {

@@ -55,6 +55,8 @@ pub struct Server {
     login_places: Arc<tokio::sync::Semaphore>,
     /// Reads that are too large for the network threads.
     large_reads: Arc<tokio::sync::Semaphore>,
+    /// Turns true when a graceful shutdown begins.
+    is_draining: tokio::sync::watch::Sender<bool>,
 }
 
 impl Server {
@@ -70,7 +72,24 @@ impl Server {
         let logins = Arc::new(tokio::sync::Semaphore::new(auth::LOGINS_AT_ONCE));
         let login_places = Arc::new(tokio::sync::Semaphore::new(auth::LOGINS_MAX));
         let large_reads = Arc::new(tokio::sync::Semaphore::new(read::LARGE_READS_AT_ONCE));
-        Self { node, settings, logins, login_places, large_reads }
+        let is_draining = tokio::sync::watch::Sender::new(false);
+        Self { node, settings, logins, login_places, large_reads, is_draining }
+    }
+
+    /// Begins a graceful shutdown: ends streams and waits for locks, which would never finish by
+    /// themselves. Other calls go on.
+    pub fn drain(&self) {
+        self.is_draining.send_replace(true);
+    }
+
+    /// Resolves when the server drains or the member stops.
+    async fn draining(&self) {
+        let mut is_draining = self.is_draining.subscribe();
+        tokio::select! {
+            biased;
+            () = self.node.stopped() => {}
+            _ = is_draining.wait_for(|is_draining| *is_draining) => {}
+        }
     }
 }
 

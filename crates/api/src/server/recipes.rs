@@ -1,5 +1,6 @@
 //! Locks and elections, with the caller's own rights.
 
+use proto::error::Error as EtcdError;
 use proto::{v3electionpb as epb, v3lockpb as lpb};
 
 use crate::concurrency;
@@ -23,11 +24,38 @@ macro_rules! recipe {
 }
 
 recipe! {
-    lock(lpb::LockRequest) -> lpb::LockResponse;
     unlock(lpb::UnlockRequest) -> lpb::UnlockResponse;
-    campaign(epb::CampaignRequest) -> epb::CampaignResponse;
     proclaim(epb::ProclaimRequest) -> epb::ProclaimResponse;
     leader(epb::LeaderRequest) -> epb::LeaderResponse;
     observe(epb::LeaderRequest) -> Replies<epb::LeaderResponse>;
     resign(epb::ResignRequest) -> epb::ResignResponse;
+}
+
+pub(crate) async fn lock(
+    server: &Server,
+    admitted: &Admitted,
+    request: lpb::LockRequest,
+) -> Result<lpb::LockResponse, Error> {
+    until_draining(server, Box::pin(concurrency::lock(server, &admitted.caller, request))).await
+}
+
+pub(crate) async fn campaign(
+    server: &Server,
+    admitted: &Admitted,
+    request: epb::CampaignRequest,
+) -> Result<epb::CampaignResponse, Error> {
+    until_draining(server, Box::pin(concurrency::campaign(server, &admitted.caller, request))).await
+}
+
+/// Ends a call that can wait without limit when the shutdown begins. Its code is `Unknown`, like
+/// that of every error of these calls, so clients do not retry it by themselves.
+async fn until_draining<T>(
+    server: &Server,
+    call: impl Future<Output = Result<T, Error>>,
+) -> Result<T, Error> {
+    tokio::select! {
+        biased;
+        response = call => response,
+        () = server.draining() => Err(Error::from(EtcdError::Stopped).into_unknown()),
+    }
 }

@@ -24,8 +24,9 @@ const CHUNK_BYTES: usize = 32 << 10;
 const READ_BYTES: usize = 4 * CHUNK_BYTES;
 /// Messages that wait for the caller.
 const MESSAGES_MAX: usize = 4;
-/// How long a caller may take to read a message.
-const PROGRESS_MAX: Duration = Duration::from_secs(60);
+/// How long a caller may take to read a message. Go has no limit; this one exists because the
+/// database grows while an abandoned snapshot pins its pages.
+const PROGRESS_MAX: Duration = Duration::from_mins(10);
 
 type Sender = mpsc::Sender<Result<pb::SnapshotResponse, Error>>;
 
