@@ -43,7 +43,7 @@ fn sink(output: &LogOutput) -> Result<Box<dyn Write + Send>, Error> {
         LogOutput::Stdout => Box::new(io::stdout()),
         LogOutput::Nowhere => Box::new(io::sink()),
         LogOutput::File(path) => {
-            let file = OpenOptions::new().append(true).create(true).mode(0o600).open(path);
+            let file = OpenOptions::new().append(true).create(true).mode(0o644).open(path);
             Box::new(file.map_err(|source| Error { path: path.clone(), source })?)
         }
     })

@@ -65,6 +65,21 @@ impl Context {
         self.client_of(self.globals.endpoints.clone()).await
     }
 
+    /// A client that has reached a member, for the commands that have no deadline of their own.
+    ///
+    /// # Errors
+    /// If no member responds within the dial timeout or the command timeout, whichever is longer.
+    pub async fn connected_client(&self) -> Result<Arc<Client>, Failure> {
+        let client = self.client().await?;
+        let limit = self.globals.dial_timeout.max(self.globals.command_timeout);
+        let connected = tokio::time::timeout(limit, client.wait_connected()).await;
+        connected.unwrap_or(Err(client::Error::Deadline)).map_err(|error| {
+            let endpoints = self.globals.endpoints.join(",");
+            Failure::new(BAD_CONNECTION, format!("failed to connect to {endpoints}: {error}"))
+        })?;
+        Ok(client)
+    }
+
     /// A client of other members.
     ///
     /// # Errors
@@ -108,10 +123,16 @@ impl Context {
         Ok(Some(self.tls.get_or_init(|| tls).clone()))
     }
 
-    /// Prints why TLS dials failed. The command's own error is only "context deadline exceeded",
-    /// because the client redials until then, as Go's does.
-    pub fn report_dial_failures(&self) {
-        for (endpoint, cause) in self.tls.get().map(Tls::failures).unwrap_or_default() {
+    /// Prints the endpoints behind a failure, and why TLS dials failed. The command's own error is
+    /// only "context deadline exceeded", because the client redials until then, as Go's does.
+    pub fn report_dial_failures(&self, failure: &Failure) {
+        let mut failures: Vec<_> =
+            self.tls.get().map(Tls::failures).unwrap_or_default().into_iter().collect();
+        if failures.is_empty() && failure.message() == client::Error::Deadline.to_string() {
+            let cause = "no response before the deadline".to_owned();
+            failures.push((self.globals.endpoints.join(","), cause));
+        }
+        for (endpoint, cause) in failures {
             let (endpoint, cause) = (quote(endpoint.as_bytes()), quote(cause.as_bytes()));
             say!(
                 r#"{{"level":"warn","msg":"failed to connect","endpoint":{endpoint},"error":{cause}}}"#

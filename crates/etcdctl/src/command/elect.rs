@@ -28,10 +28,10 @@ pub fn spec() -> Spec {
 pub async fn run(context: &Context) -> Result<(), Failure> {
     let listen = context.arguments.is_set("listen");
     match (context.count(), listen) {
-        (1, true) => observe(context, context.client().await?).await,
+        (1, true) => observe(context, context.connected_client().await?).await,
         (1, false) => Err(Failure::arguments("no proposal argument but -l not set")),
         (2, true) => Err(Failure::arguments("proposal given but -l is set")),
-        (2, false) => campaign(context, context.client().await?).await,
+        (2, false) => campaign(context, context.connected_client().await?).await,
         _ => {
             let message =
                 "elect takes one election name argument and an optional proposal argument";

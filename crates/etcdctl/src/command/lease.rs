@@ -106,7 +106,7 @@ async fn list(context: &Context) -> Result<(), Failure> {
 
 async fn keep_alive(context: &Context) -> Result<(), Failure> {
     let id = lease_of(context, "lease keep-alive command needs lease ID as argument")?;
-    let client = context.client().await?;
+    let client = context.connected_client().await?;
     let mut keep_alive = KeepAlive::new(client, LeaseId(id));
     let failed = |error| Failure::new(BAD_CONNECTION, error);
     if context.arguments.is_set("once") {

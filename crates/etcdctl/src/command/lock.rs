@@ -38,7 +38,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         let message = "lock takes a lock name argument and an optional command to execute";
         return Err(Failure::arguments(message));
     }
-    let client = context.client().await?;
+    let client = context.connected_client().await?;
     let session = Session::new(client.clone(), context.arguments.int("ttl")).await?;
     let name = context.positional(0);
     let taken = tokio::select! {

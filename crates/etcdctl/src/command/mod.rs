@@ -107,7 +107,9 @@ pub async fn run(words: Vec<OsString>) -> Result<(), Failure> {
     let inherited: Vec<Flag> = inherited(&root, &path);
     let globals = Globals::read(&mut arguments, &inherited)?;
     let context = Arc::new(Context::new(globals, arguments));
-    dispatch(&path, &context, &words).await.inspect_err(|_| context.report_dial_failures())
+    dispatch(&path, &context, &words)
+        .await
+        .inspect_err(|failure| context.report_dial_failures(failure))
 }
 
 /// The flags that a command has from those above it.

@@ -39,7 +39,7 @@ pub fn spec() -> Spec {
     }
 }
 
-/// Runs it. Without `--command-timeout` it may take as long as it takes.
+/// Runs it. Without `--command-timeout` only connecting has a deadline.
 ///
 /// # Errors
 /// Wrong arguments; what the server answers; a stream that ends early or does not match its hash;
@@ -58,7 +58,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     }
     let shown = context.positional(0);
     let path = PathBuf::from(std::ffi::OsStr::from_bytes(&shown));
-    let client = context.client().await?;
+    let client = context.connected_client().await?;
     let work = save(&client, &path);
     let saved = async {
         if context.globals.command_timeout_given {

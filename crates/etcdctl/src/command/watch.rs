@@ -62,8 +62,8 @@ pub async fn run(context: &Arc<Context>, words: &[OsString]) -> Result<(), Failu
     }
     let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
     let order = Order::read(&context.arguments, &words, &preset)?;
-    let client = context.client().await?;
     let request = order.request().map_err(Failure::arguments)?;
+    let client = context.connected_client().await?;
     // Nobody asks for progress here.
     let (_sender, progress) = channel(1);
     follow(context, Watch::new(client, request), &order.command, progress).await?;
@@ -138,7 +138,7 @@ impl Order {
 
 /// Takes watches from lines, until there are no more.
 async fn interactive(context: &Arc<Context>, preset: &[Bytes]) -> Result<(), Failure> {
-    let client = context.client().await?;
+    let client = context.connected_client().await?;
     let mut lines = lines();
     let mut asking: Vec<Sender<()>> = Vec::new();
     let mut running: JoinSet<Result<(), Failure>> = JoinSet::new();

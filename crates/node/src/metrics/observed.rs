@@ -77,7 +77,7 @@ fn sizes(registry: &Registry, shared: &Arc<Shared>) {
         "How large the database may get.",
         |shared| match shared.settings.quota {
             apply::Quota::Bytes(bytes) => bytes as f64,
-            apply::Quota::Unlimited => 0.0,
+            apply::Quota::Unlimited => -1.0,
         },
     );
 }

@@ -1,0 +1,64 @@
+//! What operators' tools see: etcdctl without a server, the quota metric, the log file.
+
+use std::net::TcpListener;
+use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
+use std::time::Duration;
+
+use harness::{Folder, Port, Run, http_get_at, ours, run};
+
+use crate::support::{Member, in_parallel, server_under_test};
+
+#[test]
+fn etcdctl_gives_up_on_a_closed_or_silent_port_and_names_it() {
+    let folder = Folder::new("no-server").unwrap();
+    let closed = Port::take().unwrap();
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let endpoints =
+        [format!("127.0.0.1:{}", closed.number()), silent.local_addr().unwrap().to_string()];
+    let commands = [
+        "snapshot save backup.db",
+        "watch key",
+        "lock name",
+        "elect name proposal",
+        "elect --listen name",
+        "lease keep-alive 7",
+        "lease keep-alive --once 7",
+        "defrag",
+        "get key",
+        "--user=root:secret get key",
+        "member list",
+        "endpoint status",
+    ];
+    let cases: Vec<_> =
+        endpoints.iter().flat_map(|endpoint| commands.map(|line| (endpoint, line))).collect();
+    in_parallel(&cases, 8, |(endpoint, line)| {
+        let mut command = Command::new(ours().unwrap().join("etcdctl"));
+        command.current_dir(folder.path()).arg(format!("--endpoints={endpoint}"));
+        command.args(["--dial-timeout=500ms"]).args(line.split(' '));
+        let deadline = Duration::from_secs(30);
+        let result = run(Run { command, stdin: Vec::new(), deadline }).unwrap();
+        assert_ne!(result.code, 0, "{line}");
+        assert!(result.err().contains(*endpoint), "{line}: {}", result.err());
+    });
+    assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
+}
+
+#[test]
+fn a_disabled_quota_is_exported_as_minus_one() {
+    let member = Member::started("no-quota", server_under_test(), &["--quota-backend-bytes=-1"]);
+    let metrics = http_get_at(member.endpoint().parse().unwrap(), "/metrics").unwrap().body;
+    assert!(metrics.lines().any(|line| line == "etcd_server_quota_backend_bytes -1"));
+}
+
+#[test]
+fn a_log_file_is_readable_by_log_shippers() {
+    let folder = Folder::new("log-mode").unwrap();
+    let mut command = Command::new("sh");
+    command.current_dir(folder.path()).args(["-c", "umask 022 && exec \"$@\"", "sh"]);
+    // The start is refused after the logger is set up.
+    command.arg(server_under_test()).args(["--log-outputs=etcd.log", "--heartbeat-interval=0"]);
+    run(Run { command, stdin: Vec::new(), deadline: Duration::from_secs(30) }).unwrap();
+    let mode = folder.path().join("etcd.log").metadata().unwrap().permissions().mode();
+    assert_eq!(mode & 0o777, 0o644);
+}
