@@ -44,7 +44,8 @@ pub struct WatchLimits {
     /// Responses that may be queued for a stream; one more ends it. There are `stream_bytes` before, as
     /// each [weighs](watch::weight) something, so that only a flood of control messages gets here.
     pub stream_responses: usize,
-    /// Bytes of history that are read at a time.
+    /// Bytes of history read at a time, and of events in a response that merges revisions. Well below
+    /// the 4 MiB that gRPC clients accept by default.
     pub read_bytes: usize,
     /// Events that are made at a time.
     pub events: usize,

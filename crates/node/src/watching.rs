@@ -114,8 +114,8 @@ impl WatchStream {
         let response = self.responses.recv().await?;
         self.shared.metrics.watches.taken(response.events.len());
         self.taken += watch::weight(&response);
-        // Told in larger pieces: the hub needs it only to know that there is room again.
-        if self.taken >= self.shared.limits.watch.stream_bytes / 4 || self.responses.is_empty() {
+        // The hub refills what is reported in one step: larger reports make larger responses.
+        if self.taken >= self.shared.limits.watch.stream_bytes / 2 || self.responses.is_empty() {
             let taken = std::mem::take(&mut self.taken);
             self.shared.watch.complete(Event::Drained(self.id, taken));
         }

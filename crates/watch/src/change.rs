@@ -35,6 +35,13 @@ pub struct Changes {
     pub through: i64,
 }
 
+impl Changes {
+    /// The changes of each revision that has some.
+    pub(crate) fn revisions(&self) -> impl Iterator<Item = &[Change]> {
+        self.changes.chunk_by(|change, next| change.revision == next.revision)
+    }
+}
+
 /// A view of the store, as far as watching needs it.
 pub trait History: Clone {
     /// Why it cannot be read.

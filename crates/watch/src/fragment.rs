@@ -4,6 +4,8 @@
 use prost::Message;
 use proto::twin::WatchResponse;
 
+use crate::response::event_bytes;
+
 /// The response in pieces of less than `bytes_max` each, but at least one event; all but the last
 /// say that more follows.
 pub(crate) fn split(response: WatchResponse, bytes_max: usize) -> Vec<WatchResponse> {
@@ -16,7 +18,7 @@ pub(crate) fn split(response: WatchResponse, bytes_max: usize) -> Vec<WatchRespo
     let mut pieces = vec![empty.clone()];
     let mut size = overhead;
     for event in response.events {
-        let weight = 1 + prost::length_delimiter_len(event.len()) + event.len();
+        let weight = event_bytes(&event);
         let piece = pieces.last_mut().expect("there is always one");
         if !piece.events.is_empty() && size + weight >= bytes_max {
             piece.fragment = true;

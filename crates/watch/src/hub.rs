@@ -1,20 +1,16 @@
-//! The hub's state machine: streams, watchers, and delivery.
+//! The hub's state machine: streams and their watchers.
 //!
-//! Watchers are found through the index when something changes. One that is behind (it started in
-//! the past, or its stream had no room) is told by [`Hub::catch_up`], a bounded stretch at a time,
-//! together with the others that are about as far. What it needs may be compacted meanwhile: for a
-//! while it is then told from views of before ([`Views`]).
+//! This file handles client requests and accounts for stream queues; [`delivery`] sends events.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+mod delivery;
 
-use bytes::Bytes;
-use prost::Message;
-use proto::twin::{self, WatchResponse};
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::audience::{Audience, Rooms, Synced};
-use crate::change::{Change, Changes, History, Kind};
+use proto::twin::WatchResponse;
+
+use crate::change::History;
 use crate::event::{Action, Create, Event, StreamId};
-use crate::fragment;
+use crate::id_map::IdMap;
 use crate::index::Index;
 use crate::response;
 use crate::stream::Stream;
@@ -42,7 +38,8 @@ pub struct Limits {
     pub total_bytes_max: usize,
     /// What each stream may have queued, however many there are.
     pub stream_bytes_min: usize,
-    /// How much history is read at a time.
+    /// Bytes of history read at a time, and of events encoded at a time, `prev_kv` included. This
+    /// bounds the events of a response, unless they are all of one revision.
     pub read_bytes_max: usize,
     /// How many events are made at a time, over all watchers; those of a revision stay together.
     pub events_max: usize,
@@ -58,10 +55,11 @@ pub struct Hub<H> {
     /// Everything up to here was told to the synced watchers.
     revision: i64,
     streams: BTreeMap<StreamId, Stream>,
-    watchers: HashMap<u64, Watcher>,
+    watchers: IdMap<u64, Watcher>,
     next_watcher: u64,
+    /// The synced watchers.
     index: Index,
-    /// Streams that have watchers behind and room for them.
+    /// Streams that have lagging watchers and enough room for a catch-up step.
     ready: BTreeSet<StreamId>,
     sweep: Sweep,
 }
@@ -75,7 +73,7 @@ impl<H: History> Hub<H> {
             views: Views::new(view),
             revision,
             streams: BTreeMap::new(),
-            watchers: HashMap::new(),
+            watchers: IdMap::default(),
             next_watcher: 0,
             index: Index::default(),
             ready: BTreeSet::new(),
@@ -129,138 +127,6 @@ impl<H: History> Hub<H> {
         !self.ready.is_empty()
     }
 
-    /// Tells a stretch of history to those that are behind and have room.
-    ///
-    /// # Errors
-    /// When the history cannot be read.
-    pub fn catch_up(&mut self) -> Result<Vec<Action>, H::Error> {
-        let mut actions = Vec::new();
-        self.cancel_compacted(&mut actions);
-        let mut ready: Vec<u64> =
-            self.ready.iter().flat_map(|id| self.streams[id].behind.iter().copied()).collect();
-        let positions = ready.iter().map(|id| self.watchers[id].next);
-        // Earlier views are kept for a while only: who needs them goes first.
-        let compacted = self.views.newest().compacted();
-        let urgent = positions.clone().filter(|next| *next < compacted).min();
-        let Some(from) = urgent.or_else(|| self.sweep.position(positions, self.revision)) else {
-            // Those who were behind may be gone now.
-            self.answer_progress(&mut actions);
-            return Ok(actions);
-        };
-        ready.retain(|id| self.watchers[id].next >= from);
-        let mut through = self.revision;
-        let mut told = BTreeMap::new();
-        let rooms = self.ready.iter().map(|id| (*id, self.room(&self.streams[id])));
-        let mut rooms = Rooms::new(from, rooms);
-        if from <= self.revision {
-            let bytes_max = self.limits.read_bytes_max;
-            let (view, read) = self.views.changes(from, self.revision, bytes_max)?;
-            let stretch = self.tell(view, &read.changes, H::value_at, &mut rooms)?;
-            through = stretch.through(&read);
-            told = stretch.told;
-        }
-        if urgent.is_none() {
-            self.sweep.told(through);
-        }
-        self.deliver_behind(told, &ready, |stream| rooms.through(stream, through), &mut actions);
-        self.release_views();
-        self.answer_progress(&mut actions);
-        Ok(actions)
-    }
-
-    fn advance(&mut self, view: H, actions: &mut Vec<Action>) -> Result<(), H::Error> {
-        let newest = view.revision();
-        self.views.advance(view);
-        self.release_views();
-        while self.revision < newest {
-            let from = self.revision + 1;
-            let view = self.views.newest();
-            let read = view.new_changes(from, newest, self.limits.read_bytes_max)?;
-            let mut rest = &read.changes[..];
-            loop {
-                let from = self.revision + 1;
-                let stretch = self.tell(self.views.newest(), rest, H::new_value_at, &mut Synced)?;
-                rest = &rest[stretch.changes..];
-                self.revision = if rest.is_empty() { read.through } else { stretch.last };
-                self.deliver_synced(stretch.told, from, actions);
-                if rest.is_empty() {
-                    break;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Goes on with another store's view. Whoever has not heard of what is new in it is behind: it is
-    /// told as far as the history goes, or that it does not go that far.
-    fn replace(&mut self, view: H) {
-        let (from, newest) = (self.revision + 1, view.revision());
-        let is_fine = |watcher: &Watcher| watcher.next <= newest + 1;
-        assert!(
-            !env::planted!("future-watch-ends-restore") || self.watchers.values().all(is_fine),
-            "a watch begins after revision {newest}"
-        );
-        self.views = Views::new(view);
-        if newest < from {
-            return;
-        }
-        self.revision = newest;
-        let is_behind = |watcher: &Watcher| watcher.synced && watcher.next <= newest;
-        let behind = self.watchers.iter().filter(|(_, watcher)| is_behind(watcher));
-        let mut behind: Vec<u64> = behind.map(|(id, _)| *id).collect();
-        behind.sort_unstable();
-        for id in behind {
-            self.fall_behind(id, from);
-            self.update_ready(self.watchers[&id].stream);
-        }
-    }
-
-    /// Lets go of earlier views that nobody who is behind needs.
-    fn release_views(&mut self) {
-        if !self.views.has_past() {
-            return;
-        }
-        let behind = self.streams.values().flat_map(|stream| &stream.behind);
-        let positions = behind.map(|id| self.watchers[id].next);
-        let needed = positions.filter(|next| *next >= self.views.from()).min();
-        self.views.release(needed.unwrap_or(i64::MAX));
-    }
-
-    /// The events of some changes in a view for an audience, up to a bound.
-    fn tell(
-        &self,
-        view: &H,
-        changes: &[Change],
-        value_at: ValueAt<H>,
-        audience: &mut impl Audience,
-    ) -> Result<Stretch, H::Error> {
-        let mut stretch = Stretch::default();
-        let mut count = 0;
-        for change in changes {
-            if change.revision != stretch.last
-                && (count >= self.limits.events_max || !audience.goes_on(stretch.last))
-            {
-                env::mark!("watch: a stretch is cut");
-                break;
-            }
-            let mut concerned = Vec::new();
-            self.index.find(&change.key, &mut |id| concerned.push(id));
-            let mut encoded = Encoded { view, change, value_at, plain: None, whole: None };
-            for id in concerned {
-                let watcher = &self.watchers[&id];
-                if audience.has(watcher) && watcher.wants(change.revision, change.kind) {
-                    let event = encoded.event(watcher)?;
-                    audience.told(watcher, event.len());
-                    stretch.told.entry(id).or_default().push(event);
-                    count += 1;
-                }
-            }
-            stretch.changes += 1;
-            stretch.last = change.revision;
-        }
-        Ok(stretch)
-    }
-
     /// Whether a stream's watchers need not wait. Room is counted before a response, so that one of
     /// any size can go out.
     fn has_room(&self, stream: &Stream) -> bool {
@@ -269,103 +135,14 @@ impl<H: History> Hub<H> {
 
     /// How many bytes may still be queued for a stream.
     fn room(&self, stream: &Stream) -> usize {
+        self.capacity().saturating_sub(stream.queued)
+    }
+
+    /// How many bytes each stream may have queued.
+    fn capacity(&self) -> usize {
         let Limits { stream_bytes_max, total_bytes_max, stream_bytes_min, .. } = self.limits;
         let share = total_bytes_max / self.streams.len().max(1);
-        share.clamp(stream_bytes_min, stream_bytes_max).saturating_sub(stream.queued)
-    }
-
-    /// Sends to synced watchers; one whose stream has no room falls behind.
-    fn deliver_synced(
-        &mut self,
-        told: BTreeMap<u64, Vec<Bytes>>,
-        from: i64,
-        actions: &mut Vec<Action>,
-    ) {
-        for (id, events) in told {
-            let stream = self.watchers[&id].stream;
-            if self.has_room(&self.streams[&stream]) {
-                self.deliver(id, events, self.revision, actions);
-            } else {
-                env::mark!("watch: a stream is full");
-                if !env::planted!("slow-watch-loses") {
-                    self.fall_behind(id, from);
-                }
-            }
-        }
-    }
-
-    /// Sends to watchers that are behind, and moves them on as far as their stream was told; those
-    /// that have been told everything are synced from now on.
-    fn deliver_behind(
-        &mut self,
-        mut told: BTreeMap<u64, Vec<Bytes>>,
-        ready: &[u64],
-        through: impl Fn(StreamId) -> i64,
-        actions: &mut Vec<Action>,
-    ) {
-        for id in ready {
-            let stream = self.watchers[id].stream;
-            if let Some(events) = told.remove(id) {
-                if !self.has_room(&self.streams[&stream]) {
-                    env::mark!("watch: one behind finds no room");
-                    continue;
-                }
-                self.deliver(*id, events, self.revision, actions);
-            }
-            let watcher = self.watchers.get_mut(id).expect("it is ready");
-            watcher.next = watcher.next.max(through(stream) + 1);
-            if watcher.next > self.revision {
-                watcher.synced = true;
-                self.streams.get_mut(&stream).expect("it has watchers").behind.remove(id);
-            }
-            self.update_ready(stream);
-        }
-    }
-
-    fn deliver(&mut self, id: u64, events: Vec<Bytes>, revision: i64, actions: &mut Vec<Action>) {
-        let watcher = self.watchers.get_mut(&id).expect("it is told something");
-        watcher.idle = false;
-        let whole = response::events(revision, watcher.watch_id, events);
-        let (stream, fragmented) = (watcher.stream, watcher.fragment);
-        if fragmented {
-            for piece in fragment::split(whole, self.limits.fragment_bytes_max) {
-                self.send(stream, piece, actions);
-            }
-        } else {
-            self.send(stream, whole, actions);
-        }
-    }
-
-    fn fall_behind(&mut self, id: u64, from: i64) {
-        let watcher = self.watchers.get_mut(&id).expect("it is synced");
-        if !env::planted!("watch-goes-back") {
-            watcher.next = watcher.next.max(from);
-        }
-        watcher.synced = false;
-        let stream = self.streams.get_mut(&watcher.stream).expect("it has watchers");
-        stream.behind.insert(id);
-    }
-
-    /// Ends the watches of those behind whose position is in no view any more.
-    fn cancel_compacted(&mut self, actions: &mut Vec<Action>) {
-        let (compacted, first) = (self.views.newest().compacted(), self.views.from());
-        let gone: Vec<u64> = self
-            .ready
-            .iter()
-            .flat_map(|id| self.streams[id].behind.iter().copied())
-            .filter(|id| self.watchers[id].next < first)
-            .collect();
-        for id in gone {
-            if env::planted!("watch-skips-compacted") {
-                self.watchers.get_mut(&id).expect("it is behind").next = compacted;
-                continue;
-            }
-            let (stream, watch_id) = (self.watchers[&id].stream, self.watchers[&id].watch_id);
-            self.remove(id);
-            self.streams.get_mut(&stream).expect("it is ready").end(watch_id);
-            let answer = response::compacted(watch_id, compacted);
-            self.send(stream, answer, actions);
-        }
+        share.clamp(stream_bytes_min, stream_bytes_max)
     }
 
     fn create(&mut self, stream: StreamId, create: Create, actions: &mut Vec<Action>) {
@@ -400,8 +177,9 @@ impl<H: History> Hub<H> {
         };
         let mut watcher = Watcher::new(stream, watch_id, create, next);
         watcher.synced = next > revision;
-        self.index.insert(&watcher.range, id);
-        if !watcher.synced {
+        if watcher.synced {
+            self.index.insert(&watcher.range, id);
+        } else {
             entry.behind.insert(id);
         }
         self.watchers.insert(id, watcher);
@@ -459,14 +237,6 @@ impl<H: History> Hub<H> {
         }
     }
 
-    fn answer_progress(&mut self, actions: &mut Vec<Action>) {
-        let wanting = |(id, stream): (&StreamId, &Stream)| stream.progress_wanted.then_some(*id);
-        let wanting: Vec<StreamId> = self.streams.iter().filter_map(wanting).collect();
-        for stream in wanting {
-            self.answer_progress_of(stream, actions);
-        }
-    }
-
     /// Answers a progress request once nobody on the stream is behind. As in Go there is no answer
     /// for a stream without watches, or with one whose first revision is still to come.
     fn answer_progress_of(&mut self, stream: StreamId, actions: &mut Vec<Action>) {
@@ -517,11 +287,14 @@ impl<H: History> Hub<H> {
         }
     }
 
+    /// Catch-up waits until a quarter of the queue is free. A step for every few bytes drained
+    /// would send each watcher one revision per response.
     fn update_ready(&mut self, stream: StreamId) {
+        let room_min = (self.capacity() / 4).max(1);
         let ready = self
             .streams
             .get(&stream)
-            .is_some_and(|entry| !entry.behind.is_empty() && self.has_room(entry));
+            .is_some_and(|entry| !entry.behind.is_empty() && self.room(entry) >= room_min);
         if ready {
             self.ready.insert(stream);
         } else {
@@ -532,61 +305,6 @@ impl<H: History> Hub<H> {
 
 fn is_empty(range: &types::KeyRange) -> bool {
     matches!(range, types::KeyRange::Range(start, end) if start >= end)
-}
-
-/// What some changes have to say to watchers.
-#[derive(Default)]
-struct Stretch {
-    told: BTreeMap<u64, Vec<Bytes>>,
-    /// How many of the changes are in it.
-    changes: usize,
-    /// The revision of the last of them.
-    last: i64,
-}
-
-impl Stretch {
-    /// The last revision that is covered, of changes that were all shown.
-    fn through(&self, of: &Changes) -> i64 {
-        if self.changes == of.changes.len() { of.through } else { self.last }
-    }
-}
-
-/// How a view is asked what a key was at a revision.
-type ValueAt<H> = fn(&H, &[u8], i64) -> Result<Option<Bytes>, <H as History>::Error>;
-
-/// A change as an event, encoded once for all watchers, and once more with what it replaced if
-/// somebody wants that.
-struct Encoded<'a, H: History> {
-    view: &'a H,
-    change: &'a Change,
-    value_at: ValueAt<H>,
-    plain: Option<Bytes>,
-    whole: Option<Bytes>,
-}
-
-impl<H: History> Encoded<'_, H> {
-    fn event(&mut self, watcher: &Watcher) -> Result<Bytes, H::Error> {
-        let Self { view, change, value_at, plain, whole } = self;
-        let slot = if watcher.prev_kv { whole } else { plain };
-        if let Some(event) = slot {
-            return Ok(event.clone());
-        }
-        let previous = if watcher.prev_kv && !change.creates {
-            value_at(view, &change.key, change.revision - 1)?
-        } else {
-            None
-        };
-        Ok(slot.insert(encode(change, previous)).clone())
-    }
-}
-
-fn encode(change: &Change, previous: Option<Bytes>) -> Bytes {
-    let event = twin::Event {
-        r#type: i32::from(change.kind == Kind::Delete),
-        kv: Some(change.kv.clone()),
-        prev_kv: previous,
-    };
-    event.encode_to_vec().into()
 }
 
 #[cfg(test)]

@@ -4,15 +4,19 @@
 use std::convert::Infallible;
 use std::rc::Rc;
 
+use bytes::Bytes;
 use env::{Rng, SeededRng};
+use prost::Message;
 use proto::mvccpb;
 use types::KeyRange;
 
 use super::*;
 use crate::Filter;
-use crate::change::Changes;
+use crate::change::{Change, Changes, Kind};
 use crate::response::weight;
 
+#[path = "batching_test.rs"]
+mod batching;
 #[path = "earlier_views_test.rs"]
 mod earlier_views;
 
@@ -240,6 +244,11 @@ impl Clients {
             heard.events.push((kv.mod_revision, kv.key));
         }
         heard.ended = response.canceled;
+        if !response.events.is_empty() && !response.fragment {
+            let mut due = self.list.expected(heard);
+            due.retain(|(at, _)| *at <= revision);
+            assert_eq!(heard.events, due, "resuming after header revision {revision} is unsafe");
+        }
     }
 
     fn create(&mut self, rng: &mut SeededRng, stream: StreamId) {
@@ -465,7 +474,8 @@ fn progress_is_told_when_a_compaction_has_ended_those_behind() {
 fn a_write_and_its_compaction_in_one_view_reach_who_is_up_to_date() {
     let mut rng = SeededRng::new(1);
     let mut list = List::empty();
-    let mut hub = Hub::new(list.clone(), LIMITS);
+    // Room for a response per revision, so that the watcher stays synced.
+    let mut hub = Hub::new(list.clone(), Limits { stream_bytes_max: 900, ..LIMITS });
     sent(&mut hub, Event::Open(StreamId(0)));
     sent(&mut hub, Event::Create(StreamId(0), create(KeyRange::All, 0, 0)));
     (0..3).for_each(|_| list.write(&mut rng));

@@ -6,14 +6,17 @@
 //!
 //! Invariants: `told <= revision` for every watcher, where `revision` is the hub's own; a synced
 //! watcher has been told everything up to `revision`; all events of one revision go out in one
-//! response (or in fragments that say so); a position that no view has any more ends in a cancel,
-//! never in a gap.
+//! response (or in fragments that say so); a response with several revisions is bounded in size
+//! ([`Limits::read_bytes_max`]); a position that no view has any more ends in a cancel, never in a
+//! gap.
 
-mod audience;
+mod batch;
+mod catch_up;
 mod change;
 mod event;
 mod fragment;
 mod hub;
+mod id_map;
 mod index;
 mod interval;
 mod mvcc_history;

@@ -9,7 +9,15 @@ use proto::twin::WatchResponse;
 pub(crate) const NO_WATCH: i64 = -1;
 
 /// What a response holds in memory besides its bytes, or less.
-pub(crate) const OVERHEAD_BYTES: usize = 64;
+const OVERHEAD_BYTES: usize = 64;
+
+/// The most that a response with events [weighs](weight) besides those events.
+pub(crate) const ENVELOPE_WEIGHT_MAX: usize = OVERHEAD_BYTES + 32;
+
+/// The size of an encoded event in a response, with its tag and length.
+pub(crate) fn event_bytes(event: &[u8]) -> usize {
+    1 + prost::length_delimiter_len(event.len()) + event.len()
+}
 
 /// What a response counts for while it is queued, in bytes.
 #[must_use]
@@ -50,4 +58,19 @@ pub(crate) fn progress(revision: i64, watch_id: i64) -> WatchResponse {
 
 pub(crate) fn events(revision: i64, watch_id: i64, events: Vec<Bytes>) -> WatchResponse {
     WatchResponse { events, ..response(revision, watch_id) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn weight_is_at_most_the_events_and_the_envelope() {
+        for bytes in [0, 100, 100 << 10] {
+            let event = Bytes::from(vec![0; bytes]);
+            let bound = event_bytes(&event) + ENVELOPE_WEIGHT_MAX;
+            let response = WatchResponse { fragment: true, ..events(i64::MAX, -1, vec![event]) };
+            assert!(weight(&response) <= bound);
+        }
+    }
 }

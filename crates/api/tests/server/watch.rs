@@ -149,6 +149,39 @@ async fn a_slow_reader_misses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn responses_with_large_previous_values_stay_within_a_mebibyte() {
+    let member = Running::start("large-prev-kv").await;
+    let value = "v".repeat(100_000);
+    for number in 0..100 {
+        member.set(&format!("k{number}"), &value).await;
+    }
+    let create = WatchCreateRequest { prev_kv: true, ..on("k", "l", 102) };
+    let mut synced = Watching::open(&member).await;
+    synced.create(create.clone()).await;
+    for number in 0..100 {
+        let key = format!("k{number}").into();
+        let delete = pb::DeleteRangeRequest { key, ..Default::default() };
+        member.delete_range(&nobody(), delete).await.unwrap();
+    }
+    let mut lagging = Watching::open(&member).await;
+    lagging.create(create).await;
+    for mut watching in [synced, lagging] {
+        let mut next = 102;
+        while next < 202 {
+            let response = watching.next().await;
+            let bytes: usize = response.events.iter().map(bytes::Bytes::len).sum();
+            assert!(bytes <= 1 << 20, "{bytes} bytes of events");
+            for event in events(&response) {
+                assert_eq!(event.kv.unwrap().mod_revision, next);
+                assert_eq!(event.prev_kv.unwrap().value, value);
+                next += 1;
+            }
+            assert_eq!(response.header.unwrap().revision, next - 1);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_stream_ends_with_its_caller_or_its_member() {
     let member = Running::start("ends").await;
     let Watching { requests, replies } = Watching::open(&member).await;

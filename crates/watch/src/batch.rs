@@ -1,0 +1,138 @@
+//! The events of consecutive revisions, encoded once and matched to watchers.
+//!
+//! A watcher gets at most one response from a batch, so the batch's bounds are also those of a
+//! response. Synced and lagging watchers both go through it. Knows nothing of stream queues.
+//!
+//! Invariants: a batch covers whole revisions; if more than one of them has events, the encoded
+//! events, `prev_kv` included, take at most [`Limits::read_bytes_max`].
+
+use bytes::Bytes;
+use prost::Message;
+use proto::twin;
+
+use crate::change::{Change, History, Kind};
+use crate::event::StreamId;
+use crate::hub::Limits;
+use crate::id_map::IdMap;
+use crate::index::Index;
+use crate::response;
+use crate::watcher::Watcher;
+
+/// Reads the value of a key at a revision from a view.
+pub(crate) type ValueAt<H> = fn(&H, &[u8], i64) -> Result<Option<Bytes>, <H as History>::Error>;
+
+/// What changes are matched against, and where their previous values are read.
+pub(crate) struct Matcher<'a, H: History> {
+    pub(crate) view: &'a H,
+    pub(crate) value_at: ValueAt<H>,
+    /// The watchers to serve.
+    pub(crate) index: &'a Index,
+    pub(crate) watchers: &'a IdMap<u64, Watcher>,
+}
+
+impl<H: History> Matcher<'_, H> {
+    fn encode(&self, change: &Change, with_prev_kv: bool) -> Result<Bytes, H::Error> {
+        let prev_kv = if with_prev_kv && !change.creates {
+            (self.value_at)(self.view, &change.key, change.revision - 1)?
+        } else {
+            None
+        };
+        let r#type = i32::from(change.kind == Kind::Delete);
+        Ok(twin::Event { r#type, kv: Some(change.kv.clone()), prev_kv }.encode_to_vec().into())
+    }
+}
+
+/// See the module.
+pub(crate) struct Batch {
+    /// The last revision covered. Events after it belong to a revision that did not fit.
+    pub(crate) through: i64,
+    limits: Limits,
+    /// Encoded events with their revisions, ascending.
+    events: Vec<(i64, Bytes)>,
+    /// Positions in `events` by watcher id.
+    recipients: IdMap<u64, Vec<usize>>,
+    /// The size of `events` in a response.
+    bytes: usize,
+    /// The number of positions in `recipients`.
+    matches: usize,
+}
+
+impl Batch {
+    /// An empty batch that starts at revision `from`.
+    pub(crate) fn new(from: i64, limits: Limits) -> Self {
+        let recipients = IdMap::default();
+        Self { through: from - 1, limits, events: Vec::new(), recipients, bytes: 0, matches: 0 }
+    }
+
+    /// Adds all changes of the next revision. Returns false if they do not fit, which completes the
+    /// batch. `charge` receives an upper bound of what each event adds to its stream's queue.
+    pub(crate) fn add<H: History>(
+        &mut self,
+        changes: &[Change],
+        matcher: &Matcher<'_, H>,
+        mut charge: impl FnMut(StreamId, usize),
+    ) -> Result<bool, H::Error> {
+        let is_merging = !self.events.is_empty();
+        let is_full =
+            self.matches >= self.limits.events_max || self.bytes >= self.limits.read_bytes_max;
+        for change in changes {
+            if !(is_merging && is_full) {
+                self.add_change(change, matcher, &mut charge)?;
+            }
+            if is_merging && (is_full || self.bytes > self.limits.read_bytes_max) {
+                env::mark!("watch: a stretch is cut");
+                return Ok(false);
+            }
+        }
+        self.through = changes.last().map_or(self.through, |change| change.revision);
+        Ok(true)
+    }
+
+    /// The ids of the watchers that matched, in the order of their creation.
+    pub(crate) fn recipients(&self) -> Vec<u64> {
+        let mut ids: Vec<u64> = self.recipients.keys().copied().collect();
+        ids.sort_unstable();
+        ids
+    }
+
+    /// A watcher's events up to and including revision `through`.
+    pub(crate) fn events(&self, id: u64, through: i64) -> impl ExactSizeIterator<Item = &Bytes> {
+        let positions = self.recipients.get(&id).map_or(&[][..], Vec::as_slice);
+        let count = positions.partition_point(|position| self.events[*position].0 <= through);
+        positions[..count].iter().map(|position| &self.events[*position].1)
+    }
+
+    fn add_change<H: History>(
+        &mut self,
+        change: &Change,
+        matcher: &Matcher<'_, H>,
+        charge: &mut impl FnMut(StreamId, usize),
+    ) -> Result<(), H::Error> {
+        let mut found = Vec::new();
+        matcher.index.find(&change.key, &mut |id| found.push(id));
+        // The event's position and size, without and with `prev_kv`.
+        let mut encoded = [None; 2];
+        for id in found {
+            let watcher = &matcher.watchers[&id];
+            if !watcher.wants(change.revision, change.kind) {
+                continue;
+            }
+            let (position, bytes) = match &mut encoded[usize::from(watcher.prev_kv)] {
+                Some(encoded) => *encoded,
+                slot => {
+                    let event = matcher.encode(change, watcher.prev_kv)?;
+                    let bytes = response::event_bytes(&event);
+                    self.bytes += bytes;
+                    self.events.push((change.revision, event));
+                    *slot.insert((self.events.len() - 1, bytes))
+                }
+            };
+            let positions = self.recipients.entry(id).or_default();
+            let envelope = if positions.is_empty() { response::ENVELOPE_WEIGHT_MAX } else { 0 };
+            charge(watcher.stream, bytes + envelope);
+            positions.push(position);
+            self.matches += 1;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,195 @@
+//! How events are batched: the size and header revision of responses, and the work of catching up.
+
+use std::cell::Cell;
+use std::collections::VecDeque;
+
+use super::*;
+
+const MIB: usize = 1 << 20;
+
+/// The limits of a server.
+const SERVER_LIMITS: Limits = Limits {
+    stream_bytes_max: 4 * MIB,
+    total_bytes_max: 256 * MIB,
+    stream_bytes_min: 64 << 10,
+    read_bytes_max: MIB,
+    events_max: 64 << 10,
+    fragment_bytes_max: 2 * MIB,
+};
+
+impl List {
+    /// Appends a revision that changes these keys.
+    fn commit(&mut self, kind: Kind, keys: impl IntoIterator<Item = usize>, value_bytes: usize) {
+        self.revision += 1;
+        for key in keys {
+            let key = Bytes::from(format!("k{key}"));
+            let creates = self.value(&key, self.revision - 1).is_none();
+            let kv = mvccpb::KeyValue {
+                key: key.clone(),
+                mod_revision: self.revision,
+                value: vec![b'v'; value_bytes].into(),
+                ..mvccpb::KeyValue::default()
+            };
+            let kv = kv.encode_to_vec().into();
+            let change = Change { revision: self.revision, key, kind, creates, kv };
+            Rc::make_mut(&mut self.changes).push(change);
+        }
+    }
+}
+
+fn revisions(response: &WatchResponse) -> Vec<i64> {
+    let decode = |event: &Bytes| mvccpb::Event::decode(event.clone()).expect("an event");
+    response.events.iter().map(|event| decode(event).kv.expect("a key").mod_revision).collect()
+}
+
+/// The responses to a `prev_kv` watcher when 100 keys of 100 kB are deleted, in revisions of these
+/// many keys.
+fn responses_to_deletes(keys_per_revision: &[usize], is_lagging: bool) -> Vec<WatchResponse> {
+    let mut clients = Clients::with_limits(1, SERVER_LIMITS);
+    let stream = StreamId(0);
+    clients.list.commit(Kind::Put, 0..100, 100_000);
+    clients.event(Event::View(clients.list.clone()));
+    let watch = Create { prev_kv: true, ..create(KeyRange::All, 0, clients.list.revision + 1) };
+    let mut keys = 0..100;
+    for count in keys_per_revision {
+        clients.list.commit(Kind::Delete, keys.by_ref().take(*count), 0);
+    }
+    let mut events = [Event::Create(stream, watch), Event::View(clients.list.clone())];
+    if is_lagging {
+        events.reverse();
+    }
+    events.into_iter().for_each(|event| clients.event(event));
+    let mut responses = Vec::new();
+    while !clients.queues[&stream].is_empty() || clients.hub.is_behind() {
+        responses.append(clients.queues.get_mut(&stream).expect("it is open"));
+        clients.event(Event::Drained(stream, usize::MAX));
+        clients.catch_up_once();
+    }
+    responses.retain(|response| !response.created);
+    responses
+}
+
+#[test]
+fn responses_that_merge_revisions_are_bounded_with_prev_kv() {
+    for is_lagging in [false, true] {
+        let responses = responses_to_deletes(&[1; 100], is_lagging);
+        let sizes: Vec<usize> = responses.iter().map(Message::encoded_len).collect();
+        assert!(sizes.iter().all(|size| *size <= MIB), "lagging: {is_lagging}, {sizes:?}");
+        assert_eq!(responses.len(), 10, "lagging: {is_lagging}");
+        assert!(responses.iter().flat_map(revisions).eq(3..103), "lagging: {is_lagging}");
+    }
+}
+
+#[test]
+fn a_revision_above_the_bound_is_sent_whole_and_alone() {
+    for is_lagging in [false, true] {
+        let responses = responses_to_deletes(&[4, 5, 35, 1, 1, 54], is_lagging);
+        let counts: Vec<usize> = responses.iter().map(|response| response.events.len()).collect();
+        assert_eq!(counts, [9, 35, 2, 54], "lagging: {is_lagging}");
+    }
+}
+
+#[test]
+fn resuming_after_a_header_revision_skips_no_event() {
+    for is_lagging in [false, true] {
+        for response in responses_to_deletes(&[1; 100], is_lagging) {
+            let header = response.header.expect("always").revision;
+            assert_eq!(Some(&header), revisions(&response).last(), "lagging: {is_lagging}");
+        }
+    }
+}
+
+/// A history that counts the changes read from it.
+#[derive(Clone)]
+struct Counted {
+    list: List,
+    read: Rc<Cell<usize>>,
+}
+
+impl History for Counted {
+    type Error = Infallible;
+
+    fn revision(&self) -> i64 {
+        self.list.revision
+    }
+
+    fn compacted(&self) -> i64 {
+        self.list.compacted
+    }
+
+    fn changes(&self, from: i64, through: i64, bytes_max: usize) -> Result<Changes, Infallible> {
+        self.new_changes(from, through, bytes_max)
+    }
+
+    fn new_changes(&self, from: i64, through: i64, max: usize) -> Result<Changes, Infallible> {
+        let read = self.list.new_changes(from, through, max)?;
+        self.read.set(self.read.get() + read.changes.len());
+        Ok(read)
+    }
+
+    fn value_at(&self, key: &[u8], revision: i64) -> Result<Option<Bytes>, Infallible> {
+        self.list.value_at(key, revision)
+    }
+
+    fn new_value_at(&self, key: &[u8], revision: i64) -> Result<Option<Bytes>, Infallible> {
+        self.list.new_value_at(key, revision)
+    }
+}
+
+/// What it took to catch up.
+#[derive(Debug, Default)]
+struct Work {
+    changes_read: usize,
+    responses: usize,
+    events: usize,
+}
+
+/// Catches up 250 watchers of one key on each stream, from the stream's start revision through
+/// revision 400. One stream at a time drains `drain_bytes`; the hub works whenever it can.
+fn catch_up_work(starts: [i64; 4], drain_bytes: usize) -> Work {
+    let mut list = List::empty();
+    (2..=400).for_each(|_| list.commit(Kind::Put, [0], 256));
+    let read = Rc::new(Cell::new(0));
+    let mut hub = Hub::new(Counted { list, read: Rc::clone(&read) }, SERVER_LIMITS);
+    for (stream, start) in (0..).map(StreamId).zip(starts) {
+        let Ok(_) = hub.handle(Event::Open(stream));
+        for _ in 0..250 {
+            let watch = create(KeyRange::Key("k0".into()), 0, start);
+            let Ok(_) = hub.handle(Event::Create(stream, watch));
+        }
+        let Ok(_) = hub.handle(Event::Drained(stream, usize::MAX));
+    }
+    let mut work = Work::default();
+    let mut queues: [VecDeque<usize>; 4] = Default::default();
+    for turn in (0..4).cycle() {
+        while hub.is_behind() {
+            let Ok(actions) = hub.catch_up();
+            for Action::Send(stream, response) in actions {
+                work.responses += 1;
+                work.events += response.events.len();
+                queues[stream.0 as usize].push_back(weight(&response));
+            }
+        }
+        if hub.counts().1 == 0 {
+            break;
+        }
+        let mut bytes = 0;
+        while bytes < drain_bytes && !queues[turn].is_empty() {
+            bytes += queues[turn].pop_front().expect("it is not empty");
+        }
+        let Ok(_) = hub.handle(Event::Drained(StreamId(turn as u64), bytes));
+    }
+    Work { changes_read: read.get(), ..work }
+}
+
+#[test]
+fn catch_up_work_is_proportional_to_the_events_delivered() {
+    for (starts, drain_bytes) in [([2; 4], MIB), ([2, 100, 200, 300], MIB), ([2; 4], 100_000)] {
+        let work = catch_up_work(starts, drain_bytes);
+        let backlog: usize = starts.iter().map(|start| (401 - start) as usize).sum();
+        let context = format!("starts {starts:?}, {drain_bytes} bytes drained at a time: {work:?}");
+        assert_eq!(work.events, 250 * backlog, "{context}");
+        assert!(work.changes_read <= 3 * backlog, "{context}");
+        assert!(work.events >= 10 * work.responses, "{context}");
+    }
+}

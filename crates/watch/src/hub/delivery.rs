@@ -1,0 +1,215 @@
+//! Sends events to synced and lagging watchers, and moves watchers between the two states.
+//!
+//! Synced watchers get each new view's changes at once. A watcher lags if it started in the past or
+//! its stream had no room; [`Hub::catch_up`] serves it one [`Scan`] at a time. If what it needs is
+//! compacted meanwhile, it is served from earlier [`Views`] for a while.
+//!
+//! Invariant: the header of a response with events holds the revision through which its watcher has
+//! been sent everything, so a client may resume after it.
+
+use bytes::Bytes;
+
+use super::Hub;
+use crate::batch::{Batch, Matcher};
+use crate::catch_up::{Scan, Scanned};
+use crate::change::History;
+use crate::event::{Action, StreamId};
+use crate::fragment;
+use crate::response;
+use crate::views::Views;
+use crate::watcher::Watcher;
+
+impl<H: History> Hub<H> {
+    /// Sends one batch of history to the lagging watchers whose streams have room.
+    ///
+    /// # Errors
+    /// When the history cannot be read.
+    pub fn catch_up(&mut self) -> Result<Vec<Action>, H::Error> {
+        let mut actions = Vec::new();
+        let streams: Vec<StreamId> = self.ready.iter().copied().collect();
+        self.cancel_compacted(&mut actions);
+        let ids = self.ready.iter().flat_map(|stream| &self.streams[stream].behind);
+        let mut lagging: Vec<(i64, u64)> = ids.map(|id| (self.watchers[id].next, *id)).collect();
+        lagging.sort_unstable();
+        let positions = lagging.iter().map(|(next, _)| *next);
+        // Earlier views are kept only briefly, so the watchers that need them go first.
+        let compacted = self.views.newest().compacted();
+        let urgent = positions.clone().next().filter(|next| *next < compacted);
+        if let Some(from) = urgent.or_else(|| self.sweep.position(positions, self.revision)) {
+            let lagging = &lagging[lagging.partition_point(|(next, _)| *next < from)..];
+            let rooms = self.ready.iter().map(|id| (*id, self.room(&self.streams[id])));
+            let scan = Scan::new(&self.watchers, lagging, rooms);
+            let scanned = scan.run(&self.views, (from, self.revision), self.limits)?;
+            if urgent.is_none() {
+                self.sweep.told(scanned.batch.through);
+            }
+            self.deliver_lagging(&scanned, lagging, &mut actions);
+            self.release_views();
+        }
+        for stream in streams {
+            self.update_ready(stream);
+            self.answer_progress_of(stream, &mut actions);
+        }
+        Ok(actions)
+    }
+
+    /// Sends the changes that are new in a view to the synced watchers.
+    pub(super) fn advance(&mut self, view: H, actions: &mut Vec<Action>) -> Result<(), H::Error> {
+        let newest = view.revision();
+        self.views.advance(view);
+        self.release_views();
+        while self.revision < newest {
+            let view = self.views.newest();
+            let read = view.new_changes(self.revision + 1, newest, self.limits.read_bytes_max)?;
+            let mut revisions = read.revisions().peekable();
+            while self.revision < read.through {
+                let (view, index, watchers) = (self.views.newest(), &self.index, &self.watchers);
+                let matcher = Matcher { view, value_at: H::new_value_at, index, watchers };
+                let mut batch = Batch::new(self.revision + 1, self.limits);
+                while let Some(changes) = revisions.peek() {
+                    if !batch.add(changes, &matcher, |_, _| ())? {
+                        break;
+                    }
+                    revisions.next();
+                }
+                if revisions.peek().is_none() {
+                    batch.through = read.through;
+                }
+                self.deliver_synced(&batch, actions);
+            }
+        }
+        Ok(())
+    }
+
+    /// Goes on with another store's view. Whoever has not heard of what is new in it is behind: it is
+    /// told as far as the history goes, or that it does not go that far.
+    pub(super) fn replace(&mut self, view: H) {
+        let (from, newest) = (self.revision + 1, view.revision());
+        let is_fine = |watcher: &Watcher| watcher.next <= newest + 1;
+        assert!(
+            !env::planted!("future-watch-ends-restore") || self.watchers.values().all(is_fine),
+            "a watch begins after revision {newest}"
+        );
+        self.views = Views::new(view);
+        if newest < from {
+            return;
+        }
+        self.revision = newest;
+        let is_behind = |watcher: &Watcher| watcher.synced && watcher.next <= newest;
+        let behind = self.watchers.iter().filter(|(_, watcher)| is_behind(watcher));
+        let mut behind: Vec<u64> = behind.map(|(id, _)| *id).collect();
+        behind.sort_unstable();
+        for id in behind {
+            self.fall_behind(id, from);
+            self.update_ready(self.watchers[&id].stream);
+        }
+    }
+
+    /// Lets go of earlier views that nobody who is behind needs.
+    fn release_views(&mut self) {
+        if !self.views.has_past() {
+            return;
+        }
+        let behind = self.streams.values().flat_map(|stream| &stream.behind);
+        let positions = behind.map(|id| self.watchers[id].next);
+        let needed = positions.filter(|next| *next >= self.views.from()).min();
+        self.views.release(needed.unwrap_or(i64::MAX));
+    }
+
+    /// Advances the hub through a batch. A recipient whose stream has no room starts to lag.
+    fn deliver_synced(&mut self, batch: &Batch, actions: &mut Vec<Action>) {
+        let from = self.revision + 1;
+        self.revision = batch.through;
+        for id in batch.recipients() {
+            if !self.deliver(id, batch, batch.through, actions) {
+                env::mark!("watch: a stream is full");
+                if !env::planted!("slow-watch-loses") {
+                    self.fall_behind(id, from);
+                }
+            }
+        }
+    }
+
+    /// Advances lagging watchers as far as their streams got in a scan. Those that reach the hub's
+    /// revision become synced.
+    fn deliver_lagging(
+        &mut self,
+        scanned: &Scanned,
+        lagging: &[(i64, u64)],
+        actions: &mut Vec<Action>,
+    ) {
+        for (_, id) in lagging.iter().take_while(|(next, _)| *next <= scanned.batch.through + 1) {
+            let stream = self.watchers[id].stream;
+            let through = scanned.through(stream);
+            if !self.deliver(*id, &scanned.batch, through, actions) {
+                env::mark!("watch: one behind finds no room");
+                continue;
+            }
+            let watcher = self.watchers.get_mut(id).expect("it is lagging");
+            watcher.next = watcher.next.max(through + 1);
+            if watcher.next > self.revision {
+                watcher.synced = true;
+                self.index.insert(&watcher.range, *id);
+                self.streams.get_mut(&stream).expect("it has watchers").behind.remove(id);
+            }
+        }
+    }
+
+    /// Sends a watcher its events of a batch through a revision. Returns false if there are some
+    /// and its stream has no room.
+    fn deliver(&mut self, id: u64, batch: &Batch, through: i64, actions: &mut Vec<Action>) -> bool {
+        let events = batch.events(id, through);
+        if events.len() == 0 {
+            return true;
+        }
+        let stream = self.watchers[&id].stream;
+        if !self.has_room(&self.streams[&stream]) {
+            return false;
+        }
+        let watcher = self.watchers.get_mut(&id).expect("it has events");
+        watcher.idle = false;
+        let events: Vec<Bytes> = events.cloned().collect();
+        let whole = response::events(through, watcher.watch_id, events);
+        if watcher.fragment {
+            for piece in fragment::split(whole, self.limits.fragment_bytes_max) {
+                self.send(stream, piece, actions);
+            }
+        } else {
+            self.send(stream, whole, actions);
+        }
+        true
+    }
+
+    fn fall_behind(&mut self, id: u64, from: i64) {
+        let watcher = self.watchers.get_mut(&id).expect("it is synced");
+        if !env::planted!("watch-goes-back") {
+            watcher.next = watcher.next.max(from);
+        }
+        watcher.synced = false;
+        self.index.remove(&watcher.range, id);
+        let stream = self.streams.get_mut(&watcher.stream).expect("it has watchers");
+        stream.behind.insert(id);
+    }
+
+    /// Ends the watches of those behind whose position is in no view any more.
+    fn cancel_compacted(&mut self, actions: &mut Vec<Action>) {
+        let (compacted, first) = (self.views.newest().compacted(), self.views.from());
+        let gone: Vec<u64> = self
+            .ready
+            .iter()
+            .flat_map(|id| self.streams[id].behind.iter().copied())
+            .filter(|id| self.watchers[id].next < first)
+            .collect();
+        for id in gone {
+            if env::planted!("watch-skips-compacted") {
+                self.watchers.get_mut(&id).expect("it is behind").next = compacted;
+                continue;
+            }
+            let (stream, watch_id) = (self.watchers[&id].stream, self.watchers[&id].watch_id);
+            self.remove(id);
+            self.streams.get_mut(&stream).expect("it is ready").end(watch_id);
+            let answer = response::compacted(watch_id, compacted);
+            self.send(stream, answer, actions);
+        }
+    }
+}
