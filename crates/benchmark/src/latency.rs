@@ -15,12 +15,17 @@ pub struct Latencies {
 impl Latencies {
     /// Counts one.
     pub fn record(&mut self, latency: Duration) {
+        self.record_many(latency, 1);
+    }
+
+    /// Counts the same latency `count` times.
+    pub fn record_many(&mut self, latency: Duration, count: u64) {
         let bucket = bucket(u64::try_from(latency.as_micros()).unwrap_or(u64::MAX));
         if self.counts.len() <= bucket {
             self.counts.resize(bucket + 1, 0);
         }
-        self.counts[bucket] += 1;
-        self.total += 1;
+        self.counts[bucket] += count;
+        self.total += count;
     }
 
     /// Adds another's.

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Context, Result};
 
 use crate::latency::Latencies;
-use crate::report::{Report, ServerCost};
+use crate::report::{Cost, Report, ServerCost};
 use crate::unary::Connection;
 use crate::watch::{self, Watching};
 use crate::workload::Sender;
@@ -26,25 +26,27 @@ pub async fn run(arguments: &Arguments) -> Result<Report> {
     let clock = Stopwatch::start(arguments)?;
     let numbers = end_of_warm_up..end_of_warm_up + arguments.total;
     let (latencies, newest_revision) = send(arguments, &connections, numbers).await?;
-    let (elapsed, servers) = clock.stop(arguments)?;
-    Ok(Report { requests: arguments.total, elapsed, latencies, servers, newest_revision })
+    let cost = clock.stop(arguments)?;
+    Ok(Report { requests: arguments.total, cost, drain: None, latencies, newest_revision })
 }
 
-/// Time and the servers' CPU time since a load began.
+/// Time, and the CPU time of the servers and of this process, since a load began.
 pub struct Stopwatch {
     start: Instant,
     cpu_seconds: Vec<f64>,
+    own_cpu_seconds: f64,
 }
 
 impl Stopwatch {
     /// From now on.
     pub fn start(arguments: &Arguments) -> Result<Self> {
         let cpu_seconds = cpu_seconds(&arguments.pids)?;
-        Ok(Self { start: Instant::now(), cpu_seconds })
+        let own_cpu_seconds = process::cpu_seconds(std::process::id())?;
+        Ok(Self { start: Instant::now(), cpu_seconds, own_cpu_seconds })
     }
 
     /// What has passed.
-    pub fn stop(self, arguments: &Arguments) -> Result<(Duration, Vec<ServerCost>)> {
+    pub fn stop(self, arguments: &Arguments) -> Result<Cost> {
         let elapsed = self.start.elapsed();
         let after = cpu_seconds(&arguments.pids)?;
         let mut servers = Vec::new();
@@ -56,7 +58,8 @@ impl Stopwatch {
                 resident_bytes,
             });
         }
-        Ok((elapsed, servers))
+        let client_cpu_seconds = process::cpu_seconds(std::process::id())? - self.own_cpu_seconds;
+        Ok(Cost { elapsed, client_cpu_seconds, servers })
     }
 }
 

@@ -1,8 +1,8 @@
 //! The load tool: the same requests to one server, or to the members of a cluster, with the
 //! servers' own cost.
 //!
-//! Figures: requests per second, latency at quantiles, and for each server whose process id is
-//! given its CPU seconds per 100,000 requests and its resident memory.
+//! Figures: requests per second, latency at quantiles, this program's CPU, and for each server
+//! whose process id is given its CPU seconds per 100,000 requests and its resident memory.
 
 mod latency;
 mod load;

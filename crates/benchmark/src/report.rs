@@ -12,14 +12,25 @@ use crate::latency::Latencies;
 pub struct Report {
     /// How many requests were counted.
     pub requests: u64,
-    /// How long they took together.
-    pub elapsed: Duration,
+    /// What they took together.
+    pub cost: Cost,
+    /// For watches: the time from the last put's response to the last event.
+    pub drain: Option<Duration>,
     /// How long each took.
     pub latencies: Latencies,
-    /// One for each process id that was given.
-    pub servers: Vec<ServerCost>,
     /// The highest revision in an answer's header.
     pub newest_revision: i64,
+}
+
+/// The time and CPU that a run took.
+#[derive(Debug)]
+pub struct Cost {
+    /// Wall-clock time.
+    pub elapsed: Duration,
+    /// User and system time of this program. Near `elapsed` per core, it is the bottleneck.
+    pub client_cpu_seconds: f64,
+    /// One for each process id that was given.
+    pub servers: Vec<ServerCost>,
 }
 
 /// What a run cost a server.
@@ -38,6 +49,9 @@ pub struct ServerCost {
 pub struct Figures {
     requests: u64,
     seconds: f64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    drain_seconds: Option<f64>,
+    client_cpu_seconds: f64,
     p50_ms: f64,
     p90_ms: f64,
     p99_ms: f64,
@@ -51,12 +65,14 @@ impl Report {
     pub fn figures(&self) -> Figures {
         Figures {
             requests: self.requests,
-            seconds: self.elapsed.as_secs_f64(),
+            seconds: self.cost.elapsed.as_secs_f64(),
+            drain_seconds: self.drain.map(|drain| drain.as_secs_f64()),
+            client_cpu_seconds: self.cost.client_cpu_seconds,
             p50_ms: self.millis(0.5),
             p90_ms: self.millis(0.9),
             p99_ms: self.millis(0.99),
             newest_revision: self.newest_revision,
-            servers: self.servers.clone(),
+            servers: self.cost.servers.clone(),
         }
     }
 
@@ -67,7 +83,7 @@ impl Report {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let seconds = self.elapsed.as_secs_f64();
+        let seconds = self.cost.elapsed.as_secs_f64();
         write!(
             f,
             "{} requests in {seconds:.2} s: {:.0}/s, p50 {:.2} ms, p90 {:.2} ms, p99 {:.2} ms",
@@ -77,10 +93,15 @@ impl fmt::Display for Report {
             self.millis(0.9),
             self.millis(0.99),
         )?;
-        for server in &self.servers {
-            let per_100k = server.cpu_seconds * 100_000.0 / self.requests as f64;
+        if let Some(drain) = self.drain {
+            write!(f, ", drained in {:.2} s", drain.as_secs_f64())?;
+        }
+        let per_100k = |cpu_seconds: f64| cpu_seconds * 100_000.0 / self.requests as f64;
+        write!(f, ", client {:.3} CPU s per 100k", per_100k(self.cost.client_cpu_seconds))?;
+        for server in &self.cost.servers {
+            let per_100k = per_100k(server.cpu_seconds);
             let mib = server.resident_bytes as f64 / f64::from(1 << 20);
-            write!(f, ", server {per_100k:.2} CPU s per 100k, {mib:.0} MiB resident")?;
+            write!(f, ", server {per_100k:.3} CPU s per 100k, {mib:.0} MiB resident")?;
         }
         Ok(())
     }

@@ -1,6 +1,9 @@
 //! Many watches of one key, and clients that put to it.
 //!
 //! Every put is an event for every watch. A load is over when all events of all its puts have come.
+//!
+//! Decoding every event would cost more CPU than a server needs to send it. Readers count the events
+//! of a response and decode one, whose latency stands for all of them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -10,12 +13,16 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use client::Channel;
 use client::grpc::etcdserverpb::kv_client::KvClient;
-use client::grpc::etcdserverpb::watch_client::WatchClient;
+use http::uri::PathAndQuery;
 use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{PutRequest, WatchCreateRequest, WatchRequest, WatchResponse};
+use proto::etcdserverpb::{PutRequest, WatchCreateRequest, WatchRequest};
+use proto::mvccpb::Event;
+use proto::twin::WatchResponse;
 use tokio::sync::{Notify, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Streaming;
+use tonic::client::Grpc;
+use tonic::{Request, Streaming};
+use tonic_prost::ProstCodec;
 
 use crate::Arguments;
 use crate::latency::Latencies;
@@ -78,14 +85,16 @@ pub async fn run(arguments: &Arguments, watching: Watching) -> Result<Report> {
     }
     let clock = Stopwatch::start(arguments)?;
     put(arguments, &channels, watching, &heard, puts.warm_up..puts.all).await?;
+    let last_put = Instant::now();
     let mut latencies = Latencies::default();
     for reader in readers {
         latencies.merge(&reader.await.context("a reader panicked")??);
     }
-    let (elapsed, servers) = clock.stop(arguments)?;
+    let drain = Some(last_put.elapsed());
+    let cost = clock.stop(arguments)?;
     let newest_revision = heard.newest_revision.load(Ordering::Relaxed);
     let requests = arguments.total * watchers as u64;
-    Ok(Report { requests, elapsed, latencies, servers, newest_revision })
+    Ok(Report { requests, cost, drain, latencies, newest_revision })
 }
 
 /// How many puts there are.
@@ -102,7 +111,7 @@ type Stream = (mpsc::Sender<WatchRequest>, Streaming<WatchResponse>);
 /// A stream with so many watches, all of them begun.
 async fn open(channel: &Channel, watches: usize) -> Result<Stream> {
     let (sender, receiver) = mpsc::channel(16);
-    let mut client = WatchClient::new(channel.clone()).max_decoding_message_size(usize::MAX);
+    let mut client = Grpc::new(channel.clone()).max_decoding_message_size(usize::MAX);
     let requests = sender.clone();
     // Beside the reading below: a server may answer before it takes further requests.
     let creates = tokio::spawn(async move {
@@ -114,7 +123,11 @@ async fn open(channel: &Channel, watches: usize) -> Result<Stream> {
             }
         }
     });
-    let mut responses = client.watch(ReceiverStream::new(receiver)).await?.into_inner();
+    client.ready().await?;
+    let request = Request::new(ReceiverStream::new(receiver));
+    let method = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
+    let mut responses: Streaming<WatchResponse> =
+        client.streaming(request, method, ProstCodec::default()).await?.into_inner();
     for _ in 0..watches {
         let response = responses.message().await?.context("the stream of watches ended")?;
         ensure!(response.created && !response.canceled, "refused: {}", response.cancel_reason);
@@ -128,27 +141,29 @@ async fn read(stream: Stream, heard: Arc<Heard>, watches: u64, puts: Puts) -> Re
     let (_requests, mut responses) = stream;
     let mut latencies = Latencies::default();
     let mut events = 0;
+    let mut samples = 0;
     while events < puts.all * watches {
         let response = responses.message().await?.context("a stream of watches ended")?;
         ensure!(!response.canceled, "a watch was cancelled: {}", response.cancel_reason);
-        let now = heard.origin.elapsed();
-        for event in &response.events {
-            events += 1;
-            if events > puts.warm_up * watches {
-                let value = event.kv.as_ref().map(|kv| &kv.value[..]).unwrap_or_default();
-                latencies.record(now.saturating_sub(sent_at(value)?));
-            }
+        let count = response.events.len();
+        events += count as u64;
+        if count > 0 && events > puts.warm_up * watches {
+            // The sample's position rotates, since the first event of a response is the oldest.
+            samples += 1;
+            let sent_at = sent_at(response.events[samples % count].clone())?;
+            latencies.record_many(heard.origin.elapsed().saturating_sub(sent_at), count as u64);
         }
         let revision = response.header.map_or(0, |header| header.revision);
         heard.newest_revision.fetch_max(revision, Ordering::Relaxed);
-        heard.events.fetch_add(response.events.len() as u64, Ordering::Release);
+        heard.events.fetch_add(count as u64, Ordering::Release);
         heard.more.notify_one();
     }
     Ok(latencies)
 }
 
-fn sent_at(value: &[u8]) -> Result<Duration> {
-    let nanos = value.first_chunk().context("an event without a time")?;
+fn sent_at(event: Bytes) -> Result<Duration> {
+    let kv = proto::decode::<Event>(event)?.kv.context("an event without a key")?;
+    let nanos = kv.value.first_chunk().context("an event without a time")?;
     Ok(Duration::from_nanos(u64::from_be_bytes(*nanos)))
 }
 
