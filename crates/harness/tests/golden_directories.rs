@@ -9,6 +9,8 @@
 
 #[path = "support/golden/mod.rs"]
 mod golden;
+#[path = "support/golden/oxetcd.rs"]
+mod oxetcd;
 mod support;
 
 use golden::archive::{Archive, Unpacked};
@@ -249,6 +251,23 @@ fn a_directory_of_3_4() {
         // The second round: 3.4 ended by SIGKILL.
         old.kill();
         old.start();
+    }
+}
+
+/// Every release opens the directories that earlier releases of oxetcd wrote. Needs root.
+#[test]
+fn directories_of_earlier_oxetcd_releases() {
+    if reference_is_under_test() {
+        println!("not run, the reference opens no directory of cluster version 3.7");
+        return;
+    }
+    for path in [
+        "oxetcd-5d84b4b/single-sigterm",
+        "oxetcd-5d84b4b/single-sigkill",
+        "oxetcd-5d84b4b/cluster3-sigterm",
+        "oxetcd-5d84b4b/cluster3-sigkill",
+    ] {
+        oxetcd::open_and_compare(Archive { path, made_by: "3.7" });
     }
 }
 

@@ -80,7 +80,8 @@ pub fn pair(value: &Value) -> KeyValue {
     }
 }
 
-fn permission(value: &Value) -> Permission {
+/// A permission as `etcdctl` prints it.
+pub fn permission(value: &Value) -> Permission {
     Permission {
         perm_type: i32::try_from(int(&value["permType"])).unwrap(),
         key: bytes(&value["key"]).into(),
