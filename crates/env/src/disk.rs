@@ -105,6 +105,19 @@ pub trait Disk: Send + Sync + 'static {
     /// As the system says; final.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
 
+    /// Like [`sync_dir`](Self::sync_dir), for a directory that the operator owns. One that this process
+    /// may not read, or whose file system cannot sync it, is skipped.
+    ///
+    /// # Errors
+    /// Any other error of the sync.
+    fn sync_dir_if_permitted(&self, path: &Path) -> io::Result<()> {
+        use io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem, Unsupported};
+        self.sync_dir(path).or_else(|error| match error.kind() {
+            PermissionDenied | InvalidInput | Unsupported | ReadOnlyFilesystem => Ok(()),
+            _ => Err(error),
+        })
+    }
+
     /// How many more bytes the file system of a path takes; `u64::MAX` where that is not known.
     ///
     /// # Errors

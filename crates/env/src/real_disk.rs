@@ -3,7 +3,7 @@
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, IoSlice};
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustix::fs::{FallocateFlags, FlockOperation};
@@ -32,7 +32,8 @@ impl Disk for RealDisk {
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        DirBuilder::new().recursive(true).mode(0o700).create(path)
+        // `DirBuilder` fails on a missing directory that is spelled with a trailing `/.`.
+        DirBuilder::new().recursive(true).mode(0o700).create(path.components().collect::<PathBuf>())
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -194,7 +195,7 @@ fn ofd_lock(file: &fs::File) -> io::Result<bool> {
 mod tests {
     use super::*;
 
-    fn scratch(name: &str) -> std::path::PathBuf {
+    fn scratch(name: &str) -> PathBuf {
         let dir = std::env::temp_dir().join(format!("oxetcd-env-{}-{name}", std::process::id()));
         let _ = fs::remove_dir_all(&dir);
         RealDisk.create_dir_all(&dir).expect("make the scratch directory");

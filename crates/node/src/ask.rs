@@ -13,7 +13,7 @@ use proto::raftpb::Entry;
 use types::{ClusterId, Index, LeaseId, MemberId};
 
 use crate::lending::{CopyKind, Lent};
-use crate::network::{Answer, Method, Network, Question, Reach, Recency};
+use crate::network::{Answer, Method, Network, Question};
 
 pub(crate) const MEMBERS: &str = "/members";
 pub(crate) const PROMOTE: &str = "/members/promote/";
@@ -89,38 +89,11 @@ pub(crate) async fn members(
     url: &str,
     timeout: Duration,
 ) -> Result<(ClusterId, Vec<Member>)> {
-    listing(network, url, timeout).await.map(|listing| (listing.cluster, listing.members))
-}
-
-/// All that a member says when it is asked for the members.
-pub(crate) struct Listing {
-    pub(crate) cluster: ClusterId,
-    pub(crate) members: Vec<Member>,
-    pub(crate) reach: Option<Reach>,
-    pub(crate) recency: Option<Recency>,
-}
-
-/// The members, and what only a member of ours says besides.
-pub(crate) async fn listing(
-    network: &dyn Network,
-    url: &str,
-    timeout: Duration,
-) -> Result<Listing> {
     let answer = ask(network, Question::get(url, MEMBERS, timeout)).await?;
     let members = Member::list_from_json(&answer.body);
     let members = members.map_err(|error| nonsense("unmarshal cluster response", error))?;
     let cluster = answer.cluster.ok_or_else(|| nonsense("parse cluster ID", "no such header"))?;
-    Ok(Listing { cluster, members, reach: answer.reach, recency: answer.recency })
-}
-
-/// Whether the member at the URL votes for nobody yet.
-pub(crate) async fn is_on_probation(
-    network: &dyn Network,
-    url: &str,
-    timeout: Duration,
-) -> Result<bool> {
-    let answer = ask(network, Question::get(url, MEMBERS, timeout)).await?;
-    Ok(answer.is_on_probation)
+    Ok((cluster, members))
 }
 
 /// Asks for a copy of a member's database. Real etcd answers that there is no such page.

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use backend::{Backend, Committer};
 use bytes::Bytes;
-use membership::{Cluster, InitialCluster, Member, Store as Members};
+use membership::{Cluster, Member, Store as Members};
 use prost::Message;
 use proto::etcdserverpb::Metadata;
 use proto::raftpb::{ConfState, HardState, Snapshot, SnapshotMetadata};
@@ -23,10 +23,8 @@ use wal::{Contents, Standing, Wal};
 
 use crate::document;
 use crate::founding::{self, Beginning};
-use crate::probation::{Mark, Probation, Trial};
 use crate::replay;
 use crate::start::{Error, Options};
-use crate::witnesses::Witnesses;
 use crate::world::World;
 
 /// The term of the entries that a cluster is founded with.
@@ -96,8 +94,6 @@ pub(crate) struct Booted {
     pub(crate) conf_state: ConfState,
     /// Whom a new cluster is founded with; nobody after a restart.
     pub(crate) founders: Vec<Peer>,
-    /// Its probation, if its log began empty and it may still have lost what it had promised.
-    pub(crate) trial: Option<Trial>,
     /// The others of a cluster that was just joined.
     pub(crate) remotes: Vec<Member>,
     /// The version of a cluster that was just joined.
@@ -152,12 +148,6 @@ impl Ground<'_> {
             return Err(Error::LogMissing { index, dir: self.wal_dir() });
         }
         let beginning = self.beginning().await?;
-        for dir in [&options.paths.snap, &options.paths.data] {
-            let parent = dir.parent().unwrap_or(dir);
-            let synced = self.world.disk.sync_dir(parent);
-            synced.map_err(|source| Error::io("sync", parent, source))?;
-        }
-        let trial = self.trial_of(&beginning)?;
         self.discard_snapshots_behind(Index(0))?;
         let wal = Wal::create(
             Arc::clone(&self.world.disk),
@@ -180,7 +170,6 @@ impl Ground<'_> {
             members,
             conf_state: ConfState::default(),
             founders: beginning.founders,
-            trial,
             remotes: beginning.remotes,
             joined: beginning.joined,
         })
@@ -200,7 +189,7 @@ impl Ground<'_> {
             // Whom it joins may be down, and reach it later.
             Err(error) if self.options.cluster_state == ClusterState::Existing => {
                 tracing::warn!(%error, "the log is empty, and nobody tells of the cluster");
-                return self.joins_later(booted);
+                return Ok(booted);
             }
             Err(error) => return Err(error),
         };
@@ -210,93 +199,8 @@ impl Ground<'_> {
         }
         tracing::info!("local-member-id" = %booted.member_id,
             "the log is empty: the first start is made again");
-        let trial = self.trial_of(&beginning)?;
         let Beginning { founders, remotes, joined, .. } = beginning;
-        Ok(Booted { founders, trial, remotes, joined, ..booted })
-    }
-
-    /// Lets a member run that cannot ask those whom it joins yet: it goes on asking.
-    fn joins_later(&self, booted: Booted) -> Result<Booted, Error> {
-        let witnesses = Witnesses::new(booted.member_id, []).hearing_of(self.named()?);
-        let trial = Some(self.first_trial(Probation::of_joiner(), witnesses)?);
-        Ok(Booted { trial, ..booted })
-    }
-
-    /// The other members that the flags name.
-    fn named(&self) -> Result<Vec<Member>, Error> {
-        let options = self.options;
-        let initial: InitialCluster =
-            options.initial_cluster.parse().map_err(Error::InitialClusterText)?;
-        let mut named = initial.members(&options.initial_cluster_token)?;
-        named.retain(|member| member.attributes.name != options.name);
-        Ok(named)
-    }
-
-    fn mark(&self) -> Mark {
-        Mark::new(Arc::clone(&self.world.disk), self.options.paths.probation())
-    }
-
-    /// The trial of a first start. Who founds a cluster alone has nobody to ask.
-    fn trial_of(&self, beginning: &Beginning) -> Result<Option<Trial>, Error> {
-        let probation = match beginning.founders.len() {
-            0 => Probation::of_joiner(),
-            1 => return Ok(None),
-            founders => Probation::of_founder(founders),
-        };
-        self.first_trial(probation, beginning.witnesses.clone()).map(Some)
-    }
-
-    /// The trial of a member whose log is empty. An operator who is certain that it is new can end the
-    /// probation by the mark.
-    fn first_trial(&self, probation: Probation, witnesses: Witnesses) -> Result<Trial, Error> {
-        let mark = self.mark();
-        let has_passed = mark.has_passed()?;
-        if !has_passed {
-            mark.set()?;
-        }
-        Ok(Trial { mark, probation, witnesses, is_fresh: true, has_passed })
-    }
-
-    /// The probation that goes on after a restart.
-    fn trial_goes_on(
-        &self,
-        me: MemberId,
-        contents: &Contents,
-        cluster: &Cluster,
-    ) -> Result<Option<Trial>, Error> {
-        let mark = self.mark();
-        let is_marked = mark.is_set()?;
-        let is_whole = contents.entries.first().is_some_and(|entry| entry.index == 1);
-        let founders = if is_whole { replay::founders(&contents.entries) } else { Vec::new() };
-        let is_founder = founders.iter().any(|founder| founder.id == me);
-        let is_founding_alone = founders.len() == contents.entries.len();
-        // Nothing has happened since it was founded: it may never have taken part.
-        let is_fresh = is_founding_alone && contents.hard_state.term <= FOUNDING_TERM;
-        let has_passed = mark.has_passed()?;
-        if has_passed && !is_founding_alone {
-            // Left behind it would speak for a member that loses its log later.
-            mark.clear().map_err(|error| Error::io("remove", &mark.path, error))?;
-            return Ok(None);
-        }
-        let probation = match (is_founder, founders.len()) {
-            (true, 1) => None,
-            (true, count) if is_fresh || has_passed => Some(Probation::of_founder(count)),
-            (true, count) => is_marked.then(|| Probation::of_founder(count).admitted(true)),
-            (false, _) => is_marked.then(Probation::of_joiner),
-        };
-        let Some(probation) = probation else { return Ok(None) };
-        let probation = probation.having_voted(contents.first_vote);
-        if !has_passed {
-            mark.set()?;
-        }
-        let witnesses = match is_founder && is_founding_alone {
-            true => Witnesses::new(me, &founders),
-            // A restart needs no `--initial-cluster`, so it does not end at a wrong one.
-            false => Witnesses::of(me, cluster)
-                .hearing_of(founders.into_iter().chain(self.named().unwrap_or_default())),
-        };
-        let is_fresh = is_fresh || has_passed;
-        Ok(Some(Trial { mark, probation, witnesses, is_fresh, has_passed }))
+        Ok(Booted { founders, remotes, joined, ..booted })
     }
 
     async fn beginning(&self) -> Result<Beginning, Error> {
@@ -307,9 +211,7 @@ impl Ground<'_> {
             initial: &initial,
             advertised: &options.peer_urls,
             token: &options.initial_cluster_token,
-            learners_max: options.settings.learners_max,
-            request_timeout: options.settings.request_timeout,
-            max: options.settings.max_cluster_version,
+            settings: &options.settings,
         };
         match options.cluster_state {
             ClusterState::New => founding::found(self.world, &flags).await,
@@ -363,7 +265,6 @@ impl Ground<'_> {
         let behind = Index(base.metadata.index).next()..applied.next();
         let version = members.cluster().version();
         let is_lowered = replay::has_higher_version(version, &base.data, &wal, behind)?;
-        let trial = self.trial_goes_on(member_id, &contents, members.cluster())?;
         Ok(Booted {
             cluster_id,
             member_id,
@@ -378,7 +279,6 @@ impl Ground<'_> {
             members,
             conf_state,
             founders: Vec::new(),
-            trial,
             remotes: Vec::new(),
             joined: None,
         })

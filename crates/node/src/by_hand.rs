@@ -88,10 +88,10 @@ impl ByHand {
     ) -> Result<Self, Error> {
         // Boxed: it is large, and done with soon.
         let assembled = Box::pin(assemble(world, registry, options)).await?;
-        let Assembled { shared, mut cores, trial } = assembled;
+        let Assembled { shared, mut cores } = assembled;
         cores.log.prepare_segment(&shared);
         let watch = WatchTurns::new(&shared);
-        monitor::start(&Node(Arc::clone(&shared)), options, trial);
+        monitor::start(&Node(Arc::clone(&shared)), options);
         let stage = Stage::Idle;
         Ok(Self { shared, cores, watch, stage, log_busy: false, commit_busy: false })
     }

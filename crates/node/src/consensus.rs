@@ -9,7 +9,7 @@
 //! a snapshot is handed out for installing before any entry behind it is for applying.
 
 mod foreign;
-mod standing;
+mod unknown_leader;
 
 use std::time::Duration;
 
@@ -20,11 +20,8 @@ use raft::confchange::ConfChangeEntry;
 use raft::{MemoryStorage, RawNode, Role, SnapshotStatus, SoftState, Storage};
 use types::{Index, MemberId, Term};
 
-use crate::changes;
 use crate::in_flight::InFlight;
 use crate::log::Append;
-use crate::network::Reach;
-use crate::probation::Probation;
 use crate::reads::Reads;
 use crate::request_id::RequestIds;
 
@@ -67,17 +64,6 @@ pub enum Event<R> {
     Unreachable(MemberId),
     /// A snapshot's way to this member has ended.
     SnapshotSent(MemberId, SnapshotStatus),
-    /// Others have not seen this founder: it takes part, on probation.
-    Admitted {
-        /// Its cluster has had a leader.
-        has_begun: bool,
-    },
-    /// No other voter has seen this member, which is on probation, and this is how far they all have
-    /// come together.
-    Told(Reach),
-    /// No other voter has seen this member: it has promised nothing. Or without those on probation
-    /// there can be no leader. Or it has applied all that a leader calls committed.
-    Trusted,
     /// The log has stored an append.
     Appended(Append),
     /// Entries are applied; the messages that waited for that.
@@ -158,8 +144,8 @@ pub enum Action<R> {
     Lent(u64, Option<Entry>),
     /// Stored entries are needed in memory.
     Fetch(raft::LogRead),
-    /// The member is not on probation any more; what proves that is durable once this is applied.
-    Proven(Index),
+    /// The leader knows this member to have stored entries, and its log holds none.
+    LogLost,
     /// This one calls itself the leader, and this member decides alone without knowing it.
     StrangeLeader(MemberId),
     /// Another leads than before, or nobody, in the words of etcd's raft.
@@ -179,17 +165,6 @@ pub struct Status {
     pub committed: Index,
     /// The term and the index of the last entry of the log.
     pub last: (Term, Index),
-    /// The last entry of the log that may change the members, if that was not applied at the start.
-    pub changed: Index,
-    /// This member votes for nobody yet.
-    pub is_on_probation: bool,
-}
-
-impl Status {
-    /// How far the member has come.
-    pub(crate) const fn reach(self) -> Reach {
-        Reach { term: self.term, last: self.last }
-    }
 }
 
 /// Raft and the reads that wait for it.
@@ -212,10 +187,6 @@ pub struct Consensus<R> {
     listening: u32,
     /// The last of the entries that the log was begun with at this start.
     founding: Index,
-    /// See [`Status::changed`].
-    changed: Index,
-    /// What it must not do yet: its log began empty.
-    probation: Option<Probation>,
     /// Snapshots on their way to others.
     in_flight: InFlight,
     /// Entries up to here are not needed any more, once no snapshot is on its way.
@@ -235,7 +206,6 @@ impl<R> Consensus<R> {
     ) -> Self {
         Self {
             me,
-            changed: changes::last_stored(raw.storage(), raw.applied()),
             raw,
             reads: Reads::new(is_abandoned),
             ids,
@@ -246,7 +216,6 @@ impl<R> Consensus<R> {
             eager: true,
             listening: 0,
             founding: Index(0),
-            probation: None,
             in_flight: InFlight::default(),
             compact_to: Index(0),
         }
@@ -260,10 +229,11 @@ impl<R> Consensus<R> {
         Self { founding: Index(members as u64), listening, ..self }
     }
 
-    /// It is on probation.
+    /// Sets how long a `ReadIndex` round may take before it is retried.
     #[must_use]
-    pub fn on(self, probation: Option<Probation>) -> Self {
-        Self { probation, ..self }
+    pub fn retrying_reads_after(mut self, interval: Duration) -> Self {
+        self.reads.retry_interval = interval;
+        self
     }
 
     /// A sole voter campaigns at once when it starts: there is nobody whose word to wait for. Not
@@ -294,8 +264,6 @@ impl<R> Consensus<R> {
             term: self.raw.term(),
             committed: Index(state.commit),
             last: self.last(),
-            changed: self.changed,
-            is_on_probation: self.probation.is_some(),
         }
     }
 
@@ -344,7 +312,6 @@ impl<R> Consensus<R> {
             self.read(now, &mut actions);
         }
         self.compact(now, &mut actions);
-        self.look_at_probation(&mut actions);
         actions
     }
 
@@ -354,7 +321,6 @@ impl<R> Consensus<R> {
 
     fn take(&mut self, now: Monotonic, event: Event<R>, actions: &mut Vec<Action<R>>) {
         match event {
-            Event::Tick if !self.may_stand() => self.raw.tick_without_campaign(),
             Event::Tick => {
                 self.listening = self.listening.saturating_sub(1);
                 self.raw.tick();
@@ -373,23 +339,15 @@ impl<R> Consensus<R> {
                     actions.push(Action::Dropped(id));
                 }
             }
-            Event::Message(message) if self.is_stranger(MemberId(message.from)) => {
-                self.meet(&message, actions);
+            Event::Message(message) if self.is_outsider(MemberId(message.from)) => {
+                self.on_outsider(&message, actions);
             }
-            Event::Message(message) if self.hears(&message) => {
-                self.message(now, *message, actions);
-            }
-            Event::Message(_) => {}
+            Event::Message(message) => self.message(now, *message, actions),
             Event::Unreachable(member) => self.raw.report_unreachable(member),
             Event::SnapshotSent(member, status) => {
                 self.in_flight.ended(now, member, status);
                 self.raw.report_snapshot(member, status);
             }
-            Event::Admitted { has_begun } => {
-                self.probation = self.probation.map(|probation| probation.admitted(has_begun));
-            }
-            Event::Told(reach) => self.told(reach),
-            Event::Trusted => self.end_probation(Index(0), actions),
             Event::Appended(append) => self.appended(append, actions),
             Event::Applied(responses) => self.deliver(responses, actions),
             Event::ConfChange { index, change, conf_state } => {
@@ -549,7 +507,6 @@ impl<R> Consensus<R> {
         }
         self.send(ready.messages, actions);
         if let Some(append) = ready.append {
-            self.changed = changes::last_after(self.changed, &append);
             let raft::StorageAppend { hard_state, snapshot, entries, responses } = append;
             let snapshot = snapshot.map(Box::new);
             actions.push(Action::Append(Append { hard_state, snapshot, entries, responses }));

@@ -33,13 +33,7 @@ impl Paths {
         }
     }
 
-    /// The mark of a member on probation.
-    #[must_use]
-    pub fn probation(&self) -> PathBuf {
-        self.snap.with_file_name("probation")
-    }
-
-    /// The mark of a member that founded its cluster again, since it had lost its data.
+    /// The marker of a member that is known to have lost its data.
     #[must_use]
     pub fn lost(&self) -> PathBuf {
         self.snap.with_file_name("lost")
@@ -131,26 +125,22 @@ pub fn sync_names(disk: &dyn Disk, paths: &Paths) -> Result<(), Error> {
     names.dedup();
     for name in names {
         let Some(parent) = name.parent() else { continue };
-        match disk.sync_dir(parent) {
-            Ok(()) => {}
-            // What is not ours was made by others, and may be such that it cannot be synced.
-            Err(error) if !parent.starts_with(&paths.data) && cannot_be_synced(error.kind()) => {}
-            Err(source) => {
-                return Err(Error::Io { action: "sync", path: parent.to_path_buf(), source });
-            }
-        }
+        let is_own = parent == paths.data || Some(parent) == paths.snap.parent();
+        let synced =
+            if is_own { disk.sync_dir(parent) } else { disk.sync_dir_if_permitted(parent) };
+        synced.map_err(|source| Error::Io {
+            action: "sync",
+            path: parent.to_path_buf(),
+            source,
+        })?;
     }
     Ok(())
 }
 
-const fn cannot_be_synced(kind: io::ErrorKind) -> bool {
-    matches!(
-        kind,
-        io::ErrorKind::PermissionDenied
-            | io::ErrorKind::InvalidInput
-            | io::ErrorKind::Unsupported
-            | io::ErrorKind::ReadOnlyFilesystem
-    )
+/// Whether the member has no WAL yet, and will query its peers before it starts.
+#[must_use]
+pub fn is_first_start(disk: &dyn Disk, paths: &Paths) -> bool {
+    matches!(wal::exists(disk, &paths.wal), Ok(false))
 }
 
 /// Makes the directories that are missing, private to the owner, and sees that files can be made in

@@ -15,7 +15,7 @@ use crate::ask::{
 };
 use crate::handle::Node;
 use crate::leases::{Asker, Refusal};
-use crate::network::{Answer, Method, Question, Recency};
+use crate::network::{Answer, Method, Question};
 use crate::runtime::blocking;
 
 /// Every path that is served here. One that ends in `/` is a prefix.
@@ -82,17 +82,11 @@ impl Node {
             HASH_KV => answer.status == 200,
             _ => true,
         };
-        let status = self.0.status();
-        let is_on_probation = path == MEMBERS && status.is_on_probation;
-        let reach = (path == MEMBERS && !self.has_leader()).then(|| status.reach());
-        let cluster = says_cluster.then(|| self.ids().0);
-        Answer { cluster, is_on_probation, reach, ..answer }
+        Answer { cluster: says_cluster.then(|| self.ids().0), ..answer }
     }
 
     fn answer_members(&self) -> Answer {
-        let view = self.view();
-        let recency = Some(Recency { applied: view.index, changed: self.0.status().changed });
-        Answer { recency, ..json(format!("{}\n", Member::list_to_json(view.cluster.members()))) }
+        json(format!("{}\n", Member::list_to_json(self.view().cluster.members())))
     }
 
     fn versions_json(&self) -> String {

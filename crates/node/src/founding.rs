@@ -1,9 +1,6 @@
 //! The first start of a member: founding a cluster with others, or joining one (spec/peer.md 5.9).
 //!
-//! A member that lost its data would make the cluster forget what it had promised. So it asks the
-//! others whether they have seen it before. A founder takes no part until so many have answered,
-//! twice, that they and it are a quorum: before that it could not be of use anyway. One that joins
-//! and that anybody in reach has seen is refused at once. The rest is [`crate::probation`]'s.
+//! Both refuse a member that a peer knows to have run before ([`crate::data_loss`]).
 
 use std::time::Duration;
 
@@ -13,14 +10,15 @@ use raft::Peer;
 use types::{ClusterId, MemberId};
 
 use crate::ask;
+use crate::data_loss;
 use crate::network::Network;
 use crate::old_members;
 use crate::resolving;
+use crate::shared::Settings;
 use crate::start::Error;
-use crate::witnesses::{Verdict, Witnesses};
 use crate::world::World;
 
-/// How long a member that joins waits for each URL.
+/// How long a member that joins waits for each URL, at the default election timeout.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What the first start of a member was told.
@@ -29,9 +27,7 @@ pub(crate) struct Flags<'a> {
     pub(crate) initial: &'a InitialCluster,
     pub(crate) advertised: &'a [Url],
     pub(crate) token: &'a str,
-    pub(crate) learners_max: usize,
-    pub(crate) request_timeout: Duration,
-    pub(crate) max: crate::MaxClusterVersion,
+    pub(crate) settings: &'a Settings,
 }
 
 /// A member that was never started.
@@ -40,8 +36,6 @@ pub(crate) struct Beginning {
     pub(crate) member_id: MemberId,
     /// Whom the log begins with; nobody when a cluster is joined.
     pub(crate) founders: Vec<Peer>,
-    /// Who is asked whether they have seen this member before.
-    pub(crate) witnesses: Witnesses,
     /// The others of a cluster that is joined.
     pub(crate) remotes: Vec<Member>,
     /// The version of a cluster that is joined.
@@ -56,15 +50,13 @@ pub(crate) async fn found(world: &World, flags: &Flags<'_>) -> Result<Beginning,
     resolving::with_names(world, verify).await?;
     let members = flags.initial.members(flags.token)?;
     let me = local(&members, flags.name)?;
-    let mut witnesses = Witnesses::new(me, &members);
-    if witnesses.ask(network).await == Verdict::Known {
+    if data_loss::is_known_to_peers(network, me, &members, flags.settings.peer_timeout()).await {
         return Err(Error::AlreadyBootstrapped { member: me });
     }
     Ok(Beginning {
         cluster_id: membership::ids::cluster_id(&members),
         member_id: me,
         founders: members.iter().map(founder).collect(),
-        witnesses,
         remotes: Vec::new(),
         joined: None,
     })
@@ -85,25 +77,18 @@ pub(crate) async fn join(world: &World, flags: &Flags<'_>) -> Result<Beginning, 
     let network = &*world.network;
     flags.initial.verify_join(flags.name)?;
     let (cluster_id, member_id, existing) = unstarted(world, flags).await?;
-    let mut witnesses = Witnesses::new(member_id, &existing);
-    if witnesses.ask(network).await == Verdict::Known {
+    let timeout = flags.settings.peer_timeout();
+    if data_loss::is_known_to_peers(network, member_id, &existing, timeout).await {
         return Err(Error::LostData { member: member_id });
     }
     let learners = existing.iter().filter(|member| member.is_learner).count();
     let remotes: Vec<Member> =
         existing.into_iter().filter(|member| member.id != member_id).collect();
     let joined = version_of(network, &remotes, flags).await?;
-    if learners > flags.learners_max {
+    if learners > flags.settings.learners_max {
         return Err(Error::TooManyLearners);
     }
-    Ok(Beginning {
-        cluster_id,
-        member_id,
-        founders: Vec::new(),
-        witnesses,
-        remotes,
-        joined: Some(joined),
-    })
+    Ok(Beginning { cluster_id, member_id, founders: Vec::new(), remotes, joined: Some(joined) })
 }
 
 /// The cluster, this member of it, which was never started, and all members.
@@ -112,13 +97,13 @@ async fn unstarted(
     flags: &Flags<'_>,
 ) -> Result<(ClusterId, MemberId, Vec<Member>), Error> {
     let named = flags.initial.members(flags.token)?;
-    let (cluster_id, existing) = existing(&*world.network, &named, flags.name).await?;
+    let (cluster_id, existing) = existing(&*world.network, &named, flags).await?;
     let assign = |resolve: Resolve<'_>| assign_ids(named.clone(), &existing, resolve);
     let assigned = resolving::with_names(world, assign).await;
     let named = assigned
         .map_err(|reason| Error::OtherCluster { existing: shown(cluster_id, &existing), reason })?;
     let member_id = local(&named, flags.name)?;
-    if existing.iter().any(|member| member.id == member_id && member.is_started()) {
+    if data_loss::has_run(&existing, member_id) {
         return Err(Error::LostData { member: member_id });
     }
     Ok((cluster_id, member_id, existing))
@@ -145,13 +130,13 @@ fn shown(cluster: ClusterId, members: &[Member]) -> String {
 async fn existing(
     network: &dyn Network,
     named: &[Member],
-    name: &str,
+    flags: &Flags<'_>,
 ) -> Result<(ClusterId, Vec<Member>), Error> {
-    let others = named.iter().filter(|member| member.attributes.name != name);
+    let others = named.iter().filter(|member| member.attributes.name != flags.name);
     let mut urls: Vec<&String> = others.flat_map(|member| &member.peer_urls).collect();
     urls.sort();
     for url in urls {
-        match ask::members(network, url, JOIN_TIMEOUT).await {
+        match ask::members(network, url, flags.settings.scaled(JOIN_TIMEOUT)).await {
             Ok((_, members)) if members.is_empty() => {
                 return Err(Error::Join(
                     "failed to get raft cluster member(s) from the given URLs".to_owned(),
@@ -176,7 +161,7 @@ async fn version_of(
 ) -> Result<Version, Error> {
     let mut found = Vec::new();
     for member in others {
-        match versions_of(network, member, flags.request_timeout).await {
+        match versions_of(network, member, flags.settings.request_timeout).await {
             Some(versions) => {
                 old_members::check(member.id, &versions)?;
                 match versions.cluster.parse::<Version>() {
@@ -191,8 +176,9 @@ async fn version_of(
     }
     let joined = found.iter().map(|(_, cluster)| *cluster).max();
     let joined = joined.ok_or(Error::Incompatible)?;
-    let level = flags.max.level(Some(joined));
-    let (low, high) = match downgrade_enabled(network, others, flags.request_timeout).await {
+    let level = flags.settings.max_cluster_version.level(Some(joined));
+    let (low, high) = match downgrade_enabled(network, others, flags.settings.request_timeout).await
+    {
         false => (version::MIN_CLUSTER, level),
         true => {
             let above = Version::new(level.major, level.minor + 1, 0);

@@ -32,7 +32,7 @@ const APPLY_GAP_MAX: u64 = 5000;
 const DROPPED_PAUSE: Duration = Duration::from_millis(10);
 /// How soon it is looked again whether there is room for what other members propose.
 const ROOM_PAUSE: Duration = Duration::from_millis(10);
-/// How long a removed member goes on.
+/// How long a removed member keeps running, at the default election timeout.
 const REMOVAL_DELAY: Duration = Duration::from_secs(1);
 /// How long a lease request waits for what is committed to be applied (etcd's `applyTimeout`).
 pub(crate) const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -528,7 +528,7 @@ impl Node {
         let mut removed = self.0.removed.subscribe();
         // An error means that the member is gone already.
         let _ = removed.wait_for(|removed| *removed).await;
-        self.sleep(REMOVAL_DELAY).await;
+        self.sleep(self.0.settings.scaled(REMOVAL_DELAY)).await;
         tracing::warn!("the member has been permanently removed from the cluster");
         tracing::warn!("data-dir used by this member must be removed");
     }

@@ -10,15 +10,13 @@
 //! - nobody can still be elected by a vote that it has forgotten, since the majority that has this
 //!   entry votes for none who lacks it, or knows of a later term and would not have stored it.
 //!
-//! The damaged log stays beside the new one. Where nobody can help, the member does not start.
+//! The corrupt segments are kept as `*.wal.damaged`. Where nobody can help, the member does not start.
 //!
 //! Invariants: until the copy is whole and durable nothing of what is there is touched; a crash at any
 //! point leaves the damaged files, which are found again, or the whole ones.
 
 use std::collections::BTreeSet;
-use std::ffi::OsString;
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,11 +33,12 @@ use wal::{Contents, EntryId, Wal};
 use crate::ask;
 use crate::boot::{Base, Ground, identity, metadata};
 use crate::lending::{BUSY, CopyKind};
-use crate::log::{Append, Log, Task};
+use crate::log::{Append, Log, Task, record_of};
 use crate::start::{Assembled, Error, Options, assemble_once};
 use crate::world::World;
 use crate::{document, install};
 
+// Timeouts that wait for peers are given for the default election timeout, and scale with it.
 /// How long others may take to give a copy, before the start is given up.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// How long others are waited for if none answers at all.
@@ -53,8 +52,6 @@ const PATIENCE_UNREAD: Duration = Duration::from_secs(5);
 const REST: Duration = Duration::from_millis(500);
 /// How long one piece of a copy is asked for again: less than the other member keeps the copy.
 const PATIENCE_PIECE: Duration = Duration::from_secs(20);
-/// How long the answer to a small question may take.
-const TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a member may find damage in one start. More means that what it has just written does not
 /// stay as it is.
 const HEALINGS_MAX: usize = 3;
@@ -115,7 +112,7 @@ pub(crate) async fn assemble(
     registry: &Registry,
     options: &Options,
 ) -> Result<Assembled, Error> {
-    finish_exchange(&*world.disk, &options.paths.wal)?;
+    finish_wal_replacement(&*world.disk, &options.paths.wal)?;
     let (mut healings, mut unread_since) = (0, None);
     loop {
         let error = match assemble_once(world, registry, options).await {
@@ -246,7 +243,8 @@ impl Patient<'_> {
         let world = self.ground.world;
         let (mut entries, mut index) = (Vec::new(), damaged.index());
         while entries.len() < ENTRIES_MAX {
-            let entry = ask::entry(&*world.network, url, (cluster, index), TIMEOUT).await;
+            let entry =
+                ask::entry(&*world.network, url, (cluster, index), self.peer_timeout()).await;
             let Ok(entry) = entry else { return false };
             entries.push(entry);
             match damaged.mend(&*world.disk, &entries) {
@@ -287,7 +285,7 @@ impl Patient<'_> {
         loop {
             for url in urls.clone() {
                 let Ok((cluster, members)) =
-                    ask::members(&*self.ground.world.network, &url, TIMEOUT).await
+                    ask::members(&*self.ground.world.network, &url, self.peer_timeout()).await
                 else {
                     continue;
                 };
@@ -318,7 +316,9 @@ impl Patient<'_> {
             }
             let patience = if has_answered { PATIENCE } else { PATIENCE_ALONE };
             let now = self.ground.world.clock.now();
-            if now.since(since) >= patience || now.since(self.began) >= PATIENCE_BUSY {
+            if now.since(since) >= self.scaled(patience)
+                || now.since(self.began) >= self.scaled(PATIENCE_BUSY)
+            {
                 return Err(reason);
             }
             self.ground.world.tasks.sleep(REST).await;
@@ -336,7 +336,7 @@ impl Patient<'_> {
         let Ground { world, options, snapshots } = self.ground;
         let network = &*world.network;
         let kind = if oldest.is_some() { CopyKind::Any } else { CopyKind::Settled };
-        let timeout = options.settings.request_timeout + TIMEOUT;
+        let timeout = options.settings.request_timeout + self.peer_timeout();
         let lent = ask::copy(network, url, (cluster, me), kind, timeout).await;
         let lent = lent.map_err(|error| match error {
             ask::Failure::Refused { status: BUSY, .. } => Refusal::Busy,
@@ -386,7 +386,7 @@ impl Patient<'_> {
             match ask::piece(&*world.network, url, place, timeout).await {
                 Ok(piece) => return Ok(piece),
                 Err(ask::Failure::NoAnswer(_))
-                    if world.clock.now().since(began) < PATIENCE_PIECE =>
+                    if world.clock.now().since(began) < self.scaled(PATIENCE_PIECE) =>
                 {
                     world.tasks.sleep(REST).await;
                 }
@@ -417,18 +417,23 @@ impl Patient<'_> {
                 self.go_on_behind(log.wal, state, copy.snapshot)?;
             }
             None => {
-                let dir = &options.paths.wal;
-                let aside = beside(dir, NEW);
-                remove_dir(&*world.disk, &aside)?;
-                let disk = Arc::clone(&world.disk);
-                let wal = Wal::create(disk, &aside, &metadata(me), self.ground.wal_options())?;
                 let state = HardState { term, vote: 0, commit: copy.index.get() };
-                self.go_on_behind(wal, state, copy.snapshot)?;
-                exchange(&*world.disk, dir)?;
+                snapshots.save(&copy.snapshot)?;
+                let start = (&record_of(&copy.snapshot.metadata), state);
+                let wal_options = self.ground.wal_options();
+                wal::replace(&world.disk, &options.paths.wal, &metadata(me), start, wal_options)?;
             }
         }
         let checksums = options.paths.checksums();
         install::replace(&*world.disk, snapshots, &checksums, copy.index)
+    }
+
+    fn peer_timeout(&self) -> Duration {
+        self.ground.options.settings.peer_timeout()
+    }
+
+    fn scaled(&self, timeout: Duration) -> Duration {
+        self.ground.options.settings.scaled(timeout)
     }
 
     /// Has a log go on behind a snapshot.
@@ -475,43 +480,15 @@ fn is_member(conf_state: &ConfState, id: MemberId) -> bool {
     voters.iter().chain(learners).any(|member| *member == id.get())
 }
 
-/// What the log that is to take the damaged one's place is called until it does, and the damaged one
-/// from then on.
-const NEW: &str = ".new";
-const DAMAGED: &str = ".damaged";
-
-fn beside(dir: &Path, suffix: &str) -> PathBuf {
-    let mut name = OsString::from(dir);
-    name.push(suffix);
-    name.into()
-}
-
-fn remove_dir(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
-    match disk.remove_dir_all(dir) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed.map_err(|source| Error::io("remove", dir, source)),
+/// Completes a WAL replacement that a crash interrupted.
+fn finish_wal_replacement(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
+    // Earlier releases swapped directories, and could stop with `<dir>.new` not yet renamed.
+    let (new, damaged) = (dir.with_added_extension("new"), dir.with_added_extension("damaged"));
+    let has_wal = |dir: &Path| matches!(wal::exists(disk, dir), Ok(true));
+    if matches!(disk.exists(dir), Ok(false)) && has_wal(&new) && has_wal(&damaged) {
+        disk.rename(&new, dir).map_err(|source| Error::io("rename", &new, source))?;
+        let parent = dir.parent().unwrap_or(dir);
+        disk.sync_dir(parent).map_err(|source| Error::io("sync", parent, source))?;
     }
-}
-
-/// Puts the new log, which is whole and durable, in the place of the damaged one.
-fn exchange(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
-    let damaged = beside(dir, DAMAGED);
-    remove_dir(disk, &damaged)?;
-    rename(disk, dir, &damaged)?;
-    rename(disk, &beside(dir, NEW), dir)
-}
-
-/// Ends an exchange of logs that was cut short between its halves.
-fn finish_exchange(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
-    let (new, damaged) = (beside(dir, NEW), beside(dir, DAMAGED));
-    if !wal::exists(disk, dir)? && wal::exists(disk, &new)? && wal::exists(disk, &damaged)? {
-        return rename(disk, &new, dir);
-    }
-    Ok(())
-}
-
-fn rename(disk: &dyn Disk, from: &Path, to: &Path) -> Result<(), Error> {
-    disk.rename(from, to).map_err(|source| Error::io("rename", from, source))?;
-    let parent = to.parent().unwrap_or(Path::new("."));
-    disk.sync_dir(parent).map_err(|source| Error::io("sync", parent, source))
+    Ok(wal::finish_replace(disk, dir)?)
 }

@@ -24,6 +24,7 @@ use crate::endpoints::{body, text};
 use crate::handle::Node;
 use crate::network::{Answer, Question};
 use crate::runtime::blocking;
+use crate::shared::Settings;
 use crate::turns::snapshot_of;
 
 /// How many bytes a piece has, but for the last.
@@ -109,8 +110,9 @@ pub(crate) struct Loan {
 
 impl Loan {
     /// Whether somebody else seems to be fetching it still.
-    fn keeps_waiting(&self, borrower: MemberId, now: Monotonic) -> bool {
-        let is_fetched = self.is_under_way && now.since(self.asked) < REST_MAX_WANTED;
+    fn keeps_waiting(&self, borrower: MemberId, now: Monotonic, settings: &Settings) -> bool {
+        let is_fetched =
+            self.is_under_way && now.since(self.asked) < settings.scaled(REST_MAX_WANTED);
         is_fetched && self.borrower != borrower
     }
 }
@@ -126,7 +128,12 @@ impl Node {
         };
         let busy = || text(BUSY, "another member is fetching a copy");
         let now = self.0.clock.now();
-        if self.0.lending().as_ref().is_some_and(|loan| loan.keeps_waiting(borrower, now)) {
+        if self
+            .0
+            .lending()
+            .as_ref()
+            .is_some_and(|loan| loan.keeps_waiting(borrower, now, &self.0.settings))
+        {
             return busy();
         }
         if kind == CopyKind::Settled
@@ -167,7 +174,10 @@ impl Node {
         let asked = self.0.clock.now();
         {
             let mut lending = self.0.lending();
-            if lending.as_ref().is_some_and(|loan| loan.keeps_waiting(borrower, asked)) {
+            if lending
+                .as_ref()
+                .is_some_and(|loan| loan.keeps_waiting(borrower, asked, &self.0.settings))
+            {
                 return Ok(None);
             }
             let state = ticket.state;
@@ -246,16 +256,17 @@ impl Node {
 
 /// Lets a copy go when nobody asks for it any more, or the member stops.
 async fn end_loan(node: Node, copy: u64) {
+    let idle_max = node.0.settings.scaled(REST_MAX);
     loop {
         let goes_on = tokio::select! {
             biased;
             () = node.stopped() => false,
-            () = node.sleep(REST_MAX / 3) => true,
+            () = node.sleep(idle_max / 3) => true,
         };
         let now = node.0.clock.now();
         let mut lending = node.0.lending();
         let is_wanted =
-            |loan: &Loan| goes_on && loan.copy == copy && now.since(loan.asked) < REST_MAX;
+            |loan: &Loan| goes_on && loan.copy == copy && now.since(loan.asked) < idle_max;
         match &*lending {
             Some(loan) if is_wanted(loan) => {}
             Some(loan) if loan.copy == copy => {

@@ -323,7 +323,7 @@ impl Log {
 }
 
 /// What the log says of a snapshot.
-fn record_of(metadata: &SnapshotMetadata) -> walpb::Snapshot {
+pub(crate) fn record_of(metadata: &SnapshotMetadata) -> walpb::Snapshot {
     let SnapshotMetadata { conf_state, index, term } = metadata.clone();
     walpb::Snapshot { index, term, conf_state: Some(conf_state) }
 }

@@ -15,7 +15,6 @@ use watch::PROGRESS_SLOTS;
 
 use crate::compactor::Compactor;
 use crate::handle::Node;
-use crate::probation::Trial;
 use crate::start::Options;
 use crate::{cluster_version, consensus, corruption, log, old_members, scrub};
 
@@ -32,8 +31,8 @@ const SKIP_ATTEMPTS: usize = 100;
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Starts all of them. They end with the member.
-pub(crate) fn start(node: &Node, options: &Options, trial: Option<Trial>) {
-    spawn(node, publish(node.clone(), options.name.clone(), options.client_urls.clone(), trial));
+pub(crate) fn start(node: &Node, options: &Options) {
+    spawn(node, publish(node.clone(), options.name.clone(), options.client_urls.clone()));
     spawn(node, cluster_version::watch_versions(node.clone()));
     if let Some(interval) = options.downgrade_check {
         spawn(node, cluster_version::end_downgrades(node.clone(), interval));
@@ -88,11 +87,11 @@ async fn skip_ticks(node: Node, ticks: u32) {
     }
 }
 
-/// Makes the member's name and client URLs known, until the members' rows have them; not while it is
-/// on probation.
-async fn publish(node: Node, name: String, client_urls: Vec<String>, trial: Option<Trial>) {
-    if let Some(trial) = trial {
-        trial.go_on(&node).await;
+/// Makes the member's name and client URLs known, until the members' rows have them.
+async fn publish(node: Node, name: String, client_urls: Vec<String>) {
+    // A published member with an empty WAL counts as having lost its data, so store an entry first.
+    if node.wait_applied(types::Index(1)).await.is_err() {
+        return;
     }
     let (me, cluster) = (node.ids().1, node.ids().0);
     let shown = format!("{{Name:{name} ClientURLs:[{}]}}", client_urls.join(" "));

@@ -17,10 +17,9 @@ use crate::cluster_version;
 use crate::founding;
 use crate::handle::Node;
 use crate::network::Network;
+use crate::runtime::first_some;
 use crate::start::Error;
 
-/// How long another member may take to tell its version.
-const TIMEOUT: Duration = Duration::from_secs(1);
 /// How soon all are asked again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -32,16 +31,15 @@ pub(crate) async fn refuse(
     network: &dyn Network,
     me: MemberId,
     cluster: &Cluster,
+    timeout: Duration,
 ) -> Result<(), Error> {
     if excludes_them(cluster.version()) {
         return Ok(());
     }
-    for member in cluster.members().filter(|member| member.id != me) {
-        if let Some(versions) = founding::versions_of(network, member, TIMEOUT).await {
-            check(member.id, &versions)?;
-        }
-    }
-    Ok(())
+    let checks = cluster.members().filter(|member| member.id != me).map(|member| async move {
+        check(member.id, &founding::versions_of(network, member, timeout).await?).err()
+    });
+    first_some(checks).await.map_or(Ok(()), Err)
 }
 
 /// Refuses one of them.
@@ -66,7 +64,8 @@ pub(crate) async fn none_is_harmed(node: &Node) {
         }
         // Until it is one itself it does not know all members.
         if cluster.member(node.ids().1).is_some() {
-            let servers = cluster_version::server_versions(node, TIMEOUT).await;
+            let servers =
+                cluster_version::server_versions(node, node.0.settings.peer_timeout()).await;
             if may_be_told(&cluster, &servers) {
                 return;
             }
@@ -111,6 +110,8 @@ mod tests {
 
     use super::*;
 
+    const TIMEOUT: Duration = Duration::from_secs(2);
+
     /// Members who tell their version; who has none is away.
     struct Script(&'static [(&'static str, &'static str)]);
 
@@ -146,14 +147,16 @@ mod tests {
     async fn nobody_begins_beside_a_member_of_etcd_3_4() {
         let old = Script(&[("http://2", "3.5.16"), ("http://3", "3.4.23")]);
         let (before, now) = (Version::new(3, 4, 0), V3_5);
-        let refused = refuse(&old, MemberId(1), &cluster(before, 3)).await;
+        let refused = refuse(&old, MemberId(1), &cluster(before, 3), TIMEOUT).await;
         let text = refused.expect_err("one is of 3.4").to_string();
         assert!(text.starts_with("member 3 is of etcd 3.4.23"), "{text}");
-        let alone = refuse(&old, MemberId(1), &cluster(before, 1)).await;
+        let alone = refuse(&old, MemberId(1), &cluster(before, 1), TIMEOUT).await;
         alone.expect("a directory of 3.4 whose member is alone");
-        refuse(&old, MemberId(1), &cluster(now, 3)).await.expect("nobody of 3.4 can be in it");
+        refuse(&old, MemberId(1), &cluster(now, 3), TIMEOUT)
+            .await
+            .expect("nobody of 3.4 can be in it");
         let new = Script(&[("http://2", "3.5.16")]);
-        refuse(&new, MemberId(1), &cluster(before, 3)).await.expect("one is away");
+        refuse(&new, MemberId(1), &cluster(before, 3), TIMEOUT).await.expect("one is away");
     }
 
     #[test]

@@ -100,7 +100,7 @@ mod tests {
     use proto::raftpb::Message;
     use proto::version::Version;
 
-    use crate::network::{Contacts, Database};
+    use crate::network::Database;
 
     use super::*;
 
@@ -123,9 +123,6 @@ mod tests {
         fn send_snapshot(&self, _: Message, _: Database) {}
         fn active_since(&self, _: MemberId) -> Option<Monotonic> {
             None
-        }
-        fn contacts(&self) -> Contacts {
-            Contacts::new()
         }
         fn set_level(&self, _: Version) {}
         fn stop(&self) {}

@@ -12,7 +12,8 @@ use std::time::Duration;
 use env::Monotonic;
 use types::Index;
 
-/// How long a round may take before it is begun again (etcd's `readIndexRetryTime`).
+/// How long a round may take before it is retried, at the default election timeout (etcd's
+/// `readIndexRetryTime`).
 pub const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Reads of type `T` that wait for their index.
@@ -20,6 +21,8 @@ pub const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 pub struct Reads<T> {
     waiting: Vec<T>,
     round: Option<Round<T>>,
+    /// Must exceed two round trips to the leader: a retry discards the response to the last attempt.
+    pub(crate) retry_interval: Duration,
     /// Whether nobody waits for this read any more.
     is_abandoned: fn(&T) -> bool,
 }
@@ -36,7 +39,7 @@ impl<T> Reads<T> {
     /// None; `is_abandoned` tells whether nobody waits for a read any more.
     #[must_use]
     pub const fn new(is_abandoned: fn(&T) -> bool) -> Self {
-        Self { waiting: Vec::new(), round: None, is_abandoned }
+        Self { waiting: Vec::new(), round: None, retry_interval: RETRY_INTERVAL, is_abandoned }
     }
 
     /// A read came.
@@ -68,7 +71,7 @@ impl<T> Reads<T> {
     /// Whether the round under way has to be begun again.
     #[must_use]
     pub fn is_late(&self, now: Monotonic) -> bool {
-        self.round.as_ref().is_some_and(|round| now.since(round.began) >= RETRY_INTERVAL)
+        self.round.as_ref().is_some_and(|round| now.since(round.began) >= self.retry_interval)
     }
 
     /// Begins the round under way again under a fresh id; those that came meanwhile join it. `false`

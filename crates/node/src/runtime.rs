@@ -1,6 +1,7 @@
 //! [`Tasks`] over the runtime that the process runs on, and small things made of them.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::task::Poll;
 use std::time::Duration;
 
 use env::{Task, Tasks, Timeout, Work};
@@ -50,6 +51,25 @@ pub(crate) async fn blocking<T: Send + 'static>(
         })
     }));
     receiver.await.ok()
+}
+
+/// Runs the futures concurrently and returns the first `Some`, or `None` once all have finished.
+pub(crate) async fn first_some<T, F: Future<Output = Option<T>>>(
+    futures: impl Iterator<Item = F>,
+) -> Option<T> {
+    let mut pending: Vec<_> = futures.map(Box::pin).collect();
+    std::future::poll_fn(|context| {
+        let mut found = None;
+        pending.retain_mut(|future| match future.as_mut().poll(context) {
+            Poll::Ready(output) => {
+                found = found.take().or(output);
+                false
+            }
+            Poll::Pending => true,
+        });
+        if found.is_some() || pending.is_empty() { Poll::Ready(found) } else { Poll::Pending }
+    })
+    .await
 }
 
 impl Node {

@@ -21,6 +21,7 @@ use types::{ClusterId, Index, MemberId};
 
 use crate::boot::MaxClusterVersion;
 use crate::consensus::{self, Status};
+use crate::data_loss::LostMarker;
 use crate::inbox::Inbox;
 use crate::leases::RENEWALS_MAX;
 use crate::lending::Loan;
@@ -29,7 +30,6 @@ use crate::metrics::Metrics;
 use crate::network::Network;
 use crate::peers::KnownPeers;
 use crate::present::Present;
-use crate::probation::Mark;
 use crate::request_id::RequestIds;
 use crate::synced::Synced;
 use crate::waiters::Waiters;
@@ -95,6 +95,18 @@ pub struct Settings {
     pub warning_apply: Duration,
 }
 
+impl Settings {
+    /// Scales a peer timeout that suits the default election timeout of 1 s to a longer one.
+    pub(crate) fn scaled(&self, timeout: Duration) -> Duration {
+        timeout.mul_f64(self.election.as_secs_f64().max(1.0))
+    }
+
+    /// How long a small request to a peer may take, connecting included: etcd's dial timeout.
+    pub(crate) fn peer_timeout(&self) -> Duration {
+        Duration::from_secs(1) + self.election.max(Duration::from_secs(1))
+    }
+}
+
 /// Everything that is shared.
 pub(crate) struct Shared {
     pub(crate) cluster_id: ClusterId,
@@ -110,8 +122,8 @@ pub(crate) struct Shared {
     pub(crate) peers: KnownPeers,
     /// The version of the cluster when this member joined it.
     pub(crate) joined: Option<Version>,
-    /// To be set if it turns out that others had joined the cluster that this member founded.
-    pub(crate) lost: Option<Mark>,
+    /// Created if a leader shows that this member has lost its data.
+    pub(crate) lost: Option<LostMarker>,
 
     pub(crate) consensus: Inbox<consensus::Event<ReadWaiter>>,
     pub(crate) log: Inbox<log::Task>,
@@ -150,8 +162,6 @@ pub(crate) struct Shared {
     pub(crate) leadership: channel::Sender<Leadership>,
     /// The members' rows have this member's name and client URLs.
     pub(crate) published: channel::Sender<bool>,
-    /// This member's probation has ended; what proves that is durable once this is applied.
-    pub(crate) proven: channel::Sender<Option<Index>>,
     /// This member was removed from the cluster.
     pub(crate) removed: channel::Sender<bool>,
     pub(crate) stopping: channel::Sender<bool>,
@@ -174,7 +184,7 @@ pub(crate) struct Parts {
     pub(crate) network: Arc<dyn Network>,
     pub(crate) peers: KnownPeers,
     pub(crate) joined: Option<Version>,
-    pub(crate) lost: Option<Mark>,
+    pub(crate) lost: Option<LostMarker>,
     pub(crate) deadlines: Deadlines,
     pub(crate) tokens: TokenProvider,
     pub(crate) metrics: Metrics,
@@ -225,7 +235,6 @@ impl Shared {
             compacted: channel::Sender::new(0),
             leadership: channel::Sender::new(Leadership { leader: MemberId(0), since: now }),
             published: channel::Sender::new(false),
-            proven: channel::Sender::new(None),
             removed: channel::Sender::new(is_removed),
             stopping: channel::Sender::new(false),
             failure: channel::Sender::new(None),

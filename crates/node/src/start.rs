@@ -25,6 +25,7 @@ use crate::compactor::Retention;
 use crate::consensus::Consensus;
 use crate::corruption::{Checks, InitialError, Inquiry};
 use crate::data_dir::{self, Kind, Paths};
+use crate::data_loss::LostMarker;
 use crate::document;
 use crate::handle::Node;
 use crate::healing::assemble;
@@ -34,7 +35,6 @@ use crate::log::{Keep, Log};
 use crate::metrics::{self, Metrics};
 use crate::network::{Identity, Network};
 use crate::peers::KnownPeers;
-use crate::probation::{Mark, Trial};
 use crate::request_id::RequestIds;
 use crate::shared::{Parts, Settings, Shared};
 use crate::threads::Threads;
@@ -111,6 +111,10 @@ pub struct Options {
     pub settings: Settings,
 }
 
+/// What to do about a member that has lost its data.
+const REJOIN: &str = "run `etcdctl member remove` and `etcdctl member add`, then start it with an \
+                      empty data directory and --initial-cluster-state=existing";
+
 /// Why a member does not start.
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs)]
@@ -135,12 +139,9 @@ pub enum Error {
     Io { action: &'static str, path: PathBuf, source: io::Error },
     #[error("error setting up initial cluster: {0}")]
     InitialClusterText(membership::UrlError),
-    #[error("member {member} has already been bootstrapped")]
+    #[error("member {member} has already been bootstrapped, and its data is not here: {REJOIN}")]
     AlreadyBootstrapped { member: MemberId },
-    #[error(
-        "member {member} was started before, and its data is not here: remove it from the cluster \
-         and add it anew"
-    )]
+    #[error("member {member} was started before, and its data is not here: {REJOIN}")]
     LostData { member: MemberId },
     #[error(
         "the log in {} is empty, and of member {member} of cluster {cluster}, which is not what the \
@@ -291,11 +292,11 @@ pub async fn open(
     options: &Options,
 ) -> Result<Member, Error> {
     let world = World::new(disk, clock, Arc::clone(network));
-    let Assembled { shared, cores, trial } = Box::pin(assemble(&world, registry, options)).await?;
+    let Assembled { shared, cores } = Box::pin(assemble(&world, registry, options)).await?;
     let threads = Threads::start(&shared, cores)
         .map_err(|source| Error::io("start the threads of", &options.paths.data, source))?;
     let node = Node(shared);
-    monitor::start(&node, options, trial);
+    monitor::start(&node, options);
     Ok(Member { node, threads })
 }
 
@@ -303,7 +304,6 @@ pub async fn open(
 pub(crate) struct Assembled {
     pub(crate) shared: Arc<Shared>,
     pub(crate) cores: Cores,
-    pub(crate) trial: Option<Trial>,
 }
 
 /// Opens or makes a member's files and loads what is in them.
@@ -319,7 +319,7 @@ pub(crate) async fn assemble_once(
     let booted = boot(&Ground { world, options, snapshots: &snapshots }).await?;
     check_cluster(world, options, &booted).await?;
     let (member_id, cluster_id) = (booted.member_id, booted.cluster_id);
-    let lost = mark_of_loss(world, options, &booted)?;
+    let lost = lost_marker(world, options, &booted)?;
     tracing::info!("cluster-id" = %cluster_id, "local-member-id" = %member_id,
         "applied-index" = booted.applied.get(), "starting member");
     let consensus = raft_core(options, world, &booted)?;
@@ -372,7 +372,7 @@ pub(crate) async fn assemble_once(
         apply: ApplyTurns::new(applying, pace, installer, now),
         commit: CommitTurns::new(Commits::new(booted.committer)),
     };
-    Ok(Assembled { shared, cores, trial: booted.trial })
+    Ok(Assembled { shared, cores })
 }
 
 const fn pace(options: &Options) -> Pace {
@@ -385,14 +385,18 @@ const fn pace(options: &Options) -> Pace {
     }
 }
 
-/// The mark of a member that founded its cluster a second time, to be set when that shows itself. One
-/// that was restored does not begin with its founding, and may be right.
-fn mark_of_loss(world: &World, options: &Options, booted: &Booted) -> Result<Option<Mark>, Error> {
-    let mark = Mark::new(Arc::clone(&world.disk), options.paths.lost());
-    if mark.is_set()? && !options.force_new_cluster {
+/// Refuses a member that is known to have lost its data. Returns no marker for a log that begins at
+/// a snapshot: that member may have been restored, and then its peers are the stale ones.
+fn lost_marker(
+    world: &World,
+    options: &Options,
+    booted: &Booted,
+) -> Result<Option<LostMarker>, Error> {
+    let marker = LostMarker { disk: Arc::clone(&world.disk), path: options.paths.lost() };
+    if marker.exists()? && !options.force_new_cluster {
         return Err(Error::LostData { member: booted.member_id });
     }
-    Ok((booted.storage.first_index() == Index(1)).then_some(mark))
+    Ok((booted.storage.first_index() == Index(1)).then_some(marker))
 }
 
 /// Compares what was loaded with the other members, if that is wished for.
@@ -522,7 +526,8 @@ async fn check_cluster(world: &World, options: &Options, booted: &Booted) -> Res
     if options.force_new_cluster {
         return Ok(());
     }
-    old_members::refuse(&*world.network, booted.member_id, booted.members.cluster()).await
+    let (cluster, timeout) = (booted.members.cluster(), options.settings.peer_timeout());
+    old_members::refuse(&*world.network, booted.member_id, cluster, timeout).await
 }
 
 fn check_level(options: &Options, booted: &Booted) -> Result<(), Error> {
@@ -577,10 +582,9 @@ fn raft_core(
     }
     let ids = RequestIds::new(booted.member_id, world.clock.wall());
     let founders = booted.founders.len();
-    let trial = booted.trial.as_ref().filter(|trial| !trial.has_passed);
-    let probation = trial.map(|trial| trial.probation);
     let is_abandoned = crate::shared::ReadWaiter::is_closed;
     let request_timeout = options.settings.request_timeout;
     let consensus = Consensus::new(booted.member_id, raw, ids, is_abandoned, request_timeout);
-    Ok(consensus.founded_by(founders).on(probation))
+    let read_retry = options.settings.scaled(crate::reads::RETRY_INTERVAL);
+    Ok(consensus.founded_by(founders).retrying_reads_after(read_retry))
 }

@@ -27,12 +27,12 @@ use crate::brake::Brake;
 use crate::coalesce::coalesce;
 use crate::commit::{self, Begun, Commits, Finished};
 use crate::consensus::{self, Consensus};
+use crate::data_loss;
 use crate::handle::Node;
 use crate::inbox::Wants;
 use crate::install::Installer;
 use crate::log::{self, Append, Log, Round};
 use crate::metrics::Slow;
-use crate::probation;
 use crate::shared::{Applied, ReadWaiter, Shared, TicketWaiter};
 use crate::{effects, scrub};
 
@@ -173,8 +173,8 @@ impl RaftTurns {
                     bytes_max: read.size_max,
                 });
             }
-            Action::Proven(index) => drop(shared.proven.send_replace(Some(index))),
-            Action::StrangeLeader(leader) => probation::refuse_founding(shared, leader),
+            Action::LogLost => data_loss::on_log_lost(shared),
+            Action::StrangeLeader(leader) => data_loss::on_unknown_leader(shared, leader),
             Action::Leader(line) => tracing::info!("{line}"),
         }
     }

@@ -101,7 +101,7 @@ async fn a_damaged_record_of_the_log_is_replaced_by_another_members() {
     flip(&segment);
     cluster.start(injured).unwrap();
     holds_all(&cluster, injured).await;
-    assert!(!cluster.options[injured - 1].paths.wal.with_extension("damaged").exists());
+    assert!(!segment.with_extension("wal.damaged").exists());
     cluster.stop(injured);
     let mended = std::fs::read(&segment).unwrap();
     let used = whole.len() - whole.iter().rev().take_while(|byte| **byte == 0).count();
@@ -120,10 +120,53 @@ async fn a_damaged_log_is_begun_anew_behind_another_members_state() {
     open.write_all_at(&[7; 200], at).unwrap();
     cluster.start(injured).unwrap();
     holds_all(&cluster, injured).await;
-    assert!(cluster.options[injured - 1].paths.wal.with_extension("damaged").exists());
+    assert!(segment.with_extension("wal.damaged").exists());
     let leader = cluster.leader().await;
     put(cluster.node(leader), "later", "3").await.unwrap();
     cluster.stop(injured);
+    cluster.start(injured).unwrap();
+    holds_all(&cluster, injured).await;
+    cluster.stop_all();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wal_repair_keeps_a_symlinked_directory_and_the_other_files_in_it() {
+    let (mut cluster, injured) = cluster_with_value("injured-link", 3).await;
+    cluster.stop(injured);
+    let paths = cluster.options[injured - 1].paths.clone();
+    let target = paths.data.with_extension("disk");
+    std::fs::rename(&paths.wal, &target).unwrap();
+    std::os::unix::fs::symlink(&target, &paths.wal).unwrap();
+    let foreign = [
+        target.join("notes"),
+        paths.wal.with_extension("new"),
+        paths.wal.with_extension("damaged"),
+    ];
+    for dir in &foreign {
+        std::fs::create_dir(dir).unwrap();
+        std::fs::write(dir.join("file"), "the operator's").unwrap();
+    }
+    let segment = segments(&cluster, injured).pop().unwrap();
+    let at = flip(&segment)[0];
+    let open = std::fs::OpenOptions::new().write(true).open(&segment).unwrap();
+    open.write_all_at(&[7; 200], at).unwrap();
+    cluster.start(injured).unwrap();
+    holds_all(&cluster, injured).await;
+    assert!(paths.wal.is_symlink());
+    assert!(foreign.iter().all(|dir| dir.join("file").exists()));
+    assert!(segment.with_extension("wal.damaged").exists());
+    cluster.stop_all();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wal_swap_that_an_earlier_release_left_unfinished_is_completed() {
+    let (mut cluster, injured) = cluster_with_value("injured-swap", 3).await;
+    cluster.stop(injured);
+    let name = segments(&cluster, injured)[0].file_name().unwrap().to_owned();
+    let dir = cluster.options[injured - 1].paths.wal.clone();
+    std::fs::rename(&dir, dir.with_extension("new")).unwrap();
+    std::fs::create_dir(dir.with_extension("damaged")).unwrap();
+    std::fs::write(dir.with_extension("damaged").join(name), "corrupt").unwrap();
     cluster.start(injured).unwrap();
     holds_all(&cluster, injured).await;
     cluster.stop_all();

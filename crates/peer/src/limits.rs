@@ -5,6 +5,9 @@ use std::time::Duration;
 /// How long a stream may be silent before it counts as broken, and how long a write may be stuck:
 /// the default, and the least, of `--raft-read-timeout` and `--raft-write-timeout`.
 pub const STREAM_TIMEOUT: Duration = Duration::from_secs(5);
+/// The dial timeout at the default election timeout. The timeouts for probes, posts, stalled snapshots
+/// and opening a stream are given for this value, and grow in proportion to a longer one.
+pub const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Between two attempts to open a stream.
 pub const REDIAL_INTERVAL: Duration = Duration::from_millis(100);
 /// Between two probes of a peer. Shorter than [`STREAM_TIMEOUT`], after which Go closes idle

@@ -10,7 +10,7 @@ use proto::raftpb::Message;
 use telemetry::json_strings;
 use types::MemberId;
 
-use crate::address::{self, PeerUrl};
+use crate::address;
 use crate::limits::REMOTES_MAX;
 use crate::peer::{Peer, Remote};
 use crate::shared::Shared;
@@ -39,15 +39,6 @@ impl Members {
 
     pub(crate) fn peer(&self, id: MemberId) -> Option<Arc<Peer>> {
         self.read().peers.get(&id).cloned()
-    }
-
-    /// The URLs of peers and remotes.
-    pub(crate) fn contacts(&self) -> BTreeMap<MemberId, Vec<String>> {
-        let maps = self.read();
-        let peers = maps.peers.iter().map(|(id, peer)| (*id, peer.urls()));
-        let remotes = maps.remotes.iter().map(|(id, remote)| (*id, remote.urls()));
-        let spelt = |urls: Vec<PeerUrl>| urls.iter().map(ToString::to_string).collect();
-        peers.chain(remotes).map(|(id, urls)| (id, spelt(urls))).collect()
     }
 
     /// Sends each message to where it belongs; one that belongs nowhere is dropped.

@@ -10,7 +10,7 @@ use telemetry::Registry;
 use types::{ClusterId, MemberId};
 
 use crate::connect::{Connector, Plain};
-use crate::limits::STREAM_TIMEOUT;
+use crate::limits::{DIAL_TIMEOUT, STREAM_TIMEOUT};
 
 /// What a transport needs to know.
 pub struct Options {
@@ -57,7 +57,7 @@ impl Options {
             advertised: Vec::new(),
             level: proto::version::SERVER,
             removed: Vec::new(),
-            dial_timeout: Duration::from_secs(2),
+            dial_timeout: DIAL_TIMEOUT,
             read_timeout: STREAM_TIMEOUT,
             write_timeout: STREAM_TIMEOUT,
             snapshots,

@@ -105,10 +105,6 @@ impl Peer {
         }
     }
 
-    pub(crate) fn urls(&self) -> Vec<PeerUrl> {
-        self.contact.all_urls()
-    }
-
     pub(crate) fn set_urls(&self, urls: Vec<PeerUrl>) {
         self.contact.set_urls(urls);
     }
@@ -154,10 +150,6 @@ impl Remote {
                 complain(&self.contact, &message, pipeline::NAME);
             }
         }
-    }
-
-    pub(crate) fn urls(&self) -> Vec<PeerUrl> {
-        self.contact.all_urls()
     }
 
     /// A peer takes its place. What it was given is not lost: a member that joins has acknowledged

@@ -89,7 +89,7 @@ async fn post(contact: &Contact, kept: &mut Kept, bytes: Bytes) -> Result<(), Po
         let head = shared.request(Method::POST, &url, PATH);
         head.header(CONTENT_TYPE, "application/protobuf").body(whole(bytes.clone()))
     };
-    let answer = kept.exchange(shared, &url, POST_TIMEOUT, make).await;
+    let answer = kept.exchange(shared, &url, shared.scaled(POST_TIMEOUT), make).await;
     let outcome = match answer {
         Ok(answer) => check_post(&url, PATH, &answer),
         Err(error) => Err(error.into()),

@@ -76,7 +76,7 @@ async fn probe(contact: &Contact, state: &mut State, kept: &mut Kept, picked: &m
     let Some(url) = urls.get(*picked % urls.len().max(1)) else { return };
     let make = || shared.request(Method::GET, url, PATH).body(whole(Bytes::new()));
     let before = shared.now();
-    let outcome = kept.exchange(shared, url, PROBE_INTERVAL, make).await;
+    let outcome = kept.exchange(shared, url, shared.scaled(PROBE_INTERVAL), make).await;
     let round_trip = shared.now().since(before);
     let error = match outcome {
         Ok(answer) if answer.status == StatusCode::OK => match time_in(&answer.body) {

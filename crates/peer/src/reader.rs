@@ -131,7 +131,8 @@ async fn dial_url(contact: &Contact, kind: StreamKind, url: &PeerUrl) -> Result<
         .header(headers::RAFT_TO, contact.id.to_string())
         .body(whole(Bytes::new()))
         .map_err(connect::Error::from)?;
-    let answer = tokio::time::timeout(shared.read_timeout, connection.send(request)).await;
+    let answer =
+        tokio::time::timeout(shared.scaled(shared.read_timeout), connection.send(request)).await;
     let answer = answer.map_err(|_| connect::Error::Timeout { action: "wait for a stream" })?;
     let (head, body) = answer.map_err(connect::Error::from)?.into_parts();
     let version = headers::version(&head.headers, headers::SERVER_VERSION);

@@ -100,16 +100,17 @@ where
         shared.metrics.received_failure(headers::text(headers, headers::SERVER_FROM));
         reply::text(StatusCode::BAD_REQUEST, answer)
     };
-    let bytes = match tokio::time::timeout(POST_TIMEOUT, collect(credits, body)).await {
-        Ok(Ok(bytes)) => bytes,
-        Ok(Err(error)) => {
-            return bad("failed to read Raft message", &error, "error reading raft message");
-        }
-        Err(_) => {
-            let error = "i/o timeout";
-            return bad("failed to read Raft message", &error, "error reading raft message");
-        }
-    };
+    let bytes =
+        match tokio::time::timeout(shared.scaled(POST_TIMEOUT), collect(credits, body)).await {
+            Ok(Ok(bytes)) => bytes,
+            Ok(Err(error)) => {
+                return bad("failed to read Raft message", &error, "error reading raft message");
+            }
+            Err(_) => {
+                let error = "i/o timeout";
+                return bad("failed to read Raft message", &error, "error reading raft message");
+            }
+        };
     let size = bytes.len() as u64;
     let message = match message_stream::read(bytes) {
         Ok(message) => message,
@@ -130,7 +131,7 @@ where
         _ => Event::Message(message),
     };
     let pushing = shared.inbox.push_when_possible(event, credits);
-    let reason = match tokio::time::timeout(POST_TIMEOUT, pushing).await {
+    let reason = match tokio::time::timeout(shared.scaled(POST_TIMEOUT), pushing).await {
         Ok(Ok(())) => return reply::no_content(),
         Ok(Err(error)) => error.to_string(),
         Err(_) => "raft takes no messages".to_owned(),

@@ -76,6 +76,12 @@ impl Shared {
         }
     }
 
+    /// Scales a timeout that suits the default election timeout in proportion to the dial timeout,
+    /// which grows with `--election-timeout`.
+    pub(crate) fn scaled(&self, timeout: Duration) -> Duration {
+        timeout.mul_f64(self.dial_timeout.div_duration_f64(limits::DIAL_TIMEOUT).max(1.0))
+    }
+
     pub(crate) fn now(&self) -> Monotonic {
         self.clock.now()
     }

@@ -46,7 +46,7 @@ where
         let reason = "too many snapshots are being received";
         return reply::text(StatusCode::SERVICE_UNAVAILABLE, reason);
     };
-    let (message, rest) = match read_message(&mut body).await {
+    let (message, rest) = match read_message(shared, &mut body).await {
         Ok(read) => read,
         Err(error) => return undecodable(shared, headers, &error),
     };
@@ -94,13 +94,13 @@ enum ReadError {
 }
 
 /// The next bytes of a body; `None` at its end.
-async fn next_piece<B>(body: &mut B) -> Result<Option<Bytes>, ReadError>
+async fn next_piece<B>(shared: &Shared, body: &mut B) -> Result<Option<Bytes>, ReadError>
 where
     B: Body<Data = Bytes> + Unpin,
     B::Error: Into<BoxError>,
 {
     loop {
-        let frame = tokio::time::timeout(SNAPSHOT_STALL_TIMEOUT, body.frame()).await;
+        let frame = tokio::time::timeout(shared.scaled(SNAPSHOT_STALL_TIMEOUT), body.frame()).await;
         match frame.map_err(|_| ReadError::Timeout)? {
             None => return Ok(None),
             Some(Err(error)) => return Err(ReadError::Body(error.into())),
@@ -113,14 +113,14 @@ where
 }
 
 /// The message in front, and what was read beyond it.
-async fn read_message<B>(body: &mut B) -> Result<(Message, Bytes), ReadError>
+async fn read_message<B>(shared: &Shared, body: &mut B) -> Result<(Message, Bytes), ReadError>
 where
     B: Body<Data = Bytes> + Unpin,
     B::Error: Into<BoxError>,
 {
     let mut decoder = message_stream::Decoder::with_limit(SNAPSHOT_MESSAGE_BYTES_MAX);
     loop {
-        let mut piece = next_piece(body).await?.ok_or(ReadError::End)?;
+        let mut piece = next_piece(shared, body).await?.ok_or(ReadError::End)?;
         if let Some(message) = decoder.decode(&mut piece)? {
             return Ok((message, piece));
         }
@@ -235,7 +235,7 @@ where
                 // The writer has failed; it says how.
                 return Ok(());
             }
-            piece = next_piece(&mut body).await?;
+            piece = next_piece(shared, &mut body).await?;
         }
         // The same holds here.
         let _ = steps.send(Step::Finish).await;
@@ -268,7 +268,7 @@ fn write_steps(
 async fn hand_over(shared: &Shared, credits: &Credits, message: Message) -> Result<(), Reply> {
     let from = MemberId(message.from);
     let pushing = shared.inbox.push_when_possible(Event::Snapshot(message), credits);
-    let reason = match tokio::time::timeout(POST_TIMEOUT, pushing).await {
+    let reason = match tokio::time::timeout(shared.scaled(POST_TIMEOUT), pushing).await {
         Ok(Ok(())) => return Ok(()),
         Ok(Err(error)) => error.to_string(),
         Err(_) => "raft takes no messages".to_owned(),

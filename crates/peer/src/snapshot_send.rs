@@ -122,8 +122,8 @@ enum SendError {
     Post(#[from] PostError),
     #[error("the database cannot be read whole")]
     Database,
-    #[error("no progress for {SNAPSHOT_STALL_TIMEOUT:?}")]
-    Stalled,
+    #[error("no progress for {0:?}")]
+    Stalled(Duration),
 }
 
 async fn post(contact: &Contact, outgoing: Outgoing) -> Result<(), SendError> {
@@ -160,7 +160,7 @@ async fn post_to(contact: &Contact, url: &PeerUrl, outgoing: Outgoing) -> Result
             true => SendError::Database,
             false => PostError::from(error).into(),
         })?,
-        error = watch(&progress) => return Err(error),
+        error = watch(&progress, shared.scaled(SNAPSHOT_STALL_TIMEOUT)) => return Err(error),
     };
     Ok(check_post(url, PATH, &answer)?)
 }
@@ -180,20 +180,20 @@ impl Progress {
 }
 
 /// Ends when there is no progress any more.
-async fn watch(progress: &Progress) -> SendError {
+async fn watch(progress: &Progress, stall_timeout: Duration) -> SendError {
     let (mut before, mut idle) = (0, Duration::ZERO);
-    let step = SNAPSHOT_STALL_TIMEOUT / 30;
+    let step = stall_timeout / 30;
     loop {
         tokio::time::sleep(step).await;
         let bytes = progress.bytes.load(Ordering::Relaxed);
         idle = if bytes == before { idle + step } else { Duration::ZERO };
         before = bytes;
         let patience = match progress.is_whole.load(Ordering::Relaxed) {
-            true => SNAPSHOT_ANSWER_TIMEOUT,
-            false => SNAPSHOT_STALL_TIMEOUT,
+            true => SNAPSHOT_ANSWER_TIMEOUT.max(stall_timeout),
+            false => stall_timeout,
         };
         if idle >= patience {
-            return SendError::Stalled;
+            return SendError::Stalled(patience);
         }
     }
 }

@@ -1,6 +1,5 @@
 //! The transport's face: what the node calls.
 
-use std::collections::BTreeMap;
 use std::io::Read;
 use std::sync::Arc;
 
@@ -75,12 +74,6 @@ impl Transport {
     #[must_use]
     pub fn active_since(&self, id: MemberId) -> Option<Monotonic> {
         self.members.peer(id)?.active_since()
-    }
-
-    /// The URLs of all who can be sent to: the peers, and unknown members who have called.
-    #[must_use]
-    pub fn contacts(&self) -> BTreeMap<MemberId, Vec<String>> {
-        self.members.contacts()
     }
 
     /// Changes the server version that peers are told.

@@ -279,8 +279,6 @@ async fn an_unknown_sender_gets_answers_by_posts() {
     two.transport.add_peer(one.id, &one.urls());
     exchange(&two.transport, two.id, &mut one).await;
     exchange(&one.transport, one.id, &mut two).await;
-    assert_eq!(one.transport.contacts(), [(two.id, two.urls())].into());
-    assert_eq!(two.transport.contacts(), [(one.id, one.urls())].into());
     // Once it is a peer, streams take over.
     one.transport.add_peer(two.id, &two.urls());
     eventually(|| one.transport.active_since(two.id).is_some()).await;

@@ -68,8 +68,14 @@ impl Instance {
 
         // Start the member.
         let connector = security.peer_connector();
-        let (member, transport) =
-            member::start(config, disk, connector, &registry, peer_runtime).await?;
+        let is_first_start = member::is_first_start(config, &**disk);
+        let (member, transport) = tokio::select! {
+            biased;
+            started = member::start(config, disk, connector, &registry, peer_runtime) => started?,
+            // New members query each other before they serve. Left in the backlog, each query
+            // would wait for its timeout.
+            never = peers.refuse_connections(), if is_first_start => match never {},
+        };
         let node = member.node().clone();
         let api = Arc::new(api::Server::new(node.clone(), member::api_settings(config)));
         let routes = routes(config, environment, Arc::clone(&api), &security, &registry);

@@ -1,11 +1,14 @@
 //! Binds the listeners and serves them.
 
+use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
+use std::os::unix::fs::FileTypeExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use config::Config;
+use futures_util::future::join_all;
 use httpd::{Address, Limits, Listener, Security};
 use membership::Url;
 use rustix::process::{Resource, getrlimit};
@@ -72,6 +75,13 @@ impl Listeners {
             }
         }
         Ok(Self(sockets))
+    }
+
+    /// Closes each connection as it arrives, until the future is dropped.
+    pub async fn refuse_connections(&self) -> Infallible {
+        let refuse = async |bound: &Bound| while bound.listener.accept().await.is_ok() {};
+        join_all(self.0.iter().map(refuse)).await;
+        std::future::pending().await
     }
 
     /// Serves peers until `stop` turns true.
@@ -186,6 +196,12 @@ fn is_same_socket(one: &Url, other: &Url) -> bool {
 async fn bind(url: &Url) -> Result<Listener, Error> {
     let address = address(url).await?;
     let network = if url.is_unix() { "unix" } else { "tcp" };
+    // Binding replaces a stale socket, and must not take any other file for one.
+    if let Address::Unix(path) = &address
+        && path.symlink_metadata().is_ok_and(|found| !found.file_type().is_socket())
+    {
+        return Err(Error::Start(format!("listen unix {address}: bind: the file is not a socket")));
+    }
     Listener::bind(&address).await.map_err(|error| {
         Error::Start(format!("listen {network} {address}: bind: {}", go_error_text(&error)))
     })

@@ -19,6 +19,11 @@ use tokio::runtime::Handle;
 use crate::peers::PeerNetwork;
 use crate::{Error, startup_log};
 
+/// Whether the member has no WAL yet.
+pub fn is_first_start(config: &Config, disk: &dyn Disk) -> bool {
+    node::data_dir::is_first_start(disk, &Paths::new(&config.data_dir, config.wal_dir.as_deref()))
+}
+
 /// Starts the member and its peer transport, which runs in `peer_runtime`. Blocks the calling thread
 /// while it loads the data directory.
 ///

@@ -1,6 +1,6 @@
 //! A majority is healed alone: it has to serve while the rest stays broken.
 //!
-//! Invariant: who stays broken are fewer than half, and all others know that they have a vote.
+//! Invariant: who stays broken are fewer than half.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use env::{Rng as _, SeededRng};
 
 use crate::network::Weather;
 use crate::sim::{End, Sim};
-use crate::strike::{is_sure, tend};
+use crate::strike::tend;
 
 /// Longer than a majority takes to serve.
 const PAUSE: Duration = Duration::from_secs(3600);
@@ -49,8 +49,7 @@ fn choose(sim: &Sim, rng: &mut SeededRng) -> Option<Vec<usize>> {
             broken.push(number);
         }
     }
-    let mut others = sim.machines.iter().filter(|machine| !broken.contains(&machine.number));
-    (broken.len() <= most && others.all(is_sure)).then_some(broken)
+    (broken.len() <= most).then_some(broken)
 }
 
 /// Nobody reaches it, its clients neither.

@@ -9,9 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use env::{Monotonic, Tasks};
-use node::network::{
-    Asking, Contacts, Database, Identity, Incoming, Network, Peers, Question, Resolving,
-};
+use node::network::{Asking, Database, Identity, Incoming, Network, Peers, Question, Resolving};
 use proto::raftpb::{Message, MessageType};
 use proto::version::Version;
 use tokio::sync::oneshot;
@@ -25,6 +23,7 @@ const LATENCY_MAX: Duration = Duration::from_millis(2);
 /// The endpoints at which copies and entries are asked for.
 const COPIES: &str = "/members/copies";
 const ENTRIES: &str = "/members/entries/";
+const MEMBERS: &str = "/members";
 /// How many nanoseconds a byte of a database takes on its way.
 const BYTE_NANOS: u64 = 10;
 
@@ -111,6 +110,8 @@ struct State {
     up: BTreeSet<usize>,
     /// Where members are, by whom they have sent something: connections tell.
     learned: BTreeMap<(usize, MemberId), usize>,
+    /// Per machine, the last process that a peer listed with its client URLs.
+    reported_as_started: BTreeMap<usize, Owner>,
     fates: Fates,
 }
 
@@ -213,6 +214,19 @@ impl Wire {
         LATENCY_MIN + Duration::from_nanos(self.kernel.below(spread))
     }
 
+    /// Whether this process received a member list that shows its own member as having run.
+    pub(crate) fn was_reported_as_started(&self, process: Owner) -> bool {
+        self.state().reported_as_started.values().any(|reported| *reported == process)
+    }
+
+    fn note_member_list(&self, number: usize, process: Owner, body: &[u8]) {
+        let members = membership::Member::list_from_json(body).unwrap_or_default();
+        let own = members.iter().find(|member| member.peer_urls.contains(&url(number)));
+        if own.is_some_and(|member| !member.attributes.client_urls.is_empty()) {
+            self.state().reported_as_started.insert(number, process);
+        }
+    }
+
     /// When a message arrives, or both of its copies; never, if it is lost.
     fn arrivals(&self, (from, to): (usize, usize), message: &Message) -> Vec<Monotonic> {
         let kernel = &self.kernel;
@@ -266,6 +280,7 @@ impl Network for End {
         self.wire.state().fates.entries += u64::from(is_entry);
         let (sender, receiver) = oneshot::channel();
         let timeout = question.timeout;
+        let (wire, owner, is_list) = (Arc::clone(&self.wire), self.owner, question.path == MEMBERS);
         let latency = self.wire.latency();
         self.wire.kernel.after(latency, move |sim| {
             if is_copy || is_entry {
@@ -276,7 +291,12 @@ impl Network for End {
         let answer = env::timeout(&*self.tasks, timeout, receiver);
         Box::pin(async move {
             match answer.await {
-                Ok(Ok(answer)) => Ok(answer),
+                Ok(Ok(answer)) => {
+                    if is_list {
+                        wire.note_member_list(from, owner, &answer.body);
+                    }
+                    Ok(answer)
+                }
                 Ok(Err(_)) => Err(unreachable),
                 Err(_) => Err("time-out".to_owned()),
             }
@@ -388,14 +408,6 @@ impl Peers for Links {
         let state = self.wire.state();
         let is_whole = !state.cuts.contains(&(from, to)) && !state.cuts.contains(&(to, from));
         (is_whole && state.up.contains(&to)).then_some(Monotonic(0))
-    }
-
-    fn contacts(&self) -> Contacts {
-        let Owner::Process(me, _) = self.owner else { return Contacts::new() };
-        let mut ids: Vec<MemberId> = self.known().keys().copied().collect();
-        let callers = (me, MemberId(0))..(me + 1, MemberId(0));
-        ids.extend(self.wire.state().learned.range(callers).map(|((_, id), _)| id));
-        ids.into_iter().filter_map(|id| Some((id, vec![url(self.way_to(id)?.1)]))).collect()
     }
 
     fn set_level(&self, _: Version) {}

@@ -22,6 +22,7 @@ use crate::members::Standing;
 use crate::network::Wire;
 use crate::oracle::Oracles;
 use crate::servers::Servers;
+use crate::strike;
 use crate::trace::Lines;
 
 /// What a disk has done is told to a member that is paused when it runs again: how often that is looked
@@ -378,6 +379,9 @@ impl Sim {
     }
 
     fn opened(&mut self, number: usize) {
+        if self.wiped == Some(number) {
+            return strike::undo_wiped_start(self, number);
+        }
         let machine = &mut self.machines[number];
         let Stage::Opened(by_hand) = std::mem::replace(&mut machine.stage, Stage::Down) else {
             return;

@@ -9,7 +9,6 @@ use api::Service as _;
 use env::{Clock as _, Monotonic, Rng as _, SeededRng, WallTime};
 use node::by_hand::Part;
 use proto::etcdserverpb::{DefragmentRequest, MoveLeaderRequest};
-use simenv::SimDisk;
 use types::Index;
 
 use crate::clients::login::{ROOT, log_in};
@@ -18,7 +17,6 @@ use crate::faults::{Faults, Kind, Strike};
 use crate::injuries;
 use crate::leaders;
 use crate::levels;
-use crate::machine::Machine;
 use crate::majority;
 use crate::members::{self, Standing};
 use crate::network::Weather;
@@ -123,28 +121,9 @@ fn make(sim: &mut Sim, kind: Kind, number: usize, faults: Faults, rng: &mut Seed
     }
 }
 
-/// Whether a member is not on probation, and so is of use to others, and has taken part: one that knows
-/// only the founding and one that lost its data take each other for new.
-pub(crate) fn is_sure(machine: &Machine) -> bool {
-    is_sure_by(machine, &machine.disk)
-}
-
-/// Whether it is sure after a power cut, too: a slow disk may not have done yet what ends its probation.
-fn stays_sure(machine: &Machine, now: Monotonic) -> bool {
-    is_sure(machine) && is_sure_by(machine, &machine.disk.crash_at(now).nothing())
-}
-
-fn is_sure_by(machine: &Machine, disk: &SimDisk) -> bool {
-    let mark = disk.content(&machine.options.paths.probation());
-    // One in which something is written tells that the probation has ended.
-    machine.has_begun && mark.is_none_or(|mark| !mark.is_empty())
-}
-
-/// Takes away all that a member has. The others are a majority without it, and sure of themselves.
+/// Deletes all of a member's data. The others are a majority without it.
 fn wipe(sim: &mut Sim, number: usize) {
-    let mut others = sim.machines.iter().filter(|machine| machine.number != number);
-    let can_be = sim.machines.len() >= 3 && sim.machines[number].has_run && sim.wiped.is_none();
-    if can_be && others.all(|other| stays_sure(other, sim.kernel.now())) {
+    if sim.machines.len() >= 3 && sim.machines[number].has_run && sim.wiped.is_none() {
         sim.struck.wipes += 1;
         sim.wiped = Some(number);
         sim.kernel.note(&sim.machines[number].name(), format_args!("loses its data"));
@@ -153,10 +132,20 @@ fn wipe(sim: &mut Sim, number: usize) {
     }
 }
 
+/// A wiped member has started. That is allowed only if no peer reported that it has run; it is then
+/// outside of what etcd guarantees, so it is wiped again before it can vote.
+pub(crate) fn undo_wiped_start(sim: &mut Sim, number: usize) {
+    let (name, owner) = (sim.machines[number].name(), sim.machines[number].owner());
+    if sim.wire.was_reported_as_started(owner) {
+        sim.oracles.speak(format!("{name} starts without its data, though a peer knows it"));
+    }
+    sim.kernel.note(&name, format_args!("reaches no peer that knows it"));
+    sim.empty(number);
+}
+
 /// Damages a file of a member, of the same one each time. The others are a majority without it.
 fn injure(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
-    let (is_first, now) = (sim.oracles.injured.is_none(), sim.kernel.now());
-    if !sim.machines.iter().all(|one| if is_first { stays_sure(one, now) } else { is_sure(one) }) {
+    if !sim.machines.iter().all(|machine| machine.has_begun) {
         return;
     }
     let number = *sim.oracles.injured.get_or_insert(number);

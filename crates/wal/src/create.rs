@@ -1,66 +1,95 @@
-//! Making a log where there is none.
+//! Creates a WAL, or replaces a corrupt one, inside its directory.
 //!
-//! The directory is built beside its place and renamed, so that there is either no log or one with
-//! its head.
+//! The directory belongs to the operator: it may be a mount point or a symlink, have a read-only
+//! parent, and hold other files. It is never renamed or removed. The first segment is written under a
+//! temporary name and renamed, so a crash leaves either no WAL or one with a complete header.
+//!
+//! ```text
+//! create   write 0.tmp -> rename to the first segment
+//! replace  write 0.tmp -> rename to repaired.tmp (commit point)
+//!          -> rename each old segment to *.wal.damaged -> rename repaired.tmp to the first segment
+//! ```
 
 use std::collections::VecDeque;
-use std::ffi::OsString;
-use std::path::{Path, PathBuf};
+use std::io::ErrorKind;
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use env::{Disk, OpenMode, WallTime};
+use env::{Disk, OpenMode};
 use proto::raftpb::HardState;
 use proto::walpb;
 use types::Index;
 
 use crate::batch::Batch;
 use crate::error::{Context, Error, Result};
-use crate::log::{NextSegment, Wal};
+use crate::log::{Flushed, NextSegment, Wal};
 use crate::name::{self, SegmentName};
 use crate::options::Options;
 use crate::positions::Positions;
 use crate::segment::{self, Segment};
+use crate::{closing, marks};
+
+const FIRST: SegmentName = SegmentName { sequence: 0, first: Index(0) };
+/// A segment that is being written. etcd uses this name for the same purpose.
+const TEMPORARY: &str = "0.tmp";
+/// A complete, durable segment that replaces all others.
+const REPLACEMENT: &str = "repaired.tmp";
+/// Appended to the names of replaced segments.
+const DAMAGED: &str = ".damaged";
 
 impl Wal {
-    /// Makes a log whose segments begin with `metadata`, ready for appending. It is durable as far as
-    /// the directory around it is: that one should be there, and synced into its own.
+    /// Creates a WAL whose segments begin with `metadata`, ready for appending. `dir` is created if
+    /// it is missing; its parent should exist and be durable. Other files in `dir` are left alone.
     ///
     /// # Errors
-    /// [`Error::Exists`] if there is a log already; [`Error::DiskFull`], [`Error::Io`].
+    /// [`Error::Exists`] if there is a WAL already; [`Error::Locked`] if another process is creating
+    /// one; [`Error::DiskFull`], [`Error::Io`].
     pub fn create(
         disk: Arc<dyn Disk>,
         dir: &Path,
         metadata: &[u8],
         options: Options,
     ) -> Result<Self> {
-        if name::exists(&*disk, dir)? {
-            return Err(Error::Exists { dir: dir.to_path_buf() });
+        refuse_existing(&*disk, dir)?;
+        disk.create_dir_all(dir).context("create", dir)?;
+        let mut wal = Self::stage(Arc::clone(&disk), dir, metadata, options)?;
+        // Another process may have finished before the staged segment was locked.
+        refuse_existing(&*disk, dir)?;
+        remove_side_files(&*disk, dir)?;
+        wal.marks = wal.options.opens_marks(&*disk, dir)?;
+        if wal.is_synced() {
+            disk.sync_dir(dir).context("sync", dir)?;
+            if let Some(parent) = dir.parent() {
+                disk.sync_dir_if_permitted(parent).context("sync", parent)?;
+            }
         }
-        let temporary = with_suffix(dir, ".tmp");
-        if disk.exists(&temporary).context("look for", &temporary)? {
-            disk.remove_dir_all(&temporary).context("remove", &temporary)?;
+        let path = dir.join(FIRST.to_string());
+        disk.rename(&wal.tail().path, &path).context("rename", &wal.tail().path)?;
+        if wal.is_synced() {
+            disk.sync_dir(dir).context("sync", dir).inspect_err(|_| {
+                // The next start must not append to a segment whose name may not be durable.
+                let _ = disk.remove_file(&path);
+            })?;
         }
-        let mut wal = Self::build(disk, &temporary, metadata, options)?;
-        wal.move_into_place(dir)?;
+        wal.segments[0].path = path;
+        wal.note_end();
         Ok(wal)
     }
 
-    /// Writes the first segment with its head.
-    fn build(disk: Arc<dyn Disk>, dir: &Path, metadata: &[u8], options: Options) -> Result<Self> {
-        disk.create_dir_all(dir).context("create", dir)?;
-        let name = SegmentName { sequence: 0, first: Index(0) };
-        let path = dir.join(name.to_string());
-        let file = disk.open(&path, OpenMode::CreateNew).context("create", &path)?;
+    /// Writes and syncs a first segment under the temporary name.
+    fn stage(disk: Arc<dyn Disk>, dir: &Path, metadata: &[u8], options: Options) -> Result<Self> {
+        let path = dir.join(TEMPORARY);
+        let file = disk.open(&path, OpenMode::Create).context("create", &path)?;
         segment::lock(&*file, &path)?;
+        file.set_len(0).context("truncate", &path)?;
         file.allocate(options.segment_bytes).context("allocate", &path)?;
-        let marks = options.opens_marks(&*disk, dir)?;
         let mut wal = Self {
             disk,
             dir: dir.to_path_buf(),
             options,
             metadata: Bytes::copy_from_slice(metadata),
-            segments: VecDeque::from([Segment { name, path, file }]),
+            segments: VecDeque::from([Segment { name: FIRST, path, file }]),
             offset: 0,
             batch: Batch::new(0),
             sync_due: false,
@@ -70,76 +99,82 @@ impl Wal {
             positions: Positions::default(),
             next: NextSegment::None,
             poisoned: false,
-            marks,
+            marks: None,
         };
         wal.push_head();
         wal.save_snapshot(&walpb::Snapshot::default())?;
         Ok(wal)
     }
+}
 
-    fn move_into_place(&mut self, dir: &Path) -> Result<()> {
-        let disk = Arc::clone(&self.disk);
-        if self.is_synced() {
-            disk.sync_dir(&self.dir).context("sync", &self.dir)?;
+/// Replaces the WAL in `dir` by one that holds only `snapshot` and `hard_state`. The old segments are
+/// kept as `*.wal.damaged` until the next replacement. After a crash, [`finish_replace`] leaves
+/// either the old WAL or the new one.
+///
+/// # Errors
+/// [`Error::Locked`], [`Error::DiskFull`], [`Error::Io`].
+pub fn replace(
+    disk: &Arc<dyn Disk>,
+    dir: &Path,
+    metadata: &[u8],
+    (snapshot, hard_state): (&walpb::Snapshot, HardState),
+    options: Options,
+) -> Result<()> {
+    for entry in disk.list(dir).context("list", dir)? {
+        if entry.name.strip_suffix(DAMAGED).and_then(SegmentName::parse).is_some() {
+            remove_if_present(&**disk, &dir.join(entry.name))?;
         }
-        // It may be there, without a segment in it.
-        if disk.exists(dir).context("look for", dir)? {
-            disk.remove_dir_all(dir).context("remove", dir)?;
-        }
-        disk.rename(&self.dir, dir).context("rename", &self.dir)?;
-        self.dir = dir.to_path_buf();
-        self.segments[0].path = dir.join(self.segments[0].name.to_string());
-        let parent = dir.parent().unwrap_or(Path::new("."));
-        let synced = if self.is_synced() { disk.sync_dir(parent) } else { Ok(()) };
-        synced.context("sync", parent).inspect_err(|_| {
-            // The next start must not take this for a member that has been running.
-            let _ = disk.rename(dir, &broken_name(dir, self.options.clock.wall()));
-        })
     }
+    let mut wal = Wal::stage(Arc::clone(disk), dir, metadata, options)?;
+    wal.save_snapshot(snapshot)?;
+    wal.append(Some(hard_state), &[])?;
+    // Not `flush`, which could begin a second segment.
+    wal.write(&mut Flushed::default())?;
+    wal.sync(&mut Flushed::default())?;
+    let staged = &wal.tail().path;
+    disk.rename(staged, &dir.join(REPLACEMENT)).context("rename", staged)?;
+    finish_replace(&**disk, dir)
 }
 
-fn with_suffix(dir: &Path, suffix: &str) -> PathBuf {
-    let mut name = OsString::from(dir);
-    name.push(suffix);
-    PathBuf::from(name)
+/// Completes a [`replace`] that was interrupted after its commit point; otherwise does nothing. Call
+/// it before anything else reads `dir`.
+///
+/// # Errors
+/// [`Error::Io`].
+pub fn finish_replace(disk: &dyn Disk, dir: &Path) -> Result<()> {
+    let replacement = dir.join(REPLACEMENT);
+    match disk.list(dir) {
+        Ok(entries) if entries.iter().any(|entry| entry.name == REPLACEMENT) => {}
+        Err(error) if error.kind() != ErrorKind::NotFound => {
+            return Err(Error::io("list", dir, error));
+        }
+        _ => return Ok(()),
+    }
+    disk.sync_dir(dir).context("sync", dir)?;
+    for name in name::list(disk, dir)? {
+        let path = dir.join(name.to_string());
+        disk.rename(&path, &dir.join(format!("{name}{DAMAGED}"))).context("rename", &path)?;
+    }
+    remove_side_files(disk, dir)?;
+    disk.sync_dir(dir).context("sync", dir)?;
+    disk.rename(&replacement, &dir.join(FIRST.to_string())).context("rename", &replacement)?;
+    disk.sync_dir(dir).context("sync", dir)
 }
 
-/// `<dir>.broken.<YYYYMMDD.hhmmss.micros>`, in UTC.
-fn broken_name(dir: &Path, now: WallTime) -> PathBuf {
-    let seconds = now.unix_seconds();
-    let (days, of_day) = (seconds / 86_400, seconds % 86_400);
-    let (year, month, day) = civil_from_days(days);
-    let (hour, minute, second) = (of_day / 3600, of_day / 60 % 60, of_day % 60);
-    let micros = now.0 / 1000 % 1_000_000;
-    with_suffix(
-        dir,
-        &format!(".broken.{year:04}{month:02}{day:02}.{hour:02}{minute:02}{second:02}.{micros:06}"),
-    )
+fn refuse_existing(disk: &dyn Disk, dir: &Path) -> Result<()> {
+    if name::exists(disk, dir)? { Err(Error::Exists { dir: dir.to_path_buf() }) } else { Ok(()) }
 }
 
-/// Year, month and day of a day since 1970-01-01 (H. Hinnant, "chrono-compatible low-level date
-/// algorithms").
-fn civil_from_days(days: u64) -> (u64, u64, u64) {
-    let shifted = days + 719_468;
-    let (era, of_era) = (shifted / 146_097, shifted % 146_097);
-    let year_of_era = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = if month_from_march < 10 { month_from_march + 3 } else { month_from_march - 9 };
-    (era * 400 + year_of_era + u64::from(month <= 2), month, day)
+/// Removes the files that record where an earlier WAL ended: they would make a new one look truncated.
+fn remove_side_files(disk: &dyn Disk, dir: &Path) -> Result<()> {
+    [marks::NAME, closing::NAME]
+        .iter()
+        .try_for_each(|name| remove_if_present(disk, &dir.join(name)))
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_broken_log_is_named_by_its_time() {
-        let now = WallTime(1_709_210_096_123_456_789);
-        assert_eq!(
-            broken_name(Path::new("/data/wal"), now),
-            Path::new("/data/wal.broken.20240229.123456.123456")
-        );
+fn remove_if_present(disk: &dyn Disk, path: &Path) -> Result<()> {
+    match disk.remove_file(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed.context("remove", path),
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! * [`Wal`]: creates or opens a log, appends in batches, begins new segments, reads entries back.
 //! * [`read_only`], [`verify`], [`valid_snapshot_entries`], [`records`]: look without touching.
-//! * [`settle`], [`repair`], [`purge`], [`exists`]: the directory's upkeep.
+//! * [`settle`], [`repair`], [`replace`], [`purge`], [`exists`]: the directory's upkeep.
 //!
 //! Knows nothing of raft's rules beyond what must be synced, nothing of snapshots but their
 //! position, and nothing of threads: what may run elsewhere is a job ([`PrepareJob`], [`ReadJob`])
@@ -61,6 +61,7 @@ mod snapshots;
 
 pub use check::CheckJob;
 pub use closing::is_written_by_another;
+pub use create::{finish_replace, replace};
 pub use entries::EntryId;
 pub use error::{Error, Result};
 pub use kind::Kind;

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use env::{Disk, RealClock, Rng, SeededRng};
+use env::{RealClock, Rng, SeededRng};
 use proto::raftpb::{ConfState, Entry, HardState};
 use proto::walpb::Snapshot;
 use simenv::{Crash, SimDisk};
@@ -349,7 +349,7 @@ fn a_failing_disk_leaves_no_half_log() {
                 assert!(disk.fails(), "creation went on over an error at {at}");
                 break;
             }
-            assert!(!disk.exists(Path::new(DIR)).expect("look"), "{kind:?} at {at}");
+            assert!(!wal::exists(&disk, Path::new(DIR)).expect("look"), "{kind:?} at {at}");
             Wal::create(Arc::new(disk), Path::new(DIR), METADATA, options()).expect("try again");
         }
     }

@@ -176,10 +176,13 @@ impl Part {
         self.renamed = true;
         // The name is on disk once its folder is.
         let folder = target.parent().filter(|folder| !folder.as_os_str().is_empty());
-        let folder = File::open(folder.unwrap_or(Path::new(".")));
-        folder
-            .and_then(|folder| folder.sync_all())
-            .map_err(|error| failed(format!("could not fsync the folder: {error}")))
+        match File::open(folder.unwrap_or(Path::new("."))) {
+            // A drop folder can be written but not read, so it cannot be synced.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
+            folder => folder
+                .and_then(|folder| folder.sync_all())
+                .map_err(|error| failed(format!("could not fsync the folder: {error}"))),
+        }
     }
 }
 

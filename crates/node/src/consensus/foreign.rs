@@ -12,9 +12,10 @@ use std::time::Duration;
 
 use env::Monotonic;
 use proto::raftpb::{Message, MessageType};
-use types::{Index, MemberId, Term};
+use types::{MemberId, Term};
 
 use super::{Action, Consensus};
+use crate::boot::FOUNDING_TERM;
 
 /// How many bytes of proposals wait; a single one always finds room.
 const WAITING_BYTES_MAX: usize = 16 << 20;
@@ -103,11 +104,12 @@ impl<R> Consensus<R> {
 
     fn step(&mut self, message: Message, actions: &mut Vec<Action<R>>) {
         let (from, kind) = (MemberId(message.from), message.message_type);
-        let (term, commit) = (Term(message.term), Index(message.commit));
         match self.raw.step(message) {
-            // A heartbeat's commit index is cut to what the leader knows to be here.
-            Ok(()) if kind == MessageType::App => self.led(term, commit, actions),
             Ok(()) => {}
+            // A log with later entries keeps its data: the next leader can still catch it up.
+            Err(raft::Error::LogLost { .. }) if self.last().0 <= Term(FOUNDING_TERM) => {
+                actions.push(Action::LogLost);
+            }
             Err(error @ (raft::Error::LogLost { .. } | raft::Error::CommittedConflict { .. })) => {
                 tracing::error!(%error, %from, "this member's log is not what it told its leader: \
                     remove the member and add it anew");

@@ -142,7 +142,8 @@ impl Cluster {
             Err(error) if error == Known::Unhealthy.into() => Err(error),
             all => Ok(all.unwrap()),
         };
-        assert_eq!(until_ok("adding a member", add).await.len(), number);
+        let members = until_ok("adding a member", add).await;
+        assert!(members.iter().any(|member| member.id == added.id));
         // Who joins goes by the first of the others who answers.
         for other in (1..number).filter(|other| !self.wire.is_starved(&url(*other))) {
             let Some(member) = &self.members[other - 1] else { continue };

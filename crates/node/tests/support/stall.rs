@@ -94,7 +94,6 @@ impl Disk for StallingDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         let file = RealDisk.open(path, mode)?;
         let number = std::fs::metadata(path)?.ino();
-        // The log is made in a folder of another name first.
         let is_log = |name: &std::ffi::OsStr| name.to_string_lossy().starts_with("wal");
         if path.parent().and_then(Path::file_name).is_some_and(is_log) {
             return Ok(Arc::new(SwitchedFile { file, number, switch: Arc::clone(&self.log) }));

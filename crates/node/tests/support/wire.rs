@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use env::{Monotonic, RealClock, RealDisk};
 use node::Node;
 use node::network::{
-    Answer, Asking, Contacts, Database, Identity, Incoming, Network, Peers, Question, Resolving,
+    Answer, Asking, Database, Identity, Incoming, Network, Peers, Question, Resolving,
 };
 use proto::raftpb::{Message, MessageType};
 use proto::version::Version;
@@ -23,8 +24,18 @@ pub struct Wire {
     questions: Arc<()>,
 }
 
+/// How slow the network is.
+#[derive(Clone, Copy, Default)]
+pub struct Latency {
+    /// Time to open a connection, which each request does.
+    pub connect: Duration,
+    /// Time for a message, a request or a response to arrive.
+    pub one_way: Duration,
+}
+
 #[derive(Default)]
 struct State {
+    latency: Latency,
     /// Who listens at a URL, and where it keeps snapshots.
     members: BTreeMap<String, (Node, PathBuf)>,
     /// How many snapshots have arrived.
@@ -65,6 +76,11 @@ impl Wire {
         let mut state = self.lock();
         state.members.remove(url);
         state.callers.remove(url);
+    }
+
+    /// Delays requests and raft messages from now on.
+    pub fn set_latency(&self, latency: Latency) {
+        self.lock().latency = latency;
     }
 
     /// Cuts a member off from all others.
@@ -157,8 +173,15 @@ impl Network for End {
             let _asking = asking;
             let (node, _) = found.ok_or_else(|| "connection refused".to_owned())?;
             let (timeout, path) = (question.timeout, question.path.clone());
-            let answer: Result<Answer, _> =
-                tokio::time::timeout(timeout, node.answer(question)).await;
+            let latency = wire.lock().latency;
+            let delay = latency.connect + 2 * latency.one_way;
+            let exchange = async {
+                if !delay.is_zero() {
+                    tokio::time::sleep(delay).await;
+                }
+                node.answer(question).await
+            };
+            let answer: Result<Answer, _> = tokio::time::timeout(timeout, exchange).await;
             if wire.loses(&path) {
                 return Err("connection reset by peer".to_owned());
             }
@@ -239,7 +262,16 @@ impl Peers for Links {
                         .entry(url)
                         .or_default()
                         .insert(self.me, self.url.clone());
-                    node.receive(Incoming::Message(Box::new(message)));
+                    let incoming = Incoming::Message(Box::new(message));
+                    let delay = self.wire.lock().latency.one_way;
+                    if delay.is_zero() {
+                        node.receive(incoming);
+                    } else {
+                        std::thread::spawn(move || {
+                            std::thread::sleep(delay);
+                            node.receive(incoming);
+                        });
+                    }
                 }
                 None => self.report(Incoming::Unreachable(to)),
             }
@@ -295,10 +327,6 @@ impl Peers for Links {
     fn active_since(&self, id: MemberId) -> Option<Monotonic> {
         let url = self.url_of(id)?;
         self.wire.reach(&self.url, &url).map(|_| Monotonic(0))
-    }
-
-    fn contacts(&self) -> Contacts {
-        self.urls().into_iter().map(|(id, url)| (id, vec![url])).collect()
     }
 
     fn set_level(&self, _: Version) {}

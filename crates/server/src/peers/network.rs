@@ -9,8 +9,7 @@ use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue};
 use node::Node;
 use node::network::{
-    Answer, Asking, Database, Identity, Incoming, Method, Network, Peers, Question, Reach, Recency,
-    Resolving,
+    Answer, Asking, Database, Identity, Incoming, Method, Network, Peers, Question, Resolving,
 };
 use peer::client::{Client, Request};
 use peer::{Connector, Event, Inbound, SnapshotOutcome, Transport};
@@ -24,12 +23,6 @@ use types::{ClusterId, MemberId};
 /// How large another member's answer may be: all keys of a lease are in one.
 const ANSWER_BYTES_MAX: usize = 100 << 20;
 const CLUSTER_ID: &str = "x-etcd-cluster-id";
-/// Only members of ours say so, and only while they vote for nobody.
-pub(crate) const PROBATION: &str = "x-oxetcd-probation";
-/// Only members of ours say so, and only while they have no leader.
-pub(crate) const REACH: &str = "x-oxetcd-log";
-/// Only members of ours say so.
-pub(crate) const RECENCY: &str = "x-oxetcd-members";
 
 /// The network of a member.
 pub struct PeerNetwork {
@@ -190,13 +183,10 @@ async fn ask(client: &Client, question: Question) -> Result<Answer, String> {
     };
     let answer = client.send(request).await.map_err(|error| error.to_string())?;
     let header = |name| answer.headers.get(name).and_then(|value| value.to_str().ok());
-    let (cluster, reach) = (header(CLUSTER_ID), header(REACH));
+    let cluster = header(CLUSTER_ID);
     Ok(Answer {
         status: answer.status.as_u16(),
         cluster: cluster.and_then(membership::ids::parse).map(ClusterId),
-        is_on_probation: answer.headers.contains_key(PROBATION),
-        reach: reach.and_then(Reach::parse),
-        recency: header(RECENCY).and_then(Recency::parse),
         content_type: None,
         body: answer.body,
     })
@@ -228,10 +218,6 @@ impl Peers for Links {
 
     fn active_since(&self, id: MemberId) -> Option<Monotonic> {
         self.0.active_since(id)
-    }
-
-    fn contacts(&self) -> node::network::Contacts {
-        self.0.contacts()
     }
 
     fn set_level(&self, level: Version) {

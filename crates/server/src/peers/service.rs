@@ -22,7 +22,6 @@ use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use types::ClusterId;
 
-use super::network::{PROBATION, REACH, RECENCY};
 use super::repair_access;
 
 /// What a request's body may weigh, in bytes.
@@ -166,16 +165,6 @@ fn reply(answer: Answer) -> Response<Full<Bytes>> {
         && let Ok(cluster) = HeaderValue::from_str(&cluster.to_string())
     {
         headers.insert(CLUSTER_ID, cluster);
-    }
-    if answer.is_on_probation {
-        headers.insert(PROBATION, HeaderValue::from_static("true"));
-    }
-    let reach = answer.reach.map(|reach| (REACH, reach.to_string()));
-    let recency = answer.recency.map(|recency| (RECENCY, recency.to_string()));
-    for (name, text) in reach.into_iter().chain(recency) {
-        if let Ok(value) = HeaderValue::from_str(&text) {
-            headers.insert(name, value);
-        }
     }
     reply
 }
