@@ -22,6 +22,8 @@ const LANES: usize = 2;
 const FIRST: &[&str] = &[
     "harness third_party",
     "harness gateway",
+    "harness everyday",
+    "harness secured",
     "harness etcdctl_differential",
     "harness bad_flags",
     "harness disk_faults",

@@ -9,6 +9,10 @@ use std::collections::BTreeSet;
 
 const PREFIX: &str = "ETCD_";
 
+/// The value of an unknown variable is not logged if its name contains one of these. Container
+/// images pass their own settings with etcd's prefix, such as `ETCD_ROOT_PASSWORD`.
+const SECRET_WORDS: [&str; 7] = ["PAS", "PWD", "SECRET", "TOKEN", "KEY", "CRED", "USER"];
+
 /// Sets flags from variables, in the order of the flags' names, and says what it did.
 ///
 /// # Errors
@@ -52,6 +56,8 @@ pub fn apply(
             return Err((notices, Error::ConflictingVariable { name: name.clone() }));
         }
         if name.starts_with(PREFIX) {
+            let is_secret = SECRET_WORDS.iter().any(|word| name.contains(word));
+            let value = if is_secret { "[redacted]" } else { value };
             notices.push(Notice::VariableUnknown { variable: format!("{name}={value}") });
         }
     }

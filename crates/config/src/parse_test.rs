@@ -70,6 +70,13 @@ fn a_refusal_quotes_what_was_read_and_names_what_was_expected() {
     }
 }
 
+#[test]
+fn a_secret_in_an_unknown_variable_is_not_logged() {
+    let (_, notices) = started(&[], &[("ETCD_ROOT_PASSWORD", "hunter2")]);
+    let variable = "ETCD_ROOT_PASSWORD=[redacted]".to_owned();
+    assert!(notices.contains(&Notice::VariableUnknown { variable }));
+}
+
 fn bad_usage(arguments: &[&str]) -> String {
     match run(arguments, &[]) {
         Outcome::Exit { code: 2, stdout, stderr } if stdout.is_empty() => {

@@ -128,9 +128,19 @@ impl Context {
     pub fn report_dial_failures(&self, failure: &Failure) {
         let mut failures: Vec<_> =
             self.tls.get().map(Tls::failures).unwrap_or_default().into_iter().collect();
-        if failures.is_empty() && failure.message() == client::Error::Deadline.to_string() {
-            let cause = "no response before the deadline".to_owned();
-            failures.push((self.globals.endpoints.join(","), cause));
+        let is_late = failure.message() == client::Error::Deadline.to_string();
+        let is_garbled = failure.message().contains("h2 protocol error");
+        if failures.is_empty() && (is_late || is_garbled) {
+            let cause = if is_late {
+                "no response before the deadline"
+            } else {
+                "no valid HTTP/2 response"
+            };
+            let hint = match self.tls.get() {
+                None => "; if the server uses TLS, use an https:// endpoint and --cacert",
+                Some(_) => "",
+            };
+            failures.push((self.globals.endpoints.join(","), format!("{cause}{hint}")));
         }
         for (endpoint, cause) in failures {
             let (endpoint, cause) = (quote(endpoint.as_bytes()), quote(cause.as_bytes()));

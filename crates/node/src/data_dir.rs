@@ -95,7 +95,8 @@ pub fn identify(disk: &dyn Disk, data: &Path) -> Result<Kind, Error> {
     };
     let has = |name| entries.iter().any(|entry| entry.is_dir && entry.name == name);
     for entry in &entries {
-        if entry.name != MEMBER && entry.name != PROXY {
+        // Auto-TLS keeps its certificates in `fixtures`.
+        if ![MEMBER, PROXY, "fixtures"].contains(&&*entry.name) {
             tracing::warn!(filename = %entry.name, "data-dir" = %data.display(),
                 "found invalid file under data directory");
         }

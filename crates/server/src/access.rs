@@ -32,10 +32,17 @@ impl AllowList {
     }
 }
 
+/// `--cors` requires a port, but browsers leave out the scheme's default one.
+fn as_browsers_send(origin: &str) -> &str {
+    let default_port = if origin.starts_with("https://") { ":443" } else { ":80" };
+    origin.strip_suffix(default_port).unwrap_or(origin)
+}
+
 impl AccessControl {
     pub fn new(config: &Config) -> Self {
-        let (origins, hosts) = (config.cors.clone(), config.host_whitelist.clone());
-        Self { origins: AllowList(origins), hosts: AllowList(hosts) }
+        let origins = config.cors.iter().flat_map(|origin| [&**origin, as_browsers_send(origin)]);
+        let origins = AllowList(origins.map(str::to_owned).collect());
+        Self { origins, hosts: AllowList(config.host_whitelist.clone()) }
     }
 
     /// The response to a plain-text request for a host outside the whitelist, which may be a DNS
@@ -103,5 +110,24 @@ fn without_port(authority: &str) -> &str {
         Some(address) => address,
         None if host.contains([':', '[', ']']) => authority,
         None => host,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_origin_matches_without_its_default_port() {
+        let config = config::from_flags(["--cors=https://a:443,http://b:80,http://c:443"]).unwrap();
+        let access = AccessControl::new(&config);
+        let is_allowed = |origin: &str| {
+            let request = http::Request::builder().header(ORIGIN, origin).body(()).unwrap();
+            access.allowed_origin(&request.into_parts().0).is_some()
+        };
+        assert!(
+            ["https://a", "https://a:443", "http://b", "http://c:443"].map(is_allowed) == [true; 4]
+        );
+        assert!(["http://a", "https://b", "http://c"].map(is_allowed) == [false; 3]);
     }
 }

@@ -112,21 +112,24 @@ fn effective_options(
         tracing::warn!("ignoring {side} auto TLS since certs given");
         return Ok(given.clone());
     }
-    if given.client_cert_auth || given.trusted_ca_file.is_some() {
+    let cipher_settings = Options {
+        cipher_suites: given.cipher_suites.clone(),
+        min_version: given.min_version,
+        max_version: given.max_version,
+        ..Options::default()
+    };
+    if *given != cipher_settings {
         tracing::warn!(
-            "{side} auto TLS does not verify certificates; ignoring the trusted CA \
-            file and client cert auth"
+            "{side} auto TLS does not verify certificates; ignoring client cert auth, the trusted \
+             CA file, the CRL and the allowed names"
         );
     }
     let dir = config.data_dir.join("fixtures").join(side);
     let hosts: Vec<String> = urls.iter().map(|url| url.hostname().to_owned()).collect();
     let years = config.self_signed_cert_validity_years;
-    Ok(Options {
-        cipher_suites: given.cipher_suites.clone(),
-        min_version: given.min_version,
-        max_version: given.max_version,
-        ..tls::self_signed(disk, &RealClock::new(), &dir, &hosts, years)?
-    })
+    let Options { cert_file, key_file, insecure_skip_verify, .. } =
+        tls::self_signed(disk, &RealClock::new(), &dir, &hosts, years)?;
+    Ok(Options { cert_file, key_file, insecure_skip_verify, ..cipher_settings })
 }
 
 fn check_peer_urls(options: &Options, urls: &[Url]) -> Result<(), Error> {

@@ -91,9 +91,19 @@ impl Verifier {
             })?;
         }
         if !self.is_allowed(leaf) {
-            return Err(
-                self.refuse(BAD_CERTIFICATE, "client certificate authentication failed".into())
+            let options = &self.context.options;
+            let reason = format!(
+                "client certificate authentication failed: the certificate is not verified for an \
+                 allowed common name {:?} or allowed hostname {:?}",
+                options.allowed_common_names, options.allowed_hostnames
             );
+            return Err(self.refuse(BAD_CERTIFICATE, reason));
+        }
+        // Unlike Go, dials check revocation too: raft sends entries over connections that it dials.
+        if self.host.is_some() {
+            self.context
+                .check_revocation(chain)
+                .map_err(|why| self.refuse(BAD_CERTIFICATE, why))?;
         }
         Ok(())
     }

@@ -17,6 +17,8 @@ use crate::quote::quote;
 
 /// What begins the names of variables.
 const PREFIX: &str = "ETCDCTL_";
+/// Printed in place of a secret.
+const REDACTED: &str = "[redacted]";
 
 /// Variables that belong to no flag and are still ours.
 const OTHER_VARIABLES: [&str; 3] = ["ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END", "ETCDCTL_API"];
@@ -197,15 +199,12 @@ fn apply_variables(arguments: &mut Arguments, flags: &[Flag]) -> Result<(), Fail
         }
         known.insert(name);
     }
-    let mut unknown: Vec<(String, String)> = std::env::vars_os()
-        .map(|(name, value)| {
-            (name.to_string_lossy().into_owned(), value.to_string_lossy().into_owned())
-        })
-        .filter(|(name, _)| name.starts_with(PREFIX) && !known.contains(name))
-        .collect();
-    unknown.sort();
-    for (name, value) in unknown {
-        log("warn", "unrecognized environment variable", &format!("{name}={value}"));
+    let names = std::env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned());
+    let unknown: BTreeSet<String> =
+        names.filter(|name| name.starts_with(PREFIX) && !known.contains(name)).collect();
+    for name in unknown {
+        // The value may be a password under a misspelled name.
+        log("warn", "unrecognized environment variable", &format!("{name}={REDACTED}"));
     }
     Ok(())
 }
@@ -226,6 +225,11 @@ fn show(arguments: &Arguments, flags: &[Flag]) {
             Kind::Bool => arguments.is_set(flag.name).to_string(),
             Kind::Int => arguments.int(flag.name).to_string(),
             Kind::Text | Kind::Duration => arguments.text(flag.name),
+        };
+        let value = match (flag.name, value.split_once(':')) {
+            ("password" | "auth-jwt-token", _) if !value.is_empty() => REDACTED.to_owned(),
+            ("user", Some((name, _))) => format!("{name}:{REDACTED}"),
+            _ => value,
         };
         say!("{}={value}", variable_of(flag.name));
     }

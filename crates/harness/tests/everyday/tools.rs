@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use std::time::Duration;
 
-use harness::{Folder, Port, Run, http_get_at, ours, run};
+use harness::{Folder, Port, Run, http_get, http_get_at, ours, run};
 
 use crate::support::{Member, in_parallel, server_under_test};
 
@@ -61,4 +61,40 @@ fn a_log_file_is_readable_by_log_shippers() {
     run(Run { command, stdin: Vec::new(), deadline: Duration::from_secs(30) }).unwrap();
     let mode = folder.path().join("etcd.log").metadata().unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o644);
+}
+
+fn etcdctl(arguments: &[&str], variables: &[(&str, &str)]) -> String {
+    let mut command = Command::new(ours().unwrap().join("etcdctl"));
+    command.args(arguments).envs(variables.iter().copied());
+    run(Run { command, stdin: Vec::new(), deadline: Duration::from_secs(30) }).unwrap().err()
+}
+
+#[test]
+fn etcdctl_prints_no_secret() {
+    let closed = Port::take().unwrap();
+    let endpoint = format!("--endpoints={}", closed.url());
+    let secrets = ["--user=root:hunter2", "--password=hunter2", "--auth-jwt-token=hunter2"];
+    let arguments = [&secrets[..], &[&endpoint, "--debug", "--command-timeout=1ms", "get", "a"]];
+    let output = etcdctl(&arguments.concat(), &[("ETCDCTL_PASWORD", "hunter2")]);
+    assert!(!output.contains("hunter2"), "{output}");
+    assert_eq!(output.matches("[redacted]").count(), 4, "{output}");
+}
+
+#[test]
+fn etcdctl_suggests_tls_to_a_plain_text_caller_of_a_tls_port() {
+    let port = Port::take().unwrap();
+    let address = format!("127.0.0.1:{}", port.number());
+    let listen = format!("--listen-client-http-urls=https://{address}");
+    let metrics = Port::take().unwrap();
+    let ready = format!("--listen-metrics-urls={}", metrics.url());
+    let mut member =
+        Member::new("forgot-tls", server_under_test(), &["--auto-tls", &listen, &ready]);
+    member.spawn();
+    let start = std::time::Instant::now();
+    while !http_get(metrics.number(), "/readyz").is_ok_and(|response| response.status == 200) {
+        assert!(start.elapsed() < Duration::from_secs(30), "the server is not ready");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    let output = etcdctl(&[&format!("--endpoints={address}"), "get", "a"], &[]);
+    assert!(output.contains(&address) && output.contains("if the server uses TLS"), "{output}");
 }

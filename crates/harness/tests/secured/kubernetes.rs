@@ -204,7 +204,8 @@ struct ApiServer {
 
 impl ApiServer {
     fn start(etcd: &Etcd) -> Self {
-        let programs = install::conda_package("kubernetes-server=1.34").unwrap();
+        let programs = etcd.cluster.folder().join("conda");
+        install::conda_package("kubernetes-server=1.34", &programs).unwrap();
         let folder = etcd.cluster.folder().join("apiserver");
         let ca = Ca::new(&folder, "kubernetes").unwrap();
         let serving = ca.issue("apiserver", &Profile::loopback("kube-apiserver")).unwrap();

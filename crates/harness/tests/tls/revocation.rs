@@ -105,3 +105,14 @@ async fn unreadable_list_refuses_until_it_is_restored() {
     pki.write("list.crl", &good);
     connect(&acceptor, &client).await.assert_accepted();
 }
+
+#[tokio::test]
+async fn a_dial_refuses_a_revoked_server() {
+    let pki = Pki::new();
+    let crl_file = Some(pki.ca.revoke("list", &[]).unwrap());
+    let (server, client) =
+        (acceptor(&pki.options("server")), Options { crl_file, ..pki.options("client") });
+    connect(&server, &client).await.assert_accepted();
+    pki.ca.revoke("list", &[&pki.server]).unwrap();
+    connect(&server, &client).await.assert_client_error("revoked");
+}
