@@ -144,16 +144,25 @@ impl Client {
         let mut tries = 0;
         loop {
             let (channel, generation) = self.connected().await?;
-            let mut health = HealthClient::new(channel);
-            let check = health.check(HealthCheckRequest::default());
-            match tokio::time::timeout(self.config.options.dial_timeout, check).await {
-                Ok(Ok(_)) => return Ok(()),
-                // A refusal is a response too.
-                Ok(Err(status)) if !Error::from(status.clone()).is_unavailable() => return Ok(()),
-                Ok(Err(_)) | Err(_) => self.leave(generation).await,
+            if self.responds(&channel).await {
+                return Ok(());
             }
+            self.leave(generation).await;
             tries += 1;
             self.pause(tries).await;
+        }
+    }
+
+    /// Whether a member responds within the dial timeout. The kernel accepts connections for a
+    /// stalled process, so an open connection does not show that.
+    async fn responds(&self, channel: &Channel) -> bool {
+        let mut health = HealthClient::new(channel.clone());
+        let check = health.check(HealthCheckRequest::default());
+        match tokio::time::timeout(self.config.options.dial_timeout, check).await {
+            Ok(Ok(_)) => true,
+            // A refusal is a response too.
+            Ok(Err(status)) => !Error::from(status).is_unavailable(),
+            Err(_) => false,
         }
     }
 
@@ -247,11 +256,14 @@ impl Client {
             match connect_as(endpoint, options, self.tls_for(endpoint), self.credentials.clone())
                 .await
             {
-                Ok(channel) => connection.channel = Some(channel),
+                // A write cannot be retried elsewhere, so a stalled member is skipped beforehand.
+                Ok(channel) if count == 1 || self.responds(&channel).await => {
+                    connection.channel = Some(channel);
+                }
                 Err(error @ Error::Endpoint { .. }) if tries as usize + 1 >= count => {
                     return Err(error);
                 }
-                Err(_) => {
+                Ok(_) | Err(_) => {
                     tries += 1;
                     connection.position += 1;
                     self.pause(tries).await;

@@ -101,8 +101,14 @@ pub fn apply(flags: &mut FlagSet, content: &[u8], notices: &mut Vec<Notice>) -> 
     };
     let source = std::str::from_utf8(content).map_err(|error| syntax(&error))?;
     let source = source.strip_prefix('\u{feff}').unwrap_or(source);
+    let mut documents = yaml::parse(source).map_err(|error| syntax(&error))?.into_iter();
+    let first = documents.next().unwrap_or(Value::Null);
+    if documents.any(|document| !matches!(document, Value::Null)) {
+        let warning = "ignored the configuration file's YAML documents after the first";
+        notices.push(Notice::Warning(warning.to_owned()));
+    }
     let mut reader = Reader { flags, source, notices, settings: Vec::new() };
-    match yaml::parse(source).map_err(|error| syntax(&error))? {
+    match first {
         Value::Null => {}
         Value::Map(entries) => reader.section("", &entries)?,
         _ => {
@@ -163,7 +169,8 @@ impl Reader<'_> {
                     let text = text.ok_or_else(|| wrong_shape(&flag.kind.expected()))?;
                     self.settings.push(Setting { flag, path, line, text });
                 }
-            } else {
+            } else if path != "discovery-fallback" {
+                // Go's sample file has that key, though Go ignores it.
                 let hint = hint(self.flags, &path);
                 self.notices.push(Notice::UnknownKey {
                     key: format!("{prefix}{}", key.value),

@@ -88,6 +88,19 @@ fn a_file_alone_counts() {
 }
 
 #[test]
+fn only_the_first_document_counts() {
+    let warns = |notices: &[Notice]| {
+        notices
+            .iter()
+            .any(|notice| matches!(notice, Notice::Warning(text) if text.contains("YAML")))
+    };
+    let (config, notices) = started("---\nname: a\n---\n");
+    assert_eq!((&*config.name, warns(&notices)), ("a", false));
+    let (config, notices) = started("name: a\n---\nname: b\n");
+    assert_eq!((&*config.name, warns(&notices)), ("a", true));
+}
+
+#[test]
 fn an_empty_file_is_all_defaults() {
     for content in ["", "# nothing\n", "{}\n", "null\n"] {
         assert_eq!(started(content).0.name, "default", "{content}");

@@ -20,16 +20,16 @@ pub enum Value {
     Map(Vec<(Spanned<String>, Node)>),
 }
 
-/// Parses a document. Of duplicate keys the last one counts, as in Go.
+/// Parses the documents that are not empty. Of duplicate keys the last one counts, as in Go.
 ///
 /// # Errors
 /// A syntax error, with its line.
-pub fn parse(source: &str) -> Result<Value, serde_saphyr::Error> {
+pub fn parse(source: &str) -> Result<Vec<Value>, serde_saphyr::Error> {
     let options = serde_saphyr::options! {
         duplicate_keys: serde_saphyr::options::DuplicateKeyPolicy::LastWins,
         with_snippet: false,
     };
-    serde_saphyr::from_str_with_options(source, options)
+    serde_saphyr::from_str_multiple_with_options(source, options)
 }
 
 /// A scalar as it was written, without quotes: `off` stays `off`, and `1.10` stays `1.10`.

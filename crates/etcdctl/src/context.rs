@@ -128,7 +128,7 @@ impl Context {
     pub fn report_dial_failures(&self, failure: &Failure) {
         let mut failures: Vec<_> =
             self.tls.get().map(Tls::failures).unwrap_or_default().into_iter().collect();
-        let is_late = failure.message() == client::Error::Deadline.to_string();
+        let is_late = failure.message().contains(&client::Error::Deadline.to_string());
         let is_garbled = failure.message().contains("h2 protocol error");
         if failures.is_empty() && (is_late || is_garbled) {
             let cause = if is_late {

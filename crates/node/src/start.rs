@@ -177,7 +177,12 @@ pub enum Error {
     TooManyLearners,
     #[error("v2 http proxy has already been deprecated in 3.6: {} is the directory of one", .0.display())]
     Proxy(PathBuf),
-    #[error("the database has entries up to index {index}, but there is no log in {}", dir.display())]
+    #[error(
+        "the database has entries up to index {index}, but there is no log in {}: check --wal-dir. \
+         If the WAL is lost, remove the member and add it anew; restore a sole member with `etcdutl \
+         snapshot restore --skip-hash-check` from member/snap/db",
+        dir.display()
+    )]
     LogMissing { index: Index, dir: PathBuf },
     #[error(
         "failed to find database snapshot file (snap: snapshot file doesn't exist): {} has entries up \

@@ -173,8 +173,16 @@ impl Instance {
     }
 }
 
-/// Refuses a data directory that exists but cannot be listed.
+/// Refuses a data directory that exists but cannot be listed, and a link to a missing directory,
+/// which is what an unmounted disk looks like.
 fn check_data_dir(config: &Config, disk: &dyn Disk) -> Result<(), Error> {
+    for dir in [&config.data_dir].into_iter().chain(&config.wal_dir) {
+        if let (Ok(target), Ok(false)) = (dir.read_link(), dir.try_exists()) {
+            let (dir, target) = (dir.display(), target.display());
+            let reason = format!("{dir} is a symbolic link to {target}, which does not exist");
+            return Err(Error::Start(reason));
+        }
+    }
     match disk.list(&config.data_dir) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::Fatal(format!(
             "readdirent {}: {}",

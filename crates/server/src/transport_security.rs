@@ -33,7 +33,10 @@ impl TransportSecurity {
 
         let suites = &config.peer_tls.options.cipher_suites;
         if let Some(name) = suites.iter().find(|name| !tls::is_cipher_suite(name)) {
-            return Err(Error::Start(format!("unexpected TLS cipher suite {name:?}")));
+            return Err(Error::Start(format!(
+                "unexpected TLS cipher suite {name:?}; got {name:?}, expected one of Go's \
+                 names, such as TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"
+            )));
         }
 
         let peer_urls = &config.listen_peer_urls;

@@ -27,7 +27,7 @@ pub fn pem(file: &[u8]) -> [Result<(), String>; 3] {
     ]
 }
 
-/// Parses `file` as a revocation list.
-pub fn revocation_list(file: &[u8]) -> Result<(), String> {
-    pem_file::revocation_list(file).map(drop)
+/// Parses `file` as a revocation list; returns the number of revoked serials.
+pub fn revocation_list(file: &[u8]) -> Result<usize, String> {
+    pem_file::revocation_list(file).map(|list| list.serials.len())
 }

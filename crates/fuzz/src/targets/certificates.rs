@@ -51,7 +51,11 @@ fn pem_file(input: &[u8]) -> u64 {
 }
 
 fn revocation_list(input: &[u8]) -> u64 {
-    outcome(&[tls::fuzzing::revocation_list(input)])
+    let mut features = Features::default();
+    let serials = tls::fuzzing::revocation_list(input);
+    features.note(serials.clone().unwrap_or(0) as u64);
+    features.outcome(serials);
+    features.number()
 }
 
 fn outcome(results: &[Result<(), String>]) -> u64 {
@@ -147,8 +151,12 @@ fn crl_seeds() -> Vec<Vec<u8>> {
         revoked_certs: [0, 128, u64::MAX].map(entry).into(),
         key_identifier_method: KeyIdMethod::Sha256,
     };
-    let der = params.signed_by(&root()).expect("valid parameters").der().to_vec();
-    vec![encode("X509 CRL", &der).repeat(2), der]
+    let sign = |params: &CertificateRevocationListParams| {
+        params.signed_by(&root()).expect("valid parameters").der().to_vec()
+    };
+    let der = sign(&params);
+    let empty = sign(&CertificateRevocationListParams { revoked_certs: Vec::new(), ..params });
+    vec![encode("X509 CRL", &der).repeat(2), der, empty]
 }
 
 #[cfg(test)]
@@ -159,6 +167,6 @@ mod tests {
     fn seeds_are_valid() {
         let accepted = outcome(&[Ok(())]);
         assert!(chain_seeds().iter().all(|seed| chain(seed) == accepted));
-        assert!(crl_seeds().iter().all(|seed| revocation_list(seed) == accepted));
+        assert!(crl_seeds().iter().all(|seed| tls::fuzzing::revocation_list(seed).is_ok()));
     }
 }

@@ -96,7 +96,7 @@ fn a_rolling_restart_under_load_fails_no_accepted_write() {
 #[test]
 fn a_call_that_waits_for_a_lock_ends_when_the_shutdown_begins() {
     let (mut cluster, runtime) = (cluster(1), runtime());
-    let waiter = runtime.block_on(async {
+    let (waiter, _api) = runtime.block_on(async {
         let endpoint = &cluster.endpoints()[0];
         let mut api = Api::connect(endpoint, None).await;
         let mut locks = LockClient::new(connect(endpoint, &Options::default()).await.unwrap());
@@ -107,7 +107,7 @@ fn a_call_that_waits_for_a_lock_ends_when_the_shutdown_begins() {
         let request = LockRequest { name: "lock".into(), lease: 2 };
         let waiter = tokio::spawn(async move { locks.lock(request).await });
         while api.all_at(0).await.unwrap().count < 2 {}
-        waiter
+        (waiter, api)
     });
     cluster.member(0).terminate().unwrap();
     // At the end of the drain timeout it would get a transport error instead.

@@ -28,6 +28,8 @@ fn etcdctl_gives_up_on_a_closed_or_silent_port_and_names_it() {
         "get key",
         "--user=root:secret get key",
         "member list",
+        "lease grant 5",
+        "endpoint status --cluster",
         "endpoint status",
     ];
     let cases: Vec<_> =
@@ -42,6 +44,23 @@ fn etcdctl_gives_up_on_a_closed_or_silent_port_and_names_it() {
         assert!(result.err().contains(*endpoint), "{line}: {}", result.err());
     });
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
+}
+
+#[test]
+fn etcdctl_skips_a_stalled_first_endpoint() {
+    let member = Member::started("stalled-first", server_under_test(), &[]);
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let endpoints = format!("--endpoints={},{}", silent.local_addr().unwrap(), member.endpoint());
+    assert_eq!(etcdctl(&[&endpoints, "--command-timeout=20s", "put", "a", "1"], &[]), "");
+}
+
+#[test]
+fn a_directory_link_without_a_target_is_named() {
+    let mut member = Member::new("dangling", server_under_test(), &[]);
+    std::os::unix::fs::symlink("unmounted/etcd", &member.options.data_dir).unwrap();
+    assert_eq!(member.start_and_fail(Duration::from_secs(30)), 1);
+    let log = std::fs::read_to_string(&member.options.log).unwrap();
+    assert!(log.contains("is a symbolic link to unmounted/etcd, which does not exist"), "{log}");
 }
 
 #[test]

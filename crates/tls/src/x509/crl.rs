@@ -11,7 +11,7 @@ use super::{Certificate, Malformed};
 /// The union of one or more lists.
 #[derive(Default)]
 pub struct RevocationList {
-    serials: BTreeSet<Vec<u8>>,
+    pub(crate) serials: BTreeSet<Vec<u8>>,
     /// The earliest time at which a newer list was due, in seconds since 1970.
     pub next_update: Option<i64>,
 }
