@@ -50,12 +50,31 @@ fn pem_file(input: &[u8]) -> u64 {
     outcome(&[tls::fuzzing::pem(input), tls::fuzzing::pem(&wrapped)].concat())
 }
 
+/// The input is a file, and also the entries of a list, which the outer lengths would shield.
 fn revocation_list(input: &[u8]) -> u64 {
+    let unsigned = sequence(&[b"\x30\0\x30\0\x17\x0d200101000000Z", &sequence(&[input])]);
+    let wrapped = sequence(&[&unsigned, b"\x30\0\x03\x01\0"]);
     let mut features = Features::default();
-    let serials = tls::fuzzing::revocation_list(input);
-    features.note(serials.clone().unwrap_or(0) as u64);
-    features.outcome(serials);
+    for file in [input, &wrapped] {
+        features.outcome(tls::fuzzing::revocation_list(file));
+    }
     features.number()
+}
+
+/// A DER sequence.
+fn sequence(parts: &[&[u8]]) -> Vec<u8> {
+    let content = parts.concat();
+    let length = content.len().to_be_bytes();
+    let length = &length[content.len().leading_zeros() as usize / 8..];
+    match u8::try_from(content.len()) {
+        Ok(short @ ..0x80) => [&[0x30, short], &content[..]].concat(),
+        _ => [&[0x30, 0x80 | length.len() as u8], length, &content].concat(),
+    }
+}
+
+/// The entries of a list that revokes the serials from 1 to `count`.
+fn crl_entries(count: u8) -> Vec<u8> {
+    (1..=count).flat_map(|serial| sequence(&[&[2, 1, serial], b"\x17\x0d200101000000Z"])).collect()
 }
 
 fn outcome(results: &[Result<(), String>]) -> u64 {
@@ -156,7 +175,7 @@ fn crl_seeds() -> Vec<Vec<u8>> {
     };
     let der = sign(&params);
     let empty = sign(&CertificateRevocationListParams { revoked_certs: Vec::new(), ..params });
-    vec![encode("X509 CRL", &der).repeat(2), der, empty]
+    vec![encode("X509 CRL", &der).repeat(2), der, empty, crl_entries(1), crl_entries(4)]
 }
 
 #[cfg(test)]
@@ -167,6 +186,7 @@ mod tests {
     fn seeds_are_valid() {
         let accepted = outcome(&[Ok(())]);
         assert!(chain_seeds().iter().all(|seed| chain(seed) == accepted));
-        assert!(crl_seeds().iter().all(|seed| tls::fuzzing::revocation_list(seed).is_ok()));
+        let rejected = revocation_list(b"neither a list nor its entries");
+        assert!(crl_seeds().iter().all(|seed| revocation_list(seed) != rejected));
     }
 }
