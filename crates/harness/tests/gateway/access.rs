@@ -59,10 +59,16 @@ fn cors_headers_are_sent_only_to_listed_origins() {
     for origin in ["http://a.example:80", "https://b.example:8443"] {
         assert_eq!(pair.compare(&[&format!("Origin: {origin}")]), (200, Some(origin.to_owned())));
     }
-    for origin in ["http://a.example", "http://A.example:80", "http://c.example:80", "*", "null"] {
+    for origin in ["https://b.example", "http://A.example:80", "http://c.example:80", "*", "null"] {
         assert_eq!(pair.compare(&[&format!("Origin: {origin}")]), (200, None));
     }
     assert_eq!(pair.compare(&[]), (200, None));
+    // Browsers leave out a default port. Go then matches nothing.
+    let allowed = pair.0.each_ref().map(|member| {
+        let head = Exchange::send(member, REQUESTS[0], &["Origin: http://a.example"], b"").head();
+        head.header(CORS_HEADERS[0]).map(str::to_owned)
+    });
+    assert_eq!(allowed, [Some("http://a.example".to_owned()), None]);
 }
 
 #[test]
