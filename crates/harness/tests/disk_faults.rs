@@ -152,9 +152,9 @@ fn a_defragmentation_whose_rename_is_not_stored() {
 /// The disk fills while the log needs its next segment.
 #[test]
 fn no_room_for_the_next_segment_of_the_log() {
-    let fault = "wal resize ENOSPC 2";
+    let fault = "wal resize ENOSPC 3";
     let mut member = member("fault-segment", &["--log-level=warn"]);
-    // The first is the segment that a new log begins with.
+    // The first two truncate and allocate the segment that a new WAL begins with.
     order(&member, fault);
     member.start();
     let value = vec![b'v'; 1 << 20];

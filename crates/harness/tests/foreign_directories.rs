@@ -84,7 +84,7 @@ const LINKS: [Case; 7] = [
             fs::remove_dir_all(data).unwrap();
             symlink(data.with_file_name("nowhere"), data).unwrap();
         },
-        Some("File exists"),
+        Some("nowhere, which does not exist"),
     ),
 ];
 
