@@ -1,11 +1,13 @@
-//! Planted bugs: mistakes that others made where this program has to take care, each of which can be
-//! made here too, to see that the tests notice.
+//! Planted bugs: known mistakes that a test build can switch on, to check that the tests find them.
 //!
-//! A place that could go wrong asks [`planted!`](crate::planted) whether it is to. Without the cargo
-//! feature `planted-bugs` the answer is the constant `false`, and nothing of it is compiled; a name
-//! that is not in [`BUGS`] does not compile either way.
+//! Each is a [`planted!`](crate::planted) statement after the correct code. Without the cargo feature
+//! `planted-bugs` the statement expands to nothing, and a release build refuses the feature. A name
+//! that is not in [`BUGS`] never compiles.
 //!
 //! Invariant: at most one bug is planted at a time.
+
+#[cfg(all(feature = "planted-bugs", not(debug_assertions)))]
+compile_error!("the feature `planted-bugs` is for test builds: use the dev or simulator profile");
 
 #[cfg(feature = "planted-bugs")]
 mod active;
@@ -125,23 +127,49 @@ pub const fn number(name: &str) -> usize {
     panic!("there is no bug of this name");
 }
 
-/// Whether a bug is planted.
+/// Marks the expression form of [`planted!`](crate::planted) as deprecated.
+#[doc(hidden)]
+#[deprecated(note = "use `planted!(name, variable = value);` or `planted!(name, { .. });`")]
+#[must_use]
+pub const fn as_expression(is_planted: bool) -> bool {
+    is_planted
+}
+
+/// A statement that takes effect only while the named bug is planted.
+///
+/// - `planted!("name", variable = value);` shadows `variable` with `value`.
+/// - `planted!("name", { statements });` runs the statements.
 #[cfg(feature = "planted-bugs")]
 #[macro_export]
 macro_rules! planted {
-    ($name:literal) => {{
-        const NUMBER: usize = $crate::planted::number($name);
-        $crate::planted::is_planted(NUMBER)
-    }};
+    ($name:literal, $variable:ident = $value:expr) => {
+        let is_planted = $crate::planted::is_planted(const { $crate::planted::number($name) });
+        let $variable = if is_planted { $value } else { $variable };
+    };
+    ($name:literal, $body:block) => {
+        if $crate::planted::is_planted(const { $crate::planted::number($name) }) $body
+    };
+    ($name:literal) => {
+        $crate::planted::as_expression($crate::planted::is_planted(const {
+            $crate::planted::number($name)
+        }))
+    };
 }
 
-/// Whether a bug is planted: this build has none.
+/// A statement that takes effect only while the named bug is planted. This build has no planted bugs,
+/// so only the name is checked.
 #[cfg(not(feature = "planted-bugs"))]
 #[macro_export]
 macro_rules! planted {
+    ($name:literal, $variable:ident = $value:expr) => {
+        const _: usize = $crate::planted::number($name);
+    };
+    ($name:literal, $body:block) => {
+        const _: usize = $crate::planted::number($name);
+    };
     ($name:literal) => {{
         const _: usize = $crate::planted::number($name);
-        false
+        $crate::planted::as_expression(false)
     }};
 }
 
@@ -159,7 +187,10 @@ mod tests {
 
     #[cfg(not(feature = "planted-bugs"))]
     #[test]
-    fn none_is_planted() {
-        const { assert!(!crate::planted!("watch-goes-back")) };
+    fn statements_do_nothing_without_the_feature() {
+        let value = 1;
+        crate::planted!("watch-goes-back", value = 2);
+        crate::planted!("watch-goes-back", { panic!("the bug is planted") });
+        assert_eq!(value, 1);
     }
 }
