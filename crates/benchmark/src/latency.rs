@@ -1,11 +1,11 @@
-//! Latencies in buckets that are never wider than a 32nd of their value.
+//! A latency histogram whose buckets are at most 1/32 of their value wide.
 
 use std::time::Duration;
 
-/// Linear buckets in each power of two, as a power of two.
+/// The base-2 logarithm of the number of linear buckets per power of two.
 const SUB_BITS: u32 = 5;
 
-/// How often each latency was seen, in microseconds.
+/// A histogram of latencies, with microsecond resolution.
 #[derive(Clone, Debug, Default)]
 pub struct Latencies {
     counts: Vec<u64>,
@@ -13,12 +13,12 @@ pub struct Latencies {
 }
 
 impl Latencies {
-    /// Counts one.
+    /// Records one sample.
     pub fn record(&mut self, latency: Duration) {
         self.record_many(latency, 1);
     }
 
-    /// Counts the same latency `count` times.
+    /// Records `count` samples of the same latency.
     pub fn record_many(&mut self, latency: Duration, count: u64) {
         let bucket = bucket(u64::try_from(latency.as_micros()).unwrap_or(u64::MAX));
         if self.counts.len() <= bucket {
@@ -28,18 +28,18 @@ impl Latencies {
         self.total += count;
     }
 
-    /// Adds another's.
+    /// Adds the samples of `other`.
     pub fn merge(&mut self, other: &Self) {
         if self.counts.len() < other.counts.len() {
             self.counts.resize(other.counts.len(), 0);
         }
-        for (mine, its) in self.counts.iter_mut().zip(&other.counts) {
-            *mine += its;
+        for (count, other_count) in self.counts.iter_mut().zip(&other.counts) {
+            *count += other_count;
         }
         self.total += other.total;
     }
 
-    /// The latency that this share of the requests did not exceed; zero when there are none.
+    /// The latency that the fraction `share` of the samples did not exceed; zero if there are none.
     #[must_use]
     pub fn quantile(&self, share: f64) -> Duration {
         let rank = ((self.total as f64 * share).ceil() as u64).max(1);
@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bucket_holds_its_value_and_is_narrow() {
+    fn bucket_upper_bound_is_within_a_32nd_of_the_value() {
         for micros in (0..5000).chain([1 << 20, (1 << 30) + 12345]) {
             let bound = upper_bound(bucket(micros));
             assert!(bound >= micros && bound - micros <= micros / 32, "{micros} {bound}");
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn quantiles() {
+    fn quantiles_are_accurate_to_one_bucket() {
         let mut latencies = Latencies::default();
         (1..=1000).for_each(|millis| latencies.record(Duration::from_millis(millis)));
         let median = latencies.quantile(0.5).as_millis();

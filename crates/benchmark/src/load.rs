@@ -1,4 +1,4 @@
-//! Running a workload: clients over connections, and what came of it.
+//! Runs a workload with concurrent clients over shared connections, and measures its cost.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,14 +9,14 @@ use anyhow::{Context, Result};
 use crate::latency::Latencies;
 use crate::report::{Cost, Report, ServerCost};
 use crate::unary::Connection;
-use crate::watch::{self, Watching};
+use crate::watch::{self, WatchOptions};
 use crate::workload::Sender;
 use crate::{Arguments, Workload, process};
 
-/// Sends all requests, those of the warm-up first; an error of any ends the run.
+/// Sends the warm-up requests, then the measured ones. Any failed request aborts the run.
 pub async fn run(arguments: &Arguments) -> Result<Report> {
     if let Workload::Watch { streams, watchers, val_size } = arguments.workload {
-        return watch::run(arguments, Watching { streams, watchers, val_size }).await;
+        return watch::run(arguments, WatchOptions { streams, watchers, val_size }).await;
     }
     let connections = connect(arguments).await?;
     let end_of_warm_up = arguments.warm_up;
@@ -30,7 +30,7 @@ pub async fn run(arguments: &Arguments) -> Result<Report> {
     Ok(Report { requests: arguments.total, cost, drain: None, latencies, newest_revision })
 }
 
-/// Time, and the CPU time of the servers and of this process, since a load began.
+/// Measures wall-clock time and the CPU time of the servers and of this process.
 pub struct Stopwatch {
     start: Instant,
     cpu_seconds: Vec<f64>,
@@ -38,14 +38,14 @@ pub struct Stopwatch {
 }
 
 impl Stopwatch {
-    /// From now on.
+    /// Starts measuring.
     pub fn start(arguments: &Arguments) -> Result<Self> {
         let cpu_seconds = cpu_seconds(&arguments.pids)?;
         let own_cpu_seconds = process::cpu_seconds(std::process::id())?;
         Ok(Self { start: Instant::now(), cpu_seconds, own_cpu_seconds })
     }
 
-    /// What has passed.
+    /// Returns the time and CPU used since `start`, and the servers' resident memory.
     pub fn stop(self, arguments: &Arguments) -> Result<Cost> {
         let elapsed = self.start.elapsed();
         let after = cpu_seconds(&arguments.pids)?;
@@ -76,8 +76,8 @@ fn cpu_seconds(pids: &[u32]) -> Result<Vec<f64>> {
     pids.iter().map(|pid| process::cpu_seconds(*pid)).collect()
 }
 
-/// Sends the requests of these numbers from all clients at once; gives their latencies and the
-/// highest revision that was answered.
+/// Sends the requests numbered `numbers` from all clients concurrently. Returns their latencies and
+/// the highest revision in any response.
 async fn send(
     arguments: &Arguments,
     connections: &[Connection],
@@ -93,8 +93,8 @@ async fn send(
     let mut latencies = Latencies::default();
     let mut newest_revision = 0;
     for client in clients {
-        let (its_latencies, revision) = client.await.context("a client panicked")??;
-        latencies.merge(&its_latencies);
+        let (client_latencies, revision) = client.await.context("a client panicked")??;
+        latencies.merge(&client_latencies);
         newest_revision = newest_revision.max(revision);
     }
     Ok((latencies, newest_revision))

@@ -1,8 +1,8 @@
-//! The load tool: the same requests to one server, or to the members of a cluster, with the
-//! servers' own cost.
+//! The load generator: sends a workload to one server or to the members of a cluster, and measures
+//! the servers' resource use.
 //!
-//! Figures: requests per second, latency at quantiles, this program's CPU, and for each server
-//! whose process id is given its CPU seconds per 100,000 requests and its resident memory.
+//! Reports requests per second, latency quantiles and this program's CPU time. For each server
+//! whose process ID is given, it also reports CPU seconds per 100,000 requests and resident memory.
 
 mod latency;
 mod load;
@@ -18,29 +18,29 @@ use clap::{Parser, Subcommand, ValueEnum};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Measures etcd servers.
+/// Benchmarks etcd servers.
 #[derive(Parser, Debug)]
 #[command(name = "benchmark", version)]
 struct Arguments {
-    /// The servers' client addresses, separated by commas; connections go to them in turn.
+    /// Comma-separated client addresses of the servers; connections are assigned round-robin.
     #[arg(long, global = true, value_delimiter = ',', default_value = "127.0.0.1:2379")]
     endpoints: Vec<String>,
-    /// The servers' process ids, separated by commas, to read their CPU time and memory.
+    /// Comma-separated process IDs of the servers, used to read their CPU time and memory.
     #[arg(long, global = true, value_delimiter = ',')]
     pids: Vec<u32>,
-    /// Concurrent clients: each has one request on its way.
+    /// Number of concurrent clients, each with one request in flight.
     #[arg(long, global = true, default_value_t = 1)]
     clients: usize,
-    /// Connections that the clients share.
+    /// Number of connections that the clients share.
     #[arg(long, global = true, default_value_t = 1)]
     conns: usize,
-    /// Requests in all, after those of the warm-up.
+    /// Total number of requests, excluding the warm-up.
     #[arg(long, global = true, default_value_t = 10_000)]
     total: u64,
-    /// Requests that are sent first and not counted, of the same kind.
+    /// Number of unmeasured requests of the same kind to send first.
     #[arg(long, global = true, default_value_t = 0)]
     warm_up: u64,
-    /// How to print the figures.
+    /// Output format.
     #[arg(long, global = true, default_value = "simple")]
     format: Format,
     #[command(subcommand)]
@@ -48,67 +48,67 @@ struct Arguments {
 }
 
 impl Arguments {
-    /// The address for each connection.
+    /// The endpoint of each connection, assigned round-robin.
     fn endpoints_of_connections(&self) -> impl Iterator<Item = &str> {
         self.endpoints.iter().map(String::as_str).cycle().take(self.conns.max(1))
     }
 }
 
-/// How to print.
+/// The output format.
 #[derive(ValueEnum, Clone, Copy, Debug)]
 enum Format {
-    /// A line for readers.
+    /// One human-readable line.
     Simple,
-    /// An object for programs.
+    /// A JSON object.
     Json,
 }
 
-/// What to send.
+/// The kind of requests to send.
 #[derive(Subcommand, Clone, Debug)]
 enum Workload {
-    /// Puts.
+    /// Sends put requests.
     Put {
-        /// Bytes of a key, without its suffix.
+        /// Key size in bytes, excluding the suffix.
         #[arg(long, default_value_t = 8)]
         key_size: usize,
-        /// Bytes of a value.
+        /// Value size in bytes.
         #[arg(long, default_value_t = 8)]
         val_size: usize,
-        /// How many keys there are; request n goes to key n times the stride modulo this.
+        /// Number of distinct keys; request n writes key (n * stride) modulo this number.
         #[arg(long, default_value_t = 1)]
         key_space_size: u64,
-        /// From the key of one request to that of the next.
+        /// Distance between the key numbers of consecutive requests.
         #[arg(long, default_value_t = 1)]
         key_stride: u64,
-        /// Behind each key.
+        /// Suffix appended to each key.
         #[arg(long, default_value = "")]
         key_suffix: String,
     },
-    /// Ranges.
+    /// Sends range requests.
     Range {
         /// The first key.
         key: String,
-        /// The end of the range, exclusive; none for the one key.
+        /// The exclusive end of the range; omit it to read a single key.
         range_end: Option<String>,
-        /// At most this many keys; 0 for all.
+        /// Maximum number of keys; 0 for no limit.
         #[arg(long, default_value_t = 0)]
         limit: i64,
-        /// At this revision; 0 for the newest.
+        /// Revision to read at; 0 for the latest.
         #[arg(long, default_value_t = 0)]
         rev: i64,
         /// `l` linearizable or `s` serializable.
         #[arg(long, default_value = "l")]
         consistency: String,
     },
-    /// Puts to one key that many watch. Counts events; latency is from put to event.
+    /// Writes to one key with many watchers. Counts events; latency is from put to event.
     Watch {
-        /// Streams, spread over the connections.
+        /// Number of watch streams, spread over the connections.
         #[arg(long, default_value_t = 4)]
         streams: usize,
-        /// Watches, spread over the streams.
+        /// Number of watchers, spread over the streams.
         #[arg(long, default_value_t = 1000)]
         watchers: usize,
-        /// Bytes of a value, at least eight.
+        /// Value size in bytes, at least 8.
         #[arg(long, default_value_t = 64)]
         val_size: usize,
     },

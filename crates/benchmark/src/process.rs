@@ -1,4 +1,4 @@
-//! What a process has used, from `/proc`.
+//! A process's CPU time and memory, read from `/proc`.
 
 use anyhow::{Context, Result};
 
@@ -9,8 +9,8 @@ const TICKS_PER_SECOND: f64 = 100.0;
 pub fn cpu_seconds(pid: u32) -> Result<f64> {
     let path = format!("/proc/{pid}/stat");
     let stat = std::fs::read_to_string(&path).with_context(|| format!("read {path}"))?;
-    let behind_name = stat.rsplit_once(')').context("no process name in stat")?.1;
-    let fields: Vec<&str> = behind_name.split_whitespace().collect();
+    let after_name = stat.rsplit_once(')').context("no process name in stat")?.1;
+    let fields: Vec<&str> = after_name.split_whitespace().collect();
     let ticks = |field: usize| fields.get(field).and_then(|text| text.parse::<f64>().ok());
     let user = ticks(11).context("no user time in stat")?;
     let system = ticks(12).context("no system time in stat")?;
@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_process_uses_memory() {
+    fn own_memory_and_cpu_time_are_readable() {
         let pid = std::process::id();
         assert!(resident_bytes(pid).expect("memory") > 0);
         assert!(cpu_seconds(pid).expect("time") >= 0.0);

@@ -1,4 +1,4 @@
-//! What a run showed, for readers and for programs.
+//! The results of a run, as text and as JSON.
 
 use std::fmt;
 use std::time::Duration;
@@ -7,18 +7,18 @@ use serde::Serialize;
 
 use crate::latency::Latencies;
 
-/// What a run showed.
+/// The results of a run.
 #[derive(Debug)]
 pub struct Report {
-    /// How many requests were counted.
+    /// The number of measured requests, or of events for the watch workload.
     pub requests: u64,
-    /// What they took together.
+    /// The time and CPU used by all measured requests.
     pub cost: Cost,
     /// For watches: the time from the last put's response to the last event.
     pub drain: Option<Duration>,
-    /// How long each took.
+    /// The latency of each request.
     pub latencies: Latencies,
-    /// The highest revision in an answer's header.
+    /// The highest revision in any response header.
     pub newest_revision: i64,
 }
 
@@ -27,24 +27,25 @@ pub struct Report {
 pub struct Cost {
     /// Wall-clock time.
     pub elapsed: Duration,
-    /// User and system time of this program. Near `elapsed` per core, it is the bottleneck.
+    /// User and system time of this program. If it approaches `elapsed` per core, the client is the
+    /// bottleneck.
     pub client_cpu_seconds: f64,
-    /// One for each process id that was given.
+    /// One entry per process ID given with `--pids`.
     pub servers: Vec<ServerCost>,
 }
 
-/// What a run cost a server.
+/// The resources that a server used during a run.
 #[derive(Serialize, Clone, Copy, Debug)]
 pub struct ServerCost {
-    /// User and system time.
+    /// User and system time during the run.
     pub cpu_seconds: f64,
-    /// The same since the server's start.
+    /// User and system time since the server started.
     pub cpu_seconds_since_start: f64,
-    /// Right after the run.
+    /// Resident memory right after the run.
     pub resident_bytes: u64,
 }
 
-/// The same in numbers with their units in their names.
+/// The JSON form of a [`Report`]. Field names include their units.
 #[derive(Serialize, Debug)]
 pub struct Figures {
     requests: u64,
@@ -60,7 +61,7 @@ pub struct Figures {
 }
 
 impl Report {
-    /// For programs.
+    /// Converts the report to its JSON form.
     #[must_use]
     pub fn figures(&self) -> Figures {
         Figures {

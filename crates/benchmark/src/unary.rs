@@ -1,10 +1,10 @@
-//! Calls with one request and one answer, straight on HTTP/2.
+//! Unary gRPC calls directly over HTTP/2.
 //!
-//! The load tool shares the machine with the servers that it measures. What a call costs here is
-//! taken from them, so calls go without the layers that `client` needs for applications: no queue
-//! in front of a connection, no task beside that of the connection, no interceptors.
+//! The load generator shares the machine with the servers that it measures, so any CPU it uses is
+//! taken from them. Calls therefore bypass the layers that `client` needs for applications: there
+//! is no request queue per connection, no task other than the connection's, and no interceptor.
 //!
-//! Knows nothing of TLS, of users, or of trying again.
+//! TLS, authentication and retries are not supported.
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -16,13 +16,13 @@ use prost::Message;
 use tokio::net::TcpStream;
 use tonic::{Code, Status};
 
-/// A message stands behind a byte that tells whether it is compressed and its length in four.
+/// The gRPC message prefix: a one-byte compression flag and a four-byte length.
 const PREFIX_BYTES: usize = 5;
 
-/// As large as flow control ever lets it be: a load waits for servers, not for permissions.
+/// The largest window that HTTP/2 allows, so that flow control never limits the load.
 const WINDOW_BYTES: u32 = (1 << 31) - 1;
 
-/// A connection. Clones share it.
+/// An HTTP/2 connection. Clones share it.
 #[derive(Clone)]
 pub struct Connection {
     requests: SendRequest<Bytes>,
@@ -30,10 +30,10 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Connects to `host:port`, with or without `http://` in front.
+    /// Connects to `host:port`, with an optional `http://` prefix.
     ///
     /// # Errors
-    /// A bad address, and what refuses the connection.
+    /// If the address is invalid or the connection fails.
     pub async fn open(endpoint: &str) -> Result<Self> {
         let address = endpoint.strip_prefix("http://").unwrap_or(endpoint);
         let authority: Authority = address.parse().context("not a host and a port")?;
@@ -44,33 +44,33 @@ impl Connection {
             .initial_connection_window_size(WINDOW_BYTES)
             .handshake(stream)
             .await?;
-        // Its end shows in the calls on it.
+        // A connection error surfaces in the calls that use it.
         tokio::spawn(connection);
         Ok(Self { requests, authority })
     }
 
-    /// Where the calls of a method of this connection's server go, as `/package.Service/Method`.
+    /// The URI of the method `path` (`/package.Service/Method`) on this connection's server.
     ///
     /// # Errors
-    /// A path that is none.
+    /// If `path` is not a valid URI path.
     pub fn method(&self, path: &'static str) -> Result<Uri> {
         let uri = Uri::builder().scheme("http").authority(self.authority.clone());
         Ok(uri.path_and_query(path).build()?)
     }
 
-    /// Sends one request and waits for its answer.
+    /// Sends one request and waits for its response.
     ///
     /// # Errors
-    /// The call's status unless it is OK, and the end of the connection.
+    /// If the status is not OK or the connection closes.
     pub async fn call<A: Message + Default>(
         &mut self,
         method: &Uri,
         message: &impl Message,
     ) -> Result<A> {
         let mut requests = self.requests.clone().ready().await?;
-        let (answer, mut body) = requests.send_request(head(method), false)?;
+        let (response, mut body) = requests.send_request(head(method), false)?;
         body.send_data(framed(message), true)?;
-        let (head, body) = answer.await?.into_parts();
+        let (head, body) = response.await?.into_parts();
         ensure!(head.status.is_success(), "HTTP status {}", head.status);
         fail_unless_ok(&head.headers, false)?;
         read(body).await
@@ -111,12 +111,13 @@ async fn read<A: Message + Default>(mut body: RecvStream) -> Result<A> {
     Ok(A::decode(bytes)?)
 }
 
-/// A status may stand in the head instead of the trailers, where it is the end.
-fn fail_unless_ok(headers: &HeaderMap, is_end: bool) -> Result<()> {
+/// Fails on a status other than OK. A status is optional in the headers (a trailers-only response
+/// has it there) and required in the trailers.
+fn fail_unless_ok(headers: &HeaderMap, is_trailers: bool) -> Result<()> {
     match Status::from_header_map(headers) {
         Some(status) if status.code() == Code::Ok => Ok(()),
         Some(status) => Err(status.into()),
-        None if is_end => bail!("the answer ends without a status"),
+        None if is_trailers => bail!("the answer ends without a status"),
         None => Ok(()),
     }
 }

@@ -1,9 +1,9 @@
-//! Many watches of one key, and clients that put to it.
+//! The watch workload: many watchers of one key, and clients that write to it.
 //!
-//! Every put is an event for every watch. A load is over when all events of all its puts have come.
+//! Every put produces one event per watcher. A run finishes when all events have arrived.
 //!
-//! Decoding every event would cost more CPU than a server needs to send it. Readers count the events
-//! of a response and decode one, whose latency stands for all of them.
+//! Decoding every event would cost more CPU than a server needs to send it. Readers count the
+//! events of a response and decode one, whose latency is recorded for all of them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -31,24 +31,24 @@ use crate::report::Report;
 
 const KEY: &[u8] = b"watched";
 
-/// What is watched by how many.
+/// The parameters of the watch workload.
 #[derive(Clone, Copy, Debug)]
-pub struct Watching {
-    /// Streams.
+pub struct WatchOptions {
+    /// The number of watch streams.
     pub streams: usize,
-    /// Watches over all of them.
+    /// The total number of watchers on all streams.
     pub watchers: usize,
-    /// Bytes of a value.
+    /// The value size in bytes.
     pub val_size: usize,
 }
 
-/// What all readers have heard.
-struct Heard {
-    /// Times in values count from here.
+/// What the readers have received so far.
+struct Received {
+    /// The origin of the timestamps stored in values.
     origin: Instant,
     events: AtomicU64,
     newest_revision: AtomicI64,
-    /// Told when events have come.
+    /// Notified when events arrive.
     more: Notify,
 }
 
@@ -61,30 +61,30 @@ async fn connect(arguments: &Arguments) -> Result<Vec<Channel>> {
     Ok(channels)
 }
 
-/// Begins the watches, puts, and waits for the events.
-pub async fn run(arguments: &Arguments, watching: Watching) -> Result<Report> {
+/// Creates the watchers, sends the puts and waits for all events.
+pub async fn run(arguments: &Arguments, options: WatchOptions) -> Result<Report> {
     let channels = connect(arguments).await?;
-    let heard = Arc::new(Heard {
+    let received = Arc::new(Received {
         origin: Instant::now(),
         events: AtomicU64::new(0),
         newest_revision: AtomicI64::new(0),
         more: Notify::new(),
     });
-    let Watching { streams, watchers, .. } = watching;
+    let WatchOptions { streams, watchers, .. } = options;
     ensure!(streams > 0 && watchers >= streams, "every stream needs a watch");
     let puts = Puts { warm_up: arguments.warm_up, all: arguments.warm_up + arguments.total };
     let mut readers = Vec::new();
     for number in 0..streams {
         let watches = watchers / streams + usize::from(number < watchers % streams);
         let stream = open(&channels[number % channels.len()], watches).await?;
-        readers.push(tokio::spawn(read(stream, Arc::clone(&heard), watches as u64, puts)));
+        readers.push(tokio::spawn(read(stream, Arc::clone(&received), watches as u64, puts)));
     }
-    put(arguments, &channels, watching, &heard, 0..puts.warm_up).await?;
-    while heard.events.load(Ordering::Acquire) < puts.warm_up * watchers as u64 {
-        heard.more.notified().await;
+    put(arguments, &channels, options, &received, 0..puts.warm_up).await?;
+    while received.events.load(Ordering::Acquire) < puts.warm_up * watchers as u64 {
+        received.more.notified().await;
     }
     let clock = Stopwatch::start(arguments)?;
-    put(arguments, &channels, watching, &heard, puts.warm_up..puts.all).await?;
+    put(arguments, &channels, options, &received, puts.warm_up..puts.all).await?;
     let last_put = Instant::now();
     let mut latencies = Latencies::default();
     for reader in readers {
@@ -92,28 +92,29 @@ pub async fn run(arguments: &Arguments, watching: Watching) -> Result<Report> {
     }
     let drain = Some(last_put.elapsed());
     let cost = clock.stop(arguments)?;
-    let newest_revision = heard.newest_revision.load(Ordering::Relaxed);
+    let newest_revision = received.newest_revision.load(Ordering::Relaxed);
     let requests = arguments.total * watchers as u64;
     Ok(Report { requests, cost, drain, latencies, newest_revision })
 }
 
-/// How many puts there are.
+/// The number of puts to send.
 #[derive(Clone, Copy)]
 struct Puts {
     warm_up: u64,
-    /// With the warm-up.
+    /// Including the warm-up.
     all: u64,
 }
 
-/// A stream; the server ends it when the sender is dropped.
+/// A watch stream. The server closes it when the sender is dropped.
 type Stream = (mpsc::Sender<WatchRequest>, Streaming<WatchResponse>);
 
-/// A stream with so many watches, all of them begun.
+/// Opens a stream and waits until `watches` watchers have been created on it.
 async fn open(channel: &Channel, watches: usize) -> Result<Stream> {
     let (sender, receiver) = mpsc::channel(16);
     let mut client = Grpc::new(channel.clone()).max_decoding_message_size(usize::MAX);
     let requests = sender.clone();
-    // Beside the reading below: a server may answer before it takes further requests.
+    // Send concurrently with the reads below: a server may not accept more requests until its
+    // responses are read.
     let creates = tokio::spawn(async move {
         for _ in 0..watches {
             let create = WatchCreateRequest { key: KEY.into(), ..WatchCreateRequest::default() };
@@ -136,8 +137,13 @@ async fn open(channel: &Channel, watches: usize) -> Result<Stream> {
     Ok((requests, responses))
 }
 
-/// Reads all events of a stream's watches; gives how long those after the warm-up took.
-async fn read(stream: Stream, heard: Arc<Heard>, watches: u64, puts: Puts) -> Result<Latencies> {
+/// Reads all events of a stream and returns the latencies of those after the warm-up.
+async fn read(
+    stream: Stream,
+    received: Arc<Received>,
+    watches: u64,
+    puts: Puts,
+) -> Result<Latencies> {
     let (_requests, mut responses) = stream;
     let mut latencies = Latencies::default();
     let mut events = 0;
@@ -151,12 +157,12 @@ async fn read(stream: Stream, heard: Arc<Heard>, watches: u64, puts: Puts) -> Re
             // The sample's position rotates, since the first event of a response is the oldest.
             samples += 1;
             let sent_at = sent_at(response.events[samples % count].clone())?;
-            latencies.record_many(heard.origin.elapsed().saturating_sub(sent_at), count as u64);
+            latencies.record_many(received.origin.elapsed().saturating_sub(sent_at), count as u64);
         }
         let revision = response.header.map_or(0, |header| header.revision);
-        heard.newest_revision.fetch_max(revision, Ordering::Relaxed);
-        heard.events.fetch_add(count as u64, Ordering::Release);
-        heard.more.notify_one();
+        received.newest_revision.fetch_max(revision, Ordering::Relaxed);
+        received.events.fetch_add(count as u64, Ordering::Release);
+        received.more.notify_one();
     }
     Ok(latencies)
 }
@@ -167,24 +173,24 @@ fn sent_at(event: Bytes) -> Result<Duration> {
     Ok(Duration::from_nanos(u64::from_be_bytes(*nanos)))
 }
 
-/// Sends the puts of these numbers from all clients at once.
+/// Sends the puts numbered `numbers` from all clients concurrently.
 async fn put(
     arguments: &Arguments,
     channels: &[Channel],
-    watching: Watching,
-    heard: &Arc<Heard>,
+    options: WatchOptions,
+    received: &Arc<Received>,
     numbers: std::ops::Range<u64>,
 ) -> Result<()> {
     let next = Arc::new(AtomicU64::new(numbers.start));
     let writers: Vec<_> = (0..arguments.clients.max(1))
         .map(|number| {
             let mut kv = KvClient::new(channels[number % channels.len()].clone());
-            let (heard, next) = (Arc::clone(heard), Arc::clone(&next));
+            let (received, next) = (Arc::clone(received), Arc::clone(&next));
             tokio::spawn(async move {
                 while next.fetch_add(1, Ordering::Relaxed) < numbers.end {
-                    let nanos = heard.origin.elapsed().as_nanos() as u64;
+                    let nanos = received.origin.elapsed().as_nanos() as u64;
                     let mut value = nanos.to_be_bytes().to_vec();
-                    value.resize(watching.val_size.max(value.len()), b'v');
+                    value.resize(options.val_size.max(value.len()), b'v');
                     let value = Bytes::from(value);
                     let put = PutRequest { key: KEY.into(), value, ..PutRequest::default() };
                     kv.put(put).await?;

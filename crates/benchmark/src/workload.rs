@@ -1,4 +1,4 @@
-//! The requests themselves.
+//! Builds and sends the requests of the put and range workloads.
 
 use anyhow::Result;
 use bytes::Bytes;
@@ -17,10 +17,10 @@ pub struct Sender {
 }
 
 impl Sender {
-    /// A client of this workload on a connection.
+    /// Creates a sender for `workload` on `connection`.
     ///
     /// # Errors
-    /// A method's name that is none.
+    /// If the method's URI is invalid.
     pub fn new(workload: Workload, connection: Connection) -> Result<Self> {
         let (method, value) = match workload {
             Workload::Put { val_size, .. } => {
@@ -33,10 +33,10 @@ impl Sender {
         Ok(Self { workload, connection, method, value })
     }
 
-    /// Sends request number `number` and waits for its answer; gives the revision in its header.
+    /// Sends request `number`, waits for the response and returns the revision in its header.
     ///
     /// # Errors
-    /// What the server answers instead.
+    /// If the request fails.
     pub async fn send(&mut self, number: u64) -> Result<i64> {
         let header = match &self.workload {
             Workload::Put { key_size, key_space_size, key_stride, key_suffix, .. } => {
@@ -65,7 +65,7 @@ impl Sender {
     }
 }
 
-/// Key number `number`: decimal, filled with zeros in front, and the suffix behind it.
+/// The key for `number`: zero-padded decimal, followed by the suffix.
 fn key(number: u64, size: usize, suffix: &str) -> Bytes {
     Bytes::from(format!("{number:0size$}{suffix}"))
 }

@@ -1,13 +1,13 @@
-//! A client of one or several members: failover, users and their tokens, what may be tried again.
+//! A client for one or more members: failover, authentication, token renewal and retries.
 //!
-//! Invariants: a call that may have changed something is never sent twice; a call is sent again
-//! only if it reads, or if the server refused it before it looked at it (a token that is not valid
-//! any more, an outdated auth revision), or if there was no connection to send it over.
+//! Invariant: a request that may have changed state is never sent twice. A request is retried only
+//! if it is a read, if the server rejected it before executing it (invalid token, outdated auth
+//! revision), or if there was no connection to send it on.
 
 use std::future::Future;
 use std::time::Duration;
 
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb::AuthenticateRequest;
 use proto::grpc::health::v1::HealthCheckRequest;
 use tokio::sync::Mutex;
@@ -20,51 +20,52 @@ use crate::grpc::health::health_client::HealthClient;
 use crate::secure::Tls;
 use crate::target::Security;
 
-/// How often a read is tried while members answer that they can't just now (clientv3's limit).
+/// Maximum attempts of a read while members are unavailable (clientv3's limit).
 const READ_TRIES_MAX: u32 = 100;
 
-/// How often a token is renewed for one call.
+/// Maximum token renewals for one call.
 const RENEWALS_MAX: u32 = 3;
 
-/// The pause before the next try; each member is asked once before it grows.
-const PAUSE_MIN: Duration = Duration::from_millis(25);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// Initial retry backoff. It grows only after every member has been tried once.
+const BACKOFF_MIN: Duration = Duration::from_millis(25);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
-/// Whether a call may be sent again when its outcome is unknown.
+/// Whether a request may be retried when its outcome is unknown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Safety {
-    /// Changes nothing: sent again, to other members too.
+    /// Has no side effects, so it is retried, on other members too.
     Read,
-    /// May have changed something: never sent again.
+    /// May have changed state, so it is never retried.
     Write,
 }
 
-/// Who calls.
+/// The user that a client authenticates as.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
     /// The user's name.
     pub name: String,
-    /// In plain text.
+    /// The password, in plain text.
     pub password: String,
 }
 
-/// What a client needs.
+/// The configuration of a [`Client`].
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Members, in the order in which they are tried.
+    /// Member endpoints, in the order in which they are tried.
     pub endpoints: Vec<String>,
-    /// How to connect. Its token is used when there is no user.
+    /// Connection options. Their token is used if `user` is `None`.
     pub options: Options,
-    /// Authenticated at the start, and again when the token is not valid any more.
+    /// Authenticated when the client is created, and again when the token becomes invalid.
     pub user: Option<User>,
 }
 
-/// A client. Connects when it is first used, to the first member that answers, and stays there.
+/// An etcd client. It connects on first use, to the first member that responds, and stays with that
+/// member until a call fails.
 #[derive(Debug)]
 pub struct Client {
     config: Config,
     tls: Option<Tls>,
-    /// The rule for endpoints whose scheme, and the first endpoint's, leave TLS open.
+    /// Whether to use TLS if neither an endpoint's scheme nor the first endpoint's decides it.
     is_tls_by_default: bool,
     credentials: Credentials,
     connection: Mutex<Connection>,
@@ -72,20 +73,21 @@ pub struct Client {
 
 #[derive(Debug, Default)]
 struct Connection {
-    /// The endpoint in use or tried next.
+    /// Index of the endpoint in use or to be tried next, modulo the number of endpoints.
     position: usize,
     channel: Option<Channel>,
-    /// Raised with each change of endpoint, so that of several calls that failed over one
-    /// connection only the first moves on.
+    /// Incremented on each failover, so that when several calls fail on one connection only the
+    /// first switches endpoints.
     generation: u64,
 }
 
 impl Client {
-    /// Makes a client; with a user it authenticates at once, for at most the dial timeout.
-    /// `https://` and `unixs://` endpoints are verified against the system's roots.
+    /// Creates a client. If a user is configured, authenticates immediately, within the dial
+    /// timeout. `https://` and `unixs://` endpoints are verified against the system's roots.
     ///
     /// # Errors
-    /// [`Error::NoEndpoints`]; what `Authenticate` answers, except that authentication is off.
+    /// [`Error::NoEndpoints`], or any error from `Authenticate` other than "authentication is not
+    /// enabled".
     pub async fn new(config: Config) -> Result<Self, Error> {
         Self::start(config, None).await
     }
@@ -120,26 +122,26 @@ impl Client {
         Ok(client)
     }
 
-    /// The members it knows.
+    /// The configured endpoints.
     #[must_use]
     pub fn endpoints(&self) -> &[String] {
         &self.config.endpoints
     }
 
-    /// A connection to a member that answers. Tries all of them, again and again, until one does:
-    /// the caller sets the limit.
+    /// Returns a connection to a reachable member. Cycles through the endpoints indefinitely, so
+    /// the caller must set a timeout.
     ///
     /// # Errors
-    /// [`Error::Endpoint`] if none of them is an address.
+    /// [`Error::Endpoint`] if no endpoint is a valid address.
     pub async fn channel(&self) -> Result<Channel, Error> {
         Ok(self.connected().await?.0)
     }
 
-    /// Returns once a member responds to a health check, which an open but silent port does not.
-    /// Tries all of them, again and again: the caller sets the limit.
+    /// Returns once a member responds to a health check; an open but silent port is not enough.
+    /// Cycles through the endpoints indefinitely, so the caller must set a timeout.
     ///
     /// # Errors
-    /// [`Error::Endpoint`] if none of them is an address.
+    /// [`Error::Endpoint`] if no endpoint is a valid address.
     pub async fn wait_connected(&self) -> Result<(), Error> {
         let mut tries = 0;
         loop {
@@ -147,9 +149,9 @@ impl Client {
             if self.responds(&channel).await {
                 return Ok(());
             }
-            self.leave(generation).await;
+            self.fail_over(generation).await;
             tries += 1;
-            self.pause(tries).await;
+            self.backoff(tries).await;
         }
     }
 
@@ -160,16 +162,16 @@ impl Client {
         let check = health.check(HealthCheckRequest::default());
         match tokio::time::timeout(self.config.options.dial_timeout, check).await {
             Ok(Ok(_)) => true,
-            // A refusal is a response too.
+            // An error response also shows that the member is alive.
             Ok(Err(status)) => !Error::from(status).is_unavailable(),
             Err(_) => false,
         }
     }
 
-    /// Calls a member.
+    /// Sends a unary request, with token renewal and the retries that `safety` allows.
     ///
     /// # Errors
-    /// What the last try answered.
+    /// The error of the last attempt.
     pub async fn call<T, F, Pending>(&self, safety: Safety, mut send: F) -> Result<T, Error>
     where
         F: FnMut(Channel) -> Pending,
@@ -182,7 +184,7 @@ impl Client {
                 Ok(response) => return Ok(response.into_inner()),
                 Err(status) => Error::from(status),
             };
-            if renewals < RENEWALS_MAX && self.is_about_the_token(&error) {
+            if renewals < RENEWALS_MAX && self.needs_new_token(&error) {
                 renewals += 1;
                 self.authenticate().await?;
                 continue;
@@ -194,18 +196,18 @@ impl Client {
             if !error.is_unavailable() {
                 return Err(error);
             }
-            self.leave(generation).await;
+            self.fail_over(generation).await;
             if safety == Safety::Write || tries >= READ_TRIES_MAX {
                 return Err(error);
             }
-            self.pause(tries).await;
+            self.backoff(tries).await;
         }
     }
 
-    /// Gets a new token. Does nothing without a user, or where authentication is off.
+    /// Obtains a new token. Does nothing if no user is configured or authentication is disabled.
     ///
     /// # Errors
-    /// What `Authenticate` answers.
+    /// If the `Authenticate` request fails.
     pub async fn authenticate(&self) -> Result<(), Error> {
         let Some(user) = &self.config.user else { return Ok(()) };
         let mut tries = 0;
@@ -217,21 +219,22 @@ impl Client {
                 Ok(response) => return self.credentials.set(Some(&response.into_inner().token)),
                 Err(status) => Error::from(status),
             };
-            if error.known() == Some(Known::AuthNotEnabled) {
+            if error.known() == Some(EtcdError::AuthNotEnabled) {
                 return self.credentials.set(None);
             }
             tries += 1;
             if !error.is_unavailable() || tries >= READ_TRIES_MAX {
                 return Err(error);
             }
-            self.leave(generation).await;
-            self.pause(tries).await;
+            self.fail_over(generation).await;
+            self.backoff(tries).await;
         }
     }
 
-    /// The server did not take the call because of its token, and a new one may do.
-    pub(crate) fn is_about_the_token(&self, error: &Error) -> bool {
-        let renewable = [Known::InvalidAuthToken, Known::AuthOldRevision, Known::UserEmpty];
+    /// Whether the server rejected the request because of its token, and a new token may succeed.
+    pub(crate) fn needs_new_token(&self, error: &Error) -> bool {
+        let renewable =
+            [EtcdError::InvalidAuthToken, EtcdError::AuthOldRevision, EtcdError::UserEmpty];
         self.config.user.is_some() && error.known().is_some_and(|known| renewable.contains(&known))
     }
 
@@ -239,10 +242,10 @@ impl Client {
     /// nothing, if a user or role changes while the call is in flight.
     fn raced_with_auth_change(&self, error: &Error) -> bool {
         let has_token = self.config.user.is_some() || self.config.options.token.is_some();
-        !has_token && error.known() == Some(Known::AuthOldRevision)
+        !has_token && error.known() == Some(EtcdError::AuthOldRevision)
     }
 
-    /// The connection in use, with its generation.
+    /// Returns the current connection and its generation, connecting first if necessary.
     pub(crate) async fn connected(&self) -> Result<(Channel, u64), Error> {
         let mut connection = self.connection.lock().await;
         let mut tries = 0;
@@ -266,7 +269,7 @@ impl Client {
                 Ok(_) | Err(_) => {
                     tries += 1;
                     connection.position += 1;
-                    self.pause(tries).await;
+                    self.backoff(tries).await;
                 }
             }
         }
@@ -280,8 +283,8 @@ impl Client {
         })
     }
 
-    /// Leaves a connection over which a call failed, for the next endpoint.
-    pub(crate) async fn leave(&self, generation: u64) {
+    /// Drops the connection of `generation` after a failed call and moves to the next endpoint.
+    pub(crate) async fn fail_over(&self, generation: u64) {
         let mut connection = self.connection.lock().await;
         if connection.generation == generation {
             connection.generation += 1;
@@ -290,10 +293,10 @@ impl Client {
         }
     }
 
-    /// Waits before try number `tries`: longer after each round over all members.
-    pub(crate) async fn pause(&self, tries: u32) {
+    /// Sleeps before attempt number `tries`. The delay doubles after each round over all members.
+    pub(crate) async fn backoff(&self, tries: u32) {
         let rounds = tries / u32::try_from(self.config.endpoints.len()).unwrap_or(u32::MAX).max(1);
-        let pause = PAUSE_MIN.saturating_mul(1 << rounds.min(6));
-        tokio::time::sleep(pause.min(PAUSE_MAX)).await;
+        let backoff = BACKOFF_MIN.saturating_mul(1 << rounds.min(6));
+        tokio::time::sleep(backoff.min(BACKOFF_MAX)).await;
     }
 }

@@ -1,6 +1,6 @@
-//! One connection to one endpoint, and what every call over it carries.
+//! A connection to a single endpoint, and the metadata that every request on it carries.
 //!
-//! Knows nothing of several endpoints, of users, or of trying again.
+//! Failover, authentication and retries are in `client.rs`.
 
 use std::io;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -20,31 +20,32 @@ use crate::Error;
 use crate::secure::Tls;
 use crate::target::{Security, Target};
 
-/// How long to wait for a connection unless told otherwise (etcdctl's default).
+/// The default dial timeout (the same as etcdctl's).
 pub const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Pings more often than this make Go's server close the connection with `too_many_pings`; gRPC's
-/// Go client raises shorter times to it as well.
+/// The minimum keepalive interval. More frequent pings make Go's server close the connection with
+/// `too_many_pings`; gRPC's Go client enforces the same minimum.
 const KEEPALIVE_TIME_MIN: Duration = Duration::from_secs(10);
 
-/// Windows for HTTP/2 flow control, in bytes; large lists and snapshots need more than the
-/// protocol's 64 KiB.
+/// HTTP/2 flow control windows, in bytes. Large range responses and snapshots need more than the
+/// protocol's default of 64 KiB.
 const STREAM_WINDOW_BYTES: u32 = 2 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 
-/// A connection to a member, which adds the token to each call.
+/// A connection to a member that adds the auth token to each request.
 pub type Channel = InterceptedService<tonic::transport::Channel, Credentials>;
 
-/// How to connect.
+/// Connection options.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// How long to wait for a connection.
     pub dial_timeout: Duration,
-    /// The token that `Authenticate` gave.
+    /// An auth token, as returned by `Authenticate`.
     pub token: Option<String>,
-    /// How long a connection with calls on it may be silent before it is pinged. Raised to 10 s.
+    /// Idle time after which a connection with active calls is pinged. Values below 10 s are raised
+    /// to 10 s.
     pub keepalive_time: Duration,
-    /// How long the answer to a ping may take.
+    /// How long to wait for the response to a ping.
     pub keepalive_timeout: Duration,
 }
 
@@ -59,8 +60,8 @@ impl Default for Options {
     }
 }
 
-/// Adds the token and the version of the API to the metadata of a call. Clones share the token, so
-/// that a renewed one reaches the connections that exist.
+/// Adds the auth token and the API version to a request's metadata. Clones share the token, so a
+/// renewed token takes effect on existing connections.
 #[derive(Clone, Debug, Default)]
 pub struct Credentials {
     token: Arc<RwLock<Option<MetadataValue<Ascii>>>>,
@@ -70,7 +71,7 @@ impl Credentials {
     /// Replaces the token.
     ///
     /// # Errors
-    /// [`Error::Token`] if it can't be put into metadata.
+    /// [`Error::Token`] if the token is not a valid metadata value.
     pub fn set(&self, token: Option<&str>) -> Result<(), Error> {
         let token = match token {
             Some(text) => Some(text.parse().map_err(|_| Error::Token)?),
@@ -93,12 +94,12 @@ impl Interceptor for Credentials {
     }
 }
 
-/// Connects to one endpoint: `host:port`, `:port`, `http://host:port`, `unix://path` or `unix:path`.
-/// With `https` or `unixs` in their place it uses TLS and trusts the system's roots.
+/// Connects to one endpoint: `host:port`, `:port`, `http://host:port`, `unix://path` or
+/// `unix:path`. With the scheme `https` or `unixs` it uses TLS and trusts the system's roots.
 ///
 /// # Errors
-/// [`Error::Endpoint`] for what is no address, [`Error::Connect`] when nobody answers in time,
-/// [`Error::Token`] for a token that can't be sent. With TLS, as [`connect_tls`].
+/// [`Error::Endpoint`] for an invalid address, [`Error::Connect`] if the dial fails or times out,
+/// [`Error::Token`] for a token that cannot be sent. With TLS, as [`connect_tls`].
 pub async fn connect(endpoint: &str, options: &Options) -> Result<Channel, Error> {
     let credentials = Credentials::default();
     credentials.set(options.token.as_deref())?;

@@ -1,4 +1,4 @@
-//! Elections: one session leads at a time, and everybody can see which.
+//! Leader election: one session is the leader at a time, and any client can observe which.
 
 use std::sync::Arc;
 
@@ -12,58 +12,59 @@ use proto::mvccpb::event::EventType;
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::queue::{Place, created_in, end_of_prefix, enter, first, operation, transact};
+use crate::queue::{QueueEntry, created_in, end_of_prefix, enqueue, first, operation, transact};
 use crate::session::Session;
 use crate::watch::Watch;
 
-/// A session that leads.
+/// Leadership of an election, held by a session.
 #[derive(Debug)]
 pub struct Leadership<'a> {
     session: &'a Session,
-    place: Place,
+    entry: QueueEntry,
 }
 
 impl<'a> Leadership<'a> {
-    /// Waits until the session leads, with a value for the others to see. If it fails, no key of it
-    /// is left behind.
+    /// Waits until the session is the leader, publishing `value` to observers. On failure the
+    /// candidate's key is removed.
     ///
     /// # Errors
-    /// [`Error::SessionExpired`] if the session is lost while waiting; what a call answers.
+    /// [`Error::SessionExpired`] if the session is lost while waiting, or the error of a request.
     pub async fn campaign(session: &'a Session, name: &[u8], value: &[u8]) -> Result<Self, Error> {
-        let leadership = Self { session, place: enter(session, name, value).await? };
-        let found = leadership.place.found.as_ref();
+        let leadership = Self { session, entry: enqueue(session, name, value).await? };
+        let existing = leadership.entry.existing.as_ref();
         let outcome = async {
-            if found.is_some_and(|kv| kv.value != value) {
+            if existing.is_some_and(|kv| kv.value != value) {
                 leadership.proclaim(value).await?;
             }
             tokio::select! {
-                waited = leadership.place.wait(session.client()) => waited,
+                waited = leadership.entry.wait(session.client()) => waited,
                 () = session.lost() => Err(Error::SessionExpired),
             }
         };
         match outcome.await {
             Ok(()) => Ok(leadership),
             Err(error) => {
-                // The first error is what counts; the lease takes the key along if this fails.
+                // Return the original error. If resigning fails, the key expires with the lease.
                 let _ = leadership.resign().await;
                 Err(error)
             }
         }
     }
 
-    /// Changes the value.
+    /// Publishes a new value without a new election.
     ///
     /// # Errors
-    /// [`Error::SessionExpired`] if the session does not lead any more; what the call answers.
+    /// [`Error::SessionExpired`] if the session is no longer the leader, or the error of the
+    /// request.
     pub async fn proclaim(&self, value: &[u8]) -> Result<ResponseHeader, Error> {
         let put = PutRequest {
-            key: self.place.key.clone(),
+            key: self.entry.key.clone(),
             value: Bytes::copy_from_slice(value),
             lease: self.session.lease().0,
             ..PutRequest::default()
         };
         let txn = TxnRequest {
-            compare: vec![created_in(&self.place.key, self.place.revision)],
+            compare: vec![created_in(&self.entry.key, self.entry.revision)],
             success: vec![operation(Request::RequestPut(put))],
             failure: Vec::new(),
         };
@@ -75,22 +76,22 @@ impl<'a> Leadership<'a> {
         }
     }
 
-    /// The key that stands for the leadership.
+    /// The leader key, `<name>/<lease ID in hexadecimal>`.
     #[must_use]
     pub fn key(&self) -> &Bytes {
-        &self.place.key
+        &self.entry.key
     }
 
-    /// Leads no longer.
+    /// Gives up leadership by deleting the leader key.
     ///
     /// # Errors
-    /// What the call answers.
+    /// If the request fails.
     pub async fn resign(self) -> Result<ResponseHeader, Error> {
-        self.place.leave(self.session.client()).await
+        self.entry.dequeue(self.session.client()).await
     }
 }
 
-/// Sees who leads, and what the leader says.
+/// Observes the leader of an election and the values that it proclaims.
 #[derive(Debug)]
 pub struct Observer {
     client: Arc<Client>,
@@ -100,26 +101,26 @@ pub struct Observer {
 
 #[derive(Debug)]
 enum State {
-    /// Who leads has to be asked for.
+    /// The current leader must be read from the server.
     Unknown,
-    /// Nobody led; the first key to come leads.
-    Nobody(Watch),
-    /// The leader's key is followed until it is deleted.
+    /// There was no leader; the first key to be created becomes the leader key.
+    NoLeader(Watch),
+    /// The leader key is watched until it is deleted.
     Leader(Watch),
 }
 
 impl Observer {
-    /// Observes an election.
+    /// Creates an observer for the election `name`. Sends nothing until [`next`](Self::next).
     #[must_use]
     pub fn new(client: Arc<Client>, name: &[u8]) -> Self {
         let prefix = Bytes::from([name, b"/"].concat());
         Self { client, prefix, state: State::Unknown }
     }
 
-    /// The next value of a leader; not every value that ever was, but always the newest.
+    /// Returns the next leader value. Intermediate values may be skipped, but never the newest.
     ///
     /// # Errors
-    /// [`Error::WatchLost`] if a watch ends; what a call answers.
+    /// [`Error::WatchLost`] if a watch is canceled, or the error of a request.
     pub async fn next(&mut self) -> Result<RangeResponse, Error> {
         loop {
             match &mut self.state {
@@ -135,9 +136,9 @@ impl Observer {
                         start_revision: header.revision,
                         ..WatchCreateRequest::default()
                     };
-                    self.state = State::Nobody(Watch::new(self.client.clone(), watch));
+                    self.state = State::NoLeader(Watch::new(self.client.clone(), watch));
                 }
-                State::Nobody(watch) => {
+                State::NoLeader(watch) => {
                     let response = watch.next().await?.ok_or(Error::WatchLost)?;
                     let put = response.events.into_iter().find(|e| e.r#type() == EventType::Put);
                     if let Some(kv) = put.and_then(|event| event.kv) {
@@ -148,13 +149,16 @@ impl Observer {
                 }
                 State::Leader(watch) => {
                     let response = watch.next().await?.ok_or(Error::WatchLost)?;
-                    // Of several values in one response the newest counts.
+                    // If a response holds several values, only the newest is returned.
                     match response.events.into_iter().next_back() {
                         Some(event) if event.r#type() == EventType::Delete => {
                             self.state = State::Unknown;
                         }
                         Some(event) => {
-                            return Ok(answer(response.header.unwrap_or_default(), event.kv));
+                            return Ok(leader_response(
+                                response.header.unwrap_or_default(),
+                                event.kv,
+                            ));
                         }
                         None => {}
                     }
@@ -170,11 +174,11 @@ impl Observer {
             ..WatchCreateRequest::default()
         };
         self.state = State::Leader(Watch::new(self.client.clone(), watch));
-        answer(header, Some(kv))
+        leader_response(header, Some(kv))
     }
 }
 
-/// As clientv3 builds it: without a count.
-fn answer(header: ResponseHeader, kv: Option<KeyValue>) -> RangeResponse {
+/// Builds the response as clientv3 does: without a count.
+fn leader_response(header: ResponseHeader, kv: Option<KeyValue>) -> RangeResponse {
     RangeResponse { header: Some(header), kvs: kv.into_iter().collect(), ..Default::default() }
 }

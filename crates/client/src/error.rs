@@ -1,43 +1,43 @@
-//! Why a call failed, in the words of Go's client.
+//! Client errors, with the same texts as Go's client.
 
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use tonic::{Code, Status};
 
 /// Why a call or a connection failed. `Display` prints what Go's client prints.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The endpoint is not an address.
+    /// The endpoint is not a valid address.
     #[error("{endpoint:?} is not an endpoint: {reason}")]
     Endpoint {
-        /// As given.
+        /// The endpoint as configured.
         endpoint: String,
-        /// What is wrong with it.
+        /// Why it is invalid.
         reason: String,
     },
-    /// There is no endpoint at all.
+    /// The list of endpoints is empty.
     #[error("etcdclient: no available endpoints")]
     NoEndpoints,
-    /// Nobody answered.
+    /// The dial failed or timed out.
     #[error("connect to {endpoint}: {source}")]
     Connect {
-        /// As given.
+        /// The endpoint as configured.
         endpoint: String,
-        /// What the transport said.
+        /// The transport error.
         source: tonic::transport::Error,
     },
-    /// The token holds characters that metadata cannot.
+    /// The token contains characters that are not allowed in gRPC metadata.
     #[error("the token is not text")]
     Token,
-    /// Time is up. Whether the call has changed something is unknown.
+    /// The deadline passed. The request may or may not have taken effect.
     #[error("context deadline exceeded")]
     Deadline,
-    /// The server's answer, or the transport's word that there is none.
+    /// An error status from the server, or from the transport if no response arrived.
     #[error("{}", status_text(.0))]
     Status(Box<Status>),
-    /// A session's lease is gone.
+    /// The session's lease expired or was revoked.
     #[error("mutex: session is expired")]
     SessionExpired,
-    /// A watch ended before what was waited for came.
+    /// A watch was canceled before the awaited event arrived.
     #[error("lost watcher waiting for delete")]
     WatchLost,
 }
@@ -53,16 +53,16 @@ impl From<Status> for Error {
 }
 
 impl Error {
-    /// The error of etcd's own table that this is.
+    /// The matching entry of etcd's error table, if the error is a status with such a message.
     #[must_use]
-    pub fn known(&self) -> Option<Known> {
+    pub fn known(&self) -> Option<EtcdError> {
         match self {
-            Self::Status(status) => Known::from_text(status.message()),
+            Self::Status(status) => EtcdError::from_text(status.message()),
             _ => None,
         }
     }
 
-    /// Nobody answered, or somebody who can't just now: another member or moment may do.
+    /// Whether the member is unreachable or temporarily unavailable, so that a retry may succeed.
     pub(crate) fn is_unavailable(&self) -> bool {
         match self {
             Self::Connect { .. } => true,
@@ -74,22 +74,22 @@ impl Error {
     }
 }
 
-/// A status as Go's client prints it: etcd's own texts as they are, others with their code.
+/// Formats a status as Go's client does: etcd's own errors verbatim, others with their code.
 #[must_use]
 pub fn status_text(status: &Status) -> String {
     let message = status.message();
     if let Some(cause) = broken_connection(status) {
         return format!("rpc error: code = Unavailable desc = error reading from server: {cause}");
     }
-    // The texts of the table without this prefix are not known to Go's client.
-    if message.starts_with("etcdserver: ") && Known::from_text(message).is_some() {
+    // Go's client does not recognize the table's errors that lack this prefix.
+    if message.starts_with("etcdserver: ") && EtcdError::from_text(message).is_some() {
         return message.to_owned();
     }
     format!("rpc error: code = {} desc = {message}", code_name(status.code()))
 }
 
-/// Why the connection went before the server answered, if that is what the status is about: tonic
-/// gives it no code of its own.
+/// Returns the cause if the status means that the connection broke before the server responded.
+/// tonic has no dedicated code for that case.
 fn broken_connection(status: &Status) -> Option<&'static str> {
     let mut cause = std::error::Error::source(status).filter(|_| status.code() == Code::Unknown)?;
     while let Some(deeper) = cause.source() {
@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_are_those_of_go() {
+    fn error_texts_match_go() {
         let known = Status::invalid_argument("etcdserver: user name is empty");
         assert_eq!(Error::from(known).to_string(), "etcdserver: user name is empty");
         let other = Status::cancelled("stream gone");

@@ -1,7 +1,7 @@
-//! Keeps a lease alive: asks for renewal each third of its time to live.
+//! Keeps a lease alive by renewing it after each third of its TTL.
 //!
-//! Invariants: a lease is given up only when the server says that it is gone, or when its time to
-//! live has passed since the last renewal.
+//! Invariant: a lease is considered lost only when the server reports that it no longer exists, or
+//! when its TTL has passed since the last renewal.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,88 +17,89 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::grpc::etcdserverpb::lease_client::LeaseClient;
 
-/// Until the server has said more, a lease is taken to live so long (clientv3's default).
-const TTL_UNKNOWN: Duration = Duration::from_secs(5);
+/// The TTL assumed until the server's first response (clientv3's default).
+const INITIAL_TTL: Duration = Duration::from_secs(5);
 
-/// How long one renewal may take before it is tried over a new stream.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
+/// How long one renewal may take before it is retried on a new stream.
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A lease that is being kept alive. It is left to expire by dropping this.
+/// Renews a lease. Dropping it lets the lease expire.
 #[derive(Debug)]
 pub struct KeepAlive {
     client: Arc<Client>,
     lease: LeaseId,
-    stream: Option<Open>,
-    /// When to renew.
+    stream: Option<OpenStream>,
+    /// When the next renewal is due.
     next: Instant,
-    /// When the lease is gone unless it is renewed.
+    /// When the lease expires unless it is renewed.
     deadline: Instant,
-    gone: bool,
+    expired: bool,
 }
 
 #[derive(Debug)]
-struct Open {
+struct OpenStream {
     requests: Sender<LeaseKeepAliveRequest>,
     responses: Streaming<LeaseKeepAliveResponse>,
     generation: u64,
 }
 
 impl KeepAlive {
-    /// Begins with a lease; the first renewal is at once.
+    /// Creates a keepalive for `lease`. The first renewal is due immediately.
     #[must_use]
     pub fn new(client: Arc<Client>, lease: LeaseId) -> Self {
         let now = Instant::now();
-        let deadline = now + TTL_UNKNOWN;
-        Self { client, lease, stream: None, next: now, deadline, gone: false }
+        let deadline = now + INITIAL_TTL;
+        Self { client, lease, stream: None, next: now, deadline, expired: false }
     }
 
-    /// Waits until renewal is due, renews, and tells the answer; `None` when the lease is gone.
+    /// Waits until a renewal is due, renews the lease and returns the response. Returns `None` once
+    /// the lease has expired or was revoked.
     ///
     /// # Errors
-    /// What the server refused the stream with.
+    /// If the server rejects the stream.
     pub async fn next(&mut self) -> Result<Option<LeaseKeepAliveResponse>, Error> {
         tokio::time::sleep_until(self.next).await;
         let mut tries = 0;
-        while !self.gone {
-            let left = self.deadline.saturating_duration_since(Instant::now());
-            if left.is_zero() {
-                self.gone = true;
+        while !self.expired {
+            let remaining = self.deadline.saturating_duration_since(Instant::now());
+            if remaining.is_zero() {
+                self.expired = true;
                 break;
             }
-            let answer = tokio::time::timeout(left.min(ANSWER_MAX), self.renew()).await;
-            match answer {
+            let result = tokio::time::timeout(remaining.min(RENEWAL_TIMEOUT), self.renew()).await;
+            match result {
                 Ok(Ok(response)) if response.ttl > 0 => {
                     let ttl = Duration::from_secs(response.ttl.unsigned_abs());
                     self.next = Instant::now() + ttl / 3;
                     self.deadline = Instant::now() + ttl;
                     return Ok(Some(response));
                 }
-                Ok(Ok(_)) => self.gone = true,
-                Ok(Err(error)) if self.client.is_about_the_token(&error) => {
+                Ok(Ok(_)) => self.expired = true,
+                Ok(Err(error)) if self.client.needs_new_token(&error) => {
                     self.client.authenticate().await?;
-                    self.again(&mut tries).await;
+                    self.reconnect(&mut tries).await;
                 }
                 Ok(Err(error)) if !error.is_unavailable() => return Err(error),
-                Ok(Err(_)) | Err(_) => self.again(&mut tries).await,
+                Ok(Err(_)) | Err(_) => self.reconnect(&mut tries).await,
             }
         }
         Ok(None)
     }
 
-    async fn again(&mut self, tries: &mut u32) {
+    async fn reconnect(&mut self, tries: &mut u32) {
         if let Some(open) = self.stream.take() {
-            self.client.leave(open.generation).await;
+            self.client.fail_over(open.generation).await;
         }
         *tries += 1;
-        self.client.pause(*tries).await;
+        self.client.backoff(*tries).await;
     }
 
     async fn renew(&mut self) -> Result<LeaseKeepAliveResponse, Error> {
-        let ended = || Error::from(tonic::Status::unavailable("the stream has ended"));
+        let closed = || Error::from(tonic::Status::unavailable("the stream has ended"));
         let request = LeaseKeepAliveRequest { id: self.lease.0 };
         let open = match &mut self.stream {
             Some(open) => {
-                open.requests.send(request).await.map_err(|_| ended())?;
+                open.requests.send(request).await.map_err(|_| closed())?;
                 open
             }
             empty => {
@@ -108,9 +109,9 @@ impl KeepAlive {
                 let mut client = LeaseClient::new(channel_to_use);
                 let responses = client.lease_keep_alive(ReceiverStream::new(receiver)).await?;
                 let responses = responses.into_inner();
-                empty.insert(Open { requests, responses, generation })
+                empty.insert(OpenStream { requests, responses, generation })
             }
         };
-        open.responses.message().await?.ok_or_else(ended)
+        open.responses.message().await?.ok_or_else(closed)
     }
 }

@@ -1,11 +1,11 @@
-//! The client library: members with failover, tokens and their renewal, watches and leases that
-//! outlive a connection, sessions, locks and elections; and the generated calls.
+//! The client library: failover between members, token renewal, watches and leases that survive
+//! reconnects, sessions, locks, elections, and the generated gRPC clients.
 //!
-//! [`Client::call`] sends one call; [`Watch`], [`KeepAlive`], [`Session`], [`Mutex`],
-//! [`Leadership`] and [`Observer`] are built on it. [`connect`] gives one connection.
+//! [`Client::call`] sends one request; [`Watch`], [`KeepAlive`], [`Session`], [`Mutex`],
+//! [`Leadership`] and [`Observer`] are built on it. [`connect`] opens a single connection.
 //! [`Client::with_tls`] and [`connect_tls`] take certificates, as a [`Tls`].
 //!
-//! Invariant: a call that may have changed something is never sent twice.
+//! Invariant: a request that may have changed state is never sent twice.
 
 mod client;
 mod connect;
@@ -32,7 +32,7 @@ pub use target::Security;
 pub use tls::{Error as TlsError, Options as TlsOptions};
 pub use watch::Watch;
 
-/// The generated calls, one module per service.
+/// The generated gRPC clients, one module per protobuf package.
 #[allow(missing_docs, clippy::all, clippy::pedantic)]
 pub mod grpc {
     /// Package `etcdserverpb`.

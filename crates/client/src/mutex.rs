@@ -1,4 +1,4 @@
-//! A lock that one session holds at a time.
+//! A distributed lock, held by one session at a time.
 
 use bytes::Bytes;
 use proto::etcdserverpb::{DeleteRangeRequest, RangeRequest, ResponseHeader};
@@ -6,30 +6,30 @@ use proto::etcdserverpb::{DeleteRangeRequest, RangeRequest, ResponseHeader};
 use crate::client::Safety;
 use crate::error::Error;
 use crate::grpc::etcdserverpb::kv_client::KvClient;
-use crate::queue::{Place, enter, read};
+use crate::queue::{QueueEntry, enqueue, read};
 use crate::session::Session;
 
-/// A lock that is held. It is given back by [`unlock`](Self::unlock), or with the session's lease.
+/// A held lock. It is released by [`unlock`](Self::unlock) or when the session's lease expires.
 #[derive(Debug)]
 pub struct Mutex<'a> {
     session: &'a Session,
-    place: Place,
+    entry: QueueEntry,
 }
 
 impl<'a> Mutex<'a> {
-    /// Waits for a lock and takes it. If it fails, no key of it is left behind.
+    /// Waits for the lock `name` and acquires it. On failure the waiter's key is removed.
     ///
     /// # Errors
-    /// [`Error::SessionExpired`] if the session is lost while waiting; what a call answers.
+    /// [`Error::SessionExpired`] if the session is lost while waiting, or the error of a request.
     pub async fn lock(session: &'a Session, name: &[u8]) -> Result<Self, Error> {
-        let mut mutex = Self { session, place: enter(session, name, b"").await? };
+        let mut mutex = Self { session, entry: enqueue(session, name, b"").await? };
         match mutex.wait().await {
             Ok(header) => {
-                mutex.place.header = header;
+                mutex.entry.header = header;
                 Ok(mutex)
             }
             Err(error) => {
-                // The first error is what counts; the lease takes the key along if this fails.
+                // Return the original error. If unlocking fails, the key expires with the lease.
                 let _ = mutex.unlock().await;
                 Err(error)
             }
@@ -39,10 +39,10 @@ impl<'a> Mutex<'a> {
     async fn wait(&self) -> Result<ResponseHeader, Error> {
         let client = self.session.client();
         tokio::select! {
-            waited = self.place.wait(client) => waited?,
+            waited = self.entry.wait(client) => waited?,
             () = self.session.lost() => return Err(Error::SessionExpired),
         }
-        let own = RangeRequest { key: self.place.key.clone(), ..RangeRequest::default() };
+        let own = RangeRequest { key: self.entry.key.clone(), ..RangeRequest::default() };
         let response = read(client, own).await?;
         if response.kvs.is_empty() {
             return Err(Error::SessionExpired);
@@ -50,24 +50,24 @@ impl<'a> Mutex<'a> {
         Ok(response.header.unwrap_or_default())
     }
 
-    /// The key that stands for the lock while it is held.
+    /// The lock key, which exists for as long as the lock is held.
     #[must_use]
     pub fn key(&self) -> &Bytes {
-        &self.place.key
+        &self.entry.key
     }
 
-    /// Of the answer that gave the lock.
+    /// The header of the response that confirmed ownership of the lock.
     #[must_use]
     pub fn header(&self) -> &ResponseHeader {
-        &self.place.header
+        &self.entry.header
     }
 
-    /// Gives the lock back.
+    /// Releases the lock.
     ///
     /// # Errors
-    /// What the call answers.
+    /// If the request fails.
     pub async fn unlock(self) -> Result<(), Error> {
-        let key = &self.place.key;
+        let key = &self.entry.key;
         let send = |channel| {
             let request = DeleteRangeRequest { key: key.clone(), ..DeleteRangeRequest::default() };
             async move { KvClient::new(channel).delete_range(request).await }

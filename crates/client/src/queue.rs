@@ -1,10 +1,11 @@
-//! Those who wait for the same thing stand in a queue: keys under one prefix, each on its holder's
-//! lease, in the order of their creation. The first has it.
+//! The wait queue of a lock or election: keys under one prefix, each attached to its session's
+//! lease and ordered by create revision. The first key owns the lock or is the leader.
 //!
-//! This is the layout of clientv3's `concurrency`, so that its users and ours wait for each other.
+//! This is the layout of clientv3's `concurrency` package, so Go and oxetcd clients exclude each
+//! other.
 //!
-//! Invariants: a holder's key is `<prefix>/<lease in hexadecimal>`; nobody is ahead of a key except
-//! those created before it.
+//! Invariants: a session's key is `<prefix>/<lease in hexadecimal>`; only keys created earlier are
+//! ahead of a key.
 
 use std::sync::Arc;
 
@@ -26,21 +27,25 @@ use crate::grpc::etcdserverpb::kv_client::KvClient;
 use crate::session::Session;
 use crate::watch::Watch;
 
-/// A place in a queue.
+/// A session's entry in a queue.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct QueueEntry {
     pub key: Bytes,
-    /// The revision in which the key was created.
+    /// The key's create revision.
     pub revision: i64,
-    /// Of the answer that gave the place.
+    /// The header of the response that created or found the entry.
     pub header: ResponseHeader,
-    /// The value that the key already had, when the session stood in the queue before.
-    pub found: Option<KeyValue>,
+    /// The existing key-value pair, if the session was already in the queue.
+    pub existing: Option<KeyValue>,
     prefix: Bytes,
 }
 
-/// Enters a queue at its end; a session that stands in it keeps its place.
-pub(crate) async fn enter(session: &Session, name: &[u8], value: &[u8]) -> Result<Place, Error> {
+/// Appends the session to the queue `name`. A session that is already queued keeps its position.
+pub(crate) async fn enqueue(
+    session: &Session,
+    name: &[u8],
+    value: &[u8],
+) -> Result<QueueEntry, Error> {
     let prefix = Bytes::from([name, b"/"].concat());
     let key = Bytes::from([&prefix[..], format!("{:x}", session.lease().0).as_bytes()].concat());
     let put = PutRequest {
@@ -57,16 +62,16 @@ pub(crate) async fn enter(session: &Session, name: &[u8], value: &[u8]) -> Resul
     };
     let response = transact(session.client(), txn).await?;
     let header = response.header.unwrap_or_default();
-    let found = match response.responses.into_iter().next().and_then(|op| op.response) {
+    let existing = match response.responses.into_iter().next().and_then(|op| op.response) {
         Some(Response::ResponseRange(range)) => range.kvs.into_iter().next(),
         _ => None,
     };
-    let revision = found.as_ref().map_or(header.revision, |kv| kv.create_revision);
-    Ok(Place { key, revision, header, found, prefix })
+    let revision = existing.as_ref().map_or(header.revision, |kv| kv.create_revision);
+    Ok(QueueEntry { key, revision, header, existing, prefix })
 }
 
-impl Place {
-    /// Waits until nobody is ahead.
+impl QueueEntry {
+    /// Waits until all earlier entries are deleted.
     pub(crate) async fn wait(&self, client: &Arc<Client>) -> Result<(), Error> {
         loop {
             let ahead = RangeRequest {
@@ -85,8 +90,8 @@ impl Place {
         }
     }
 
-    /// Leaves the queue, if the place is still its own.
-    pub(crate) async fn leave(&self, client: &Client) -> Result<ResponseHeader, Error> {
+    /// Deletes the entry's key, if its create revision still matches.
+    pub(crate) async fn dequeue(&self, client: &Client) -> Result<ResponseHeader, Error> {
         let delete = DeleteRangeRequest { key: self.key.clone(), ..DeleteRangeRequest::default() };
         let txn = TxnRequest {
             compare: vec![created_in(&self.key, self.revision)],
@@ -97,7 +102,7 @@ impl Place {
     }
 }
 
-/// Waits until a key that was there at a revision is deleted.
+/// Waits until a key that existed at `revision` is deleted.
 async fn wait_for_delete(client: &Arc<Client>, key: Bytes, revision: i64) -> Result<(), Error> {
     let request =
         WatchCreateRequest { key, start_revision: revision, ..WatchCreateRequest::default() };
@@ -110,7 +115,7 @@ async fn wait_for_delete(client: &Arc<Client>, key: Bytes, revision: i64) -> Res
     Err(Error::WatchLost)
 }
 
-/// The first in a queue.
+/// Reads the first entry of the queue under `prefix`.
 pub(crate) async fn first(client: &Client, prefix: &[u8]) -> Result<RangeResponse, Error> {
     let range = RangeRequest {
         key: Bytes::copy_from_slice(prefix),
@@ -123,7 +128,7 @@ pub(crate) async fn first(client: &Client, prefix: &[u8]) -> Result<RangeRespons
     read(client, range).await
 }
 
-/// Reads.
+/// Sends a range request with no limit on the response size.
 pub(crate) async fn read(client: &Client, range: RangeRequest) -> Result<RangeResponse, Error> {
     let send = |channel| {
         let range = range.clone();
@@ -145,7 +150,7 @@ pub(crate) fn operation(request: Request) -> RequestOp {
     RequestOp { request: Some(request) }
 }
 
-/// The condition that a key was created in a revision; 0: that it is not there.
+/// A comparison that holds if `key` was created at `revision`; for 0, if it does not exist.
 pub(crate) fn created_in(key: &Bytes, revision: i64) -> Compare {
     Compare {
         result: CompareResult::Equal.into(),
@@ -156,8 +161,8 @@ pub(crate) fn created_in(key: &Bytes, revision: i64) -> Compare {
     }
 }
 
-/// The end of the range of all keys with a prefix: the prefix with its last byte that can be raised
-/// raised; one zero byte ("to the end") where there is none.
+/// The range end that covers all keys with `prefix`: the prefix up to its last byte below 0xff,
+/// with that byte incremented. If there is no such byte, a single zero byte (no upper bound).
 #[must_use]
 pub fn end_of_prefix(prefix: &[u8]) -> Bytes {
     match prefix.iter().rposition(|byte| *byte < 0xff) {
@@ -175,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_prefix_ends_before_the_next_one() {
+    fn prefix_range_end_increments_last_byte_below_0xff() {
         assert_eq!(end_of_prefix(b"abc"), &b"abd"[..]);
         assert_eq!(end_of_prefix(b"a\xff\xff"), &b"b"[..]);
         assert_eq!(end_of_prefix(b"\xff"), &b"\0"[..]);

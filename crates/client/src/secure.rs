@@ -82,8 +82,8 @@ fn refused(error: &io::Error) -> Verdict {
 /// A stream that reports the result of its first read.
 ///
 /// In TLS 1.3 the client's handshake finishes before the server has checked the client's
-/// certificate, so a refusal arrives in place of the first data. Waiting for that read makes the
-/// refusal a failed dial, which is safe to retry, rather than a failed call, which may not be.
+/// certificate, so a rejection arrives in place of the first data. Waiting for that read makes the
+/// rejection a failed dial, which is safe to retry, rather than a failed call, which may not be.
 pub(crate) struct Unconfirmed<S> {
     stream: S,
     verdict: Option<watch::Sender<Verdict>>,

@@ -1,4 +1,4 @@
-//! A lease that lives as long as somebody holds it: what locks and elections hang on.
+//! Sessions: leases that are kept alive in the background, on which locks and elections are built.
 
 use std::sync::Arc;
 
@@ -12,10 +12,11 @@ use crate::error::Error;
 use crate::grpc::etcdserverpb::lease_client::LeaseClient;
 use crate::keepalive::KeepAlive;
 
-/// A session's time to live in seconds unless told otherwise (clientv3's default).
+/// A session's default TTL in seconds (the same as clientv3's).
 pub const SESSION_TTL: i64 = 60;
 
-/// A lease kept alive in the background. When this goes, renewal stops and the lease expires.
+/// A lease kept alive in the background. Dropping the session stops renewal and lets the lease
+/// expire.
 #[derive(Debug)]
 pub struct Session {
     client: Arc<Client>,
@@ -25,10 +26,11 @@ pub struct Session {
 }
 
 impl Session {
-    /// Grants a lease of `ttl` seconds ([`SESSION_TTL`] where it is not positive) and keeps it.
+    /// Grants a lease of `ttl` seconds ([`SESSION_TTL`] if `ttl` is not positive) and keeps it
+    /// alive.
     ///
     /// # Errors
-    /// What the grant answers.
+    /// If the grant fails.
     pub async fn new(client: Arc<Client>, ttl: i64) -> Result<Self, Error> {
         let ttl = if ttl > 0 { ttl } else { SESSION_TTL };
         let grant = |channel| async move {
@@ -39,19 +41,19 @@ impl Session {
         let mut keep_alive = KeepAlive::new(client.clone(), lease);
         let renewal = tokio::spawn(async move {
             while let Ok(Some(_)) = keep_alive.next().await {}
-            // The receiver is gone when nobody wants to know any more.
+            // Sending fails only if the session has been dropped.
             let _ = sender.send(true);
         });
         Ok(Self { client, lease, lost, renewal })
     }
 
-    /// The client under it.
+    /// The client that the session was created with.
     #[must_use]
     pub fn client(&self) -> &Arc<Client> {
         &self.client
     }
 
-    /// Its lease.
+    /// The ID of the session's lease.
     #[must_use]
     pub fn lease(&self) -> LeaseId {
         self.lease
@@ -60,14 +62,14 @@ impl Session {
     /// Waits until the lease is lost.
     pub async fn lost(&self) {
         let mut lost = self.lost.clone();
-        // An error means that the renewal is gone, and the lease with it.
+        // An error means that the renewal task has stopped, so the lease is lost too.
         let _ = lost.wait_for(|lost| *lost).await;
     }
 
-    /// Revokes the lease, and with it every key on it.
+    /// Revokes the lease, which deletes all keys attached to it.
     ///
     /// # Errors
-    /// What the revocation answers.
+    /// If the revocation fails.
     pub async fn close(self) -> Result<(), Error> {
         self.renewal.abort();
         let id = self.lease.0;

@@ -1,8 +1,8 @@
-//! What an endpoint's text says: where to dial, and whether with TLS. The rules are clientv3's.
+//! Endpoint parsing: where to dial, and whether to use TLS. The rules are clientv3's.
 
 use tonic::transport::Uri;
 
-/// What an endpoint's scheme says about TLS.
+/// Whether an endpoint's scheme requires or forbids TLS.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Security {
     /// `https` and `unixs`.
@@ -45,13 +45,13 @@ pub(crate) enum Target {
 }
 
 impl Target {
-    /// Parses an endpoint; the error is the reason why it is no address.
+    /// Parses an endpoint. The error describes why it is not a valid address.
     pub(crate) fn parse(endpoint: &str) -> Result<Self, String> {
         if let Some(("unix" | "unixs", path)) = endpoint.split_once(':') {
             return Ok(Self::Unix(path.strip_prefix("//").unwrap_or(path).to_owned()));
         }
         let (scheme, address) = endpoint.split_once("://").unwrap_or(("http", endpoint));
-        // Without a host it is this machine.
+        // An empty host means localhost.
         let host = if address.starts_with(':') { "localhost" } else { "" };
         let uri = format!("{scheme}://{host}{address}").parse();
         uri.map(Self::Tcp).map_err(|_| "invalid URI".to_owned())
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn first_endpoint_decides_for_those_without_a_scheme() {
+    fn endpoints_without_scheme_inherit_it_from_the_first() {
         assert_eq!(Security::in_list("b:1", "https://a:1"), Security::Required);
         assert_eq!(Security::in_list("b:1", "http://a:1"), Security::Off);
         assert_eq!(Security::in_list("https://b:1", "http://a:1"), Security::Required);

@@ -1,11 +1,11 @@
-//! A watch that outlives its connection.
+//! A watch that survives reconnects.
 //!
-//! Knows one watch on one stream. When the stream breaks, it goes on over the next connection from
-//! the revision after the last one that it handed out.
+//! Each watch has a stream of its own. When the stream breaks, the watch resumes on the next
+//! connection from the revision after the last one that it returned.
 //!
-//! Invariants: `next_revision` is greater than the revision of every event handed out and at most
-//! one more than what the server said it has sent, so that nothing is missing and nothing comes
-//! twice; a revision's events come in one response, since fragments are never asked for.
+//! Invariants: `next_revision` is greater than the revision of every returned event and at most one
+//! more than the revision that the server reported as sent, so no event is lost or duplicated. All
+//! events of a revision arrive in one response, because fragmentation is never requested.
 
 use std::sync::Arc;
 
@@ -19,51 +19,51 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::grpc::etcdserverpb::watch_client::WatchClient;
 
-/// Requests on their way to the server: the creation and some for progress.
+/// Capacity of the request queue, which holds the create request and progress requests.
 const REQUESTS_MAX: usize = 16;
 
-/// One watch. Ended by dropping it.
+/// A single watch. Dropping it cancels the watch.
 #[derive(Debug)]
 pub struct Watch {
     client: Arc<Client>,
     request: WatchCreateRequest,
-    /// The revision to go on from; 0 until the server has said where the watch begins.
+    /// The revision to resume from; 0 until the server has reported where the watch starts.
     next_revision: i64,
-    stream: Option<Open>,
-    /// The server has ended the watch, and said why.
-    ended: bool,
+    stream: Option<OpenStream>,
+    /// The server has canceled the watch.
+    canceled: bool,
 }
 
 #[derive(Debug)]
-struct Open {
+struct OpenStream {
     requests: Sender<WatchRequest>,
     responses: Streaming<WatchResponse>,
     generation: u64,
 }
 
 impl Watch {
-    /// A watch as the request says; its start revision 0 is "from now on". Nothing is sent before
+    /// Creates a watch from `request`; start revision 0 means "from now on". Nothing is sent before
     /// the first call of [`next`](Self::next) or [`request_progress`](Self::request_progress).
     #[must_use]
     pub fn new(client: Arc<Client>, request: WatchCreateRequest) -> Self {
         let request = WatchCreateRequest { fragment: false, ..request };
         let next_revision = request.start_revision;
-        Self { client, request, next_revision, stream: None, ended: false }
+        Self { client, request, next_revision, stream: None, canceled: false }
     }
 
-    /// The next response with events, progress or the end of the watch (`canceled`), which is the
-    /// last; `None` after it. The response to the creation is not shown. May be dropped and called
-    /// again at any time.
+    /// Returns the next response: events, a progress notification or the cancellation (`canceled`),
+    /// after which it returns `None`. The response to the create request is not returned. This
+    /// method is cancel safe.
     ///
     /// # Errors
-    /// What the server refused the stream with.
+    /// If the server rejects the stream.
     pub async fn next(&mut self) -> Result<Option<WatchResponse>, Error> {
         let mut tries = 0;
-        while !self.ended {
+        while !self.canceled {
             let open = self.open(&mut tries).await?;
             let generation = open.generation;
             match open.responses.message().await {
-                Ok(Some(response)) if self.is_refused_for_the_token(&response) && tries < 3 => {
+                Ok(Some(response)) if self.is_canceled_for_token(&response) && tries < 3 => {
                     self.client.authenticate().await?;
                     self.stream = None;
                     tries += 1;
@@ -77,7 +77,7 @@ impl Watch {
                 Ok(None) => self.reconnect(generation, &mut tries).await,
                 Err(status) => {
                     let error = Error::from(status);
-                    if self.client.is_about_the_token(&error) {
+                    if self.client.needs_new_token(&error) {
                         self.client.authenticate().await?;
                     } else if !error.is_unavailable() {
                         return Err(error);
@@ -89,40 +89,40 @@ impl Watch {
         Ok(None)
     }
 
-    /// Asks the server to say up to which revision everything has been sent.
+    /// Requests a progress notification: the revision up to which all events have been sent.
     ///
     /// # Errors
     /// As [`next`](Self::next).
     pub async fn request_progress(&mut self) -> Result<(), Error> {
-        if self.ended {
+        if self.canceled {
             return Ok(());
         }
         let progress = RequestUnion::ProgressRequest(WatchProgressRequest {});
         let open = self.open(&mut 0).await?;
-        // A stream that breaks now is seen by `next`.
+        // If the stream has broken, `next` detects it.
         let _ = open.requests.send(WatchRequest { request_union: Some(progress) }).await;
         Ok(())
     }
 
-    /// The server ended the watch because of the token, and a new one may do.
-    fn is_refused_for_the_token(&self, response: &WatchResponse) -> bool {
+    /// Whether the server canceled the watch because of the token, and a new token may succeed.
+    fn is_canceled_for_token(&self, response: &WatchResponse) -> bool {
         response.canceled && {
             // The reason is an error as Go prints it: `rpc error: code = ... desc = <text>`.
             let reason = response.cancel_reason.rsplit("desc = ").next().unwrap_or_default();
             let status = tonic::Status::unauthenticated(reason);
-            self.client.is_about_the_token(&Error::from(status))
+            self.client.needs_new_token(&Error::from(status))
         }
     }
 
-    /// What the caller gets to see of a response.
+    /// Updates the resume revision, and returns the response unless it only confirms creation.
     fn accept(&mut self, response: WatchResponse) -> Option<WatchResponse> {
         let revision = response.header.as_ref().map_or(0, |header| header.revision);
         if response.canceled {
-            self.ended = true;
+            self.canceled = true;
             return Some(response);
         }
         if response.created {
-            // "From now on" gets a number, so that a new connection goes on from here.
+            // Pin "from now on" to a revision, so that a reconnect resumes from here.
             if self.next_revision == 0 {
                 self.next_revision = revision + 1;
             }
@@ -137,17 +137,17 @@ impl Watch {
     async fn reconnect(&mut self, generation: u64, tries: &mut u32) {
         self.stream = None;
         *tries += 1;
-        self.client.leave(generation).await;
-        self.client.pause(*tries).await;
+        self.client.fail_over(generation).await;
+        self.client.backoff(*tries).await;
     }
 
-    /// The stream, made where there is none.
-    async fn open(&mut self, tries: &mut u32) -> Result<&mut Open, Error> {
+    /// Returns the stream, opening one if necessary.
+    async fn open(&mut self, tries: &mut u32) -> Result<&mut OpenStream, Error> {
         while self.stream.is_none() {
             let (channel, generation) = self.client.connected().await?;
             match self.create(channel, generation).await {
                 Ok(open) => self.stream = Some(open),
-                Err(error) if self.client.is_about_the_token(&error) && *tries < 3 => {
+                Err(error) if self.client.needs_new_token(&error) && *tries < 3 => {
                     *tries += 1;
                     self.client.authenticate().await?;
                 }
@@ -158,7 +158,11 @@ impl Watch {
         Ok(self.stream.as_mut().expect("the loop ends with a stream"))
     }
 
-    async fn create(&self, over: crate::Channel, generation: u64) -> Result<Open, Error> {
+    async fn create(
+        &self,
+        connection: crate::Channel,
+        generation: u64,
+    ) -> Result<OpenStream, Error> {
         let (requests, receiver) = channel(REQUESTS_MAX);
         let create =
             WatchCreateRequest { start_revision: self.next_revision, ..self.request.clone() };
@@ -166,10 +170,10 @@ impl Watch {
         let first = WatchRequest { request_union: Some(create) };
         requests.try_send(first).expect("a new channel has room");
         let mut request = Request::new(ReceiverStream::new(receiver));
-        // A member that lost its leader ends the stream instead of keeping it open and silent.
-        request.metadata_mut().insert("hasleader", "true".parse().expect("it is text"));
-        let mut client = WatchClient::new(over).max_decoding_message_size(usize::MAX);
+        // Makes a member without a leader close the stream instead of leaving it open and silent.
+        request.metadata_mut().insert("hasleader", "true".parse().expect("valid ASCII"));
+        let mut client = WatchClient::new(connection).max_decoding_message_size(usize::MAX);
         let responses = client.watch(request).await?.into_inner();
-        Ok(Open { requests, responses, generation })
+        Ok(OpenStream { requests, responses, generation })
     }
 }

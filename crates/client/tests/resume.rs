@@ -1,4 +1,4 @@
-//! Watches and leases while the real server under them is killed and started again.
+//! Watches and leases survive a kill and restart of a Go etcd server.
 
 #![allow(clippy::unwrap_used)]
 
@@ -10,8 +10,8 @@ use client::{Client, Config, Options, Safety, Session, Watch};
 use harness::{Folder, Port, Server, ServerOptions, reference};
 use proto::etcdserverpb::{PutRequest, RangeRequest, WatchCreateRequest};
 
-/// How long anything here may take before it counts as hanging.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// An operation that takes longer than this is considered hung.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 const ROUNDS: usize = 4;
 const PUTS_PER_ROUND: usize = 25;
@@ -42,7 +42,7 @@ impl Setup {
         Server::start(&self.options, &self.client, &self.peer).unwrap()
     }
 
-    /// A client that first tries an endpoint where nobody is.
+    /// Creates a client whose first endpoint is unreachable.
     async fn connect(&self) -> Arc<Client> {
         let endpoints = vec!["127.0.0.1:1".to_owned(), self.client.url()];
         let config = Config { endpoints, options: Options::default(), user: None };
@@ -59,7 +59,7 @@ async fn put(client: &Client, key: String) -> i64 {
 }
 
 #[tokio::test]
-async fn a_watch_misses_nothing_and_repeats_nothing_over_kills() {
+async fn watch_has_no_gaps_or_duplicates_across_server_kills() {
     let setup = Setup::new("watch-resume");
     let mut server = Some(setup.start());
     let writer = setup.connect().await;
@@ -75,19 +75,19 @@ async fn a_watch_misses_nothing_and_repeats_nothing_over_kills() {
         for number in 0..PUTS_PER_ROUND {
             sent.push(put(&writer, format!("k{round}-{number}")).await);
         }
-        // A part is read before the kill, the rest after it.
+        // Read some of the events before the kill and the rest after it.
         while seen.len() < sent.len() - PUTS_PER_ROUND / 2 {
             seen.extend(next(&mut watch).await);
         }
         server.take().unwrap().kill().unwrap();
         server = Some(setup.start());
-        // A read that fails over is sent again until it is answered.
+        // A read is retried, with failover, until it succeeds.
         let read = |channel| async move {
             KvClient::new(channel)
                 .range(RangeRequest { key: "k".into(), ..Default::default() })
                 .await
         };
-        tokio::time::timeout(PATIENCE, writer.call(Safety::Read, read)).await.unwrap().unwrap();
+        tokio::time::timeout(TIMEOUT, writer.call(Safety::Read, read)).await.unwrap().unwrap();
     }
     while seen.len() < sent.len() {
         seen.extend(next(&mut watch).await);
@@ -96,13 +96,13 @@ async fn a_watch_misses_nothing_and_repeats_nothing_over_kills() {
 }
 
 async fn next(watch: &mut Watch) -> Vec<i64> {
-    let response = tokio::time::timeout(PATIENCE, watch.next()).await.unwrap();
-    let events = response.unwrap().expect("the watch goes on").events;
+    let response = tokio::time::timeout(TIMEOUT, watch.next()).await.unwrap();
+    let events = response.unwrap().expect("the watch is not canceled").events;
     events.into_iter().map(|event| event.kv.unwrap().mod_revision).collect()
 }
 
 #[tokio::test]
-async fn a_session_outlives_the_server_and_ends_with_its_lease() {
+async fn session_survives_restart_and_is_lost_on_lease_revoke() {
     let setup = Setup::new("session");
     let server = setup.start();
     let client = setup.connect().await;
@@ -116,9 +116,9 @@ async fn a_session_outlives_the_server_and_ends_with_its_lease() {
             .lease_revoke(request)
             .await
     };
-    // The first call may find the connection broken: a write is never sent twice.
+    // The first call may hit the broken connection, and a write is never retried.
     if client.call(Safety::Write, revoke).await.is_err() {
         client.call(Safety::Write, revoke).await.unwrap();
     }
-    tokio::time::timeout(PATIENCE, session.lost()).await.unwrap();
+    tokio::time::timeout(TIMEOUT, session.lost()).await.unwrap();
 }

@@ -1,5 +1,4 @@
-//! What every command works with: the flags, the client, the time it has, and the way out for
-//! replies.
+//! The context of a command: its flags, clients, timeout and output.
 
 use bytes::Bytes;
 use client::grpc::etcdserverpb::kv_client::KvClient;
@@ -15,23 +14,23 @@ use crate::command::password;
 use crate::failure::{BAD_CONNECTION, BAD_FEATURE, ERROR, Failure};
 use crate::print::{self, Reply};
 use crate::quote::quote;
-use crate::say::{self, say};
+use crate::stderr::{self, errln};
 
-/// The largest request unless told otherwise, in bytes (clientv3's limit).
+/// The default request size limit, in bytes (the same as clientv3's).
 const REQUEST_BYTES_MAX: usize = 2 << 20;
 
-/// What a command works with.
+/// The parsed command line and the state that a command's clients share.
 #[derive(Debug)]
 pub struct Context {
     /// The flags that every command takes.
     pub globals: Globals,
-    /// The rest.
+    /// The command's own flags and positional arguments.
     pub arguments: Arguments,
     /// Loaded for the first client that needs it.
     tls: OnceLock<Tls>,
 }
 
-/// Everything that a client is made from.
+/// The settings from which a client is created.
 pub struct Dialer {
     /// Endpoints, timeouts and user.
     pub config: Config,
@@ -39,10 +38,10 @@ pub struct Dialer {
 }
 
 impl Dialer {
-    /// Makes the client.
+    /// Creates the client.
     ///
     /// # Errors
-    /// What the user's login returns.
+    /// If authentication fails.
     pub async fn client(self) -> Result<Client, client::Error> {
         match self.tls {
             Some(tls) => Client::with_tls(self.config, tls).await,
@@ -57,10 +56,10 @@ impl Context {
         Self { globals, arguments, tls: OnceLock::new() }
     }
 
-    /// A client of the members given.
+    /// Creates a client for `--endpoints`.
     ///
     /// # Errors
-    /// What the user's login answers.
+    /// If authentication fails.
     pub async fn client(&self) -> Result<Arc<Client>, Failure> {
         self.client_of(self.globals.endpoints.clone()).await
     }
@@ -80,19 +79,19 @@ impl Context {
         Ok(client)
     }
 
-    /// A client of other members.
+    /// Creates a client for the given endpoints.
     ///
     /// # Errors
-    /// What the user's login answers.
+    /// If authentication fails.
     pub async fn client_of(&self, endpoints: Vec<String>) -> Result<Arc<Client>, Failure> {
         let client = self.dialer(endpoints)?.client().await;
         client.map(Arc::new).map_err(|error| Failure::new(BAD_CONNECTION, error))
     }
 
-    /// How to make a client; asks for the password where it is missing.
+    /// Builds the client settings, prompting for the password if it is missing.
     ///
     /// # Errors
-    /// A certificate, key or CA file that cannot be used.
+    /// If a certificate, key or CA file cannot be used.
     pub fn dialer(&self, endpoints: Vec<String>) -> Result<Dialer, Failure> {
         let tls = self.tls(&endpoints)?;
         let globals = &self.globals;
@@ -104,13 +103,13 @@ impl Context {
         };
         let user = match (globals.user.is_empty(), globals.token.is_empty()) {
             (true, _) | (_, false) => None,
-            // Without a password nobody logs in, as in Go's client.
+            // With an empty password the client does not authenticate, like Go's.
             _ => Some(self.user()?).filter(|user| !user.password.is_empty()),
         };
         Ok(Dialer { config: Config { endpoints, options, user }, tls })
     }
 
-    /// The TLS settings, if a flag or the first endpoint asks for TLS.
+    /// The TLS settings, if a flag or the first endpoint enables TLS.
     fn tls(&self, endpoints: &[String]) -> Result<Option<Tls>, Failure> {
         let is_required =
             endpoints.first().is_some_and(|first| Security::of(first) == Security::Required);
@@ -123,15 +122,16 @@ impl Context {
         Ok(Some(self.tls.get_or_init(|| tls).clone()))
     }
 
-    /// Prints the endpoints behind a failure, and why TLS dials failed. The command's own error is
-    /// only "context deadline exceeded", because the client redials until then, as Go's does.
+    /// Prints the endpoints that caused a failure, and why TLS dials failed. The command's own
+    /// error is only "context deadline exceeded", because the client redials until then, as Go's
+    /// does.
     pub fn report_dial_failures(&self, failure: &Failure) {
         let mut failures: Vec<_> =
             self.tls.get().map(Tls::failures).unwrap_or_default().into_iter().collect();
-        let is_late = failure.message().contains(&client::Error::Deadline.to_string());
+        let is_timeout = failure.message().contains(&client::Error::Deadline.to_string());
         let is_garbled = failure.message().contains("h2 protocol error");
-        if failures.is_empty() && (is_late || is_garbled) {
-            let cause = if is_late {
+        if failures.is_empty() && (is_timeout || is_garbled) {
+            let cause = if is_timeout {
                 "no response before the deadline"
             } else {
                 "no valid HTTP/2 response"
@@ -144,7 +144,7 @@ impl Context {
         }
         for (endpoint, cause) in failures {
             let (endpoint, cause) = (quote(endpoint.as_bytes()), quote(cause.as_bytes()));
-            say!(
+            errln!(
                 r#"{{"level":"warn","msg":"failed to connect","endpoint":{endpoint},"error":{cause}}}"#
             );
         }
@@ -158,17 +158,17 @@ impl Context {
         let (name, password) = match user.split_once(':') {
             Some((name, password)) => (name.to_owned(), password.to_owned()),
             None => {
-                let password = password::ask("Password: ");
+                let password = password::prompt_password("Password: ");
                 (user.clone(), password.map_err(|error| Failure::new(ERROR, error))?)
             }
         };
         Ok(User { name, password })
     }
 
-    /// Waits for something for as long as a command may take.
+    /// Runs `work` under `--command-timeout`.
     ///
     /// # Errors
-    /// [`client::Error::Deadline`] and the call's own.
+    /// [`client::Error::Deadline`], or the error of `work`.
     pub async fn timed<T>(
         &self,
         work: impl Future<Output = Result<T, client::Error>>,
@@ -177,7 +177,7 @@ impl Context {
         timed.unwrap_or(Err(client::Error::Deadline))
     }
 
-    /// The calls for keys, with the limit on replies that was asked for.
+    /// A KV client that limits responses to `--max-recv-bytes`.
     pub fn kv(&self, channel: Channel) -> KvClient<Channel> {
         let limit = match self.globals.max_recv_bytes {
             0 => usize::MAX,
@@ -186,11 +186,11 @@ impl Context {
         KvClient::new(channel).max_decoding_message_size(limit)
     }
 
-    /// Refuses a request that is larger than was asked for, before anything is sent.
+    /// Checks a request against `--max-request-bytes` before it is sent.
     ///
     /// # Errors
-    /// If it is.
-    pub fn fits(&self, request: &impl Message) -> Result<(), Failure> {
+    /// If the request is too large.
+    pub fn check_request_size(&self, request: &impl Message) -> Result<(), Failure> {
         let limit = match self.globals.max_request_bytes {
             0 => REQUEST_BYTES_MAX,
             bytes => bytes,
@@ -204,10 +204,10 @@ impl Context {
         Err(client::Error::from(Status::resource_exhausted(message)).into())
     }
 
-    /// Prints a reply in the format asked for.
+    /// Prints a response in the format of `--write-out`.
     ///
     /// # Errors
-    /// A format that there is not, or not for this reply.
+    /// If the format is unknown or not supported for this response.
     pub fn print(&self, reply: &dyn Reply) -> Result<(), Failure> {
         let format = self.globals.format;
         let format =
@@ -215,26 +215,26 @@ impl Context {
         write_out(&print::render(reply, format, self.globals.hex)?)
     }
 
-    /// An argument that has been counted before.
+    /// The positional argument at `position`. The caller has checked the argument count.
     pub fn positional(&self, position: usize) -> Bytes {
         self.arguments.positional[position].clone()
     }
 
-    /// How many arguments there are.
+    /// The number of positional arguments.
     pub fn count(&self) -> usize {
         self.arguments.positional.len()
     }
 }
 
-/// Writes to standard output at once.
+/// Writes to standard output and flushes it.
 ///
 /// # Errors
-/// If nobody reads it.
+/// If the write fails, for example because the pipe is closed.
 pub fn write_out(bytes: &[u8]) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     let written = out.write_all(bytes).and_then(|()| out.flush());
     written.map_err(|error| match error.kind() {
-        io::ErrorKind::BrokenPipe => Failure::silent(say::BROKEN_PIPE),
+        io::ErrorKind::BrokenPipe => Failure::silent(stderr::BROKEN_PIPE),
         _ => Failure::new(ERROR, error),
     })
 }

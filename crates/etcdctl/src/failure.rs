@@ -1,29 +1,29 @@
-//! How a command fails: a sentence on standard error and an exit code, both Go's.
+//! Command failures: a message on standard error and an exit code, both matching Go's.
 
-use crate::say::say;
+use crate::stderr::errln;
 use std::fmt::Display;
 use std::process::ExitCode;
 
 /// The request failed.
 pub const ERROR: u8 = 1;
-/// There is no connection, or the user is not who they say.
+/// Connecting or authenticating failed.
 pub const BAD_CONNECTION: u8 = 2;
-/// What was read from standard input makes no sense.
+/// The input read from standard input is invalid.
 pub const INVALID_INPUT: u8 = 3;
 /// A value or format that is not supported.
 pub const BAD_FEATURE: u8 = 4;
-/// The server ended it.
+/// The server interrupted the operation.
 pub const INTERRUPTED: u8 = 5;
-/// The arguments are wrong.
+/// The arguments are invalid.
 pub const BAD_ARGUMENTS: u8 = 128;
 
-/// Why a command ends with an exit code other than 0.
+/// A command failure, with its nonzero exit code.
 #[derive(Debug)]
 pub struct Failure {
     code: u8,
-    /// Printed behind `Error: `; nothing is printed where everything has been said.
+    /// Printed after `Error: `; `None` if the failure has already been reported.
     message: Option<String>,
-    /// Printed behind the message as it is.
+    /// Printed verbatim after the message.
     usage: Option<String>,
 }
 
@@ -33,33 +33,33 @@ impl Failure {
         Self { code, message: Some(message.to_string()), usage: None }
     }
 
-    /// The arguments are wrong.
+    /// A failure caused by invalid arguments.
     pub fn arguments(message: impl Display) -> Self {
         Self::new(BAD_ARGUMENTS, message)
     }
 
-    /// Everything has been said already.
+    /// A failure that prints nothing, because it has already been reported.
     pub fn silent(code: u8) -> Self {
         Self { code, message: None, usage: None }
     }
 
-    /// The same, with a text behind the message.
+    /// Adds a usage text to print after the message.
     pub fn with_usage(self, usage: String) -> Self {
         Self { usage: Some(usage), ..self }
     }
 
-    /// What is wrong, for those who put it into a sentence of their own.
+    /// The message without the `Error: ` prefix; empty for a silent failure.
     pub fn message(&self) -> &str {
         self.message.as_deref().unwrap_or_default()
     }
 
-    /// Says what is wrong and gives the exit code.
+    /// Prints the failure to standard error and returns the exit code.
     pub fn report(&self) -> ExitCode {
         if let Some(message) = &self.message {
-            say!("Error: {message}");
+            errln!("Error: {message}");
         }
         if let Some(usage) = &self.usage {
-            say!("{usage}");
+            errln!("{usage}");
         }
         ExitCode::from(self.code)
     }

@@ -1,8 +1,7 @@
-//! `etcdctl`: etcd's client for people and scripts.
+//! `etcdctl`: the command-line client.
 //!
-//! Answers with the words, formats and exit codes of Go's `etcdctl` 3.7. The folder `command` holds
-//! a file per command, `print` what replies look like in each format, `cli` how a command line is
-//! read.
+//! Messages, output formats and exit codes match Go's `etcdctl` 3.7. `command` has one file per
+//! command, `print` formats responses, and `cli` parses the command line.
 
 mod cli;
 mod command;
@@ -10,7 +9,7 @@ mod context;
 mod failure;
 mod print;
 mod quote;
-mod say;
+mod stderr;
 
 use std::process::ExitCode;
 
@@ -22,7 +21,7 @@ fn main() -> ExitCode {
     let outcome = match runtime {
         Ok(runtime) => {
             let outcome = runtime.block_on(command::run(std::env::args_os().skip(1).collect()));
-            // A thread that waits for a line of input must not hold up the end.
+            // A thread that is blocked on standard input must not delay the exit.
             runtime.shutdown_background();
             outcome
         }

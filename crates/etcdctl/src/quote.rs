@@ -1,8 +1,8 @@
-//! Bytes in Go's quotes: written as `%q` prints them, and read back.
+//! Go's quoted strings: formatting as `%q` does, and parsing.
 
 use std::fmt::Write as _;
 
-/// Go's `strconv.Quote`, for bytes that need not be text.
+/// Go's `strconv.Quote`. The bytes need not be valid UTF-8.
 pub fn quote(bytes: &[u8]) -> String {
     let mut out = String::with_capacity(bytes.len() + 2);
     out.push('"');
@@ -36,8 +36,8 @@ fn push(out: &mut String, character: char) {
     written.expect("writing to a string cannot fail");
 }
 
-/// Go's `unicode.IsPrint`, as far as the standard library knows characters: no controls, no spaces
-/// but the common one, none that only direct how others look, none for private use.
+/// Approximates Go's `unicode.IsPrint` with the standard library: excludes control characters,
+/// whitespace other than the ASCII space, format characters and private use characters.
 fn is_printable(character: char) -> bool {
     let hidden = matches!(
         character,
@@ -59,8 +59,8 @@ fn is_printable(character: char) -> bool {
     character == ' ' || !character.is_control() && !character.is_whitespace() && !hidden
 }
 
-/// Reads a text in double quotes (with Go's escapes) or back quotes from the start of a line; gives
-/// the bytes and what follows. `None` if there is none.
+/// Parses a double-quoted (with Go's escapes) or back-quoted string at the start of `line`. Returns
+/// its bytes and the rest of the line, or `None` if there is no valid string.
 pub fn unquote(line: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     if let Some(raw) = line.strip_prefix(b"`") {
         let end = raw.iter().position(|byte| *byte == b'`')?;
@@ -80,7 +80,7 @@ pub fn unquote(line: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     }
 }
 
-/// Reads what stands behind a backslash.
+/// Decodes the escape sequence after a backslash into `out`, and returns the rest of the line.
 fn escape<'a>(line: &'a [u8], out: &mut Vec<u8>) -> Option<&'a [u8]> {
     let (first, rest) = line.split_first()?;
     let (digits, radix) = match first {
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_quoted_reads_back() {
+    fn unquote_inverts_quote() {
         for bytes in [&b""[..], b"plain", b"\"\\\n\t\x00\xff\xfe", "ü✓\u{feff}".as_bytes()] {
             let line = [quote(bytes).as_bytes(), b") rest"].concat();
             assert_eq!(unquote(&line), Some((bytes.to_vec(), &b") rest"[..])));

@@ -1,5 +1,5 @@
-//! Odd command lines: what ours prints last and its exit code are those of Go's 3.5.16, with the
-//! same server.
+//! Unusual command lines: against the same server, the output and exit code of oxetcd's `etcdctl`
+//! match those of Go's 3.5.16.
 
 #![allow(clippy::unwrap_used)]
 
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use harness::{Folder, Port, Run, Server, ServerOptions, reference};
 
-/// Command lines and what they read; `$PORT` is the server's.
+/// Command lines and their standard input. `$PORT` is replaced by the server's port.
 const LINES: &[(&[&str], &str)] = &[
     (&["--endpoints=", "get", "a"], ""),
     (&["--endpoints=", "member", "list"], ""),
@@ -39,7 +39,7 @@ fn start(folder: &Folder, ports: &[Port; 2]) -> Server {
     Server::start(&options, &ports[0], &ports[1]).unwrap()
 }
 
-/// The code, standard output and the last line of standard error.
+/// Returns the exit code, standard output and the last line of standard error.
 fn outcome(program: &Path, port: &str, (line, input): (&[&str], &str)) -> (i32, String, String) {
     let mut command = Command::new(program);
     command.args(line.iter().map(|word| word.replace("$PORT", port)));
@@ -50,19 +50,19 @@ fn outcome(program: &Path, port: &str, (line, input): (&[&str], &str)) -> (i32, 
 }
 
 #[test]
-fn odd_command_lines_end_as_with_go() {
+fn unusual_command_lines_match_go() {
     let folder = Folder::new("ctl-lines").unwrap();
     let ports = [Port::take().unwrap(), Port::take().unwrap()];
     let _server = start(&folder, &ports);
     let port = ports[0].number().to_string();
-    let (go, ours) =
+    let (go, oxetcd) =
         (reference().unwrap().program("etcdctl"), Path::new(env!("CARGO_BIN_EXE_etcdctl")));
     for line in LINES {
-        assert_eq!(outcome(ours, &port, *line), outcome(&go, &port, *line), "{line:?}");
+        assert_eq!(outcome(oxetcd, &port, *line), outcome(&go, &port, *line), "{line:?}");
     }
 }
 
-/// Takes HTTP/2 connections and ends each when a whole request is there.
+/// Accepts HTTP/2 connections and closes each one after a complete request has arrived.
 fn hang_up_on_requests(listener: &TcpListener) {
     const SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
     const DATA: u8 = 0;
@@ -79,25 +79,25 @@ fn hang_up_on_requests(listener: &TcpListener) {
             let is_last = frame[3] == DATA && frame[4] & END_STREAM != 0;
             is_open = stream.read_exact(&mut payload).is_ok() && !is_last;
         }
-        // To close what has not been read to its end would reset the connection.
+        // Closing a socket with unread data would reset the connection.
         let _ = stream.shutdown(Shutdown::Write);
         let _ = std::io::copy(&mut stream, &mut std::io::sink());
     }
 }
 
 #[test]
-fn a_server_that_goes_before_it_answers_is_unavailable() {
+fn connection_closed_before_response_is_unavailable() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port().to_string();
     std::thread::spawn(move || hang_up_on_requests(&listener));
     let line: (&[&str], &str) = (&["--endpoints=127.0.0.1:$PORT", "put", "a", "1"], "");
-    let ours = outcome(Path::new(env!("CARGO_BIN_EXE_etcdctl")), &port, line);
-    assert_eq!(ours, outcome(&reference().unwrap().program("etcdctl"), &port, line));
-    assert!(ours.2.contains("code = Unavailable"), "{ours:?}");
+    let oxetcd = outcome(Path::new(env!("CARGO_BIN_EXE_etcdctl")), &port, line);
+    assert_eq!(oxetcd, outcome(&reference().unwrap().program("etcdctl"), &port, line));
+    assert!(oxetcd.2.contains("code = Unavailable"), "{oxetcd:?}");
 }
 
 #[test]
-fn it_ends_as_by_the_signal_when_nobody_reads_what_it_says() {
+fn closed_output_pipe_exits_with_sigpipe_code() {
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
     let mut command = Command::new(env!("CARGO_BIN_EXE_etcdctl"));

@@ -1,9 +1,10 @@
-//! Our `etcdctl` and Go's 3.5.16, with the same command lines, against the real server: what they
-//! print and their exit codes are equal, after masking what a server chooses for itself.
+//! Runs the same command lines with oxetcd's `etcdctl` and Go's 3.5.16 against a Go etcd server.
+//! Output and exit codes must be equal after masking the values that the server chooses.
 //!
-//! `OXETCD_OTHER_ETCDCTL` puts another program in the place of ours, such as Go's 3.7.
+//! `OXETCD_OTHER_ETCDCTL` substitutes another program for oxetcd's, such as Go's 3.7.
 //!
-//! What 3.7 prints differently from 3.5 is listed with the source of the change, and has to differ.
+//! Commands whose output changed between 3.5 and 3.7 are listed with the source of the change, and
+//! must differ.
 
 #![allow(clippy::unwrap_used)]
 
@@ -11,33 +12,34 @@ use std::path::{Path, PathBuf};
 
 use harness::{Outcome, Port, Sequence, reference};
 
-/// Command lines for which ours follows 3.7, and where 3.7 changed them.
+/// Command lines for which oxetcd follows 3.7, each with the source of the change.
 const CHANGED: &str = include_str!("../testdata/changed-in-3.7.txt");
 
-/// Differences shown before a test gives up.
+/// The maximum number of differences that a test prints.
 const SHOWN_MAX: usize = 60;
 
 #[test]
-fn keys_and_transactions_do_and_say_the_same() {
+fn keys_and_transactions_match_go() {
     compare(include_str!("../testdata/keys.txt"), 200);
 }
 
 #[test]
-fn watches_locks_and_elections_do_and_say_the_same() {
+fn watches_locks_and_elections_match_go() {
     compare(include_str!("../testdata/waiting.txt"), 50);
 }
 
 #[test]
-fn leases_members_and_maintenance_do_and_say_the_same() {
+fn leases_members_and_maintenance_match_go() {
     compare(include_str!("../testdata/cluster.txt"), 150);
 }
 
 #[test]
-fn users_roles_and_authentication_do_and_say_the_same() {
+fn users_roles_and_authentication_match_go() {
     compare(include_str!("../testdata/access.txt"), 200);
 }
 
-/// Runs a list with both, each on a server of its own, and compares at least so many outcomes.
+/// Runs `list` with both programs, each against its own server, and compares the outcomes. There
+/// must be at least `at_least` of them.
 fn compare(list: &str, at_least: usize) {
     let sequence = Sequence::parse(list).unwrap();
     let changed = CHANGED.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
@@ -45,12 +47,12 @@ fn compare(list: &str, at_least: usize) {
         changed.map(|line| line.split_once('\t').expect("`command<tab>source`").0).collect();
     let reference = reference().unwrap();
     let go = reference.program("etcdctl");
-    let ours = std::env::var_os("OXETCD_OTHER_ETCDCTL")
+    let oxetcd = std::env::var_os("OXETCD_OTHER_ETCDCTL")
         .map_or_else(|| PathBuf::from(env!("CARGO_BIN_EXE_etcdctl")), PathBuf::from);
     let (expected, found) = std::thread::scope(|scope| {
         let expected = scope.spawn(|| run(&sequence, &reference.program("etcd"), &go));
-        let found = run(&sequence, &reference.program("etcd"), &ours);
-        (expected.join().expect("the other run ends well"), found)
+        let found = run(&sequence, &reference.program("etcd"), &oxetcd);
+        (expected.join().expect("the reference run does not panic"), found)
     });
     assert_eq!(expected.len(), found.len());
     let mut faults = 0;
@@ -84,8 +86,8 @@ fn run(sequence: &Sequence, server: &Path, etcdctl: &Path) -> Vec<Outcome> {
     outcomes.collect()
 }
 
-/// What is compared of standard error: the sentences, not the lines of Go's loggers, nor the help
-/// and crash reports behind them.
+/// Normalizes an outcome. Standard error keeps its messages, but not Go's log lines or the help and
+/// stack traces that follow.
 fn comparable(outcome: Outcome) -> Outcome {
     let code = outcome.code;
     let mut sentences = Vec::new();
@@ -99,12 +101,12 @@ fn comparable(outcome: Outcome) -> Outcome {
         sentences.push(line);
     }
     let stderr = if code == Some(2) && sentences.iter().any(|line| line.starts_with("panic: ")) {
-        // Ours says what is wrong where Go's crashes; the exit code is compared.
+        // oxetcd prints an error where Go panics, so only the exit code is compared.
         "Error: (a crash)".to_owned()
     } else {
         sentences.join("\n")
     };
-    // 3.5 prints the help behind an error to standard output, 3.7 to standard error.
+    // After an error, 3.5 prints the help to standard output and 3.7 to standard error.
     let help = outcome.stdout.starts_with("NAME:\n") && stderr.starts_with("Error: ");
     let stdout = if help { String::new() } else { outcome.stdout };
     Outcome { stdout, stderr, ..outcome }

@@ -1,4 +1,4 @@
-//! What Go's 3.5 has no flag for: limits on messages, and snapshots.
+//! Message size limits, for which Go's 3.5 has no flags, and `snapshot save`.
 
 #![allow(clippy::unwrap_used)]
 
@@ -44,7 +44,7 @@ fn message_size_limits_hold() {
 }
 
 #[test]
-fn a_snapshot_is_one_that_etcdutl_takes_and_leaves_no_part_behind() {
+fn saved_snapshot_is_accepted_by_etcdutl_and_leaves_no_part_file() {
     let folder = Folder::new("ctl-snapshot").unwrap();
     let (server, _ports) = start(&folder);
     assert_eq!(etcdctl(&server, &["put", "a", "1"], b"").code, 0);
@@ -61,7 +61,7 @@ fn a_snapshot_is_one_that_etcdutl_takes_and_leaves_no_part_behind() {
     let deadline = Duration::from_secs(60);
     let status = harness::run(Run { command, stdin: Vec::new(), deadline }).unwrap();
     assert!(status.out().contains("\"revision\":2"), "{}{}", status.out(), status.err());
-    // `restore` checks the hash that `status` does not.
+    // Unlike `status`, `restore` verifies the hash.
     let mut command = Command::new(reference().unwrap().program("etcdutl"));
     command
         .args(["snapshot", "restore", "--data-dir"])

@@ -1,9 +1,9 @@
-//! Runs a target on input after input, and says what is wrong.
+//! The fuzzing engine: runs a target on generated inputs and reports faults.
 //!
-//! Does not know where findings go, or when to stop.
+//! The caller decides where findings are stored and when to stop.
 //!
-//! Invariants: the same seed gives the same inputs, whatever the machine does meanwhile; the corpus
-//! and what was seen are bounded.
+//! Invariants: the same seed produces the same inputs, regardless of machine load; the corpus and
+//! the set of seen signatures are bounded.
 
 use std::cell::Cell;
 use std::collections::HashSet;
@@ -16,33 +16,33 @@ use crate::measure;
 use crate::mutate::Mutator;
 use crate::target::Target;
 
-/// No input may keep a target busy for longer.
+/// The maximum CPU time for one input.
 pub const TIME_MAX: Duration = Duration::from_secs(1);
-/// No input may make a target allocate more at a time.
+/// The maximum memory that one input may make a target hold at once, in bytes.
 pub const MEMORY_MAX: u64 = 64 << 20;
 
-/// How many inputs are kept.
+/// The maximum number of inputs in the corpus.
 const CORPUS_MAX: usize = 2048;
-/// How many ways of an input are known apart.
+/// The maximum number of distinct feature signatures that are remembered.
 const SEEN_MAX: usize = 1 << 16;
-/// Inputs are not longer than this, or than twice the longest that a target begins with.
+/// The maximum input length, unless twice the target's longest seed is larger.
 const INPUT_BYTES_MAX: usize = 2048;
-/// After how many inputs the memory is looked at.
+/// The number of inputs between memory checks.
 const MEMORY_INTERVAL: usize = 32;
 
-/// What the last panic said.
+/// The message of the last panic.
 static PANIC: Mutex<String> = Mutex::new(String::new());
-/// How many there were, on whatever thread.
+/// The number of panics so far, on any thread.
 static PANICS: AtomicU64 = AtomicU64::new(0);
 
-/// What is wrong.
+/// The way in which a target failed on an input.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Fault {
     /// The target panicked.
     Panic(String),
-    /// It was busy for so long.
+    /// The input took this much CPU time, more than [`TIME_MAX`].
     Slow(Duration),
-    /// It allocated so much at a time.
+    /// The input allocated this many bytes at once, more than [`MEMORY_MAX`].
     Memory(u64),
 }
 
@@ -56,41 +56,41 @@ impl std::fmt::Display for Fault {
     }
 }
 
-/// An input with what is wrong about it.
+/// An input and the fault that it caused.
 #[derive(Clone, Debug)]
 pub struct Finding {
-    /// The input.
+    /// The input that reproduces the fault.
     pub input: Vec<u8>,
-    /// What is wrong.
+    /// The fault that the input caused.
     pub fault: Fault,
 }
 
-/// Runs a target on inputs, wherever they come from, and looks at panics, time and memory.
-pub struct Judge {
+/// Runs a target on inputs from any source, and checks for panics and excessive time or memory.
+pub struct Executor {
     target: &'static Target,
-    /// Inputs since the memory was looked at.
+    /// The inputs since the last memory check.
     recent: Vec<Vec<u8>>,
     peak: u64,
     executions: u64,
     slowest: Duration,
 }
 
-impl Judge {
-    /// One that has seen nothing yet.
+impl Executor {
+    /// Creates an executor for `target`.
     #[must_use]
     pub const fn new(target: &'static Target) -> Self {
         Self { target, recent: Vec::new(), peak: 0, executions: 0, slowest: Duration::ZERO }
     }
 
-    /// Takes an input, and gives the number of the way that it went.
+    /// Runs one input and returns its feature signature.
     ///
     /// # Errors
-    /// A panic, or too much time.
-    pub fn take(&mut self, input: &[u8]) -> Result<u64, Fault> {
-        let begin = Instant::now();
+    /// If the target panics or takes too long.
+    pub fn execute(&mut self, input: &[u8]) -> Result<u64, Fault> {
+        let start = Instant::now();
         let ran = run(self.target, input);
         self.executions += 1;
-        let took = begin.elapsed();
+        let took = start.elapsed();
         let features = ran?;
         if took > TIME_MAX
             && let Some(fault) = slowness(self.target, input)
@@ -102,8 +102,8 @@ impl Judge {
         Ok(features)
     }
 
-    /// Of a memory that grew, the inputs that may have made it grow, for [`replay`] in processes of
-    /// their own. To be asked after each input.
+    /// If peak memory has grown too much, returns the inputs that may have caused it, to be passed
+    /// to [`replay`] in separate processes. Call this after each input.
     pub fn suspects(&mut self) -> Vec<Vec<u8>> {
         if self.recent.len() >= MEMORY_INTERVAL {
             let suspects = std::mem::take(&mut self.recent);
@@ -117,53 +117,53 @@ impl Judge {
     }
 }
 
-/// How long inputs may be that are made out of these.
+/// The maximum length of inputs that are derived from `seeds`.
 #[must_use]
 pub fn input_bytes_max(seeds: &[Vec<u8>]) -> usize {
     let longest = seeds.iter().map(Vec::len).max().unwrap_or_default();
     (2 * longest).max(INPUT_BYTES_MAX)
 }
 
-/// A target and the inputs that went new ways.
+/// A target and its corpus: the inputs that produced a new feature signature.
 pub struct Fuzzer {
-    judge: Judge,
+    executor: Executor,
     mutator: Mutator,
     corpus: Vec<Vec<u8>>,
     seen: HashSet<u64>,
-    /// Seeds that were not run yet, the last first.
-    waiting: Vec<Vec<u8>>,
+    /// Seeds that have not been run yet. They are taken from the back.
+    pending_seeds: Vec<Vec<u8>>,
 }
 
 impl Fuzzer {
-    /// Begins with a target's seeds.
+    /// Creates a fuzzer that starts with the target's seed inputs. `seed` seeds the mutator.
     #[must_use]
     pub fn new(target: &'static Target, seed: u64) -> Self {
-        let mut waiting = (target.seeds)();
-        waiting.push(Vec::new());
+        let mut pending_seeds = (target.seeds)();
+        pending_seeds.push(Vec::new());
         Self {
-            judge: Judge::new(target),
-            mutator: Mutator::new(seed, target.words, input_bytes_max(&waiting)),
+            executor: Executor::new(target),
+            mutator: Mutator::new(seed, target.words, input_bytes_max(&pending_seeds)),
             corpus: Vec::new(),
             seen: HashSet::new(),
-            waiting,
+            pending_seeds,
         }
     }
 
-    /// The next input.
+    /// The next seed input or, once all have been run, a mutated one.
     pub fn next_input(&mut self) -> Vec<u8> {
-        self.waiting.pop().unwrap_or_else(|| self.mutator.next(&self.corpus))
+        self.pending_seeds.pop().unwrap_or_else(|| self.mutator.next(&self.corpus))
     }
 
-    /// Takes an input, and gives what it found, or [`Judge::suspects`].
-    pub fn take(&mut self, input: Vec<u8>) -> Result<Vec<Vec<u8>>, Finding> {
-        let features = match self.judge.take(&input) {
+    /// Runs an input. Returns a finding as the error, and otherwise [`Executor::suspects`].
+    pub fn execute(&mut self, input: Vec<u8>) -> Result<Vec<Vec<u8>>, Finding> {
+        let features = match self.executor.execute(&input) {
             Ok(features) => features,
             Err(fault) => return Err(Finding { input, fault }),
         };
         if self.seen.len() < SEEN_MAX && self.seen.insert(features) {
             self.keep(input);
         }
-        Ok(self.judge.suspects())
+        Ok(self.executor.suspects())
     }
 
     fn keep(&mut self, input: Vec<u8>) {
@@ -175,31 +175,31 @@ impl Fuzzer {
         }
     }
 
-    /// How many inputs were taken.
+    /// The number of inputs that have been run.
     #[must_use]
     pub const fn executions(&self) -> u64 {
-        self.judge.executions
+        self.executor.executions
     }
 
-    /// How many ways were seen.
+    /// The number of distinct feature signatures seen.
     #[must_use]
-    pub fn ways(&self) -> usize {
+    pub fn signatures(&self) -> usize {
         self.seen.len()
     }
 
-    /// The longest that an input took, with whatever else the machine did.
+    /// The longest wall-clock time of an input, which depends on machine load.
     #[must_use]
     pub const fn slowest(&self) -> Duration {
-        self.judge.slowest
+        self.executor.slowest
     }
 }
 
 thread_local! {
-    /// This thread runs a target: its panics are findings.
+    /// Set while this thread runs a target, whose panics are findings.
     static IN_TARGET: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Lets panics be counted, and those of targets be remembered in place of printed.
+/// Installs a panic hook that counts panics, and records those of targets instead of printing them.
 pub fn catch_panics() {
     let before = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
@@ -213,12 +213,12 @@ pub fn catch_panics() {
     }));
 }
 
-/// Takes one input for certain: also looks at time and memory. For a process that does nothing else.
+/// Runs one input with exact time and memory checks. The process must do nothing else.
 ///
 /// # Errors
-/// What is wrong.
+/// The fault that the input causes.
 pub fn replay(target: &Target, input: &[u8]) -> Result<u64, Fault> {
-    // What is made once and kept does not count.
+    // Warm up, so that one-time allocations do not count.
     run(target, &[])?;
     let (before, _) = measure::address_space();
     let features = run(target, input)?;
@@ -231,7 +231,7 @@ pub fn replay(target: &Target, input: &[u8]) -> Result<u64, Fault> {
 
 fn run(target: &Target, input: &[u8]) -> Result<u64, Fault> {
     let before = PANICS.load(Ordering::Relaxed);
-    // A target begins anew with each input, or puts things right by itself after a panic.
+    // Unwind safety: a target either starts afresh for each input or recovers from a panic itself.
     IN_TARGET.set(true);
     let ran = catch_unwind(AssertUnwindSafe(|| (target.run)(input)));
     IN_TARGET.set(false);
@@ -241,20 +241,20 @@ fn run(target: &Target, input: &[u8]) -> Result<u64, Fault> {
         return Ok(features);
     }
     let text = PANIC.lock().map(|text| text.clone()).unwrap_or_default();
-    if target.excused.iter().any(|words| text.contains(words)) {
+    if target.ignored_panics.iter().any(|words| text.contains(words)) {
         return Ok(0);
     }
     Err(Fault::Panic(text))
 }
 
-/// Whether an input keeps the target busy for too long, however often it is tried.
+/// Reports a fault if an input exceeds the time limit in each of three runs.
 fn slowness(target: &Target, input: &[u8]) -> Option<Fault> {
     let mut least = Duration::MAX;
     for _ in 0..3 {
-        let before = measure::processor_time();
-        // It has gone well before.
+        let before = measure::cpu_time();
+        // The input has already run without a panic.
         let _ = run(target, input);
-        least = least.min(measure::processor_time() - before);
+        least = least.min(measure::cpu_time() - before);
         if least <= TIME_MAX {
             return None;
         }

@@ -1,10 +1,10 @@
-//! The engine finds what it is there to find.
+//! Tests that the engine detects faults and is deterministic.
 
 use std::sync::Once;
 
 use super::*;
 
-fn nothing() -> Vec<Vec<u8>> {
+fn no_seeds() -> Vec<Vec<u8>> {
     Vec::new()
 }
 
@@ -14,33 +14,34 @@ fn magic(input: &[u8]) -> u64 {
     known as u64
 }
 
-/// Takes far more than the allocator reserves for each thread of the tests beside it.
+/// Allocates far more than the allocator reserves for each concurrently running test thread.
 fn greedy(input: &[u8]) -> u64 {
     let large = Vec::<u8>::with_capacity(if input.first() == Some(&7) { 2 << 30 } else { 1 });
     std::hint::black_box(large).len() as u64
 }
 
-fn excused(input: &[u8]) -> u64 {
-    assert!(input.is_empty(), "somebody else's rule");
+fn ignored_panics(input: &[u8]) -> u64 {
+    assert!(input.is_empty(), "a third-party assertion");
     0
 }
 
-static MAGIC: Target = Target::new("magic", magic, nothing, 0);
-static EXCUSED: Target = Target::new("excused", excused, nothing, 0).excuses(&["else's rule"]);
-static GREEDY: Target = Target::new("greedy", greedy, nothing, 0);
+static MAGIC: Target = Target::new("magic", magic, no_seeds, 0);
+static IGNORED: Target =
+    Target::new("ignored", ignored_panics, no_seeds, 0).ignoring_panics(&["third-party"]);
+static GREEDY: Target = Target::new("greedy", greedy, no_seeds, 0);
 
-/// Panics are counted for all threads together: one test at a time.
-static TURN: Mutex<()> = Mutex::new(());
+/// Serializes the tests, because panics are counted across all threads.
+static SERIAL: Mutex<()> = Mutex::new(());
 static HOOK: Once = Once::new();
 
 fn run(target: &'static Target, inputs: u32) -> (Vec<Finding>, Vec<Vec<u8>>) {
-    let _turn = TURN.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+    let _serial = SERIAL.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
     HOOK.call_once(catch_panics);
     let mut fuzzer = Fuzzer::new(target, 5);
     let (mut findings, mut suspects) = (Vec::new(), Vec::new());
     for _ in 0..inputs {
         let input = fuzzer.next_input();
-        match fuzzer.take(input) {
+        match fuzzer.execute(input) {
             Ok(more) => suspects.extend(more),
             Err(finding) => findings.push(finding),
         }
@@ -48,22 +49,23 @@ fn run(target: &'static Target, inputs: u32) -> (Vec<Finding>, Vec<Vec<u8>>) {
     (findings, suspects)
 }
 
-/// One in 16 million inputs is found by its first byte, then its second: by what goes a new way.
+/// Only one in 16 million random inputs matches, so the fuzzer must find the prefix byte by byte
+/// from new signatures.
 #[test]
-fn what_goes_a_new_way_leads_to_a_panic() {
+fn signature_feedback_finds_a_magic_prefix() {
     let (findings, _) = run(&MAGIC, 60_000);
-    let first = findings.first().expect("it is found");
+    let first = findings.first().expect("the prefix is found");
     assert!(matches!(first.fault, Fault::Panic(_)));
     assert!(first.input.starts_with(b"\xff\0!"));
 }
 
 #[test]
-fn what_is_excused_is_no_finding() {
-    assert!(run(&EXCUSED, 100).0.is_empty());
+fn ignored_panics_are_not_findings() {
+    assert!(run(&IGNORED, 100).0.is_empty());
 }
 
 #[test]
-fn inputs_that_take_memory_are_suspects() {
+fn large_allocations_are_reported_as_suspects() {
     let (_, suspects) = run(&GREEDY, 20_000);
     assert!(suspects.iter().any(|input| input.first() == Some(&7)));
 }

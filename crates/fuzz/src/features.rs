@@ -1,9 +1,10 @@
-//! What an input made a target do, in one number.
+//! The feature signature: a hash of what an input made a target do.
 //!
-//! Stands for coverage: inputs with the same number went the same way as far as a target tells. Long
-//! counts are told by their magnitude, texts without their numbers, so that the numbers stay few.
+//! It substitutes for coverage: inputs with the same signature took the same path, as far as the
+//! target reports. Counts are reduced to their magnitude and texts lose their numbers, to keep the
+//! number of signatures small.
 
-/// Gathers what happened.
+/// Accumulates a feature signature.
 #[derive(Clone, Copy, Debug)]
 pub struct Features(u64);
 
@@ -14,18 +15,18 @@ impl Default for Features {
 }
 
 impl Features {
-    /// Something out of a few things happened.
+    /// Records one of a small set of outcomes.
     pub fn note(&mut self, what: u64) {
         self.0 = (self.0 ^ what).wrapping_mul(0x0000_0100_0000_01b3).rotate_left(17);
     }
 
-    /// Something was so large, or happened so often.
+    /// Records the magnitude of a size or count.
     pub fn size(&mut self, size: usize) {
         self.note(u64::from(usize::BITS - size.leading_zeros()) << 8 | 1);
     }
 
-    /// Something was said. Words that are not letters alone do not count, nor does what is far
-    /// behind: they tell of the input.
+    /// Records a message. Only its first eight purely alphabetic words count, because the rest
+    /// tends to echo the input.
     pub fn text(&mut self, text: &str) {
         let is_plain = |word: &&str| word.bytes().all(|byte| byte.is_ascii_alphabetic());
         for word in text.split([' ', ',', ':']).filter(is_plain).take(8) {
@@ -33,7 +34,7 @@ impl Features {
         }
     }
 
-    /// How something ended: with a size, or with an error that says why.
+    /// Records a result: its size or its error message.
     pub fn outcome<E: std::fmt::Display>(&mut self, outcome: Result<usize, E>) {
         match outcome {
             Ok(size) => self.size(size),
@@ -41,7 +42,7 @@ impl Features {
         }
     }
 
-    /// The number.
+    /// The signature of everything recorded.
     #[must_use]
     pub const fn number(self) -> u64 {
         self.0

@@ -1,27 +1,28 @@
-//! An input read as choices: what a target for a stateful core is driven by.
+//! Interprets an input as a sequence of choices that drive a stateful target.
 //!
-//! Invariant: any bytes are choices; when they end, every further choice is the first one.
+//! Invariant: any bytes are valid choices. Once they are exhausted, every choice is the first
+//! option.
 
 use bytes::Bytes;
 
-/// The rest of an input.
+/// The unread part of an input.
 #[derive(Clone, Debug)]
 pub struct Input<'a>(&'a [u8]);
 
 impl<'a> Input<'a> {
-    /// All of an input.
+    /// Starts reading at the first byte.
     #[must_use]
     pub const fn new(bytes: &'a [u8]) -> Self {
         Self(bytes)
     }
 
-    /// Whether all of it was read.
+    /// Whether the input is exhausted.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The next byte.
+    /// The next byte, or 0 if the input is exhausted.
     pub fn byte(&mut self) -> u8 {
         let Some((first, rest)) = self.0.split_first() else { return 0 };
         self.0 = rest;
@@ -33,12 +34,12 @@ impl<'a> Input<'a> {
         usize::from(self.byte()) % bound.max(1)
     }
 
-    /// Yes once in so many times.
+    /// True for about one in `count` byte values.
     pub fn one_in(&mut self, count: usize) -> bool {
         self.below(count) == 1 % count
     }
 
-    /// Any number, small ones and those at an end of a type more often.
+    /// Any number, biased toward small values and the limits of integer types.
     pub fn number(&mut self) -> u64 {
         let byte = self.byte();
         match byte {
@@ -53,35 +54,35 @@ impl<'a> Input<'a> {
         }
     }
 
-    /// As [`number`](Self::number), with a sign.
+    /// As [`number`](Self::number), but signed.
     pub fn signed(&mut self) -> i64 {
         self.number() as i64
     }
 
-    /// Up to `max` bytes as they stand.
+    /// Up to `max` raw bytes.
     pub fn take(&mut self, max: usize) -> &'a [u8] {
         let (taken, rest) = self.0.split_at(max.min(self.0.len()));
         self.0 = rest;
         taken
     }
 
-    /// Bytes of a length that the input says; at most 255.
+    /// Length-prefixed bytes, at most 255.
     pub fn bytes(&mut self) -> &'a [u8] {
         let length = usize::from(self.byte());
         self.take(length)
     }
 
-    /// As [`bytes`](Self::bytes), shared.
+    /// As [`bytes`](Self::bytes), copied into a `Bytes`.
     pub fn shared(&mut self) -> Bytes {
         Bytes::copy_from_slice(self.bytes())
     }
 
-    /// As [`bytes`](Self::bytes), as text.
+    /// As [`bytes`](Self::bytes), lossily decoded as UTF-8.
     pub fn text(&mut self) -> String {
         String::from_utf8_lossy(self.bytes()).into_owned()
     }
 
-    /// One of a few keys, so that requests meet.
+    /// A key, usually from a small set so that requests overlap.
     pub fn key(&mut self) -> Bytes {
         const KEYS: [&str; 12] =
             ["a", "aa", "ab", "b", "b/1", "b/2", "c", "\0", "a\0", "z", "zz", "k"];
@@ -94,7 +95,7 @@ impl<'a> Input<'a> {
         }
     }
 
-    /// The end of a range: often none, often one of all keys.
+    /// A range end: often empty (a single key) or `\0` (no upper bound).
     pub fn range_end(&mut self) -> Bytes {
         match self.below(4) {
             0 | 1 => Bytes::new(),
@@ -103,7 +104,7 @@ impl<'a> Input<'a> {
         }
     }
 
-    /// What is left.
+    /// The unread bytes.
     #[must_use]
     pub const fn rest(self) -> &'a [u8] {
         self.0

@@ -1,20 +1,19 @@
-//! Fuzz targets: a plain function of bytes for every decoder and every stateful core, and a driver
-//! that needs nothing but this workspace.
+//! Fuzz targets, each a plain function of bytes, for every decoder and every stateful core, and a
+//! driver that needs nothing outside this workspace.
 //!
-//! `cargo run --profile=simulator -p fuzz -- TARGET --seconds 60` runs one, `--all` all of them in
-//! turn, `--list` names them; a finding is written to a file, and `--replay FILE` takes it again.
-//! Inputs are near those of a corpus, which begins with what encoders here make and grows by what
-//! went a new way ([`features`]). Wrong is a panic, an input that takes longer than a second, and
-//! more than 64 MiB allocated at a time. Targets compare with a model, or with what an encoder makes
-//! of what was decoded, wherever there is one.
+//! `cargo run --profile=simulator -p fuzz -- TARGET --seconds 60` runs one target, `--all` runs all
+//! in turn and `--list` names them. A finding is written to a file, which `--replay FILE` runs
+//! again. Inputs are mutations of a corpus that starts with the output of oxetcd's encoders and
+//! grows by inputs with a new feature signature ([`features`]). A fault is a panic, an input that
+//! takes longer than a second, or more than 64 MiB allocated at once. Where possible, targets
+//! compare with a model or check an encode/decode round trip.
 //!
-//! With `--guided` the inputs are libFuzzer's, which sees what code each of them reaches ([`guided`]).
+//! With `--guided`, libFuzzer generates the inputs, using code coverage ([`guided`]).
 //!
-//! What has no target since it does not exist here: the JSON gateway, WebSockets, JSON web tokens,
-//! discovery by SRV records. Hashes of the store are compared with the model's; with those of Go's etcd
-//! the tests of `harness` compare them.
+//! WebSockets and discovery by SRV records have no target. Store hashes are compared with the
+//! model's here, and with Go etcd's in the tests of `harness`.
 //!
-//! Knows nothing of a server that runs on its own; nothing here is part of one.
+//! No code in this crate is part of the server, and no target uses a separately running server.
 
 pub mod engine;
 pub mod features;

@@ -1,4 +1,4 @@
-//! The driver: runs targets for a time, says how often, and keeps what it finds.
+//! The driver: runs targets for a given time, prints statistics and saves findings.
 
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
@@ -8,23 +8,23 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use fuzz::engine::{Finding, Fuzzer, catch_panics, replay};
-use fuzz::guided::Guide;
+use fuzz::guided::LibFuzzer;
 use fuzz::target::Target;
 use fuzz::targets;
 
 const USAGE: &str = "fuzz TARGET | --all | --list
-    --guided        let libFuzzer make the inputs, by the code that they reach; needs a C++ compiler
+    --guided        generate inputs with libFuzzer, using coverage; needs a C++ compiler
     --seconds N     how long each target runs (60)
-    --seed S        where its inputs begin (1)
-    --findings DIR  where inputs that found something go (target/fuzz)
-    --record FILE   write each input there before it is taken: for a process that dies of one
-    --replay FILE   take this input alone";
+    --seed S        the random seed (1)
+    --findings DIR  where failing inputs are saved (target/fuzz)
+    --record FILE   save each input before running it, in case it kills the process
+    --replay FILE   run only this input";
 
-/// An input that is not done after so many looks, a second apart, never ends.
-const LOOKS_MAX: u32 = 60;
-/// How often it is looked whether the time is over.
-const TURN: u64 = 16;
-/// After how many findings a target is left.
+/// An input that is still running after this many checks, one second apart, is considered hung.
+const HANG_CHECKS_MAX: u32 = 60;
+/// The number of inputs between checks of the time limit.
+const TIME_CHECK_INTERVAL: u64 = 16;
+/// A target is stopped after this many findings.
 const FINDINGS_MAX: usize = 5;
 
 struct Options {
@@ -49,7 +49,7 @@ fn options() -> Result<Options, String> {
     };
     let mut arguments = std::env::args().skip(1);
     while let Some(argument) = arguments.next() {
-        let mut value = || arguments.next().ok_or(format!("{argument} wants a value"));
+        let mut value = || arguments.next().ok_or(format!("{argument} needs a value"));
         let number = |text: String| text.parse::<u64>().map_err(|error| format!("{text}: {error}"));
         match argument.as_str() {
             "--guided" => options.is_guided = true,
@@ -65,7 +65,7 @@ fn options() -> Result<Options, String> {
             }
             name => {
                 let named = targets::named(name);
-                options.targets.push(named.ok_or(format!("there is no {name}\n{USAGE}"))?);
+                options.targets.push(named.ok_or(format!("unknown target {name}\n{USAGE}"))?);
             }
         }
     }
@@ -73,7 +73,7 @@ fn options() -> Result<Options, String> {
         return Err(USAGE.to_owned());
     }
     if options.is_guided && (options.record.is_some() || options.replay.is_some()) {
-        return Err("--record and --replay go without --guided".to_owned());
+        return Err("--record and --replay cannot be used with --guided".to_owned());
     }
     Ok(options)
 }
@@ -108,8 +108,8 @@ fn main() -> ExitCode {
     }
 }
 
-/// Goes on in a process whose threads allocate from one place: else each thread that begins takes so
-/// much address space that nothing else shows.
+/// Re-executes the process with a single malloc arena. Otherwise each new thread reserves so much
+/// address space that the target's allocations cannot be measured.
 fn with_one_arena() -> Option<ExitCode> {
     const ARENAS: &str = "MALLOC_ARENA_MAX";
     if std::env::var_os(ARENAS).is_some() {
@@ -117,7 +117,7 @@ fn with_one_arena() -> Option<ExitCode> {
     }
     let program = std::env::current_exe().ok()?;
     let error = Command::new(program).args(std::env::args_os().skip(1)).env(ARENAS, "1").exec();
-    eprintln!("begin anew: {error}");
+    eprintln!("re-execute: {error}");
     Some(ExitCode::from(2))
 }
 
@@ -131,7 +131,7 @@ fn replay_file(target: &Target, path: &PathBuf) -> ExitCode {
     };
     match replay(target, &input) {
         Ok(_) => {
-            println!("{}: nothing wrong", target.name);
+            println!("{}: no fault", target.name);
             ExitCode::SUCCESS
         }
         Err(fault) => {
@@ -141,7 +141,7 @@ fn replay_file(target: &Target, path: &PathBuf) -> ExitCode {
     }
 }
 
-/// Runs a target for its time; gives how many findings there were.
+/// Runs a target for the configured time and returns the number of findings.
 fn run(target: &'static Target, options: &Options) -> usize {
     let begin = Instant::now();
     let time = Duration::from_secs(options.seconds);
@@ -149,7 +149,7 @@ fn run(target: &'static Target, options: &Options) -> usize {
     let watchdog = Watchdog::start(target, options.findings.clone());
     let mut findings = 0;
     while findings < FINDINGS_MAX {
-        if fuzzer.executions().is_multiple_of(TURN) && begin.elapsed() >= time {
+        if fuzzer.executions().is_multiple_of(TIME_CHECK_INTERVAL) && begin.elapsed() >= time {
             break;
         }
         let input = fuzzer.next_input();
@@ -157,8 +157,8 @@ fn run(target: &'static Target, options: &Options) -> usize {
             std::fs::write(path, &input).expect("the record can be written");
         }
         watchdog.begin(&input);
-        match fuzzer.take(input) {
-            Ok(suspects) => findings += suspects_found(target, options, suspects),
+        match fuzzer.execute(input) {
+            Ok(suspects) => findings += confirm_suspects(target, options, suspects),
             Err(finding) => {
                 findings += 1;
                 report(target, options, &finding);
@@ -167,24 +167,24 @@ fn run(target: &'static Target, options: &Options) -> usize {
     }
     watchdog.end();
     println!(
-        "{:24} {:>11} inputs, {:>6} ways, {:>3} s, slowest {:?}, {findings} findings",
+        "{:24} {:>11} inputs, {:>6} signatures, {:>3} s, slowest {:?}, {findings} findings",
         target.name,
         fuzzer.executions(),
-        fuzzer.ways(),
+        fuzzer.signatures(),
         begin.elapsed().as_secs(),
         fuzzer.slowest(),
     );
     findings
 }
 
-/// Lets libFuzzer run each target for its time; gives how many findings there were.
+/// Runs each target under libFuzzer and returns the total number of findings.
 fn run_guided(options: &Options) -> std::io::Result<usize> {
-    let guide = Guide::build()?;
+    let libfuzzer = LibFuzzer::build()?;
     let mut all = 0;
     for target in &options.targets {
         let folder = options.findings.join(target.name);
-        let run = guide.run(target, &folder, options.seconds, options.seed)?;
-        let mut findings = suspects_found(target, options, run.suspects);
+        let run = libfuzzer.run(target, &folder, options.seconds, options.seed)?;
+        let mut findings = confirm_suspects(target, options, run.suspects);
         if let Some(finding) = &run.finding {
             findings += 1;
             report(target, options, finding);
@@ -201,8 +201,8 @@ fn run_guided(options: &Options) -> std::io::Result<usize> {
     Ok(all)
 }
 
-/// Which of these inputs take too much memory or time is told by processes of their own.
-fn suspects_found(target: &Target, options: &Options, suspects: Vec<Vec<u8>>) -> usize {
+/// Replays each suspect in a separate process, and returns how many use too much memory or time.
+fn confirm_suspects(target: &Target, options: &Options, suspects: Vec<Vec<u8>>) -> usize {
     let Ok(program) = std::env::current_exe() else { return 0 };
     let mut found = 0;
     for (number, input) in suspects.into_iter().enumerate() {
@@ -210,7 +210,7 @@ fn suspects_found(target: &Target, options: &Options, suspects: Vec<Vec<u8>>) ->
         write(&path, &input);
         let replayed = Command::new(&program).args([target.name, "--replay"]).arg(&path).output();
         if replayed.is_ok_and(|output| output.status.success()) {
-            // It was not this one.
+            // This input is within the limits.
             let _ = std::fs::remove_file(&path);
         } else {
             found += 1;
@@ -225,7 +225,7 @@ fn report(target: &Target, options: &Options, finding: &Finding) {
     let path = options.findings.join(name);
     write(&path, &finding.input);
     println!("{}: {}", target.name, finding.fault);
-    println!("    take it again: fuzz {} --replay {}", target.name, path.display());
+    println!("    to replay: fuzz {} --replay {}", target.name, path.display());
 }
 
 fn write(path: &PathBuf, input: &[u8]) {
@@ -235,7 +235,7 @@ fn write(path: &PathBuf, input: &[u8]) {
     }
 }
 
-/// Ends the process when an input never ends.
+/// Exits the process if an input hangs.
 struct Watchdog {
     begun: Arc<AtomicU64>,
     input: Arc<Mutex<Vec<u8>>>,
@@ -246,20 +246,20 @@ impl Watchdog {
         let (begun, input) = (Arc::new(AtomicU64::new(1)), Arc::new(Mutex::new(Vec::new())));
         let watchdog = Self { begun: Arc::clone(&begun), input: Arc::clone(&input) };
         std::thread::spawn(move || {
-            let (mut last, mut looks) = (0, 0);
+            let (mut last, mut checks) = (0, 0);
             loop {
-                // A process that was stopped does not look meanwhile.
+                // Count checks rather than time, so that a suspended process does not appear hung.
                 std::thread::sleep(Duration::from_secs(1));
                 let now = begun.load(Ordering::Relaxed);
                 if now == 0 {
                     return;
                 }
-                looks = if now == last { looks + 1 } else { 0 };
+                checks = if now == last { checks + 1 } else { 0 };
                 last = now;
-                if looks >= LOOKS_MAX {
+                if checks >= HANG_CHECKS_MAX {
                     let path = findings.join(format!("{}-endless", target.name));
-                    write(&path, &input.lock().expect("nobody panics with it"));
-                    println!("{}: does not end: {}", target.name, path.display());
+                    write(&path, &input.lock().expect("the lock is not poisoned"));
+                    println!("{}: hangs: {}", target.name, path.display());
                     std::process::exit(1);
                 }
             }
@@ -269,7 +269,7 @@ impl Watchdog {
 
     fn begin(&self, input: &[u8]) {
         self.begun.fetch_add(1, Ordering::Relaxed);
-        let mut kept = self.input.lock().expect("nobody panics with it");
+        let mut kept = self.input.lock().expect("the lock is not poisoned");
         kept.clear();
         kept.extend_from_slice(input);
     }

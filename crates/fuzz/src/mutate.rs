@@ -1,10 +1,11 @@
-//! New inputs from old ones.
+//! Generates new inputs by mutating existing ones.
 //!
-//! Knows no target: it is given the corpus and a dictionary. The same numbers give the same inputs.
+//! The mutator is independent of the target: it gets a corpus and a dictionary. It is deterministic
+//! for a given seed.
 
 use env::{Rng, SeededRng};
 
-/// Numbers at which lengths, counts and types end.
+/// Boundary values of lengths, counts and integer types.
 const NUMBERS: [u64; 20] = [
     0,
     1,
@@ -28,12 +29,12 @@ const NUMBERS: [u64; 20] = [
     u64::MAX,
 ];
 
-/// How many changes an input gets at most.
+/// The maximum number of mutations per input.
 const CHANGES_MAX: u64 = 6;
-/// How much is repeated or made up at once.
+/// The maximum number of bytes that one mutation repeats, removes or generates.
 const PIECE_BYTES_MAX: u64 = 40;
 
-/// Makes inputs.
+/// Generates inputs from a corpus.
 pub struct Mutator {
     rng: SeededRng,
     words: &'static [&'static str],
@@ -41,21 +42,21 @@ pub struct Mutator {
 }
 
 impl Mutator {
-    /// By a seed. Inputs are not longer than `bytes_max`; `words` are put in now and then.
+    /// Creates a mutator whose inputs are at most `bytes_max` long and sometimes include `words`.
     #[must_use]
     pub const fn new(seed: u64, words: &'static [&'static str], bytes_max: usize) -> Self {
         Self { rng: SeededRng::new(seed), words, bytes_max }
     }
 
-    /// A number below `bound`; 0 if that is 0.
+    /// A random number below `bound`, or 0 if `bound` is 0.
     pub fn below(&mut self, bound: usize) -> usize {
         if bound == 0 { 0 } else { self.rng.below(bound as u64) as usize }
     }
 
-    /// An input near one of the corpus, or one that is made up.
+    /// A mutation of a corpus entry or, occasionally, a random input.
     pub fn next(&mut self, corpus: &[Vec<u8>]) -> Vec<u8> {
         if corpus.is_empty() || self.below(40) == 0 {
-            return self.made_up();
+            return self.random_input();
         }
         let number = self.below(corpus.len());
         let mut input = corpus[number].clone();
@@ -69,7 +70,7 @@ impl Mutator {
         input
     }
 
-    fn made_up(&mut self) -> Vec<u8> {
+    fn random_input(&mut self) -> Vec<u8> {
         let pieces = 1 + self.rng.below(7);
         let length = self.rng.below(1 + PIECE_BYTES_MAX * pieces) as usize;
         let mut input = vec![0; length.min(self.bytes_max)];
@@ -118,7 +119,7 @@ impl Mutator {
                 self.insert(input, at, word.as_bytes());
             }
             _ => {
-                let piece = self.made_up();
+                let piece = self.random_input();
                 let piece = &piece[..piece.len().min(PIECE_BYTES_MAX as usize)];
                 self.insert(input, at, piece);
             }
@@ -131,7 +132,7 @@ impl Mutator {
         }
     }
 
-    /// A number of some width, one way round or the other, or as a varint.
+    /// A number of random width, encoded as little-endian, big-endian or varint.
     fn number(&mut self) -> Vec<u8> {
         let known = NUMBERS[self.below(NUMBERS.len())];
         let number = match self.below(4) {

@@ -1,24 +1,24 @@
-//! What can be fuzzed.
+//! The definition of a fuzz target.
 
-/// A decoder or a core, with what it is begun with.
+/// A decoder or core to fuzz, with its seed inputs.
 pub struct Target {
-    /// What it is called on the command line.
+    /// The name on the command line.
     pub name: &'static str,
-    /// Takes an input, and panics if something is wrong; gives a number by what it made happen
+    /// Runs an input and panics on a bug. Returns the feature signature
     /// ([`Features`](crate::features::Features)).
     pub run: fn(&[u8]) -> u64,
-    /// Inputs that go far.
+    /// Returns the seed inputs, which reach deep into the code.
     pub seeds: fn() -> Vec<Vec<u8>>,
-    /// Words that inputs are made of.
+    /// The dictionary of tokens to insert into inputs.
     pub words: &'static [&'static str],
-    /// How many inputs every test run takes.
+    /// The number of inputs to run in the crate's tests.
     pub tested: u32,
-    /// What panics that are no findings say.
-    pub excused: &'static [&'static str],
+    /// Substrings of panic messages that are not findings.
+    pub ignored_panics: &'static [&'static str],
 }
 
 impl Target {
-    /// A target without words of its own.
+    /// A target without a dictionary or ignored panics.
     #[must_use]
     pub const fn new(
         name: &'static str,
@@ -26,23 +26,23 @@ impl Target {
         seeds: fn() -> Vec<Vec<u8>>,
         tested: u32,
     ) -> Self {
-        Self { name, run, seeds, words: &[], tested, excused: &[] }
+        Self { name, run, seeds, words: &[], tested, ignored_panics: &[] }
     }
 
-    /// As it is, with words.
+    /// Sets the dictionary.
     #[must_use]
     pub const fn with_words(self, words: &'static [&'static str]) -> Self {
         Self { words, ..self }
     }
 
-    /// As it is, but for panics with these words.
+    /// Ignores panics whose message contains one of these substrings.
     #[must_use]
-    pub const fn excuses(self, excused: &'static [&'static str]) -> Self {
-        Self { excused, ..self }
+    pub const fn ignoring_panics(self, ignored_panics: &'static [&'static str]) -> Self {
+        Self { ignored_panics, ..self }
     }
 }
 
-/// Inputs for a core that is driven by choices.
+/// Pseudo-random seed inputs for a target that reads its input as choices.
 #[must_use]
 pub fn choices() -> Vec<Vec<u8>> {
     let mut rng = env::SeededRng::new(1);

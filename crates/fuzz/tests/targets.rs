@@ -1,12 +1,13 @@
-//! Every target on a fixed number of inputs; the same each time, but for the member that serves.
+//! Runs every target on a fixed number of inputs. The runs are deterministic, except for the
+//! targets that use a live member.
 //!
-//! `OXETCD_FUZZ_INPUTS` multiplies them.
+//! `OXETCD_FUZZ_INPUTS` multiplies the number of inputs.
 
 use fuzz::engine::{Finding, Fuzzer, catch_panics};
 use fuzz::targets;
 
 #[test]
-fn no_input_does_harm() {
+fn no_target_has_a_finding() {
     catch_panics();
     let factor = std::env::var("OXETCD_FUZZ_INPUTS")
         .map_or(1, |text| text.parse::<u64>().expect("OXETCD_FUZZ_INPUTS is a whole number"));
@@ -14,17 +15,22 @@ fn no_input_does_harm() {
         let mut fuzzer = Fuzzer::new(target, 1);
         for _ in 0..u64::from(target.tested) * factor {
             let input = fuzzer.next_input();
-            if let Err(Finding { input, fault }) = fuzzer.take(input) {
+            if let Err(Finding { input, fault }) = fuzzer.execute(input) {
                 panic!("{}: {fault}, by {input:?}", target.name);
             }
         }
-        println!("{}: {} inputs, {} ways", target.name, fuzzer.executions(), fuzzer.ways());
-        assert!(fuzzer.ways() > 3, "{}: the inputs are all alike", target.name);
+        println!(
+            "{}: {} inputs, {} signatures",
+            target.name,
+            fuzzer.executions(),
+            fuzzer.signatures()
+        );
+        assert!(fuzzer.signatures() > 3, "{}: too few distinct signatures", target.name);
     }
 }
 
 #[test]
-fn names_are_told_apart() {
+fn target_names_are_unique() {
     let mut names: Vec<&str> = targets::all().map(|target| target.name).collect();
     let count = names.len();
     names.sort_unstable();

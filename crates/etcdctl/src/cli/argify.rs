@@ -2,11 +2,11 @@
 
 use crate::quote::unquote;
 
-/// The words of a line: in double quotes with Go's escapes, in single quotes as they stand, or up to
-/// the next space. `None` if an escape can't be read.
+/// Splits a line into words: double-quoted with Go's escapes, single-quoted verbatim, or unquoted
+/// up to the next space. Returns `None` for an invalid escape.
 ///
-/// A quote ends a word outside quotes only if a space or the end follows it, and a quote that is
-/// never closed is passed over: both as in Go.
+/// As in Go, a quote terminates an unquoted word only if a space or the end of the line follows it,
+/// and an unclosed quote is skipped.
 pub fn argify(line: &[u8]) -> Option<Vec<Vec<u8>>> {
     let mut words = Vec::new();
     let mut rest = line;
@@ -38,7 +38,7 @@ pub fn argify(line: &[u8]) -> Option<Vec<Vec<u8>>> {
     Some(words)
 }
 
-/// How long the text in double quotes at the start is, quotes included.
+/// The length of the double-quoted string at the start of `line`, including the quotes.
 fn quoted_length(line: &[u8]) -> Option<usize> {
     let mut position = 1;
     loop {

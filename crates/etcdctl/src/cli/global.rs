@@ -1,7 +1,6 @@
-//! The flags that every command takes, with their variables (`--dial-timeout` is
-//! `ETCDCTL_DIAL_TIMEOUT`).
+//! The global flags and their environment variables (`--dial-timeout` is `ETCDCTL_DIAL_TIMEOUT`).
 
-use crate::say::say;
+use crate::stderr::errln;
 use bytes::Bytes;
 use client::TlsOptions;
 use std::collections::BTreeSet;
@@ -15,24 +14,24 @@ use super::spec::{Arguments, Flag, Kind, bool_flag, int_flag, text_flag};
 use crate::failure::{BAD_ARGUMENTS, ERROR, Failure};
 use crate::quote::quote;
 
-/// What begins the names of variables.
+/// The prefix of the environment variables.
 const PREFIX: &str = "ETCDCTL_";
 /// Printed in place of a secret.
 const REDACTED: &str = "[redacted]";
 
-/// Variables that belong to no flag and are still ours.
+/// Recognized environment variables that have no corresponding flag.
 const OTHER_VARIABLES: [&str; 3] = ["ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END", "ETCDCTL_API"];
 
-/// How replies are printed.
+/// The output format, chosen by `--write-out`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Format {
-    /// For people.
+    /// Human-readable text.
     Simple,
     /// One field per line.
     Fields,
-    /// One object per reply.
+    /// One JSON object per response.
     Json,
-    /// The message itself.
+    /// The encoded protobuf message.
     Protobuf,
     /// A table, for lists of members and endpoints.
     Table,
@@ -54,38 +53,38 @@ impl Format {
 /// The values of the flags that every command takes.
 #[derive(Clone, Debug)]
 pub struct Globals {
-    /// The members.
+    /// The member endpoints to connect to.
     pub endpoints: Vec<String>,
-    /// How long a connection may take.
+    /// The timeout for establishing a connection.
     pub dial_timeout: Duration,
-    /// How long a command may take.
+    /// The timeout for a command's requests.
     pub command_timeout: Duration,
     /// `--command-timeout` was given.
     pub command_timeout_given: bool,
-    /// How long a connection may be silent.
+    /// Idle time after which a connection is pinged.
     pub keepalive_time: Duration,
-    /// How long it may stay silent after that.
+    /// How long to wait for the response to a ping.
     pub keepalive_timeout: Duration,
     /// The largest request, in bytes; 0 for 2 MiB.
     pub max_request_bytes: usize,
-    /// The largest reply, in bytes; 0 for no limit.
+    /// The largest response, in bytes; 0 for no limit.
     pub max_recv_bytes: usize,
-    /// `None` for a name that is no format.
+    /// `None` if `--write-out` names an unknown format.
     pub format: Option<Format>,
     /// Bytes are printed in hexadecimal.
     pub hex: bool,
-    /// `user` or `user:password`; empty for nobody.
+    /// `user` or `user:password`; empty for no authentication.
     pub user: String,
-    /// Empty for none.
+    /// The value of `--password`; empty if not given.
     pub password: String,
-    /// A token made elsewhere; empty for none.
+    /// The value of `--auth-jwt-token`; empty if not given.
     pub token: String,
-    /// Set if a flag asks for TLS, which endpoints without a scheme then use too.
+    /// Set if a flag enables TLS, which then also applies to endpoints without a scheme.
     pub tls: Option<TlsOptions>,
 }
 
 impl Globals {
-    /// The flags.
+    /// The declarations of the global flags.
     pub fn flags() -> Vec<Flag> {
         let duration =
             |name, default, help| Flag { name, short: None, kind: Kind::Duration, default, help };
@@ -138,10 +137,11 @@ impl Globals {
         ]
     }
 
-    /// Reads the variables into flags that were not given, and takes the values.
+    /// Fills unset flags from environment variables, then reads the values.
     ///
     /// # Errors
-    /// A variable and its flag that contradict, a flag that is not there yet, an empty file name.
+    /// If both a flag and its variable are set, a flag is not supported yet, or a file name is
+    /// empty.
     pub fn read(arguments: &mut Arguments, inherited: &[Flag]) -> Result<Self, Failure> {
         apply_variables(arguments, inherited)?;
         if arguments.is_set("debug") {
@@ -175,7 +175,7 @@ fn variable_of(flag: &str) -> String {
     format!("{PREFIX}{}", flag.to_uppercase().replace('-', "_"))
 }
 
-/// A value that makes no sense is passed over, as in Go.
+/// Fills unset flags from environment variables. Invalid values are ignored, as in Go.
 fn apply_variables(arguments: &mut Arguments, flags: &[Flag]) -> Result<(), Failure> {
     let mut known: BTreeSet<String> = OTHER_VARIABLES.map(str::to_owned).into();
     for flag in flags {
@@ -209,13 +209,13 @@ fn apply_variables(arguments: &mut Arguments, flags: &[Flag]) -> Result<(), Fail
     Ok(())
 }
 
-/// A line like those of Go's logger.
+/// Prints a line in the format of Go's logger.
 fn log(level: &str, message: &str, variable: &str) {
     let variable = quote(variable.as_bytes());
-    say!("{{\"level\":\"{level}\",\"msg\":\"{message}\",\"environment-variable\":{variable}}}");
+    errln!("{{\"level\":\"{level}\",\"msg\":\"{message}\",\"environment-variable\":{variable}}}");
 }
 
-/// What `--debug` shows: each flag as the variable that would set it.
+/// Prints each flag as the environment variable that would set it, for `--debug`.
 fn show(arguments: &Arguments, flags: &[Flag]) {
     let mut flags = flags.to_vec();
     flags.sort_by_key(|flag| flag.name);
@@ -231,7 +231,7 @@ fn show(arguments: &Arguments, flags: &[Flag]) {
             ("user", Some((name, _))) => format!("{name}:{REDACTED}"),
             _ => value,
         };
-        say!("{}={value}", variable_of(flag.name));
+        errln!("{}={value}", variable_of(flag.name));
     }
 }
 

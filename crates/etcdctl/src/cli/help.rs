@@ -1,10 +1,10 @@
-//! Help, laid out as cobra lays it out.
+//! Help texts in cobra's layout.
 
 use std::fmt::Write as _;
 
 use super::spec::{Flag, Kind, Spec};
 
-/// What a command does and how it is called.
+/// The help of the command at `path`: its description and usage.
 pub fn help(root: &Spec, path: &[&str]) -> String {
     let spec = find(root, path);
     let about = if spec.details.is_empty() { spec.summary } else { spec.details };
@@ -13,7 +13,7 @@ pub fn help(root: &Spec, path: &[&str]) -> String {
     format!("{}\n\n{}\n{hint}", about.trim(), usage(root, path).trim_end())
 }
 
-/// How a command is called.
+/// The usage of the command at `path`: its syntax, subcommands and flags.
 pub fn usage(root: &Spec, path: &[&str]) -> String {
     let spec = find(root, path);
     let full = std::iter::once(root.name).chain(path.iter().copied());
@@ -55,7 +55,7 @@ pub fn usage(root: &Spec, path: &[&str]) -> String {
     out
 }
 
-/// The flags that every command takes.
+/// The output of `etcdctl options`: the list of global flags.
 pub fn options(root: &Spec) -> String {
     format!("The following options can be passed to any command:\n\n{}", list(&root.inherited))
 }

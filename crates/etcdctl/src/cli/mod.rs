@@ -1,8 +1,7 @@
-//! How a command line is read: what commands and flags there are is said by [`Spec`]s, which also
-//! give the help.
+//! Command-line parsing and help, both driven by [`Spec`]s that declare the commands and flags.
 //!
-//! Knows no command. Invariant: a flag that is asked for by name has been declared, or we have made
-//! a mistake.
+//! This module knows no specific command. Invariant: every flag that is looked up by name has been
+//! declared; anything else is a bug and panics.
 
 mod argify;
 mod global;

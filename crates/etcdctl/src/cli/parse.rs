@@ -1,5 +1,5 @@
-//! From words to a command and its arguments: clap splits them, the words for what is wrong are
-//! pflag's and cobra's.
+//! Parses a command line into a command and its arguments. clap does the parsing; the error
+//! messages are those of pflag and cobra.
 
 use bytes::Bytes;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
@@ -14,34 +14,34 @@ use super::value::{parse_bool, parse_int};
 use crate::failure::{ERROR, Failure};
 use crate::quote::quote;
 
-/// The argument under which clap keeps what is not a flag.
+/// The clap argument that collects the positional arguments.
 const POSITIONAL: &str = "\0positional";
 
-/// A command line that makes sense.
+/// A successfully parsed command line.
 #[derive(Debug)]
 pub struct Parsed<'a> {
-    /// The commands from the root's own on; empty for the root itself.
+    /// The subcommand names below the root; empty for the root itself.
     pub path: Vec<&'static str>,
-    /// The last of them.
+    /// The spec of the last command in `path`.
     pub spec: &'a Spec,
-    /// Help was asked for.
+    /// Whether `--help` or `-h` was given.
     pub help: bool,
-    /// What it was given.
+    /// The command's flags and positional arguments.
     pub arguments: Arguments,
 }
 
-/// Reads a command line.
+/// Parses a command line.
 ///
 /// # Errors
-/// What pflag or cobra would say, with the usage of the command.
+/// The message that pflag or cobra would print, with the command's usage.
 pub fn parse(root: &Spec, words: Vec<OsString>) -> Result<Parsed<'_>, Failure> {
-    let asked = path_of(root, &words);
+    let usage_path = path_of(root, &words);
     let last = words.last().cloned().unwrap_or_default();
     let name = OsString::from(root.name);
     let matches = build(root).try_get_matches_from(std::iter::once(name).chain(words));
     let matches = matches.map_err(|error| {
         Failure::new(ERROR, explain(&error, &last.to_string_lossy()))
-            .with_usage(usage(root, &asked))
+            .with_usage(usage(root, &usage_path))
     })?;
     let mut specs = vec![root];
     let mut at = &matches;
@@ -63,7 +63,7 @@ pub fn parse(root: &Spec, words: Vec<OsString>) -> Result<Parsed<'_>, Failure> {
     Ok(Parsed { path, spec, help, arguments })
 }
 
-/// The commands that the words name, for the usage behind an error.
+/// The command path that `words` name, used to print the usage after a parse error.
 fn path_of(root: &Spec, words: &[OsString]) -> Vec<&'static str> {
     let mut spec = root;
     let mut path = Vec::new();
@@ -109,7 +109,7 @@ fn argument(flag: &Flag) -> Arg {
     }
 }
 
-/// Takes the values out and checks them.
+/// Extracts the flag values and positional arguments, and validates the flag values.
 fn collect(flags: &[Flag], matches: &ArgMatches) -> Result<Arguments, Failure> {
     let bytes = |value: &OsString| Bytes::from(value.clone().into_vec());
     let mut given = BTreeMap::new();
@@ -132,7 +132,7 @@ fn collect(flags: &[Flag], matches: &ArgMatches) -> Result<Arguments, Failure> {
     Ok(Arguments { flags: given, positional })
 }
 
-/// Checks a value against the flag's kind; pflag's words.
+/// Validates a value against the flag's kind. The error text is pflag's.
 pub(super) fn check(flag: &Flag, value: &str) -> Result<(), String> {
     let checked = match flag.kind {
         Kind::Bool => parse_bool(value).map(drop),
@@ -149,12 +149,13 @@ pub(super) fn check(flag: &Flag, value: &str) -> Result<(), String> {
     })
 }
 
-/// What clap found, in pflag's words; a flag without its value is the last word.
+/// Translates a clap error to pflag's message. `last` is the last word of the command line, which
+/// is the flag at fault if a value is missing.
 fn explain(error: &clap::Error, last: &str) -> String {
     let Some(ContextValue::String(argument)) = error.get(ContextKind::InvalidArg) else {
         return error.to_string();
     };
-    // clap shows a flag with the name of its value.
+    // clap appends the value's name to the flag.
     let name = argument.split([' ', '=', '[']).next().unwrap_or_default();
     match error.kind() {
         ErrorKind::UnknownArgument if name.starts_with("--") => format!("unknown flag: {name}"),

@@ -1,4 +1,4 @@
-//! Command lines, and what is said about those that make no sense.
+//! Tests of command-line parsing and its error messages.
 
 use super::*;
 use crate::cli::{bool_flag, int_flag, text_flag};
@@ -39,12 +39,12 @@ fn parsed(line: &str) -> (Vec<&'static str>, Arguments) {
     (parsed.path, parsed.arguments)
 }
 
-fn refused(line: &str) -> String {
+fn parse_error(line: &str) -> String {
     parse(&root(), words(line)).unwrap_err().message().to_owned()
 }
 
 #[test]
-fn flags_stand_anywhere_and_the_last_one_counts() {
+fn flags_may_appear_anywhere_and_the_last_value_wins() {
     let (path, arguments) = parsed("-w json get --rev -3 a --prefix b --write-out=fields --lease=");
     assert_eq!(path, ["get"]);
     assert_eq!(arguments.positional, [&b"a"[..], b"b"]);
@@ -62,7 +62,7 @@ fn flags_stand_anywhere_and_the_last_one_counts() {
 }
 
 #[test]
-fn help_is_asked_for_in_front_of_a_command_as_well_as_behind_it() {
+fn help_flag_works_before_and_after_the_command() {
     for line in ["--help member list", "member -h list", "member list -h", "-h member list"] {
         let root = root();
         let parsed = parse(&root, words(line)).unwrap();
@@ -72,28 +72,28 @@ fn help_is_asked_for_in_front_of_a_command_as_well_as_behind_it() {
 }
 
 #[test]
-fn nothing_behind_the_separator_is_a_flag() {
+fn words_after_double_dash_are_positional() {
     let (_, arguments) = parsed("get a -- -x --prefix -- b");
     assert_eq!(arguments.positional, [&b"a"[..], b"-x", b"--prefix", b"--", b"b"]);
     assert!(!arguments.is_set("prefix"));
 }
 
 #[test]
-fn commands_may_be_cut_short_as_long_as_it_is_clear() {
+fn unambiguous_command_prefixes_are_accepted() {
     assert_eq!(parsed("m l").0, ["member", "list"]);
     assert_eq!(parsed("mem nope").0, ["member"]);
     assert!(parsed("member list --cluster").1.is_set("cluster"));
 }
 
 #[test]
-fn lists_add_up() {
+fn repeated_list_flags_accumulate() {
     let (_, arguments) = parsed("get a --endpoints=b,c --endpoints d");
     assert_eq!(arguments.texts("endpoints"), ["b", "c", "d"]);
     assert_eq!(parsed("get a").1.texts("endpoints"), ["a"]);
 }
 
 #[test]
-fn mistakes_are_named_as_pflag_names_them() {
+fn parse_errors_match_pflag() {
     let syntax = |function| format!("strconv.{function}: parsing \"x\": invalid syntax");
     let cases = [
         ("get a --nope", "unknown flag: --nope".to_owned()),
@@ -111,6 +111,6 @@ fn mistakes_are_named_as_pflag_names_them() {
         ),
     ];
     for (line, expected) in cases {
-        assert_eq!(refused(line), expected, "{line}");
+        assert_eq!(parse_error(line), expected, "{line}");
     }
 }

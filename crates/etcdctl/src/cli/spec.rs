@@ -1,4 +1,4 @@
-//! What a command is called, what it takes, and the arguments that it was given.
+//! Declarations of commands and flags, and the parsed arguments.
 
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -6,47 +6,47 @@ use std::time::Duration;
 
 use super::value::{parse_bool, parse_int};
 
-/// What a flag's value is.
+/// The type of a flag's value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
-    /// Needs `=` for its value; alone it means true.
+    /// A boolean. The bare flag means true; an explicit value needs `=`.
     Bool,
-    /// A signed number.
+    /// A signed 64-bit integer.
     Int,
-    /// Such as `1m30s`.
+    /// A Go duration, such as `1m30s`.
     Duration,
     /// Any bytes.
     Text,
-    /// Texts with commas between them; given twice, both lists count.
+    /// A comma-separated list. Repeating the flag appends to the list.
     Texts,
 }
 
-/// A flag.
+/// The declaration of a flag.
 #[derive(Clone, Copy, Debug)]
 pub struct Flag {
-    /// Behind the two dashes.
+    /// The long name, without the leading `--`.
     pub name: &'static str,
-    /// Behind a single dash.
+    /// The shorthand, without the leading `-`.
     pub short: Option<char>,
-    /// What it takes.
+    /// The type of the value.
     pub kind: Kind,
-    /// As it would be given; empty for nothing (false, 0).
+    /// The default in command-line syntax; empty for the zero value (false, 0).
     pub default: &'static str,
-    /// For the help.
+    /// The description in the help.
     pub help: &'static str,
 }
 
-/// A flag that is on or off, off by default.
+/// Declares a boolean flag that defaults to false.
 pub const fn bool_flag(name: &'static str, help: &'static str) -> Flag {
     Flag { name, short: None, kind: Kind::Bool, default: "", help }
 }
 
-/// A number, 0 by default.
+/// Declares an integer flag that defaults to 0.
 pub const fn int_flag(name: &'static str, help: &'static str) -> Flag {
     Flag { name, short: None, kind: Kind::Int, default: "", help }
 }
 
-/// A text.
+/// Declares a string flag.
 pub const fn text_flag(name: &'static str, default: &'static str, help: &'static str) -> Flag {
     Flag { name, short: None, kind: Kind::Text, default, help }
 }
@@ -54,30 +54,30 @@ pub const fn text_flag(name: &'static str, default: &'static str, help: &'static
 /// A command or a group of commands.
 #[derive(Clone, Debug, Default)]
 pub struct Spec {
-    /// One word.
+    /// The command's name, a single word.
     pub name: &'static str,
-    /// What stands behind the name in the usage line; empty for a group.
+    /// The text after the name in the usage line; empty for a group.
     pub arguments: &'static str,
-    /// One line for lists.
+    /// A one-line description for lists of commands.
     pub summary: &'static str,
-    /// Paragraphs for the command's own help.
+    /// The long description for the command's own help; if empty, `summary` is used.
     pub details: &'static str,
-    /// Its own flags.
+    /// Flags of this command only.
     pub flags: Vec<Flag>,
-    /// Flags that its commands take as well.
+    /// Flags that the subcommands inherit.
     pub inherited: Vec<Flag>,
-    /// For a group: its commands.
+    /// The subcommands of a group.
     pub commands: Vec<Spec>,
 }
 
 impl Spec {
-    /// The command with this name.
+    /// Looks up a subcommand by its exact name.
     pub fn command(&self, name: &str) -> Option<&Spec> {
         self.commands.iter().find(|command| command.name == name)
     }
 }
 
-/// The values of one flag: as it was given, or its default.
+/// The values of one flag: those given, or its default.
 #[derive(Clone, Debug)]
 pub(super) struct Given {
     pub flag: Flag,
@@ -85,11 +85,11 @@ pub(super) struct Given {
     pub changed: bool,
 }
 
-/// What a command was given. Every value has been checked against the flag's kind.
+/// A command's parsed arguments. Every flag value has been validated against the flag's kind.
 #[derive(Clone, Debug, Default)]
 pub struct Arguments {
     pub(super) flags: BTreeMap<&'static str, Given>,
-    /// What is not a flag.
+    /// The arguments that are not flags, in order.
     pub positional: Vec<Bytes>,
 }
 
@@ -98,46 +98,46 @@ impl Arguments {
         self.flags.get(name).unwrap_or_else(|| panic!("the flag --{name} is declared"))
     }
 
-    /// Whether a flag was given, on the command line or by a variable.
+    /// Whether a flag was given, on the command line or by an environment variable.
     pub fn changed(&self, name: &str) -> bool {
         self.given(name).changed
     }
 
-    /// The bytes of a flag of any kind; the last ones count.
+    /// The raw value of a flag of any kind. If the flag was repeated, the last value wins.
     pub fn bytes(&self, name: &str) -> Bytes {
         self.given(name).values.last().cloned().unwrap_or_default()
     }
 
-    /// A flag of any kind as text.
+    /// The value of a flag of any kind, as a string.
     pub fn text(&self, name: &str) -> String {
         String::from_utf8_lossy(&self.bytes(name)).into_owned()
     }
 
-    /// A [`Kind::Bool`].
+    /// The value of a [`Kind::Bool`] flag.
     pub fn is_set(&self, name: &str) -> bool {
         parse_bool(&self.text(name)).unwrap_or(false)
     }
 
-    /// A [`Kind::Int`].
+    /// The value of a [`Kind::Int`] flag.
     pub fn int(&self, name: &str) -> i64 {
         parse_int(&self.text(name), 0).unwrap_or(0)
     }
 
-    /// A [`Kind::Duration`]; below zero counts as zero.
+    /// The value of a [`Kind::Duration`] flag. Negative durations become zero.
     pub fn duration(&self, name: &str) -> Duration {
         let parsed = config::parse_duration(&self.text(name));
         Duration::from_nanos(parsed.map_or(0, |duration| u64::try_from(duration.0).unwrap_or(0)))
     }
 
-    /// A [`Kind::Texts`].
+    /// The items of a [`Kind::Texts`] flag.
     pub fn texts(&self, name: &str) -> Vec<String> {
         let lists = self.given(name).values.iter().map(|value| String::from_utf8_lossy(value));
-        // As in Go, nothing is a list of none.
+        // As in Go, an empty string is an empty list.
         let lists: Vec<_> = lists.filter(|list| !list.is_empty()).collect();
         lists.iter().flat_map(|list| list.split(',')).map(str::to_owned).collect()
     }
 
-    /// An argument as text.
+    /// The positional argument at `position`, as a string.
     pub fn argument(&self, position: usize) -> String {
         String::from_utf8_lossy(&self.positional[position]).into_owned()
     }

@@ -1,39 +1,40 @@
-//! Values of flags and arguments, read as Go reads them.
+//! Parses integers and booleans as Go's `strconv` does.
 
 use std::borrow::Cow;
 
 use crate::quote::quote;
 
-/// Go's `strconv.ParseInt` with its words. `radix` 0 takes it from the prefix (`0x`, `0b`, `0o`).
+/// Go's `strconv.ParseInt`, with the same error texts. With `radix` 0 the prefix (`0x`, `0b`, `0o`)
+/// selects the base.
 pub fn parse_int(text: &str, radix: u32) -> Result<i64, String> {
     let (negative, digits) = match text.strip_prefix(['-', '+']) {
         Some(digits) => (text.starts_with('-'), digits),
         None => (false, text),
     };
-    let magnitude = digits_of(digits, radix).map_err(|why| said("ParseInt", text, why))?;
+    let magnitude = digits_of(digits, radix).map_err(|why| strconv_error("ParseInt", text, why))?;
     let magnitude = magnitude.map(i128::from).map(|value| if negative { -value } else { value });
     let value = magnitude.and_then(|value| i64::try_from(value).ok());
-    value.ok_or_else(|| said("ParseInt", text, "value out of range"))
+    value.ok_or_else(|| strconv_error("ParseInt", text, "value out of range"))
 }
 
-/// Go's `strconv.ParseUint` with its words.
+/// Go's `strconv.ParseUint`, with the same error texts.
 pub fn parse_uint(text: &str, radix: u32) -> Result<u64, String> {
-    let value = digits_of(text, radix).map_err(|why| said("ParseUint", text, why))?;
-    value.ok_or_else(|| said("ParseUint", text, "value out of range"))
+    let value = digits_of(text, radix).map_err(|why| strconv_error("ParseUint", text, why))?;
+    value.ok_or_else(|| strconv_error("ParseUint", text, "value out of range"))
 }
 
-/// Go's `strconv.ParseBool` with its words.
+/// Go's `strconv.ParseBool`, with the same error texts.
 pub fn parse_bool(text: &str) -> Result<bool, String> {
     match text {
         "1" | "t" | "T" | "TRUE" | "true" | "True" => Ok(true),
         "0" | "f" | "F" | "FALSE" | "false" | "False" => Ok(false),
-        _ => Err(said("ParseBool", text, "invalid syntax")),
+        _ => Err(strconv_error("ParseBool", text, "invalid syntax")),
     }
 }
 
 const SYNTAX: &str = "invalid syntax";
 
-/// The number; `None` if it is too large.
+/// Parses an unsigned number; `None` if it overflows.
 fn digits_of(text: &str, radix: u32) -> Result<Option<u64>, &'static str> {
     let prefixed = radix == 0;
     let (digits, radix) = match (radix, text.get(..2).map(str::to_ascii_lowercase).as_deref()) {
@@ -54,15 +55,16 @@ fn digits_of(text: &str, radix: u32) -> Result<Option<u64>, &'static str> {
     Ok(u64::from_str_radix(&digits, radix).ok())
 }
 
-/// A number as Go's source has it may have single `_` between its digits, and behind its prefix.
-fn without_separators(digits: &str, behind_prefix: bool) -> Result<String, &'static str> {
-    let misplaced = (digits.starts_with('_') && !behind_prefix)
+/// Removes digit separators. As in Go literals, a single `_` is allowed between digits and after
+/// the base prefix.
+fn without_separators(digits: &str, after_prefix: bool) -> Result<String, &'static str> {
+    let misplaced = (digits.starts_with('_') && !after_prefix)
         || digits.ends_with('_')
         || digits.contains("__");
     if misplaced { Err(SYNTAX) } else { Ok(digits.replace('_', "")) }
 }
 
-fn said(function: &str, text: &str, why: &str) -> String {
+fn strconv_error(function: &str, text: &str, why: &str) -> String {
     format!("strconv.{function}: parsing {}: {why}", quote(text.as_bytes()))
 }
 
@@ -71,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_read_as_go_reads_them() {
+    fn integer_parsing_matches_go() {
         assert_eq!(parse_int("-12", 10), Ok(-12));
         assert_eq!(parse_int("0x10", 0), Ok(16));
         for (text, expected) in [("1_0", 10), ("-1_000", -1000), ("0x_1f", 31), ("0_7", 7)] {

@@ -9,7 +9,7 @@ use crate::cli::Spec;
 use crate::context::Context;
 use crate::failure::Failure;
 
-/// What the commands take.
+/// Declares the subcommands and their flags.
 pub fn spec() -> Spec {
     Spec {
         name: "alarm",
@@ -22,10 +22,10 @@ pub fn spec() -> Spec {
     }
 }
 
-/// Runs one of them.
+/// Runs the subcommand `which`.
 ///
 /// # Errors
-/// Wrong arguments; what the server answers.
+/// If the arguments are invalid or a request fails.
 pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     if context.count() != 0 {
         return Err(Failure::arguments(format_args!("alarm {which} command accepts no arguments")));
@@ -38,10 +38,10 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     context.print(&response)
 }
 
-/// All alarms.
+/// Lists all active alarms.
 ///
 /// # Errors
-/// What the server answers.
+/// If the request fails.
 pub async fn list(client: &Client) -> Result<AlarmResponse, client::Error> {
     let request = AlarmRequest { action: AlarmAction::Get.into(), ..AlarmRequest::default() };
     client
@@ -51,10 +51,10 @@ pub async fn list(client: &Client) -> Result<AlarmResponse, client::Error> {
         .await
 }
 
-/// Switches off each alarm that there is; the answer has them all, as clientv3 puts it together.
+/// Deactivates every active alarm and merges the responses, as clientv3 does.
 async fn disarm(client: &Client) -> Result<AlarmResponse, client::Error> {
     let alarms = list(client).await?.alarms;
-    let mut whole = AlarmResponse::default();
+    let mut merged = AlarmResponse::default();
     for alarm in alarms {
         let request = AlarmRequest {
             action: AlarmAction::Deactivate.into(),
@@ -66,7 +66,7 @@ async fn disarm(client: &Client) -> Result<AlarmResponse, client::Error> {
                 MaintenanceClient::new(channel).alarm(request).await
             })
             .await?;
-        whole.alarms.extend(disarmed.alarms);
+        merged.alarms.extend(disarmed.alarms);
     }
-    Ok(whole)
+    Ok(merged)
 }

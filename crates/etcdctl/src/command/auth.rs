@@ -2,7 +2,7 @@
 
 use client::grpc::etcdserverpb::auth_client::AuthClient;
 use client::{Client, Error, Safety};
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{
     AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthStatusRequest,
     AuthUserGrantRoleRequest,
@@ -12,7 +12,7 @@ use crate::cli::Spec;
 use crate::context::{Context, write_out};
 use crate::failure::Failure;
 
-/// What the commands take.
+/// Declares the subcommands and their flags.
 pub fn spec() -> Spec {
     let command = |name, summary| Spec { name, summary, ..Spec::default() };
     Spec {
@@ -27,10 +27,10 @@ pub fn spec() -> Spec {
     }
 }
 
-/// Runs one of them.
+/// Runs the subcommand `which`.
 ///
 /// # Errors
-/// Wrong arguments; what the server answers.
+/// If the arguments are invalid or a request fails.
 pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     if context.count() != 0 {
         let message = format!("auth {which} command does not accept any arguments");
@@ -58,7 +58,7 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     }
 }
 
-/// Switches it on; where root has no role yet, the role is made and given first.
+/// Enables authentication. If the root user lacks the root role, creates and grants it first.
 async fn enable(client: &Client) -> Result<(), Error> {
     loop {
         let send = |channel| async move {
@@ -66,7 +66,7 @@ async fn enable(client: &Client) -> Result<(), Error> {
         };
         match client.call(Safety::Write, send).await {
             Ok(_) => return Ok(()),
-            Err(error) if error.known() == Some(Known::RootRoleNotExist) => {}
+            Err(error) if error.known() == Some(EtcdError::RootRoleNotExist) => {}
             Err(error) => return Err(error),
         }
         let send = |channel| async move {

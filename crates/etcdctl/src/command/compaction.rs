@@ -7,7 +7,7 @@ use crate::cli::{Spec, bool_flag, parse_int};
 use crate::context::{Context, write_out};
 use crate::failure::{ERROR, Failure};
 
-/// What the command takes.
+/// Declares the command and its flags.
 pub fn spec() -> Spec {
     Spec {
         name: "compaction",
@@ -18,10 +18,10 @@ pub fn spec() -> Spec {
     }
 }
 
-/// Runs it.
+/// Runs the command.
 ///
 /// # Errors
-/// Wrong arguments; what the server answers.
+/// If the arguments are invalid or a request fails.
 pub async fn run(context: &Context) -> Result<(), Failure> {
     if context.count() != 1 {
         return Err(Failure::arguments("compaction command needs 1 argument"));

@@ -1,6 +1,6 @@
 //! `defrag`.
 
-use crate::say::say;
+use crate::stderr::errln;
 use client::Safety;
 use client::grpc::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::DefragmentRequest;
@@ -11,7 +11,7 @@ use crate::cli::Spec;
 use crate::context::{Context, write_out};
 use crate::failure::{ERROR, Failure};
 
-/// What the command takes.
+/// Declares the command and its flags.
 pub fn spec() -> Spec {
     Spec {
         name: "defrag",
@@ -21,10 +21,10 @@ pub fn spec() -> Spec {
     }
 }
 
-/// Runs it, for one endpoint after the other.
+/// Defragments the endpoints one at a time.
 ///
 /// # Errors
-/// If one of them failed; the others are done all the same.
+/// If any endpoint failed. The remaining endpoints are still defragmented.
 pub async fn run(context: &Context) -> Result<(), Failure> {
     let mut failed = false;
     for endpoint in endpoints(context).await? {
@@ -42,7 +42,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
             }
             Err(error) => {
                 failed = true;
-                say!("Failed to defragment etcd member[{endpoint}]. took {took}. ({error})");
+                errln!("Failed to defragment etcd member[{endpoint}]. took {took}. ({error})");
             }
         }
     }

@@ -1,20 +1,20 @@
 //! `del`.
 
-use crate::say::say;
+use crate::stderr::errln;
 use client::Safety;
 use proto::etcdserverpb::DeleteRangeRequest;
 use std::time::Duration;
 
-use super::range::{key_range, refuse_both};
+use super::range::{key_range, reject_prefix_with_from_key};
 use crate::cli::{Arguments, Spec, bool_flag};
 use crate::context::Context;
 use crate::failure::Failure;
 use crate::quote::quote;
 
-/// How long one may think again when a range is given without `--range`.
-const SECOND_THOUGHTS: Duration = Duration::from_secs(2);
+/// The time that the user has to cancel when a range is given without `--range`.
+const RANGE_DELETE_DELAY: Duration = Duration::from_secs(2);
 
-/// What the command takes.
+/// Declares the command and its flags.
 pub fn spec() -> Spec {
     Spec {
         name: "del",
@@ -30,15 +30,15 @@ pub fn spec() -> Spec {
     }
 }
 
-/// Runs it.
+/// Runs the command.
 ///
 /// # Errors
-/// Wrong arguments; what the server answers.
+/// If the arguments are invalid or a request fails.
 pub async fn run(context: &Context) -> Result<(), Failure> {
     let request = request(&context.arguments)?;
     if let Some(warning) = warning(&context.arguments) {
-        say!("{warning}");
-        tokio::time::sleep(SECOND_THOUGHTS).await;
+        errln!("{warning}");
+        tokio::time::sleep(RANGE_DELETE_DELAY).await;
     }
     let client = context.client().await?;
     let send = |channel| {
@@ -49,7 +49,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     context.print(&response)
 }
 
-/// What is said before a range goes.
+/// The warning to print before deleting a range that was given without `--range`.
 fn warning(arguments: &Arguments) -> Option<String> {
     let [first, end] = arguments.positional.as_slice() else { return None };
     (!arguments.is_set("range")).then(|| {
@@ -62,16 +62,16 @@ fn warning(arguments: &Arguments) -> Option<String> {
     })
 }
 
-/// The request that arguments ask for.
+/// Builds the request from the arguments.
 ///
 /// # Errors
-/// Wrong arguments.
+/// If the arguments are invalid.
 pub fn request(arguments: &Arguments) -> Result<DeleteRangeRequest, Failure> {
     if !(1..=2).contains(&arguments.positional.len()) {
         let message = "del command needs one argument as key and an optional argument as range_end";
         return Err(Failure::arguments(message));
     }
-    refuse_both(arguments)?;
+    reject_prefix_with_from_key(arguments)?;
     let (key, range_end) = key_range(arguments)?;
     Ok(DeleteRangeRequest { key, range_end, prev_kv: arguments.is_set("prev-kv") })
 }

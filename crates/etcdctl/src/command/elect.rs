@@ -9,7 +9,7 @@ use crate::cli::{Flag, Spec, bool_flag};
 use crate::context::Context;
 use crate::failure::{ERROR, Failure};
 
-/// What the command takes.
+/// Declares the command and its flags.
 pub fn spec() -> Spec {
     let listen = Flag { short: Some('l'), ..bool_flag("listen", "only show who leads") };
     Spec {
@@ -21,10 +21,10 @@ pub fn spec() -> Spec {
     }
 }
 
-/// Runs it until SIGINT or SIGTERM.
+/// Campaigns or observes until SIGINT or SIGTERM.
 ///
 /// # Errors
-/// Wrong arguments; a lost session; what the server answers.
+/// If the arguments are invalid, the session is lost or a request fails.
 pub async fn run(context: &Context) -> Result<(), Failure> {
     let listen = context.arguments.is_set("listen");
     match (context.count(), listen) {
@@ -42,15 +42,15 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
 
 async fn observe(context: &Context, client: Arc<Client>) -> Result<(), Failure> {
     let mut observer = Observer::new(client, &context.positional(0));
-    let ended = signal::ended();
-    tokio::pin!(ended);
+    let interrupted = signal::interrupted();
+    tokio::pin!(interrupted);
     loop {
         tokio::select! {
             leader = observer.next() => match leader {
                 Ok(leader) => context.print(&leader)?,
                 Err(_) => return Err(Failure::new(ERROR, "elect: observer lost")),
             },
-            code = &mut ended => return code.map(drop),
+            code = &mut interrupted => return code.map(drop),
         }
     }
 }
@@ -60,10 +60,10 @@ async fn campaign(context: &Context, client: Arc<Client>) -> Result<(), Failure>
     let (name, value) = (context.positional(0), context.positional(1));
     let elected = tokio::select! {
         elected = Leadership::campaign(&session, &name, &value) => Some(elected?),
-        code = signal::ended() => code.map(|_| None)?,
+        code = signal::interrupted() => code.map(|_| None)?,
     };
     let Some(leadership) = elected else {
-        // The candidacy goes with the lease.
+        // Revoking the lease deletes the candidate's key.
         session.close().await?;
         return Err(Failure::new(ERROR, "context canceled"));
     };
@@ -74,7 +74,7 @@ async fn campaign(context: &Context, client: Arc<Client>) -> Result<(), Failure>
     };
     context.print(&client.call(Safety::Read, send).await?)?;
     tokio::select! {
-        code = signal::ended() => { code?; }
+        code = signal::interrupted() => { code?; }
         () = session.lost() => return Err(Failure::new(ERROR, "elect: session expired")),
     }
     leadership.resign().await?;

@@ -1,10 +1,10 @@
 //! `endpoint health`, `endpoint status` and `endpoint hashkv`.
 
-use crate::say::say;
+use crate::stderr::errln;
 use client::grpc::etcdserverpb::cluster_client::ClusterClient;
 use client::grpc::etcdserverpb::maintenance_client::MaintenanceClient;
 use client::{Client, Safety};
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{
     AlarmType, HashKvRequest, MemberListRequest, RangeRequest, StatusRequest,
 };
@@ -19,11 +19,11 @@ use crate::context::{Context, Dialer};
 use crate::failure::{ERROR, Failure};
 use crate::print::{Hashes, Health, HealthList, Statuses};
 
-/// `--cluster`.
+/// The `--cluster` flag, shared with `defrag`.
 pub const CLUSTER: Flag =
     bool_flag("cluster", "ask every member that the cluster lists instead of --endpoints");
 
-/// What the commands take.
+/// Declares the subcommands and their flags.
 pub fn spec() -> Spec {
     let revision = int_flag("rev", "hash the history up to a revision; 0 means all of it");
     Spec {
@@ -56,10 +56,10 @@ pub fn spec() -> Spec {
     }
 }
 
-/// Runs one of them.
+/// Runs the subcommand `which`.
 ///
 /// # Errors
-/// If a member does not answer, or is not healthy.
+/// If a member does not respond or is unhealthy.
 pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     match which {
         "health" => health(context).await,
@@ -68,10 +68,10 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     }
 }
 
-/// The endpoints to go through: those given, or with `--cluster` all that members advertise.
+/// The endpoints to query: `--endpoints`, or with `--cluster` the client URLs of all members.
 ///
 /// # Errors
-/// If the list of members is not to be had.
+/// If the member list cannot be fetched.
 pub async fn endpoints(context: &Context) -> Result<Vec<String>, Failure> {
     if !context.arguments.is_set("cluster") {
         return Ok(context.globals.endpoints.clone());
@@ -87,27 +87,27 @@ pub async fn endpoints(context: &Context) -> Result<Vec<String>, Failure> {
     Ok(members.members.into_iter().flat_map(|member| member.client_urls).collect())
 }
 
-/// A time as Go prints it.
+/// Converts a duration so that it prints in Go's format.
 pub fn took(time: Duration) -> GoDuration {
     GoDuration(i64::try_from(time.as_nanos()).unwrap_or(i64::MAX))
 }
 
 async fn health(context: &Context) -> Result<(), Failure> {
-    let mut asked = JoinSet::new();
+    let mut checks = JoinSet::new();
     for endpoint in endpoints(context).await? {
         let dialer = context.dialer(vec![endpoint])?;
-        asked.spawn(health_of(dialer, context.globals.command_timeout));
+        checks.spawn(health_of(dialer, context.globals.command_timeout));
     }
     let mut list = Vec::new();
-    while let Some(answer) = asked.join_next().await {
-        list.push(answer.map_err(|error| Failure::new(ERROR, error))?);
+    while let Some(result) = checks.join_next().await {
+        list.push(result.map_err(|error| Failure::new(ERROR, error))?);
     }
-    let sick = list.iter().any(|health| !health.error.is_empty());
+    let is_unhealthy = list.iter().any(|health| !health.error.is_empty());
     context.print(&HealthList(list))?;
-    if sick { Err(Failure::new(ERROR, "unhealthy cluster")) } else { Ok(()) }
+    if is_unhealthy { Err(Failure::new(ERROR, "unhealthy cluster")) } else { Ok(()) }
 }
 
-/// Asks one endpoint: it is healthy if it answers a read that needs the cluster, and has no alarm.
+/// Checks one endpoint. It is healthy if it serves a linearizable read and has no alarm.
 async fn health_of(dialer: Dialer, limit: Duration) -> Health {
     let endpoint = dialer.config.endpoints.join(",");
     let unhealthy = Health { endpoint, ..Health::default() };
@@ -117,12 +117,12 @@ async fn health_of(dialer: Dialer, limit: Duration) -> Health {
     };
     let start = Instant::now();
     let deadline = tokio::time::Instant::now() + limit;
-    let answer = tokio::time::timeout_at(deadline, probe(&client)).await;
+    let result = tokio::time::timeout_at(deadline, probe(&client)).await;
     let health = Health { took: took(start.elapsed()).to_string(), ..unhealthy };
-    match answer.unwrap_or(Err(client::Error::Deadline)) {
+    match result.unwrap_or(Err(client::Error::Deadline)) {
         Ok(()) => {}
-        // Whoever is refused was answered by the whole cluster.
-        Err(error) if error.known() == Some(Known::PermissionDenied) => {}
+        // A permission error still shows that the read went through consensus.
+        Err(error) if error.known() == Some(EtcdError::PermissionDenied) => {}
         Err(error) => return Health { error: error.to_string(), ..health },
     }
     match tokio::time::timeout_at(deadline, alarm::list(&client)).await {
@@ -159,7 +159,7 @@ async fn status(context: &Context) -> Result<(), Failure> {
             Ok(status) => list.push((endpoint, status)),
             Err(error) => {
                 failed = true;
-                say!("Failed to get the status of endpoint {endpoint} ({error})");
+                errln!("Failed to get the status of endpoint {endpoint} ({error})");
             }
         }
     }
@@ -179,7 +179,7 @@ async fn hash_kv(context: &Context) -> Result<(), Failure> {
         match context.timed(client.call(Safety::Read, send)).await {
             Ok(hash) => list.push((endpoint, hash)),
             Err(error) => {
-                say!("Failed to get the hash of endpoint {endpoint} ({error})");
+                errln!("Failed to get the hash of endpoint {endpoint} ({error})");
                 failure = Some(Failure::new(ERROR, error));
             }
         }

@@ -5,14 +5,14 @@ use client::{Channel, Client, Safety};
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use proto::etcdserverpb::{RangeRequest, RangeResponse};
 
-use super::range::{key_range, refuse_both};
+use super::range::{key_range, reject_prefix_with_from_key};
 use crate::cli::{Arguments, Format, Spec, bool_flag, int_flag, text_flag};
 use crate::context::Context;
 use crate::failure::{BAD_FEATURE, Failure};
 use crate::print::Values;
 use crate::quote::quote;
 
-/// What the command takes.
+/// Declares the command and its flags.
 pub fn spec() -> Spec {
     Spec {
         name: "get",
@@ -39,10 +39,10 @@ pub fn spec() -> Spec {
     }
 }
 
-/// Runs it.
+/// Runs the command.
 ///
 /// # Errors
-/// Wrong arguments; what the server answers.
+/// If the arguments are invalid or a request fails.
 pub async fn run(context: &Context) -> Result<(), Failure> {
     let arguments = &context.arguments;
     let request = request(arguments)?;
@@ -70,7 +70,8 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     context.print(&Values(response))
 }
 
-/// Takes a reply in pieces: the last one has the header, `more` and the count.
+/// Reads a streamed range and merges the chunks. The last chunk has the header, `more` and the
+/// count.
 async fn stream(
     client: &Client,
     request: &RangeRequest,
@@ -80,28 +81,28 @@ async fn stream(
         let (mut kv, request) = (kv(channel), request.clone());
         async move { kv.range_stream(request).await }
     };
-    let mut pieces = client.call(Safety::Read, open).await?;
-    let mut whole = RangeResponse::default();
-    while let Some(piece) = pieces.message().await? {
-        let piece = piece.range_response.unwrap_or_default();
-        whole.header = piece.header.or(whole.header);
-        whole.more |= piece.more;
-        whole.count = whole.count.max(piece.count);
-        whole.kvs.extend(piece.kvs);
+    let mut chunks = client.call(Safety::Read, open).await?;
+    let mut merged = RangeResponse::default();
+    while let Some(chunk) = chunks.message().await? {
+        let chunk = chunk.range_response.unwrap_or_default();
+        merged.header = chunk.header.or(merged.header);
+        merged.more |= chunk.more;
+        merged.count = merged.count.max(chunk.count);
+        merged.kvs.extend(chunk.kvs);
     }
-    Ok(whole)
+    Ok(merged)
 }
 
-/// The request that arguments ask for.
+/// Builds the request from the arguments.
 ///
 /// # Errors
-/// Wrong arguments.
+/// If the arguments are invalid.
 pub fn request(arguments: &Arguments) -> Result<RangeRequest, Failure> {
     if arguments.positional.is_empty() {
         let message = "get command needs one argument as key and an optional argument as range_end";
         return Err(Failure::arguments(message));
     }
-    refuse_both(arguments)?;
+    reject_prefix_with_from_key(arguments)?;
     if arguments.is_set("keys-only") && arguments.is_set("count-only") {
         let message = "`--keys-only` and `--count-only` cannot be set at the same time, choose one";
         return Err(Failure::arguments(message));
@@ -118,7 +119,7 @@ pub fn request(arguments: &Arguments) -> Result<RangeRequest, Failure> {
         range_end,
         limit: arguments.int("limit"),
         revision: arguments.int("rev").max(0),
-        // The server sorts by key anyway: clientv3 leaves that to it.
+        // The server returns keys in ascending order anyway, so clientv3 requests no sort.
         sort_order: match (sort_target, order) {
             (SortTarget::Key, SortOrder::Ascend) => SortOrder::None,
             (_, order) => order,
@@ -170,7 +171,7 @@ fn sort_target(name: &str) -> Result<SortTarget, Failure> {
     }
 }
 
-/// The bounds on one kind of revision; what is not above 0 is no bound.
+/// The minimum and maximum filter for one kind of revision. A value of 0 or less means no bound.
 fn bounds(arguments: &Arguments, flag: &str, name: &str) -> Result<(i64, i64), Failure> {
     let min = arguments.int(&format!("min-{flag}-rev"));
     let max = arguments.int(&format!("max-{flag}-rev"));

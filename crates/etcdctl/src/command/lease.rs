@@ -2,7 +2,7 @@
 
 use client::grpc::etcdserverpb::lease_client::LeaseClient;
 use client::{KeepAlive, Safety};
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseLeasesRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
 };
@@ -13,7 +13,7 @@ use crate::context::{Context, write_out};
 use crate::failure::{BAD_CONNECTION, ERROR, Failure};
 use crate::print::{Revoked, TimeToLive};
 
-/// What the commands take.
+/// Declares the subcommands and their flags.
 pub fn spec() -> Spec {
     let command = |name, arguments, summary| Spec { name, arguments, summary, ..Spec::default() };
     Spec {
@@ -36,10 +36,10 @@ pub fn spec() -> Spec {
     }
 }
 
-/// Runs one of them.
+/// Runs the subcommand `which`.
 ///
 /// # Errors
-/// Wrong arguments; what the server answers.
+/// If the arguments are invalid or a request fails.
 pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     match which {
         "grant" => grant(context).await,
@@ -112,7 +112,7 @@ async fn keep_alive(context: &Context) -> Result<(), Failure> {
     if context.arguments.is_set("once") {
         return match context.timed(keep_alive.next()).await.map_err(failed)? {
             Some(response) => context.print(&response),
-            None => Err(Failure::new(BAD_CONNECTION, Known::LeaseNotFound)),
+            None => Err(Failure::new(BAD_CONNECTION, EtcdError::LeaseNotFound)),
         };
     }
     while let Some(response) = keep_alive.next().await.map_err(failed)? {
@@ -124,10 +124,10 @@ async fn keep_alive(context: &Context) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The only argument, a lease.
-fn lease_of(context: &Context, otherwise: &str) -> Result<i64, Failure> {
+/// Parses the single argument as a hexadecimal lease ID.
+fn lease_of(context: &Context, usage_error: &str) -> Result<i64, Failure> {
     if context.count() != 1 {
-        return Err(Failure::arguments(otherwise));
+        return Err(Failure::arguments(usage_error));
     }
     parse_int(&context.arguments.argument(0), 16).map_err(|why| {
         Failure::arguments(format_args!("bad lease ID arg ({why}), expecting ID in Hex"))

@@ -13,7 +13,7 @@ use crate::cli::{Flag, Spec, int_flag};
 use crate::context::Context;
 use crate::failure::{ERROR, Failure};
 
-/// What the command takes.
+/// Declares the command and its flags.
 pub fn spec() -> Spec {
     let ttl = Flag {
         default: "10",
@@ -28,11 +28,11 @@ pub fn spec() -> Spec {
     }
 }
 
-/// Runs it: holds the lock until SIGINT or SIGTERM, or as long as a command runs, whose exit code
-/// becomes its own.
+/// Holds the lock until SIGINT or SIGTERM, or while the given program runs. The program's exit code
+/// becomes etcdctl's.
 ///
 /// # Errors
-/// Wrong arguments; a lost session; what the server answers; the command's failure.
+/// If the arguments are invalid, the session is lost, or a request or the program fails.
 pub async fn run(context: &Context) -> Result<(), Failure> {
     if context.count() == 0 {
         let message = "lock takes a lock name argument and an optional command to execute";
@@ -43,15 +43,15 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let name = context.positional(0);
     let taken = tokio::select! {
         taken = Mutex::lock(&session, &name) => Some(taken?),
-        code = signal::ended() => code.map(|_| None)?,
+        code = signal::interrupted() => code.map(|_| None)?,
     };
     let Some(mutex) = taken else {
-        // The place in the queue goes with the lease.
+        // Revoking the lease deletes the waiter's key.
         session.close().await?;
         return Err(Failure::new(ERROR, "context canceled"));
     };
     if context.count() > 1 {
-        let outcome = run_under(context, &mutex).await;
+        let outcome = run_with_lock(context, &mutex).await;
         let unlocked = mutex.unlock().await;
         outcome?;
         return Ok(unlocked?);
@@ -62,7 +62,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     }
     context.print(&holder)?;
     tokio::select! {
-        code = signal::ended() => { code?; }
+        code = signal::interrupted() => { code?; }
         () = session.lost() => return Err(Failure::new(ERROR, "session expired")),
     }
     Ok(mutex.unlock().await?)
@@ -81,8 +81,8 @@ async fn read(
     client.call(Safety::Read, send).await
 }
 
-/// Runs the command that the arguments give.
-async fn run_under(context: &Context, mutex: &Mutex<'_>) -> Result<(), Failure> {
+/// Runs the program named in the arguments while the lock is held.
+async fn run_with_lock(context: &Context, mutex: &Mutex<'_>) -> Result<(), Failure> {
     let words = &context.arguments.positional[1..];
     let program = OsStr::from_bytes(&words[0]);
     let status = Command::new(program)
@@ -96,14 +96,14 @@ async fn run_under(context: &Context, mutex: &Mutex<'_>) -> Result<(), Failure> 
         Ok(status) if status.success() => Ok(()),
         Ok(status) => {
             let code = status.code().and_then(|code| u8::try_from(code).ok());
-            // Go takes the exit status -1 of a signal as an exit code.
+            // Go exits with the status -1 that it reports for a program killed by a signal.
             Err(Failure::new(code.unwrap_or(u8::MAX), describe(status)))
         }
         Err(error) => Err(Failure::new(ERROR, not_started(program, &error))),
     }
 }
 
-/// How a command ended, in Go's words.
+/// Formats a program's exit status as Go does.
 pub fn describe(status: ExitStatus) -> String {
     match (status.code(), status.signal()) {
         (Some(code), _) => format!("exit status {code}"),
@@ -111,7 +111,7 @@ pub fn describe(status: ExitStatus) -> String {
     }
 }
 
-/// Why a command did not start, in Go's words.
+/// Formats the failure to start a program as Go does.
 pub fn not_started(program: &OsStr, error: &std::io::Error) -> String {
     let name = program.to_string_lossy();
     let missing = error.kind() == std::io::ErrorKind::NotFound;

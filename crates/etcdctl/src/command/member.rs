@@ -14,7 +14,7 @@ use crate::failure::Failure;
 use crate::print::{Added, Changed};
 use crate::quote::quote;
 
-/// What the commands take.
+/// Declares the subcommands and their flags.
 pub fn spec() -> Spec {
     let command = |name, arguments, summary| Spec { name, arguments, summary, ..Spec::default() };
     let peer_urls = text_flag("peer-urls", "", "where other members reach it, with commas between");
@@ -46,10 +46,10 @@ pub fn spec() -> Spec {
     }
 }
 
-/// Runs one of them.
+/// Runs the subcommand `which`.
 ///
 /// # Errors
-/// Wrong arguments; what the server answers.
+/// If the arguments are invalid or a request fails.
 pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     match which {
         "list" => list(context).await,
@@ -99,7 +99,7 @@ async fn add(context: &Context) -> Result<(), Failure> {
     Ok(())
 }
 
-/// What the new member has to be started with.
+/// The environment variables that the new member must be started with.
 fn instructions(response: &MemberAddResponse, name: &str, urls: &str) -> String {
     let id = response.member.as_ref().map_or(0, |member| member.id);
     let cluster = response.members.iter().flat_map(|member| {
@@ -151,7 +151,7 @@ async fn promote(context: &Context) -> Result<(), Failure> {
     context.print(&Changed { id, what: "promoted in", header, members })
 }
 
-/// The only argument, a member.
+/// Parses the single argument as a hexadecimal member ID.
 fn member_of(context: &Context) -> Result<u64, Failure> {
     if context.count() != 1 {
         return Err(Failure::arguments("member ID is not provided"));

@@ -1,4 +1,4 @@
-//! The commands: what there is, and which file does it.
+//! The command tree, and dispatch to the module that implements each command.
 
 mod alarm;
 mod auth;
@@ -24,7 +24,7 @@ mod user;
 mod version;
 mod watch;
 
-use crate::say::say;
+use crate::stderr::errln;
 use std::ffi::OsString;
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ use crate::cli::{Flag, Globals, Parsed, Spec, help, options, parse};
 use crate::context::{Context, write_out};
 use crate::failure::{ERROR, Failure};
 
-/// All commands.
+/// The root of the command tree.
 pub fn root() -> Spec {
     Spec {
         name: "etcdctl",
@@ -75,10 +75,10 @@ pub fn root() -> Spec {
     }
 }
 
-/// Runs a command line.
+/// Parses and runs a command line.
 ///
 /// # Errors
-/// Why the command failed.
+/// If parsing or the command fails.
 pub async fn run(words: Vec<OsString>) -> Result<(), Failure> {
     let root = root();
     let Parsed { path, spec, help: wants_help, mut arguments } = parse(&root, words.clone())?;
@@ -93,9 +93,9 @@ pub async fn run(words: Vec<OsString>) -> Result<(), Failure> {
             return Err(Failure::new(ERROR, message).with_usage(hint));
         }
         ["help"] => {
-            let asked: Vec<String> =
+            let topic: Vec<String> =
                 (0..arguments.positional.len()).map(|at| arguments.argument(at)).collect();
-            return show_help(&root, &asked);
+            return show_help(&root, &topic);
         }
         ["options"] => return write_out(options(&root).as_bytes()),
         ["version"] => return version::run(),
@@ -112,7 +112,7 @@ pub async fn run(words: Vec<OsString>) -> Result<(), Failure> {
         .inspect_err(|failure| context.report_dial_failures(failure))
 }
 
-/// The flags that a command has from those above it.
+/// The flags that a command inherits from its ancestors.
 fn inherited(root: &Spec, path: &[&str]) -> Vec<Flag> {
     let mut flags = root.inherited.clone();
     let mut spec = root;
@@ -123,15 +123,15 @@ fn inherited(root: &Spec, path: &[&str]) -> Vec<Flag> {
     flags
 }
 
-fn show_help(root: &Spec, asked: &[String]) -> Result<(), Failure> {
-    let path: Vec<&str> = asked.iter().map(String::as_str).collect();
+fn show_help(root: &Spec, topic: &[String]) -> Result<(), Failure> {
+    let path: Vec<&str> = topic.iter().map(String::as_str).collect();
     let mut spec = root;
     for name in &path {
         match spec.command(name) {
             Some(below) => spec = below,
             None => {
-                say!("Unknown help topic [`{}`]", path.join(" "));
-                say!("{}", crate::cli::usage(root, &[]));
+                errln!("Unknown help topic [`{}`]", path.join(" "));
+                errln!("{}", crate::cli::usage(root, &[]));
                 return Ok(());
             }
         }

@@ -9,7 +9,7 @@ use crate::context::Context;
 use crate::failure::Failure;
 use crate::print::LeaderMoved;
 
-/// What the command takes.
+/// Declares the command and its flags.
 pub fn spec() -> Spec {
     Spec {
         name: "move-leader",
@@ -19,10 +19,10 @@ pub fn spec() -> Spec {
     }
 }
 
-/// Runs it: the leader among the endpoints has to be found and asked.
+/// Finds the leader among the endpoints and sends it the transfer request.
 ///
 /// # Errors
-/// Wrong arguments; no leader among the endpoints; what the server answers.
+/// If the arguments are invalid, no endpoint is the leader, or a request fails.
 pub async fn run(context: &Context) -> Result<(), Failure> {
     if context.count() != 1 {
         return Err(Failure::arguments("move-leader command needs 1 argument"));

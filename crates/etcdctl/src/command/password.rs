@@ -1,4 +1,4 @@
-//! Passwords from the terminal, not shown while they are typed.
+//! Reads passwords from the terminal with echo disabled.
 
 use rustix::termios::{LocalModes, OptionalActions, isatty, tcgetattr, tcsetattr};
 use std::io::{self, BufRead};
@@ -6,11 +6,11 @@ use std::io::{self, BufRead};
 use crate::context::write_out;
 use crate::failure::Failure;
 
-/// Asks for a password. Where standard input is no terminal, its next line is taken.
+/// Prompts for a password. If standard input is not a terminal, reads its next line.
 ///
 /// # Errors
-/// As the system says.
-pub fn ask(prompt: &str) -> io::Result<String> {
+/// If terminal I/O fails.
+pub fn prompt_password(prompt: &str) -> io::Result<String> {
     let broken = |_| io::Error::from(io::ErrorKind::BrokenPipe);
     write_out(prompt.as_bytes()).map_err(broken)?;
     let password = read_hidden();
@@ -18,24 +18,24 @@ pub fn ask(prompt: &str) -> io::Result<String> {
     password
 }
 
-/// Asks twice, and takes only what is the same.
+/// Prompts for a new password and its confirmation.
 ///
 /// # Errors
-/// An empty password, two different ones.
-pub fn ask_new(user: &str) -> Result<String, Failure> {
+/// If the password is empty or the two entries differ.
+pub fn prompt_new(user: &str) -> Result<String, Failure> {
     let failed = |error| Failure::arguments(format_args!("failed to ask password: {error}"));
-    let first = ask(&format!("Password of {user}: ")).map_err(failed)?;
+    let first = prompt_password(&format!("Password of {user}: ")).map_err(failed)?;
     if first.is_empty() {
         return Err(Failure::arguments("empty password"));
     }
     let prompt = format!("Type password of {user} again for confirmation: ");
-    if ask(&prompt).map_err(failed)? != first {
+    if prompt_password(&prompt).map_err(failed)? != first {
         return Err(Failure::arguments("given passwords are different"));
     }
     Ok(first)
 }
 
-/// The first word of the next line, shown or not: for `--interactive=false`.
+/// Reads the first word of the next line without disabling echo, for `--interactive=false`.
 pub fn read_word() -> String {
     let line = read_line().unwrap_or_default();
     line.split_whitespace().next().unwrap_or_default().to_owned()

@@ -9,7 +9,7 @@ use crate::cli::{Arguments, Spec, bool_flag, parse_int, text_flag};
 use crate::context::Context;
 use crate::failure::Failure;
 
-/// What the command takes.
+/// Declares the command and its flags.
 pub fn spec() -> Spec {
     Spec {
         name: "put",
@@ -29,13 +29,13 @@ pub fn spec() -> Spec {
     }
 }
 
-/// Runs it.
+/// Runs the command.
 ///
 /// # Errors
-/// Wrong arguments; what the server answers.
+/// If the arguments are invalid or a request fails.
 pub async fn run(context: &Context) -> Result<(), Failure> {
     let request = request(&context.arguments, read_stdin)?;
-    context.fits(&request)?;
+    context.check_request_size(&request)?;
     let client = context.client().await?;
     let send = |channel| {
         let (mut kv, request) = (context.kv(channel), request.clone());
@@ -45,10 +45,10 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     context.print(&response)
 }
 
-/// The request that arguments ask for; `missing` gives the value where none is among them.
+/// Builds the request from the arguments. `missing` supplies the value if they have none.
 ///
 /// # Errors
-/// Wrong arguments.
+/// If the arguments are invalid.
 pub fn request(
     arguments: &Arguments,
     missing: impl FnOnce() -> Option<Bytes>,
@@ -79,7 +79,7 @@ pub fn request(
     })
 }
 
-/// All of standard input; `None` if there is nothing.
+/// Reads all of standard input; `None` if it is empty.
 fn read_stdin() -> Option<Bytes> {
     let mut bytes = Vec::new();
     std::io::stdin().lock().read_to_end(&mut bytes).ok()?;

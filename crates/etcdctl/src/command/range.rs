@@ -1,4 +1,4 @@
-//! The range of keys that `--prefix`, `--from-key` and a second argument name.
+//! The key range selected by `--prefix`, `--from-key` or a second argument.
 
 use bytes::Bytes;
 use client::end_of_prefix;
@@ -6,13 +6,13 @@ use client::end_of_prefix;
 use crate::cli::Arguments;
 use crate::failure::Failure;
 
-/// "To the end" as the end of a range, and the first key there can be.
+/// As a range end, no upper bound. As a key, the smallest possible key.
 const ZERO: Bytes = Bytes::from_static(b"\0");
 
-/// The first key and the end of the range; an empty end means one key.
+/// Returns the key and the range end. An empty range end selects a single key.
 ///
 /// # Errors
-/// Flags that contradict each other or the arguments.
+/// If the flags conflict with each other or with the arguments.
 pub fn key_range(arguments: &Arguments) -> Result<(Bytes, Bytes), Failure> {
     let (prefix, from_key) = (arguments.is_set("prefix"), arguments.is_set("from-key"));
     let end = arguments.positional.get(1);
@@ -30,11 +30,11 @@ pub fn key_range(arguments: &Arguments) -> Result<(Bytes, Bytes), Failure> {
     })
 }
 
-/// Refuses `--prefix` and `--from-key` together.
+/// Rejects `--prefix` together with `--from-key`.
 ///
 /// # Errors
 /// If both are set.
-pub fn refuse_both(arguments: &Arguments) -> Result<(), Failure> {
+pub fn reject_prefix_with_from_key(arguments: &Arguments) -> Result<(), Failure> {
     if arguments.is_set("prefix") && arguments.is_set("from-key") {
         let message = "`--prefix` and `--from-key` cannot be set at the same time, choose one";
         return Err(Failure::arguments(message));

@@ -17,7 +17,7 @@ use crate::context::Context;
 use crate::failure::Failure;
 use crate::print::{RoleGranted, RoleInfo, RolePlain, RoleRevoked};
 
-/// What the commands take.
+/// Declares the subcommands and their flags.
 pub fn spec() -> Spec {
     let command = |name, arguments, summary| Spec { name, arguments, summary, ..Spec::default() };
     let ranges = vec![
@@ -53,10 +53,10 @@ pub fn spec() -> Spec {
     }
 }
 
-/// Runs one of them.
+/// Runs the subcommand `which`.
 ///
 /// # Errors
-/// Wrong arguments; what the server answers.
+/// If the arguments are invalid or a request fails.
 pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     match which {
         "add" => add(context).await,
@@ -175,7 +175,7 @@ async fn revoke(context: &Context) -> Result<(), Failure> {
     context.print(&RoleRevoked { role: request.role, key, end: request.range_end, header })
 }
 
-/// The keys that a permission is about. No key at all is written as one zero byte.
+/// The key range of a permission. An empty key is sent as a single zero byte.
 fn key_range(context: &Context, given: &[Bytes]) -> Result<(Bytes, Bytes), Failure> {
     let zero = Bytes::from_static(b"\0");
     let (prefix, from_key) =

@@ -1,14 +1,14 @@
-//! Waits for the user to end a command.
+//! Waits for the user to interrupt a command.
 
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::failure::{ERROR, Failure};
 
-/// Waits for SIGINT or SIGTERM; gives the exit code that a shell shows for it.
+/// Waits for SIGINT or SIGTERM and returns the exit code that a shell reports for that signal.
 ///
 /// # Errors
-/// If they can't be caught.
-pub async fn ended() -> Result<u8, Failure> {
+/// If the signal handlers cannot be installed.
+pub async fn interrupted() -> Result<u8, Failure> {
     let caught = |kind| signal(kind).map_err(|error| Failure::new(ERROR, error));
     let mut interrupt = caught(SignalKind::interrupt())?;
     let mut terminate = caught(SignalKind::terminate())?;

@@ -16,13 +16,13 @@ use crate::cli::Spec;
 use crate::context::{Context, write_out};
 use crate::failure::{Failure, INTERRUPTED};
 
-/// How many bytes of hash follow the database.
+/// The length of the SHA-256 hash that follows the database.
 const HASH_BYTES: usize = 32;
 
-/// The database's length is a multiple of this, so that a missing hash shows.
+/// The database's length is a multiple of this, which makes a missing hash detectable.
 const SECTOR_BYTES: usize = 512;
 
-/// What the commands take.
+/// Declares the subcommands and their flags.
 pub fn spec() -> Spec {
     Spec {
         name: "snapshot",
@@ -39,11 +39,11 @@ pub fn spec() -> Spec {
     }
 }
 
-/// Runs it. Without `--command-timeout` only connecting has a deadline.
+/// Saves a snapshot. Without `--command-timeout`, only connecting has a deadline.
 ///
 /// # Errors
-/// Wrong arguments; what the server answers; a stream that ends early or does not match its hash;
-/// what the system says about the file. No file is left behind.
+/// If the arguments are invalid, the request fails, the stream is truncated or does not match its
+/// hash, or file I/O fails. No partial file remains.
 pub async fn run(context: &Context) -> Result<(), Failure> {
     if context.count() != 1 {
         return Err(Failure::arguments("snapshot save expects one argument <filename>"));
@@ -63,15 +63,15 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let saved = async {
         if context.globals.command_timeout_given {
             let limit = context.globals.command_timeout;
-            let late = |_| Failure::new(INTERRUPTED, client::Error::Deadline);
-            tokio::time::timeout(limit, work).await.map_err(late)?
+            let timed_out = |_| Failure::new(INTERRUPTED, client::Error::Deadline);
+            tokio::time::timeout(limit, work).await.map_err(timed_out)?
         } else {
             work.await
         }
     };
     let version = tokio::select! {
         version = saved => version?,
-        code = signal::ended() => return Err(Failure::silent(code?)),
+        code = signal::interrupted() => return Err(Failure::silent(code?)),
     };
     write_out(&[b"Snapshot saved at ", &shown[..], b"\n"].concat())?;
     if !version.is_empty() {
@@ -80,57 +80,57 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Saves a snapshot; gives the server's version, which servers before 3.6 don't tell.
+/// Saves a snapshot and returns the server's version, which is empty for servers before 3.6.
 async fn save(client: &Client, path: &Path) -> Result<String, Failure> {
-    let part = Part::create(path)?;
+    let part = PartFile::create(path)?;
     let open = |channel| async move {
         MaintenanceClient::new(channel)
             .max_decoding_message_size(usize::MAX)
             .snapshot(SnapshotRequest {})
             .await
     };
-    let pieces = client.call(Safety::Read, open).await;
-    let pieces = pieces.map_err(|error| Failure::new(INTERRUPTED, error))?;
-    let (part, version) = receive(pieces, part).await?;
+    let chunks = client.call(Safety::Read, open).await;
+    let chunks = chunks.map_err(|error| Failure::new(INTERRUPTED, error))?;
+    let (part, version) = receive(chunks, part).await?;
     part.finish(path)?;
     Ok(version)
 }
 
 async fn receive(
-    mut pieces: Streaming<SnapshotResponse>,
-    mut part: Part,
-) -> Result<(Part, String), Failure> {
+    mut chunks: Streaming<SnapshotResponse>,
+    mut part: PartFile,
+) -> Result<(PartFile, String), Failure> {
     let mut version = String::new();
     loop {
-        let piece = pieces.message().await.map_err(|status| {
+        let chunk = chunks.message().await.map_err(|status| {
             let error = client::Error::from(status);
             Failure::new(INTERRUPTED, format_args!("could not write snapshot: {error}"))
         })?;
-        let Some(piece) = piece else { break };
-        if !piece.version.is_empty() {
-            version = piece.version;
+        let Some(chunk) = chunk else { break };
+        if !chunk.version.is_empty() {
+            version = chunk.version;
         }
-        part.write(&piece.blob).map_err(|error| {
+        part.write(&chunk.blob).map_err(|error| {
             Failure::new(INTERRUPTED, format_args!("could not write snapshot: {error}"))
         })?;
     }
     Ok((part, version))
 }
 
-/// A file that is being written beside its final place. Removed when this goes before it is whole.
+/// The `.part` file that is written next to the target. Removed on drop unless it has been renamed.
 #[derive(Debug)]
-struct Part {
+struct PartFile {
     path: PathBuf,
     file: File,
     hash: Sha256,
-    /// The last bytes received: the hash, once everything is there. They are in the file, but not
-    /// in `hash`.
+    /// The last bytes received, which are the hash once the stream is complete. They have been
+    /// written to the file but not fed to `hash`.
     tail: Vec<u8>,
     length: usize,
     renamed: bool,
 }
 
-impl Part {
+impl PartFile {
     fn create(target: &Path) -> Result<Self, Failure> {
         let mut path = target.as_os_str().to_owned();
         path.push(".part");
@@ -150,13 +150,13 @@ impl Part {
         self.file.write_all(bytes)?;
         self.length += bytes.len();
         self.tail.extend_from_slice(bytes);
-        let sure = self.tail.len().saturating_sub(HASH_BYTES);
-        self.hash.update(&self.tail[..sure]);
-        self.tail.drain(..sure);
+        let hashable = self.tail.len().saturating_sub(HASH_BYTES);
+        self.hash.update(&self.tail[..hashable]);
+        self.tail.drain(..hashable);
         Ok(())
     }
 
-    /// Checks the hash, syncs, and puts the file in its place.
+    /// Verifies the hash, syncs the file and renames it to `target`.
     fn finish(mut self, target: &Path) -> Result<(), Failure> {
         let failed = |message: String| Failure::new(INTERRUPTED, message);
         if self.length % SECTOR_BYTES != HASH_BYTES {
@@ -174,10 +174,10 @@ impl Part {
             failed(format!("could not rename {from} to {to} ({error})"))
         })?;
         self.renamed = true;
-        // The name is on disk once its folder is.
+        // The rename is durable only after the directory is synced.
         let folder = target.parent().filter(|folder| !folder.as_os_str().is_empty());
         match File::open(folder.unwrap_or(Path::new("."))) {
-            // A drop folder can be written but not read, so it cannot be synced.
+            // A write-only directory cannot be opened, so it cannot be synced.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
             folder => folder
                 .and_then(|folder| folder.sync_all())
@@ -186,16 +186,16 @@ impl Part {
     }
 }
 
-impl Drop for Part {
+impl Drop for PartFile {
     fn drop(&mut self) {
         if !self.renamed {
-            // Nothing more can be done about a file that can't be removed.
+            // Best effort: `drop` cannot report an error.
             let _ = std::fs::remove_file(&self.path);
         }
     }
 }
 
-/// The system's word as Go writes it: `no such file or directory`.
+/// Formats an OS error as Go does: `no such file or directory`.
 fn reason(error: &io::Error) -> String {
     let text = error.to_string();
     text.split(" (os error").next().unwrap_or_default().to_lowercase()
@@ -216,13 +216,13 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_stream_becomes_a_file_in_pieces_of_any_size() {
+    fn complete_stream_is_saved_for_any_chunk_size() {
         let folder = folder("whole");
         let bytes = stream(&[7; 1024]);
         for size in [1, 31, 32, 33, 1000, 4096] {
             let target = folder.join(size.to_string());
-            let mut part = Part::create(&target).unwrap();
-            bytes.chunks(size).for_each(|piece| part.write(piece).unwrap());
+            let mut part = PartFile::create(&target).unwrap();
+            bytes.chunks(size).for_each(|chunk| part.write(chunk).unwrap());
             part.finish(&target).unwrap();
             assert_eq!(std::fs::read(&target).unwrap(), bytes);
         }
@@ -231,17 +231,17 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_left_of_a_stream_that_is_damaged_or_cut() {
+    fn corrupt_or_truncated_stream_leaves_no_file() {
         let folder = folder("damaged");
         let target = folder.join("db");
-        let mut damaged = stream(&[7; 1024]);
-        damaged[100] ^= 1;
+        let mut corrupt = stream(&[7; 1024]);
+        corrupt[100] ^= 1;
         for (bytes, expected) in [
-            (damaged, "sha256 checksum does not match what was received"),
+            (corrupt, "sha256 checksum does not match what was received"),
             (stream(&[7; 1024])[..1024].to_vec(), "sha256 checksum not found [bytes: 1024]"),
             (Vec::new(), "sha256 checksum not found [bytes: 0]"),
         ] {
-            let mut part = Part::create(&target).unwrap();
+            let mut part = PartFile::create(&target).unwrap();
             part.write(&bytes).unwrap();
             assert_eq!(part.finish(&target).unwrap_err().message(), expected);
             assert_eq!(std::fs::read_dir(&folder).unwrap().count(), 0);

@@ -1,4 +1,5 @@
-//! `txn`: conditions and two lists of requests, a line each, with an empty line behind each list.
+//! `txn`: reads the comparisons and the two request lists, one item per line. An empty line
+//! terminates each list.
 
 use bytes::Bytes;
 use client::Safety;
@@ -15,7 +16,7 @@ use crate::context::{Context, write_out};
 use crate::failure::{BAD_CONNECTION, Failure, INVALID_INPUT};
 use crate::quote::{quote, unquote};
 
-/// What the command takes.
+/// Declares the command and its flags.
 pub fn spec() -> Spec {
     let interactive = Flag { short: Some('i'), ..bool_flag("interactive", "say what comes next") };
     Spec {
@@ -34,10 +35,10 @@ pub fn spec() -> Spec {
     }
 }
 
-/// Runs it. There is no time limit, as in Go.
+/// Runs the command. As in Go, `--command-timeout` does not apply.
 ///
 /// # Errors
-/// Lines that make no sense; what the server answers.
+/// If an input line is invalid or the request fails.
 pub async fn run(context: &Context) -> Result<(), Failure> {
     if context.count() != 0 {
         return Err(Failure::arguments("txn command does not accept argument"));
@@ -54,7 +55,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     prompt("failure requests (get, put, del):")?;
     let failure = read_list(parse_request)?;
     let request = TxnRequest { compare, success, failure };
-    context.fits(&request)?;
+    context.check_request_size(&request)?;
     let send = |channel| {
         let (mut kv, request) = (context.kv(channel), request.clone());
         async move { kv.txn(request).await }
@@ -62,7 +63,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     context.print(&client.call(Safety::Write, send).await?)
 }
 
-/// Reads lines up to an empty one.
+/// Parses lines until an empty one.
 fn read_list<T>(parse_line: impl Fn(&[u8]) -> Result<T, Failure>) -> Result<Vec<T>, Failure> {
     let mut list = Vec::new();
     loop {
@@ -102,7 +103,7 @@ fn parse_request(line: &[u8]) -> Result<RequestOp, Failure> {
     Ok(RequestOp { request: Some(request) })
 }
 
-/// Reads a condition such as `mod("key") > "0"`.
+/// Parses a comparison such as `mod("key") > "0"`.
 fn parse_compare(line: &[u8]) -> Result<Compare, Failure> {
     let shown = String::from_utf8_lossy(line);
     let failed = |message: String| Failure::new(INVALID_INPUT, message);
@@ -128,7 +129,7 @@ fn parse_compare(line: &[u8]) -> Result<Compare, Failure> {
         "c" | "create" => (CompareTarget::Create, TargetUnion::CreateRevision(number()?)),
         "m" | "mod" => (CompareTarget::Mod, TargetUnion::ModRevision(number()?)),
         "val" | "value" => (CompareTarget::Value, TargetUnion::Value(value.clone().into())),
-        // Go's etcdctl crashes on a condition about a lease.
+        // Go's etcdctl panics on a lease comparison.
         "lease" => {
             let lease = parse_int(&String::from_utf8_lossy(value), 16);
             let lease =
@@ -145,7 +146,7 @@ fn parse_compare(line: &[u8]) -> Result<Compare, Failure> {
         "!=" => CompareResult::NotEqual,
         ">" => CompareResult::Greater,
         "<" => CompareResult::Less,
-        // Where Go's etcdctl crashes, with the exit code of a crash.
+        // Go's etcdctl panics here; use the exit code of a Go panic.
         _ => {
             return Err(Failure::new(BAD_CONNECTION, format_args!("unknown operator: {operator}")));
         }
@@ -159,7 +160,7 @@ fn parse_compare(line: &[u8]) -> Result<Compare, Failure> {
     })
 }
 
-/// What stands behind the opening parenthesis of a condition, as far as it can be read.
+/// The parts of a comparison after its opening parenthesis, as far as they can be parsed.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Parts {
     key: Option<Vec<u8>>,
@@ -192,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn conditions_are_read() {
+    fn comparisons_are_parsed() {
         let compare = parse_compare(br#"mod("a b") != "12""#).unwrap();
         assert_eq!(compare.key, &b"a b"[..]);
         assert_eq!(compare.result(), CompareResult::NotEqual);
@@ -203,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_with_a_condition_is_said_as_go_says_it() {
+    fn comparison_errors_match_go() {
         let cases = [
             ("nonsense", "malformed comparison: nonsense"),
             (r#"value("a" = "1""#, r#"malformed comparison: value("a" = "1"; got value("a")  """#),
@@ -220,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_are_read_like_command_lines() {
+    fn requests_are_parsed_like_command_lines() {
         let request = parse_request(br#"get "a b" --prefix --limit=2"#).unwrap().request;
         let Some(Request::RequestRange(range)) = request else { panic!("no range") };
         assert_eq!(

@@ -16,7 +16,7 @@ use crate::context::{Context, write_out};
 use crate::failure::Failure;
 use crate::print::{RoleInfo, UserPlain, UserRoles};
 
-/// What the commands take.
+/// Declares the subcommands and their flags.
 pub fn spec() -> Spec {
     let command = |name, arguments, summary| Spec { name, arguments, summary, ..Spec::default() };
     let interactive = Flag {
@@ -52,10 +52,10 @@ pub fn spec() -> Spec {
     }
 }
 
-/// Runs one of them.
+/// Runs the subcommand `which`.
 ///
 /// # Errors
-/// Wrong arguments; what the server answers.
+/// If the arguments are invalid or a request fails.
 pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     match which {
         "add" => add(context).await,
@@ -68,7 +68,7 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     }
 }
 
-/// A call for which Go's client has no time limit either: hashing a password takes its time.
+/// Sends a request without a timeout, as Go's client does, because password hashing is slow.
 async fn send<T, F, Pending>(client: &Client, safety: Safety, mut call: F) -> Result<T, Failure>
 where
     F: FnMut(AuthClient<Channel>) -> Pending,
@@ -77,9 +77,9 @@ where
     Ok(client.call(safety, |channel| call(AuthClient::new(channel))).await?)
 }
 
-fn name_of(context: &Context, otherwise: &str) -> Result<String, Failure> {
+fn name_of(context: &Context, usage_error: &str) -> Result<String, Failure> {
     if context.count() != 1 {
-        return Err(Failure::arguments(otherwise));
+        return Err(Failure::arguments(usage_error));
     }
     Ok(context.arguments.argument(0))
 }
@@ -95,7 +95,7 @@ async fn add(context: &Context) -> Result<(), Failure> {
         Some(("", _)) => return Err(Failure::arguments("empty user name is not allowed")),
         Some((name, password)) => (name.to_owned(), password.to_owned()),
         None if arguments.is_set("interactive") => {
-            let password = password::ask_new(&given)?;
+            let password = password::prompt_new(&given)?;
             (given, password)
         }
         None => (given, password::read_word()),
@@ -164,7 +164,7 @@ async fn list(context: &Context) -> Result<(), Failure> {
 async fn change_password(context: &Context) -> Result<(), Failure> {
     let name = name_of(context, "user passwd command requires user name as its argument")?;
     let password = if context.arguments.is_set("interactive") {
-        password::ask_new(&name)?
+        password::prompt_new(&name)?
     } else {
         password::read_word()
     };

@@ -4,15 +4,15 @@ use crate::cli::Spec;
 use crate::context::write_out;
 use crate::failure::Failure;
 
-/// What the command takes.
+/// Declares the command and its flags.
 pub fn spec() -> Spec {
     Spec { name: "version", summary: "Shows the version of etcdctl", ..Spec::default() }
 }
 
-/// Runs it.
+/// Prints the etcdctl and API versions.
 ///
 /// # Errors
-/// If nobody reads the answer.
+/// If standard output is closed.
 pub fn run() -> Result<(), Failure> {
     let text = format!(
         "etcdctl version: {}\nAPI version: {}\n",

@@ -1,9 +1,9 @@
 //! `watch`: one watch from the command line, or any number from lines on standard input.
 
-use crate::say::say;
+use crate::stderr::errln;
 use bytes::Bytes;
 use client::{Watch, end_of_prefix, status_text};
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use std::ffi::{OsStr, OsString};
 use std::io::BufRead;
@@ -20,14 +20,14 @@ use crate::failure::{BAD_CONNECTION, ERROR, Failure, INTERRUPTED, INVALID_INPUT}
 use crate::print::event_type;
 use crate::quote::quote;
 
-/// Lines and requests for progress that wait to be taken up.
-const WAITING_MAX: usize = 16;
+/// Capacity of the queues of input lines and of progress requests.
+const QUEUE_CAPACITY: usize = 16;
 
 const NO_KEY: &str = "bad number of arguments";
 const CONFLICT: &str = "bad number of arguments (found conflicting environment key)";
 const NO_COMMAND: &str = "bad number of arguments (found separator --, but no commands)";
 
-/// What the command takes.
+/// Declares the command and its flags.
 pub fn spec() -> Spec {
     let interactive =
         Flag { short: Some('i'), ..bool_flag("interactive", "take watches from lines") };
@@ -51,26 +51,26 @@ pub fn spec() -> Spec {
     }
 }
 
-/// Runs it.
+/// Runs the command.
 ///
 /// # Errors
-/// Wrong arguments; the end of the watch.
+/// If the arguments are invalid or the watch is canceled.
 pub async fn run(context: &Arc<Context>, words: &[OsString]) -> Result<(), Failure> {
     let preset = preset()?;
     if context.arguments.is_set("interactive") {
         return interactive(context, &preset).await;
     }
     let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
-    let order = Order::read(&context.arguments, &words, &preset)?;
-    let request = order.request().map_err(Failure::arguments)?;
+    let args = WatchArgs::read(&context.arguments, &words, &preset)?;
+    let request = args.request().map_err(Failure::arguments)?;
     let client = context.connected_client().await?;
-    // Nobody asks for progress here.
+    // Only interactive mode sends progress requests.
     let (_sender, progress) = channel(1);
-    follow(context, Watch::new(client, request), &order.command, progress).await?;
+    follow(context, Watch::new(client, request), &args.command, progress).await?;
     Err(Failure::new(INTERRUPTED, "watch is canceled by the server"))
 }
 
-/// The key and the end of the range that variables give.
+/// The key and range end from `ETCDCTL_WATCH_KEY` and `ETCDCTL_WATCH_RANGE_END`.
 fn preset() -> Result<Vec<Bytes>, Failure> {
     let variable = |name| Bytes::from(std::env::var_os(name).unwrap_or_default().into_vec());
     let (key, end) = (variable("ETCDCTL_WATCH_KEY"), variable("ETCDCTL_WATCH_RANGE_END"));
@@ -85,26 +85,26 @@ fn preset() -> Result<Vec<Bytes>, Failure> {
     }
 }
 
-/// What is to be watched, and what to run for each change.
+/// The arguments of one watch: its keys, and the program to run for each event.
 #[derive(Debug)]
-struct Order {
+struct WatchArgs {
     arguments: Arguments,
-    /// The key and the end of the range.
+    /// The key and the optional range end.
     keys: Vec<Bytes>,
-    /// Empty for none.
+    /// The program and its arguments; empty if there is none.
     command: Vec<Bytes>,
 }
 
-impl Order {
-    /// Takes a command line apart at its `--`, which the arguments do not show any more.
+impl WatchArgs {
+    /// Splits the arguments at `--`. The parser drops the separator, so it is looked up in `words`.
     fn read(arguments: &Arguments, words: &[&[u8]], preset: &[Bytes]) -> Result<Self, Failure> {
         let separator = words.iter().position(|word| *word == b"--");
-        let behind = separator.map_or(0, |position| words.len() - position - 1);
-        if separator.is_some() && behind == 0 {
+        let command_len = separator.map_or(0, |position| words.len() - position - 1);
+        if separator.is_some() && command_len == 0 {
             return Err(Failure::arguments(NO_COMMAND));
         }
         let given = &arguments.positional;
-        let (keys, command) = given.split_at(given.len().saturating_sub(behind));
+        let (keys, command) = given.split_at(given.len().saturating_sub(command_len));
         let keys = match (keys.is_empty(), preset.is_empty()) {
             (true, false) => preset.to_vec(),
             (false, false) => return Err(Failure::arguments(CONFLICT)),
@@ -136,18 +136,18 @@ impl Order {
     }
 }
 
-/// Takes watches from lines, until there are no more.
+/// Starts a watch for each input line, until EOF.
 async fn interactive(context: &Arc<Context>, preset: &[Bytes]) -> Result<(), Failure> {
     let client = context.connected_client().await?;
     let mut lines = lines();
-    let mut asking: Vec<Sender<()>> = Vec::new();
+    let mut progress_senders: Vec<Sender<()>> = Vec::new();
     let mut running: JoinSet<Result<(), Failure>> = JoinSet::new();
     loop {
         let line = tokio::select! {
             line = lines.recv() => line,
-            Some(ended) = running.join_next() => {
-                // A watch that the server ended has said so; the others go on.
-                ended.map_err(|error| Failure::new(ERROR, error))??;
+            Some(result) = running.join_next() => {
+                // A canceled watch has already printed the reason; the others continue.
+                result.map_err(|error| Failure::new(ERROR, error))??;
                 continue;
             }
         };
@@ -157,49 +157,49 @@ async fn interactive(context: &Arc<Context>, preset: &[Bytes]) -> Result<(), Fai
         let shown = String::from_utf8_lossy(&line).into_owned();
         let words = argify(&line).ok_or_else(|| Failure::new(INVALID_INPUT, "invalid syntax"))?;
         match words.first().map(Vec::as_slice) {
-            None => say!("Invalid command: {shown} (watch and progress supported)"),
+            None => errln!("Invalid command: {shown} (watch and progress supported)"),
             Some(b"progress") => {
-                for watch in &asking {
-                    // A watch that has ended has nothing to tell.
+                for watch in &progress_senders {
+                    // Sending fails if the watch has been canceled.
                     let _ = watch.send(()).await;
                 }
             }
             Some(b"watch") if words.len() < 2 && preset.is_empty() => {
-                say!("Invalid command {shown} (command type or key is not provided)");
+                errln!("Invalid command {shown} (command type or key is not provided)");
             }
             Some(b"watch") => {
-                let order = order_of_line(words, preset)?;
-                match order.request() {
+                let args = parse_watch_line(words, preset)?;
+                match args.request() {
                     Ok(request) => {
-                        let (sender, progress) = channel(WAITING_MAX);
-                        asking.push(sender);
+                        let (sender, progress) = channel(QUEUE_CAPACITY);
+                        progress_senders.push(sender);
                         let (context, watch) =
                             (context.clone(), Watch::new(client.clone(), request));
                         running.spawn(async move {
-                            follow(&context, watch, &order.command, progress).await
+                            follow(&context, watch, &args.command, progress).await
                         });
                     }
-                    Err(why) => say!("Invalid command {shown} ({why})"),
+                    Err(why) => errln!("Invalid command {shown} ({why})"),
                 }
             }
-            Some(_) => say!("Invalid command {shown} (only support watch)"),
+            Some(_) => errln!("Invalid command {shown} (only support watch)"),
         }
     }
 }
 
-/// Reads a line that begins with `watch`.
-fn order_of_line(words: Vec<Vec<u8>>, preset: &[Bytes]) -> Result<Order, Failure> {
+/// Parses a line that starts with `watch`.
+fn parse_watch_line(words: Vec<Vec<u8>>, preset: &[Bytes]) -> Result<WatchArgs, Failure> {
     let commands = Spec { commands: vec![spec()], ..Spec::default() };
     let raw: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
     let given = words.iter().cloned().map(OsString::from_vec).collect();
     let parsed = parse(&commands, given);
     let parsed = parsed.map_err(|failure| Failure::arguments(failure.message()))?;
-    Order::read(&parsed.arguments, &raw, preset)
+    WatchArgs::read(&parsed.arguments, &raw, preset)
 }
 
-/// The lines of standard input, from a thread that may wait for them.
+/// Reads the lines of standard input on a blocking thread.
 fn lines() -> Receiver<Vec<u8>> {
-    let (sender, receiver) = channel(WAITING_MAX);
+    let (sender, receiver) = channel(QUEUE_CAPACITY);
     tokio::task::spawn_blocking(move || {
         let mut stdin = std::io::stdin().lock();
         loop {
@@ -213,7 +213,7 @@ fn lines() -> Receiver<Vec<u8>> {
     receiver
 }
 
-/// Prints what a watch tells until it ends, and runs a command for each change.
+/// Prints a watch's responses until it is canceled, and runs `command` for each event.
 async fn follow(
     context: &Context,
     mut watch: Watch,
@@ -233,13 +233,13 @@ async fn follow(
             Ok(Some(response)) => response,
             Ok(None) => return Ok(()),
             Err(error) => {
-                say!("watch was canceled ({error})");
+                errln!("watch was canceled ({error})");
                 return Ok(());
             }
         };
         let revision = response.header.map_or(0, |header| header.revision);
         if response.canceled {
-            say!("watch was canceled ({})", reason(&response));
+            errln!("watch was canceled ({})", reason(&response));
         } else if response.events.is_empty() && revision != 0 {
             write_out(format!("progress notify: {revision}\n").as_bytes())?;
         }
@@ -248,21 +248,21 @@ async fn follow(
     }
 }
 
-/// Why the server ended a watch, as Go's client says it.
+/// The reason why the server canceled a watch, as Go's client reports it.
 fn reason(response: &WatchResponse) -> String {
     if response.compact_revision != 0 {
-        Known::Compacted.to_string()
+        EtcdError::Compacted.to_string()
     } else if response.cancel_reason.is_empty() {
-        Known::FutureRev.to_string()
+        EtcdError::FutureRev.to_string()
     } else if response.created {
-        // Refused from the start: the reason is a whole error already.
+        // Rejected at creation: the reason is already a complete error message.
         response.cancel_reason.clone()
     } else {
         status_text(&tonic::Status::failed_precondition(response.cancel_reason.clone()))
     }
 }
 
-/// Runs the command for each change, one after the other.
+/// Runs `command` once per event, sequentially.
 async fn run_for_each(
     response: &WatchResponse,
     revision: i64,
@@ -287,7 +287,7 @@ async fn run_for_each(
             Err(error) => not_started(program, &error),
         };
         let shown: Vec<String> = command.iter().map(|word| quote(word)).collect();
-        say!("command [{}] error ({why})", shown.join(" "));
+        errln!("command [{}] error ({why})", shown.join(" "));
         return Err(Failure::silent(ERROR));
     }
     Ok(())

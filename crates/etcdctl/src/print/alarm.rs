@@ -1,4 +1,4 @@
-//! Alarms.
+//! Output of alarm responses.
 
 use super::json::Object;
 use super::{Hex, Output, Reply, header};

@@ -1,4 +1,4 @@
-//! Users, roles and whether authentication is on.
+//! Output of user, role and auth status responses.
 
 use super::json::Object;
 use super::{Hex, Output, Reply, header};
@@ -17,7 +17,7 @@ fn header_json(header: &Option<ResponseHeader>) -> String {
     Object::new().maybe("header", header::json(header)).finish()
 }
 
-/// Messages that hold a header only have the same bytes.
+/// Encodes a header-only response. All such messages have the same encoding.
 fn header_protobuf(header: &Option<ResponseHeader>) -> Vec<u8> {
     AuthRoleAddResponse { header: *header }.encode_to_vec()
 }
@@ -41,15 +41,15 @@ impl Reply for AuthStatusResponse {
     }
 }
 
-/// An answer with nothing but a header: a sentence says what happened.
-macro_rules! sentence {
+/// Defines a response that has only a header and is printed as a fixed message.
+macro_rules! header_only_reply {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
         #[derive(Debug)]
         pub struct $name {
             /// Printed in the format `simple`.
             pub text: String,
-            /// Of the answer.
+            /// The response header.
             pub header: Option<ResponseHeader>,
         }
 
@@ -74,15 +74,15 @@ macro_rules! sentence {
     };
 }
 
-sentence!(
-    /// Something was done to a user.
+header_only_reply!(
+    /// The result of a change to a user.
     UserPlain
 );
-sentence!(
-    /// Something was done to a role.
+header_only_reply!(
+    /// The result of adding or deleting a role.
     RolePlain
 );
-sentence!(
+header_only_reply!(
     /// A permission was granted.
     RoleGranted
 );
@@ -90,13 +90,13 @@ sentence!(
 /// A permission was revoked.
 #[derive(Debug)]
 pub struct RoleRevoked {
-    /// From which role.
+    /// The role that lost the permission.
     pub role: String,
-    /// The key as it was given.
+    /// The key as given on the command line.
     pub key: Bytes,
-    /// The end that was sent.
+    /// The range end that was sent.
     pub end: Bytes,
-    /// Of the answer.
+    /// The response header.
     pub header: Option<ResponseHeader>,
 }
 
@@ -125,12 +125,12 @@ impl Reply for RoleRevoked {
     }
 }
 
-/// What a role may do.
+/// The permissions of a role.
 #[derive(Debug)]
 pub struct RoleInfo {
-    /// Which role.
+    /// The role's name.
     pub role: String,
-    /// The answer.
+    /// The server's response.
     pub response: AuthRoleGetResponse,
 }
 
@@ -223,9 +223,9 @@ impl Reply for AuthRoleListResponse {
 /// The roles of a user.
 #[derive(Debug)]
 pub struct UserRoles {
-    /// Which user.
+    /// The user's name.
     pub user: String,
-    /// The answer.
+    /// The server's response.
     pub response: AuthUserGetResponse,
 }
 

@@ -1,26 +1,26 @@
-//! Endpoints: health, status and hashes.
+//! Output of endpoint health, status and hashes.
 
 use super::json::{Object, array_or_null, string};
 use super::table::Table;
 use super::{Hex, Output, Reply, header};
 use crate::quote::quote;
-use crate::say::say;
+use crate::stderr::errln;
 use proto::etcdserverpb::{HashKvResponse, StatusResponse};
 
-/// Whether one endpoint is healthy.
+/// The result of one endpoint's health check.
 #[derive(Clone, Debug, Default)]
 pub struct Health {
-    /// Which.
+    /// The endpoint that was checked.
     pub endpoint: String,
-    /// It is.
+    /// Whether the check passed.
     pub healthy: bool,
-    /// How long the answer took, as Go prints durations; empty if nobody was asked.
+    /// The duration of the check in Go's format; empty if no request was sent.
     pub took: String,
-    /// What is wrong; empty for nothing.
+    /// Why the check failed; empty if it passed.
     pub error: String,
 }
 
-/// Whether endpoints are healthy.
+/// The health check results of all endpoints.
 #[derive(Debug)]
 pub struct HealthList(pub Vec<Health>);
 
@@ -31,7 +31,7 @@ impl Reply for HealthList {
                 let line = "is healthy: successfully committed proposal: took =";
                 out.line(format!("{endpoint} {line} {took}"));
             } else {
-                say!("{endpoint} is unhealthy: failed to commit proposal: {error}");
+                errln!("{endpoint} is unhealthy: failed to commit proposal: {error}");
             }
         }
     }
@@ -68,7 +68,7 @@ impl Reply for HealthList {
     }
 }
 
-/// What endpoints say of themselves.
+/// The status response of each endpoint.
 #[derive(Debug)]
 pub struct Statuses(pub Vec<(String, StatusResponse)>);
 
@@ -181,7 +181,7 @@ fn status_json(status: &StatusResponse) -> String {
         .finish()
 }
 
-/// A number of bytes for people: `20 kB`, `2.1 MB`.
+/// Formats a size in SI units: `20 kB`, `2.1 MB`.
 fn size(bytes: i64) -> String {
     const UNITS: [&str; 7] = ["B", "kB", "MB", "GB", "TB", "PB", "EB"];
     if bytes < 10 {
@@ -198,7 +198,7 @@ fn size(bytes: i64) -> String {
     format!("{rounded:.digits$} {}", UNITS[unit])
 }
 
-/// The hashes of endpoints' histories.
+/// The `HashKV` response of each endpoint.
 #[derive(Debug)]
 pub struct Hashes(pub Vec<(String, HashKvResponse)>);
 

@@ -1,15 +1,15 @@
-//! The header that replies begin with.
+//! Output of the response header.
 
 use super::json::Object;
 use super::{Hex, Output};
 use proto::etcdserverpb::ResponseHeader;
 
-/// As an object; `None` stays away.
+/// The header as a JSON object; `None` if there is no header.
 pub fn json(header: &Option<ResponseHeader>) -> Option<String> {
     header.as_ref().map(|header| fields(header).finish())
 }
 
-/// The fields alone, for replies that have them beside their own.
+/// The header's JSON fields, for responses that inline them.
 pub fn fields(header: &ResponseHeader) -> Object {
     Object::new()
         .number("cluster_id", header.cluster_id)
@@ -18,7 +18,7 @@ pub fn fields(header: &ResponseHeader) -> Object {
         .number("raft_term", header.raft_term)
 }
 
-/// With ids in hexadecimal, as the replies about members have it.
+/// The header as a JSON object with hexadecimal IDs, as used in member responses.
 pub fn json_hex(header: &Option<ResponseHeader>) -> String {
     let header = header.unwrap_or_default();
     Object::new()
@@ -29,7 +29,7 @@ pub fn json_hex(header: &Option<ResponseHeader>) -> String {
         .finish()
 }
 
-/// As lines; the revision only where there is one.
+/// Writes the header in the `fields` format. The revision is omitted unless it is positive.
 pub fn lines(header: &Option<ResponseHeader>, out: &mut Output) {
     let header = header.unwrap_or_default();
     out.id("ClusterID", header.cluster_id);
@@ -40,7 +40,7 @@ pub fn lines(header: &Option<ResponseHeader>, out: &mut Output) {
     out.field("RaftTerm", header.raft_term);
 }
 
-/// A lease's id as a line.
+/// Writes a lease ID in the `fields` format.
 pub fn lease_line(name: &str, id: i64, out: &mut Output) {
     match out.hex {
         Hex::On => out.field(name, format_args!("{id:016x}")),

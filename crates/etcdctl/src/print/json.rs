@@ -4,8 +4,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use std::fmt::{Display, Write as _};
 
-/// An object that is being written. The methods that leave out empty values are for messages, whose
-/// fields Go marks `omitempty`; [`always`](Self::always) is for the rest.
+/// A JSON object builder. The methods that omit empty values are for protobuf messages, whose
+/// fields Go marks `omitempty`; [`always`](Self::always) is for other fields.
 #[derive(Debug, Default)]
 pub struct Object {
     text: String,
@@ -17,7 +17,7 @@ impl Object {
         Self::default()
     }
 
-    /// A field with a value that is JSON already.
+    /// Adds a field whose value is already encoded as JSON.
     pub fn always(mut self, name: &str, value: impl Display) -> Self {
         let comma = if self.text.is_empty() { "" } else { "," };
         write!(self.text, "{comma}{}:{value}", string(name))
@@ -25,38 +25,38 @@ impl Object {
         self
     }
 
-    /// A number unless it is 0.
+    /// Adds a number unless it is 0.
     pub fn number<T: Display + Default + PartialEq>(self, name: &str, value: T) -> Self {
         if value == T::default() { self } else { self.always(name, value) }
     }
 
-    /// `true`, or nothing.
+    /// Adds a boolean unless it is false.
     pub fn flag(self, name: &str, value: bool) -> Self {
         if value { self.always(name, true) } else { self }
     }
 
-    /// A text unless it is empty.
+    /// Adds a string unless it is empty.
     pub fn text(self, name: &str, value: &str) -> Self {
         if value.is_empty() { self } else { self.always(name, string(value)) }
     }
 
-    /// Bytes in base64 unless there are none.
+    /// Adds base64-encoded bytes unless they are empty.
     pub fn bytes(self, name: &str, value: &[u8]) -> Self {
         if value.is_empty() { self } else { self.always(name, base64(value)) }
     }
 
-    /// Texts unless there are none.
+    /// Adds an array of strings unless it is empty.
     pub fn texts(self, name: &str, values: &[String]) -> Self {
         self.list(name, values.iter().map(|value| string(value)))
     }
 
-    /// Values that are JSON already, unless there are none.
+    /// Adds an array of already encoded values unless it is empty.
     pub fn list(self, name: &str, values: impl IntoIterator<Item = String>) -> Self {
         let mut values = values.into_iter().peekable();
         if values.peek().is_none() { self } else { self.always(name, array(values)) }
     }
 
-    /// A value that is JSON already, if there is one.
+    /// Adds an already encoded value unless it is `None`.
     pub fn maybe(self, name: &str, value: Option<String>) -> Self {
         match value {
             Some(value) => self.always(name, value),
@@ -64,29 +64,29 @@ impl Object {
         }
     }
 
-    /// The whole.
+    /// Returns the encoded object.
     pub fn finish(self) -> String {
         format!("{{{}}}", self.text)
     }
 }
 
-/// A list of values that are JSON already.
+/// Encodes an array of already encoded values.
 pub fn array(values: impl IntoIterator<Item = String>) -> String {
     format!("[{}]", values.into_iter().collect::<Vec<_>>().join(","))
 }
 
-/// A list as Go writes a slice that was never made: `null` if it is empty.
+/// Like [`array`], but an empty array is `null`, as Go encodes a nil slice.
 pub fn array_or_null(values: impl IntoIterator<Item = String>) -> String {
     let mut values = values.into_iter().peekable();
     if values.peek().is_none() { "null".to_owned() } else { array(values) }
 }
 
-/// Bytes.
+/// Encodes bytes as a base64 string.
 pub fn base64(bytes: &[u8]) -> String {
     format!("\"{}\"", STANDARD.encode(bytes))
 }
 
-/// A text; what could end a script in HTML is escaped too.
+/// Encodes a string, with Go's HTML-safe escaping.
 pub fn string(text: &str) -> String {
     let mut out = String::with_capacity(text.len() + 2);
     out.push('"');
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn empty_fields_are_left_out_where_go_leaves_them_out() {
+    fn empty_fields_are_omitted_as_in_go() {
         let object = Object::new().number("a", 0_i64).text("b", "").flag("c", false);
         let object = object.bytes("d", b"").texts("e", &[]).maybe("f", None).always("g", 0);
         assert_eq!(object.finish(), r#"{"g":0}"#);
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_are_escaped_as_go_does() {
+    fn string_escaping_matches_go() {
         assert_eq!(string("a\"\\<\n\u{1}ü"), r#""a\"\\\u003c\n\u0001ü""#);
     }
 }

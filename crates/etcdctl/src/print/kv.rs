@@ -1,4 +1,4 @@
-//! Keys, transactions and watches.
+//! Output of KV, transaction and watch responses.
 
 use super::json::{Object, array_or_null};
 use super::{Hex, Output, Reply, header};
@@ -11,7 +11,7 @@ use proto::etcdserverpb::{
 use proto::mvccpb::event::EventType;
 use proto::mvccpb::{Event, KeyValue};
 
-/// A reply with keys of which only the values are printed.
+/// A range response of which only the values are printed.
 #[derive(Debug)]
 pub struct Values(pub RangeResponse);
 
@@ -181,7 +181,7 @@ impl Reply for WatchResponse {
                 .maybe("prev_kv", event.prev_kv.as_ref().map(kv_json))
                 .finish()
         });
-        // An empty list of events comes from the wire as a list that was made.
+        // In Go's client an empty event list is a non-nil slice, so it prints as `[]`.
         let events = if self.events.is_empty() { "[]".to_owned() } else { array_or_null(events) };
         Object::new()
             .always("Header", header)

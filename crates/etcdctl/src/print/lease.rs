@@ -1,7 +1,7 @@
-//! Leases.
+//! Output of lease responses.
 //!
-//! Go's client has structs of its own for most of them, whose protobuf form is that of the header
-//! inside; a revocation's has none.
+//! Go's client has its own structs for most of them, which marshal to protobuf as their embedded
+//! header. The revoke response cannot be marshaled.
 
 use super::json::{Object, array_or_null, base64};
 use super::{Hex, Output, Reply, header};
@@ -48,9 +48,9 @@ impl Reply for LeaseGrantResponse {
 /// A lease was revoked.
 #[derive(Debug)]
 pub struct Revoked {
-    /// Which.
+    /// The lease ID.
     pub id: i64,
-    /// The answer.
+    /// The server's response.
     pub response: LeaseRevokeResponse,
 }
 
@@ -94,12 +94,12 @@ impl Reply for LeaseKeepAliveResponse {
     }
 }
 
-/// What a lease has left.
+/// A lease's remaining TTL.
 #[derive(Debug)]
 pub struct TimeToLive {
-    /// The answer.
+    /// The server's response.
     pub response: LeaseTimeToLiveResponse,
-    /// Its keys were asked for.
+    /// Whether the attached keys were requested.
     pub with_keys: bool,
 }
 

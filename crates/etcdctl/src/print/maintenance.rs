@@ -1,18 +1,18 @@
-//! A moved leader, and downgrades.
+//! Output of leader transfer and downgrade responses.
 
 use super::json::Object;
 use super::{Hex, Output, Reply, header};
 use prost::Message;
 use proto::etcdserverpb::{DowngradeResponse, MoveLeaderResponse};
 
-/// The leadership was moved.
+/// Leadership was transferred.
 #[derive(Debug)]
 pub struct LeaderMoved {
-    /// The old leader.
+    /// The member ID of the old leader.
     pub from: u64,
-    /// The new one.
+    /// The member ID of the new leader.
     pub to: u64,
-    /// The answer.
+    /// The server's response.
     pub response: MoveLeaderResponse,
 }
 
@@ -30,12 +30,12 @@ impl Reply for LeaderMoved {
     }
 }
 
-/// A downgrade was checked, begun or given up.
+/// A downgrade was validated, enabled or canceled.
 #[derive(Debug)]
 pub struct Downgraded {
     /// `validate`, `enable` or `cancel`.
     pub action: &'static str,
-    /// The answer.
+    /// The server's response.
     pub response: DowngradeResponse,
 }
 

@@ -1,4 +1,4 @@
-//! Members.
+//! Output of member responses.
 
 use super::json::{Object, array, string};
 use super::table::Table;
@@ -20,7 +20,7 @@ fn member_json(member: &Member, hex: Hex) -> String {
         .finish()
 }
 
-/// A header, a member if there is one, and all members.
+/// Encodes a header, an optional member and the member list.
 fn json(
     header: &Option<ResponseHeader>,
     member: Option<&Member>,
@@ -106,16 +106,16 @@ impl Reply for Added<'_> {
     }
 }
 
-/// A member was removed, updated or promoted: the three answers look the same.
+/// A member was removed, updated or promoted. The three responses have the same fields.
 #[derive(Debug)]
 pub struct Changed {
-    /// Which.
+    /// The member ID.
     pub id: u64,
-    /// Such as `removed from`.
+    /// The verb phrase of the message, such as `removed from`.
     pub what: &'static str,
-    /// Of the answer.
+    /// The response header.
     pub header: Option<ResponseHeader>,
-    /// Of the answer.
+    /// The member list after the change.
     pub members: Vec<Member>,
 }
 

@@ -1,7 +1,7 @@
-//! What replies look like: a file per family of replies, each with all formats.
+//! Response formatting: one file per group of responses, each implementing all formats.
 //!
-//! Invariants: the same reply is the same bytes as Go's `etcdctl` 3.7 prints; nothing is printed in
-//! a format that Go refuses.
+//! Invariants: the output is byte for byte that of Go's `etcdctl` 3.7; a format that Go rejects for
+//! a response is rejected here too.
 
 mod alarm;
 mod auth;
@@ -25,60 +25,60 @@ use crate::cli::Format;
 use crate::failure::{BAD_FEATURE, Failure};
 use std::fmt::Display;
 
-/// Something that can be printed.
+/// A response that can be printed.
 pub trait Reply {
-    /// For people.
+    /// Writes the human-readable format.
     fn simple(&self, out: &mut Output);
 
-    /// As JSON.
+    /// Encodes the response as JSON.
     fn json(&self, hex: Hex) -> String;
 
-    /// A field per line; `None` where Go has no such form.
+    /// Writes one field per line; `None` if Go does not support this format for the response.
     fn fields(&self, _out: &mut Output) -> Option<()> {
         None
     }
 
-    /// The message as bytes; an error says why there are none.
+    /// Encodes the response as protobuf, or returns the message for an unsupported format.
     fn protobuf(&self) -> Result<Vec<u8>, String> {
         Err("protobuf not supported as output format".to_owned())
     }
 
-    /// Head and rows; `None` where Go has no such form.
+    /// The response as a table; `None` if Go does not support this format for the response.
     fn table(&self) -> Option<table::Table> {
         None
     }
 }
 
-/// Whether bytes and ids are printed in hexadecimal.
+/// Whether bytes and IDs are printed in hexadecimal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Hex {
-    /// They are.
+    /// `--hex` was given.
     On,
-    /// They are not.
+    /// Bytes are printed verbatim and IDs in decimal.
     Off,
 }
 
-/// Where lines go.
+/// A buffer of output lines.
 #[derive(Debug)]
 pub struct Output {
     bytes: Vec<u8>,
-    /// How bytes and ids are printed.
+    /// Whether bytes and IDs are printed in hexadecimal.
     pub hex: Hex,
 }
 
 impl Output {
-    /// A line.
+    /// Appends `text` and a newline.
     pub fn line(&mut self, text: impl AsRef<[u8]>) {
         self.bytes.extend_from_slice(text.as_ref());
         self.bytes.push(b'\n');
     }
 
-    /// A line of the format `fields`.
+    /// Appends a line in the `fields` format.
     pub fn field(&mut self, name: &str, value: impl Display) {
         self.line(format!("\"{name}\" : {value}"));
     }
 
-    /// A field that is an id: as a number, or in hexadecimal.
+    /// Appends an ID field, in decimal or hexadecimal.
     pub fn id(&mut self, name: &str, id: u64) {
         match self.hex {
             Hex::On => self.field(name, format_args!("{id:x}")),
@@ -87,10 +87,10 @@ impl Output {
     }
 }
 
-/// The bytes of a reply in a format.
+/// Renders a response in `format`.
 ///
 /// # Errors
-/// If the reply has no such form.
+/// If the response does not support the format.
 pub fn render(reply: &dyn Reply, format: Format, hex: bool) -> Result<Vec<u8>, Failure> {
     let hex = if hex { Hex::On } else { Hex::Off };
     let mut out = Output { bytes: Vec::new(), hex };

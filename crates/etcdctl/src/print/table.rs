@@ -1,22 +1,22 @@
-//! Tables with lines around them.
+//! Tables with box-drawing borders.
 
-/// A head and rows of the same length.
+/// A header row and data rows, all of the same length.
 #[derive(Debug)]
 pub struct Table {
     /// The names of the columns.
     pub head: &'static [&'static str],
-    /// Their values.
+    /// The cells, row by row.
     pub rows: Vec<Vec<String>>,
 }
 
 impl Table {
-    /// The rows as lines, with commas.
+    /// The rows as comma-separated lines.
     pub fn lines(&self) -> Vec<String> {
         self.rows.iter().map(|row| row.join(", ")).collect()
     }
 
-    /// The whole, as Go's table writer draws it: the head in capitals and in the middle, values to
-    /// the right.
+    /// Draws the table as Go's table writer does: headers upper-case and centered, values
+    /// right-aligned.
     pub fn render(&self) -> String {
         let head: Vec<String> =
             self.head.iter().map(|name| name.to_uppercase().replace('_', " ")).collect();
@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_stand_to_the_right_under_centred_names() {
+    fn values_are_right_aligned_under_centered_headers() {
         let rows = vec![vec!["12345678".to_owned(), String::new()]];
         let table = Table { head: &["id", "is_learner"], rows };
         let expected = "\

@@ -1,5 +1,5 @@
-//! Entries: whatever a log holds, members agree about it; and what the API lets through costs what
-//! its parts cost.
+//! Applying entries: members reach the same state for any log, and a transaction that passes the
+//! API's checks costs the sum of its parts.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ fn settings(member: u64) -> Settings {
     Settings { member: MemberId(member), quota, persist_checkpoints: false, learners_max: 1 }
 }
 
-/// A member's state with nothing in it.
+/// An applier with empty state.
 fn applier(member: u64) -> Applier {
     let disk = SimDisk::new();
     disk.put_dir(Path::new("/data"));
@@ -42,16 +42,16 @@ fn applier(member: u64) -> Applier {
     Applier::new(parts, settings(member)).expect("a new file has no alarms")
 }
 
-/// Entries, each with its length in two bytes before it: the first byte is its kind. Two members
-/// carry them out, one of which waits for the answers; both have the same then.
+/// The input is a list of entries, each a two-byte length, a type byte and the data. Two members
+/// apply them, one with a waiter for the responses and one without; their states must match.
 fn entries(input: &[u8]) -> u64 {
     let mut features = Features::default();
     let (mut one, mut two) = (applier(1), applier(2));
     let (mut rest, mut index) = (input, 1);
     while let [low, high, kind, tail @ ..] = rest {
         let length = usize::from(u16::from_le_bytes([*low, *high])).min(tail.len());
-        let (data, behind) = tail.split_at(length);
-        rest = behind;
+        let (data, after) = tail.split_at(length);
+        rest = after;
         let entry_type = match kind % 8 {
             0 => EntryType::ConfChange,
             1 => EntryType::ConfChangeV2,
@@ -63,7 +63,7 @@ fn entries(input: &[u8]) -> u64 {
             (one.apply(&entry, |_| Waiter::Present), two.apply(&entry, |_| Waiter::Absent));
         let (first, second) = match (first, second) {
             (Ok(first), Ok(second)) => (first, second),
-            // Nobody writes such an entry: the process ends with the reason.
+            // No valid member writes such an entry; the server would exit with this error.
             (Err(first), Err(second)) => {
                 assert_eq!(first.to_string(), second.to_string());
                 features.text(&first.to_string());
@@ -215,7 +215,7 @@ fn any_op(input: &mut Input<'_>, depth: usize) -> pb::RequestOp {
     pb::RequestOp { request }
 }
 
-/// What a transaction costs, added up by hand.
+/// A reference implementation of a transaction's quota cost.
 fn cost(txn: &pb::TxnRequest) -> u64 {
     let of = |ops: &[pb::RequestOp]| -> u64 {
         let costs = ops.iter().map(|op| match &op.request {
@@ -228,13 +228,13 @@ fn cost(txn: &pb::TxnRequest) -> u64 {
     of(&txn.success).max(of(&txn.failure))
 }
 
-/// Every key that a branch may put, through all branches of what lies in it.
+/// Collects the keys that `ops` put, following the success branch of nested transactions.
 fn puts(ops: &[pb::RequestOp], keys: &mut Vec<bytes::Bytes>) {
     for op in ops {
         match &op.request {
             Some(Request::RequestPut(put)) => keys.push(put.key.clone()),
             Some(Request::RequestTxn(inner)) => {
-                // Only one of the two is carried out.
+                // Only one of the two branches is executed.
                 puts(&inner.success, keys);
             }
             _ => {}
@@ -242,8 +242,8 @@ fn puts(ops: &[pb::RequestOp], keys: &mut Vec<bytes::Bytes>) {
     }
 }
 
-/// Transactions: what the check lets through is carried out or refused with a reason, and puts no
-/// key twice.
+/// A transaction that passes the request check puts no key twice, and is either applied or rejected
+/// with an error.
 fn txn(input: &[u8]) -> u64 {
     let mut input = Input::new(input);
     let mut features = Features::default();
@@ -267,7 +267,7 @@ fn txn(input: &[u8]) -> u64 {
         bytes::Bytes::from(request.encode_to_vec())
     };
     let entry = Entry { term: 1, index: 1, data: entry_of(&request), ..Entry::default() };
-    let applied = state.apply(&entry, |_| Waiter::Present).expect("it was checked");
+    let applied = state.apply(&entry, |_| Waiter::Present).expect("the request was validated");
     let before = applied.revision;
     match applied.outcome {
         Ok(response) => features.size(response.encoded_len().unwrap_or_default()),

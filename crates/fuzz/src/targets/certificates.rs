@@ -33,7 +33,7 @@ pub(super) const TARGETS: &[Target] = &[
     Target::new("tls-crl", revocation_list, crl_seeds, 5000).with_words(PEM_WORDS),
 ];
 
-/// The input is certificates, each after its length in two bytes.
+/// The input is a list of certificates, each prefixed with a two-byte length.
 fn chain(mut input: &[u8]) -> u64 {
     let mut certificates = Vec::new();
     while let Some((len, rest)) = input.split_first_chunk() {
@@ -44,13 +44,15 @@ fn chain(mut input: &[u8]) -> u64 {
     outcome(&[tls::fuzzing::chain(&certificates, "a.example.test", NOW)])
 }
 
-/// The input is a file, and also the DER inside a key block, which base64 would otherwise shield.
+/// Tries the input as a file, and as the DER inside a key block, which base64 would otherwise
+/// shield from mutation.
 fn pem_file(input: &[u8]) -> u64 {
     let wrapped = encode("PRIVATE KEY", input);
     outcome(&[tls::fuzzing::pem(input), tls::fuzzing::pem(&wrapped)].concat())
 }
 
-/// The input is a file, and also the entries of a list, which the outer lengths would shield.
+/// Tries the input as a file, and as the entries of a CRL, which the outer lengths would otherwise
+/// shield from mutation.
 fn revocation_list(input: &[u8]) -> u64 {
     let unsigned = sequence(&[b"\x30\0\x30\0\x17\x0d200101000000Z", &sequence(&[input])]);
     let wrapped = sequence(&[&unsigned, b"\x30\0\x03\x01\0"]);

@@ -1,4 +1,4 @@
-//! Consensus: any message, and any change of the configuration.
+//! Raft: arbitrary messages and configuration changes.
 
 use bytes::Bytes;
 use env::SeededRng;
@@ -19,10 +19,10 @@ pub(super) const TARGETS: &[Target] = &[
     Target::new("conf-change", conf_change, choices, 1500),
 ];
 
-/// Where the member's log begins.
+/// The index of the snapshot at which the member's log starts.
 const START: u64 = 10;
 
-/// A member, and whether it waits for its storage.
+/// Creates a raft node, and returns whether it uses synchronous storage writes.
 fn member(input: &mut Input<'_>) -> (RawNode<MemoryStorage>, bool) {
     let conf_state = ConfState { voters: vec![1, 2, 3], ..ConfState::default() };
     let metadata = SnapshotMetadata { conf_state, index: START, term: 1 };
@@ -42,7 +42,7 @@ fn member(input: &mut Input<'_>) -> (RawNode<MemoryStorage>, bool) {
     if !is_synchronous {
         config.storage_writes = StorageWrites::Asynchronous;
     }
-    (RawNode::new(config, storage).expect("the settings are sound"), is_synchronous)
+    (RawNode::new(config, storage).expect("the config is valid"), is_synchronous)
 }
 
 fn index(input: &mut Input<'_>) -> u64 {
@@ -92,8 +92,8 @@ fn message(input: &mut Input<'_>, term: u64) -> Message {
     }
 }
 
-/// Stores and applies what a member wants stored and applied, some of it.
-fn work(node: &mut RawNode<MemoryStorage>, is_synchronous: bool, features: &mut Features) {
+/// Processes up to 100 `Ready`s: persists and applies their entries.
+fn process_ready(node: &mut RawNode<MemoryStorage>, is_synchronous: bool, features: &mut Features) {
     for _ in 0..100 {
         if !node.has_ready() {
             return;
@@ -110,22 +110,25 @@ fn work(node: &mut RawNode<MemoryStorage>, is_synchronous: bool, features: &mut 
     }
 }
 
-/// Does what a member waits for.
+/// Handles a `Ready` with synchronous storage writes.
 fn store(node: &mut RawNode<MemoryStorage>, ready: &Ready) {
-    // All of its log is in memory, so nothing has to be fetched.
+    // The whole log is in memory, so nothing has to be fetched.
     ready.log_reads.iter().for_each(|read| node.log_read_done(read.low));
     let storage = node.storage_mut();
     if let Some(state) = ready.hard_state {
         storage.set_hard_state(state);
     }
     if let Some(snapshot) = &ready.snapshot {
-        storage.apply_snapshot(snapshot.clone()).expect("it is newer than what is stored");
+        storage
+            .apply_snapshot(snapshot.clone())
+            .expect("the snapshot is newer than the stored one");
     }
     storage.append(&ready.entries);
     apply(node, &ready.committed_entries);
 }
 
-/// Does what is done beside a member, and tells it.
+/// Runs the append and apply jobs of a `Ready` (asynchronous storage writes), and delivers their
+/// responses.
 fn do_jobs(node: &mut RawNode<MemoryStorage>, ready: Ready) {
     ready.log_reads.iter().for_each(|read| node.log_read_done(read.low));
     if let Some(job) = ready.append {
@@ -134,7 +137,7 @@ fn do_jobs(node: &mut RawNode<MemoryStorage>, ready: Ready) {
             storage.set_hard_state(state);
         }
         if let Some(snapshot) = job.snapshot {
-            storage.apply_snapshot(snapshot).expect("it is newer than what is stored");
+            storage.apply_snapshot(snapshot).expect("the snapshot is newer than the stored one");
         }
         storage.append(&job.entries);
         for response in job.responses.into_iter().filter(|response| response.to == 1) {
@@ -147,11 +150,11 @@ fn do_jobs(node: &mut RawNode<MemoryStorage>, ready: Ready) {
     }
 }
 
-/// Makes the committed changes of the configuration.
+/// Applies the committed configuration changes.
 fn apply(node: &mut RawNode<MemoryStorage>, entries: &[Entry]) {
     for entry in entries {
         if let Ok(Some(change)) = ConfChangeEntry::decode(entry) {
-            // One that does not fit is refused, as everywhere.
+            // An invalid change is rejected, as in the server.
             let _ = node.apply_conf_change(Index(entry.index), change);
         }
     }
@@ -178,7 +181,7 @@ fn raft_step(input: &[u8]) -> u64 {
                 let proposed = node.propose_conf_change(&change.into());
                 features.note(2 + u64::from(proposed.is_ok()));
             }
-            8 | 9 => work(&mut node, is_synchronous, &mut features),
+            8 | 9 => process_ready(&mut node, is_synchronous, &mut features),
             _ => {
                 let message = message(&mut input, node.term().get());
                 features.outcome(node.step(message).map(|()| 0));
@@ -186,12 +189,12 @@ fn raft_step(input: &[u8]) -> u64 {
         }
         node.check_invariants();
         let state = node.hard_state();
-        assert!(state.term >= term && state.commit >= commit, "neither ever falls");
+        assert!(state.term >= term && state.commit >= commit, "term or commit decreased");
         (term, commit) = (state.term, state.commit);
         features.note(node.soft_state().role as u64);
         let _ = node.status().to_string();
     }
-    work(&mut node, is_synchronous, &mut features);
+    process_ready(&mut node, is_synchronous, &mut features);
     node.check_invariants();
     features.number()
 }
@@ -213,8 +216,8 @@ fn change(input: &mut Input<'_>) -> ConfChangeV2 {
     ConfChangeV2 { transition, changes, context: Bytes::new() }
 }
 
-/// Configurations that changes lead to can be restored, and are those of their members; those that
-/// anybody could send are restored as they are, or refused.
+/// Every configuration that results from valid changes survives a restore unchanged. An arbitrary
+/// `ConfState` is either restored consistently or rejected.
 fn conf_change(input: &[u8]) -> u64 {
     let mut input = Input::new(input);
     let mut features = Features::default();
@@ -229,9 +232,9 @@ fn conf_change(input: &[u8]) -> u64 {
         auto_leave: input.one_in(2),
     };
     if let Ok(config) = restore(&any) {
-        let told = config.conf_state();
-        let again = restore(&told).expect("what it tells can be restored");
-        assert_eq!(again.conf_state(), told);
+        let reported = config.conf_state();
+        let again = restore(&reported).expect("a restored config can be restored again");
+        assert_eq!(again.conf_state(), reported);
         features.note(1);
     }
     let mut state = ConfState { voters: vec![1], ..ConfState::default() };
@@ -239,15 +242,15 @@ fn conf_change(input: &[u8]) -> u64 {
         let change = change(&mut input);
         match apply_to_conf_state(&state, &change) {
             Ok(next) => {
-                let config = restore(&next).expect("what a change leads to can be restored");
+                let config = restore(&next).expect("the result of a change can be restored");
                 assert_eq!(config.conf_state(), next);
-                assert!(!next.voters.is_empty(), "somebody has to vote");
+                assert!(!next.voters.is_empty(), "no voters are left");
                 features.note(2 + u64::from(config.voters.is_joint()));
                 state = next;
             }
             Err(error) => features.text(&error.to_string()),
         }
-        // The old form is the new one with a single step.
+        // A V1 change is equivalent to a V2 change with a single step.
         if let [step] = &change.changes[..] {
             let old = ConfChange {
                 change_type: step.change_type,

@@ -1,4 +1,4 @@
-//! The decoders of messages: what is read is written, and what is written is read as the same.
+//! Message decoders: whatever decodes must survive an encode/decode round trip.
 
 use bytes::Bytes;
 use prost::{Message, Name};
@@ -15,8 +15,8 @@ pub(super) const TARGETS: &[Target] = &[
     Target::new("rows", rows, row_seeds, 3000),
 ];
 
-/// Reads a message both ways, and holds it against what is written of it.
-fn whole<M: Message + Name + Default + PartialEq + std::fmt::Debug>(bytes: &[u8]) -> Features {
+/// Decodes a message with both the strict and the lenient decoder, and checks the round trip.
+fn round_trip<M: Message + Name + Default + PartialEq + std::fmt::Debug>(bytes: &[u8]) -> Features {
     let mut features = Features::default();
     let bytes = Bytes::copy_from_slice(bytes);
     let read = proto::decode::<M>(bytes.clone());
@@ -26,7 +26,7 @@ fn whole<M: Message + Name + Default + PartialEq + std::fmt::Debug>(bytes: &[u8]
             assert!(lenient.is_ok_and(|lenient| lenient == *message));
             let written = message.encode_to_vec();
             assert_eq!(written.len(), message.encoded_len());
-            let again = proto::decode::<M>(written.clone()).expect("what was written can be read");
+            let again = proto::decode::<M>(written.clone()).expect("the encoding decodes");
             assert!(again == *message, "{message:?} was written and read as {again:?}");
             assert_eq!(again.encode_to_vec(), written);
             features.size(written.len());
@@ -44,7 +44,7 @@ type Decoder = fn(&[u8]) -> Features;
 
 macro_rules! decoders {
     ($($module:ident: $($message:ident)*;)*) => {
-        &[$($(whole::<$module::$message>,)*)*]
+        &[$($(round_trip::<$module::$message>,)*)*]
     };
 }
 
@@ -84,7 +84,7 @@ const MESSAGES: &[Decoder] = decoders! {
         WatchProgressRequest WatchResponse;
 };
 
-/// The first byte chooses the message.
+/// The first byte selects the message type.
 fn messages(input: &[u8]) -> u64 {
     let Some((kind, bytes)) = input.split_first() else { return 0 };
     let kind = usize::from(*kind) % MESSAGES.len();
@@ -98,7 +98,7 @@ fn message_seeds() -> Vec<Vec<u8>> {
     (0..MESSAGES.len() as u8).map(|kind| [&[kind][..], &request].concat()).collect()
 }
 
-/// A transaction with every kind of operation in it, in an entry's request.
+/// An `InternalRaftRequest` with a transaction that contains every kind of operation.
 pub(super) fn request() -> pb::InternalRaftRequest {
     use pb::request_op::Request;
     let op = |request| pb::RequestOp { request: Some(request) };
@@ -129,9 +129,9 @@ pub(super) fn request() -> pb::InternalRaftRequest {
     pb::InternalRaftRequest { header: Some(header), txn: Some(txn), ..Default::default() }
 }
 
-/// What is asked of requests before they are carried out.
+/// The functions that inspect a request before it is applied: kind, accesses and log formatting.
 fn requests(input: &[u8]) -> u64 {
-    let mut features = whole::<pb::InternalRaftRequest>(input);
+    let mut features = round_trip::<pb::InternalRaftRequest>(input);
     let Ok(request) = proto::decode::<pb::InternalRaftRequest>(input.to_vec()) else {
         return features.number();
     };
@@ -173,7 +173,7 @@ macro_rules! raft_codec {
             Ok(message) => {
                 let written = message.encode_to_vec();
                 assert_eq!(written.len(), message.encoded_len());
-                let again = <$message>::decode(written).expect("what was written can be read");
+                let again = <$message>::decode(written).expect("the encoding decodes");
                 assert_eq!(again, message);
                 $features.size(message.encoded_len());
             }
@@ -182,7 +182,7 @@ macro_rules! raft_codec {
     };
 }
 
-/// The messages with codecs by hand.
+/// The messages that have manually written codecs.
 fn raft_messages(input: &[u8]) -> u64 {
     let Some((kind, bytes)) = input.split_first() else { return 0 };
     let mut features = Features::default();
@@ -215,7 +215,8 @@ fn raft_seeds() -> Vec<Vec<u8>> {
     (0..12).map(|kind| [&[kind][..], &message].concat()).collect()
 }
 
-/// The rows of the database that are not keys: a key and a value, the first byte chooses which.
+/// Database rows outside the `key` bucket. The first byte selects the decoder; a key and a value
+/// follow.
 fn rows(input: &[u8]) -> u64 {
     use backend::schema;
     let mut input = crate::input::Input::new(input);
@@ -224,7 +225,7 @@ fn rows(input: &[u8]) -> u64 {
     let value = input.rest();
     let mut features = Features::default();
     features.note(kind as u64);
-    // Numbers and errors tell the input.
+    // Record only success, because values and error texts echo the input.
     fn note<T, E>(features: &mut Features, read: Result<T, E>) {
         features.note(u64::from(read.is_ok()));
     }
@@ -237,7 +238,7 @@ fn rows(input: &[u8]) -> u64 {
             let read = schema::conf_state::decode(value);
             if let Ok(state) = &read {
                 let written = schema::conf_state::encode(state);
-                let again = schema::conf_state::decode(&written).expect("what was written");
+                let again = schema::conf_state::decode(&written).expect("the encoding decodes");
                 assert_eq!(again, *state);
                 features.size(state.voters.len());
             }

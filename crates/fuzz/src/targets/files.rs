@@ -1,5 +1,5 @@
-//! The files: the log, snapshots, the database. Whatever their bytes, they are read, repaired,
-//! refused, and written on.
+//! The WAL, snapshot and database files. Arbitrary bytes must be read, repaired or rejected, and a
+//! file that opens must accept writes.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -39,7 +39,7 @@ fn wal_options() -> wal::Options {
     wal::Options { segment_bytes: SEGMENT_BYTES, ..wal::Options::new(Arc::new(SimClock::new())) }
 }
 
-/// A log's segments, with a byte behind each that cannot be in a length field's place.
+/// The segments of a valid WAL, each prefixed with the byte that `log` reads first.
 fn log_seeds() -> Vec<Vec<u8>> {
     let disk = SimDisk::new();
     let dir = Path::new("/wal");
@@ -57,7 +57,7 @@ fn log_seeds() -> Vec<Vec<u8>> {
         }
     }
     drop(wal);
-    let content = |path: &std::path::PathBuf| disk.content(path).expect("it is there");
+    let content = |path: &std::path::PathBuf| disk.content(path).expect("it exists");
     let segments: Vec<Vec<u8>> = disk
         .files()
         .iter()
@@ -65,7 +65,7 @@ fn log_seeds() -> Vec<Vec<u8>> {
         .map(|path| trimmed(content(path)))
         .collect();
     let mut seeds: Vec<Vec<u8>> = segments.iter().map(|one| [&[0][..], one].concat()).collect();
-    // Two of them: the first byte says where the second begins, in units of 16 bytes.
+    // Two segments: the first byte is the offset of the second, in units of 16 bytes.
     if let [one, two, ..] = &segments[..] {
         let mut padded = one.clone();
         padded.resize(one.len().next_multiple_of(16), 0);
@@ -75,14 +75,14 @@ fn log_seeds() -> Vec<Vec<u8>> {
     seeds
 }
 
-/// Without most of the zeros that a segment ends with.
+/// Removes most of a segment's trailing zeros.
 fn trimmed(mut content: Vec<u8>) -> Vec<u8> {
     let used = content.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
     content.truncate(used.next_multiple_of(8) + 16);
     content
 }
 
-/// Segments as they stand: the first byte says where the second begins, 0 for nowhere.
+/// Raw WAL segments. The first byte is the offset of the second segment, or 0 if there is none.
 fn log(input: &[u8]) -> u64 {
     let Some((second, content)) = input.split_first() else { return 0 };
     let at = (usize::from(*second) * 16).min(content.len());
@@ -94,7 +94,7 @@ fn log(input: &[u8]) -> u64 {
     let disk = SimDisk::new();
     disk.put_file(Path::new("/wal/0000000000000000-0000000000000000.wal"), one);
     if let Some(two) = two {
-        // The name says the first index behind the first segment, as its entries have it.
+        // The file name holds the index that follows the first segment's last entry.
         let last = last_index(&disk).unwrap_or(6);
         let name = format!("/wal/0000000000000001-{:016x}.wal", last.wrapping_add(1));
         disk.put_file(Path::new(&name), two);
@@ -109,7 +109,7 @@ fn last_index(disk: &SimDisk) -> Option<u64> {
     contents.ok()?.entries.last().map(|entry| entry.index)
 }
 
-/// Records with sums that are right, in any order and with anything in them.
+/// WAL records with valid CRCs, in any order and with any contents.
 fn log_records(input: &[u8]) -> u64 {
     let mut input = Input::new(input);
     let (mut crc, mut index, mut term) = (0, 1, 1);
@@ -146,7 +146,7 @@ fn log_records(input: &[u8]) -> u64 {
                 put_record(segment, kind, &mut crc, input.bytes());
             }
             9 => {
-                // A whole segment begins.
+                // Start a new segment.
                 let mut next = Vec::new();
                 put_record(&mut next, 4, &mut crc, &[]);
                 put_record(&mut next, 1, &mut crc, b"meta");
@@ -170,7 +170,7 @@ fn log_records(input: &[u8]) -> u64 {
     features.number()
 }
 
-/// A frame with a record; one of type 4 tells the sum so far.
+/// Appends a framed record. Type 4 is a CRC record, which carries the running checksum.
 fn put_record(segment: &mut Vec<u8>, record_type: i64, crc: &mut u32, data: &[u8]) {
     if record_type != 4 {
         *crc = crc32c::crc32c_append(*crc, data);
@@ -195,7 +195,7 @@ fn consecutive(contents: &wal::Contents) -> bool {
         .is_some()
 }
 
-/// Reads, repairs and opens a log, and writes on what opens.
+/// Reads, repairs and opens a WAL, and appends to it if it opens.
 fn use_log(disk: &SimDisk, features: &mut Features) {
     let dir = Path::new("/wal");
     let positions = wal::valid_snapshot_entries(disk, dir);
@@ -224,11 +224,11 @@ fn use_log(disk: &SimDisk, features: &mut Features) {
         return;
     }
     let entry = Entry { term: u64::MAX, index: last + 1, ..Entry::default() };
-    wal.append(None, std::slice::from_ref(&entry)).expect("what opens takes entries");
-    wal.flush(Sync::Required).expect("what opens can be written");
+    wal.append(None, std::slice::from_ref(&entry)).expect("an open WAL accepts entries");
+    wal.flush(Sync::Required).expect("an open WAL can be synced");
     drop(wal);
     let again = Wal::open(Arc::new(disk.clone()), dir, &at, wal_options());
-    let (_, again) = again.expect("what was written on opens again");
+    let (_, again) = again.expect("the WAL reopens after an append");
     assert_eq!(again.entries.last(), Some(&entry));
 }
 
@@ -244,15 +244,15 @@ fn snap_seeds() -> Vec<Vec<u8>> {
     let snapshots =
         Snapshots::new(Arc::new(disk.clone()), Arc::new(SimClock::new()), Path::new("/snap"));
     let saved = snapshots.save(&snapshot()).expect("save");
-    // What the sum is over, which is then made right.
+    // The payload alone, for which the target computes a valid checksum.
     let framed = snapshot().encode_to_vec();
     vec![
-        [&[0][..], &disk.content(&saved.path).expect("it is there")].concat(),
+        [&[0][..], &disk.content(&saved.path).expect("it exists")].concat(),
         [&[1][..], &framed].concat(),
     ]
 }
 
-/// A snapshot file as it stands, or with a sum that is right.
+/// A snapshot file: either raw bytes, or a payload that is wrapped with a valid checksum.
 fn snap_file(input: &[u8]) -> u64 {
     let Some((kind, content)) = input.split_first() else { return 0 };
     let content = if kind % 2 == 0 {
@@ -267,13 +267,13 @@ fn snap_file(input: &[u8]) -> u64 {
     disk.put_file(&dir.join("0000000000000002-0000000000000009.snap"), &content);
     let snapshots = Snapshots::new(Arc::new(disk.clone()), Arc::new(SimClock::new()), dir);
     let mut features = Features::default();
-    let loaded = snapshots.load_newest().expect("the disk is sound");
+    let loaded = snapshots.load_newest().expect("no disk faults are injected");
     match (&loaded.snapshot, &loaded.broken[..]) {
         (Some(snapshot), []) => features.size(snapshot.data.len()),
         (None, [broken]) => features.text(&broken.reason.to_string()),
         other => panic!("a file is a snapshot or broken: {other:?}"),
     }
-    let names = disk.list(dir).expect("the disk is sound");
+    let names = disk.list(dir).expect("no disk faults are injected");
     assert_eq!(names[0].name.ends_with(".broken"), loaded.snapshot.is_none());
     features.number()
 }
@@ -292,7 +292,7 @@ fn v2store_seeds() -> Vec<Vec<u8>> {
         version: Some("3.5.0".to_owned()),
     };
     let whole = snap::v2store::encode(&membership).to_vec();
-    // The queue of events is long and says nothing.
+    // A short form without the long and irrelevant event history.
     let short = br#"{"Root":{"Children":{"0":{"Children":{"members":{"Children":{"1":{"Children":{
         "raftAttributes":{"Value":"{\"peerURLs\":[\"http://a:1\"]}"},
         "attributes":{"Value":"{\"name\":\"m\"}"}}}}},"removed_members":{"Children":{"3":{}}},
@@ -308,7 +308,7 @@ fn v2store(input: &[u8]) -> u64 {
         features.size(stored.membership.removed.len());
         features.note(u64::from(stored.custom_content));
         let written = snap::v2store::encode(&stored.membership);
-        let again = snap::v2store::decode(&written).expect("what was written can be read");
+        let again = snap::v2store::decode(&written).expect("the encoding decodes");
         assert_eq!(again.membership.members.len(), stored.membership.members.len());
     }
     features.outcome(read.map(|_| 0));
@@ -342,7 +342,7 @@ fn database_seeds() -> Vec<Vec<u8>> {
                 for number in 0..rows {
                     let value = vec![number as u8; if number == 7 { 1500 } else { 40 }];
                     if number % 3 == round {
-                        writer.delete(b"key", database_key(number)).expect("a row less");
+                        writer.delete(b"key", database_key(number)).expect("delete");
                     } else {
                         writer.put(b"key", database_key(number), value.into()).expect("a row");
                     }
@@ -351,15 +351,15 @@ fn database_seeds() -> Vec<Vec<u8>> {
             }
             let used = writer.view().size_bytes() as usize;
             drop(writer);
-            let mut content = disk.content(Path::new(DATABASE)).expect("it is there");
+            let mut content = disk.content(Path::new(DATABASE)).expect("it exists");
             content.truncate(used);
             content
         })
         .collect()
 }
 
-/// An error that damage may bring.
-pub(super) fn noticed<T>(result: bolt::Result<T>, features: &mut Features) -> Option<T> {
+/// Returns the value, or `None` for a corruption error. Any other error is a fault.
+pub(super) fn ok_or_corrupt<T>(result: bolt::Result<T>, features: &mut Features) -> Option<T> {
     match result {
         Ok(value) => Some(value),
         Err(error) => {
@@ -370,7 +370,7 @@ pub(super) fn noticed<T>(result: bolt::Result<T>, features: &mut Features) -> Op
     }
 }
 
-/// The rows of a file forward and backward.
+/// Counts the rows of a file, iterating forward and backward.
 fn walk(view: &bolt::View) -> bolt::Result<(usize, usize)> {
     let (mut forward, mut backward) = (0, 0);
     for name in view.bucket_names() {
@@ -388,7 +388,7 @@ fn walk(view: &bolt::View) -> bolt::Result<(usize, usize)> {
     Ok((forward, backward))
 }
 
-fn write_on(writer: &mut bolt::Writer) -> bolt::Result<()> {
+fn write_rows(writer: &mut bolt::Writer) -> bolt::Result<()> {
     writer.create_bucket(b"key")?;
     for number in (0..60).step_by(7) {
         writer.put(b"key", database_key(number), vec![1; 100].into())?;
@@ -402,33 +402,35 @@ fn write_on(writer: &mut bolt::Writer) -> bolt::Result<()> {
     Ok(())
 }
 
-/// A database file as it stands.
+/// The input is a raw database file.
 fn database(input: &[u8]) -> u64 {
     let mut features = Features::default();
     let disk = SimDisk::new();
     disk.set_len_max(8 << 20);
     disk.put_file(Path::new(DATABASE), input);
     let path = Path::new(DATABASE);
-    if let Some(view) = noticed(bolt::open_read_only(&disk, path, &bolt_options()), &mut features) {
-        let problems = bolt::check(&view).expect("the disk is sound");
+    if let Some(view) =
+        ok_or_corrupt(bolt::open_read_only(&disk, path, &bolt_options()), &mut features)
+    {
+        let problems = bolt::check(&view).expect("no disk faults are injected");
         features.size(problems.len());
         if let Some(first) = problems.first() {
             features.text(&first.text);
         }
-        if let Some((forward, backward)) = noticed(walk(&view), &mut features) {
+        if let Some((forward, backward)) = ok_or_corrupt(walk(&view), &mut features) {
             assert_eq!(forward, backward);
             features.size(forward);
         }
         for number in (0..60).step_by(11) {
             if view.has_bucket(b"key") {
-                noticed(view.get(b"key", &database_key(number)), &mut features);
+                ok_or_corrupt(view.get(b"key", &database_key(number)), &mut features);
             }
         }
     }
     let opened = bolt::open(&disk, path, &bolt_options());
-    if let Some((mut writer, _)) = noticed(opened, &mut features) {
-        noticed(writer.find_free_pages(), &mut features);
-        noticed(write_on(&mut writer), &mut features);
+    if let Some((mut writer, _)) = ok_or_corrupt(opened, &mut features) {
+        ok_or_corrupt(writer.find_free_pages(), &mut features);
+        ok_or_corrupt(write_rows(&mut writer), &mut features);
     }
     features.number()
 }

@@ -40,7 +40,7 @@ fn seeds() -> Vec<Vec<u8>> {
     texts.map(|text| text.as_bytes().to_vec()).into()
 }
 
-/// The values in the input up to its first error, when it arrives in chunks of this size.
+/// Splits the input, fed in chunks of `chunk_bytes`, into values up to the first error.
 fn split(input: &[u8], chunk_bytes: usize) -> (Vec<Value>, Result<(), json::Error>) {
     let mut splitter = Splitter::new(VALUE_BYTES_MAX);
     let mut values = Vec::new();

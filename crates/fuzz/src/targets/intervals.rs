@@ -1,7 +1,8 @@
-//! The interval tree of watches: who hears of a key, beside a list of all ranges.
+//! The interval tree of watchers: the watchers that match a key are compared with a plain list of
+//! ranges.
 //!
-//! The tree is the hub's own, so ranges go in and out as watches. All of them are up to date: one that
-//! lags behind is not in the tree.
+//! The tree is private to the hub, so ranges are added and removed as watchers. All of them are
+//! synced, because a lagging watcher is not in the tree.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -16,7 +17,7 @@ use crate::target::{Target, choices};
 
 pub(super) const TARGETS: &[Target] = &[Target::new("intervals", intervals, choices, 400)];
 
-/// No input reaches any of them.
+/// Limits that no input can reach.
 const LIMITS: Limits = Limits {
     stream_bytes_max: 1 << 30,
     total_bytes_max: 1 << 30,
@@ -29,7 +30,7 @@ const LIMITS: Limits = Limits {
 const STREAM: StreamId = StreamId(0);
 const STEPS_MAX: i64 = 500;
 
-/// The newest put: all that up-to-date watches read.
+/// A history of only the latest put, which is all that synced watchers read.
 #[derive(Clone, Debug)]
 struct Put {
     revision: i64,
@@ -48,7 +49,7 @@ impl History for Put {
     }
 
     fn changes(&self, from: i64, _: i64, _: usize) -> Result<Changes, Infallible> {
-        panic!("a watch lags behind, at {from}")
+        panic!("a watcher is lagging, at {from}")
     }
 
     fn new_changes(&self, from: i64, through: i64, _: usize) -> Result<Changes, Infallible> {
@@ -67,7 +68,7 @@ impl History for Put {
     }
 }
 
-/// Mostly a short one of a few letters, so that ranges meet, nest and repeat.
+/// Usually a short key over a small alphabet, so that ranges overlap, nest and repeat.
 fn key(input: &mut Input<'_>) -> Bytes {
     if input.one_in(16) {
         return input.key();
@@ -96,24 +97,24 @@ fn create(watch_id: i64, range: KeyRange) -> Event<Put> {
     Event::Create(STREAM, create)
 }
 
-/// The watches that get events, in order, each as often as it gets one.
-fn told(hub: &mut Hub<Put>, event: Event<Put>) -> Vec<i64> {
+/// Handles `event` and returns the sorted IDs of the watchers that receive events, once per event.
+fn notified(hub: &mut Hub<Put>, event: Event<Put>) -> Vec<i64> {
     let Ok(mut actions) = hub.handle(event);
     while hub.is_behind() {
         let Ok(more) = hub.catch_up();
         actions.extend(more);
     }
     let ids = |Action::Send(_, response)| vec![response.watch_id; response.events.len()];
-    let mut told: Vec<i64> = actions.into_iter().flat_map(ids).collect();
-    told.sort_unstable();
-    told
+    let mut notified: Vec<i64> = actions.into_iter().flat_map(ids).collect();
+    notified.sort_unstable();
+    notified
 }
 
 fn intervals(input: &[u8]) -> u64 {
     let (mut input, mut features) = (Input::new(input), Features::default());
     let mut put = Put { revision: 1, key: Bytes::new() };
     let (mut hub, mut ranges) = (Hub::new(put.clone(), LIMITS), BTreeMap::new());
-    told(&mut hub, Event::Open(STREAM));
+    notified(&mut hub, Event::Open(STREAM));
     let mut most = 0;
     for id in 1..=STEPS_MAX {
         if input.is_empty() {
@@ -123,19 +124,19 @@ fn intervals(input: &[u8]) -> u64 {
             0 | 1 => {
                 let range = range(&mut input);
                 ranges.insert(id, range.clone());
-                told(&mut hub, create(id, range));
+                notified(&mut hub, create(id, range));
             }
             2 => {
                 let chosen = ranges.keys().nth(input.below(ranges.len().max(1)));
                 let id = chosen.copied().unwrap_or(id);
                 ranges.remove(&id);
-                told(&mut hub, Event::Cancel(STREAM, id));
+                notified(&mut hub, Event::Cancel(STREAM, id));
             }
             _ => {
                 put = Put { revision: put.revision + 1, key: key(&mut input) };
                 let holding = ranges.iter().filter(|(_, range)| range.contains(&put.key));
                 let holding: Vec<i64> = holding.map(|(id, _)| *id).collect();
-                assert_eq!(told(&mut hub, Event::View(put.clone())), holding, "{put:?}");
+                assert_eq!(notified(&mut hub, Event::View(put.clone())), holding, "{put:?}");
                 most = most.max(holding.len());
             }
         }

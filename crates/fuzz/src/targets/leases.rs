@@ -1,4 +1,5 @@
-//! Leases: the replicated part beside a plain map, and the deadlines beside the promises made.
+//! Leases: the replicated state is compared with a plain map, and the leader's deadlines with a
+//! model of the promised expiry times.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -26,21 +27,21 @@ fn id(input: &mut Input<'_>) -> LeaseId {
     LeaseId(if input.one_in(10) { input.signed() } else { 1 + input.below(6) as i64 })
 }
 
-/// Leases and attached keys beside plain maps.
-struct Held {
+/// The lease store with its model: plain maps of TTLs and attached keys.
+struct LeaseModel {
     backend: backend::Backend,
     leases: Leases,
-    terms: BTreeMap<LeaseId, i64>,
+    ttls: BTreeMap<LeaseId, i64>,
     owners: BTreeMap<Vec<u8>, LeaseId>,
 }
 
-impl Held {
+impl LeaseModel {
     fn grant(&mut self, id: LeaseId, ttl: i64) -> bool {
         let expected = if !id.is_some() {
             Err(Error::NotFound)
         } else if ttl > lease::TTL_MAX {
             Err(Error::TtlTooLarge)
-        } else if let Entry::Vacant(place) = self.terms.entry(id) {
+        } else if let Entry::Vacant(place) = self.ttls.entry(id) {
             place.insert(ttl.max(TTL_MIN));
             Ok(Lease { id, ttl: ttl.max(TTL_MIN), remaining_ttl: 0 })
         } else {
@@ -51,41 +52,41 @@ impl Held {
     }
 
     fn revoke(&mut self, id: LeaseId) {
-        let of_it = self.owners.iter().filter(|(_, of)| **of == id);
-        let keys: Vec<Vec<u8>> = of_it.map(|(key, _)| key.clone()).collect();
+        let attached = self.owners.iter().filter(|(_, of)| **of == id);
+        let keys: Vec<Vec<u8>> = attached.map(|(key, _)| key.clone()).collect();
         let revoked = self.leases.revoke(&mut self.backend, id);
         let revoked = revoked.map(|keys| keys.iter().map(|key| key.to_vec()).collect());
-        let expected = self.terms.remove(&id).map(|_| keys).ok_or(Error::NotFound);
+        let expected = self.ttls.remove(&id).map(|_| keys).ok_or(Error::NotFound);
         self.owners.retain(|_, of| *of != id || expected.is_err());
         assert_eq!(revoked, expected);
     }
 
     fn attach(&mut self, id: LeaseId, key: Vec<u8>) {
-        let is_there = self.terms.contains_key(&id);
-        let expected = if is_there { Ok(()) } else { Err(Error::NotFound) };
+        let exists = self.ttls.contains_key(&id);
+        let expected = if exists { Ok(()) } else { Err(Error::NotFound) };
         assert_eq!(self.leases.attach(id, &key), expected);
-        if is_there {
+        if exists {
             self.owners.insert(key, id);
         }
     }
 
     fn checkpoint(&mut self, id: LeaseId, left: i64) {
         let noted = self.leases.checkpoint(&mut self.backend, id, left, Checkpoints::Persisted);
-        assert_eq!(noted.map(|lease| lease.remaining_ttl), self.terms.get(&id).map(|_| left));
+        assert_eq!(noted.map(|lease| lease.remaining_ttl), self.ttls.get(&id).map(|_| left));
     }
 
-    /// Leases come from the file, keys are attached anew from the store.
+    /// Simulates a restart: leases are loaded from the backend, and keys are attached again.
     fn reopen(&mut self) {
-        self.leases = Leases::open(&self.backend, TTL_MIN).expect("what was written is read");
+        self.leases = Leases::open(&self.backend, TTL_MIN).expect("the stored state loads");
         for (key, id) in &self.owners {
-            self.leases.attach(*id, key).expect("it has its lease");
+            self.leases.attach(*id, key).expect("the lease exists");
         }
     }
 
     fn check(&self) {
         self.leases.check_invariants();
-        let held = self.leases.view().iter().map(|lease| (lease.id, lease.ttl));
-        assert!(held.eq(self.terms.iter().map(|(id, ttl)| (*id, *ttl))));
+        let model = self.leases.view().iter().map(|lease| (lease.id, lease.ttl));
+        assert!(model.eq(self.ttls.iter().map(|(id, ttl)| (*id, *ttl))));
     }
 }
 
@@ -97,7 +98,7 @@ fn leases(input: &[u8]) -> u64 {
     let options = backend::Options::new("/data/db");
     let (backend, _committer) = backend::open(Arc::new(disk), options).expect("a new file opens");
     let leases = Leases::open(&backend, TTL_MIN).expect("a new file has no leases");
-    let mut held = Held { backend, leases, terms: BTreeMap::new(), owners: BTreeMap::new() };
+    let mut model = LeaseModel { backend, leases, ttls: BTreeMap::new(), owners: BTreeMap::new() };
     for _ in 0..200 {
         if input.is_empty() {
             break;
@@ -106,43 +107,43 @@ fn leases(input: &[u8]) -> u64 {
         match input.below(8) {
             0 | 1 => {
                 let ttl = if input.one_in(4) { input.signed() } else { 5 };
-                features.note(u64::from(held.grant(id, ttl)));
+                features.note(u64::from(model.grant(id, ttl)));
             }
-            2 => held.revoke(id),
-            3 | 4 => held.attach(id, key),
+            2 => model.revoke(id),
+            3 | 4 => model.attach(id, key),
             5 => {
-                held.leases.detach(&key);
-                held.owners.remove(&key);
+                model.leases.detach(&key);
+                model.owners.remove(&key);
             }
-            6 => held.checkpoint(id, input.below(9) as i64),
-            _ => held.reopen(),
+            6 => model.checkpoint(id, input.below(9) as i64),
+            _ => model.reopen(),
         }
-        held.check();
-        features.size(held.owners.len());
+        model.check();
+        features.size(model.owners.len());
     }
     features.number()
 }
 
-/// What a leader promised of a lease.
+/// The model of one lease: until when the leader has promised to keep it.
 struct Promise {
     ttl: i64,
     until: Monotonic,
     has_checkpoint: bool,
-    given_out: Option<Monotonic>,
+    expired_at: Option<Monotonic>,
 }
 
-/// A leader's deadlines beside what it promised.
-struct Leading {
+/// A leader's deadlines with their model.
+struct DeadlineModel {
     deadlines: Deadlines,
     now: Monotonic,
     primary: bool,
     promises: BTreeMap<LeaseId, Promise>,
 }
 
-/// What a promotion adds to each lease's time.
+/// The extension that every lease gets when the lessor is promoted.
 const EXTEND: Duration = Duration::from_secs(1);
 
-impl Leading {
+impl DeadlineModel {
     fn promote(&mut self) {
         self.primary = true;
         let of = |(id, promise): (&LeaseId, &Promise)| Lease {
@@ -155,7 +156,7 @@ impl Leading {
         for promise in self.promises.values_mut() {
             promise.until = self.now + EXTEND + Duration::from_secs(promise.ttl as u64);
             promise.has_checkpoint = false;
-            promise.given_out = None;
+            promise.expired_at = None;
         }
     }
 
@@ -163,7 +164,7 @@ impl Leading {
         if let Entry::Vacant(place) = self.promises.entry(id) {
             self.deadlines.granted(self.now, Lease { id, ttl, remaining_ttl: 0 });
             let until = self.now + Duration::from_secs(ttl as u64);
-            place.insert(Promise { ttl, until, has_checkpoint: false, given_out: None });
+            place.insert(Promise { ttl, until, has_checkpoint: false, expired_at: None });
         }
     }
 
@@ -176,7 +177,7 @@ impl Leading {
 
     fn checkpoints(&mut self, max: usize) {
         for checkpoint in self.deadlines.checkpoints_due(self.now, max) {
-            let promise = self.promises.get_mut(&LeaseId(checkpoint.id)).expect("it is there");
+            let promise = self.promises.get_mut(&LeaseId(checkpoint.id)).expect("it exists");
             assert!((1..promise.ttl).contains(&checkpoint.remaining_ttl));
             promise.has_checkpoint = true;
         }
@@ -186,10 +187,11 @@ impl Leading {
         let expired = self.deadlines.expired(self.now, max);
         for id in &expired {
             let promise = self.promises.get_mut(id).expect("it was not revoked");
-            assert!(self.primary && promise.until <= self.now, "{id} ends before its time");
-            let again = promise.given_out.replace(self.now);
-            let rested = again.is_none_or(|last| self.now >= last + lease::REVOKE_INTERVAL);
-            assert!(rested, "{id} is given out again too soon");
+            assert!(self.primary && promise.until <= self.now, "{id} expired early");
+            let again = promise.expired_at.replace(self.now);
+            let interval_passed =
+                again.is_none_or(|last| self.now >= last + lease::REVOKE_INTERVAL);
+            assert!(interval_passed, "{id} is reported as expired again too soon");
         }
         expired.len()
     }
@@ -203,11 +205,11 @@ impl Leading {
         let Some(promise) = self.promises.get_mut(&id) else {
             return assert_eq!(renewed, Err(Error::NotFound));
         };
-        match renewed.expect("it is there") {
+        match renewed.expect("it exists") {
             Renewal::Renewed { ttl } => {
                 assert_eq!(ttl, promise.ttl);
-                assert!(!promise.has_checkpoint, "it would count at the next promotion");
-                assert!(promise.given_out.is_none(), "what was given out as expired is over");
+                assert!(!promise.has_checkpoint, "a stale checkpoint would survive the renewal");
+                assert!(promise.expired_at.is_none(), "an expired lease was renewed");
                 promise.until = self.now + Duration::from_secs(ttl as u64);
             }
             Renewal::CheckpointFirst => {
@@ -238,7 +240,7 @@ fn deadlines(input: &[u8]) -> u64 {
         revokes_per_second: 1 + input.below(20),
         ..Options::default()
     };
-    let mut leading = Leading {
+    let mut model = DeadlineModel {
         deadlines: Deadlines::new(options),
         now: Monotonic(0),
         primary: false,
@@ -250,26 +252,24 @@ fn deadlines(input: &[u8]) -> u64 {
         }
         let id = LeaseId(1 + input.below(8) as i64);
         match input.below(12) {
-            0 | 1 => {
-                leading.now = leading.now + Duration::from_millis(250 * input.below(40) as u64)
-            }
-            2 => leading.promote(),
+            0 | 1 => model.now = model.now + Duration::from_millis(250 * input.below(40) as u64),
+            2 => model.promote(),
             3 if input.one_in(2) => {
-                leading.primary = false;
-                leading.deadlines.demote();
+                model.primary = false;
+                model.deadlines.demote();
             }
-            4 | 5 => leading.grant(id, 2 + input.below(12) as i64),
+            4 | 5 => model.grant(id, 2 + input.below(12) as i64),
             6 => {
-                leading.deadlines.revoked(id);
-                leading.promises.remove(&id);
+                model.deadlines.revoked(id);
+                model.promises.remove(&id);
             }
-            7 => leading.checkpointed(id, input.below(3) as i64),
-            8 | 9 => leading.renew(id),
-            10 => leading.checkpoints(1 + input.below(5)),
-            _ => features.size(leading.expire(1 + input.below(5))),
+            7 => model.checkpointed(id, input.below(3) as i64),
+            8 | 9 => model.renew(id),
+            10 => model.checkpoints(1 + input.below(5)),
+            _ => features.size(model.expire(1 + input.below(5))),
         }
-        leading.check();
+        model.check();
     }
-    features.size(leading.promises.len());
+    features.size(model.promises.len());
     features.number()
 }

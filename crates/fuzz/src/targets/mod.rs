@@ -1,4 +1,4 @@
-//! All targets.
+//! The registry of fuzz targets.
 
 mod applying;
 mod certificates;
@@ -45,7 +45,7 @@ pub fn all() -> impl Iterator<Item = &'static Target> {
     .flatten()
 }
 
-/// The target of a name.
+/// Looks up a target by name.
 #[must_use]
 pub fn named(name: &str) -> Option<&'static Target> {
     all().find(|target| target.name == name)

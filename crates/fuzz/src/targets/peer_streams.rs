@@ -1,4 +1,4 @@
-//! What peers send over streams, in pieces of any size.
+//! The peer stream codecs, fed in chunks of any size.
 
 use bytes::Bytes;
 use peer::{Chunks, append_stream, message_stream};
@@ -23,7 +23,7 @@ fn all(mut chunks: Chunks) -> Vec<u8> {
     bytes
 }
 
-/// A message with everything in it.
+/// An append message with entries and a context.
 pub(crate) fn raft_message() -> Message {
     let entry = |index| Entry { term: 2, index, data: "data".into(), ..Entry::default() };
     Message {
@@ -40,7 +40,7 @@ pub(crate) fn raft_message() -> Message {
     }
 }
 
-/// Takes bytes in pieces of a size; all that came out.
+/// Feeds `bytes` to a decoder in chunks of size `piece`, and returns the decoded messages.
 fn decoded<E: std::fmt::Display>(
     bytes: &[u8],
     piece: usize,
@@ -60,12 +60,12 @@ fn decoded<E: std::fmt::Display>(
                 }
             }
         }
-        assert!(chunk.is_empty(), "all bytes are taken");
+        assert!(chunk.is_empty(), "the decoder left input unread");
     }
     messages
 }
 
-/// The first byte says in which pieces the rest arrives; the pieces change nothing.
+/// The first byte is the chunk size for the rest. The result must not depend on it.
 fn message_bytes(input: &[u8]) -> u64 {
     let Some((piece, bytes)) = input.split_first() else { return 0 };
     let mut features = Features::default();
@@ -120,7 +120,7 @@ fn append_seeds() -> Vec<Vec<u8>> {
     vec![[vec![5], all(chunks)].concat()]
 }
 
-/// Appends that follow each other or not: what is sent comes out.
+/// Contiguous and non-contiguous appends must decode to the messages that were sent.
 fn append_order(input: &[u8]) -> u64 {
     let mut input = Input::new(input);
     let (mut term, mut index) = (1, 0);

@@ -1,8 +1,8 @@
-//! A member's ends: gRPC calls, bytes on the clients' port, what other members ask and send.
+//! A member's network interfaces: gRPC calls, raw bytes on the client port, and peer requests.
 //!
-//! The member is a real one, alone in its cluster, in a folder of its own; it is made anew after so
-//! many inputs, and a finding if it fails. Some answers take as long as they take: time is not looked
-//! at closely here.
+//! The targets run against a real single-member cluster in a temporary directory. The member is
+//! recreated periodically, and its failure is a finding. Some requests legitimately block, so
+//! response time is not checked here.
 
 mod peers;
 
@@ -33,7 +33,7 @@ use tokio::net::UnixStream;
 use tokio::runtime::Runtime;
 use types::{ClusterId, MemberId};
 
-use self::peers::{peer_questions, peer_requests, peer_seeds, question_seeds};
+use self::peers::{peer_api_requests, peer_api_seeds, peer_requests, peer_seeds};
 use crate::features::Features;
 use crate::input::Input;
 use crate::target::Target;
@@ -65,27 +65,27 @@ const HTTP: &[&str] = &[
     "3\r\nabc\r\n0\r\n\r\n",
 ];
 
-/// An assertion of hyper 1.12's in builds for debugging: an answer is begun behind a body whose end is
-/// malformed. Builds for release send the answer and close, as they should.
+/// A debug assertion in hyper 1.12, which fires when a response starts after a request body with a
+/// malformed end. Release builds correctly send the response and close the connection.
 const HYPER: &[&str] = &["self.can_write_head()"];
 
 pub(super) const TARGETS: &[Target] = &[
     Target::new("grpc", grpc, grpc_seeds, 200),
-    Target::new("http-edge", http_edge, http_seeds, 150).with_words(HTTP).excuses(HYPER),
-    Target::new("peer-questions", peer_questions, question_seeds, 300),
+    Target::new("http-edge", http_edge, http_seeds, 150).with_words(HTTP).ignoring_panics(HYPER),
+    Target::new("peer-questions", peer_api_requests, peer_api_seeds, 300),
     Target::new("peer-requests", peer_requests, peer_seeds, 300),
 ];
 
-/// After so many inputs the member is made anew.
+/// The member is recreated after this many inputs.
 const INPUTS_MAX: u32 = 4000;
-/// An answer that takes longer is not waited for.
-const PATIENCE: Duration = Duration::from_millis(500);
-/// How much of a stream of answers is read.
-const ANSWERS_MAX: usize = 4;
+/// How long to wait for a response before moving on.
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
+/// The maximum number of frames to read from a streaming response.
+const FRAMES_MAX: usize = 4;
 const CLUSTER: ClusterId = ClusterId(0xc1);
 
-/// A member with everything in front of it.
-struct Serving {
+/// A member with its gRPC service, client listener and peer transport.
+struct Fixture {
     runtime: Runtime,
     member: Option<Member>,
     grpc: Grpc<Server>,
@@ -96,15 +96,15 @@ struct Serving {
     _stop: tokio::sync::watch::Sender<bool>,
 }
 
-static SERVING: Mutex<Option<Serving>> = Mutex::new(None);
+static FIXTURE: Mutex<Option<Fixture>> = Mutex::new(None);
 
-impl Serving {
+impl Fixture {
     fn start() -> Self {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let count = COUNT.fetch_add(1, Ordering::Relaxed);
         let folder =
             std::env::temp_dir().join(format!("oxetcd-fuzz-{}-{count}", std::process::id()));
-        // A folder of an earlier process with this number.
+        // Remove a directory left by an earlier process with the same ID.
         let _ = std::fs::remove_dir_all(&folder);
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let runtime = builder.worker_threads(1).enable_all().build().expect("threads can be made");
@@ -123,7 +123,7 @@ impl Serving {
         let (transport, inbound) = Transport::start(transport(&folder, registry));
         let socket = folder.join("socket");
         let (stop, stopped) = tokio::sync::watch::channel(false);
-        runtime.spawn(take(inbound));
+        runtime.spawn(discard_inbound(inbound));
         let listener = runtime.block_on(Listener::bind(&Address::Unix(socket.clone())));
         let listener = listener.expect("a socket in a new folder");
         runtime.spawn(listen(listener, grpc.clone(), endpoints, stopped));
@@ -134,11 +134,11 @@ impl Serving {
     }
 
     fn node(&self) -> &node::Node {
-        self.member.as_ref().expect("it runs").node()
+        self.member.as_ref().expect("the member is running").node()
     }
 }
 
-impl Drop for Serving {
+impl Drop for Fixture {
     fn drop(&mut self) {
         if let Some(member) = self.member.take() {
             let _entered = self.runtime.enter();
@@ -148,20 +148,20 @@ impl Drop for Serving {
     }
 }
 
-/// Lets somebody ask the member, and looks whether it goes on.
-fn serving<T>(ask: impl FnOnce(&Serving) -> T) -> T {
-    // What panicked with it was the target, which is told already.
-    let mut kept = SERVING.lock().unwrap_or_else(PoisonError::into_inner);
-    let serving = kept.get_or_insert_with(Serving::start);
+/// Runs `action` against the shared member, and panics if the member has failed afterward.
+fn serving<T>(action: impl FnOnce(&Fixture) -> T) -> T {
+    // The lock is poisoned only by a target's panic, which has already been reported.
+    let mut kept = FIXTURE.lock().unwrap_or_else(PoisonError::into_inner);
+    let serving = kept.get_or_insert_with(Fixture::start);
     serving.inputs += 1;
-    let answer = ask(serving);
+    let response = action(serving);
     let failure = serving.node().failure();
     if failure.is_some() || serving.inputs >= INPUTS_MAX {
         *kept = None;
     }
     drop(kept);
     assert!(failure.is_none(), "the member has failed: {failure:?}");
-    answer
+    response
 }
 
 fn settings() -> api::Settings {
@@ -227,14 +227,14 @@ fn options(data: PathBuf) -> Options {
     }
 }
 
-/// Nobody is sent on what peers send: the member is alone.
-async fn take(mut inbound: Inbound) {
+/// Discards inbound peer messages, since the member has no peers.
+async fn discard_inbound(mut inbound: Inbound) {
     while inbound.next().await.is_some() {}
 }
 
 type Body = UnsyncBoxBody<Bytes, Infallible>;
 
-/// The clients' port.
+/// Serves the client port.
 async fn listen(
     listener: Listener,
     grpc: Grpc<Server>,
@@ -248,23 +248,23 @@ async fn listen(
         service_fn(move |request: Request<Incoming>| {
             let (grpc, endpoints, remote) = (grpc.clone(), endpoints.clone(), remote.clone());
             async move {
-                let answer: Response<Body> = if rpc::is_grpc(&request) {
-                    let Ok(answer) = grpc.call(request, remote.as_ref()).await;
-                    answer.map(|body| {
+                let response: Response<Body> = if rpc::is_grpc(&request) {
+                    let Ok(response) = grpc.call(request, remote.as_ref()).await;
+                    response.map(|body| {
                         body.map_err(|_| unreachable!("a body cannot fail")).boxed_unsync()
                     })
                 } else {
                     let (parts, _) = request.into_parts();
                     endpoints.call(&parts).await.map(BodyExt::boxed_unsync)
                 };
-                Ok::<_, Infallible>(answer)
+                Ok::<_, Infallible>(response)
             }
         })
     };
     httpd::serve(listener, httpd::Security::Plain, service, limits, stop).await;
 }
 
-/// Calls that take a message and give one.
+/// The gRPC methods of the `etcdserverpb` package.
 const CALLS: &[&str] = &[
     "KV/Range",
     "KV/Put",
@@ -309,7 +309,7 @@ const CALLS: &[&str] = &[
     "Auth/AuthDisable",
 ];
 
-/// Those of other packages.
+/// The gRPC methods of other packages.
 const OTHER_CALLS: &[&str] = &[
     "v3lockpb.Lock/Lock",
     "v3lockpb.Lock/Unlock",
@@ -320,7 +320,7 @@ const OTHER_CALLS: &[&str] = &[
     "grpc.health.v1.Health/Check",
 ];
 
-/// A call: which, its metadata, and its body as it stands or as one message in its frame.
+/// The input selects a method, metadata and a body, which is sent raw or framed as one message.
 fn grpc(input: &[u8]) -> u64 {
     let mut input = Input::new(input);
     let mut features = Features::default();
@@ -355,26 +355,27 @@ fn grpc(input: &[u8]) -> u64 {
     let body = if is_raw { Bytes::copy_from_slice(bytes) } else { framed(bytes) };
     let Ok(request) = request.body(Full::new(body)) else { return features.number() };
     serving(|serving| {
-        let answering = async {
-            let Ok(answer) = serving.grpc.call(request, None).await;
-            let (head, mut body) = answer.into_parts();
-            let mut told = head.headers.get("grpc-status").cloned();
+        let exchange = async {
+            let Ok(response) = serving.grpc.call(request, None).await;
+            let (head, mut body) = response.into_parts();
+            let mut grpc_status = head.headers.get("grpc-status").cloned();
             let mut size = 0;
-            for _ in 0..ANSWERS_MAX {
+            for _ in 0..FRAMES_MAX {
                 let Some(Ok(frame)) = body.frame().await else { break };
                 match frame.into_data() {
                     Ok(data) => size += data.len(),
                     Err(frame) => {
                         let trailers = frame.into_trailers().unwrap_or_default();
-                        told = trailers.get("grpc-status").cloned();
+                        grpc_status = trailers.get("grpc-status").cloned();
                     }
                 }
             }
-            (told, size)
+            (grpc_status, size)
         };
-        let answered =
-            serving.runtime.block_on(async { tokio::time::timeout(PATIENCE, answering).await });
-        match answered {
+        let result = serving
+            .runtime
+            .block_on(async { tokio::time::timeout(RESPONSE_TIMEOUT, exchange).await });
+        match result {
             Ok((status, size)) => {
                 let status = status.map(|status| status.as_bytes().to_vec());
                 let call = path.strip_prefix("/etcdserverpb.").unwrap_or_default();
@@ -412,7 +413,7 @@ fn grpc_seeds() -> Vec<Vec<u8>> {
         pb::CompactionRequest { revision: 1, physical: true }.encode_to_vec(),
     ];
     let calls = 0..CALLS.len() as u8;
-    // A call by name, no metadata, one message.
+    // A known method, no metadata, one framed message.
     let mut seeds: Vec<Vec<u8>> = calls
         .flat_map(|call| {
             messages.iter().map(move |message| [&[2, call, 0, 0][..], message].concat())
@@ -422,29 +423,30 @@ fn grpc_seeds() -> Vec<Vec<u8>> {
     seeds
 }
 
-/// Bytes on the clients' port, up to their end.
+/// Writes the input to the client port, then closes the write half.
 fn http_edge(input: &[u8]) -> u64 {
     let mut features = Features::default();
     serving(|serving| {
-        let talking = async {
-            let mut stream = UnixStream::connect(&serving.socket).await.expect("it listens");
-            // It may close before it has read everything.
+        let exchange = async {
+            let mut stream =
+                UnixStream::connect(&serving.socket).await.expect("the member listens");
+            // The server may close the connection before it has read everything.
             let _ = stream.write_all(input).await;
             let _ = stream.shutdown().await;
-            let mut answer = vec![0; 4096];
+            let mut response = vec![0; 4096];
             let mut length = 0;
-            while let Ok(read @ 1..) = stream.read(&mut answer[length..]).await {
+            while let Ok(read @ 1..) = stream.read(&mut response[length..]).await {
                 length += read;
             }
-            answer.truncate(length);
-            answer
+            response.truncate(length);
+            response
         };
-        let answer = serving
-            .runtime
-            .block_on(async { tokio::time::timeout(PATIENCE, talking).await.unwrap_or_default() });
-        let line = answer.split(|byte| *byte == b'\r').next().unwrap_or_default();
+        let response = serving.runtime.block_on(async {
+            tokio::time::timeout(RESPONSE_TIMEOUT, exchange).await.unwrap_or_default()
+        });
+        let line = response.split(|byte| *byte == b'\r').next().unwrap_or_default();
         line.iter().take(40).for_each(|byte| features.note(u64::from(*byte)));
-        features.size(answer.len());
+        features.size(response.len());
     });
     features.number()
 }
@@ -460,14 +462,14 @@ fn http_seeds() -> Vec<Vec<u8>> {
           Transfer-Encoding: chunked\r\n\r\n5\r\n\0\0\0\0\0\r\n0\r\n\r\n"
             .to_vec(),
     );
-    // Preface, empty settings, and a request whose head stands in the static table:
-    // GET, http, / with an authority.
+    // The HTTP/2 preface, empty settings, and a request encoded from the static table: GET, http, /
+    // and an authority.
     let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
     let settings = [0, 0, 0, 4, 0, 0, 0, 0, 0];
     let head = [0x82, 0x86, 0x84, 0x41, 0x01, b'a'];
     let headers = [&[0, 0, 6, 1, 5, 0, 0, 0, 1][..], &head].concat();
     seeds.push([&preface[..], &settings, &headers].concat());
-    // The same as a call of gRPC, with its path and type written out and a frame behind.
+    // A gRPC request, with literal path and content type, followed by a data frame.
     let mut head = vec![0x83, 0x86, 0x04, 22];
     head.extend(b"/etcdserverpb.KV/Range");
     head.extend([0x41, 1, b'a', 0x0f, 0x10, 16]);

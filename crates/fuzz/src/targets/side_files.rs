@@ -1,5 +1,6 @@
-//! The files that etcd does not know, beside damaged ones that it does: how far the log was durable,
-//! and the checksums of the database's pages. What is given out is what was written.
+//! oxetcd's side files, the WAL's durable offset and the database's page checksums, under
+//! corruption of either the side file or the file that it covers. Any data that is returned must be
+//! data that was written.
 
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
@@ -11,7 +12,7 @@ use proto::walpb;
 use simenv::{SimClock, SimDisk};
 use wal::{Marking, Sync, Wal};
 
-use super::files::noticed;
+use super::files::ok_or_corrupt;
 use crate::features::Features;
 use crate::input::Input;
 use crate::target::{Target, choices};
@@ -26,19 +27,19 @@ const END: &str = "/wal/end.tmp";
 const DATABASE: &str = "/db";
 const SUMS: &str = "/db.sums";
 
-/// Changes places of files; gives whether it was any of these.
-fn injure(disk: &SimDisk, files: &[&Path], input: &mut Input<'_>) -> bool {
+/// Corrupts up to three places in `files`. Returns whether any byte changed.
+fn corrupt(disk: &SimDisk, files: &[&Path], input: &mut Input<'_>) -> bool {
     let mut is_changed = false;
     for _ in 0..=input.below(3) {
         let path = files[input.below(files.len())];
-        let content = disk.content(path).expect("it is there");
+        let content = disk.content(path).expect("it exists");
         let place = usize::from(input.byte()) << 8 | usize::from(input.byte());
         let at = place % content.len();
         let bytes: Vec<u8> = match input.below(4) {
             0 => vec![content[at] ^ (1 << input.below(8))],
             1 => vec![0; input.below(256)],
             2 => input.bytes().to_vec(),
-            // What stands elsewhere in the same file.
+            // Bytes copied from elsewhere in the same file.
             _ => {
                 content.iter().skip(input.below(256) * 8).take(input.below(200)).copied().collect()
             }
@@ -61,7 +62,7 @@ fn log_entries() -> Vec<Entry> {
     (1..=12).map(|index| Entry { term: 1, index, data: data(index), ..Entry::default() }).collect()
 }
 
-/// A log of several segments, all of it durable.
+/// A fully synced WAL of several segments.
 static DURABLE_LOG: LazyLock<Vec<(std::path::PathBuf, Vec<u8>)>> = LazyLock::new(|| {
     let disk = SimDisk::new();
     let dir = Path::new(LOG);
@@ -77,8 +78,8 @@ static DURABLE_LOG: LazyLock<Vec<(std::path::PathBuf, Vec<u8>)>> = LazyLock::new
     disk.files().into_iter().filter_map(content).collect()
 });
 
-/// A durable log with injuries, in its segments or in the note of its end. With one of them whole,
-/// nothing may be missing; entries that are missing and given back have to fit.
+/// Corrupts the segments of a synced WAL, its durable offset file, or both. If either is intact, no
+/// entry may be lost silently. A repair with the missing entries must yield only original entries.
 fn log_end(input: &[u8]) -> u64 {
     let (mut input, mut features) = (Input::new(input), Features::default());
     let disk = SimDisk::new();
@@ -88,8 +89,8 @@ fn log_end(input: &[u8]) -> u64 {
         .map(|(path, _)| &**path)
         .filter(|path| *path != Path::new(END))
         .collect();
-    let are_segments_hurt = input.below(3) != 0 && injure(&disk, &segments, &mut input);
-    let is_end_hurt = input.one_in(3) && injure(&disk, &[Path::new(END)], &mut input);
+    let are_segments_corrupt = input.below(3) != 0 && corrupt(&disk, &segments, &mut input);
+    let is_end_corrupt = input.one_in(3) && corrupt(&disk, &[Path::new(END)], &mut input);
     let dir = Path::new(LOG);
     let opens = |disk: &SimDisk| {
         let at = walpb::Snapshot::default();
@@ -100,18 +101,19 @@ fn log_end(input: &[u8]) -> u64 {
     let whole = disk.killed(disk.operations());
     let opened = opens(&disk);
     if let Ok(found) = &opened {
-        assert!(entries.starts_with(found), "entries that nobody wrote");
-        assert!(is_end_hurt || found.len() == entries.len(), "a lost end was not noticed");
+        assert!(entries.starts_with(found), "read entries that were never written");
+        assert!(is_end_corrupt || found.len() == entries.len(), "a lost tail was not detected");
     }
-    assert!(opened.is_ok() || are_segments_hurt || is_end_hurt, "a whole log was refused");
+    assert!(opened.is_ok() || are_segments_corrupt || is_end_corrupt, "an intact WAL was rejected");
     features.outcome(opened.map(|found| found.len()));
-    if let Ok(Some(damaged)) = wal::find_damaged(&whole, dir) {
-        let missing = entries.iter().skip_while(|entry| entry.index < damaged.index().get());
+    if let Ok(Some(corrupt_record)) = wal::find_damaged(&whole, dir) {
+        let missing = entries.iter().skip_while(|entry| entry.index < corrupt_record.index().get());
         let missing: Vec<Entry> = missing.take(1 + input.below(3)).cloned().collect();
-        let is_mended = damaged.mend(&whole, &missing).expect("the disk is sound");
-        features.note(u64::from(is_mended));
-        if is_mended && let Ok(found) = opens(&whole) {
-            assert!(entries.starts_with(&found), "mended with what nobody wrote");
+        let is_repaired =
+            corrupt_record.mend(&whole, &missing).expect("no disk faults are injected");
+        features.note(u64::from(is_repaired));
+        if is_repaired && let Ok(found) = opens(&whole) {
+            assert!(entries.starts_with(&found), "repair added entries that were never written");
         }
     }
     features.number()
@@ -129,8 +131,8 @@ fn row(number: usize) -> (Bytes, Bytes) {
 
 const ROWS: usize = 60;
 
-/// A database with overflow and free pages, and its checksums. The newest state and the one before,
-/// which takes its place where the newest meta page is damaged, have the same rows.
+/// A database with overflow and free pages, and its checksum file. The last two commits have the
+/// same checked rows, because the older one is used if the newest meta page is corrupt.
 static DATABASE_AND_SUMS: LazyLock<[Vec<u8>; 2]> = LazyLock::new(|| {
     let disk = SimDisk::new();
     let opened = bolt::open(&disk, Path::new(DATABASE), &database_options());
@@ -146,23 +148,25 @@ static DATABASE_AND_SUMS: LazyLock<[Vec<u8>; 2]> = LazyLock::new(|| {
     let used = writer.view().size_bytes() as usize;
     drop(writer);
     [DATABASE, SUMS].map(|path| {
-        let mut content = disk.content(Path::new(path)).expect("it is there");
+        let mut content = disk.content(Path::new(path)).expect("it exists");
         content.truncate(used);
         content
     })
 });
 
-/// How many rows are refused because of damage; the others are as they were written.
-fn refused_rows(writer: &bolt::Writer, features: &mut Features) -> usize {
+/// Counts the rows that fail to read because of corruption. All others must be unchanged.
+fn unreadable_rows(writer: &bolt::Writer, features: &mut Features) -> usize {
     let view = writer.view();
     let is_refused = |(key, value): (Bytes, Bytes)| {
-        let found = noticed(view.get(b"key", &key), features);
-        found.inspect(|found| assert_eq!(*found, Some(value), "a row that nobody wrote")).is_none()
+        let found = ok_or_corrupt(view.get(b"key", &key), features);
+        found
+            .inspect(|found| assert_eq!(*found, Some(value), "a row has the wrong value"))
+            .is_none()
     };
     (0..ROWS).map(row).map(is_refused).filter(|is_refused| *is_refused).count()
 }
 
-/// A database with injuries, or checksums with injuries.
+/// Corrupts either the database or its checksum file.
 fn checksums(input: &[u8]) -> u64 {
     let (mut input, mut features) = (Input::new(input), Features::default());
     let disk = SimDisk::new();
@@ -170,16 +174,16 @@ fn checksums(input: &[u8]) -> u64 {
     let [database, sums] = &*DATABASE_AND_SUMS;
     disk.put_file(Path::new(DATABASE), database);
     disk.put_file(Path::new(SUMS), sums);
-    let hurt = if input.one_in(3) { SUMS } else { DATABASE };
-    injure(&disk, &[Path::new(hurt)], &mut input);
+    let corrupted = if input.one_in(3) { SUMS } else { DATABASE };
+    corrupt(&disk, &[Path::new(corrupted)], &mut input);
     let opened = bolt::open(&disk, Path::new(DATABASE), &database_options());
-    if let Some((mut writer, _)) = noticed(opened, &mut features) {
-        let refused = refused_rows(&writer, &mut features);
+    if let Some((mut writer, _)) = ok_or_corrupt(opened, &mut features) {
+        let refused = unreadable_rows(&writer, &mut features);
         features.size(refused);
-        if noticed(writer.find_free_pages(), &mut features).is_some() {
+        if ok_or_corrupt(writer.find_free_pages(), &mut features).is_some() {
             let (key, value) = row(ROWS);
             let written = writer.put(b"key", key, value).and_then(|()| writer.commit());
-            noticed(written, &mut features);
+            ok_or_corrupt(written, &mut features);
         }
     }
     features.number()

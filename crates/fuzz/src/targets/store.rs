@@ -1,5 +1,5 @@
-//! Keys: every kind of request, compactions, restarts and hashes, beside the store done naively
-//! that `mvcc`'s own tests have.
+//! The MVCC store: all request types, compactions, restarts and hashes, compared with the naive
+//! model from `mvcc`'s own tests.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -33,8 +33,8 @@ pub(super) const TARGETS: &[Target] = &[
 
 const PATH: &str = "/data/db";
 
-/// A store with its file and its compactions, driven by hand.
-struct Stand {
+/// A store with its backend and pending compactions, stepped explicitly.
+struct Fixture {
     disk: SimDisk,
     backend: Backend,
     committer: Committer,
@@ -43,12 +43,13 @@ struct Stand {
     applied: u64,
 }
 
-impl Stand {
+impl Fixture {
     fn open(disk: SimDisk) -> Self {
         let opened = backend::open(Arc::new(disk.clone()), Options::new(PATH));
-        let (backend, committer) = opened.expect("a sound file opens");
+        let (backend, committer) = opened.expect("an intact file opens");
         let applied = backend.last_committed().position().index.get();
-        let restored = Store::restore(backend.last_committed()).expect("a sound file is restored");
+        let restored =
+            Store::restore(backend.last_committed()).expect("an intact file is restored");
         let Restored { mut store, compaction, .. } = restored;
         let mut compactions = VecDeque::new();
         if let Some(order) = compaction {
@@ -62,14 +63,15 @@ impl Stand {
         self.applied += 1;
         let (index, term) = (Index(self.applied), Term(1));
         let job = self.backend.freeze(Position { index, term, ..Position::default() });
-        self.committer.prepare(job).expect("the disk is sound");
-        self.backend.committed(self.committer.finish().expect("the disk is sound"));
+        self.committer.prepare(job).expect("no disk faults are injected");
+        self.backend.committed(self.committer.finish().expect("no disk faults are injected"));
     }
 
     fn step(&mut self, batch: usize) {
         self.commit();
         let Some(compaction) = self.compactions.front_mut() else { return };
-        let step = compaction.step(&mut self.committer, batch).expect("the disk is sound");
+        let step =
+            compaction.step(&mut self.committer, batch).expect("no disk faults are injected");
         self.backend.committed(step.done);
         if !step.more {
             self.compactions.pop_front();
@@ -79,7 +81,7 @@ impl Stand {
 
 struct Run<'a> {
     input: Input<'a>,
-    stand: Stand,
+    fixture: Fixture,
     model: Model,
     features: Features,
 }
@@ -118,7 +120,7 @@ impl Run<'_> {
         request
     }
 
-    /// The API refuses to put a key without a byte.
+    /// A random put. Its key is never empty, because the API rejects that.
     fn put(&mut self) -> PutRequest {
         let (mut key, value) = (self.input.key(), self.input.shared());
         if key.is_empty() {
@@ -180,67 +182,68 @@ impl Run<'_> {
     fn run_put(&mut self) {
         let request = self.put();
         let expected = self.model.put(&request).map(|real| twin::PutResponse::from(&real));
-        let Stand { store, backend, .. } = &mut self.stand;
-        let answer = store.put(backend, &request, &is_lease).map(|applied| applied.response);
-        self.features.note(u64::from(answer.is_ok()));
-        assert_eq!(answer.map_err(Refusal::from), expected, "{request:?}");
+        let Fixture { store, backend, .. } = &mut self.fixture;
+        let actual = store.put(backend, &request, &is_lease).map(|applied| applied.response);
+        self.features.note(u64::from(actual.is_ok()));
+        assert_eq!(actual.map_err(Refusal::from), expected, "{request:?}");
     }
 
     fn run_txn(&mut self) {
         let request = self.txn(2);
         let expected = self.model.txn(&request, Ranges::Execute);
         let expected = expected.map(|real| twin::TxnResponse::from(&real));
-        let Stand { store, backend, .. } = &mut self.stand;
-        let answer = store.txn(backend, &request, &is_lease, Ranges::Execute);
-        let answer = answer.map(|applied| applied.response);
-        self.features.note(2 + u64::from(answer.is_ok()));
-        assert_eq!(answer.map_err(Refusal::from), expected, "{request:?}");
+        let Fixture { store, backend, .. } = &mut self.fixture;
+        let actual = store.txn(backend, &request, &is_lease, Ranges::Execute);
+        let actual = actual.map(|applied| applied.response);
+        self.features.note(2 + u64::from(actual.is_ok()));
+        assert_eq!(actual.map_err(Refusal::from), expected, "{request:?}");
     }
 
     fn read(&mut self) {
         let request = self.range();
-        let answer = self.stand.store.view(&self.stand.backend).range(&request);
+        let actual = self.fixture.store.view(&self.fixture.backend).range(&request);
         let expected = self.model.range(&request).map(|real| twin::RangeResponse::from(&real));
         self.features.size(expected.as_ref().map_or(99, |response| response.kvs.len()));
-        assert_eq!(answer.map_err(Refusal::from), expected, "{request:?}");
+        assert_eq!(actual.map_err(Refusal::from), expected, "{request:?}");
     }
 
     fn events(&mut self) {
         let from = self.model.compacted.max(0) + 1 + self.input.below(8) as i64;
         let to = from + self.input.below(8) as i64;
-        let view = self.stand.store.view(&self.stand.backend);
+        let view = self.fixture.store.view(&self.fixture.backend);
         let Ok(events) = view.events(from, to) else { return };
-        let events: Vec<_> = events.map(|event| event.expect("the disk is sound")).collect();
+        let events: Vec<_> =
+            events.map(|event| event.expect("no disk faults are injected")).collect();
         let history = self.model.history();
         let expected = history.iter().filter(|change| (from..=to).contains(&change.main));
         let shown = |main, key: &Bytes, put| (main, key.clone(), put);
         let expected: Vec<_> =
             expected.map(|change| shown(change.main, &change.key, change.kv.is_some())).collect();
-        let told: Vec<_> = events
+        let actual: Vec<_> = events
             .iter()
             .map(|event| shown(event.revision.main, &event.key, event.kind == EventKind::Put))
             .collect();
-        assert_eq!(told, expected);
+        assert_eq!(actual, expected);
     }
 
     fn compact(&mut self) {
         let revision = self.revision();
-        let order = self.stand.store.compact(&mut self.stand.backend, revision);
+        let order = self.fixture.store.compact(&mut self.fixture.backend, revision);
         let order = order.map_err(Refusal::from);
         let outcome = order.as_ref().map(|_| ()).map_err(|refusal| *refusal);
         assert_eq!(outcome, self.model.compact(revision));
         let Ok(order) = order else { return };
-        while self.stand.store.compact_index(&order, 1) == Slice::More {}
-        self.stand.compactions.push_back(self.stand.store.begin_compaction(order));
+        while self.fixture.store.compact_index(&order, 1) == Slice::More {}
+        self.fixture.compactions.push_back(self.fixture.store.begin_compaction(order));
         self.features.note(5);
     }
 
-    /// The hash is that of the records by its definition.
+    /// Checks the store's hash against the model's.
     fn hash(&mut self) {
         let revision = self.revision().max(0);
-        let answer = self.stand.store.view(&self.stand.backend).hash(revision);
+        let actual = self.fixture.store.view(&self.fixture.backend).hash(revision);
         let at = if revision == 0 { self.model.revision } else { revision };
-        match answer {
+        match actual {
             Ok(hash) => assert_eq!(hash.hash, self.model.hash(at), "at {at}"),
             Err(error) => {
                 let refusal = Refusal::from(error);
@@ -255,9 +258,9 @@ impl Run<'_> {
     }
 
     fn reopen(&mut self) {
-        self.stand.commit();
-        let disk = self.stand.disk.killed(self.stand.disk.operations());
-        self.stand = Stand::open(disk);
+        self.fixture.commit();
+        let disk = self.fixture.disk.killed(self.fixture.disk.operations());
+        self.fixture = Fixture::open(disk);
         self.features.note(6);
     }
 
@@ -267,8 +270,8 @@ impl Run<'_> {
             4 | 5 => {
                 let request = self.delete();
                 let expected = self.model.delete_range(&request);
-                let Stand { store, backend, .. } = &mut self.stand;
-                let applied = store.delete_range(backend, &request).expect("it is never refused");
+                let Fixture { store, backend, .. } = &mut self.fixture;
+                let applied = store.delete_range(backend, &request).expect("a delete cannot fail");
                 assert_eq!(applied.response, (&expected).into(), "{request:?}");
             }
             6 | 7 => self.run_txn(),
@@ -277,29 +280,29 @@ impl Run<'_> {
             11 => self.compact(),
             12 => {
                 let batch = 1 + self.input.below(8);
-                self.stand.step(batch);
+                self.fixture.step(batch);
             }
             13 => self.hash(),
-            14 => self.stand.commit(),
+            14 => self.fixture.commit(),
             _ => self.reopen(),
         }
-        assert_eq!(self.stand.store.revision(), self.model.revision);
-        assert_eq!(self.stand.store.compact_revision(), self.model.compacted);
+        assert_eq!(self.fixture.store.revision(), self.model.revision);
+        assert_eq!(self.fixture.store.compact_revision(), self.model.compacted);
     }
 
-    /// Everything that is left, after all compactions and a restart.
+    /// Finishes all compactions, then checks the remaining records and, after a restart, all keys.
     fn finish(mut self) -> u64 {
-        while !self.stand.compactions.is_empty() {
-            self.stand.step(1000);
+        while !self.fixture.compactions.is_empty() {
+            self.fixture.step(1000);
         }
         let (from, to) = (types::Revision::default(), types::Revision::new(i64::MAX, 0));
-        let records = self.stand.backend.view().records(from, to).count();
+        let records = self.fixture.backend.view().records(from, to).count();
         assert_eq!(records, self.model.surviving().len());
         self.reopen();
         let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
-        let answer = self.stand.store.view(&self.stand.backend).range(&all);
+        let actual = self.fixture.store.view(&self.fixture.backend).range(&all);
         let expected = self.model.range(&all).map(|real| twin::RangeResponse::from(&real));
-        assert_eq!(answer.map_err(Refusal::from), expected);
+        assert_eq!(actual.map_err(Refusal::from), expected);
         self.features.size(records);
         self.features.number()
     }
@@ -308,8 +311,8 @@ impl Run<'_> {
 fn run(input: &[u8], steps_max: usize, kinds: &[usize]) -> u64 {
     let disk = SimDisk::new();
     disk.put_dir(Path::new("/data"));
-    let (input, stand) = (Input::new(input), Stand::open(disk));
-    let mut run = Run { input, stand, model: Model::new(), features: Features::default() };
+    let (input, fixture) = (Input::new(input), Fixture::open(disk));
+    let mut run = Run { input, fixture, model: Model::new(), features: Features::default() };
     for _ in 0..steps_max {
         if run.input.is_empty() {
             break;
@@ -324,7 +327,7 @@ fn store(input: &[u8]) -> u64 {
     run(input, 200, &[0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15])
 }
 
-/// Mostly what the index and the file go through when history is cut off and read again.
+/// Mostly writes, compactions and restarts, which exercise pruning and rebuilding the index.
 fn compaction(input: &[u8]) -> u64 {
     run(input, 150, &[0, 0, 4, 4, 6, 8, 11, 11, 12, 12, 13, 13, 14, 15, 15])
 }

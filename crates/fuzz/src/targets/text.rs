@@ -1,4 +1,5 @@
-//! Texts: flags, variables and files, URLs, versions, tokens, JSON of members, labels of metrics.
+//! Text parsers: flags, environment variables, config files, URLs, versions, tokens, member JSON
+//! and metric labels.
 
 use std::time::Duration;
 
@@ -147,8 +148,8 @@ pub(super) const TARGETS: &[Target] = &[
     Target::new("labels", labels, choices, 1000),
 ];
 
-/// What came of a command line, with the rules that hold for each.
-fn started(outcome: &Outcome, features: &mut Features) {
+/// Checks the invariants of a parsed configuration, and records the outcome's features.
+fn check_outcome(outcome: &Outcome, features: &mut Features) {
     match outcome {
         Outcome::Start { config, notices } => {
             features.size(notices.len());
@@ -170,7 +171,7 @@ fn started(outcome: &Outcome, features: &mut Features) {
     }
 }
 
-/// Lines: arguments; one with `ETCD_` at its begin is a variable.
+/// Each line is an argument or, if it starts with `ETCD_`, an environment variable.
 fn flags(input: &[u8]) -> u64 {
     let text = String::from_utf8_lossy(input);
     let (mut arguments, mut variables) = (vec!["etcd".to_owned()], Vec::new());
@@ -186,7 +187,7 @@ fn flags(input: &[u8]) -> u64 {
     let read_file = &|path: &str| Err(format!("open {path}: no such file or directory"));
     let default_host = Some("10.0.0.1".to_owned());
     let surroundings = Surroundings { variables, default_host, read_file };
-    started(&config::parse(&arguments, &surroundings), &mut features);
+    check_outcome(&config::parse(&arguments, &surroundings), &mut features);
     features.number()
 }
 
@@ -204,13 +205,13 @@ fn flag_seeds() -> Vec<Vec<u8>> {
     seeds
 }
 
-/// A file that `--config-file` names.
+/// The input is the contents of the `--config-file`.
 fn config_file(input: &[u8]) -> u64 {
     let mut features = Features::default();
     let read_file = &|_: &str| Ok(input.to_vec());
     let surroundings = Surroundings { variables: Vec::new(), default_host: None, read_file };
     let arguments = ["etcd", "--config-file=f"].map(str::to_owned);
-    started(&config::parse(&arguments, &surroundings), &mut features);
+    check_outcome(&config::parse(&arguments, &surroundings), &mut features);
     features.number()
 }
 
@@ -230,11 +231,12 @@ fn urls(input: &[u8]) -> u64 {
             let printed = url.to_string();
             match printed.parse::<Url>() {
                 Ok(again) => {
-                    // As in Go: blanks before an empty fragment are printed, and then cut off.
+                    // As in Go, spaces before an empty fragment are printed, but trimmed when
+                    // parsed again.
                     assert_eq!(again.to_string(), printed.trim_end());
                     assert!(url.is_same_place(&again));
                 }
-                // As in Go: what is no ASCII in a zone is printed in a form that cannot be read.
+                // As in Go, a non-ASCII zone is printed in a form that does not parse.
                 Err(error) => assert!(!text.is_ascii(), "{printed} was printed: {error}"),
             }
             assert_eq!(url.is_unix(), url.socket_path().is_some());
@@ -278,7 +280,7 @@ fn url_seeds() -> Vec<Vec<u8>> {
     texts.iter().map(|text| text.as_bytes().to_vec()).collect()
 }
 
-/// Versions, and what a cluster does with them.
+/// Version parsing, and the cluster version and downgrade decisions.
 fn version(input: &[u8]) -> u64 {
     let text = String::from_utf8_lossy(input);
     let mut features = Features::default();
@@ -296,7 +298,7 @@ fn version(input: &[u8]) -> u64 {
     if let Ok(target) = wanted {
         let valid = versions::validate_downgrade(current, target, &none);
         features.outcome(valid.map(|()| 0).map_err(|error| error.text()));
-        // What was begun ends at its target.
+        // A downgrade in progress can only move the cluster version to its target.
         let downgrade = Downgrade { target: target.to_string(), is_enabled: true };
         if let Ok(Some(decided)) = versions::decide(current, lowest, &downgrade)
             && current.is_some()
@@ -308,7 +310,7 @@ fn version(input: &[u8]) -> u64 {
     }
     if let (Some(current), Ok(Some(decided))) = (current, versions::decide(current, lowest, &none))
     {
-        assert!(decided > current, "by itself a cluster only rises");
+        assert!(decided > current, "the version fell without a downgrade");
         features.note(7);
     }
     for (from, to) in current.into_iter().zip(lowest) {
@@ -324,7 +326,8 @@ fn version_seeds() -> Vec<Vec<u8>> {
         .to_vec()
 }
 
-/// Simple tokens beside a plain list of them, and any text as a token or a kind of tokens.
+/// Compares simple tokens with a plain map, and tries arbitrary text as a token and as
+/// `--auth-token`.
 fn tokens(input: &[u8]) -> u64 {
     let mut input = Input::new(input);
     let mut features = Features::default();
@@ -336,7 +339,7 @@ fn tokens(input: &[u8]) -> u64 {
     }
     let ttl = Duration::from_secs(10);
     let mut provider = TokenProvider::Simple(Simple::new(ttl));
-    // User and end of each token; none while authentication is off.
+    // The user and expiry of each token; `None` while authentication is disabled.
     let mut model: Option<std::collections::BTreeMap<String, (String, Monotonic)>> = None;
     let mut now = Monotonic(0);
     while !input.is_empty() {
@@ -390,7 +393,7 @@ fn tokens(input: &[u8]) -> u64 {
     features.number()
 }
 
-/// JSON that members send, and that older versions propose.
+/// The JSON that members exchange, and that older versions propose.
 fn members_json(input: &[u8]) -> u64 {
     let mut features = Features::default();
     let member = Member::from_json(input);
@@ -440,7 +443,7 @@ fn json_seeds() -> Vec<Vec<u8>> {
     ]
 }
 
-/// Labels with any values: the page of metrics stays readable, line by line, and bounded.
+/// With arbitrary label values, the metrics page stays parsable line by line and bounded in size.
 fn labels(input: &[u8]) -> u64 {
     let mut input = Input::new(input);
     let registry = telemetry::Registry::new();
@@ -459,7 +462,7 @@ fn labels(input: &[u8]) -> u64 {
         match kind {
             0 => family.clear(),
             1 => family.remove(&[&one, &two]),
-            // More than there may be.
+            // Exceed the limit on label combinations.
             2 if !std::mem::replace(&mut filled, true) => {
                 for number in 0..telemetry::CHILDREN_MAX {
                     family.with(&[&one, &number.to_string()]).inc();

@@ -1,4 +1,4 @@
-//! Users and roles: beside plain maps, and permissions beside a look at each of them.
+//! The auth store, compared with plain maps, and merged permissions, compared with a linear scan.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -29,14 +29,15 @@ fn permission(input: &mut Input<'_>) -> Permission {
 
 fn covers(permission: &Permission, key: &[u8], wanted: [i32; 2]) -> bool {
     let range = KeyRange::parse(permission.key.clone(), permission.range_end.clone());
-    // An empty key names nothing.
+    // A permission with an empty key covers nothing.
     !permission.key.is_empty() && wanted.contains(&permission.perm_type) && range.contains(key)
 }
 
 const READ: [i32; 2] = [0, 2];
 const WRITE: [i32; 2] = [1, 2];
 
-/// Merged permissions allow what one of them allows, key by key; a range if all of it is.
+/// Merged permissions allow a key exactly if one of the permissions does, and a range only if they
+/// allow every key in it.
 fn permissions(input: &[u8]) -> u64 {
     let mut input = Input::new(input);
     let mut features = Features::default();
@@ -46,11 +47,11 @@ fn permissions(input: &[u8]) -> u64 {
     backward.reverse();
     assert_eq!(Permissions::merge(&backward), merged, "the order does not matter");
     let allows = |key: &[u8], wanted| granted.iter().any(|one| covers(one, key, wanted));
-    let asked: Vec<Bytes> = (0..8).map(|_| input.key()).collect();
+    let keys: Vec<Bytes> = (0..8).map(|_| input.key()).collect();
     let known = KEYS.iter().map(|key| Bytes::from_static(key.as_bytes()));
     let ends = granted.iter().flat_map(|one| [one.key.clone(), one.range_end.clone()]);
     let all: BTreeSet<Bytes> =
-        asked.into_iter().chain(known).chain(ends).filter(|key| !key.is_empty()).collect();
+        keys.into_iter().chain(known).chain(ends).filter(|key| !key.is_empty()).collect();
     for key in &all {
         assert_eq!(merged.read.contain(key), allows(key, READ), "read {key:?} by {granted:?}");
         assert_eq!(merged.write.contain(key), allows(key, WRITE), "write {key:?} by {granted:?}");
@@ -75,7 +76,7 @@ struct Model {
     enabled: bool,
     users: BTreeMap<String, BTreeSet<String>>,
     roles: BTreeMap<String, Vec<Permission>>,
-    /// Some role was given a range twice, which may count as either kind then, or as both.
+    /// A role was granted the same range twice, so either permission type, or both, may apply.
     twice: bool,
 }
 
@@ -96,7 +97,7 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    /// The outcome, and whether the model says that it is a success.
+    /// Checks that `outcome` is a success exactly if the model expects one.
     fn compare(&mut self, what: u64, outcome: &Result<Effect, Error>, expected: bool) {
         self.features.note(what << 1 | u64::from(expected));
         assert_eq!(outcome.is_ok(), expected, "{what}: {outcome:?}");
@@ -107,8 +108,8 @@ impl Run<'_> {
 
     fn change_user(&mut self) {
         let (user, role) = (name(&mut self.input), name(&mut self.input));
-        let is_there = self.model.users.contains_key(&user);
-        let is_kept = self.model.enabled && user == ROOT;
+        let exists = self.model.users.contains_key(&user);
+        let is_protected = self.model.enabled && user == ROOT;
         match self.input.below(5) {
             0 | 1 => {
                 let request = pb::AuthUserAddRequest {
@@ -117,7 +118,7 @@ impl Run<'_> {
                     ..Default::default()
                 };
                 let added = self.store.user_add(&mut self.backend, &request, Index(1));
-                let expected = !user.is_empty() && !is_there;
+                let expected = !user.is_empty() && !exists;
                 if expected {
                     self.model.users.insert(user, BTreeSet::new());
                 }
@@ -126,7 +127,7 @@ impl Run<'_> {
             2 => {
                 let request = pb::AuthUserDeleteRequest { name: user.clone() };
                 let deleted = self.store.user_delete(&mut self.backend, &request);
-                let expected = is_there && !is_kept;
+                let expected = exists && !is_protected;
                 if expected {
                     self.model.users.remove(&user);
                 }
@@ -136,7 +137,7 @@ impl Run<'_> {
                 let request =
                     pb::AuthUserGrantRoleRequest { user: user.clone(), role: role.clone() };
                 let granted = self.store.user_grant_role(&mut self.backend, &request);
-                let expected = is_there && (role == ROOT || self.model.roles.contains_key(&role));
+                let expected = exists && (role == ROOT || self.model.roles.contains_key(&role));
                 if expected {
                     self.model.users.entry(user).or_default().insert(role);
                 }
@@ -147,7 +148,7 @@ impl Run<'_> {
                 let request = pb::AuthUserRevokeRoleRequest { name, role: of };
                 let revoked = self.store.user_revoke_role(&mut self.backend, &request);
                 let has = self.model.users.get(&user).is_some_and(|roles| roles.contains(&role));
-                let expected = has && !(is_kept && role == ROOT);
+                let expected = has && !(is_protected && role == ROOT);
                 if expected {
                     self.model.users.entry(user).or_default().remove(&role);
                 }
@@ -158,12 +159,12 @@ impl Run<'_> {
 
     fn change_role(&mut self) {
         let role = name(&mut self.input);
-        let is_there = self.model.roles.contains_key(&role);
+        let exists = self.model.roles.contains_key(&role);
         match self.input.below(5) {
             0 => {
                 let request = pb::AuthRoleAddRequest { name: role.clone() };
                 let added = self.store.role_add(&mut self.backend, &request);
-                let expected = !role.is_empty() && !is_there;
+                let expected = !role.is_empty() && !exists;
                 if expected {
                     self.model.roles.insert(role, Vec::new());
                 }
@@ -172,7 +173,7 @@ impl Run<'_> {
             1 => {
                 let request = pb::AuthRoleDeleteRequest { role: role.clone() };
                 let deleted = self.store.role_delete(&mut self.backend, &request);
-                let expected = is_there && !(self.model.enabled && role == ROOT);
+                let expected = exists && !(self.model.enabled && role == ROOT);
                 if expected {
                     self.model.roles.remove(&role);
                     for roles in self.model.users.values_mut() {
@@ -189,8 +190,8 @@ impl Run<'_> {
                 };
                 let granted = self.store.role_grant_permission(&mut self.backend, &request);
                 if granted.is_ok() {
-                    assert!(is_there);
-                    let held = self.model.roles.get_mut(&role).expect("it is there");
+                    assert!(exists);
+                    let held = self.model.roles.get_mut(&role).expect("it exists");
                     let is_same = |one: &&mut Permission| {
                         (&one.key, &one.range_end) == (&perm.key, &perm.range_end)
                     };
@@ -237,10 +238,10 @@ impl Run<'_> {
         self.compare(8, &enabled, expected);
     }
 
-    fn ask(&mut self) {
+    fn check_access(&mut self) {
         let user = name(&mut self.input);
         let view = self.store.view();
-        let who = Identity { user: user.clone(), revision: view.revision() };
+        let identity = Identity { user: user.clone(), revision: view.revision() };
         let key = self.input.key();
         let range = KeyRange::Key(key.clone());
         let roles = self.model.users.get(&user);
@@ -249,18 +250,19 @@ impl Run<'_> {
             let held = roles.into_iter().flatten().filter_map(|role| self.model.roles.get(role));
             held.flatten().any(|one| covers(one, &key, wanted))
         };
-        let admin = view.check_admin(&who).is_ok();
+        let admin = view.check_admin(&identity).is_ok();
         assert_eq!(admin, !self.model.enabled || (is_root && !user.is_empty()));
-        let access = view.access(&who);
+        let access = view.access(&identity);
         let (read, write) = (access.read(&range).is_ok(), access.write(&range).is_ok());
-        let is_free = !self.model.enabled || is_root;
-        if is_free {
+        let is_unrestricted = !self.model.enabled || is_root;
+        if is_unrestricted {
             assert!(read && write);
         } else if !key.is_empty() && !self.model.twice {
             assert_eq!(read, allows(READ), "{user} reads {key:?}");
             assert_eq!(write, allows(WRITE), "{user} writes {key:?}");
         }
-        self.features.note(20 + u64::from(read) + 2 * u64::from(write) + 4 * u64::from(is_free));
+        self.features
+            .note(20 + u64::from(read) + 2 * u64::from(write) + 4 * u64::from(is_unrestricted));
     }
 }
 
@@ -282,9 +284,9 @@ fn users(input: &[u8]) -> u64 {
             0..4 => run.change_user(),
             4..7 => run.change_role(),
             7 => run.switch(),
-            8 => run.ask(),
+            8 => run.check_access(),
             _ => {
-                run.store = Store::open(&mut run.backend).expect("what was written is read");
+                run.store = Store::open(&mut run.backend).expect("the stored state loads");
             }
         }
         assert!(run.store.view().revision() >= before);

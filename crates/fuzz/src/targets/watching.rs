@@ -1,4 +1,4 @@
-//! Watches: what each hears, beside the list of all changes.
+//! The watch hub: the events of each watcher are compared with the list of all changes.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -28,10 +28,10 @@ const LIMITS: Limits = Limits {
 
 const STREAMS: u64 = 3;
 
-/// The answer to a watch that was refused names no watch.
+/// The watch ID in a response that rejects a create request or reports stream-wide progress.
 const NO_WATCH: i64 = -1;
 
-/// All changes.
+/// An in-memory history of all changes.
 #[derive(Clone, Debug)]
 struct List {
     changes: Rc<Vec<Change>>,
@@ -111,20 +111,20 @@ fn key(input: &mut Input<'_>) -> Bytes {
     Bytes::from(format!("k{}", input.below(5)))
 }
 
-/// What a client knows of a watch.
-struct Heard {
+/// The client's view of one watcher.
+struct WatcherModel {
     create: Create,
     from: i64,
     events: Vec<(i64, Bytes)>,
-    ended: bool,
+    canceled: bool,
 }
 
 struct Run {
     hub: Hub<List>,
     list: List,
     queues: BTreeMap<StreamId, Vec<WatchResponse>>,
-    asked: BTreeMap<StreamId, Vec<Create>>,
-    watches: BTreeMap<(StreamId, i64), Heard>,
+    pending_creates: BTreeMap<StreamId, Vec<Create>>,
+    watches: BTreeMap<(StreamId, i64), WatcherModel>,
     features: Features,
 }
 
@@ -136,7 +136,7 @@ impl Run {
 
     fn perform(&mut self, actions: Vec<Action>) {
         for Action::Send(stream, response) in actions {
-            self.queues.get_mut(&stream).expect("it is open").push(response);
+            self.queues.get_mut(&stream).expect("the stream is open").push(response);
         }
     }
 
@@ -151,14 +151,15 @@ impl Run {
         let Some(queue) = self.queues.get_mut(&stream) else { return };
         let taken = std::mem::take(queue);
         let bytes = taken.iter().map(watch::weight).sum();
-        taken.into_iter().for_each(|response| self.hear(stream, &response));
+        taken.into_iter().for_each(|response| self.receive(stream, &response));
         self.event(Event::Drained(stream, bytes));
     }
 
-    fn hear(&mut self, stream: StreamId, response: &WatchResponse) {
-        let revision = response.header.as_ref().expect("each has one").revision;
+    fn receive(&mut self, stream: StreamId, response: &WatchResponse) {
+        let revision = response.header.as_ref().expect("a header").revision;
         if response.created {
-            let create = self.asked.get_mut(&stream).expect("it asked").remove(0);
+            let create =
+                self.pending_creates.get_mut(&stream).expect("a create is pending").remove(0);
             if response.watch_id == NO_WATCH {
                 assert!(response.canceled && !response.cancel_reason.is_empty());
                 return self.features.text(&response.cancel_reason);
@@ -168,33 +169,39 @@ impl Run {
                 from => from,
             };
             assert!(create.watch_id == 0 || create.watch_id == response.watch_id);
-            let heard = Heard { create, from, events: Vec::new(), ended: response.canceled };
-            let before = self.watches.insert((stream, response.watch_id), heard);
-            assert!(before.is_none_or(|before| before.ended), "two watches of one id");
+            let watcher =
+                WatcherModel { create, from, events: Vec::new(), canceled: response.canceled };
+            let before = self.watches.insert((stream, response.watch_id), watcher);
+            assert!(before.is_none_or(|before| before.canceled), "two watches of one id");
             return;
         }
         if response.watch_id == NO_WATCH {
-            let told = self.watches.iter().filter(|((of, _), heard)| *of == stream && !heard.ended);
-            told.for_each(|(_, heard)| self.list.check_progress(heard, revision));
+            let active =
+                self.watches.iter().filter(|((of, _), watcher)| *of == stream && !watcher.canceled);
+            active.for_each(|(_, watcher)| self.list.check_progress(watcher, revision));
             return;
         }
-        let heard = self.watches.get_mut(&(stream, response.watch_id)).expect("it was created");
-        if heard.ended {
-            // The client's own cancel is answered, also of a watch that a compaction had ended.
-            assert!(response.canceled && response.events.is_empty(), "a response behind the end");
+        let watcher = self.watches.get_mut(&(stream, response.watch_id)).expect("it was created");
+        if watcher.canceled {
+            // The client's cancel request gets a response even if a compaction already canceled the
+            // watcher.
+            assert!(
+                response.canceled && response.events.is_empty(),
+                "a response after cancellation"
+            );
             return;
         }
         for event in &response.events {
             let event = mvccpb::Event::decode(&event[..]).expect("an event");
             let kv = event.kv.expect("an event has a key");
-            heard.events.push((kv.mod_revision, kv.key));
+            watcher.events.push((kv.mod_revision, kv.key));
         }
-        let tells_nothing = response.events.is_empty() && !response.canceled;
-        if tells_nothing && !response.fragment {
-            let heard = &self.watches[&(stream, response.watch_id)];
-            self.list.check_progress(heard, revision);
+        let is_progress = response.events.is_empty() && !response.canceled;
+        if is_progress && !response.fragment {
+            let watcher = &self.watches[&(stream, response.watch_id)];
+            self.list.check_progress(watcher, revision);
         } else if response.canceled {
-            heard.ended = true;
+            watcher.canceled = true;
             self.features.note(3);
         }
     }
@@ -226,7 +233,7 @@ impl Run {
             progress_notify: input.one_in(2),
             fragment: input.one_in(2),
         };
-        self.asked.entry(stream).or_default().push(create.clone());
+        self.pending_creates.entry(stream).or_default().push(create.clone());
         self.event(Event::Create(stream, create));
     }
 
@@ -255,7 +262,7 @@ impl Run {
             14 if input.one_in(4) => {
                 self.event(Event::Close(stream));
                 self.queues.insert(stream, Vec::new());
-                self.asked.remove(&stream);
+                self.pending_creates.remove(&stream);
                 self.watches.retain(|(of, _), _| *of != stream);
                 self.event(Event::Open(stream));
             }
@@ -263,7 +270,7 @@ impl Run {
         }
     }
 
-    fn settle(&mut self) {
+    fn drain_all(&mut self) {
         for _ in 0..10_000 {
             (0..STREAMS).for_each(|stream| self.take(StreamId(stream)));
             if !self.hub.is_behind() && self.queues.values().all(Vec::is_empty) {
@@ -271,12 +278,12 @@ impl Run {
             }
             self.catch_up();
         }
-        panic!("somebody is never told");
+        panic!("a watcher never catches up");
     }
 }
 
 impl List {
-    fn expected(&self, heard: &Heard) -> Vec<(i64, Bytes)> {
+    fn expected(&self, watcher: &WatcherModel) -> Vec<(i64, Bytes)> {
         let is_hidden = |kind| {
             let hides = |filter: &Filter| {
                 matches!(
@@ -284,18 +291,22 @@ impl List {
                     (Filter::NoPut, Kind::Put) | (Filter::NoDelete, Kind::Delete)
                 )
             };
-            heard.create.filters.iter().any(hides)
+            watcher.create.filters.iter().any(hides)
         };
-        let begin = self.changes.partition_point(|change| change.revision < heard.from);
-        let wanted =
-            |change: &&Change| heard.create.range.contains(&change.key) && !is_hidden(change.kind);
+        let begin = self.changes.partition_point(|change| change.revision < watcher.from);
+        let wanted = |change: &&Change| {
+            watcher.create.range.contains(&change.key) && !is_hidden(change.kind)
+        };
         self.changes[begin..].iter().filter(wanted).map(|c| (c.revision, c.key.clone())).collect()
     }
 
-    fn check_progress(&self, heard: &Heard, revision: i64) {
-        let due = self.expected(heard);
+    fn check_progress(&self, watcher: &WatcherModel, revision: i64) {
+        let due = self.expected(watcher);
         let due = due.into_iter().filter(|(at, _)| *at <= revision);
-        assert!(due.eq(heard.events.iter().cloned()), "progress at {revision} before all was told");
+        assert!(
+            due.eq(watcher.events.iter().cloned()),
+            "progress at {revision} before all events were sent"
+        );
     }
 }
 
@@ -306,7 +317,7 @@ fn watches(input: &[u8]) -> u64 {
         hub: Hub::new(list.clone(), LIMITS),
         list,
         queues: BTreeMap::new(),
-        asked: BTreeMap::new(),
+        pending_creates: BTreeMap::new(),
         watches: BTreeMap::new(),
         features: Features::default(),
     };
@@ -320,15 +331,15 @@ fn watches(input: &[u8]) -> u64 {
         }
         run.step(&mut input);
     }
-    run.settle();
-    for heard in run.watches.values() {
-        let expected = run.list.expected(heard);
-        if heard.ended {
-            assert!(expected.starts_with(&heard.events), "a gap");
+    run.drain_all();
+    for watcher in run.watches.values() {
+        let expected = run.list.expected(watcher);
+        if watcher.canceled {
+            assert!(expected.starts_with(&watcher.events), "a gap");
         } else {
-            assert_eq!(heard.events, expected);
+            assert_eq!(watcher.events, expected);
         }
-        run.features.size(heard.events.len());
+        run.features.size(watcher.events.len());
     }
     run.features.number()
 }

@@ -1,4 +1,4 @@
-//! What other members ask of the member, and what they send it.
+//! The peer API and the raft transport endpoints.
 
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request};
@@ -9,13 +9,13 @@ use proto::etcdserverpb as pb;
 use proto::raftpb::{self, MessageType};
 use types::ClusterId;
 
-use super::{PATIENCE, Serving, serving};
+use super::{Fixture, RESPONSE_TIMEOUT, serving};
 use crate::features::Features;
 use crate::input::Input;
 use crate::targets::raft_message;
 
 const COPIES: &str = "/members/copies";
-const QUESTIONS: [&str; 12] = [
+const PATHS: [&str; 12] = [
     "/members",
     "/members/promote/5",
     "/members/promote/",
@@ -30,11 +30,11 @@ const QUESTIONS: [&str; 12] = [
     "/nothing",
 ];
 
-/// What members ask each other.
-pub(super) fn peer_questions(input: &[u8]) -> u64 {
+/// Requests to the peer API: members, versions, leases, hashes and repair.
+pub(super) fn peer_api_requests(input: &[u8]) -> u64 {
     let mut input = Input::new(input);
     let mut features = Features::default();
-    let mut path = QUESTIONS[input.below(QUESTIONS.len())].to_owned();
+    let mut path = PATHS[input.below(PATHS.len())].to_owned();
     if input.one_in(4) {
         path.push_str(&input.text());
     }
@@ -43,35 +43,37 @@ pub(super) fn peer_questions(input: &[u8]) -> u64 {
     let token = input.one_in(6).then(|| input.text());
     let offset = input.number();
     let body = Some(("", Bytes::copy_from_slice(input.rest())));
-    features.note(QUESTIONS.iter().position(|known| *known == path).unwrap_or(99) as u64);
+    features.note(PATHS.iter().position(|known| *known == path).unwrap_or(99) as u64);
     serving(|serving| {
         let cluster = other_cluster.unwrap_or(Some(serving.node().ids().0));
         let url = String::new();
-        let question = Question { url, method, path, cluster, token, body, timeout: PATIENCE };
-        let answer = ask(serving, question.clone(), &mut features);
-        // The number of a copy is not to be guessed.
-        let lent = answer.filter(|answer| question.path == COPIES && answer.status == 200);
-        if let Some(copy) = lent.and_then(|lent| lent.body.first_chunk().copied()) {
+        let request =
+            Question { url, method, path, cluster, token, body, timeout: RESPONSE_TIMEOUT };
+        let response = send(serving, request.clone(), &mut features);
+        // The ID of a database copy cannot be guessed, so take it from the response.
+        let transfer = response.filter(|response| request.path == COPIES && response.status == 200);
+        if let Some(copy) = transfer.and_then(|transfer| transfer.body.first_chunk().copied()) {
             let path = format!("{COPIES}/{:x}/{offset}", u64::from_le_bytes(copy));
             let method = node::network::Method::Get;
-            ask(serving, Question { method, path, ..question }, &mut features);
+            send(serving, Question { method, path, ..request }, &mut features);
         }
     });
     features.number()
 }
 
-fn ask(serving: &Serving, question: Question, features: &mut Features) -> Option<Answer> {
-    let asking = async { tokio::time::timeout(PATIENCE, serving.node().answer(question)).await };
-    let answer = serving.runtime.block_on(asking).ok()?;
-    features.note(u64::from(answer.status));
-    features.size(answer.body.len());
-    Some(answer)
+fn send(serving: &Fixture, request: Question, features: &mut Features) -> Option<Answer> {
+    let exchange =
+        async { tokio::time::timeout(RESPONSE_TIMEOUT, serving.node().answer(request)).await };
+    let response = serving.runtime.block_on(exchange).ok()?;
+    features.note(u64::from(response.status));
+    features.size(response.body.len());
+    Some(response)
 }
 
-pub(super) fn question_seeds() -> Vec<Vec<u8>> {
+pub(super) fn peer_api_seeds() -> Vec<Vec<u8>> {
     let with = |path: u8, body: &[u8]| [&[path, 0, 0, 0, 0][..], body].concat();
     let inner = pb::LeaseTimeToLiveRequest { id: 7, keys: true };
-    let asked = proto::leasepb::LeaseInternalRequest { lease_time_to_live_request: Some(inner) };
+    let request = proto::leasepb::LeaseInternalRequest { lease_time_to_live_request: Some(inner) };
     vec![
         with(0, b""),
         with(1, b""),
@@ -79,16 +81,16 @@ pub(super) fn question_seeds() -> Vec<Vec<u8>> {
         with(4, b""),
         with(5, b""),
         with(6, &pb::LeaseKeepAliveRequest { id: 7 }.encode_to_vec()),
-        with(7, &asked.encode_to_vec()),
+        with(7, &request.encode_to_vec()),
         with(8, b"any 2"),
         with(8, b"settled 2"),
-        // With more of the path, and how long that is.
+        // With a length-prefixed path suffix.
         [&[9, 1, 3][..], b"1/0"].concat(),
         [&[10, 1, 1][..], b"2"].concat(),
     ]
 }
 
-/// What members send each other: messages, snapshots with a database behind, streams.
+/// Raft transport requests: messages, snapshots followed by a database, and streams.
 pub(super) fn peer_requests(input: &[u8]) -> u64 {
     let mut input = Input::new(input);
     let mut features = Features::default();
@@ -103,7 +105,7 @@ pub(super) fn peer_requests(input: &[u8]) -> u64 {
     }
     let method = if input.one_in(12) { Method::PUT } else { method };
     let mut request = Request::builder().method(method).uri(path.as_str());
-    for (name, sound) in [
+    for (name, default) in [
         ("x-etcd-cluster-id", "c1"),
         ("x-server-from", "2"),
         ("x-server-version", "3.7.1"),
@@ -111,7 +113,7 @@ pub(super) fn peer_requests(input: &[u8]) -> u64 {
         ("x-raft-to", "1"),
         ("x-peerurls", "http://127.0.0.1:1"),
     ] {
-        let value = if input.one_in(10) { input.text() } else { sound.to_owned() };
+        let value = if input.one_in(10) { input.text() } else { default.to_owned() };
         if let Ok(value) = HeaderValue::from_str(&value) {
             request = request.header(name, value);
         }
@@ -119,11 +121,11 @@ pub(super) fn peer_requests(input: &[u8]) -> u64 {
     let body = Full::new(Bytes::copy_from_slice(input.rest()));
     let Ok(request) = request.body(body) else { return 1 };
     serving(|serving| {
-        let answered = serving.runtime.block_on(async {
-            tokio::time::timeout(PATIENCE, serving.transport.serve(request)).await
+        let result = serving.runtime.block_on(async {
+            tokio::time::timeout(RESPONSE_TIMEOUT, serving.transport.serve(request)).await
         });
-        if let Ok(answer) = answered {
-            features.note(u64::from(answer.status().as_u16()));
+        if let Ok(response) = result {
+            features.note(u64::from(response.status().as_u16()));
         }
     });
     features.size(path.len());
@@ -142,13 +144,13 @@ pub(super) fn peer_seeds() -> Vec<Vec<u8>> {
     };
     let snapshot = snapshot.encode_to_vec();
     let length = (snapshot.len() as u64).to_be_bytes();
-    // No second path, method or header of the input's own.
-    let sound = [0; 8];
+    // Zero choices keep the default path, method and headers.
+    let defaults = [0; 8];
     vec![
-        [&[0][..], &sound, &message].concat(),
-        [&[2][..], &sound, &length, &snapshot, b"database"].concat(),
-        [&[4][..], &sound].concat(),
-        [&[5, 0][..], &sound].concat(),
-        [&[5, 1][..], &sound].concat(),
+        [&[0][..], &defaults, &message].concat(),
+        [&[2][..], &defaults, &length, &snapshot, b"database"].concat(),
+        [&[4][..], &defaults].concat(),
+        [&[5, 0][..], &defaults].concat(),
+        [&[5, 1][..], &defaults].concat(),
     ]
 }

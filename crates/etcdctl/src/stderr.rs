@@ -1,20 +1,20 @@
-//! What is said on standard error.
+//! Output to standard error.
 
 use std::fmt::Arguments;
 use std::io::{ErrorKind, Write as _};
 
-/// The exit code of who writes to what nobody reads any more: that of SIGPIPE, as a shell says it.
+/// The exit code after a write to a closed pipe: what a shell reports for SIGPIPE.
 pub const BROKEN_PIPE: u8 = 141;
 
-/// Writes a line to standard error; ends the process if nobody reads it, as the signal would.
-macro_rules! say {
+/// Writes a line to standard error. Exits the process if the pipe is closed, as SIGPIPE would.
+macro_rules! errln {
     ($($words:tt)*) => {
-        $crate::say::line(format_args!($($words)*))
+        $crate::stderr::line(format_args!($($words)*))
     };
 }
-pub(crate) use say;
+pub(crate) use errln;
 
-/// See [`say!`].
+/// The implementation of [`errln!`].
 pub fn line(words: Arguments<'_>) {
     let written = writeln!(std::io::stderr().lock(), "{words}");
     if written.is_err_and(|error| error.kind() == ErrorKind::BrokenPipe) {
