@@ -1,10 +1,12 @@
-//! `cargo xtask hunt`: plants each bug alone, and measures how soon the simulator or a test notices.
+//! `cargo xtask hunt`: plants each bug in turn, and measures how soon the simulator or a test
+//! detects it.
 //!
-//! The simulator has a short turn, then the tests of the crates that the bug is in, then the simulator
-//! again for the rest of the time. Knows nothing of who is likely to find what.
+//! There are three phases: a short simulator run, the tests of the crates that contain the bug, and
+//! the simulator again for the remaining time. No knowledge of which check is likely to find which
+//! bug is used.
 //!
-//! Invariants: a test has found a bug only if it fails with it a second time, and passes without it.
-//! Each turn ends, though the bug be a loop without an end.
+//! Invariants: a test counts as detecting a bug only if it fails a second time with the bug and
+//! passes without it. Every phase terminates, even if the bug causes an infinite loop.
 
 use crate::outcome::Outcome;
 use crate::programs::{self, Program};
@@ -16,89 +18,95 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// How long a bug is hunted, and until when the first two turns last.
+/// The time limit per bug, and the times at which the first two phases finish.
 const TIME_MAX: Duration = Duration::from_secs(180);
-const FIRST_TURN: Duration = Duration::from_secs(10);
-const SECOND_TURN: Duration = Duration::from_secs(90);
-/// Until when the seeds that have begun in the first turn may run.
-const FIRST_TURN_MAX: Duration = Duration::from_secs(60);
-/// Where the simulator's tries begin in its last turn: behind all of its first.
-const LATER_TRIES: u64 = 900;
-/// So many in a hundred have to be found.
-const FOUND_MIN: usize = 90;
+const FIRST_PHASE: Duration = Duration::from_secs(10);
+const SECOND_PHASE: Duration = Duration::from_secs(90);
+/// The hard limit for seeds that were started in the first phase.
+const FIRST_PHASE_MAX: Duration = Duration::from_secs(60);
+/// The first seed of the last phase, beyond all seeds of the first phase.
+const LAST_PHASE_SEED: u64 = 900;
+/// The percentage of bugs that must be found.
+const FOUND_PERCENT_MIN: usize = 90;
 
 const SIMULATOR: [&str; 4] =
     ["--quiet", "--profile=simulator", "--package=sim", "--features=planted-bugs"];
 
-/// Hunts the bugs of these names, or all, and prints a table.
+/// Hunts the named bugs, or all if `names` is empty, and prints a table.
 pub fn run(names: &[&str]) -> Result<()> {
     let all: Vec<&str> = BUGS.iter().map(|bug| bug.name).collect();
     for name in names {
         ensure!(all.contains(name), "there is no planted bug {name}");
     }
-    let homes = homes(if names.is_empty() { &all } else { names })?;
-    let programs = build(&homes.values().flatten().collect())?;
+    let bug_packages = bug_packages(if names.is_empty() { &all } else { names })?;
+    let programs = build(&bug_packages.values().flatten().collect())?;
     println!("| bug | seconds | found by |\n|---|---|---|");
     let mut found = 0;
-    for (bug, packages) in &homes {
-        let is_near = |program: &&Program| packages.contains(program.package());
+    for (bug, packages) in &bug_packages {
+        let contains_bug = |program: &&Program| packages.contains(program.package());
         let start = Instant::now();
-        let finder = hunt(bug, programs.iter().filter(is_near), start)?;
+        let finder = hunt(bug, programs.iter().filter(contains_bug), start)?;
         let took = start.elapsed();
         let finder = finder.filter(|_| took <= TIME_MAX);
         found += usize::from(finder.is_some());
         let finder = finder.as_deref().unwrap_or("NOT FOUND");
         println!("| `{bug}` | {:.1} | {finder} |", took.as_secs_f64());
     }
-    println!("{found} of {} found", homes.len());
-    ensure!(100 * found >= FOUND_MIN * homes.len(), "less than {FOUND_MIN} % were found");
+    println!("{found} of {} found", bug_packages.len());
+    ensure!(
+        100 * found >= FOUND_PERCENT_MIN * bug_packages.len(),
+        "less than {FOUND_PERCENT_MIN} % were found"
+    );
     Ok(())
 }
 
-/// The packages in whose code each bug is.
-fn homes<'a>(bugs: &[&'a str]) -> Result<BTreeMap<&'a str, BTreeSet<String>>> {
-    let mut homes: BTreeMap<_, _> = bugs.iter().map(|bug| (*bug, BTreeSet::new())).collect();
-    // That one only names them.
+/// The packages whose code contains each bug.
+fn bug_packages<'a>(bugs: &[&'a str]) -> Result<BTreeMap<&'a str, BTreeSet<String>>> {
+    let mut bug_packages: BTreeMap<_, _> = bugs.iter().map(|bug| (*bug, BTreeSet::new())).collect();
+    // `env` only lists the names.
     for package in workspace::packages()?.iter().filter(|package| package.name != "env") {
         for file in workspace::rust_files(&package.folder)? {
             let text = std::fs::read_to_string(file)?;
-            for (bug, packages) in &mut homes {
-                if text.contains(&format!("planted!(\"{bug}\")")) {
+            for (bug, packages) in &mut bug_packages {
+                let quoted = format!("\"{bug}\"");
+                let mut calls = text.split("planted!(").skip(1);
+                if calls.any(|arguments| arguments.trim_start().starts_with(&quoted)) {
                     packages.insert(package.name.clone());
                 }
             }
         }
     }
-    Ok(homes)
+    Ok(bug_packages)
 }
 
-/// Builds the simulator and the tests of packages, so that the compiler's time is not the hunt's.
+/// Builds the simulator and the tests of `packages` in advance, so that compile time is not
+/// measured.
 fn build(packages: &BTreeSet<&String>) -> Result<Vec<Program>> {
-    ensure!(cargo(&["build"]).args(SIMULATOR).status()?.success(), "the simulator is not built");
+    ensure!(cargo(&["build"]).args(SIMULATOR).status()?.success(), "simulator build failed");
     let mut tests = cargo(&["test", "--features=env/planted-bugs"]);
     tests.args(packages.iter().map(|package| format!("--package={package}")));
-    programs::build(tests)?.map_err(|said| anyhow!(said))
+    programs::build(tests)?.map_err(|errors| anyhow!(errors))
 }
 
-/// Who finds a bug.
+/// Runs the three phases and returns a description of the check that found the bug, if any.
 fn hunt<'a>(
     bug: &str,
     programs: impl Iterator<Item = &'a Program>,
     start: Instant,
 ) -> Result<Option<String>> {
-    if let Some(finder) = found_by(&simulator(bug, 0, FIRST_TURN), FIRST_TURN_MAX)? {
+    if let Some(finder) = found_by(&simulator(bug, 0, FIRST_PHASE), FIRST_PHASE_MAX)? {
         return Ok(Some(finder));
     }
     for program in programs {
-        if let Some(finder) = test(bug, program, SECOND_TURN.saturating_sub(start.elapsed()))? {
+        if let Some(finder) = test(bug, program, SECOND_PHASE.saturating_sub(start.elapsed()))? {
             return Ok(Some(finder));
         }
     }
     let left = TIME_MAX.saturating_sub(start.elapsed());
-    found_by(&simulator(bug, LATER_TRIES, left), left)
+    found_by(&simulator(bug, LAST_PHASE_SEED, left), left)
 }
 
-/// The simulator, which begins seeds for so long.
+/// A simulator command that keeps starting seeds, from `first` on, for `time`.
 fn simulator(bug: &str, first: u64, time: Duration) -> Command {
     let mut command = cargo(&["run"]);
     command.args(SIMULATOR).args(["--", "--hunt", bug, "--seed", &first.to_string()]);
@@ -106,9 +114,9 @@ fn simulator(bug: &str, first: u64, time: Duration) -> Command {
     command
 }
 
-/// What a simulator says that it has found, before it is ended after `limit`.
+/// Runs the simulator for at most `limit` and returns the failure that it reports.
 fn found_by(simulator: &Command, limit: Duration) -> Result<Option<String>> {
-    // To `timeout`, no time means no limit.
+    // `timeout` treats 0 as no limit.
     if limit.is_zero() {
         return Ok(None);
     }
@@ -138,10 +146,11 @@ fn test(bug: &str, program: &Program, time: Duration) -> Result<Option<String>> 
         failed.extend(name.map(str::to_owned));
     })?;
     for name in failed {
-        let (mut again, mut sound) = (program.within(time), program.within(time));
-        again.args(["--exact", &name]).env("OXETCD_PLANTED_BUG", bug);
-        sound.args(["--exact", &name]).env_remove("OXETCD_PLANTED_BUG");
-        if Outcome::of(again)?.counts.failed == 1 && Outcome::of(sound)?.counts.passed == 1 {
+        let (mut with_bug, mut without_bug) = (program.within(time), program.within(time));
+        with_bug.args(["--exact", &name]).env("OXETCD_PLANTED_BUG", bug);
+        without_bug.args(["--exact", &name]).env_remove("OXETCD_PLANTED_BUG");
+        if Outcome::of(with_bug)?.counts.failed == 1 && Outcome::of(without_bug)?.counts.passed == 1
+        {
             let name = name.rsplit("::").next().unwrap_or_default();
             return Ok(Some(format!("{}, `{name}`", program.package())));
         }
@@ -155,14 +164,15 @@ mod tests {
 
     #[test]
     fn each_bug_is_planted_somewhere() {
-        let homes = homes(&BUGS.map(|bug| bug.name)).unwrap();
-        let homeless: Vec<_> = homes.iter().filter(|(_, packages)| packages.is_empty()).collect();
-        assert!(homeless.is_empty(), "{homeless:?}");
-        assert!(homes["old-term-commits"].contains("raft"));
+        let bug_packages = bug_packages(&BUGS.map(|bug| bug.name)).unwrap();
+        let unplanted: Vec<_> =
+            bug_packages.iter().filter(|(_, packages)| packages.is_empty()).collect();
+        assert!(unplanted.is_empty(), "{unplanted:?}");
+        assert!(bug_packages["old-term-commits"].contains("raft"));
     }
 
     #[test]
-    fn a_seed_without_an_end_does_not_hold_the_hunt() {
+    fn hanging_seed_is_stopped_at_the_time_limit() {
         let mut slow = Command::new("sh");
         slow.args(["-c", "sleep 20; echo 'bug 20.0 s 1 tries  seed 0: too late'"]);
         for limit in [Duration::ZERO, Duration::from_millis(100)] {

@@ -1,9 +1,9 @@
-//! Which crate may know which: the layer table of `ARCHITECTURE.md`, and its check.
+//! The allowed dependencies between crates: the layer table of `ARCHITECTURE.md`, and its check.
 
 use crate::workspace::{DependencyKind, Package};
 
-/// The crates, layer by layer. A crate depends on lower layers only; crates of one layer don't know
-/// each other; every crate may use layer 0. A new crate needs a place here.
+/// The crates, layer by layer. A crate may depend only on lower layers, except that every crate may
+/// use layer 0. A new crate must be added here.
 const LAYERS: [&[&str]; 10] = [
     &["types", "proto", "env", "telemetry"],
     &["raft", "wal", "snap", "bolt", "tls"],
@@ -17,11 +17,12 @@ const LAYERS: [&[&str]; 10] = [
     &["etcd", "etcdctl", "etcdutl", "benchmark"],
 ];
 
-/// May use everything; used by tests only.
+/// Crates that may depend on any crate and are used only by tests.
 const TEST_CRATES: &[&str] = &["checker", "simenv", "sim", "load", "harness", "fuzz", "xtask"];
 
-/// Crates from outside that would bring I/O, async or transports where they don't belong.
-const FOREIGN: [(&[&str], &str, &[&str]); 2] = [
+/// Third-party crates that would bring I/O, async or transports where they do not belong: the
+/// workspace crates, the reason, and the banned dependencies.
+const BANNED_EXTERNAL: [(&[&str], &str, &[&str]); 2] = [
     (
         &[
             "raft",
@@ -36,22 +37,22 @@ const FOREIGN: [(&[&str], &str, &[&str]); 2] = [
             "apply",
             "watch",
         ],
-        "is a core without async and without randomness of its own",
+        "must not use async or its own randomness",
         &["tokio", "tonic", "hyper", "axum", "rand"],
     ),
-    (&["api"], "knows no transport", &["tonic", "hyper", "http", "axum", "h2"]),
+    (&["api"], "must not depend on a transport", &["tonic", "hyper", "http", "axum", "h2"]),
 ];
 
-/// Where a crate stands.
+/// A crate's position in the layering.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Layer {
-    /// Its number in the table.
+    /// The index of its layer in the table.
     Number(usize),
-    /// A test crate, above all.
+    /// A test crate, above all layers.
     Test,
 }
 
-/// The place of a crate, if it has one.
+/// The layer of a crate; `None` if it is not listed.
 pub fn layer(name: &str) -> Option<Layer> {
     if TEST_CRATES.contains(&name) {
         return Some(Layer::Test);
@@ -59,29 +60,29 @@ pub fn layer(name: &str) -> Option<Layer> {
     LAYERS.iter().position(|crates| crates.contains(&name)).map(Layer::Number)
 }
 
-/// What is wrong with the workspace's dependencies, one line per fault.
+/// The layering violations among the workspace's dependencies, one line each.
 pub fn check(packages: &[Package]) -> Vec<String> {
-    let mut faults = Vec::new();
+    let mut violations = Vec::new();
     for package in packages {
-        let Some(place) = layer(&package.name) else {
-            faults.push(format!("{}: has no place in xtask/src/layers.rs", package.name));
+        let Some(own_layer) = layer(&package.name) else {
+            violations.push(format!("{}: is not listed in xtask/src/layers.rs", package.name));
             continue;
         };
         for dependency in &package.dependencies {
-            faults.extend(fault(package, place, &dependency.name, dependency.kind));
+            violations.extend(violation(package, own_layer, &dependency.name, dependency.kind));
         }
     }
-    faults
+    violations
 }
 
-fn fault(
+fn violation(
     package: &Package,
-    place: Layer,
+    own_layer: Layer,
     dependency: &str,
     kind: DependencyKind,
 ) -> Option<String> {
     let name = &package.name;
-    let refused = FOREIGN.iter().find(|(crates, _, refused)| {
+    let refused = BANNED_EXTERNAL.iter().find(|(crates, _, refused)| {
         crates.contains(&name.as_str()) && refused.contains(&dependency)
     });
     if let (Some((_, reason, _)), DependencyKind::Normal) = (refused, kind) {
@@ -90,16 +91,14 @@ fn fault(
     let below = layer(dependency)?;
     let allowed = match (below, kind) {
         (Layer::Test, DependencyKind::Development) => true,
-        (Layer::Test, _) => place == Layer::Test,
+        (Layer::Test, _) => own_layer == Layer::Test,
         (Layer::Number(0), _) => true,
-        (Layer::Number(_), _) => below < place,
+        (Layer::Number(_), _) => below < own_layer,
     };
-    let fault = || {
-        format!(
-            "{name} ({place:?}): depends on {dependency} ({below:?}), which is not of a lower layer"
-        )
+    let violation = || {
+        format!("{name} ({own_layer:?}): depends on {dependency} ({below:?}), not in a lower layer")
     };
-    (!allowed).then(fault)
+    (!allowed).then(violation)
 }
 
 #[cfg(test)]
@@ -113,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn calls_go_down() {
+    fn dependencies_must_point_to_lower_layers() {
         use DependencyKind::{Development, Normal};
         let cases = [
             ("mvcc", "backend", Normal, true),
@@ -132,8 +131,8 @@ mod tests {
             ("surprise", "types", Normal, false),
         ];
         for (name, dependency, kind, good) in cases {
-            let faults = check(&[package(name, dependency, kind)]);
-            assert_eq!(faults.is_empty(), good, "{name} -> {dependency}: {faults:?}");
+            let violations = check(&[package(name, dependency, kind)]);
+            assert_eq!(violations.is_empty(), good, "{name} -> {dependency}: {violations:?}");
         }
     }
 }

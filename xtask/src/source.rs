@@ -1,19 +1,19 @@
-//! Just enough understanding of Rust's syntax to measure it: text without comments and literals,
-//! where functions begin and end, where tests begin.
+//! Just enough Rust parsing to measure source files: blanking comments and literals, and finding
+//! functions and the test module.
 //!
-//! Invariant: [`blank`] keeps every line in its place, so that positions stay line numbers.
+//! Invariant: [`blank`] preserves line breaks, so line numbers stay valid.
 
 /// A function in a file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Function {
     pub name: String,
-    /// Counted from 1.
+    /// The line of `fn`, counted from 1.
     pub line: usize,
-    /// From the line of `fn` to that of the closing brace.
+    /// The number of lines from `fn` to the closing brace, inclusive.
     pub lines: usize,
 }
 
-/// The text with comments, strings and characters replaced by spaces.
+/// The text with comments and string and character literals replaced by spaces.
 pub fn blank(text: &str) -> String {
     let mut scanner = Scanner { rest: text, out: String::with_capacity(text.len()) };
     while let Some(next) = scanner.rest.chars().next() {
@@ -118,7 +118,7 @@ fn character(text: &str) -> Option<usize> {
     inner[first.len_utf8()..].starts_with('\'').then_some(first.len_utf8() + 2)
 }
 
-/// The functions with a body in a text that [`blank`] made.
+/// The functions that have a body, in the output of [`blank`].
 pub fn functions(blanked: &str) -> Vec<Function> {
     let mut found = Vec::new();
     let mut from = 0;
@@ -142,7 +142,8 @@ fn newlines(text: &str) -> usize {
     text.bytes().filter(|byte| *byte == b'\n').count()
 }
 
-/// Where the body ends that follows a signature; `None` where a `;` ends it.
+/// The offset of the closing brace of the body that follows a signature; `None` if there is no
+/// body.
 fn body_end(signature: &str) -> Option<usize> {
     let mut nested = 0_i32;
     let mut braces = 0_i32;
@@ -164,7 +165,7 @@ fn body_end(signature: &str) -> Option<usize> {
     None
 }
 
-/// How many lines come before the module of tests: all of them where there is none.
+/// The number of lines before the test module, or of all lines if there is none.
 pub fn production_lines(text: &str) -> usize {
     let lines: Vec<&str> = text.lines().map(str::trim).collect();
     let starts = |position: &usize| {
@@ -179,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn comments_and_literals_vanish_and_lines_stay() {
+    fn blank_hides_comments_and_literals_and_keeps_lines() {
         let cases = [
             ("a // b\nc", "a     \nc"),
             ("a /* b /* c */ \n d */ e", "a              \n      e"),
@@ -206,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn tests_are_not_production() {
+    fn production_lines_exclude_the_test_module() {
         let file =
             "//! x\n#[cfg(test)]\nuse a;\nfn f() {}\n#[cfg(test)]\n#[path = \"x\"]\nmod tests;\n";
         assert_eq!(production_lines(file), 4);

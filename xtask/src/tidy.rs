@@ -10,7 +10,7 @@ const FUNCTION_LINES_MAX: usize = 70;
 const FILE_LINES_MAX: usize = 600;
 const LIB_LINES_MAX: usize = 100;
 
-/// Calls that a layer and those below it leave to others: highest layer, words, why.
+/// Banned calls: the highest layer to which the ban applies, the patterns, and the reason.
 const BANNED: [(usize, &[&str], &str); 3] = [
     (
         5,
@@ -18,77 +18,78 @@ const BANNED: [(usize, &[&str], &str); 3] = [
         "files, clocks and randomness come through the traits of `env`",
     ),
     (4, &["thread::spawn", "thread::Builder"], "threads belong to `node`"),
-    (8, &["println!", "eprintln!", "print!", "eprint!"], "lines for people come from the binaries"),
+    (8, &["println!", "eprintln!", "print!", "eprint!"], "only the binaries print to the terminal"),
 ];
 
 /// The packages whose tasks the simulator runs.
 const SIMULATED: [&str; 3] = ["node", "api", "sim"];
 
-/// Checks the workspace and prints what is wrong.
+/// Checks the workspace and prints the violations.
 pub fn run() -> Result<()> {
-    let faults = check()?;
-    if faults.is_empty() {
-        println!("tidy: nothing to say");
+    let violations = check()?;
+    if violations.is_empty() {
+        println!("tidy: no violations");
         return Ok(());
     }
-    for fault in &faults {
-        eprintln!("{fault}");
+    for violation in &violations {
+        eprintln!("{violation}");
     }
-    bail!("{} faults", faults.len())
+    bail!("{} violations", violations.len())
 }
 
-/// What is wrong in the workspace, one line per fault.
+/// The violations in the workspace, one line each.
 pub fn check() -> Result<Vec<String>> {
     let packages = workspace::packages()?;
-    let mut faults = layers::check(&packages);
+    let mut violations = layers::check(&packages);
     for package in &packages {
         for file in workspace::rust_files(&package.folder)? {
             let text = std::fs::read_to_string(&file)
                 .with_context(|| format!("read {}", file.display()))?;
             let path = file.strip_prefix(workspace::root()).unwrap_or(&file);
-            faults.extend(check_file(package, path, &text));
+            violations.extend(check_file(package, path, &text));
         }
     }
-    Ok(faults)
+    Ok(violations)
 }
 
 fn check_file(package: &Package, path: &Path, text: &str) -> Vec<String> {
-    let mut faults = Vec::new();
+    let mut violations = Vec::new();
     let shown = path.display();
     if !text.starts_with("//!") {
-        faults.push(format!("{shown}:1: has no `//!` header that says what it is"));
+        violations.push(format!("{shown}:1: has no `//!` header"));
     }
     let production = production_lines(text);
     if !is_production(path) {
-        return faults;
+        return violations;
     }
     if production > FILE_LINES_MAX {
-        faults.push(format!("{shown}: {production} lines, at most {FILE_LINES_MAX}"));
+        violations.push(format!("{shown}: {production} lines, at most {FILE_LINES_MAX}"));
     }
     if path.ends_with("src/lib.rs") && production >= LIB_LINES_MAX {
-        faults.push(format!("{shown}: {production} lines, a lib.rs has less than {LIB_LINES_MAX}"));
+        violations
+            .push(format!("{shown}: {production} lines, a lib.rs has less than {LIB_LINES_MAX}"));
     }
     let code = blank(text);
     let long = functions(&code)
         .into_iter()
         .filter(|function| function.line <= production && function.lines > FUNCTION_LINES_MAX);
-    faults.extend(long.map(|function| {
+    violations.extend(long.map(|function| {
         let (name, line, lines) = (function.name, function.line, function.lines);
         format!("{shown}:{line}: {name} has {lines} lines, at most {FUNCTION_LINES_MAX}")
     }));
-    faults.extend(
+    violations.extend(
         banned(package, &code, production)
             .map(|(line, word, why)| format!("{shown}:{line}: {word} in {}: {why}", package.name)),
     );
     if SIMULATED.contains(&package.name.as_str()) {
-        faults.extend(unbiased_selects(&code).map(|line| {
-            format!("{shown}:{line}: `select!` without `biased;` draws by chance that is no seed's")
+        violations.extend(unbiased_selects(&code).map(|line| {
+            format!("{shown}:{line}: `select!` without `biased;` polls in an unseeded random order")
         }));
     }
-    faults
+    violations
 }
 
-/// Their lines.
+/// The line numbers of `select!` invocations without `biased;`.
 fn unbiased_selects(code: &str) -> impl Iterator<Item = usize> {
     code.match_indices("select! {").filter_map(|(at, select)| {
         let is_biased = code[at + select.len()..].trim_start().starts_with("biased;");
@@ -96,7 +97,7 @@ fn unbiased_selects(code: &str) -> impl Iterator<Item = usize> {
     })
 }
 
-/// Whether a file is part of a crate, not a test of it or its build script.
+/// Whether a file is production code, as opposed to a test or a build script.
 fn is_production(path: &Path) -> bool {
     let name = path.file_stem().unwrap_or_default().to_string_lossy();
     let in_source = path.components().any(|part| part.as_os_str() == "src");
@@ -122,7 +123,7 @@ fn banned<'a>(
     })
 }
 
-/// Whether the word is there, and not as the end of a longer one.
+/// Whether `text` contains `word`, other than as the suffix of a longer identifier.
 fn has_word(text: &str, word: &str) -> bool {
     text.match_indices(word).any(|(position, _)| {
         let before = text[..position].chars().next_back();
@@ -135,7 +136,7 @@ mod tests {
     use super::*;
     use std::path::PathBuf;
 
-    fn faults(package: &str, path: &str, text: &str) -> Vec<String> {
+    fn violations(package: &str, path: &str, text: &str) -> Vec<String> {
         let package =
             Package { name: package.to_owned(), folder: PathBuf::new(), dependencies: Vec::new() };
         check_file(&package, Path::new(path), text)
@@ -147,40 +148,40 @@ mod tests {
     }
 
     #[test]
-    fn every_rule_finds_its_fault() {
+    fn every_rule_detects_its_violation() {
         let body = "    x();\n";
         let long = format!("//! x\nfn long() {{\n{}}}\n", body.repeat(69));
-        assert_eq!(faults("raft", "crates/raft/src/a.rs", &long).len(), 1);
+        assert_eq!(violations("raft", "crates/raft/src/a.rs", &long).len(), 1);
         let fits = format!("//! x\nfn fits() {{\n{}}}\n", body.repeat(68));
-        assert_eq!(faults("raft", "crates/raft/src/a.rs", &fits).len(), 0);
+        assert_eq!(violations("raft", "crates/raft/src/a.rs", &fits).len(), 0);
         let file = format!("//! x\n{}", "const A: u8 = 0;\n".repeat(600));
-        assert_eq!(faults("raft", "crates/raft/src/a.rs", &file).len(), 1);
+        assert_eq!(violations("raft", "crates/raft/src/a.rs", &file).len(), 1);
         let tested = format!("//! x\n#[cfg(test)]\nmod tests {{\n{}}}\n", body.repeat(700));
-        assert_eq!(faults("raft", "crates/raft/src/a.rs", &tested).len(), 0);
+        assert_eq!(violations("raft", "crates/raft/src/a.rs", &tested).len(), 0);
         let lib = format!("//! x\n{}", "mod a;\n".repeat(99));
-        assert_eq!(faults("raft", "crates/raft/src/lib.rs", &lib).len(), 1);
-        assert_eq!(faults("raft", "crates/raft/src/a.rs", "fn f() {}\n").len(), 1);
-        assert_eq!(faults("raft", "crates/raft/src/a_test.rs", &long).len(), 0);
+        assert_eq!(violations("raft", "crates/raft/src/lib.rs", &lib).len(), 1);
+        assert_eq!(violations("raft", "crates/raft/src/a.rs", "fn f() {}\n").len(), 1);
+        assert_eq!(violations("raft", "crates/raft/src/a_test.rs", &long).len(), 0);
     }
 
     #[test]
-    fn a_select_that_draws_by_chance_is_found_in_what_is_simulated() {
+    fn unbiased_select_is_reported_in_simulated_crates() {
         let select = |head: &str| format!("//! x\nfn f() {{ select! {{\n{head} a = b => c }} }}\n");
-        assert_eq!(faults("api", "crates/api/src/a.rs", &select("")).len(), 1);
-        assert_eq!(faults("api", "crates/api/src/a.rs", &select("biased;")).len(), 0);
-        assert_eq!(faults("peer", "crates/peer/src/a.rs", &select("")).len(), 0);
+        assert_eq!(violations("api", "crates/api/src/a.rs", &select("")).len(), 1);
+        assert_eq!(violations("api", "crates/api/src/a.rs", &select("biased;")).len(), 0);
+        assert_eq!(violations("peer", "crates/peer/src/a.rs", &select("")).len(), 0);
     }
 
     #[test]
     fn banned_calls_are_found_where_they_are_banned() {
         let use_file = "//! x\nfn f() { std::fs::read(x); }\n";
-        assert_eq!(faults("raft", "crates/raft/src/a.rs", use_file).len(), 1);
-        assert_eq!(faults("env", "crates/env/src/a.rs", use_file).len(), 0);
-        assert_eq!(faults("etcd", "crates/etcd/src/a.rs", use_file).len(), 0);
+        assert_eq!(violations("raft", "crates/raft/src/a.rs", use_file).len(), 1);
+        assert_eq!(violations("env", "crates/env/src/a.rs", use_file).len(), 0);
+        assert_eq!(violations("etcd", "crates/etcd/src/a.rs", use_file).len(), 0);
         let words = "//! std::fs\nfn f() { operand::g(); \"rand::\"; env::rand::x(); } // rand::\n";
-        assert_eq!(faults("raft", "crates/raft/src/a.rs", words).len(), 1);
+        assert_eq!(violations("raft", "crates/raft/src/a.rs", words).len(), 1);
         let spawn = "//! x\nfn f() { thread::spawn(g); }\n";
-        assert_eq!(faults("mvcc", "crates/mvcc/src/a.rs", spawn).len(), 1);
-        assert_eq!(faults("node", "crates/node/src/a.rs", spawn).len(), 0);
+        assert_eq!(violations("mvcc", "crates/mvcc/src/a.rs", spawn).len(), 1);
+        assert_eq!(violations("node", "crates/node/src/a.rs", spawn).len(), 0);
     }
 }

@@ -1,4 +1,4 @@
-//! What cargo says of the workspace, and the files in it.
+//! The workspace's packages, from `cargo metadata`, and their source files.
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -12,13 +12,13 @@ pub struct Package {
     pub dependencies: Vec<Dependency>,
 }
 
-/// What a crate depends on.
+/// A dependency of a crate.
 pub struct Dependency {
     pub name: String,
     pub kind: DependencyKind,
 }
 
-/// What a dependency is for.
+/// The manifest section in which a dependency is declared.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DependencyKind {
     Normal,
@@ -26,13 +26,13 @@ pub enum DependencyKind {
     Development,
 }
 
-/// The workspace's folder.
+/// The workspace's root directory.
 pub fn root() -> PathBuf {
     let xtask = Path::new(env!("CARGO_MANIFEST_DIR"));
     xtask.parent().expect("xtask is a folder of the workspace").to_owned()
 }
 
-/// The cargo that runs this program, in the workspace's folder.
+/// A command for the cargo that runs this program, with the workspace root as working directory.
 pub fn cargo(arguments: &[&str]) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.args(arguments).current_dir(root());
@@ -69,7 +69,7 @@ fn dependency(value: &Value) -> Dependency {
     Dependency { name: value["name"].as_str().unwrap_or_default().to_owned(), kind }
 }
 
-/// All Rust files below a folder, sorted, without build output.
+/// All Rust files under `folder`, sorted, excluding build output.
 pub fn rust_files(folder: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     let mut folders = vec![folder.to_owned()];

@@ -1,9 +1,9 @@
-//! `cargo xtask bench`: what requests, memory and starts cost beside the real etcd 3.5.16, in one
-//! run on one machine.
+//! `cargo xtask bench`: compares request cost, memory use and startup time with Go etcd 3.5.16, in
+//! one run on one machine.
 //!
 //! Both servers get the same requests from the same program ([`subject`]), one after the other and
-//! in alternating order; CPU time and memory are the server processes' own. Where the machine is
-//! busy, throughput and latency say little: CPU seconds and ratios are what is judged.
+//! in alternating order. CPU time and memory are those of the server processes. On a busy machine
+//! throughput and latency are unreliable, so the targets use CPU seconds and ratios.
 
 mod loads;
 mod million;
@@ -14,23 +14,23 @@ use anyhow::{Context, Result, bail};
 
 const USAGE: &str = "Usage: cargo xtask bench [--quick] [--rounds N] [--only PART[,PART]]
 
-  --quick      a tenth of the requests and keys: to see that it works, not to judge
-  --rounds N   runs of everything that is given as a median (3)
-  --only       some of: puts, watches, members, million, one-key
+  --quick      use a tenth of the requests and keys (a smoke test, not a measurement)
+  --rounds N   number of runs from which medians are taken (default 3)
+  --only       run only these parts: puts, watches, members, million, one-key
 ";
 
-/// How much is measured.
+/// The size of the benchmarks.
 #[derive(Clone, Copy, Debug)]
 struct Scale {
-    /// Keys of the large store, and puts to one key.
+    /// The number of keys in the large store, and of puts to a single key.
     keys: u64,
-    /// Requests of the largest load of puts; others have fixed parts of it.
+    /// The number of requests in the largest put workload; the others use fixed fractions of it.
     puts: u64,
-    /// Runs that a median is taken of.
+    /// The number of runs from which a median is taken.
     rounds: usize,
 }
 
-/// What is measured.
+/// The benchmarks to run, and their size.
 #[derive(Debug)]
 struct Plan {
     scale: Scale,
@@ -39,7 +39,7 @@ struct Plan {
 
 const PARTS: [&str; 5] = ["puts", "watches", "members", "million", "one-key"];
 
-/// Measures, and prints the table.
+/// Runs the benchmarks and prints the table.
 pub fn run(arguments: &[&str]) -> Result<()> {
     if arguments.iter().any(|argument| ["-h", "--help"].contains(argument)) {
         print!("{USAGE}");
@@ -55,14 +55,14 @@ pub fn run(arguments: &[&str]) -> Result<()> {
         "million" => million::measure(&subjects, plan.scale, &mut table),
         _ => million::one_key(&subjects, plan.scale, &mut table),
     });
-    // What was measured before a failure counts too.
+    // Print the results gathered before a failure too.
     print!("{table}");
     measured
 }
 
-/// A line about a load that is done, for those who watch.
-fn progress(side: subject::Side, name: &str, shown: &subject::Figures) {
-    let subject::Figures { per_second, p50_ms, p99_ms, cpu_s_per_100k, resident_mib, .. } = shown;
+/// Prints a progress line for a finished workload.
+fn progress(side: subject::Side, name: &str, results: &subject::Figures) {
+    let subject::Figures { per_second, p50_ms, p99_ms, cpu_s_per_100k, resident_mib, .. } = results;
     eprintln!(
         "{side:?}: {name}: {per_second:.0}/s, p50 {p50_ms:.2} ms, p99 {p99_ms:.2} ms, \
          {cpu_s_per_100k:.2} CPU s per 100k, {resident_mib:.0} MiB"
@@ -82,11 +82,11 @@ fn parse(arguments: &[&str]) -> Result<Plan> {
             }
             "--rounds" => scale.rounds = value()?.parse().context("--rounds")?,
             "--only" => parts = value()?.split(',').map(str::to_owned).collect(),
-            other => bail!("bench knows no {other}\n{USAGE}"),
+            other => bail!("unknown bench argument {other}\n{USAGE}"),
         }
     }
     if let Some(unknown) = parts.iter().find(|part| !PARTS.contains(&part.as_str())) {
-        bail!("bench has no part {unknown}\n{USAGE}");
+        bail!("unknown bench part {unknown}\n{USAGE}");
     }
     anyhow::ensure!(scale.rounds > 0, "--rounds must be at least 1");
     Ok(Plan { scale, parts })

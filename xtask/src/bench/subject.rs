@@ -1,4 +1,4 @@
-//! The two servers that are compared, and the program that loads them.
+//! The two servers under comparison, and the load generator.
 
 use anyhow::{Context, Result, ensure};
 use harness::{Cluster, ClusterOptions, Folder, Network, Port, Server, ServerOptions};
@@ -8,51 +8,53 @@ use std::process::{Command, Stdio};
 
 use crate::workspace;
 
-/// One of the two.
+/// One of the two servers under comparison.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Side {
-    /// The real etcd.
+    /// Go etcd.
     Reference,
-    /// Ours.
-    Ours,
+    /// This project's server.
+    Oxetcd,
 }
 
-/// Both, in the order of the table's columns.
-pub const SIDES: [Side; 2] = [Side::Reference, Side::Ours];
+/// Both sides, in the order of the table's columns.
+pub const SIDES: [Side; 2] = [Side::Reference, Side::Oxetcd];
 
-/// A figure of each.
+/// One value per side.
 #[derive(Clone, Debug, Default)]
 pub struct Pair<T> {
     pub reference: T,
-    pub ours: T,
+    pub oxetcd: T,
 }
 
 impl<T> Pair<T> {
-    /// One side's.
+    /// The value of `side`.
     pub fn side(&mut self, side: Side) -> &mut T {
         match side {
             Side::Reference => &mut self.reference,
-            Side::Ours => &mut self.ours,
+            Side::Oxetcd => &mut self.oxetcd,
         }
     }
 }
 
-/// The order of the two in a round: whoever comes second meets another machine.
+/// The order of the sides in a round. It alternates, because the second server finds the machine in
+/// a different state.
 pub fn order(round: usize) -> [Side; 2] {
-    if round.is_multiple_of(2) { SIDES } else { [Side::Ours, Side::Reference] }
+    if round.is_multiple_of(2) { SIDES } else { [Side::Oxetcd, Side::Reference] }
 }
 
-/// The programs.
+/// The paths of both servers and of the load generator.
 pub struct Subjects {
     reference: PathBuf,
-    ours: PathBuf,
+    oxetcd: PathBuf,
     benchmark: PathBuf,
-    /// Of the reference.
+    /// The version of the reference etcd.
     pub reference_version: String,
 }
 
 impl Subjects {
-    /// Finds the reference, and builds ours for release unless `OXETCD_BIN` says where they are.
+    /// Finds the reference and builds oxetcd in release mode, unless `OXETCD_BIN` names a directory
+    /// with the binaries.
     pub fn prepare() -> Result<Self> {
         let reference = harness::reference()?;
         let built = match std::env::var_os("OXETCD_BIN") {
@@ -61,13 +63,13 @@ impl Subjects {
         };
         Ok(Self {
             reference: reference.program("etcd"),
-            ours: built.join("etcd"),
+            oxetcd: built.join("etcd"),
             benchmark: built.join("benchmark"),
             reference_version: reference.version,
         })
     }
 
-    /// Starts a server of one side on an empty folder.
+    /// Starts a server of `side` with an empty data directory.
     pub fn start(&self, side: Side) -> Result<Subject<'_>> {
         let folder = Folder::new("bench")?;
         let options = ServerOptions {
@@ -83,25 +85,25 @@ impl Subjects {
         Ok(Subject { benchmark: &self.benchmark, options, ports, server, _folder: folder })
     }
 
-    /// Starts three members of one side.
-    pub fn start_three(&self, side: Side) -> Result<Three<'_>> {
+    /// Starts a three-member cluster of `side`.
+    pub fn start_three(&self, side: Side) -> Result<ThreeMembers<'_>> {
         let options = ClusterOptions {
             programs: vec![self.program(side).clone(); 3],
             arguments: vec!["--log-level=warn".to_owned()],
             network: Network::Loopback,
         };
-        Ok(Three { benchmark: &self.benchmark, cluster: Cluster::started(&options)? })
+        Ok(ThreeMembers { benchmark: &self.benchmark, cluster: Cluster::started(&options)? })
     }
 
     fn program(&self, side: Side) -> &PathBuf {
         match side {
             Side::Reference => &self.reference,
-            Side::Ours => &self.ours,
+            Side::Oxetcd => &self.oxetcd,
         }
     }
 }
 
-/// Builds ours and gives their folder, which is where cargo has been told to build.
+/// Builds `etcd` and `benchmark`, and returns the output directory that cargo reports.
 fn build() -> Result<PathBuf> {
     let output = workspace::cargo(&["build", "--quiet", "--release"])
         .args(["--package=etcd", "--package=benchmark"])
@@ -111,10 +113,10 @@ fn build() -> Result<PathBuf> {
         .context("run cargo build")?;
     ensure!(output.status.success(), "cargo build failed");
     let messages = String::from_utf8_lossy(&output.stdout);
-    folder_of_programs(&messages).context("cargo has built no program")
+    folder_of_programs(&messages).context("cargo built no executable")
 }
 
-/// Where the programs are that `cargo build --message-format=json` tells of.
+/// The directory of the executables listed in the output of `cargo build --message-format=json`.
 fn folder_of_programs(messages: &str) -> Option<PathBuf> {
     messages.lines().find_map(|line| {
         let message: Value = serde_json::from_str(line).ok()?;
@@ -131,7 +133,7 @@ pub struct Subject<'a> {
     _folder: Folder,
 }
 
-/// Who sends how much.
+/// The concurrency and request count of a workload.
 #[derive(Clone, Copy, Debug)]
 pub struct Load {
     pub clients: usize,
@@ -141,18 +143,18 @@ pub struct Load {
 }
 
 impl Load {
-    /// With a tenth of the requests before it to warm up.
+    /// A load that is preceded by a warm-up of a tenth of its requests.
     pub const fn new(clients: usize, connections: usize, requests: u64) -> Self {
         Self { clients, connections, requests, warm_up: requests / 10 }
     }
 
-    /// Without a warm-up.
+    /// The same load without a warm-up.
     pub const fn cold(self) -> Self {
         Self { warm_up: 0, ..self }
     }
 }
 
-/// What a load showed.
+/// The results of one workload.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Figures {
     pub per_second: f64,
@@ -160,25 +162,26 @@ pub struct Figures {
     pub p99_ms: f64,
     pub cpu_s_per_100k: f64,
     pub resident_mib: f64,
-    /// Of the server since its start.
+    /// The server's CPU time since it started.
     pub cpu_s: f64,
     pub newest_revision: i64,
 }
 
 impl Subject<'_> {
-    /// Loads the server with a workload of the `benchmark` program. CPU time is for what is counted:
-    /// requests, or events.
+    /// Runs a workload of the `benchmark` program against the server. CPU time is reported per
+    /// request, or per event for watches.
     ///
     /// # Errors
-    /// If a request fails; shows the end of the server's log.
+    /// If a request fails. The error includes the tail of the server's log.
     pub fn load(&self, load: Load, workload: &[&str]) -> Result<Figures> {
         let servers = [(self.server.endpoint(), self.server.pid())];
-        benchmark(self.benchmark, &servers, load, workload)
-            .with_context(|| format!("the server's log ends with\n{}", end_of(&self.server.log())))
+        benchmark(self.benchmark, &servers, load, workload).with_context(|| {
+            format!("the server's log ends with\n{}", log_tail(&self.server.log()))
+        })
     }
 
-    /// Stops the server in order and starts it on the same data; gives the time from the start of
-    /// the process until it serves.
+    /// Stops the server gracefully and restarts it on the same data. Returns the seconds from
+    /// process start until it serves requests.
     pub fn restart(self) -> Result<(Self, f64)> {
         let Self { server, .. } = self;
         server.terminate()?;
@@ -188,15 +191,15 @@ impl Subject<'_> {
     }
 }
 
-/// Three running members.
-pub struct Three<'a> {
+/// A running three-member cluster.
+pub struct ThreeMembers<'a> {
     benchmark: &'a PathBuf,
     cluster: Cluster,
 }
 
-impl Three<'_> {
-    /// As [`Subject::load`], with connections to all members in turn. CPU time is that of all three
-    /// together, memory that of the largest.
+impl ThreeMembers<'_> {
+    /// As [`Subject::load`], with connections spread over all members. CPU time is the sum of the
+    /// three members, and memory is the maximum.
     pub fn load(&self, load: Load, workload: &[&str]) -> Result<Figures> {
         let members = self.cluster.members().iter();
         let servers = members.map(|member| Ok((member.endpoint(), member.server()?.pid())));
@@ -205,7 +208,7 @@ impl Three<'_> {
     }
 }
 
-/// Runs the `benchmark` program on servers, given as address and process id.
+/// Runs the `benchmark` program against `servers`, each given as address and process ID.
 fn benchmark(
     program: &PathBuf,
     servers: &[(String, u32)],
@@ -228,37 +231,38 @@ fn benchmark(
         .output()
         .context("run benchmark")?;
     ensure!(output.status.success(), "benchmark of {workload:?} failed");
-    let shown: Value = serde_json::from_slice(&output.stdout).context("read the figures")?;
-    figures(&shown).context("the figures lack something")
+    let results: Value =
+        serde_json::from_slice(&output.stdout).context("parse the benchmark output")?;
+    figures(&results).context("the benchmark output lacks a field")
 }
 
 /// The last lines of a log.
-fn end_of(log: &str) -> String {
+fn log_tail(log: &str) -> String {
     const LINES: usize = 20;
     let lines: Vec<&str> = log.lines().collect();
     lines[lines.len().saturating_sub(LINES)..].join("\n")
 }
 
-fn figures(shown: &Value) -> Option<Figures> {
-    let servers = shown["servers"].as_array()?;
+fn figures(results: &Value) -> Option<Figures> {
+    let servers = results["servers"].as_array()?;
     let figures = |name: &str| -> Option<Vec<f64>> {
         servers.iter().map(|server| server[name].as_f64()).collect()
     };
     let sum = |name: &str| Some(figures(name)?.iter().sum::<f64>());
     let largest = figures("resident_bytes")?.into_iter().fold(0.0, f64::max);
-    let requests = shown["requests"].as_f64()?;
+    let requests = results["requests"].as_f64()?;
     Some(Figures {
-        per_second: requests / shown["seconds"].as_f64()?,
-        p50_ms: shown["p50_ms"].as_f64()?,
-        p99_ms: shown["p99_ms"].as_f64()?,
+        per_second: requests / results["seconds"].as_f64()?,
+        p50_ms: results["p50_ms"].as_f64()?,
+        p99_ms: results["p99_ms"].as_f64()?,
         cpu_s_per_100k: sum("cpu_seconds")? * 100_000.0 / requests,
         resident_mib: largest / f64::from(1 << 20),
         cpu_s: sum("cpu_seconds_since_start")?,
-        newest_revision: shown["newest_revision"].as_i64()?,
+        newest_revision: results["newest_revision"].as_i64()?,
     })
 }
 
-/// The middle one; of an even number the lower of the two.
+/// The median. For an even count, the lower of the two middle values; NaN if there are none.
 pub fn median(mut figures: Vec<f64>) -> f64 {
     figures.sort_by(f64::total_cmp);
     figures.get(figures.len().saturating_sub(1) / 2).copied().unwrap_or(f64::NAN)
@@ -269,14 +273,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_median_is_the_middle_one() {
+    fn median_is_the_lower_middle_value() {
         assert_eq!(median(vec![3.0, 1.0, 2.0]), 2.0);
         assert_eq!(median(vec![4.0, 1.0, 2.0, 3.0]), 2.0);
         assert!(median(Vec::new()).is_nan());
     }
 
     #[test]
-    fn programs_are_taken_from_where_cargo_builds() {
+    fn binary_directory_comes_from_cargo_messages() {
         let library = r#"{"reason":"compiler-artifact","executable":null}"#;
         let program = r#"{"reason":"compiler-artifact","executable":"/else/release/etcd"}"#;
         let folder = folder_of_programs(&format!("{library}\n{program}\n"));
