@@ -15,7 +15,8 @@ const SERVICES: [&str; 9] = [
     "grpc/health/v1/health.proto",
 ];
 
-/// Replies whose parts are stored bytes: sent as they are, by a message of the same encoding.
+/// Responses that contain stored bytes. Each is replaced by a message with the same encoding that
+/// sends those bytes unchanged.
 const TWINS: [&str; 6] = [
     "RangeResponse",
     "RangeStreamResponse",

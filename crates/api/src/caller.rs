@@ -36,12 +36,13 @@ impl Remote {
     }
 }
 
-/// What comes with a request besides its message.
+/// The credentials and metadata that accompany a request message.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Caller {
     /// The token of the `token` (or `authorization`) metadata, as sent.
     pub token: Option<String>,
-    /// The `hasleader` metadata is `true`: rather an error than an answer while there is no leader.
+    /// The `hasleader` metadata is `true`: the request must fail instead of waiting while there is
+    /// no leader.
     pub requires_leader: bool,
     /// The common name of the client's verified certificate, which is the user if there is no
     /// token. Never set for the JSON gateway.

@@ -1,45 +1,44 @@
-//! What is wrong with a request by itself, before anybody is asked
-//! (etcd `server/etcdserver/api/v3rpc/key.go`).
+//! Stateless validation of requests (etcd `server/etcdserver/api/v3rpc/key.go`).
 
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
 
 use crate::overlap;
 
-type Checked = Result<(), Known>;
+type Checked = Result<(), EtcdError>;
 
-/// A range.
+/// Validates a range request.
 ///
 /// # Errors
-/// Of the first fault.
+/// If the key is empty or a sort option is unknown.
 pub fn range(request: &RangeRequest) -> Checked {
     if request.key.is_empty() {
-        return Err(Known::EmptyKey);
+        return Err(EtcdError::EmptyKey);
     }
     if SortOrder::try_from(request.sort_order).is_err()
         || SortTarget::try_from(request.sort_target).is_err()
     {
-        return Err(Known::InvalidSortOption);
+        return Err(EtcdError::InvalidSortOption);
     }
     Ok(())
 }
 
-/// A range that is to be streamed: in key order, and by no revision.
+/// Validates a `RangeStream` request, which must be in key order and have no revision filters.
 ///
 /// # Errors
-/// Of the first fault.
+/// As [`range`], or if the request has another sort order or a revision filter.
 pub fn range_stream(request: &RangeRequest) -> Checked {
     range(request)?;
-    // Ascending by key is the order in which keys come anyway.
+    // Ascending by key is the default order.
     let default_order = match request.sort_order() {
         SortOrder::None => true,
         SortOrder::Ascend => request.sort_target() == SortTarget::Key,
         SortOrder::Descend => false,
     };
     if !default_order {
-        return Err(Known::RangeStreamSortOrder);
+        return Err(EtcdError::RangeStreamSortOrder);
     }
     let filters = [
         request.min_mod_revision,
@@ -48,62 +47,62 @@ pub fn range_stream(request: &RangeRequest) -> Checked {
         request.max_create_revision,
     ];
     if filters.iter().any(|filter| *filter != 0) {
-        return Err(Known::RangeStreamRevisionFilter);
+        return Err(EtcdError::RangeStreamRevisionFilter);
     }
     Ok(())
 }
 
-/// A put.
+/// Validates a put request.
 ///
 /// # Errors
-/// Of the first fault.
+/// If the key is empty, or a value or lease is both given and ignored.
 pub fn put(request: &PutRequest) -> Checked {
     if request.key.is_empty() {
-        return Err(Known::EmptyKey);
+        return Err(EtcdError::EmptyKey);
     }
     if request.ignore_value && !request.value.is_empty() {
-        return Err(Known::ValueProvided);
+        return Err(EtcdError::ValueProvided);
     }
     if request.ignore_lease && request.lease != 0 {
-        return Err(Known::LeaseProvided);
+        return Err(EtcdError::LeaseProvided);
     }
     Ok(())
 }
 
-/// A delete.
+/// Validates a delete request.
 ///
 /// # Errors
-/// Of the first fault.
+/// If the key is empty.
 pub fn delete_range(request: &DeleteRangeRequest) -> Checked {
-    if request.key.is_empty() { Err(Known::EmptyKey) } else { Ok(()) }
+    if request.key.is_empty() { Err(EtcdError::EmptyKey) } else { Ok(()) }
 }
 
-/// The name of a new user or role, which becomes the key of a row.
+/// Validates the name of a new user or role, which becomes a key in the database.
 ///
 /// # Errors
-/// When it is too long for that; an empty one is refused where it is applied.
+/// If the name is too long for a key. An empty name is rejected when the request is applied.
 pub fn name(name: &str) -> Checked {
-    if name.len() > auth::NAME_BYTES_MAX { Err(Known::RequestTooLarge) } else { Ok(()) }
+    if name.len() > auth::NAME_BYTES_MAX { Err(EtcdError::RequestTooLarge) } else { Ok(()) }
 }
 
-/// A transaction with all that lies in it; `ops_max` is `--max-txn-ops`.
+/// Validates a transaction and all nested ones; `ops_max` is `--max-txn-ops`.
 ///
 /// # Errors
-/// Of the first fault; overlaps are looked for last.
+/// The first violation. Overlapping writes are checked last.
 pub fn txn(request: &TxnRequest, ops_max: usize) -> Checked {
     txn_ops(request, ops_max)?;
     overlap::check(&request.success)?;
     overlap::check(&request.failure)
 }
 
-/// What a transaction uses of the budget for operations is not left to those inside of it, which
-/// bounds the recursion here and everywhere behind.
+/// Nested transactions get only the operation budget that their parent leaves, which bounds the
+/// recursion here and in all later stages.
 fn txn_ops(request: &TxnRequest, ops_max: usize) -> Checked {
     let lists = [request.compare.len(), request.success.len(), request.failure.len()];
     let ops = lists.into_iter().max().unwrap_or(0);
-    let Some(left) = ops_max.checked_sub(ops) else { return Err(Known::TooManyOps) };
+    let Some(left) = ops_max.checked_sub(ops) else { return Err(EtcdError::TooManyOps) };
     if request.compare.iter().any(|compare| compare.key.is_empty()) {
-        return Err(Known::EmptyKey);
+        return Err(EtcdError::EmptyKey);
     }
     request.success.iter().chain(&request.failure).try_for_each(|op| request_op(op, left))
 }
@@ -114,7 +113,7 @@ fn request_op(op: &RequestOp, ops_max: usize) -> Checked {
         Some(Request::RequestPut(request)) => put(request),
         Some(Request::RequestDeleteRange(request)) => delete_range(request),
         Some(Request::RequestTxn(request)) => txn_ops(request, ops_max),
-        None => Err(Known::KeyNotFound),
+        None => Err(EtcdError::KeyNotFound),
     }
 }
 

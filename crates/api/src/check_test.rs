@@ -1,4 +1,4 @@
-//! Which requests are refused, and as what.
+//! Tests of request validation and its errors.
 
 use super::*;
 
@@ -31,7 +31,7 @@ fn nested(levels: usize) -> TxnRequest {
 }
 
 #[test]
-fn a_transaction_may_hold_127_with_an_operation_and_128_of_them_are_too_many() {
+fn nested_transactions_count_against_the_operation_limit() {
     let with_put = |levels| {
         let mut txn = branches(vec![put_op("a")], vec![]);
         for _ in 0..levels {
@@ -40,51 +40,54 @@ fn a_transaction_may_hold_127_with_an_operation_and_128_of_them_are_too_many() {
         txn
     };
     assert_eq!(txn(&with_put(127), 128), Ok(()));
-    assert_eq!(txn(&with_put(128), 128), Err(Known::TooManyOps));
+    assert_eq!(txn(&with_put(128), 128), Err(EtcdError::TooManyOps));
     assert_eq!(txn(&nested(128), 128), Ok(()));
 }
 
 #[test]
-fn the_longest_list_counts() {
+fn operation_limit_applies_to_the_longest_list() {
     let ops = |count: usize| (0..count).map(|_| delete_op("a", "")).collect::<Vec<_>>();
     assert_eq!(txn(&branches(ops(128), ops(128)), 128), Ok(()));
-    assert_eq!(txn(&branches(ops(1), ops(129)), 128), Err(Known::TooManyOps));
+    assert_eq!(txn(&branches(ops(1), ops(129)), 128), Err(EtcdError::TooManyOps));
 }
 
 #[test]
-fn overlapping_writes() {
+fn overlapping_writes_are_rejected() {
     let cases = [
         (vec![put_op("a"), put_op("b")], Ok(())),
-        (vec![put_op("a"), put_op("a")], Err(Known::DuplicateKey)),
-        (vec![put_op("b"), delete_op("a", "c")], Err(Known::DuplicateKey)),
+        (vec![put_op("a"), put_op("a")], Err(EtcdError::DuplicateKey)),
+        (vec![put_op("b"), delete_op("a", "c")], Err(EtcdError::DuplicateKey)),
         (vec![put_op("c"), delete_op("a", "c")], Ok(())),
         (vec![delete_op("a", ""), delete_op("a", "")], Ok(())),
-        // Go's rule: deleting from a key on is no range here.
+        // As in Go, an open-ended delete does not count as an overlap.
         (vec![put_op("b"), delete_op("a", "\0")], Ok(())),
         (vec![txn_op(vec![put_op("a")], vec![put_op("a")])], Ok(())),
-        (vec![put_op("a"), txn_op(vec![put_op("a")], vec![])], Err(Known::DuplicateKey)),
-        (vec![txn_op(vec![], vec![put_op("a")]), delete_op("a", "")], Err(Known::DuplicateKey)),
+        (vec![put_op("a"), txn_op(vec![put_op("a")], vec![])], Err(EtcdError::DuplicateKey)),
+        (vec![txn_op(vec![], vec![put_op("a")]), delete_op("a", "")], Err(EtcdError::DuplicateKey)),
         (vec![txn_op(vec![delete_op("a", "")], vec![put_op("a")])], Ok(())),
         (
             vec![txn_op(vec![put_op("a")], vec![]), txn_op(vec![], vec![put_op("a")])],
-            Err(Known::DuplicateKey),
+            Err(EtcdError::DuplicateKey),
         ),
-        (vec![txn_op(vec![delete_op("a", "c")], vec![]), put_op("b")], Err(Known::DuplicateKey)),
+        (
+            vec![txn_op(vec![delete_op("a", "c")], vec![]), put_op("b")],
+            Err(EtcdError::DuplicateKey),
+        ),
     ];
     for (number, (ops, expected)) in cases.into_iter().enumerate() {
         assert_eq!(txn(&branches(ops, vec![]), 128), expected, "case {number}");
     }
 }
 
-/// Such a put ends members that are Go's when they apply it.
+/// Go members crash when they apply such a put.
 #[test]
-fn a_put_that_keeps_what_is_deleted_before_it_is_refused() {
+fn put_that_keeps_value_or_lease_of_a_deleted_key_is_rejected() {
     let keeping = |ignore_value, ignore_lease| {
         let put = PutRequest { key: "b".into(), ignore_value, ignore_lease, ..Default::default() };
         RequestOp { request: Some(Request::RequestPut(put)) }
     };
     let (keeps, all) = (|| keeping(true, false), || delete_op("a", "\0"));
-    let refused = Err(Known::KeyNotFound);
+    let refused = Err(EtcdError::KeyNotFound);
     let cases = [
         (vec![all(), keeps()], refused),
         (vec![all(), keeping(false, true)], refused),
@@ -104,29 +107,29 @@ fn a_put_that_keeps_what_is_deleted_before_it_is_refused() {
 }
 
 #[test]
-fn faults_of_single_operations() {
-    assert_eq!(range(&RangeRequest::default()), Err(Known::EmptyKey));
+fn invalid_operations_are_rejected() {
+    assert_eq!(range(&RangeRequest::default()), Err(EtcdError::EmptyKey));
     let sorted = RangeRequest { key: "a".into(), sort_order: 9, ..RangeRequest::default() };
-    assert_eq!(range(&sorted), Err(Known::InvalidSortOption));
+    assert_eq!(range(&sorted), Err(EtcdError::InvalidSortOption));
     let kept = PutRequest { key: "a".into(), ignore_value: true, ..PutRequest::default() };
     assert_eq!(put(&kept), Ok(()));
-    assert_eq!(put(&PutRequest { value: "v".into(), ..kept }), Err(Known::ValueProvided));
+    assert_eq!(put(&PutRequest { value: "v".into(), ..kept }), Err(EtcdError::ValueProvided));
     let leased = PutRequest { key: "a".into(), ignore_lease: true, lease: 1, ..Default::default() };
-    assert_eq!(put(&leased), Err(Known::LeaseProvided));
+    assert_eq!(put(&leased), Err(EtcdError::LeaseProvided));
     let empty = RequestOp { request: None };
-    assert_eq!(txn(&branches(vec![empty], vec![]), 128), Err(Known::KeyNotFound));
+    assert_eq!(txn(&branches(vec![empty], vec![]), 128), Err(EtcdError::KeyNotFound));
 }
 
 #[test]
-fn a_stream_is_in_key_order() {
+fn range_stream_rejects_other_orders_and_revision_filters() {
     let plain = RangeRequest { key: "a".into(), ..RangeRequest::default() };
     assert_eq!(range_stream(&plain), Ok(()));
     let unsorted = RangeRequest { sort_target: SortTarget::Mod.into(), ..plain.clone() };
     assert_eq!(range_stream(&unsorted), Ok(()));
     let target = RangeRequest { sort_order: SortOrder::Ascend.into(), ..unsorted };
-    assert_eq!(range_stream(&target), Err(Known::RangeStreamSortOrder));
+    assert_eq!(range_stream(&target), Err(EtcdError::RangeStreamSortOrder));
     let descending = RangeRequest { sort_order: SortOrder::Descend.into(), ..plain.clone() };
-    assert_eq!(range_stream(&descending), Err(Known::RangeStreamSortOrder));
+    assert_eq!(range_stream(&descending), Err(EtcdError::RangeStreamSortOrder));
     let filtered = RangeRequest { max_mod_revision: 4, ..plain };
-    assert_eq!(range_stream(&filtered), Err(Known::RangeStreamRevisionFilter));
+    assert_eq!(range_stream(&filtered), Err(EtcdError::RangeStreamRevisionFilter));
 }

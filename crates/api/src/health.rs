@@ -1,34 +1,34 @@
-//! What the health endpoints ask.
+//! The data that the health and version endpoints need from a member.
 
-/// The state of a member at a moment.
+/// A snapshot of a member's health.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Health {
     /// Names of the active alarms (`NOSPACE`, `CORRUPT`), one for each member that raised one.
     pub alarms: Vec<&'static str>,
-    /// There is a leader.
+    /// The member knows a leader.
     pub has_leader: bool,
     /// The member is a learner.
     pub is_learner: bool,
-    /// The member has stopped its service while it defragments.
+    /// The member has stopped serving while it defragments.
     pub is_defragmenting: bool,
 }
 
-/// Which read is to be tried.
+/// The consistency of the read that a health check performs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Read {
-    /// Through the leader and a quorum.
+    /// Confirmed by the leader and a quorum.
     Linearizable,
-    /// From this member's own state.
+    /// Served from this member's local state.
     Serializable,
 }
 
-/// The versions that `/version` tells, as text.
+/// The versions that `/version` reports, as text.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Versions {
-    /// `etcdserver`.
+    /// `etcdserver`: the version of this member.
     pub server: String,
-    /// `etcdcluster`: `not_decided` before there is one.
+    /// `etcdcluster`: the cluster version, or `not_decided`.
     pub cluster: String,
-    /// `storage`: `unknown` before it is known.
+    /// `storage`: the schema version, or `unknown`.
     pub storage: String,
 }

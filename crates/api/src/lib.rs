@@ -1,10 +1,11 @@
-//! Every RPC as a function of a caller and a request, free of any transport.
+//! Every RPC as a function of a caller and a request, independent of the transport.
 //!
-//! Checks requests, asks the authorisation table, fills headers, words errors as etcd does. Knows no
-//! gRPC and no HTTP: `rpc` and `httpd` put those in front of [`Service`].
+//! Validates requests, applies the authorization table, fills response headers and returns etcd's
+//! error texts. Does not know gRPC or HTTP: `rpc` and `httpd` put those in front of [`Service`].
 //!
-//! Invariants: a method without a row in the authorisation table does not compile; a reply leaves
-//! only after the node answered it; streams hold at most [`stream::STREAM_MESSAGES_MAX`] messages.
+//! Invariants: a method without a row in the authorization table does not compile; a response is
+//! sent only after the node has returned the result; streams buffer at most
+//! [`stream::STREAM_MESSAGES_MAX`] messages.
 
 mod caller;
 pub mod check;

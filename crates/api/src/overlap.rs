@@ -1,42 +1,42 @@
-//! Whether a transaction would write a key twice (etcd `v3rpc/key.go`, `checkIntervals`).
+//! Detects transactions that would write a key twice (etcd `v3rpc/key.go`, `checkIntervals`).
 //!
-//! A key may not be put twice, nor put and deleted, on one path through the branches. As in Go, a
-//! delete "from a key on" (`range_end` of one zero byte) counts as deleting nothing. A put behind it
-//! that keeps something of its key is refused nevertheless: it could only fail when the transaction is
-//! applied, which ends members that are Go's.
+//! On one path through the branches, a key may not be put twice, nor both put and deleted. As in
+//! Go, an open-ended delete (`range_end` of one zero byte) counts as deleting nothing. A later put
+//! with `ignore_value` or `ignore_lease` on a key in that range is still rejected: it could only
+//! fail during apply, which crashes Go members.
 //!
-//! Invariant of [`Ranges`]: disjoint, none empty, none touching the next.
+//! Invariant of [`Ranges`]: its ranges are non-empty, disjoint and not adjacent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{DeleteRangeRequest, RequestOp};
 
-/// What a list of operations may write.
+/// The keys that a list of operations may put or delete.
 #[derive(Debug, Default)]
 struct Writes {
     puts: BTreeSet<Bytes>,
     deletes: Ranges,
 }
 
-/// Looks for overlaps in the operations of one branch.
+/// Checks the operations of one branch for overlaps.
 ///
 /// # Errors
-/// `etcdserver: duplicate key given in txn request`; `etcdserver: key not found` for a put that keeps
-/// what is deleted before it.
-pub(crate) fn check(ops: &[RequestOp]) -> Result<(), Known> {
+/// `etcdserver: duplicate key given in txn request`; `etcdserver: key not found` for a put that
+/// keeps the value or lease of a key that an earlier operation deletes.
+pub(crate) fn check(ops: &[RequestOp]) -> Result<(), EtcdError> {
     writes(ops)?;
     deleted_from(ops, None).map(|_| ())
 }
 
-/// The first key from which on some operations may delete everything, whichever branches run; `before`
-/// is that of the operations in front of them.
+/// The smallest start key of an open-ended delete that `ops` may run, in any branch. `before` is
+/// the same for the preceding operations.
 fn deleted_from<'a>(
     ops: &'a [RequestOp],
     before: Option<&'a Bytes>,
-) -> Result<Option<&'a Bytes>, Known> {
+) -> Result<Option<&'a Bytes>, EtcdError> {
     let mut from = before;
     for op in ops {
         match &op.request {
@@ -47,7 +47,7 @@ fn deleted_from<'a>(
                 if (put.ignore_value || put.ignore_lease)
                     && from.is_some_and(|from| *from <= put.key) =>
             {
-                return Err(Known::KeyNotFound);
+                return Err(EtcdError::KeyNotFound);
             }
             Some(Request::RequestTxn(txn)) => {
                 let success = deleted_from(&txn.success, from)?;
@@ -63,7 +63,7 @@ fn first<'a>(one: Option<&'a Bytes>, other: Option<&'a Bytes>) -> Option<&'a Byt
     one.into_iter().chain(other).min()
 }
 
-fn writes(ops: &[RequestOp]) -> Result<Writes, Known> {
+fn writes(ops: &[RequestOp]) -> Result<Writes, EtcdError> {
     let mut all = Writes::default();
     for op in ops {
         if let Some(Request::RequestDeleteRange(delete)) = &op.request {
@@ -77,12 +77,12 @@ fn writes(ops: &[RequestOp]) -> Result<Writes, Known> {
             for key in &success.puts {
                 all.put(key)?;
             }
-            // Only one of the branches runs, so that both may put a key.
+            // Only one branch runs, so both may put the same key.
             for key in failure.puts.difference(&success.puts) {
                 all.put(key)?;
             }
             if failure.puts.iter().any(|key| all.deletes.contains(key)) {
-                return Err(Known::DuplicateKey);
+                return Err(EtcdError::DuplicateKey);
             }
             all.deletes.merge(success.deletes);
             all.deletes.merge(failure.deletes);
@@ -97,15 +97,15 @@ fn writes(ops: &[RequestOp]) -> Result<Writes, Known> {
 }
 
 impl Writes {
-    fn put(&mut self, key: &Bytes) -> Result<(), Known> {
+    fn put(&mut self, key: &Bytes) -> Result<(), EtcdError> {
         if self.deletes.contains(key) || !self.puts.insert(key.clone()) {
-            return Err(Known::DuplicateKey);
+            return Err(EtcdError::DuplicateKey);
         }
         Ok(())
     }
 }
 
-/// A set of keys as ranges: start to exclusive end.
+/// A set of keys, stored as a map from range start to exclusive range end.
 #[derive(Debug, Default)]
 struct Ranges(BTreeMap<Bytes, Bytes>);
 
@@ -113,7 +113,7 @@ impl Ranges {
     fn insert_delete(&mut self, delete: &DeleteRangeRequest) {
         let start = delete.key.clone();
         let end = if delete.range_end.is_empty() {
-            // The next key there can be: the range holds the one key.
+            // The successor of the key, so that the range holds only that key.
             let mut end = start.to_vec();
             end.push(0);
             end.into()
@@ -127,7 +127,7 @@ impl Ranges {
         if start >= end {
             return;
         }
-        // Every range that overlaps or touches becomes part of the new one. They are the last few
+        // Merge every overlapping or adjacent range into the new one. Those are the last ranges
         // that start at or before its end.
         while let Some((other_start, other_end)) = self.0.range(..=end.clone()).next_back() {
             if *other_end < start {
@@ -135,8 +135,8 @@ impl Ranges {
             }
             start = start.min(other_start.clone());
             end = end.max(other_end.clone());
-            let gone = other_start.clone();
-            self.0.remove(&gone);
+            let merged = other_start.clone();
+            self.0.remove(&merged);
         }
         self.0.insert(start, end);
     }
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_join() {
+    fn adjacent_ranges_are_merged() {
         let mut ranges = Ranges::default();
         for (start, end) in [("c", "d"), ("a", "b"), ("f", ""), ("b", "c"), ("z", "a")] {
             ranges.insert_delete(&delete(start, end));

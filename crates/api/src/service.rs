@@ -1,7 +1,7 @@
-//! The API as one trait: a method for each RPC.
+//! The API as one trait, with a method for each RPC.
 //!
-//! `rpc` puts gRPC in front of it, `httpd` plain HTTP; a member implements it over `node`, a proxy
-//! would over a client.
+//! `rpc` serves the trait over gRPC, `httpd` over plain HTTP. A member implements it on top of
+//! `node`; a proxy would implement it on top of a client.
 
 use std::future::Future;
 
@@ -16,8 +16,9 @@ use crate::stream::{Replies, Requests};
 
 macro_rules! service {
     ($( $(#[$doc:meta])* $name:ident($request:ty) -> $reply:ty; )*) => {
-        /// Every RPC that a member of etcd serves. Each checks the request, asks whether the caller
-        /// may, and answers with a filled header or with etcd's own code and text.
+        /// Every RPC that an etcd member serves. Each method validates the request, authorizes the
+        /// caller, and returns a response with a filled header or an error with etcd's code and
+        /// text.
         pub trait Service: Send + Sync + 'static {
             $(
                 $(#[$doc])*
@@ -28,8 +29,8 @@ macro_rules! service {
                 ) -> impl Future<Output = Result<$reply, Error>> + Send;
             )*
 
-            /// `Watch.Watch`: creates, cancels and progress requests go in, answers and events come
-            /// out until the caller drops the replies.
+            /// `Watch.Watch`: takes create, cancel and progress requests, and yields responses and
+            /// events until the caller drops the [`Replies`].
             fn watch(
                 &self,
                 caller: &Caller,
@@ -37,23 +38,24 @@ macro_rules! service {
                 Output = Result<(Requests<pb::WatchRequest>, Replies<twin::WatchResponse>), Error>,
             > + Send;
 
-            /// Refuses a new stream of a caller that wants a leader while there is none.
+            /// Checks that this member can serve a new stream: it is not a learner, and it has a
+            /// leader if the caller requires one.
             ///
             /// # Errors
             /// `etcdserver: no leader`, `etcdserver: rpc not supported for learner`.
-            fn admit_stream(&self, caller: &Caller) -> Result<(), Error>;
+            fn check_stream(&self, caller: &Caller) -> Result<(), Error>;
 
-            /// Resolves when a stream of this caller has to be cut: three election timeouts without
-            /// a leader if the caller wants one, or the server stops.
-            fn cut(&self, caller: &Caller) -> impl Future<Output = Error> + Send;
+            /// Resolves when this caller's streams must be aborted: the server stops, or the caller
+            /// requires a leader and there has been none for three election timeouts.
+            fn stream_aborted(&self, caller: &Caller) -> impl Future<Output = Error> + Send;
 
             /// The member's state, for the health endpoints.
             fn health(&self) -> Health;
 
-            /// Tries a read, with the rights of root, for the health endpoints.
+            /// Performs a read with root's permissions, for the health endpoints.
             fn try_read(&self, read: Read) -> impl Future<Output = Result<(), Error>> + Send;
 
-            /// For `/version`.
+            /// The versions that `/version` reports.
             fn versions(&self) -> Versions;
 
             /// Raft's state as JSON, for `/debug/vars`; `None` while the member stops.
@@ -80,7 +82,7 @@ service! {
     lease_grant(pb::LeaseGrantRequest) -> pb::LeaseGrantResponse;
     /// `Lease.LeaseRevoke`.
     lease_revoke(pb::LeaseRevokeRequest) -> pb::LeaseRevokeResponse;
-    /// One message of `Lease.LeaseKeepAlive`: a lease that is gone is answered with a TTL of 0.
+    /// One message of `Lease.LeaseKeepAlive`. The response for an unknown lease has a TTL of 0.
     lease_keep_alive(pb::LeaseKeepAliveRequest) -> pb::LeaseKeepAliveResponse;
     /// `Lease.LeaseTimeToLive`.
     lease_time_to_live(pb::LeaseTimeToLiveRequest) -> pb::LeaseTimeToLiveResponse;
@@ -108,7 +110,7 @@ service! {
     hash(pb::HashRequest) -> pb::HashResponse;
     /// `Maintenance.HashKV`.
     hash_kv(pb::HashKvRequest) -> pb::HashKvResponse;
-    /// `Maintenance.Snapshot`: the file in chunks, its sha256 last.
+    /// `Maintenance.Snapshot`: the database file in chunks, followed by its SHA-256.
     snapshot(pb::SnapshotRequest) -> Replies<pb::SnapshotResponse>;
     /// `Maintenance.MoveLeader`.
     move_leader(pb::MoveLeaderRequest) -> pb::MoveLeaderResponse;

@@ -1,4 +1,4 @@
-//! The configuration of a member, typed.
+//! The typed configuration of a member.
 
 use crate::gates::FeatureGates;
 use crate::logging::Logging;
@@ -8,16 +8,17 @@ use membership::Url;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The name that a member has when none is given.
+/// The default of `--name`.
 pub const DEFAULT_NAME: &str = "default";
 
-/// The least that `--raft-read-timeout` and `--raft-write-timeout` may be; smaller ones are raised.
+/// The minimum of `--raft-read-timeout` and `--raft-write-timeout`; smaller values are raised to
+/// it.
 pub const RAFT_TIMEOUT_MIN: Duration = Duration::from_secs(5);
 
-/// What a zero of `--warning-unary-request-duration` stands for.
+/// The value used if `--warning-unary-request-duration` is zero.
 const WARNING_UNARY_DEFAULT: Duration = Duration::from_millis(300);
 
-/// The quota where none is given: 2 GiB.
+/// The default quota: 2 GiB.
 pub const QUOTA_DEFAULT_BYTES: u64 = 2 * 1024 * 1024 * 1024;
 
 /// The configuration of a member.
@@ -26,97 +27,99 @@ pub const QUOTA_DEFAULT_BYTES: u64 = 2 * 1024 * 1024 * 1024;
 /// no list of URLs is empty; listeners have IP addresses or `localhost`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Config {
-    /// For people, and to find itself in [`initial_cluster`](Self::initial_cluster).
+    /// The human-readable name, which also identifies the member in
+    /// [`initial_cluster`](Self::initial_cluster).
     pub name: String,
-    /// Holds `member/`.
+    /// The directory that contains `member/`.
     pub data_dir: PathBuf,
-    /// Where the log is, if not in the data directory.
+    /// The WAL directory, if it is outside the data directory.
     pub wal_dir: Option<PathBuf>,
 
-    /// Where peers are listened for.
+    /// The URLs to listen on for peers.
     pub listen_peer_urls: Vec<Url>,
-    /// Where clients are listened for.
+    /// The URLs to listen on for clients.
     pub listen_client_urls: Vec<Url>,
-    /// Where clients' plain HTTP is listened for, if not with gRPC.
+    /// The URLs to listen on for clients' plain HTTP, if that is separate from gRPC.
     pub listen_client_http_urls: Vec<Url>,
-    /// Where metrics and health are served besides.
+    /// Additional URLs that serve metrics and health.
     pub listen_metrics_urls: Vec<Url>,
-    /// Where peers reach this member.
+    /// The URLs at which peers reach this member.
     pub advertise_peer_urls: Vec<Url>,
-    /// Where clients reach this member.
+    /// The URLs at which clients reach this member.
     pub advertise_client_urls: Vec<Url>,
 
-    /// `name=url` pairs, as given or by default: read when the member starts for the first time.
+    /// `name=url` pairs, given or derived from the defaults. Used only at the member's first start.
     pub initial_cluster: String,
-    /// Whether a cluster is founded or joined.
+    /// Whether the member bootstraps a new cluster or joins an existing one.
     pub cluster_state: ClusterState,
-    /// Seeds the ids of cluster and members.
+    /// Seeds the cluster ID and the member IDs.
     pub initial_cluster_token: String,
-    /// Most ticks of the first election are skipped.
+    /// Skips most ticks of the first election timeout.
     pub initial_election_tick_advance: bool,
-    /// Member changes that would lose the quorum are refused.
+    /// Rejects membership changes that would lose the quorum.
     pub strict_reconfig_check: bool,
-    /// Learners that the cluster may have.
+    /// The most learners that the cluster may have.
     pub max_learners: usize,
-    /// raft's pre-vote.
+    /// Enables raft's pre-vote phase.
     pub pre_vote: bool,
     /// The highest cluster version that this member agrees to.
     pub max_cluster_version: MaxClusterVersion,
 
-    /// raft's tick.
+    /// The heartbeat interval, which is one raft tick.
     pub heartbeat: Duration,
-    /// A follower's patience.
+    /// The election timeout: how long a follower waits for its leader before it campaigns.
     pub election: Duration,
 
-    /// The members are rewritten to this one.
+    /// Rewrites the membership to contain only this member.
     pub force_new_cluster: bool,
-    /// How often data is compared with the other members'; `None` for never.
+    /// The interval between hash comparisons with the other members; `None` disables them.
     pub corrupt_check_time: Option<Duration>,
-    /// How often the leader compares hashes of compactions.
+    /// The interval at which the leader compares compaction hashes.
     pub compact_hash_check_time: Duration,
-    /// How often it is looked whether a downgrade has ended; `None` for never.
+    /// The interval between checks whether a downgrade has finished; `None` disables them.
     pub downgrade_check_time: Option<Duration>,
-    /// How long a stream from a peer may be silent.
+    /// The read timeout of a stream from a peer.
     pub raft_read_timeout: Duration,
-    /// How long a stream to a peer may be stuck.
+    /// The write timeout of a stream to a peer.
     pub raft_write_timeout: Duration,
 
     /// Applied entries between raft snapshots.
     pub snapshot_count: u64,
-    /// Entries kept for slow followers behind a snapshot.
+    /// Entries kept for slow followers after a snapshot.
     pub snapshot_catchup_entries: u64,
     /// WAL files kept; `None` keeps all.
     pub max_wals: Option<u64>,
     /// Snapshot files kept; `None` keeps all.
     pub max_snapshots: Option<u64>,
 
-    /// How large the data may get.
+    /// The limit on the database's size.
     pub quota: Quota,
-    /// Longest wait before a commit of the data file.
+    /// The longest time before the backend commits.
     pub backend_batch_interval: Duration,
-    /// Operations before a commit of the data file; at least 1.
+    /// The most operations before the backend commits; at least 1.
     pub backend_batch_limit: u64,
-    /// The database is defragmented at the start if that frees so many bytes; `None` never does.
+    /// The database is defragmented at startup if that frees at least this many bytes; `None`
+    /// disables this.
     pub bootstrap_defrag: Option<u64>,
-    /// What is never synced is lost in a crash.
+    /// Skips every fsync, so a crash can lose data.
     pub unsafe_no_fsync: bool,
 
-    /// Operations in one list of a transaction.
+    /// The most operations in one list of a transaction.
     pub max_txn_ops: u64,
-    /// Bytes of one request.
+    /// The maximum size of a request, in bytes.
     pub max_request_bytes: u64,
-    /// Streams of one client connection.
+    /// The most concurrent streams on one client connection.
     pub max_concurrent_streams: u32,
-    /// When clients are asked whether they are still there.
+    /// The keep-alive pings on client connections.
     pub client_pings: Pings,
 
-    /// What history is compacted by itself.
+    /// The automatic compaction policy; `None` disables it.
     pub auto_compaction: Option<AutoCompaction>,
     /// Revisions removed in one step of a compaction; at least 1.
     pub compaction_batch_limit: u64,
     /// Pause between steps of a compaction.
     pub compaction_sleep_interval: Duration,
-    /// Period of progress events of watches that asked for them.
+    /// The interval between progress notifications, for watches that request them.
     pub watch_progress_notify_interval: Duration,
 
     /// TLS for the client and metrics listeners.
@@ -132,38 +135,38 @@ pub struct Config {
     /// The `Host` headers allowed on plain-text HTTP; `*` allows all.
     pub host_whitelist: Vec<String>,
 
-    /// The kind of tokens, with its options; empty for none, so that nobody can log in.
+    /// The token type with its options. If it is empty, no user can log in.
     pub auth_token: String,
     /// How long a simple token stays valid.
     pub auth_token_ttl: Duration,
     /// bcrypt's cost, 4 to 31.
     pub bcrypt_cost: u32,
 
-    /// What is applied or read more slowly than this gets a warning.
+    /// An apply or read that takes longer than this logs a warning.
     pub warning_apply_duration: Duration,
-    /// Calls that take longer than this get a warning.
+    /// A unary call that takes longer than this logs a warning.
     pub warning_unary_request_duration: Duration,
-    /// How long calls take is shown by method.
+    /// Enables per-method latency histograms.
     pub extensive_metrics: bool,
-    /// Where and how to log.
+    /// The log level, format and outputs.
     pub logging: Logging,
-    /// Which features are on.
+    /// The state of the feature gates.
     pub feature_gates: FeatureGates,
 }
 
-/// Whether a cluster is founded or joined.
+/// Whether the member bootstraps a new cluster or joins an existing one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ClusterState {
-    /// Founded by the members of `--initial-cluster` together.
+    /// The members of `--initial-cluster` bootstrap the cluster together.
     New,
-    /// Joined by a member that was added before.
+    /// The member joins a cluster to which it was already added.
     Existing,
 }
 
 /// The highest cluster version that a member agrees to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MaxClusterVersion {
-    /// 3.7, unless the cluster is found at 3.5 or below.
+    /// 3.7, unless the cluster is already running at 3.5 or below.
     Auto,
     /// 3.5.
     V3_5,
@@ -173,26 +176,27 @@ pub enum MaxClusterVersion {
     V3_7,
 }
 
-/// How large the data may get.
+/// The limit on the database's size.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Quota {
     /// At most this many bytes.
     Bytes(u64),
-    /// As large as it gets.
+    /// No limit.
     Unlimited,
 }
 
-/// When the other end of an HTTP/2 connection is asked whether it is still there.
+/// The keep-alive pings of an HTTP/2 connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Pings {
-    /// How long nothing comes before.
+    /// The idle time before a ping is sent.
     pub interval: Duration,
-    /// How long it has to answer.
+    /// How long to wait for the acknowledgement.
     pub timeout: Duration,
 }
 
 impl Pings {
-    /// As in Go, both flags count or neither, and there are no pings more often than once a second.
+    /// As in Go, the flags apply only if both are positive, and the interval is at least one
+    /// second.
     fn from_settings(settings: Settings<'_>) -> Self {
         let interval = settings.duration_or_zero("grpc-keepalive-interval");
         let timeout = settings.duration_or_zero("grpc-keepalive-timeout");
@@ -209,17 +213,17 @@ impl Default for Pings {
     }
 }
 
-/// What history is compacted by itself.
+/// The automatic compaction policy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AutoCompaction {
-    /// Revisions older than this.
+    /// Compacts revisions older than this.
     Periodic(Duration),
-    /// All but the newest revisions, this many.
+    /// Keeps this many of the newest revisions.
     Revision(i64),
 }
 
 impl Config {
-    /// Reads flags that [`crate::validate`] has found good.
+    /// Builds the configuration from flags that [`crate::validate`] has accepted.
     pub(crate) fn from_settings(
         settings: Settings<'_>,
         logging: Logging,
@@ -297,7 +301,7 @@ impl Config {
         (self.election.as_millis() / self.heartbeat.as_millis()) as u64
     }
 
-    /// How long a request may take: 5 s for the work, and two elections.
+    /// The request timeout: 5 s for the work, plus two election timeouts.
     #[must_use]
     pub fn request_timeout(&self) -> Duration {
         let ticks = u32::try_from(self.election_ticks()).unwrap_or(u32::MAX);
@@ -310,19 +314,19 @@ impl Config {
         self.data_dir.join("member")
     }
 
-    /// The folder of the log.
+    /// The WAL directory.
     #[must_use]
     pub fn wal_path(&self) -> PathBuf {
         self.wal_dir.clone().unwrap_or_else(|| self.member_dir().join("wal"))
     }
 
-    /// The folder of snapshots and of the data file.
+    /// The directory of the snapshots and the database file.
     #[must_use]
     pub fn snap_dir(&self) -> PathBuf {
         self.member_dir().join("snap")
     }
 
-    /// The data file.
+    /// The database file.
     #[must_use]
     pub fn backend_path(&self) -> PathBuf {
         self.snap_dir().join("db")
@@ -331,7 +335,7 @@ impl Config {
 
 const BCRYPT_COST_DEFAULT: u32 = 10;
 
-/// The cost, if bcrypt has it.
+/// The cost, if it is in bcrypt's range.
 pub fn bcrypt_cost(cost: u64) -> Option<u32> {
     u32::try_from(cost).ok().filter(|cost| (4..=31).contains(cost))
 }
@@ -357,7 +361,7 @@ fn quota(bytes: i64) -> Quota {
     }
 }
 
-/// The number of bytes, unless it is zero.
+/// Converts mebibytes to bytes; `None` for zero.
 fn megabytes(count: u64) -> Option<u64> {
     unless_zero(count.saturating_mul(1 << 20))
 }
@@ -366,7 +370,8 @@ fn unless_zero(count: u64) -> Option<u64> {
     (count != 0).then_some(count)
 }
 
-/// A limit whose zero stands for a default; a negative one is reached at once.
+/// A limit for which zero means `default`. A negative limit is reached immediately, so it
+/// becomes 1.
 fn limit_or(limit: i64, default: u64) -> u64 {
     match limit {
         0 => default,

@@ -1,4 +1,4 @@
-//! Durations as Go's `time.ParseDuration` reads them: `1h30m`, `1.5s`, `-3ms`, `0`.
+//! Parses durations like Go's `time.ParseDuration`: `1h30m`, `1.5s`, `-3ms`, `0`.
 
 use crate::quote::quote;
 use telemetry::GoDuration;
@@ -6,11 +6,11 @@ use telemetry::GoDuration;
 /// Largest magnitude of a Go duration in nanoseconds, reached by negative ones only.
 const LIMIT: u128 = 1 << 63;
 
-/// Reads a duration.
+/// Parses a duration.
 ///
 /// # Errors
-/// Go's own words: `time: invalid duration "x"`, `time: unknown unit "x" in duration "1x"`,
-/// `time: missing unit in duration "1"`.
+/// Go's texts: `time: invalid duration "x"`, `time: unknown unit "x" in duration "1x"`, `time:
+/// missing unit in duration "1"`.
 pub fn parse_duration(text: &str) -> Result<GoDuration, String> {
     let invalid = || format!("time: invalid duration {}", quote(text));
     let (negative, mut rest) = match text.as_bytes().first() {
@@ -40,7 +40,7 @@ pub fn parse_duration(text: &str) -> Result<GoDuration, String> {
     }
 }
 
-/// One number with its unit: its nanoseconds and what follows.
+/// Parses one number with its unit. Returns the nanoseconds and the remaining text.
 fn part<'a>(text: &'a str, whole: &str) -> Result<(u128, &'a str), String> {
     let invalid = || format!("time: invalid duration {}", quote(whole));
     let (integer, rest) = digits(text);
@@ -72,8 +72,8 @@ fn digits(text: &str) -> (&str, &str) {
     text.split_at(end)
 }
 
-/// `0.fraction * scale`, cut to whole nanoseconds; digits beyond what a nanosecond of an hour can
-/// show are left out of account.
+/// `0.fraction * scale`, truncated to whole nanoseconds. Digits far below one nanosecond of an hour
+/// are ignored.
 fn fraction_of(fraction: &str, scale: u128) -> u128 {
     let shown = &fraction[..fraction.len().min(18)];
     let value: u128 = shown.parse().unwrap_or(0);
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_what_go_reads() {
+    fn valid_durations_parse_as_in_go() {
         let cases: [(&str, i64); 18] = [
             ("0", 0),
             ("5s", 5_000_000_000),
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_go_refuses() {
+    fn invalid_durations_have_go_errors() {
         let cases = [
             ("", "time: invalid duration \"\""),
             ("3", "time: missing unit in duration \"3\""),

@@ -1,4 +1,4 @@
-//! `ETCD_*` variables: each sets the flag of its name, where no argument does.
+//! `ETCD_*` variables: each sets the flag of the same name, unless an argument sets it.
 
 use crate::Error;
 use crate::flag::FlagSet;
@@ -13,11 +13,11 @@ const PREFIX: &str = "ETCD_";
 /// images pass their own settings with etcd's prefix, such as `ETCD_ROOT_PASSWORD`.
 const SECRET_WORDS: [&str; 7] = ["PAS", "PWD", "SECRET", "TOKEN", "KEY", "CRED", "USER"];
 
-/// Sets flags from variables, in the order of the flags' names, and says what it did.
+/// Sets flags from variables, in the order of the flags' names. Returns the notices to log.
 ///
 /// # Errors
-/// A value that is not of the flag's type (of several, the last), or a variable whose flag is set
-/// by an argument.
+/// If a value is invalid for its flag (the last such error is returned), or an argument already
+/// sets a variable's flag.
 pub fn apply(
     flags: &mut FlagSet,
     variables: &[(String, String)],
@@ -67,7 +67,7 @@ pub fn apply(
     }
 }
 
-/// The value of a variable; of several with one name the first, as in Go.
+/// The value of a variable. As in Go, the first of several with the same name counts.
 pub fn value<'a>(variables: &'a [(String, String)], name: &str) -> Option<&'a str> {
     variables.iter().find(|(other, _)| other == name).map(|(_, value)| value.as_str())
 }

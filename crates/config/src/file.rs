@@ -14,9 +14,9 @@ use crate::refusal::explain;
 use crate::table::{Flag, Status};
 use crate::yaml::{self, Node, Value};
 
-/// Where etcd keeps a setting that has no key of its flag's name, and that flag.
+/// Pairs of key path and flag, for the settings whose key differs from their flag's name.
 #[rustfmt::skip]
-const PLACES: &[(&str, &str)] = &[
+const KEY_PATHS: &[(&str, &str)] = &[
     ("client-transport-security.allowed-hostname", "client-cert-allowed-hostname"),
     ("client-transport-security.auto-tls", "auto-tls"),
     ("client-transport-security.ca-file", "ca-file"),
@@ -71,15 +71,15 @@ const NO_KEYS: [&str; 9] = [
 /// Text flags whose value is comma-separated.
 const TEXT_LISTS: [&str; 2] = ["auth-token", "initial-cluster"];
 
-/// An unknown key that is this many edits from a known one is taken for a typo.
+/// An unknown key within this edit distance of a known one is treated as a typo.
 const TYPO_DISTANCE_MAX: usize = 3;
 
 /// Why a file is refused.
 #[derive(PartialEq, Eq, Debug)]
-pub enum Fault {
-    /// Said in the log.
+pub enum FileError {
+    /// An error that is logged.
     Refused(Error),
-    /// etcd ends at once, with this on standard error alone.
+    /// etcd exits immediately and prints only this text to standard error.
     Abrupt(String),
 }
 
@@ -91,11 +91,15 @@ struct Setting {
     text: String,
 }
 
-/// Sets flags, which are at their defaults, to what the file says.
+/// Sets flags, which must have their defaults, from the file's content.
 ///
 /// # Errors
-/// The first fault.
-pub fn apply(flags: &mut FlagSet, content: &[u8], notices: &mut Vec<Notice>) -> Result<(), Fault> {
+/// The first error in the file.
+pub fn apply(
+    flags: &mut FlagSet,
+    content: &[u8],
+    notices: &mut Vec<Notice>,
+) -> Result<(), FileError> {
     let syntax = |error: &dyn std::fmt::Display| {
         invalid(format!("error converting YAML to JSON: yaml: {error}"))
     };
@@ -123,15 +127,15 @@ pub fn apply(flags: &mut FlagSet, content: &[u8], notices: &mut Vec<Notice>) -> 
     for setting in settings {
         set(flags, &setting)?;
     }
-    // The default of the advertised URLs stays, wherever clients are listened for.
+    // With a file, the default advertised URLs stay valid whatever the client listeners are.
     flags.mark("advertise-client-urls");
     Ok(())
 }
 
 const MAP_FORM: &str = "lines of the form `key: value`";
 
-fn invalid(text: String) -> Fault {
-    Fault::Refused(Error::Invalid(text))
+fn invalid(text: String) -> FileError {
+    FileError::Refused(Error::Invalid(text))
 }
 
 /// Collects the settings of a document.
@@ -144,7 +148,11 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     /// Reads the document, or a section whose `prefix` ends in a dot.
-    fn section(&mut self, prefix: &str, entries: &[(Spanned<String>, Node)]) -> Result<(), Fault> {
+    fn section(
+        &mut self,
+        prefix: &str,
+        entries: &[(Spanned<String>, Node)],
+    ) -> Result<(), FileError> {
         for (key, node) in entries {
             let path = format!("{prefix}{}", key.value.to_ascii_lowercase());
             let (line, inner) = (key.referenced.line(), format!("{path}."));
@@ -152,7 +160,7 @@ impl Reader<'_> {
                 let message = format!("invalid value for {path} on line {line}");
                 invalid(explain(message, &self.show(node), expected))
             };
-            if PLACES.iter().any(|(place, _)| place.starts_with(&inner)) {
+            if KEY_PATHS.iter().any(|(key_path, _)| key_path.starts_with(&inner)) {
                 match &node.value {
                     Value::Map(entries) => self.section(&inner, entries)?,
                     Value::Null if path == "peer-transport-security" => {
@@ -182,7 +190,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// A value as its flag would be given it; `None` if it has the wrong shape.
+    /// A value as the text that its flag takes; `None` if it has the wrong shape.
     fn text(&self, flag: &Flag, node: &Node) -> Option<String> {
         match (&node.value, flag.kind) {
             (Value::Bool(value), Kind::Bool) => Some(value.to_string()),
@@ -215,7 +223,7 @@ impl Reader<'_> {
     }
 }
 
-/// What was probably meant by an unknown key.
+/// Suggests a correction for an unknown key.
 fn hint(flags: &FlagSet, path: &str) -> Option<String> {
     let path = path.replace('_', "-");
     let name = path.rsplit('.').next().unwrap_or_default().trim_start_matches('-');
@@ -230,7 +238,7 @@ fn hint(flags: &FlagSet, path: &str) -> Option<String> {
         });
     }
     let keys = flags.flags().filter(|flag| flag.status != Status::Ignored).filter_map(key_of);
-    let sections = PLACES.iter().filter_map(|(place, _)| Some(place.rsplit_once('.')?.0));
+    let sections = KEY_PATHS.iter().filter_map(|(key_path, _)| Some(key_path.rsplit_once('.')?.0));
     let distances = keys.chain(sections).map(|key| (strsim::damerau_levenshtein(&path, key), key));
     let (distance, key) = distances.min()?;
     (distance <= TYPO_DISTANCE_MAX.min(name.len() / 3)).then(|| format!("did you mean {key}?"))
@@ -238,14 +246,15 @@ fn hint(flags: &FlagSet, path: &str) -> Option<String> {
 
 /// The key of a flag, with its sections.
 fn key_of(flag: &Flag) -> Option<&'static str> {
-    let place = PLACES.iter().find(|(_, name)| *name == flag.name).map(|(place, _)| *place);
-    place.or_else(|| (!NO_KEYS.contains(&flag.name)).then_some(flag.name))
+    let key_path =
+        KEY_PATHS.iter().find(|(_, name)| *name == flag.name).map(|(key_path, _)| *key_path);
+    key_path.or_else(|| (!NO_KEYS.contains(&flag.name)).then_some(flag.name))
 }
 
-/// The flag whose value stands at a place.
+/// The flag that a key path sets.
 fn find(flags: &FlagSet, path: &str) -> Option<&'static Flag> {
-    let elsewhere = |name| NO_KEYS.contains(&name) || PLACES.iter().any(|row| row.1 == name);
-    match PLACES.iter().find(|row| row.0 == path) {
+    let elsewhere = |name| NO_KEYS.contains(&name) || KEY_PATHS.iter().any(|row| row.1 == name);
+    match KEY_PATHS.iter().find(|row| row.0 == path) {
         Some((_, name)) => flags.flag(name),
         None => {
             flags.flag(path).filter(|flag| flag.status != Status::Ignored && !elsewhere(flag.name))
@@ -253,15 +262,15 @@ fn find(flags: &FlagSet, path: &str) -> Option<&'static Flag> {
     }
 }
 
-fn set(flags: &mut FlagSet, setting: &Setting) -> Result<(), Fault> {
+fn set(flags: &mut FlagSet, setting: &Setting) -> Result<(), FileError> {
     let (name, text) = (setting.flag.name, setting.text.as_str());
     match setting.flag.kind {
-        // The stage of the v2 store is fixed; that it is given is warned of.
+        // The v2 store's stage is fixed. Marking the flag only triggers the deprecation warning.
         Kind::Choices(_) => {
             flags.mark(name);
             return Ok(());
         }
-        // An empty text is as none, except for a name of which there is no default.
+        // For these kinds an empty value leaves the default. An empty name stays empty.
         Kind::Choice(_) | Kind::Origins | Kind::Set | Kind::List | Kind::Gates
             if text.is_empty() =>
         {
@@ -274,7 +283,7 @@ fn set(flags: &mut FlagSet, setting: &Setting) -> Result<(), Fault> {
         let expected = flag.kind.expected();
         let located = |message| explain(message, text, &format!("{expected} on line {line}"));
         match flag.kind {
-            Kind::Urls => Fault::Abrupt(
+            Kind::Urls => FileError::Abrupt(
                 located(format!("unexpected error setting up {name}: {error}")) + "\n",
             ),
             Kind::Choice(_) if name == "initial-cluster-state" => {

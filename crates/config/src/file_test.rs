@@ -1,6 +1,6 @@
-//! Configuration files, and what etcd makes of them.
+//! Tests of configuration file parsing.
 
-use crate::{Config, LogOutput, Notice, Outcome, Surroundings, parse};
+use crate::{Config, LogOutput, Notice, Outcome, ParseContext, parse};
 use std::time::Duration;
 
 fn run(content: &str, arguments: &[&str], variables: &[(&str, &str)]) -> Outcome {
@@ -11,7 +11,7 @@ fn run(content: &str, arguments: &[&str], variables: &[(&str, &str)]) -> Outcome
         "f.yml" => Ok(content.as_bytes().to_vec()),
         other => Err(format!("open {other}: no such file or directory")),
     };
-    parse(&arguments, &Surroundings { variables, default_host: None, read_file })
+    parse(&arguments, &ParseContext { variables, default_host: None, read_file })
 }
 
 fn started(content: &str) -> (Config, Vec<Notice>) {
@@ -29,7 +29,7 @@ fn refused(content: &str) -> String {
 }
 
 #[test]
-fn a_file_sets_what_flags_set() {
+fn file_keys_set_their_flags() {
     let (config, _) = started(
         "# a member\n\
          name: m1\n\
@@ -63,24 +63,24 @@ fn a_file_sets_what_flags_set() {
     assert_eq!(config.logging.outputs, [LogOutput::Stderr, LogOutput::Stdout]);
     assert!(config.feature_gates.is_on(crate::Gate::LeaseCheckpoint));
     assert_eq!((config.wal_dir, config.max_learners, config.max_wals), (None, 1, Some(9)));
-    // Its default stays, though clients are listened for elsewhere.
+    // The advertised URL keeps its default, although the client listener differs.
     assert_eq!(config.advertise_client_urls[0].to_string(), "http://localhost:2379");
     assert_eq!(config.initial_cluster, "m1=http://localhost:2380");
 }
 
 #[test]
-fn a_file_alone_counts() {
+fn file_overrides_all_flags_and_variables() {
     let arguments = ["--name=flag", "--config-file=f.yml", "--max-txn-ops=5"];
     let variables = [("ETCD_NAME", "variable"), ("ETCD_CONFIG_FILE", "nowhere")];
     let Outcome::Start { config, notices } = run("max-wals: 1\n", &arguments, &variables) else {
-        panic!("it is not started");
+        panic!("the outcome is not Start");
     };
     assert_eq!((config.name.as_str(), config.max_txn_ops), ("default", 128));
     assert!(notices.contains(&Notice::FileUsed { path: "f.yml".to_owned() }));
     assert!(matches!(notices.last(), Some(Notice::Running { .. })));
     let variables = [("ETCD_CONFIG_FILE", "f.yml")];
     let Outcome::Start { config, .. } = run("name: m2\n", &["--name=m1"], &variables) else {
-        panic!("it is not started");
+        panic!("the outcome is not Start");
     };
     assert_eq!(config.name, "m2");
     let outcome = run("", &["--nope", "--config-file=f.yml"], &[]);
@@ -88,7 +88,7 @@ fn a_file_alone_counts() {
 }
 
 #[test]
-fn only_the_first_document_counts() {
+fn only_the_first_yaml_document_is_used() {
     let warns = |notices: &[Notice]| {
         notices
             .iter()
@@ -108,7 +108,7 @@ fn an_empty_file_is_all_defaults() {
 }
 
 #[test]
-fn sections_hold_flags_of_other_names() {
+fn section_keys_map_to_their_flags() {
     let (config, notices) = started(
         "client-transport-security:\n  cert-file: a\n  auto-tls: false\n\
          peer-transport-security:\n  allowed-cn: [a, b]\n  trusted-ca-file: b\n  nothing: 1\n\
@@ -132,7 +132,7 @@ fn sections_hold_flags_of_other_names() {
 }
 
 #[test]
-fn a_key_takes_what_its_flag_takes() {
+fn key_accepts_the_same_values_as_its_flag() {
     let (config, _) = started(
         "\u{feff}# f\u{fc}r m1\r\n\
          watch-progress-notify-interval: 1s\r\n\
@@ -161,7 +161,7 @@ fn a_key_takes_what_its_flag_takes() {
 }
 
 #[test]
-fn an_unknown_key_is_ignored_with_its_line_and_the_key_that_was_meant() {
+fn unknown_key_is_ignored_with_its_line_and_a_suggestion() {
     let (config, notices) = started(
         "name: m1\n\
          data_dir: /data\n\
@@ -228,7 +228,7 @@ fn a_bad_value_is_refused_with_its_line_and_the_expected_form() {
 }
 
 #[test]
-fn other_faults_of_a_file_begin_with_gos_message() {
+fn other_file_errors_start_with_go_message() {
     assert_eq!(
         refused("initial-cluster-state: foo"),
         "unexpected clusterState \"foo\"; got \"foo\", expected one of new, existing on line 1"
@@ -244,7 +244,7 @@ fn other_faults_of_a_file_begin_with_gos_message() {
 }
 
 #[test]
-fn urls_of_a_file_that_are_none_end_the_program_at_once() {
+fn invalid_url_in_a_file_exits_immediately() {
     let outcome = run("listen-peer-urls: foo", &["--config-file=f.yml"], &[]);
     let Outcome::Exit { code: 1, stdout, stderr } = outcome else { panic!("{outcome:?}") };
     let expected = "unexpected error setting up listen-peer-urls: \

@@ -1,4 +1,4 @@
-//! Feature gates: etcd's switches for what is not settled (pkg/featuregate, server/features).
+//! Feature gates: etcd's switches for unstable features (`pkg/featuregate`, `server/features`).
 
 use crate::flag::parse_bool;
 
@@ -11,21 +11,22 @@ pub enum Gate {
     FastLeaseKeepAlive,
     /// Hashes are compared with peers before serving.
     InitialCorruptCheck,
-    /// The leader sends checkpoints of remaining time to live.
+    /// The leader sends checkpoints of each lease's remaining TTL.
     LeaseCheckpoint,
-    /// Checkpoints are stored; needs [`Gate::LeaseCheckpoint`].
+    /// Lease checkpoints are persisted; requires [`Gate::LeaseCheckpoint`].
     LeaseCheckpointPersist,
-    /// Some requests pass the overload limit.
+    /// Some requests bypass the overload limit.
     PriorityRequest,
     /// Peers are dialled from the first advertised address that is not loopback.
     SetMemberLocalAddr,
-    /// The health service says "not serving" during defragmentation.
+    /// The health service reports "not serving" during defragmentation.
     StopGRPCServiceOnDefrag,
-    /// Write transactions read through a shared buffer. Means nothing here: views have no copies.
+    /// Write transactions read through a shared buffer. Irrelevant in oxetcd, whose views copy
+    /// nothing.
     TxnModeWriteWithSharedBuffer,
 }
 
-/// How settled a feature is.
+/// The maturity of a feature.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
     Alpha,
@@ -44,7 +45,7 @@ impl Stage {
 /// The names that stand for all gates of a stage.
 const ALL: [(&str, Stage); 2] = [("AllAlpha", Stage::Alpha), ("AllBeta", Stage::Beta)];
 
-/// Name, stage, default, whether it acts here.
+/// Gate, name, stage, default, and whether oxetcd supports the gate.
 type Row = (Gate, &'static str, Stage, bool, bool);
 
 const GATES: [Row; 9] = [
@@ -63,7 +64,7 @@ const GATES: [Row; 9] = [
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FeatureGates {
     on: [bool; GATES.len()],
-    /// What was said of all gates of a stage.
+    /// The values of `AllAlpha` and `AllBeta`.
     all: [bool; ALL.len()],
 }
 
@@ -80,15 +81,15 @@ impl Gate {
         GATES.iter().find(|row| row.1 == name).map(|row| row.0)
     }
 
-    /// Its name.
+    /// The gate's name in `--feature-gates`.
     #[must_use]
     pub fn name(self) -> &'static str {
         GATES[self as usize].1
     }
 
-    /// Whether turning it on or off changes anything here yet.
+    /// Whether oxetcd implements the gate.
     #[must_use]
-    pub fn acts(self) -> bool {
+    pub fn is_supported(self) -> bool {
         GATES[self as usize].4
     }
 }
@@ -100,13 +101,13 @@ impl FeatureGates {
         self.on[gate as usize]
     }
 
-    /// Turns one on or off.
+    /// Turns a gate on or off.
     pub fn set(&mut self, gate: Gate, on: bool) {
         self.on[gate as usize] = on;
     }
 
-    /// Applies pairs as `--feature-gates` gives them: `AllAlpha` and `AllBeta` first, for the gates
-    /// that are not named themselves.
+    /// Applies the pairs of `--feature-gates`. `AllAlpha` and `AllBeta` are applied first, so that
+    /// a named gate overrides them.
     pub fn apply(&mut self, pairs: &[(String, bool)]) {
         for (position, (all, stage)) in ALL.into_iter().enumerate() {
             let Some((_, on)) = pairs.iter().rev().find(|(name, _)| name == all) else {
@@ -124,23 +125,23 @@ impl FeatureGates {
         }
     }
 
-    /// All gates with their state, by name, as etcd prints them.
+    /// All gates with their state, sorted by name as etcd prints them.
     pub fn iter(&self) -> impl Iterator<Item = (Gate, bool)> + '_ {
         GATES.iter().map(|row| (row.0, self.is_on(row.0)))
     }
 
-    /// Name, stage and state of all gates and of what stands for several.
-    pub fn shown(&self) -> impl Iterator<Item = (&'static str, &'static str, bool)> + '_ {
+    /// The name, stage and state of every gate, and of `AllAlpha` and `AllBeta`.
+    pub fn with_stages(&self) -> impl Iterator<Item = (&'static str, &'static str, bool)> + '_ {
         let gates = GATES.iter().map(|row| (row.1, row.2.name(), self.is_on(row.0)));
         let all = ALL.iter().zip(self.all).map(|((name, stage), on)| (*name, stage.name(), on));
         gates.chain(all)
     }
 }
 
-/// Reads `Name=bool` pairs.
+/// Parses `Name=bool` pairs.
 ///
 /// # Errors
-/// etcd's own words.
+/// etcd's text for a malformed pair or an unknown gate.
 pub fn parse_pairs(text: &str) -> Result<Vec<(String, bool)>, String> {
     let mut pairs = Vec::new();
     for pair in text.split(',').filter(|pair| !pair.is_empty()) {
@@ -167,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_stand_at_their_number() {
+    fn rows_are_indexed_by_gate() {
         for (position, row) in GATES.iter().enumerate() {
             assert_eq!(row.0 as usize, position);
             assert_eq!(Gate::named(row.1), Some(row.0));
@@ -175,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_named_gate_wins_over_all() {
+    fn named_gate_overrides_all_alpha_and_all_beta() {
         let mut gates = FeatureGates::default();
         assert!(gates.is_on(Gate::FastLeaseKeepAlive));
         gates.apply(&parse_pairs("LeaseCheckpoint=false, AllAlpha=true,,AllBeta=0").unwrap());
@@ -185,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn faults_are_in_etcds_words() {
+    fn errors_have_etcd_texts() {
         let fault = |text: &str| parse_pairs(text).unwrap_err();
         assert_eq!(fault("A"), "missing bool value for A");
         assert_eq!(fault("Nope=true"), "unrecognized feature gate: Nope");

@@ -4,15 +4,15 @@ use crate::flag::Kind;
 use crate::table::{FLAGS, Flag, Status};
 use std::fmt::Write as _;
 
-/// The etcd version that is spoken.
+/// The etcd version that oxetcd implements.
 pub const ETCD_VERSION: &str = "3.7.1";
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-/// What stands where Go's version is asked for.
+/// The text reported in place of a Go version.
 pub const GO_VERSION: &str = concat!("none (Rust ", env!("CARGO_PKG_RUST_VERSION"), ")");
 const GIT_SHA: Option<&str> = option_env!("OXETCD_GIT_SHA");
 
-/// The lines of `etcd --version`: etcd's four, then ours.
+/// The output of `etcd --version`: etcd's four lines, then oxetcd's version.
 #[must_use]
 pub fn version_text() -> String {
     let (os, architecture) = (std::env::consts::OS, go_architecture());
@@ -73,7 +73,7 @@ fn write_flag(out: &mut String, flag: &Flag) {
         _ => format!(" '{}'", flag.default),
     };
     let remark = match flag.status {
-        Status::Acts | Status::Ignored => String::new(),
+        Status::Supported | Status::Ignored => String::new(),
         Status::Alias(of) => format!(" Use --{of}."),
         Status::Gate(gate) => format!(" Use --feature-gates={gate}=true."),
         Status::NotYet => " Not yet: has no effect.".to_owned(),

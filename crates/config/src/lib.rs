@@ -1,15 +1,16 @@
-//! What `etcd` is told: flags in Go's syntax, `ETCD_*` variables, a file; their rules.
+//! The configuration of `etcd`: flags in Go's syntax, `ETCD_*` variables, the configuration file,
+//! and their validation.
 //!
-//! [`parse`] turns arguments and environment into a [`Config`], or into the text and exit code with
-//! which the program ends. Flags stand in one table (module `table`), with etcd's defaults; those
-//! that don't act yet are accepted with a [`Notice`].
+//! [`parse`] turns arguments and environment into a [`Config`], or into the output and exit code of
+//! the program. One table (module `table`) lists all flags with etcd's defaults; flags that are not
+//! implemented yet are accepted with a [`Notice`].
 //!
-//! Does not know: the disk (who reads the file is handed in), the network (the machine's default
-//! host and name resolution are handed in), the process (nothing here exits or reads variables).
+//! Does not know: the disk (the caller passes a file reader), the network (the caller passes the
+//! machine's default host), the process (nothing here exits or reads variables).
 //!
-//! Order of precedence, as in etcd (pkg/flags, server/etcdmain/config.go): a file alone, if there
-//! is one; else a flag; else its variable; else the default. A flag and its variable together are
-//! an error.
+//! Precedence is as in etcd (`pkg/flags`, `server/etcdmain/config.go`): a configuration file
+//! replaces everything else; otherwise a flag, then its variable, then the default. Setting both a
+//! flag and its variable is an error.
 
 mod config;
 mod duration;
@@ -38,28 +39,29 @@ pub use gates::{FeatureGates, Gate};
 pub use help::{ETCD_VERSION, GO_VERSION, version_text};
 pub use logging::{LogOutput, Logging};
 pub use notice::Notice;
-pub use parse::{Outcome, Surroundings, from_flags, parse};
+pub use parse::{Outcome, ParseContext, from_flags, parse};
 pub use security::Tls;
 
 /// Why a command line is refused.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Error {
-    /// A value or a combination is not allowed; etcd's own words where etcd has some.
+    /// A value or a combination is not allowed. The text is etcd's where etcd has one.
     #[error("{0}")]
     Invalid(String),
-    /// A variable repeats what a flag says.
+    /// Both a flag and its variable are set.
     #[error(
         "conflicting environment variable is shadowed by corresponding command-line flag (either \
          unset environment variable or disable flag))"
     )]
     ConflictingVariable {
-        /// Its name.
+        /// The variable's name.
         name: String,
     },
-    /// Clients are listened for at a given place, but nothing says how they reach it.
+    /// `--listen-client-urls` is set without `--advertise-client-urls`.
     #[error("--advertise-client-urls is required when --listen-client-urls is set explicitly")]
     AdvertiseClientUrlsMissing,
-    /// Leaving the flag out of account would start something else than what was asked for.
+    /// The flag is not implemented, and ignoring it would start something other than what was
+    /// requested.
     #[error("--{0} is not supported yet")]
     NotYet(String),
 }

@@ -1,22 +1,22 @@
-//! Where and how to log.
+//! The logging flags.
 
 use crate::Error;
 use crate::refusal::refuse;
 use crate::settings::Settings;
 use telemetry::{Format, Level};
 
-/// Where and how to log.
+/// The log level, format and outputs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Logging {
-    /// The least severe level.
+    /// The least severe level that is logged.
     pub level: Level,
-    /// How lines look.
+    /// JSON or console lines.
     pub format: Format,
-    /// Sorted, each once, at least one.
+    /// Sorted, without duplicates, and never empty.
     pub outputs: Vec<LogOutput>,
 }
 
-/// A place for log lines.
+/// A destination for log lines.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum LogOutput {
     /// A file, appended to.
@@ -25,11 +25,11 @@ pub enum LogOutput {
     Stderr,
     /// Standard output.
     Stdout,
-    /// Nowhere: `/dev/null` among the outputs turns off all.
+    /// Discards all lines: `/dev/null` among the outputs disables the others.
     Nowhere,
 }
 
-/// Names of outputs that are no files.
+/// Output names that are not file paths.
 const OTHER_OUTPUTS: [&str; 4] = ["default", "stderr", "stdout", "systemd/journal"];
 
 impl Default for Logging {
@@ -39,10 +39,10 @@ impl Default for Logging {
 }
 
 impl Logging {
-    /// Reads the flags about logs.
+    /// Reads the logging flags.
     ///
     /// # Errors
-    /// As etcd (server/embed/config_logging.go).
+    /// The same as etcd's `server/embed/config_logging.go`.
     pub(crate) fn from_settings(settings: Settings<'_>) -> Result<Self, Error> {
         match settings.text("logger").as_str() {
             "zap" => {}

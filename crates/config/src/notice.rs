@@ -1,20 +1,20 @@
-//! What the configuration has to say before the server starts, as log lines.
+//! Log lines that arise from parsing the configuration, before the logger exists.
 
 use telemetry::json_strings;
 
-/// Something to log once the logger is there.
+/// A line to log once the logger is installed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Notice {
-    /// What the program was called with, its name first.
+    /// The command line.
     Running {
-        /// The arguments.
+        /// The arguments, starting with the program's name.
         arguments: Vec<String>,
     },
     /// A variable sets a flag.
     VariableUsed {
-        /// Its name.
+        /// The variable's name.
         name: String,
-        /// Its value.
+        /// The variable's value.
         value: String,
     },
     /// A variable starts with `ETCD_` but sets nothing.
@@ -22,58 +22,58 @@ pub enum Notice {
         /// `name=value`.
         variable: String,
     },
-    /// `ETCD_VERSION` is left out of account: it would print the version and end.
+    /// `ETCD_VERSION` is ignored, because it would print the version and exit.
     SpecialVariable {
-        /// Its value.
+        /// The variable's value.
         value: String,
     },
-    /// A flag is accepted but does nothing here yet.
+    /// A flag is accepted but has no effect yet.
     NotYet {
-        /// With what it is set: `--cors`, or `feature gate CompactHashCheck`.
+        /// The setting, such as `--memory-mlock` or `feature gate PriorityRequest=true`.
         what: String,
     },
-    /// Something that deserves a warning, in etcd's words.
+    /// A warning, in etcd's text where etcd has one.
     Warning(String),
-    /// The member has the name that every member has by default.
+    /// The member has the default name.
     DefaultName {
-        /// It.
+        /// The default name.
         name: String,
     },
-    /// The machine's own address takes the place of the default in advertised URLs.
+    /// The machine's address replaces the default host in advertised URLs.
     DefaultHost {
-        /// It.
+        /// The machine's address.
         host: String,
     },
-    /// A file was read, and nothing else counts.
+    /// A configuration file was read, so flags and variables are ignored.
     FileUsed {
-        /// Where it is.
+        /// The file's path.
         path: String,
     },
     /// A key of the configuration file sets nothing.
     UnknownKey {
-        /// With its sections, separated by dots.
+        /// The key with its sections, separated by dots.
         key: String,
-        /// Counted from 1.
+        /// The line number, counted from 1.
         line: u64,
-        /// What was probably meant.
+        /// A suggested correction.
         hint: Option<String>,
     },
     /// No data directory was given.
     DefaultDataDir {
-        /// The one that is used.
+        /// The directory that is used instead.
         data_dir: String,
     },
-    /// A cost of password hashing that bcrypt does not have.
+    /// `--bcrypt-cost` is outside bcrypt's range.
     BcryptCost {
-        /// The one that is used.
+        /// The cost that is used instead.
         used: u64,
-        /// The one that was given.
+        /// The cost that was given.
         given: u64,
     },
 }
 
 impl Notice {
-    /// Logs it.
+    /// Writes the notice to the log.
     pub fn log(&self) {
         match self {
             Self::Running { arguments } => {

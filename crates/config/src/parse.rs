@@ -1,9 +1,9 @@
-//! From arguments and variables to a configuration, or to the end of the program.
+//! Parses arguments and variables into a configuration, or into a reason to exit.
 
 use crate::config::{Config, DEFAULT_NAME};
 use crate::environment;
 use crate::file;
-use crate::flag::{Fault, FlagSet, Value};
+use crate::flag::{FlagError, FlagSet, Value};
 use crate::gates::{FeatureGates, Gate};
 use crate::help::{USAGE, help_text, version_text};
 use crate::logging::Logging;
@@ -17,28 +17,28 @@ use membership::Url;
 
 const DEFAULT_INITIAL_CLUSTER: &str = "default=http://localhost:2380";
 
-/// What is around the program.
-pub struct Surroundings<'a> {
+/// The inputs of [`parse`] other than the arguments.
+pub struct ParseContext<'a> {
     /// All environment variables.
     pub variables: Vec<(String, String)>,
-    /// The address from which this machine reaches others, if it is known; takes the place of the
-    /// default in advertised URLs where `0.0.0.0` is listened on.
+    /// The machine's outbound address, if known. It replaces the default host in advertised URLs
+    /// when the member listens on `0.0.0.0`.
     pub default_host: Option<String>,
-    /// Reads a file; what went wrong in Go's words.
+    /// Reads a file. Errors have Go's texts.
     pub read_file: &'a dyn Fn(&str) -> Result<Vec<u8>, String>,
 }
 
-/// What to do.
+/// What the program should do after parsing.
 #[derive(Debug)]
 pub enum Outcome {
     /// Start a member.
     Start {
-        /// Its configuration.
+        /// The member's configuration.
         config: Box<Config>,
         /// To be logged first.
         notices: Vec<Notice>,
     },
-    /// Print and end.
+    /// Print the output and exit.
     Exit {
         /// The exit code.
         code: u8,
@@ -47,27 +47,27 @@ pub enum Outcome {
         /// For standard error.
         stderr: String,
     },
-    /// Log the notices, then the reason (see [`Error::log`]), and end with code 1.
+    /// Log the notices, then the reason (see [`Error::log`]), and exit with code 1.
     Refused {
-        /// How to log it.
+        /// The logger to use.
         logging: Logging,
         /// To be logged first.
         notices: Vec<Notice>,
-        /// Why.
+        /// The reason that the configuration is invalid.
         reason: Error,
     },
 }
 
-/// Reads the arguments; the first is the program's name.
+/// Parses the arguments, of which the first is the program's name.
 #[must_use]
-pub fn parse(arguments: &[String], surroundings: &Surroundings<'_>) -> Outcome {
+pub fn parse(arguments: &[String], context: &ParseContext<'_>) -> Outcome {
     let mut flags = FlagSet::new();
     let rest = match flags.parse(arguments.get(1..).unwrap_or_default()) {
         Ok(rest) => rest,
-        Err(Fault::Help) => {
+        Err(FlagError::Help) => {
             return Outcome::Exit { code: 0, stdout: help_text(), stderr: USAGE.to_owned() };
         }
-        Err(Fault::Usage(fault)) => {
+        Err(FlagError::Usage(fault)) => {
             let stderr = format!("{fault}\n{USAGE}");
             return Outcome::Exit { code: 2, stdout: String::new(), stderr };
         }
@@ -82,22 +82,22 @@ pub fn parse(arguments: &[String], surroundings: &Surroundings<'_>) -> Outcome {
             let message = format!("{} is not a valid flag", quote(extra));
             refuse(message, extra, "--name=value; a boolean flag takes its value only after `=`")
         }
-        None => match file_name(settings, surroundings) {
+        None => match file_name(settings, context) {
             Some(path) => {
                 flags = FlagSet::new();
-                match configure_from_file(&path, &mut flags, surroundings, &mut notices) {
-                    Err(file::Fault::Abrupt(stderr)) => {
+                match configure_from_file(&path, &mut flags, context, &mut notices) {
+                    Err(file::FileError::Abrupt(stderr)) => {
                         return Outcome::Exit { code: 1, stdout: String::new(), stderr };
                     }
-                    Err(file::Fault::Refused(reason)) => {
-                        // What the file says of logs does not count where it is refused.
+                    Err(file::FileError::Refused(reason)) => {
+                        // The logging settings of a rejected file do not apply.
                         flags = FlagSet::new();
                         Err(reason)
                     }
                     Ok(config) => Ok(config),
                 }
             }
-            None => configure_from_flags(&mut flags, surroundings, &mut notices),
+            None => configure_from_flags(&mut flags, context, &mut notices),
         },
     };
     notices.push(Notice::Running { arguments: arguments.to_vec() });
@@ -119,8 +119,8 @@ pub fn from_flags(flags: impl IntoIterator<Item = impl Into<String>>) -> Result<
     let arguments: Vec<String> =
         std::iter::once("etcd".to_owned()).chain(flags.into_iter().map(Into::into)).collect();
     let read_file = &|_: &str| Err("an embedded server does not read --config-file".to_owned());
-    let surroundings = Surroundings { variables: Vec::new(), default_host: None, read_file };
-    match parse(&arguments, &surroundings) {
+    let context = ParseContext { variables: Vec::new(), default_host: None, read_file };
+    match parse(&arguments, &context) {
         Outcome::Start { config, .. } => Ok(*config),
         Outcome::Refused { reason, .. } => Err(reason),
         Outcome::Exit { code: 0, .. } => {
@@ -133,7 +133,7 @@ pub fn from_flags(flags: impl IntoIterator<Item = impl Into<String>>) -> Result<
 }
 
 impl Error {
-    /// Logs why the program ends.
+    /// Logs the error as the reason for exiting.
     pub fn log(&self) {
         match self {
             Self::ConflictingVariable { name } => tracing::error!(
@@ -150,68 +150,68 @@ impl Error {
     }
 }
 
-/// The configuration file that a flag or else a variable names.
-fn file_name(settings: Settings<'_>, surroundings: &Surroundings<'_>) -> Option<String> {
+/// The configuration file's path, from the flag or else from its variable.
+fn file_name(settings: Settings<'_>, context: &ParseContext<'_>) -> Option<String> {
     let given = settings.text("config-file");
     if !given.is_empty() {
         return Some(given);
     }
-    let variable = environment::value(&surroundings.variables, "ETCD_CONFIG_FILE")?;
+    let variable = environment::value(&context.variables, "ETCD_CONFIG_FILE")?;
     (!variable.is_empty()).then(|| variable.to_owned())
 }
 
-/// Configures by a file alone; `flags` are at their defaults.
+/// Builds the configuration from a file alone; `flags` must have their defaults.
 fn configure_from_file(
     path: &str,
     flags: &mut FlagSet,
-    surroundings: &Surroundings<'_>,
+    context: &ParseContext<'_>,
     notices: &mut Vec<Notice>,
-) -> Result<Config, file::Fault> {
-    let content = (surroundings.read_file)(path)
-        .map_err(|error| file::Fault::Refused(Error::Invalid(error)))?;
+) -> Result<Config, file::FileError> {
+    let content = (context.read_file)(path)
+        .map_err(|error| file::FileError::Refused(Error::Invalid(error)))?;
     file::apply(flags, &content, notices)?;
-    let config = configure(flags, surroundings, notices).map_err(file::Fault::Refused)?;
+    let config = configure(flags, context, notices).map_err(file::FileError::Refused)?;
     notices.push(Notice::FileUsed { path: path.to_owned() });
     Ok(config)
 }
 
 fn configure_from_flags(
     flags: &mut FlagSet,
-    surroundings: &Surroundings<'_>,
+    context: &ParseContext<'_>,
     notices: &mut Vec<Notice>,
 ) -> Result<Config, Error> {
-    match environment::apply(flags, &surroundings.variables) {
-        Ok(said) => notices.extend(said),
-        Err((said, error)) => {
-            notices.extend(said);
+    match environment::apply(flags, &context.variables) {
+        Ok(logged) => notices.extend(logged),
+        Err((logged, error)) => {
+            notices.extend(logged);
             return Err(error);
         }
     }
-    configure(flags, surroundings, notices)
+    configure(flags, context, notices)
 }
 
 fn configure(
     flags: &mut FlagSet,
-    surroundings: &Surroundings<'_>,
+    context: &ParseContext<'_>,
     notices: &mut Vec<Notice>,
 ) -> Result<Config, Error> {
-    follow_old_names(flags, notices)?;
+    resolve_aliases(flags, notices)?;
     let gates = feature_gates(flags, notices)?;
     refuse_and_warn(flags, notices)?;
     let settings = Settings(flags);
     let logging = validate::check(settings, &gates, notices)?;
     let auto_compaction = validate::auto_compaction(settings)?;
     let mut config = Config::from_settings(settings, logging, gates, auto_compaction);
-    warn_of_old_flags(settings, notices);
+    warn_of_deprecated_flags(settings, notices);
     if config.name == DEFAULT_NAME {
         notices.push(Notice::DefaultName { name: config.name.clone() });
     }
-    complete(&mut config, surroundings, notices);
+    complete(&mut config, context, notices);
     Ok(config)
 }
 
-/// Gives flags the values of their old names.
-fn follow_old_names(flags: &mut FlagSet, notices: &mut Vec<Notice>) -> Result<(), Error> {
+/// Copies the values of deprecated aliases to their flags.
+fn resolve_aliases(flags: &mut FlagSet, notices: &mut Vec<Notice>) -> Result<(), Error> {
     let set: Vec<_> = flags.set_flags().collect();
     for flag in set {
         let Status::Alias(of) = flag.status else {
@@ -258,7 +258,7 @@ fn feature_gates(flags: &FlagSet, notices: &mut Vec<Notice>) -> Result<FeatureGa
     }
     let default = FeatureGates::default();
     for (gate, on) in gates.iter().filter(|(gate, on)| *on != default.is_on(*gate)) {
-        if !gate.acts() {
+        if !gate.is_supported() {
             let what = format!("feature gate {}={on}", gate.name());
             notices.push(Notice::NotYet { what });
         }
@@ -266,7 +266,7 @@ fn feature_gates(flags: &FlagSet, notices: &mut Vec<Notice>) -> Result<FeatureGa
     Ok(gates)
 }
 
-/// Stops at flags that can't be left out of account, and names those that are.
+/// Rejects the unsupported flags that cannot be ignored, and warns of the others.
 fn refuse_and_warn(flags: &FlagSet, notices: &mut Vec<Notice>) -> Result<(), Error> {
     for flag in flags.set_flags() {
         let differs = *flags.value(flag.name) != flag.kind.default_value(flag.default);
@@ -279,7 +279,7 @@ fn refuse_and_warn(flags: &FlagSet, notices: &mut Vec<Notice>) -> Result<(), Err
     Ok(())
 }
 
-fn warn_of_old_flags(settings: Settings<'_>, notices: &mut Vec<Notice>) {
+fn warn_of_deprecated_flags(settings: Settings<'_>, notices: &mut Vec<Notice>) {
     let texts = [
         (
             "max-snapshots",
@@ -296,9 +296,9 @@ fn warn_of_old_flags(settings: Settings<'_>, notices: &mut Vec<Notice>) {
     }
 }
 
-/// Fills in what follows from other values: host, cluster and data directory.
-fn complete(config: &mut Config, surroundings: &Surroundings<'_>, notices: &mut Vec<Notice>) {
-    if let Some(host) = &surroundings.default_host {
+/// Fills in the derived values: advertised host, initial cluster and data directory.
+fn complete(config: &mut Config, context: &ParseContext<'_>, notices: &mut Vec<Notice>) {
+    if let Some(host) = &context.default_host {
         let pairs = [
             (&config.listen_peer_urls, &mut config.advertise_peer_urls, "http://localhost:2380"),
             (
@@ -315,9 +315,10 @@ fn complete(config: &mut Config, surroundings: &Surroundings<'_>, notices: &mut 
             notices.push(Notice::DefaultHost { host: host.clone() });
         }
     }
-    // As in etcd, the default cluster follows the member's name, but not its URLs alone.
+    // As in etcd, the default initial cluster is recomputed if the name is set, but not if only the
+    // URLs are.
     if config.name != DEFAULT_NAME && config.initial_cluster == DEFAULT_INITIAL_CLUSTER {
-        // Where the name is empty no member of the cluster is this one, and the start is refused.
+        // An empty name matches no member of this cluster, so startup fails later.
         let name = if config.name.is_empty() { DEFAULT_NAME } else { &config.name };
         let pair = |url: &Url| format!("{name}={url}");
         let pairs: Vec<String> = config.advertise_peer_urls.iter().map(pair).collect();
@@ -330,13 +331,14 @@ fn complete(config: &mut Config, surroundings: &Surroundings<'_>, notices: &mut 
     }
 }
 
-/// Advertises the machine's host where every address is listened on and the default is advertised.
+/// Advertises the machine's host if the member listens on `0.0.0.0` and the advertised URL is the
+/// default.
 fn advertise_host(listen: &[Url], advertise: &mut [Url], default: &str, host: &str) -> bool {
-    let everywhere = listen.first().filter(|url| url.hostname() == "0.0.0.0");
-    match (everywhere, advertise) {
+    let wildcard = listen.first().filter(|url| url.hostname() == "0.0.0.0");
+    match (wildcard, advertise) {
         (Some(listen), [url]) if url.to_string() == default => {
-            let there = url.with_host(&format!("{host}:{}", listen.port()));
-            there.map(|there| *url = there).is_ok()
+            let advertised = url.with_host(&format!("{host}:{}", listen.port()));
+            advertised.map(|advertised| *url = advertised).is_ok()
         }
         _ => false,
     }

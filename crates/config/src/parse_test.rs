@@ -1,4 +1,4 @@
-//! Command lines and variables, and what etcd makes of them.
+//! Tests of command line and environment parsing.
 
 use super::*;
 use crate::{AutoCompaction, ClusterState, LogOutput, MaxClusterVersion, Pings, Quota};
@@ -10,7 +10,7 @@ fn run(arguments: &[&str], variables: &[(&str, &str)]) -> Outcome {
         ["etcd"].iter().chain(arguments).map(|text| (*text).to_owned()).collect();
     let variables = variables.iter().map(|(n, v)| ((*n).to_owned(), (*v).to_owned())).collect();
     let read_file = &|path: &str| Err(format!("there is no {path}"));
-    parse(&arguments, &Surroundings { variables, default_host: None, read_file })
+    parse(&arguments, &ParseContext { variables, default_host: None, read_file })
 }
 
 fn started(arguments: &[&str], variables: &[(&str, &str)]) -> (Config, Vec<Notice>) {
@@ -31,7 +31,7 @@ fn refused(arguments: &[&str], variables: &[(&str, &str)]) -> String {
     }
 }
 
-/// The part of a refusal that Go has too.
+/// The part of an error message that Go prints too.
 fn go_message(refusal: &str) -> String {
     refusal.split("; got \"").next().unwrap().to_owned()
 }
@@ -89,7 +89,7 @@ fn bad_usage(arguments: &[&str]) -> String {
 }
 
 #[test]
-fn defaults_are_etcds() {
+fn defaults_match_etcd() {
     let (config, notices) = started(&[], &[]);
     assert_eq!(config.data_dir, Path::new("default.etcd"));
     assert_eq!(config.wal_path(), Path::new("default.etcd/member/wal"));
@@ -115,7 +115,7 @@ fn defaults_are_etcds() {
 }
 
 #[test]
-fn gos_syntax() {
+fn flags_follow_go_syntax() {
     let names = [
         &["-name", "a"][..],
         &["--name", "a"],
@@ -132,14 +132,14 @@ fn gos_syntax() {
     assert_eq!(config(&["--name="]).name, "");
     assert_eq!(config(&["--name", "--pre-vote"]).name, "--pre-vote");
     assert_eq!(config(&["--snapshot-count=0x10"]).snapshot_count, 16);
-    // A bool takes its value after `=` only; what follows is no flag.
+    // A boolean takes its value only after `=`, so the next argument is not a flag.
     assert_eq!(refused(&["--pre-vote", "false"], &[]), "\"false\" is not a valid flag");
     assert_eq!(refused(&["--", "x"], &[]), "\"x\" is not a valid flag");
     assert_eq!(refused(&["-"], &[]), "\"-\" is not a valid flag");
 }
 
 #[test]
-fn bad_flags_end_with_2_and_gos_words() {
+fn bad_flags_exit_with_code_2_and_go_text() {
     let cases = [
         (&["--foo"][..], "flag provided but not defined: -foo"),
         (&["-foo=1"], "flag provided but not defined: -foo"),
@@ -186,7 +186,7 @@ fn bad_flags_end_with_2_and_gos_words() {
 }
 
 #[test]
-fn help_and_version_end_with_0() {
+fn help_and_version_exit_with_code_0() {
     for argument in ["-h", "--help", "-help"] {
         let Outcome::Exit { code, stdout, stderr } = run(&[argument], &[]) else {
             panic!("{argument}");
@@ -205,13 +205,13 @@ fn help_and_version_end_with_0() {
 }
 
 #[test]
-fn the_default_cluster_has_a_name_where_the_member_has_none() {
+fn empty_name_keeps_the_default_initial_cluster() {
     let (config, _) = started(&["--name="], &[]);
     assert_eq!((&*config.name, &*config.initial_cluster), ("", "default=http://localhost:2380"));
 }
 
 #[test]
-fn variables_set_what_arguments_do_not() {
+fn variables_set_flags_that_are_not_given() {
     let variables = [("ETCD_NAME", "v"), ("ETCD_PRE_VOTE", "false"), ("HOME", "/root")];
     let (config, notices) = started(&[], &variables);
     assert_eq!((config.name.as_str(), config.pre_vote), ("v", false));
@@ -230,7 +230,7 @@ fn variables_set_what_arguments_do_not() {
 }
 
 #[test]
-fn old_names_are_followed() {
+fn deprecated_aliases_set_their_flags() {
     let (config, notices) = started(
         &["--experimental-compaction-batch-limit=7", "--experimental-enable-lease-checkpoint"],
         &[("ETCD_EXPERIMENTAL_WATCH_PROGRESS_NOTIFY_INTERVAL", "5s")],
@@ -255,7 +255,7 @@ fn old_names_are_followed() {
 }
 
 #[test]
-fn what_does_not_act_says_so_and_what_would_mislead_is_refused() {
+fn unsupported_flags_warn_or_are_rejected() {
     let (_, notices) = started(
         &["--cors=http://a:1", "--memory-mlock", "--snapshot", "--v", "--force=x"],
         &[("ETCD_HOST_WHITELIST", "a")],
@@ -313,7 +313,7 @@ fn tls_flags_reach_their_side() {
 }
 
 #[test]
-fn token_options_are_checked_and_no_kind_is_a_kind() {
+fn auth_token_options_are_checked_and_the_type_may_be_empty() {
     for token in ["x", "simple,", ",", "Simple", "simple,a", "simple,a=b=c", "simple,a=1,a=2"] {
         let argument = format!("--auth-token={token}");
         assert_eq!(refused(&[&argument], &[]), "auth: invalid auth options", "{token}");
@@ -386,7 +386,7 @@ fn an_empty_list_of_origins_is_refused() {
 }
 
 #[test]
-fn rules_between_flags_in_etcds_words() {
+fn cross_flag_errors_have_etcd_texts() {
     let cases: [(&[&str], &str); 18] = [
         (&["--heartbeat-interval=0"], "--heartbeat-interval must be >0 (set to 0ms)"),
         (&["--election-timeout=0"], "--election-timeout must be >0 (set to 0ms)"),
@@ -469,7 +469,7 @@ fn retention_depends_on_the_mode() {
 }
 
 #[test]
-fn log_flags() {
+fn log_flags_are_parsed_and_validated() {
     let logging = config(&["--log-level=WARN", "--log-outputs=b,stdout,a,b"]).logging;
     assert_eq!(logging.level, telemetry::Level::Warn);
     let file = |name: &str| LogOutput::File(name.to_owned());
@@ -484,7 +484,7 @@ fn log_flags() {
 }
 
 #[test]
-fn numbers_that_mean_something_else() {
+fn special_numeric_values_are_interpreted() {
     assert_eq!(config(&["--quota-backend-bytes=-1"]).quota, Quota::Unlimited);
     assert_eq!(config(&["--quota-backend-bytes=5"]).quota, Quota::Bytes(5));
     assert_eq!(config(&["--max-wals=0"]).max_wals, None);
@@ -494,15 +494,15 @@ fn numbers_that_mean_something_else() {
 }
 
 #[test]
-fn the_machines_host_replaces_the_default() {
+fn default_host_replaces_localhost_in_advertised_urls() {
     let arguments = ["etcd", "--name=a", "--listen-peer-urls=http://0.0.0.0:99"];
     let arguments: Vec<String> = arguments.iter().map(|text| (*text).to_owned()).collect();
-    let surroundings = Surroundings {
+    let context = ParseContext {
         variables: Vec::new(),
         default_host: Some("10.1.2.3".to_owned()),
         read_file: &|path| Err(format!("there is no {path}")),
     };
-    let Outcome::Start { config, notices } = parse(&arguments, &surroundings) else {
+    let Outcome::Start { config, notices } = parse(&arguments, &context) else {
         panic!("not started");
     };
     assert_eq!(config.advertise_peer_urls[0].to_string(), "http://10.1.2.3:99");
@@ -511,7 +511,7 @@ fn the_machines_host_replaces_the_default() {
     assert!(notices.contains(&Notice::DefaultHost { host: "10.1.2.3".to_owned() }));
 }
 
-/// Something that the flag takes and that is not its default.
+/// A valid value for the flag that differs from its default.
 fn sample(flag: &crate::table::Flag) -> &'static str {
     use crate::flag::Kind;
     match flag.kind {
@@ -542,7 +542,7 @@ fn every_flag_is_set_by_both_forms_and_by_its_variable() {
             set.parse(arguments).unwrap();
             assert!(arguments.is_empty() || *set.value(flag.name) == expected, "{arguments:?}");
         }
-        // The version's variable would print it and end, which etcd does not let a variable do.
+        // As in etcd, `ETCD_VERSION` is ignored, because it would print the version and exit.
         if flag.name != "version" {
             let mut set = FlagSet::new();
             environment::apply(&mut set, &[(flag.variable(), value.to_owned())]).unwrap();
@@ -552,25 +552,27 @@ fn every_flag_is_set_by_both_forms_and_by_its_variable() {
 }
 
 #[test]
-fn a_flag_either_acts_or_warns_or_is_refused() {
+fn every_flag_is_supported_warns_or_is_rejected() {
     for flag in crate::table::FLAGS.iter().flat_map(|group| group.flags) {
         let argument = format!("--{}={}", flag.name, sample(flag));
         let what = format!("--{}", flag.name);
-        let told = |notices: &[Notice]| notices.contains(&Notice::NotYet { what: what.clone() });
+        let is_warned =
+            |notices: &[Notice]| notices.contains(&Notice::NotYet { what: what.clone() });
         match run(&[&argument], &[]) {
             Outcome::Start { notices, .. } | Outcome::Refused { notices, .. }
                 if flag.status == Status::NotYet =>
             {
-                assert!(told(&notices), "{argument}");
+                assert!(is_warned(&notices), "{argument}");
             }
             Outcome::Refused { reason, .. } if flag.status == Status::Refused => {
                 let expected = Error::NotYet(flag.name.to_owned());
                 assert!(reason == expected || flag.name == "discovery-fallback", "{reason}");
             }
-            Outcome::Start { notices, .. } => assert!(!told(&notices), "{argument}"),
+            Outcome::Start { notices, .. } => assert!(!is_warned(&notices), "{argument}"),
             Outcome::Refused { .. } | Outcome::Exit { .. } => {
-                // By a rule between flags, or since it ends the program by itself.
-                let by_rule = Status::Acts == flag.status || matches!(flag.status, Status::Gate(_));
+                // The flag breaks a rule between flags, or makes the program exit by itself.
+                let by_rule =
+                    Status::Supported == flag.status || matches!(flag.status, Status::Gate(_));
                 assert!(by_rule, "{argument}");
             }
         }

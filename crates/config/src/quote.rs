@@ -1,4 +1,4 @@
-//! Text in Go's quotes, as `%q` prints it.
+//! Quotes text like Go's `%q`.
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,4 @@
-//! The values of flags by type.
+//! Typed access to the values of flags.
 
 use crate::flag::{FlagSet, Value};
 use membership::Url;
@@ -6,7 +6,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 use telemetry::GoDuration;
 
-/// The values of flags by type; asking for another type than the table's is a bug, and panics.
+/// Typed access to the values of flags. Requesting a type other than the table's is a bug and
+/// panics.
 #[derive(Clone, Copy)]
 pub struct Settings<'a>(pub &'a FlagSet);
 
@@ -46,7 +47,7 @@ impl Settings<'_> {
         Some(self.text(name)).filter(|text| !text.is_empty()).map(PathBuf::from)
     }
 
-    /// As Go has it, maybe negative.
+    /// A Go duration, which may be negative.
     pub fn go_duration(self, name: &str) -> GoDuration {
         match self.0.value(name) {
             Value::Duration(value) => *value,
@@ -54,8 +55,8 @@ impl Settings<'_> {
         }
     }
 
-    /// A duration whose zero stands for `default`. Go's timers take a negative one as "at once", so
-    /// it becomes the shortest there is.
+    /// A duration for which zero means `default`. Go's timers fire immediately for a negative
+    /// duration, so that becomes 1 ns.
     pub fn duration_or(self, name: &str, default: Duration) -> Duration {
         match self.go_duration(name).0 {
             0 => default,
@@ -63,18 +64,18 @@ impl Settings<'_> {
         }
     }
 
-    /// A duration, a negative one as none at all.
+    /// A duration; a negative one becomes zero.
     pub fn duration_or_zero(self, name: &str) -> Duration {
         Duration::from_nanos(u64::try_from(self.go_duration(name).0).unwrap_or(0))
     }
 
-    /// A period whose zero stands for never. As above, a negative one is the shortest there is.
+    /// An interval for which zero means never. A negative one becomes 1 ns.
     pub fn period(self, name: &str) -> Option<Duration> {
         let nanos = self.go_duration(name).0;
         (nanos != 0).then(|| Duration::from_nanos(nanos.max(1).unsigned_abs()))
     }
 
-    /// A duration, raised to a least one.
+    /// A duration, raised to a minimum.
     pub fn at_least(self, name: &str, least: Duration) -> Duration {
         let nanos = u64::try_from(self.go_duration(name).0).unwrap_or(0);
         Duration::from_nanos(nanos).max(least)

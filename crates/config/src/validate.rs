@@ -1,4 +1,5 @@
-//! Rules between flags, in etcd's order and words (server/embed/config.go, `Validate`).
+//! Validation across flags, in etcd's order and with its texts (`server/embed/config.go`,
+//! `Validate`).
 
 use crate::Error;
 use crate::config::{AutoCompaction, bcrypt_cost};
@@ -19,10 +20,10 @@ const RETENTION: &str = "a non-negative number of hours or revisions, or a durat
 
 const ELECTION_MS_MAX: u64 = 50_000;
 
-/// Of a million spans.
+/// The highest sampling rate, in samples per million spans.
 const SAMPLES_MAX: i64 = 1_000_000;
 
-/// Checks what several flags say together.
+/// Checks the rules that involve several flags.
 ///
 /// # Errors
 /// The first rule that is broken.
@@ -39,7 +40,7 @@ pub fn check(
     let logging = Logging::from_settings(settings)?;
     check_urls(settings, notices)?;
     check_times(settings)?;
-    // The default of the advertised URLs does not count once clients are listened for elsewhere.
+    // The default advertised URLs do not apply once the client listeners are set.
     let listens = settings.is_set("listen-client-urls");
     if listens && !settings.is_set("advertise-client-urls") {
         return Err(Error::AdvertiseClientUrlsMissing);
@@ -106,12 +107,12 @@ fn check_urls(settings: Settings<'_>, notices: &mut Vec<Notice>) -> Result<(), E
     Ok(())
 }
 
-/// gRPC and plain HTTP have listeners of their own, or share all of them.
+/// gRPC and plain HTTP must either have separate listeners or share all of them.
 fn check_split(settings: Settings<'_>) -> Result<(), Error> {
     let clients = settings.urls("listen-client-urls");
     let http = settings.urls("listen-client-http-urls");
-    let place = |url: &Url| (url.host().to_owned(), url.socket_path());
-    match http.iter().find(|url| clients.iter().any(|client| place(client) == place(url))) {
+    let address = |url: &Url| (url.host().to_owned(), url.socket_path());
+    match http.iter().find(|url| clients.iter().any(|client| address(client) == address(url))) {
         Some(url) => {
             let message = "cannot bind both --listen-client-urls and --listen-client-http-urls on \
                            the same url";
@@ -121,7 +122,7 @@ fn check_split(settings: Settings<'_>) -> Result<(), Error> {
     }
 }
 
-/// What is listened on is an address, not a name.
+/// A listener's host must be an IP address or `localhost`.
 fn check_listeners(urls: &[Url]) -> Result<(), Error> {
     for url in urls.iter().filter(|url| !url.is_unix()) {
         let host = url.hostname();
@@ -137,8 +138,8 @@ fn check_listeners(urls: &[Url]) -> Result<(), Error> {
 }
 
 fn check_advertised(urls: &[Url]) -> Result<(), String> {
-    let nobody = |url: &&Url| !url.is_unix() && url.hostname().is_empty();
-    match urls.iter().find(nobody) {
+    let has_no_host = |url: &&Url| !url.is_unix() && url.hostname().is_empty();
+    match urls.iter().find(has_no_host) {
         Some(url) => Err(format!("unexpected empty host ({url})")),
         None => Ok(()),
     }
@@ -192,7 +193,7 @@ fn check_tracing(settings: Settings<'_>) -> Result<(), Error> {
         0..=SAMPLES_MAX => return Ok(()),
         _ => "less than 1000000",
     };
-    // Its misspelling is etcd's.
+    // The misspelling is etcd's.
     let message = format!(
         "distributed tracing configurition is not valid: (tracing sampling rate must be {fault})"
     );
@@ -226,7 +227,7 @@ fn check_auth(settings: Settings<'_>, notices: &mut Vec<Notice>) -> Result<(), E
     Ok(())
 }
 
-/// A kind of tokens, or none, with `name=value` options behind it, each once.
+/// Checks `--auth-token`: a token type, possibly empty, followed by distinct `name=value` options.
 fn check_token(text: &str) -> Result<(), Error> {
     let mut parts = text.split(',');
     let kind = parts.next().unwrap_or_default();
@@ -245,11 +246,11 @@ fn check_token(text: &str) -> Result<(), Error> {
     }
 }
 
-/// Reads `--auto-compaction-retention`, whose meaning depends on the mode: a bare number counts
-/// hours or revisions; a duration is a duration, or its nanoseconds in revisions.
+/// Reads `--auto-compaction-retention`, whose meaning depends on the mode. A bare number counts
+/// hours or revisions. In revision mode, a duration's nanoseconds count as revisions.
 ///
 /// # Errors
-/// What is neither.
+/// If the value is neither a number nor a duration.
 pub fn auto_compaction(settings: Settings<'_>) -> Result<Option<AutoCompaction>, Error> {
     let retention = match settings.text("auto-compaction-retention") {
         text if text.is_empty() => "0".to_owned(),

@@ -1,8 +1,10 @@
-//! The interface to the fail points of a build that has them, as gofail's: `GOFAIL_FAILPOINTS` arms
-//! them from the start, `GOFAIL_HTTP` names an address on which they are listed and armed.
+//! gofail's interface to the fail points, in builds that have them. `GOFAIL_FAILPOINTS` enables
+//! fail points at startup; `GOFAIL_HTTP` is the address of an HTTP server that lists and enables
+//! them.
 //!
-//! On threads of its own, so that it answers whatever a fail point stops. An answer that has begun
-//! is sent whole before a fail point ends the process: who arms a `panic` wants to hear of it.
+//! That server has its own threads, so it responds whatever a fail point blocks. A response in
+//! progress is sent completely before a fail point exits the process, so the client that enables a
+//! `panic` gets its response.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -15,28 +17,29 @@ use env::fail::{self, Failure};
 
 /// How many connections are served at once.
 const CONNECTIONS_MAX: usize = 64;
-/// How long a connection may say nothing.
-const IDLE_MAX: Duration = Duration::from_secs(60);
-/// How long the head of a request may be, and its body.
+/// How long a connection may be idle.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The limits on a request's head and body, in bytes.
 const HEAD_BYTES_MAX: u64 = 16 << 10;
 const BODY_BYTES_MAX: u64 = 64 << 10;
 
-/// Does what the environment says.
+/// Applies `GOFAIL_FAILPOINTS` and `GOFAIL_HTTP`.
 ///
 /// # Errors
-/// With what gofail says before it ends the process.
+/// The text that gofail prints before it exits.
 pub fn start() -> Result<(), String> {
     fail::on_panic(|text| {
-        // As a Go program ends: at once, with all its threads.
+        // Exit like a Go program that panics: immediately, with all threads.
         eprintln!("panic: {text}");
         std::process::exit(2);
     });
-    // In Go a goroutine sleeps, and not all that share its thread.
+    // In Go only one goroutine sleeps, so do not block the other tasks on this thread.
     fail::block_by(|terms| tokio::task::block_in_place(terms));
     if let Ok(list) = std::env::var("GOFAIL_FAILPOINTS") {
         let armed = fail::parse_list(&list);
         for (name, terms) in armed.map_err(|error| format!("fail to parse failpoint: {error}"))? {
-            // What is wrong with the terms has been printed; a name unknown is another program's.
+            // Invalid terms have already been printed, and an unknown name belongs to another
+            // program.
             let _ = fail::enable(name, terms);
         }
     }
@@ -58,8 +61,8 @@ fn serve(address: &str) -> io::Result<()> {
             }
             let counted = Arc::clone(&open);
             let served = Builder::new().name("failpoint".to_owned()).spawn(move || {
-                // A client that went away needs no answer.
-                let _ = converse(&connection);
+                // An error only means that the client is gone.
+                let _ = serve_connection(&connection);
                 counted.fetch_sub(1, Ordering::Relaxed);
             });
             if served.is_err() {
@@ -70,15 +73,15 @@ fn serve(address: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// Answers requests until the client has had enough.
-fn converse(connection: &TcpStream) -> io::Result<()> {
-    connection.set_read_timeout(Some(IDLE_MAX))?;
+/// Serves requests until the client closes the connection.
+fn serve_connection(connection: &TcpStream) -> io::Result<()> {
+    connection.set_read_timeout(Some(IDLE_TIMEOUT))?;
     let mut reader = BufReader::new(connection);
     while let Some(request) = read(&mut reader)? {
-        // Before the answer is sent no fail point may end the process, after it one may.
+        // No fail point may exit the process until the response is sent.
         let guard = fail::without_panics();
-        let answer = answer(&request.method, &request.target, &request.body);
-        (&mut &*connection).write_all(&answer.encode())?;
+        let response = respond(&request.method, &request.target, &request.body);
+        (&mut &*connection).write_all(&response.encode())?;
         drop(guard);
         if request.is_last {
             break;
@@ -134,12 +137,12 @@ fn read(reader: &mut impl BufRead) -> io::Result<Option<Request>> {
 }
 
 #[derive(PartialEq, Eq, Debug)]
-struct Answer {
+struct Response {
     status: u16,
     text: String,
 }
 
-impl Answer {
+impl Response {
     fn new(status: u16, text: impl Into<String>) -> Self {
         Self { status, text: text.into() }
     }
@@ -169,55 +172,55 @@ impl Answer {
     }
 }
 
-/// What gofail answers.
-fn answer(method: &str, target: &str, body: &str) -> Answer {
+/// Handles a request as gofail does.
+fn respond(method: &str, target: &str, body: &str) -> Response {
     let Some(name) = target.strip_prefix('/') else {
-        return Answer::error(400, "malformed request URI");
+        return Response::error(400, "malformed request URI");
     };
     match method {
         "PUT" => put(name, body),
         "GET" if name.is_empty() => {
             let lines: Vec<String> =
                 fail::list().iter().map(|(name, terms)| format!("{name}={terms}\n")).collect();
-            Answer::new(200, lines.concat())
+            Response::new(200, lines.concat())
         }
         "GET" => get(name),
         "DELETE" => match fail::disable(name) {
-            Ok(()) => Answer::new(204, ""),
-            Err(error) => Answer::error(400, &format!("failed to delete failpoint {error}")),
+            Ok(()) => Response::new(204, ""),
+            Err(error) => Response::error(400, &format!("failed to delete failpoint {error}")),
         },
-        _ => Answer::error(405, "Method not allowed"),
+        _ => Response::error(405, "Method not allowed"),
     }
 }
 
-fn put(name: &str, terms: &str) -> Answer {
+fn put(name: &str, terms: &str) -> Response {
     let list = match name.eq_ignore_ascii_case("failpoints") {
         true => fail::parse_list(terms),
         false => Ok(vec![(name, terms)]),
     };
     let list = match list {
         Ok(list) => list,
-        Err(error) => return Answer::error(400, &format!("fail to parse failpoint: {error}")),
+        Err(error) => return Response::error(400, &format!("fail to parse failpoint: {error}")),
     };
     match list.into_iter().try_for_each(|(name, terms)| fail::enable(name, terms)) {
-        Ok(()) => Answer::new(204, ""),
-        Err(error) => Answer::error(400, &format!("fail to set failpoint: {error}")),
+        Ok(()) => Response::new(204, ""),
+        Err(error) => Response::error(400, &format!("fail to set failpoint: {error}")),
     }
 }
 
-fn get(name: &str) -> Answer {
+fn get(name: &str) -> Response {
     let failed = |error: &Failure| format!("failed to GET: {error}");
     if let Some(name) = name.strip_suffix("/count") {
         return match fail::status(name) {
-            Ok((_, count)) => Answer::new(200, count.to_string()),
-            Err(error @ Failure::NoExist) => Answer::error(404, &failed(&error)),
-            Err(error) => Answer::error(500, &failed(&error)),
+            Ok((_, count)) => Response::new(200, count.to_string()),
+            Err(error @ Failure::NoExist) => Response::error(404, &failed(&error)),
+            Err(error) => Response::error(500, &failed(&error)),
         };
     }
     match fail::status(name) {
-        Ok((terms, _)) => Answer::new(200, format!("{terms}\n")),
-        // gofail goes on after the error and adds an empty status.
-        Err(error) => Answer::new(404, format!("{}\n\n", failed(&error))),
+        Ok((terms, _)) => Response::new(200, format!("{terms}\n")),
+        // gofail continues after the error and appends an empty status.
+        Err(error) => Response::new(404, format!("{}\n\n", failed(&error))),
     }
 }
 
@@ -226,15 +229,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_answers_are_gofails() {
-        let list = answer("GET", "/", "");
+    fn responses_match_gofail() {
+        let list = respond("GET", "/", "");
         assert_eq!((list.status, list.text.lines().count()), (200, 45));
         assert!(list.text.starts_with("afterCommit=\n") && list.text.ends_with("walBeforeSync=\n"));
-        assert_eq!(answer("PUT", "/afterCommit", "sleep(\"1s\")"), Answer::new(204, ""));
-        assert!(answer("GET", "/", "").text.starts_with("afterCommit=sleep(\"1s\")\n"));
-        assert_eq!(answer("GET", "/afterCommit", ""), Answer::new(200, "sleep(\"1s\")\n"));
-        assert_eq!(answer("GET", "/afterCommit/count", ""), Answer::new(200, "0"));
-        assert_eq!(answer("DELETE", "/afterCommit", ""), Answer::new(204, ""));
+        assert_eq!(respond("PUT", "/afterCommit", "sleep(\"1s\")"), Response::new(204, ""));
+        assert!(respond("GET", "/", "").text.starts_with("afterCommit=sleep(\"1s\")\n"));
+        assert_eq!(respond("GET", "/afterCommit", ""), Response::new(200, "sleep(\"1s\")\n"));
+        assert_eq!(respond("GET", "/afterCommit/count", ""), Response::new(200, "0"));
+        assert_eq!(respond("DELETE", "/afterCommit", ""), Response::new(204, ""));
         let refused = [
             (
                 "DELETE",
@@ -278,14 +281,14 @@ mod tests {
         ];
         for (method, target, body, status, text) in refused {
             assert_eq!(
-                answer(method, target, body),
-                Answer::new(status, text),
+                respond(method, target, body),
+                Response::new(status, text),
                 "{method} {target}"
             );
         }
-        assert_eq!(answer("PUT", "/failpoints", "beforeCommit=off;walAfterSync=off").status, 204);
-        assert_eq!(answer("DELETE", "/walAfterSync", "").status, 204);
-        assert_eq!(answer("DELETE", "/beforeCommit", "").status, 204);
+        assert_eq!(respond("PUT", "/failpoints", "beforeCommit=off;walAfterSync=off").status, 204);
+        assert_eq!(respond("DELETE", "/walAfterSync", "").status, 204);
+        assert_eq!(respond("DELETE", "/beforeCommit", "").status, 204);
     }
 
     #[test]

@@ -13,11 +13,11 @@ use std::io::Write;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use config::{Logging, Notice, Outcome, Surroundings};
+use config::{Logging, Notice, Outcome, ParseContext};
 use env::{Disk, OpenMode};
 use server::{Environment, go_error_text};
 
-/// Reads the process's arguments and environment and runs the server over a disk, to its end.
+/// Reads the process's arguments and environment, and runs the server on `disk` until it exits.
 #[must_use]
 pub fn main(disk: Arc<dyn Disk>) -> ExitCode {
     #[cfg(feature = "failpoints")]
@@ -31,10 +31,10 @@ pub fn main(disk: Arc<dyn Disk>) -> ExitCode {
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .collect();
     let read_file = &|path: &str| read_file(&*disk, path);
-    let surroundings = Surroundings { variables, default_host: None, read_file };
-    match config::parse(&arguments, &surroundings) {
+    let context = ParseContext { variables, default_host: None, read_file };
+    match config::parse(&arguments, &context) {
         Outcome::Exit { code, stdout, stderr } => {
-            // Nobody is left to tell that the output is closed.
+            // There is nowhere to report a closed output.
             let _ = std::io::stdout().write_all(stdout.as_bytes());
             let _ = std::io::stderr().write_all(stderr.as_bytes());
             ExitCode::from(code)
@@ -56,29 +56,30 @@ pub fn main(disk: Arc<dyn Disk>) -> ExitCode {
     }
 }
 
-/// Most bytes that are read of a configuration file.
+/// The most bytes that are read from a configuration file.
 const CONFIG_FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// A configuration file, or what is wrong with it in Go's words.
+/// Reads a configuration file. Errors have Go's texts.
 fn read_file(disk: &dyn Disk, path: &str) -> Result<Vec<u8>, String> {
-    let fault =
+    let describe =
         |what: &str, error: &std::io::Error| format!("{what} {path}: {}", go_error_text(error));
-    let file = disk.open(path.as_ref(), OpenMode::Read).map_err(|error| fault("open", &error))?;
-    let length = file.len().map_err(|error| fault("stat", &error))?.min(CONFIG_FILE_BYTES_MAX);
+    let file =
+        disk.open(path.as_ref(), OpenMode::Read).map_err(|error| describe("open", &error))?;
+    let length = file.len().map_err(|error| describe("stat", &error))?.min(CONFIG_FILE_BYTES_MAX);
     let mut content = vec![0; length as usize];
-    let read = file.read_at(&mut content, 0).map_err(|error| fault("read", &error))?;
+    let read = file.read_at(&mut content, 0).map_err(|error| describe("read", &error))?;
     content.truncate(read);
     Ok(content)
 }
 
-/// Ends for flags that are wrong.
+/// Logs invalid flags and returns the exit code.
 fn refuse(notices: &[Notice], reason: &config::Error) -> ExitCode {
     notices.iter().for_each(Notice::log);
     reason.log();
     ExitCode::FAILURE
 }
 
-/// Ends for a log that cannot be opened; says so where logs go by default.
+/// Reports a log output that cannot be opened to the default output, and returns the exit code.
 fn refuse_log(notices: &[Notice], error: &logs::Error) -> ExitCode {
     // Standard error is always open.
     let _ = logs::install(&Logging::default());

@@ -1,4 +1,4 @@
-//! The process's logger, as the flags say.
+//! Installs the process's logger from the logging flags.
 
 use std::fs::OpenOptions;
 use std::io::{self, Write};
@@ -8,10 +8,10 @@ use config::{LogOutput, Logging};
 use env::{Clock, RealClock};
 use telemetry::{Logger, LoggerOptions, Timestamp};
 
-/// Libraries that have a line for every frame.
+/// Libraries that log a line for every frame.
 const QUIET: [&str; 5] = ["h2", "hyper", "hyper_util", "tower", "tonic"];
 
-/// A file for the log that cannot be opened; in Go's words.
+/// A log file that cannot be opened, with Go's text.
 #[derive(Debug, thiserror::Error)]
 #[error("open sink {path:?}: open {path}: {}", server::go_error_text(source))]
 pub struct Error {
@@ -19,10 +19,10 @@ pub struct Error {
     source: io::Error,
 }
 
-/// Makes this the process's logger.
+/// Installs the global logger.
 ///
 /// # Errors
-/// When a file cannot be opened.
+/// If a log file cannot be opened.
 pub fn install(logging: &Logging) -> Result<(), Error> {
     let clock = RealClock::new();
     let sinks = logging.outputs.iter().map(sink).collect::<Result<Vec<_>, _>>()?;

@@ -1,4 +1,4 @@
-//! The program `etcd`.
+//! The `etcd` binary.
 
 use std::process::ExitCode;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
-//! Tells the service manager that the server is ready: `READY=1` to the socket that `NOTIFY_SOCKET`
-//! names, as systemd's `Type=notify` units wait for.
+//! Notifies the service manager that the server is ready: sends `READY=1` to the socket in
+//! `NOTIFY_SOCKET`, as systemd's `Type=notify` units expect.
 //!
-//! Knows nothing of the server. Without the variable nothing is sent.
+//! Does not know the server. Sends nothing if the variable is unset.
 
 use std::ffi::OsStr;
 use std::io::{Error, ErrorKind, Result};
@@ -11,7 +11,7 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 
 const READY: &[u8] = b"READY=1";
 
-/// Tells it, and says so in the log.
+/// Sends the notification and logs the result.
 pub fn ready() {
     let Some(socket) = std::env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty()) else {
         return;
@@ -30,7 +30,7 @@ fn send(socket: &OsStr) -> Result<()> {
         _ => SocketAddr::from_pathname(socket)?,
     };
     let sender = UnixDatagram::unbound()?;
-    // The server is not held up by a service manager that does not read.
+    // A service manager that does not read must not block the server.
     sender.set_nonblocking(true)?;
     match sender.send_to_addr(READY, &address)? {
         sent if sent == READY.len() => Ok(()),
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_socket_that_is_not_there_is_an_error() {
+    fn missing_socket_is_an_error() {
         let folder = Folder::new("notify").unwrap();
         let error = send(folder.path().join("none").as_os_str()).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::NotFound);

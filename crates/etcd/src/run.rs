@@ -9,10 +9,10 @@ use server::{Environment, Error, Handle, Server};
 use crate::notify;
 use crate::signals::{self, Signal, StopSignals};
 
-/// Runs the server to its end.
+/// Runs the server until it exits.
 pub fn run(config: Config, environment: Environment) -> ExitCode {
     match serve(config, environment) {
-        Ok(Some(signal)) => signal.end(),
+        Ok(Some(signal)) => signal.exit(),
         // The member was removed from its cluster.
         Ok(None) => ExitCode::SUCCESS,
         Err(error) => {

@@ -1,4 +1,4 @@
-//! How the process is told to stop, and how it ends then.
+//! Signal handling: which signals stop the server, and how the process then exits.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -10,15 +10,15 @@ use tokio::signal::unix::{SignalKind, signal};
 /// The real-time signals that are free to use (signal(7)).
 const REAL_TIME: std::ops::RangeInclusive<i32> = 34..=64;
 
-/// The exit code of a Go program that a signal ends whose default action is nothing.
-const STRUCK: i32 = 2;
+/// The exit code of a Go program that receives a fatal signal whose default action has no effect.
+const SIGNALED_EXIT_CODE: i32 = 2;
 
 /// A signal that stops the server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Signal {
-    /// Ctrl-C.
+    /// `SIGINT`, as from Ctrl-C.
     Interrupt,
-    /// The usual way.
+    /// `SIGTERM`.
     Terminate,
 }
 
@@ -30,7 +30,7 @@ impl Signal {
         }
     }
 
-    /// Go's name for it, as its log line has it.
+    /// The signal's name in Go's log line.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Interrupt => "interrupt",
@@ -38,9 +38,9 @@ impl Signal {
         }
     }
 
-    /// Ends the process as Go's etcd does: by the signal, so that whoever started it sees that; as
-    /// the first process of a container, where a signal's default action is nothing, by code 0.
-    pub fn end(self) -> ExitCode {
+    /// Exits as Go etcd does: by re-raising the signal, so that the parent process sees it. As PID
+    /// 1 of a container, where the default action has no effect, the exit code is 0.
+    pub fn exit(self) -> ExitCode {
         if std::process::id() != 1 {
             // Returns only if the signal could not be raised.
             let _ = signal_hook::low_level::emulate_default_handler(self.number());
@@ -49,12 +49,12 @@ impl Signal {
     }
 }
 
-/// Lets the process live on with signals that Go programs take no notice of and that end others: a
-/// tool that sends one to its servers means no harm. With them that of a file that grows longer than
-/// it may (`ulimit -f`, `LimitFSIZE`): the write then fails like any other, with the reason.
+/// Ignores the signals that Go programs ignore but that terminate a process by default, since tools
+/// send them to servers without meaning to stop them. That includes `SIGXFSZ` for a file that
+/// exceeds its size limit (`ulimit -f`, `LimitFSIZE`); the write then fails with an ordinary error.
 ///
 /// # Errors
-/// When the system does not let a signal be caught.
+/// If a signal handler cannot be installed.
 pub fn ignore_harmless() -> std::io::Result<()> {
     use rustix::process::Signal;
     let named = [
@@ -70,7 +70,7 @@ pub fn ignore_harmless() -> std::io::Result<()> {
     ];
     let seen = Arc::default();
     for number in named.into_iter().map(Signal::as_raw).chain(REAL_TIME) {
-        // Noted where nobody looks.
+        // The flag is never read.
         signal_hook::flag::register(number, Arc::clone(&seen))?;
     }
     Ok(())
@@ -78,32 +78,33 @@ pub fn ignore_harmless() -> std::io::Result<()> {
 
 /// The signals that stop the server.
 pub struct StopSignals {
-    /// What ends the first process of a container while nobody waits.
+    /// The handlers that make PID 1 exit until [`wait`](Self::wait) is called.
     early: Vec<SigId>,
 }
 
 impl StopSignals {
-    /// Sees that one ends the process at once until somebody waits for it. By themselves they do so
-    /// to every process but the first of a container, to which they then do nothing.
+    /// Makes a stop signal terminate the process immediately until [`wait`](Self::wait) is called.
+    /// That is the default for every process except PID 1 of a container, which would ignore the
+    /// signal.
     ///
     /// # Errors
-    /// When the system does not let signals be caught.
+    /// If a signal handler cannot be installed.
     pub fn catch() -> std::io::Result<Self> {
         let mut early = Vec::new();
         if std::process::id() == 1 {
             for signal in [Signal::Interrupt, Signal::Terminate] {
                 let always = Arc::new(AtomicBool::new(true));
-                let end = signal_hook::flag::register_conditional_shutdown;
-                early.push(end(signal.number(), STRUCK, always)?);
+                let register_exit = signal_hook::flag::register_conditional_shutdown;
+                early.push(register_exit(signal.number(), SIGNALED_EXIT_CODE, always)?);
             }
         }
         Ok(Self { early })
     }
 
-    /// Waits for one.
+    /// Waits for a stop signal.
     ///
     /// # Errors
-    /// When the system does not let signals be caught.
+    /// If a signal handler cannot be installed.
     pub async fn wait(self) -> std::io::Result<Signal> {
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut terminate = signal(SignalKind::terminate())?;

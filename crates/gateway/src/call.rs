@@ -1,6 +1,6 @@
 //! One RPC, independent of the transport: JSON requests in, JSON responses out.
 //!
-//! Streams are admitted and cut off under the same conditions as in `rpc`.
+//! Streams are checked and aborted under the same conditions as in `rpc`.
 //!
 //! Invariants: an error is the last item of a stream; dropping the output cancels the call.
 
@@ -94,14 +94,14 @@ impl<S: Service> Call<S> {
 
     pub(crate) async fn observe(&mut self) -> Result<Output, Error> {
         let request = self.single_request().await?;
-        self.service.admit_stream(&self.caller)?;
+        self.service.check_stream(&self.caller)?;
         let responses = self.service.observe(&self.caller, request).await?;
         Ok(self.stream(into_stream(responses), std::future::pending()))
     }
 
     /// The watches continue after the last request, until the client disconnects.
     pub(crate) async fn watch(&mut self) -> Result<Output, Error> {
-        self.service.admit_stream(&self.caller)?;
+        self.service.check_stream(&self.caller)?;
         let (sender, responses) = self.service.watch(&self.caller).await?;
         let requests = self.take_input().into_stream(Arc::clone(&self.metrics));
         let forward = async move {
@@ -120,7 +120,7 @@ impl<S: Service> Call<S> {
 
     /// The stream finishes once the last request has its response.
     pub(crate) async fn keep_alive(&mut self) -> Result<Output, Error> {
-        self.service.admit_stream(&self.caller)?;
+        self.service.check_stream(&self.caller)?;
         let requests = self.take_input().into_stream(Arc::clone(&self.metrics));
         let (service, caller) = (Arc::clone(&self.service), self.caller.clone());
         let renewals = requests.map(move |request| {
@@ -141,7 +141,7 @@ impl<S: Service> Call<S> {
     }
 
     /// Renders the responses until they end or fail, `failure` resolves, the deadline passes or the
-    /// server cuts the stream off.
+    /// server aborts the stream.
     fn stream<M: Message>(
         &self,
         responses: impl Stream<Item = Result<M, Error>> + Send + 'static,
@@ -152,7 +152,7 @@ impl<S: Service> Call<S> {
         let mut abort = async move {
             tokio::select! {
                 biased;
-                error = service.cut(&caller) => error,
+                error = service.stream_aborted(&caller) => error,
                 error = expired(deadline) => error,
                 error = failure => error,
             }

@@ -101,7 +101,7 @@ async fn serve<S: Service>(
         response::from_output(route, output).await.into_body().into_chunks()
     };
     let stopped = async {
-        service.cut(&Caller::default()).await;
+        service.stream_aborted(&Caller::default()).await;
         tokio::time::sleep(CLOSE_TIMEOUT).await;
     };
     tokio::select! {

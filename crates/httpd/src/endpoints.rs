@@ -19,21 +19,21 @@ use crate::reply::{self, Reply};
 pub const ROUTES: &[&str] =
     &["/version", "/debug/vars", "/metrics", "/health", "/livez", "/livez/", "/readyz", "/readyz/"];
 
-/// Answers plain HTTP requests.
+/// Serves plain HTTP requests.
 pub struct Endpoints<S> {
     service: Arc<S>,
     registry: Registry,
     metrics: Metrics,
     scrapes: Scrapes,
     scope: Scope,
-    /// What the process says of itself, as members of a JSON object.
+    /// Renders the process's `/debug/vars`, as members of a JSON object.
     process: Arc<dyn Fn() -> String + Send + Sync>,
 }
 
-/// Which endpoints there are.
+/// Which endpoints a listener serves.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Scope {
-    /// All of them.
+    /// All endpoints.
     Clients,
     /// Metrics and health.
     Metrics,
@@ -53,8 +53,8 @@ impl<S> Clone for Endpoints<S> {
 }
 
 impl<S: Service> Endpoints<S> {
-    /// The endpoints over an API; `registry` is what `/metrics` shows, `process` what `/debug/vars`
-    /// tells before raft's state: members of a JSON object.
+    /// Creates the endpoints on top of an API. `/metrics` shows `registry`. `process` renders the
+    /// JSON object members that precede raft's state in `/debug/vars`.
     #[must_use]
     pub fn new(
         service: Arc<S>,
@@ -66,17 +66,17 @@ impl<S: Service> Endpoints<S> {
         Self { service, registry, metrics, scrapes, scope: Scope::Clients, process }
     }
 
-    /// What of them a listener for metrics has (`--listen-metrics-urls`).
+    /// The subset of endpoints for a metrics listener (`--listen-metrics-urls`).
     #[must_use]
-    pub fn of_metrics(&self) -> Self {
+    pub fn for_metrics(&self) -> Self {
         Self { scope: Scope::Metrics, ..self.clone() }
     }
 
-    /// Answers a request.
+    /// Serves a request.
     pub async fn call(&self, request: &Parts) -> Reply {
         let path = match head::path(request) {
             Ok(path) => path,
-            Err(answer) => return *answer,
+            Err(reply) => return *reply,
         };
         let query = Query::parse(request.uri.query().unwrap_or_default());
         let Some(endpoint) = Endpoint::of(&path, self.scope) else { return reply::not_found() };
@@ -109,14 +109,14 @@ impl<S: Service> Endpoints<S> {
     }
 }
 
-/// Reads the metrics: one reading at a time, away from the threads that serve, and one for all who
-/// asked before it began. So readers cost others little, however many they are.
+/// Renders the metrics one scrape at a time, off the serving threads. All requests that arrived
+/// before a scrape started share its result, so any number of scrapers costs other clients little.
 #[derive(Clone)]
 struct Scrapes {
     page: Arc<Mutex<Page>>,
-    /// Readings that have begun.
-    begun: Arc<AtomicU64>,
-    under_way: Gauge,
+    /// The number of scrapes started.
+    started: Arc<AtomicU64>,
+    in_flight: Gauge,
     done: Counter,
 }
 
@@ -127,36 +127,36 @@ impl Scrapes {
             "How often the metrics were read, by HTTP status.",
             &["code"],
         );
-        // Reading them cannot fail here; whoever watches for that finds zeros.
+        // A scrape cannot fail here, but alerts on these codes should find zeros.
         for code in ["500", "503"] {
             let _ = done.with(&[code]);
         }
-        let under_way = registry.gauge(
+        let in_flight = registry.gauge(
             "promhttp_metric_handler_requests_in_flight",
             "Readings of the metrics that are under way.",
         );
-        let (page, begun) = (Arc::default(), Arc::default());
-        Self { page, begun, under_way, done: done.with(&["200"]) }
+        let (page, started) = (Arc::default(), Arc::default());
+        Self { page, started, in_flight, done: done.with(&["200"]) }
     }
 
     async fn page(&self, registry: &Registry) -> Bytes {
-        let seen = self.begun.load(Ordering::SeqCst);
+        let seen = self.started.load(Ordering::SeqCst);
         let mut page = Arc::clone(&self.page).lock_owned().await;
-        if page.reading <= seen {
-            let (begun, registry) = (Arc::clone(&self.begun), registry.clone());
-            let under_way = self.under_way.clone();
-            // It holds the page to its end, also when who asked goes away.
-            let reading = tokio::task::spawn_blocking(move || {
-                page.reading = begun.fetch_add(1, Ordering::SeqCst) + 1;
-                under_way.inc();
+        if page.scrape <= seen {
+            let (started, registry) = (Arc::clone(&self.started), registry.clone());
+            let in_flight = self.in_flight.clone();
+            // The task holds the lock until it finishes, even if the client disconnects.
+            let scrape = tokio::task::spawn_blocking(move || {
+                page.scrape = started.fetch_add(1, Ordering::SeqCst) + 1;
+                in_flight.inc();
                 page.text = registry.render().into();
-                under_way.dec();
+                in_flight.dec();
                 page
             });
-            page = match reading.await {
+            page = match scrape.await {
                 Ok(page) => page,
                 Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-                // The server stops, and nobody gets the answer.
+                // The server is shutting down, so this response is never sent.
                 Err(_) => return Bytes::new(),
             };
         }
@@ -165,11 +165,11 @@ impl Scrapes {
     }
 }
 
-/// The last reading.
+/// The result of the last scrape.
 #[derive(Default)]
 struct Page {
-    /// Its number; of those that had begun by then, the last.
-    reading: u64,
+    /// The scrape's sequence number, counted from 1.
+    scrape: u64,
     text: Bytes,
 }
 
@@ -213,19 +213,19 @@ mod tests {
     use super::*;
 
     const DEADLINE: Duration = Duration::from_secs(30);
-    /// More than there should be.
-    const READINGS_MAX: usize = 32;
+    /// More scrapes than the test should cause.
+    const SCRAPES_MAX: usize = 32;
 
     #[tokio::test]
-    async fn many_readers_of_the_metrics_share_readings() {
+    async fn concurrent_metrics_requests_share_a_scrape() {
         let registry = Registry::new();
         let scrapes = Scrapes::new(&registry);
-        let (begun, begins) = mpsc::sync_channel(READINGS_MAX);
-        let (allow, allowed) = mpsc::sync_channel::<()>(READINGS_MAX);
+        let (started, starts) = mpsc::sync_channel(SCRAPES_MAX);
+        let (allow, allowed) = mpsc::sync_channel::<()>(SCRAPES_MAX);
         let allowed = std::sync::Mutex::new(allowed);
         registry.collect("readings", "", Kind::Counter, move |samples| {
-            begun.send(()).expect("the test listens");
-            allowed.lock().expect("one reading at a time").recv().expect("the test allows it");
+            started.send(()).expect("the test listens");
+            allowed.lock().expect("one scrape at a time").recv().expect("the test allows it");
             samples.add("", &[], 1.0);
         });
         let read = || {
@@ -234,17 +234,17 @@ mod tests {
         };
         let first = read();
         tokio::task::yield_now().await;
-        begins.recv_timeout(DEADLINE).expect("the first reading begins");
-        // Who asks now has to see what has happened since the first reading began.
+        starts.recv_timeout(DEADLINE).expect("the first scrape starts");
+        // These requests must see what has changed since the first scrape started.
         let others: Vec<_> = (0..20).map(|_| read()).collect();
         tokio::task::yield_now().await;
-        allow.send(()).expect("the reading waits");
+        allow.send(()).expect("the scrape waits");
         assert!(!first.await.expect("it does not panic").is_empty());
-        allow.send(()).expect("the reading waits");
+        allow.send(()).expect("the scrape waits");
         for other in others {
             assert!(!other.await.expect("it does not panic").is_empty());
         }
-        assert_eq!(begins.try_iter().count(), 1, "one reading for twenty");
-        assert_eq!(scrapes.begun.load(Ordering::SeqCst), 2);
+        assert_eq!(starts.try_iter().count(), 1, "twenty requests share one scrape");
+        assert_eq!(scrapes.started.load(Ordering::SeqCst), 2);
     }
 }

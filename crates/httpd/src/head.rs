@@ -1,7 +1,7 @@
-//! What is looked at before any path, as Go's `net/http` does: heads that no server should act on,
-//! and paths that have a plainer form.
+//! The checks that Go's `net/http` applies before routing: it rejects malformed request heads and
+//! redirects paths that are not clean.
 //!
-//! Knows no endpoint.
+//! Does not know endpoints.
 
 use http::header::{CONNECTION, CONTENT_TYPE, EXPECT, HOST, LOCATION, TRANSFER_ENCODING};
 use http::request::Parts;
@@ -13,22 +13,22 @@ use crate::reply::{self, Reply};
 const CLOSE: HeaderValue = HeaderValue::from_static("close");
 const HTML: HeaderValue = HeaderValue::from_static("text/html; charset=utf-8");
 
-/// The decoded path of a request for an endpoint.
+/// The percent-decoded path of a request.
 ///
 /// # Errors
-/// The answer to a request for none.
+/// The response, if the request is malformed, is redirected or cannot match an endpoint.
 pub fn path(request: &Parts) -> Result<String, Box<Reply>> {
     if let Some(reply) = refuse_malformed(request) {
         return Err(Box::new(reply));
     }
     let path = request.uri.path();
     if request.method != Method::CONNECT
-        && let Some(plain) = plainer(path)
+        && let Some(clean) = clean_path(path)
     {
-        return Err(Box::new(moved(request, &plain)));
+        return Err(Box::new(moved(request, &clean)));
     }
     let segments: Vec<Vec<u8>> = path.split('/').map(decode).collect();
-    // A slash that was encoded separates nothing: no path here has one.
+    // An encoded slash is not a separator, and no endpoint has a slash inside a segment.
     if segments.iter().any(|segment| segment.contains(&b'/')) {
         return Err(Box::new(reply::not_found()));
     }
@@ -38,7 +38,7 @@ pub fn path(request: &Parts) -> Result<String, Box<Reply>> {
 /// The response to a request with a malformed head.
 #[must_use]
 pub fn refuse_malformed(request: &Parts) -> Option<Reply> {
-    let (status, text) = fault(request)?;
+    let (status, text) = head_error(request)?;
     let mut reply = reply::bare(status, text);
     reply.headers_mut().insert(CONNECTION, CLOSE);
     if text.is_empty() {
@@ -47,8 +47,8 @@ pub fn refuse_malformed(request: &Parts) -> Option<Reply> {
     Some(reply)
 }
 
-/// What is wrong with a head.
-fn fault(request: &Parts) -> Option<(StatusCode, &'static str)> {
+/// The status and text for a malformed head; `None` if it is well formed.
+fn head_error(request: &Parts) -> Option<(StatusCode, &'static str)> {
     let bad = |text| Some((StatusCode::BAD_REQUEST, text));
     let is_old = request.version < Version::HTTP_11;
     if request.version < Version::HTTP_2 {
@@ -57,7 +57,7 @@ fn fault(request: &Parts) -> Option<(StatusCode, &'static str)> {
             (None, _) if is_old || request.method == Method::CONNECT => {}
             (None, _) => return bad("400 Bad Request: missing required Host header"),
             (Some(_), Some(_)) => return bad("400 Bad Request: too many Host headers"),
-            (Some(host), None) if host.as_bytes().iter().all(|byte| is_of_host(*byte)) => {}
+            (Some(host), None) if host.as_bytes().iter().all(|byte| is_host_byte(*byte)) => {}
             (Some(_), None) => return bad("400 Bad Request: malformed Host header"),
         }
         let mut encodings = request.headers.get_all(TRANSFER_ENCODING).iter();
@@ -72,55 +72,55 @@ fn fault(request: &Parts) -> Option<(StatusCode, &'static str)> {
     }
     let path = request.uri.path();
     let is_path = path.starts_with('/') || request.method == Method::CONNECT;
-    (!is_path || !is_encoded_well(path)).then_some((StatusCode::BAD_REQUEST, "400 Bad Request"))
+    (!is_path || !has_valid_escapes(path)).then_some((StatusCode::BAD_REQUEST, "400 Bad Request"))
 }
 
-/// What the name of a host may be written with.
-const fn is_of_host(byte: u8) -> bool {
+/// Whether a byte is allowed in a `Host` header.
+const fn is_host_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric()
         || matches!(byte, b'!' | b'$'..=b'.' | b':' | b';' | b'=')
         || matches!(byte, b'@' | b'[' | b']' | b'_' | b'~')
 }
 
 /// Whether two hexadecimal digits follow each percent sign.
-fn is_encoded_well(path: &str) -> bool {
+fn has_valid_escapes(path: &str) -> bool {
     path.split('%').skip(1).all(|rest| {
         let digits = rest.as_bytes().get(..2);
         digits.is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit))
     })
 }
 
-/// The path without empty segments, `.` and `..`, if it has some.
-fn plainer(path: &str) -> Option<String> {
-    let mut plain: Vec<&str> = Vec::new();
+/// The path without empty, `.` and `..` segments; `None` if it has none of those.
+fn clean_path(path: &str) -> Option<String> {
+    let mut clean: Vec<&str> = Vec::new();
     let segments = path.split('/').skip(1);
     for segment in segments.clone() {
         match segment {
             "" | "." => {}
-            ".." => drop(plain.pop()),
-            segment => plain.push(segment),
+            ".." => drop(clean.pop()),
+            segment => clean.push(segment),
         }
     }
-    let ends_open = path.ends_with('/') && !plain.is_empty();
-    let plain = format!("/{}{}", plain.join("/"), if ends_open { "/" } else { "" });
-    (plain != path && !path.is_empty()).then_some(plain)
+    let has_trailing_slash = path.ends_with('/') && !clean.is_empty();
+    let clean = format!("/{}{}", clean.join("/"), if has_trailing_slash { "/" } else { "" });
+    (clean != path && !path.is_empty()).then_some(clean)
 }
 
-/// Sends the client to another path.
+/// Redirects the client to another path.
 #[must_use]
 pub fn moved(request: &Parts, path: &str) -> Reply {
-    let place = match request.uri.query() {
+    let target = match request.uri.query() {
         Some(query) => format!("{path}?{query}"),
         None => path.to_owned(),
     };
-    let Ok(location) = HeaderValue::from_str(&place) else { return reply::not_found() };
-    let is_shown = [Method::GET, Method::HEAD].contains(&request.method);
-    let shown = place.replace('&', "&amp;").replace('\'', "&#39;");
-    let link = format!("<a href=\"{shown}\">Temporary Redirect</a>.\n\n");
-    let body = if is_shown { link.as_str() } else { "" };
+    let Ok(location) = HeaderValue::from_str(&target) else { return reply::not_found() };
+    let has_body = [Method::GET, Method::HEAD].contains(&request.method);
+    let escaped = target.replace('&', "&amp;").replace('\'', "&#39;");
+    let link = format!("<a href=\"{escaped}\">Temporary Redirect</a>.\n\n");
+    let body = if has_body { link.as_str() } else { "" };
     let mut reply = reply::bare(StatusCode::TEMPORARY_REDIRECT, body);
     reply.headers_mut().insert(LOCATION, location);
-    if is_shown {
+    if has_body {
         reply.headers_mut().insert(CONTENT_TYPE, HTML);
     } else {
         reply.headers_mut().remove(CONTENT_TYPE);
@@ -143,16 +143,16 @@ mod tests {
     }
 
     fn status(uri: &str, headers: &[(&str, &str)]) -> u16 {
-        path(&parts(uri, headers)).expect_err("an answer").status().as_u16()
+        path(&parts(uri, headers)).expect_err("a response").status().as_u16()
     }
 
     #[test]
-    fn a_path_is_decoded_and_a_plainer_one_is_pointed_to() {
+    fn paths_are_decoded_and_unclean_ones_are_redirected() {
         let host = [("host", "a")];
         for (uri, expected) in [("/a", "/a"), ("/%68%20", "/h "), ("/a/", "/a/"), ("/", "/")] {
             assert_eq!(path(&parts(uri, &host)).expect("a path"), expected);
         }
-        for (uri, place) in [
+        for (uri, target) in [
             ("//a", "/a"),
             ("/./a?b=1&c", "/a?b=1&c"),
             ("/x/../a/", "/a/"),
@@ -160,9 +160,9 @@ mod tests {
             ("/..", "/"),
             ("//", "/"),
         ] {
-            let reply = path(&parts(uri, &host)).expect_err("an answer");
+            let reply = path(&parts(uri, &host)).expect_err("a response");
             assert_eq!(reply.status(), StatusCode::TEMPORARY_REDIRECT, "{uri}");
-            assert_eq!(reply.headers()[LOCATION], place);
+            assert_eq!(reply.headers()[LOCATION], target);
         }
         assert_eq!(status("/a%2Fb", &host), 404);
         assert_eq!(status("/%zz", &host), 400);
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn heads_that_are_not_to_be_acted_on_are_refused() {
+    fn malformed_heads_are_rejected() {
         assert_eq!(status("/", &[]), 400);
         assert_eq!(status("/", &[("host", "a"), ("host", "a")]), 400);
         for host in ["a b", "a/b", "a\"", "a^b"] {

@@ -17,7 +17,7 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// Registers them.
+    /// Registers the metrics.
     #[must_use]
     pub fn new(registry: &Registry) -> Self {
         Self {
@@ -41,7 +41,7 @@ impl Metrics {
     }
 }
 
-/// `/health`: alarms, a leader, and a read.
+/// `/health`: checks for alarms, for a leader, and that a read succeeds.
 pub(crate) async fn health<S: Service>(service: &S, metrics: &Metrics, query: &Query) -> Reply {
     let read = if query.first("serializable") == Some("true") {
         Read::Serializable
@@ -51,7 +51,7 @@ pub(crate) async fn health<S: Service>(service: &S, metrics: &Metrics, query: &Q
     match unhealthy(service, read, query).await {
         None => {
             metrics.success.inc();
-            reply::guessed(r#"{"health":"true","reason":""}"#.to_owned())
+            reply::sniffed(r#"{"health":"true","reason":""}"#.to_owned())
         }
         Some(reason) => {
             metrics.failures.inc();
@@ -62,7 +62,7 @@ pub(crate) async fn health<S: Service>(service: &S, metrics: &Metrics, query: &Q
     }
 }
 
-/// What is wrong, in etcd's words.
+/// The reason that the member is unhealthy, in etcd's text; `None` if it is healthy.
 async fn unhealthy<S: Service>(service: &S, read: Read, query: &Query) -> Option<String> {
     let state = service.health();
     let mut alarms = state.alarms.iter();
@@ -113,7 +113,7 @@ impl Check {
     }
 }
 
-/// A group of checks with a path of its own.
+/// A group of checks with its own path.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Group {
     Livez,
@@ -141,7 +141,7 @@ impl Group {
     }
 }
 
-/// `/livez`, `/readyz` and the paths below them; `only` names the one check that is wanted.
+/// `/livez`, `/readyz` and the paths below them; `only` selects a single check.
 pub(crate) async fn checks<S: Service>(
     service: &S,
     metrics: &Metrics,

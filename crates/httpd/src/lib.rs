@@ -1,15 +1,14 @@
 //! HTTP: listeners, connections, and the plain endpoints beside gRPC.
 //!
-//! Knows no store: what an endpoint answers comes from `api`. Knows no gRPC: requests of that
-//! content type are handed to the service that the binary gives.
+//! Does not know the store: endpoints get their data from `api`. Does not know gRPC: such requests
+//! go to the service that the caller provides.
 //!
-//! Invariants: an accept error never ends a listener; a connection that sends nothing is closed
+//! Invariants: an accept error never stops a listener; a connection that sends nothing is closed
 //! after [`limits::FIRST_BYTES_TIMEOUT`].
 
-mod begin;
 mod connection;
 mod endpoints;
-mod gather;
+mod first_byte_timeout;
 pub mod head;
 mod health;
 pub mod limits;
@@ -18,6 +17,7 @@ pub mod listener;
 mod query;
 mod reply;
 pub mod serve;
+mod write_coalescing;
 
 pub use connection::{Connection, Security};
 pub use endpoints::{Endpoints, ROUTES};

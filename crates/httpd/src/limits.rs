@@ -32,5 +32,5 @@ pub const PENDING_RESETS_MAX: usize = 32_768;
 pub const ERROR_RESETS_MAX: usize = 100_000;
 /// The default time that requests get to finish in a graceful shutdown.
 pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a connection that is closed on this side waits for the other side to close it, too.
+/// How long a connection that the server has shut down waits for the client to close it.
 pub const LINGER_TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,11 +1,11 @@
-//! A stream whose end the other side gets to read.
+//! Lingering close, so that the client can read the last bytes of a stream.
 //!
-//! A socket that is closed while there is something unread in it, or to which something comes
-//! behind that, resets the connection, and what the other side has not read by then may be lost:
-//! answers, and HTTP/2's word which of its requests were not carried out. So, when everything is
-//! written, what still comes is read and dropped until the other side closes, too.
+//! Closing a socket that has unread data, or that receives data later, resets the connection. The
+//! client may then lose what it has not read yet: responses, and the GOAWAY frame that says which
+//! requests were not processed. So after the last write, incoming data is read and discarded until
+//! the client closes too.
 //!
-//! Invariant: that takes [`limits::LINGER_TIMEOUT`] at most.
+//! Invariant: this takes at most [`limits::LINGER_TIMEOUT`].
 
 use std::io;
 use std::pin::Pin;
@@ -17,18 +17,18 @@ use tokio::time::Sleep;
 
 use crate::limits;
 
-/// See the module.
+/// Wraps a stream so that its shutdown waits for the client to close.
 pub(crate) struct Lingering<S> {
     stream: S,
-    /// Since this side is closed.
-    end: Option<Pin<Box<Sleep>>>,
+    /// The linger deadline, set when the write side is shut down.
+    deadline: Option<Pin<Box<Sleep>>>,
     /// Counts the socket against the connection limit, also after an HTTP upgrade has moved it.
     permit: Option<OwnedSemaphorePermit>,
 }
 
 impl<S> Lingering<S> {
     pub(crate) const fn new(stream: S) -> Self {
-        Self { stream, end: None, permit: None }
+        Self { stream, deadline: None, permit: None }
     }
 
     /// Holds `permit` until the stream is dropped.
@@ -75,15 +75,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Lingering<S> {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = &mut *self;
-        if this.end.is_none() {
+        if this.deadline.is_none() {
             ready!(Pin::new(&mut this.stream).poll_shutdown(context))?;
         }
-        let end =
-            this.end.get_or_insert_with(|| Box::pin(tokio::time::sleep(limits::LINGER_TIMEOUT)));
-        while end.as_mut().poll(context).is_pending() {
+        let deadline = this
+            .deadline
+            .get_or_insert_with(|| Box::pin(tokio::time::sleep(limits::LINGER_TIMEOUT)));
+        while deadline.as_mut().poll(context).is_pending() {
             let mut bytes = [0; 4096];
             let mut dropped = ReadBuf::new(&mut bytes);
-            // A connection that is broken has nothing to wait for either.
+            // A read error also finishes the wait.
             let read = ready!(Pin::new(&mut this.stream).poll_read(context, &mut dropped));
             if read.is_err() || dropped.filled().is_empty() {
                 break;

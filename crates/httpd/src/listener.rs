@@ -1,4 +1,4 @@
-//! Where connections come from: TCP and unix sockets behind one type.
+//! Listeners and streams for TCP and unix sockets, each behind one type.
 
 use std::fmt;
 use std::io;
@@ -13,7 +13,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};
 
 use crate::limits::{BACKLOG, PROBE_INTERVAL};
 
-/// A place to listen.
+/// An address to listen on.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Address {
     /// An IP address and port.
@@ -41,10 +41,10 @@ pub enum Listener {
 }
 
 impl Listener {
-    /// Binds. A unix socket's file that nobody listens on any more is replaced.
+    /// Binds the address. Replaces a stale unix socket file.
     ///
     /// # Errors
-    /// As the system says.
+    /// The operating system's error.
     pub async fn bind(address: &Address) -> io::Result<Self> {
         match address {
             Address::Tcp(address) => Ok(Self::Tcp(bind_tcp(*address)?)),
@@ -55,10 +55,10 @@ impl Listener {
         }
     }
 
-    /// The address that it got (the port, when 0 was asked for).
+    /// The bound address, with the actual port if port 0 was requested.
     ///
     /// # Errors
-    /// As the system says.
+    /// The operating system's error.
     pub fn local(&self) -> io::Result<Address> {
         match self {
             Self::Tcp(listener) => Ok(Address::Tcp(listener.local_addr()?)),
@@ -66,10 +66,10 @@ impl Listener {
         }
     }
 
-    /// The next connection.
+    /// Accepts the next connection.
     ///
     /// # Errors
-    /// As the system says; none of them means that the listener is unusable.
+    /// The operating system's error. The listener stays usable after any of them.
     pub async fn accept(&self) -> io::Result<Stream> {
         match self {
             Self::Tcp(listener) => {
@@ -87,17 +87,17 @@ impl Listener {
 impl Drop for Listener {
     fn drop(&mut self) {
         if let Self::Unix(_, path) = self {
-            // A file that is gone already is as good.
+            // The file may already be gone.
             let _ = std::fs::remove_file(path);
         }
     }
 }
 
-/// Binds. All addresses of the machine are those of IPv4 and of IPv6, whichever of the two ways to
-/// write that was taken, as with Go's `net.Listen`.
+/// Binds a TCP address. As with Go's `net.Listen`, either wildcard address listens on both IPv4 and
+/// IPv6.
 fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
     let is_wildcard = address.ip().to_canonical().is_unspecified();
-    let (socket, address) = match is_wildcard.then(socket_of_both_kinds) {
+    let (socket, address) = match is_wildcard.then(dual_stack_socket) {
         Some(Ok(socket)) => (socket, SocketAddr::from((Ipv6Addr::UNSPECIFIED, address.port()))),
         _ if address.is_ipv4() => (TcpSocket::new_v4()?, address),
         _ => (TcpSocket::new_v6()?, address),
@@ -107,22 +107,22 @@ fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
     socket.listen(BACKLOG)
 }
 
-/// A socket for IPv6 and IPv4; fails where the machine has no IPv6.
-fn socket_of_both_kinds() -> io::Result<TcpSocket> {
+/// A socket for IPv6 and IPv4. Fails if the machine has no IPv6.
+fn dual_stack_socket() -> io::Result<TcpSocket> {
     let socket = TcpSocket::new_v6()?;
     SockRef::from(&socket).set_only_v6(false)?;
     Ok(socket)
 }
 
-/// An address without the disguise that one of IPv4 has at a socket of both kinds.
-fn plain(address: SocketAddr) -> SocketAddr {
+/// Converts an IPv4-mapped address, as a dual-stack socket reports it, to plain IPv4.
+fn unmap_ipv4(address: SocketAddr) -> SocketAddr {
     match address.ip().to_canonical() {
         ip @ IpAddr::V4(_) => SocketAddr::new(ip, address.port()),
         IpAddr::V6(_) => address,
     }
 }
 
-/// Removes the file of a unix socket whose server is gone; one that answers is left alone, and
+/// Removes a unix socket file whose server is gone. A socket that accepts connections is kept, and
 /// binding then fails with "address in use".
 async fn remove_stale(path: &Path) -> io::Result<()> {
     match UnixStream::connect(path).await {
@@ -140,7 +140,7 @@ pub enum Stream {
     Tcp(TcpStream),
     /// A unix socket.
     Unix(UnixStream),
-    /// TLS over one of the others.
+    /// TLS over TCP or a unix socket.
     Tls(Box<tls::ServerStream<Self>>),
 }
 
@@ -151,7 +151,7 @@ impl Stream {
     /// If the client has already reset the connection.
     pub fn remote(&self) -> io::Result<Option<SocketAddr>> {
         match self {
-            Self::Tcp(stream) => Ok(Some(plain(stream.peer_addr()?))),
+            Self::Tcp(stream) => Ok(Some(unmap_ipv4(stream.peer_addr()?))),
             Self::Unix(_) => Ok(None),
             Self::Tls(stream) => stream.get_ref().0.remote(),
         }
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_client_that_is_gone_without_a_word_is_noticed() {
+    async fn accepted_connections_have_tcp_keepalive() {
         let listener = bind(Ipv4Addr::LOCALHOST, 0).await.expect("bind");
         let address = (Ipv4Addr::LOCALHOST, port(&listener));
         let _client = TcpStream::connect(address).await.expect("connect");
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn all_addresses_are_those_of_ipv4_and_of_ipv6() {
+    async fn wildcard_address_accepts_ipv4_and_ipv6() {
         let mut ways =
             vec![(IpAddr::from(Ipv4Addr::UNSPECIFIED), IpAddr::from(Ipv4Addr::LOCALHOST))];
         // Not every machine has IPv6.
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_address_that_is_taken_is_in_the_way_of_all() {
+    async fn wildcard_and_specific_addresses_conflict() {
         let pairs = [
             (Ipv4Addr::LOCALHOST, Ipv4Addr::UNSPECIFIED),
             (Ipv4Addr::UNSPECIFIED, Ipv4Addr::LOCALHOST),
@@ -267,7 +267,7 @@ mod tests {
         ];
         for (first, second) in pairs {
             let listener = bind(first, 0).await.expect("bind");
-            let refused = bind(second, port(&listener)).await.expect_err("it is taken");
+            let refused = bind(second, port(&listener)).await.expect_err("the address is in use");
             assert_eq!(refused.kind(), io::ErrorKind::AddrInUse);
         }
     }

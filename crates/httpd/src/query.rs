@@ -1,11 +1,11 @@
-//! The query of a URL.
+//! Parses the query string of a URL.
 
-/// Names and values in their order, percent signs decoded.
+/// The percent-decoded names and values, in order.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Query(Vec<(String, String)>);
 
 impl Query {
-    /// Reads what stands behind the question mark.
+    /// Parses the text after the question mark.
     pub(crate) fn parse(query: &str) -> Self {
         let pairs = query.split('&').filter(|pair| !pair.is_empty());
         Self(
@@ -27,13 +27,13 @@ impl Query {
     }
 }
 
-/// The text of a name or value.
+/// Decodes a name or value.
 fn text(encoded: &str) -> String {
     let spaced = encoded.replace('+', " ");
     String::from_utf8_lossy(&decode(&spaced)).into_owned()
 }
 
-/// The bytes that percent signs stand for; a sign without two digits behind it stands for itself.
+/// Percent-decodes text. A percent sign that is not followed by two hexadecimal digits is kept.
 pub(crate) fn decode(text: &str) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_values_and_escapes() {
+    fn names_and_values_are_percent_decoded() {
         let query = Query::parse("exclude=NOSPACE&verbose&exclude=a%20b+c%zz&&x=%");
         let excluded: Vec<&str> = query.all("exclude").collect();
         assert_eq!(excluded, ["NOSPACE", "a b c%zz"]);

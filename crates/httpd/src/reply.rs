@@ -1,11 +1,11 @@
-//! Answers as Go's `net/http` words them.
+//! Responses with the headers and texts of Go's `net/http`.
 
 use bytes::Bytes;
 use http::header::{ALLOW, CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use http::{Response, StatusCode};
 use http_body_util::Full;
 
-/// A whole answer.
+/// A response with a complete body.
 pub type Reply = Response<Full<Bytes>>;
 
 const PLAIN: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
@@ -26,7 +26,7 @@ pub(crate) fn text(body: String) -> Reply {
     reply
 }
 
-/// 200 with text in this version of the exposition format of metrics.
+/// 200 with metrics in the Prometheus text format.
 pub(crate) fn metrics(body: Bytes) -> Reply {
     let kind = "text/plain; version=0.0.4; charset=utf-8; escaping=underscores";
     let mut reply = Response::new(Full::new(body));
@@ -34,27 +34,27 @@ pub(crate) fn metrics(body: Bytes) -> Reply {
     reply
 }
 
-/// 200 with JSON that says so.
+/// 200 with the content type `application/json`.
 pub(crate) fn json(body: String) -> Reply {
     reply(StatusCode::OK, JSON, body)
 }
 
-/// 200 with JSON that says so, and how it is encoded.
+/// 200 with the content type `application/json` and a charset.
 pub(crate) fn json_utf8(body: String) -> Reply {
     reply(StatusCode::OK, HeaderValue::from_static("application/json; charset=utf-8"), body)
 }
 
-/// 200 with a body whose type Go leaves to be guessed, which makes it plain text.
-pub(crate) fn guessed(body: String) -> Reply {
+/// 200 with a body whose content type Go sniffs, which yields plain text.
+pub(crate) fn sniffed(body: String) -> Reply {
     reply(StatusCode::OK, PLAIN, body)
 }
 
-/// Text as it stands, without a line's end.
+/// A plain-text response without a trailing newline.
 pub(crate) fn bare(status: StatusCode, text: &str) -> Reply {
     reply(status, PLAIN, text.to_owned())
 }
 
-/// An error: the text with a line's end.
+/// An error response: the text with a trailing newline.
 pub(crate) fn error(status: StatusCode, text: &str) -> Reply {
     let mut reply = reply(status, PLAIN, format!("{text}\n"));
     reply.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, NOSNIFF);
@@ -66,7 +66,7 @@ pub(crate) fn not_found() -> Reply {
     error(StatusCode::NOT_FOUND, "404 page not found")
 }
 
-/// 405 of a path that takes only GET.
+/// 405 for a path that accepts only GET.
 pub(crate) fn only_get() -> Reply {
     let mut reply = error(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed");
     reply.headers_mut().insert(ALLOW, HeaderValue::from_static("GET"));

@@ -13,34 +13,35 @@ use hyper_util::server::conn::auto;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
 
-use crate::begin::Begin;
 use crate::connection::{Connection, Security};
-use crate::gather::Gathering;
+use crate::first_byte_timeout::FirstByteTimeout;
 use crate::limits;
 use crate::linger::Lingering;
 use crate::listener::{Listener, Stream};
+use crate::write_coalescing::Coalescing;
 
-/// How long a listener rests after an error that would repeat at once (no file descriptors left).
+/// The pause after an accept error, which could otherwise repeat immediately (no file descriptors
+/// left).
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// What is decided about connections elsewhere.
+/// The connection limits that the caller configures.
 #[derive(Clone, Debug)]
 pub struct Limits {
     /// Streams that one connection may have open.
     pub concurrent_streams_max: u32,
-    /// How long nothing comes over HTTP/2 before the client is pinged.
+    /// How long an HTTP/2 connection may be idle before the client is pinged.
     pub ping_interval: Duration,
-    /// How long it has to answer; else the connection ends.
+    /// How long the client has to acknowledge a ping before the connection is closed.
     pub ping_timeout: Duration,
-    /// How many connections there may be; shared by the listeners that count together. Who comes
-    /// when all are taken waits in the system's queue.
+    /// Limits the open connections; listeners may share it. At the limit, new connections wait in
+    /// the kernel's backlog.
     pub connections: Option<Arc<Semaphore>>,
     /// How long requests may take to finish after the stop.
     pub drain_timeout: Duration,
 }
 
 impl Default for Limits {
-    /// What grpc-go does unless it is told otherwise.
+    /// grpc-go's defaults.
     fn default() -> Self {
         Self {
             concurrent_streams_max: u32::MAX,
@@ -52,7 +53,7 @@ impl Default for Limits {
     }
 }
 
-/// Accepts and serves until `stop` turns true; then lets connections finish what they are at, for
+/// Accepts and serves connections until `stop` turns true, then lets requests in flight finish for
 /// at most [`Limits::drain_timeout`]. `service` creates the service of each connection.
 pub async fn serve<S, B>(
     listener: Listener,
@@ -74,7 +75,7 @@ pub async fn serve<S, B>(
     loop {
         tokio::select! {
             biased;
-            () = told(&mut stopped) => break,
+            () = stop_requested(&mut stopped) => break,
             Some(_) = connections.join_next() => {}
             (permit, accepted) = accept(&listener, settings.connections.as_ref()) => match accepted {
                 Ok(stream) => {
@@ -84,7 +85,7 @@ pub async fn serve<S, B>(
                         let (security, service) = &*shared;
                         let established = tokio::select! {
                             established = security.establish(stream) => established,
-                            () = told(&mut stop) => None,
+                            () = stop_requested(&mut stop) => None,
                         };
                         if let Some((stream, remote)) = established {
                             let stream = Lingering::new(stream).with_permit(permit);
@@ -101,11 +102,11 @@ pub async fn serve<S, B>(
     }
     drop(listener);
     let drained = async { while connections.join_next().await.is_some() {} };
-    // What is still open after that is cut when the set is dropped.
+    // Connections that are still open are aborted when the set is dropped.
     let _ = tokio::time::timeout(settings.drain_timeout, drained).await;
 }
 
-/// Accepts a connection once there may be one more.
+/// Accepts a connection once the connection limit allows it.
 async fn accept(
     listener: &Listener,
     connections: Option<&Arc<Semaphore>>,
@@ -153,30 +154,32 @@ async fn connection<S, B>(
     B: Body<Data = bytes::Bytes> + Send + 'static,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
-    let begin = Begin::default();
-    let begun = begin.clone();
+    let timeout = FirstByteTimeout::default();
+    let on_request = timeout.clone();
     let service = service_fn(move |request: Request<Incoming>| {
-        begun.done();
+        on_request.cancel();
         service.call(request)
     });
-    let served = builder
-        .serve_connection_with_upgrades(TokioIo::new(begin.watch(Gathering::new(stream))), service);
+    let served = builder.serve_connection_with_upgrades(
+        TokioIo::new(timeout.watch(Coalescing::new(stream))),
+        service,
+    );
     tokio::pin!(served);
-    let ended = tokio::select! {
-        ended = served.as_mut() => ended,
-        () = begin.missed(limits::FIRST_BYTES_TIMEOUT) => return,
-        () = told(&mut stop) => {
+    let result = tokio::select! {
+        result = served.as_mut() => result,
+        () = timeout.expired(limits::FIRST_BYTES_TIMEOUT) => return,
+        () = stop_requested(&mut stop) => {
             served.as_mut().graceful_shutdown();
             served.await
         }
     };
-    if let Err(error) = ended {
+    if let Err(error) = result {
         tracing::debug!(%error, "a connection ended with an error");
     }
 }
 
-/// Waits until `stop` turns true, or its sender is gone.
-async fn told(stop: &mut watch::Receiver<bool>) {
+/// Waits until `stop` turns true or its sender is dropped.
+async fn stop_requested(stop: &mut watch::Receiver<bool>) {
     let _ = stop.wait_for(|stop| *stop).await;
 }
 
@@ -214,26 +217,26 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn it_answers_http1_and_stops_when_told() {
+    async fn serves_http1_and_stops_on_request() {
         let (address, stop, task) = start().await;
         let mut client = TcpStream::connect(address).await.expect("connect");
         client.write_all(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n").await.expect("write");
-        let mut answer = vec![0; 4096];
+        let mut response = vec![0; 4096];
         let mut filled = 0;
-        while !answer[..filled].ends_with(b"here") {
-            filled += client.read(&mut answer[filled..]).await.expect("read");
+        while !response[..filled].ends_with(b"here") {
+            filled += client.read(&mut response[filled..]).await.expect("read");
         }
         stop.send(true).expect("a receiver");
-        assert_eq!(client.read(&mut answer).await.expect("closed"), 0);
+        assert_eq!(client.read(&mut response).await.expect("closed"), 0);
         drop(client);
         task.await.expect("no panic");
     }
 
-    /// How a client begins: the preface, and SETTINGS with nothing in it.
+    /// A client's first bytes: the preface and an empty SETTINGS frame.
     const HTTP2: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
     #[tokio::test]
-    async fn a_client_that_answers_no_ping_loses_its_connection() {
+    async fn unacknowledged_ping_closes_the_connection() {
         let soon = Duration::from_millis(10);
         let settings = Limits { ping_interval: soon, ping_timeout: soon, ..Limits::default() };
         let (address, _stop, _task) = start_with(settings).await;
@@ -241,11 +244,11 @@ mod tests {
         client.write_all(HTTP2).await.expect("write");
         let mut frames = Vec::new();
         let end = tokio::time::timeout(Duration::from_secs(5), client.read_to_end(&mut frames));
-        end.await.expect("it ends").expect("orderly");
+        end.await.expect("the connection closes").expect("a clean close");
     }
 
     #[tokio::test]
-    async fn it_speaks_http2_with_prior_knowledge() {
+    async fn serves_http2_with_prior_knowledge() {
         let (address, _stop, _task) = start().await;
         let mut client = TcpStream::connect(address).await.expect("connect");
         client.write_all(HTTP2).await.expect("write");

@@ -1,4 +1,4 @@
-//! What all adapters share: the service behind them and the shape of a unary call.
+//! What all gRPC services share: the adapter to the API, and the code of a unary call.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -10,17 +10,17 @@ use tonic::{Response, Status};
 use crate::calls::Calls;
 use crate::traffic::Traffic;
 
-/// A unary method's answer to come.
-pub(crate) type Answer<'a, T> =
+/// The future that a unary method returns.
+pub(crate) type UnaryFuture<'a, T> =
     Pin<Box<dyn Future<Output = Result<Response<T>, Status>> + Send + 'a>>;
 
-/// A gRPC service over the API.
+/// Implements the gRPC services on top of the API.
 #[derive(Debug)]
 pub(crate) struct Adapter<S> {
     pub(crate) service: Arc<S>,
     pub(crate) calls: Arc<Calls>,
     pub(crate) traffic: Arc<Traffic>,
-    /// From when on a call is slow.
+    /// Calls that take longer than this are logged as slow.
     pub(crate) slow: Duration,
 }
 
@@ -35,18 +35,18 @@ impl<S> Clone for Adapter<S> {
     }
 }
 
-/// Asks the API's method of this name; counts the call, and tells of it if it is slow.
-macro_rules! ask {
+/// Calls the API method of this name, counts the call, and logs it if it is slow.
+macro_rules! call_api {
     ($adapter:expr, $name:ident, $caller:expr, $remote:expr, $message:expr) => {{
-        let mut call = $adapter.calls.$name.begin();
+        let mut call = $adapter.calls.$name.start();
         call.received();
         let message = $message;
-        let stats = crate::stats::Stats::begin(&message, $remote, $adapter.slow);
+        let stats = crate::stats::Stats::start(&message, $remote, $adapter.slow);
         match $adapter.service.$name(&$caller, message).await {
             Ok(reply) => {
                 call.sent();
                 call.succeeded();
-                stats.end(|| call.path(), Some(&reply));
+                stats.finish(|| call.path(), Some(&reply));
                 Ok(reply)
             }
             Err(error) => {
@@ -57,16 +57,17 @@ macro_rules! ask {
     }};
 }
 
-/// Unary methods of a tonic service trait, each handed to the API's method of the same name.
+/// Defines unary methods of a tonic service trait, each calling the API method of the same name.
 ///
-/// Written in the form that `async_trait` gives an `async fn`, since it does not look into macros.
+/// Written in the form that `async_trait` expands an `async fn` to, because that attribute does not
+/// expand macros.
 macro_rules! unary {
     ($( $name:ident($request:ty) -> $reply:ty; )*) => {
         $(
             fn $name<'life0, 'async_trait>(
                 &'life0 self,
                 request: tonic::Request<$request>,
-            ) -> crate::adapter::Answer<'async_trait, $reply>
+            ) -> crate::adapter::UnaryFuture<'async_trait, $reply>
             where
                 'life0: 'async_trait,
                 Self: 'async_trait,
@@ -75,7 +76,7 @@ macro_rules! unary {
                     let caller = crate::metadata::caller(&request);
                     let remote = request.extensions().get::<api::Remote>().cloned();
                     let reply: Result<$reply, _> =
-                        crate::adapter::ask!(self, $name, caller, remote, request.into_inner());
+                        crate::adapter::call_api!(self, $name, caller, remote, request.into_inner());
                     reply.map(tonic::Response::new)
                 })
             }
@@ -83,4 +84,4 @@ macro_rules! unary {
     };
 }
 
-pub(crate) use {ask, unary};
+pub(crate) use {call_api, unary};

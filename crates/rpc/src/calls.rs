@@ -1,10 +1,10 @@
-//! Counts of calls per method, under the names that gRPC's own middleware for Prometheus gives them.
+//! Per-method call metrics, with the names of gRPC's Prometheus middleware.
 //!
-//! A call that does not parse, or names no method, is not counted: it does not get as far.
+//! A call that does not parse or names no method is rejected earlier and is not counted.
 //!
-//! Invariants: for each method, calls started ≥ calls handled; a [`Call`] is handled exactly once,
-//! with the code that it ended with; before that `DeadlineExceeded` where its caller's time was over,
-//! `Canceled` where its client went away.
+//! Invariants: for each method, calls started ≥ calls handled. A [`Call`] is counted as handled
+//! exactly once, with its final code. If it is dropped before it has one, it counts as
+//! `DeadlineExceeded` if its deadline passed, and as `Canceled` if its client disconnected.
 
 use std::cell::Cell;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,7 +14,7 @@ use std::time::Instant;
 use telemetry::{Counter, Histogram, Kind, Labelled, Registry, Samples};
 use tonic::{Code, Status};
 
-/// The codes by number, as Go writes them.
+/// The names of the status codes as Go prints them, indexed by number.
 const CODES: [&str; 17] = [
     "OK",
     "Canceled",
@@ -35,19 +35,19 @@ const CODES: [&str; 17] = [
     "Unauthenticated",
 ];
 
-/// Upper bounds of the times of calls, in seconds.
+/// The bucket bounds of the latency histogram, in seconds.
 const HANDLING_BOUNDS: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
 
 /// What `/metrics` shows of a method before its first call.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Unused {
-    /// Zeros for everything.
+    /// Every series, with the value zero.
     Zeros,
-    /// Nothing: etcd adds these services when its metrics are set up already.
+    /// No series: etcd registers these services after it has initialized its metrics.
     Nothing,
 }
 
-/// The counts of one method.
+/// The metrics of one method.
 #[derive(Clone)]
 pub(crate) struct Method(Arc<Counts>);
 
@@ -58,18 +58,18 @@ struct Counts {
     started: Counter,
     received: Counter,
     sent: Counter,
-    /// Ended with OK.
+    /// Calls that finished with OK.
     succeeded: Counter,
-    /// Ended with another code, by its number.
+    /// Calls that finished with another code, indexed by its number.
     failed: [AtomicU64; CODES.len()],
-    /// How long calls took, where that is to be shown.
+    /// The latency histogram, if it is enabled.
     times: OnceLock<Times>,
 }
 
-/// The family of all methods' times, and this one's when it is needed.
+/// The histogram family of all methods, and this method's histogram, created on first use.
 struct Times {
     family: Labelled<Histogram>,
-    own: OnceLock<Histogram>,
+    histogram: OnceLock<Histogram>,
 }
 
 impl Method {
@@ -82,70 +82,71 @@ impl Method {
         Self(Arc::new(Counts { labels, unused, started, received, sent, succeeded, failed, times }))
     }
 
-    /// Shows from now on how long calls take.
+    /// Enables the latency histogram.
     fn time(&self, family: &Labelled<Histogram>) {
         let counts = &self.0;
-        let times =
-            counts.times.get_or_init(|| Times { family: family.clone(), own: OnceLock::new() });
+        let times = counts
+            .times
+            .get_or_init(|| Times { family: family.clone(), histogram: OnceLock::new() });
         if counts.unused == Unused::Zeros {
-            let _ = times.own(counts.labels);
+            let _ = times.histogram(counts.labels);
         }
     }
 
-    /// Counts the beginning of a call.
-    pub(crate) fn begin(&self) -> Call {
+    /// Counts the start of a call.
+    pub(crate) fn start(&self) -> Call {
         self.0.started.inc();
-        let began = self.0.times.get().map(|_| Instant::now());
-        Call { counts: Arc::clone(&self.0), code: Code::Cancelled, began }
+        let started_at = self.0.times.get().map(|_| Instant::now());
+        Call { counts: Arc::clone(&self.0), code: Code::Cancelled, started_at }
     }
 }
 
 impl Times {
-    fn own(&self, labels: Labels) -> &Histogram {
-        self.own.get_or_init(|| self.family.with(&labels.map(|(_, value)| value)))
+    fn histogram(&self, labels: Labels) -> &Histogram {
+        self.histogram.get_or_init(|| self.family.with(&labels.map(|(_, value)| value)))
     }
 }
 
 type Labels = [(&'static str, &'static str); 3];
 
 thread_local! {
-    /// Whether calls that go now do so because their callers' time is over.
-    static OUT_OF_TIME: Cell<bool> = const { Cell::new(false) };
+    /// True while calls are being dropped because their deadline passed.
+    static DEADLINE_EXCEEDED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Ends calls whose callers' time is over: those that go within `end` count as `DeadlineExceeded`.
-pub(crate) fn out_of_time(end: impl FnOnce()) {
-    OUT_OF_TIME.set(true);
-    end();
-    OUT_OF_TIME.set(false);
+/// Runs `cancel`. Calls that it drops count as `DeadlineExceeded`.
+pub(crate) fn with_deadline_exceeded(cancel: impl FnOnce()) {
+    DEADLINE_EXCEEDED.set(true);
+    cancel();
+    DEADLINE_EXCEEDED.set(false);
 }
 
-/// A call that has begun; its end is counted when this goes.
+/// A call in progress. It is counted as handled when it is dropped.
 pub struct Call {
     counts: Arc<Counts>,
     code: Code,
-    /// When, if that is to be shown.
-    began: Option<Instant>,
+    /// The start time, if the latency histogram is enabled.
+    started_at: Option<Instant>,
 }
 
 impl Call {
-    /// The method's path.
+    /// The method's path, `/package.Service/Method`.
     pub(crate) fn path(&self) -> String {
         let [(_, method), (_, service), _] = self.counts.labels;
         format!("/{service}/{method}")
     }
 
-    /// A message came.
+    /// Counts a request message.
     pub fn received(&self) {
         self.counts.received.inc();
     }
 
-    /// Counts messages for a part of the call that reads on its own.
-    pub(crate) fn receipts(&self) -> Counter {
+    /// The counter of request messages, for a task that reads them independently.
+    pub(crate) fn received_counter(&self) -> Counter {
         self.counts.received.clone()
     }
 
-    /// A message was given out.
+    /// Counts a response message.
     pub fn sent(&self) {
         self.counts.sent.inc();
     }
@@ -155,19 +156,19 @@ impl Call {
         self.code = Code::from_i32(code.number());
     }
 
-    /// All was given out.
+    /// Records that all responses were sent.
     pub(crate) const fn succeeded(&mut self) {
         self.code = Code::Ok;
     }
 
-    /// It ends with this error.
+    /// Records an error of the API and returns its status.
     pub(crate) fn failed(&mut self, error: api::Error) -> Status {
         let status = crate::status::status(error);
         self.code = status.code();
         status
     }
 
-    /// It ends with what was found wrong before the API was asked.
+    /// Records a status that arose outside the API and returns it.
     pub(crate) fn refused(&mut self, status: Status) -> Status {
         self.code = status.code();
         status
@@ -176,11 +177,11 @@ impl Call {
 
 impl Drop for Call {
     fn drop(&mut self) {
-        if let (Some(began), Some(times)) = (self.began, self.counts.times.get()) {
-            times.own(self.counts.labels).observe_duration(began.elapsed());
+        if let (Some(started_at), Some(times)) = (self.started_at, self.counts.times.get()) {
+            times.histogram(self.counts.labels).observe_duration(started_at.elapsed());
         }
         match self.code {
-            Code::Cancelled if OUT_OF_TIME.get() => self.counts.fail(Code::DeadlineExceeded),
+            Code::Cancelled if DEADLINE_EXCEEDED.get() => self.counts.fail(Code::DeadlineExceeded),
             Code::Ok => self.counts.succeeded.inc(),
             code => self.counts.fail(code),
         }
@@ -192,13 +193,13 @@ impl Counts {
         self.failed[code as usize].fetch_add(1, Ordering::Relaxed);
     }
 
-    fn shown(&self, value: u64) -> bool {
+    fn is_exported(&self, value: u64) -> bool {
         value > 0 || self.unused == Unused::Zeros
     }
 
     fn add(&self, samples: &mut Samples, counter: &Counter) {
         let value = counter.value();
-        if self.shown(value) {
+        if self.is_exported(value) {
             samples.add("", &self.labels, value as f64);
         }
     }
@@ -210,7 +211,7 @@ impl Counts {
                 0 => self.succeeded.value(),
                 number => self.failed[number].load(Ordering::Relaxed),
             };
-            if self.shown(value) {
+            if self.is_exported(value) {
                 samples.add("", &[("grpc_code", *code), method, service, kind], value as f64);
             }
         }
@@ -220,7 +221,7 @@ impl Counts {
 /// Declares [`Calls`]: a field per method, with its service, its name and its type.
 macro_rules! calls {
     ($($unused:ident $service:literal { $($field:ident: $name:literal $kind:literal;)* })*) => {
-        /// The counts of every method.
+        /// The metrics of every method.
         pub(crate) struct Calls {
             $($(pub(crate) $field: Method,)*)*
         }
@@ -320,7 +321,7 @@ calls! {
 }
 
 impl Calls {
-    /// Counts that a registry prints.
+    /// Creates the metrics and registers them.
     pub(crate) fn new(registry: &Registry, handling_times: bool) -> Self {
         let calls = Self::default();
         if handling_times {
@@ -379,21 +380,21 @@ mod tests {
     }
 
     #[test]
-    fn a_call_is_counted_with_the_code_it_ends_with() {
+    fn call_is_counted_with_its_final_code() {
         let registry = Registry::new();
         let calls = Calls::new(&registry, false);
-        let mut good = calls.put.begin();
+        let mut good = calls.put.start();
         good.received();
         good.sent();
         good.succeeded();
         drop(good);
-        drop(calls.put.begin());
-        let mut refused = calls.put.begin();
+        drop(calls.put.start());
+        let mut refused = calls.put.start();
         let _ = refused.refused(Status::not_found("x"));
         drop(refused);
-        let late = calls.put.begin();
-        out_of_time(|| drop(late));
-        let _open = calls.put.begin();
+        let late = calls.put.start();
+        with_deadline_exceeded(|| drop(late));
+        let _open = calls.put.start();
         let put = r#"grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"}"#;
         let of = |name: &str, code: &str| {
             let line = format!("grpc_server_{name}_total{{{code}{put} ");
@@ -409,9 +410,9 @@ mod tests {
     }
 
     #[test]
-    fn times_are_shown_if_asked_for() {
+    fn latency_histograms_are_exported_when_enabled() {
         let registry = Registry::new();
-        drop(Calls::new(&registry, true).put.begin());
+        drop(Calls::new(&registry, true).put.start());
         let put = r#"{grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"}"#;
         let count = lines(&registry, &format!("grpc_server_handling_seconds_count{put}"));
         assert!(count[0].ends_with(" 1"), "{count:?}");
@@ -421,15 +422,15 @@ mod tests {
     }
 
     #[test]
-    fn unused_methods_show_zeros_but_for_locks_and_elections() {
+    fn unused_methods_export_zeros_except_locks_and_elections() {
         let registry = Registry::new();
         let calls = Calls::new(&registry, false);
-        // As a 3.7 server that was just started prints them.
+        // The same series as a freshly started etcd 3.7.
         assert_eq!(lines(&registry, "grpc_server_started_total{").len(), 45);
         assert_eq!(lines(&registry, "grpc_server_handled_total{").len(), 45 * CODES.len());
         assert!(lines(&registry, "v3lockpb").is_empty());
-        drop(calls.lock.begin());
-        let shown = lines(&registry, "v3lockpb");
-        assert_eq!(shown.len(), 2, "started and canceled: {shown:?}");
+        drop(calls.lock.start());
+        let series = lines(&registry, "v3lockpb");
+        assert_eq!(series.len(), 2, "started and canceled: {series:?}");
     }
 }

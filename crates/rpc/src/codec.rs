@@ -1,4 +1,4 @@
-//! How messages become bytes and back: by prost, behind the guard against deep nesting.
+//! Encodes and decodes messages with prost, guarded against deep nesting.
 
 use std::marker::PhantomData;
 
@@ -66,23 +66,23 @@ impl<U: Message + Name + Default> Decoder for GuardedDecoder<U> {
     }
 }
 
-/// Reads a message that came.
+/// Decodes a request message.
 ///
 /// # Errors
-/// The status to answer with.
+/// The status to respond with.
 pub(crate) fn decode<U: Message + Name + Default>(bytes: Bytes) -> Result<U, Status> {
     traffic::received(bytes.len());
     proto::decode_request(bytes).map_err(refusal::<U>)
 }
 
-/// The status of a message that cannot be read.
+/// The status for a message that cannot be decoded.
 fn refusal<U: Name>(error: DecodeError) -> Status {
     match error {
-        // As in Go, where such a transaction is read and then found to have too many levels.
+        // Go decodes such a transaction and then rejects it for having too many levels.
         DecodeError::TooDeep { .. } if U::NAME == TxnRequest::NAME => {
             status(proto::error::Error::TooManyOps.into())
         }
-        // grpc-go's words, and those of Go's protobuf.
+        // The texts of grpc-go and Go's protobuf.
         error if error.is_of_text() => unreadable("string field contains invalid UTF-8"),
         _ => unreadable("proto: cannot parse invalid wire-format data"),
     }
@@ -97,19 +97,19 @@ mod tests {
     use super::*;
     use proto::etcdserverpb::{AuthUserAddRequest, RangeRequest};
 
-    fn words<U: Message + Name + Default>(bytes: &'static [u8]) -> String {
+    fn error_text<U: Message + Name + Default>(bytes: &'static [u8]) -> String {
         let error = proto::decode_request::<U>(bytes).map(drop).expect_err("it is refused");
         refusal::<U>(error).message().to_owned()
     }
 
     #[test]
-    fn what_is_no_message_is_refused_in_gos_words() {
+    fn undecodable_message_is_rejected_with_go_text() {
         let text = "grpc: error unmarshalling request: \
                     proto: cannot parse invalid wire-format data";
         for bytes in [&b"\xff\xff\xff"[..], b"\x0a\x05a", b"\x0f", b"\x02\x00", b"\x0c", b"\x0a"] {
-            assert_eq!(words::<RangeRequest>(bytes), text, "{bytes:?}");
+            assert_eq!(error_text::<RangeRequest>(bytes), text, "{bytes:?}");
         }
         let text = "grpc: error unmarshalling request: string field contains invalid UTF-8";
-        assert_eq!(words::<AuthUserAddRequest>(b"\x0a\x01\xff"), text);
+        assert_eq!(error_text::<AuthUserAddRequest>(b"\x0a\x01\xff"), text);
     }
 }

@@ -25,9 +25,9 @@ impl<S: Service> Election for Adapter<S> {
         request: Request<pb::LeaderRequest>,
     ) -> Result<Response<Self::ObserveStream>, Status> {
         let caller = metadata::caller(&request);
-        let mut call = self.calls.observe.begin();
+        let mut call = self.calls.observe.start();
         call.received();
-        self.service.admit_stream(&caller).map_err(|error| call.failed(error))?;
+        self.service.check_stream(&caller).map_err(|error| call.failed(error))?;
         let replies = self.service.observe(&caller, request.into_inner()).await;
         let replies = replies.map_err(|error| call.failed(error))?;
         Ok(Response::new(ReplyStream::new(replies, &self.service, caller, call)))

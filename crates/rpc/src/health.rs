@@ -11,7 +11,7 @@ use crate::adapter::Adapter;
 use crate::grpc::health::health_server::Health;
 use crate::stream::ReplyStream;
 
-/// The names that are known: the server as a whole. Go's etcd registers this one alone.
+/// The only known service name, which means the whole server. Go etcd registers no other.
 const WHOLE_SERVER: &str = "";
 
 #[tonic::async_trait]
@@ -22,7 +22,7 @@ impl<S: Service> Health for Adapter<S> {
         &self,
         request: Request<pb::HealthCheckRequest>,
     ) -> Result<Response<pb::HealthCheckResponse>, Status> {
-        let mut call = self.calls.health_check.begin();
+        let mut call = self.calls.health_check.start();
         call.received();
         if request.get_ref().service != WHOLE_SERVER {
             return Err(call.refused(Status::not_found("unknown service")));
@@ -36,7 +36,7 @@ impl<S: Service> Health for Adapter<S> {
         &self,
         _: Request<pb::HealthListRequest>,
     ) -> Result<Response<pb::HealthListResponse>, Status> {
-        let mut call = self.calls.health_list.begin();
+        let mut call = self.calls.health_list.start();
         call.received();
         call.sent();
         call.succeeded();
@@ -49,7 +49,7 @@ impl<S: Service> Health for Adapter<S> {
         request: Request<pb::HealthCheckRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
         let caller = crate::metadata::caller(&request);
-        let call = self.calls.health_watch.begin();
+        let call = self.calls.health_watch.start();
         call.received();
         let known = request.get_ref().service == WHOLE_SERVER;
         let (sender, replies) = api::replies();
@@ -58,8 +58,8 @@ impl<S: Service> Health for Adapter<S> {
         } else {
             pb::HealthCheckResponse { status: ServingStatus::ServiceUnknown.into() }
         };
-        // The only change is the end of the server, which cuts the stream; until then the sender
-        // keeps it open.
+        // The status changes only when the server stops, which aborts the stream. Until then the
+        // sender keeps it open.
         tokio::spawn(async move {
             if sender.send(Ok(first)).await.is_ok() {
                 sender.closed().await;

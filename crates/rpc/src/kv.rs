@@ -27,9 +27,9 @@ impl<S: Service> Kv for Adapter<S> {
         request: Request<pb::RangeRequest>,
     ) -> Result<Response<Self::RangeStreamStream>, Status> {
         let caller = metadata::caller(&request);
-        let mut call = self.calls.range_stream.begin();
+        let mut call = self.calls.range_stream.start();
         call.received();
-        self.service.admit_stream(&caller).map_err(|error| call.failed(error))?;
+        self.service.check_stream(&caller).map_err(|error| call.failed(error))?;
         let replies = self.service.range_stream(&caller, request.into_inner()).await;
         let replies = replies.map_err(|error| call.failed(error))?;
         Ok(Response::new(ReplyStream::new(replies, &self.service, caller, call)))

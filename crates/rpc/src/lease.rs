@@ -14,18 +14,18 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::adapter::{Adapter, unary};
 use crate::calls::Call;
-use crate::edge::reworded;
+use crate::go_compat::reworded;
 use crate::grpc::etcdserverpb::lease_server::Lease;
 use crate::metadata;
-use crate::renewals::{Asked, Renewals};
+use crate::renewals::{QueuedRenewal, Renewals};
 use crate::status::status;
-use crate::stream::cut;
+use crate::stream::aborted;
 
-/// Answers that wait for a slow reader.
-const ANSWERS_MAX: usize = 16;
-/// Renewals of one stream that are under way at once. A client has all its leases on one, and each
-/// renewal takes a round of messages among the members, or a question to the leader: those that wait
-/// together share the round.
+/// The most responses buffered for a slow reader.
+const RESPONSES_MAX: usize = 16;
+/// The most concurrent renewals of one stream. A client sends all its leases on one stream, and
+/// each renewal needs a round of raft messages or a request to the leader. Concurrent renewals
+/// share that round.
 const RENEWALS_MAX: usize = 128;
 
 #[tonic::async_trait]
@@ -44,22 +44,22 @@ impl<S: Service> Lease for Adapter<S> {
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let caller = metadata::caller(&request);
-        let mut call = self.calls.lease_keep_alive.begin();
-        self.service.admit_stream(&caller).map_err(|error| call.failed(error))?;
-        let (sender, answers) = mpsc::channel(ANSWERS_MAX);
-        let (receipts, traffic) = (call.receipts(), Arc::clone(&self.traffic));
+        let mut call = self.calls.lease_keep_alive.start();
+        self.service.check_stream(&caller).map_err(|error| call.failed(error))?;
+        let (sender, responses) = mpsc::channel(RESPONSES_MAX);
+        let (received_counter, traffic) = (call.received_counter(), Arc::clone(&self.traffic));
         let requests = request.into_inner().inspect(move |request| match request {
-            Ok(_) => receipts.inc(),
+            Ok(_) => received_counter.inc(),
             Err(status) => traffic.receive_failed(status, "lease-keepalive"),
         });
         tokio::spawn(keep_alive(Arc::clone(&self.service), caller, requests, sender));
-        Ok(Response::new(KeepAlives { answers, call }))
+        Ok(Response::new(KeepAlives { responses, call }))
     }
 }
 
-/// Answers as tonic takes them.
+/// The stream of keep-alive responses that tonic polls.
 pub(crate) struct KeepAlives {
-    answers: mpsc::Receiver<Result<pb::LeaseKeepAliveResponse, Status>>,
+    responses: mpsc::Receiver<Result<pb::LeaseKeepAliveResponse, Status>>,
     call: Call,
 }
 
@@ -67,11 +67,11 @@ impl Stream for KeepAlives {
     type Item = Result<pb::LeaseKeepAliveResponse, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let answer = self.answers.poll_recv(context);
-        Poll::Ready(match std::task::ready!(answer) {
-            Some(Ok(answer)) => {
+        let response = self.responses.poll_recv(context);
+        Poll::Ready(match std::task::ready!(response) {
+            Some(Ok(response)) => {
                 self.call.sent();
-                Some(Ok(answer))
+                Some(Ok(response))
             }
             Some(Err(status)) => Some(Err(self.call.refused(status))),
             None => {
@@ -86,47 +86,47 @@ async fn keep_alive<S: Service>(
     service: Arc<S>,
     caller: Caller,
     requests: impl Stream<Item = Result<pb::LeaseKeepAliveRequest, Status>>,
-    answers: mpsc::Sender<Result<pb::LeaseKeepAliveResponse, Status>>,
+    responses: mpsc::Sender<Result<pb::LeaseKeepAliveResponse, Status>>,
 ) {
-    let cut = cut(&service, caller.clone());
-    let renewing = renew(requests, &answers, |request| {
+    let aborted = aborted(&service, caller.clone());
+    let renewing = renew(requests, &responses, |request| {
         let (service, caller) = (Arc::clone(&service), caller.clone());
         async move { service.lease_keep_alive(&caller, request).await.map_err(status) }
     });
     tokio::select! {
         biased;
         () = renewing => {}
-        status = cut => {
-            // The caller may be gone.
-            let _ = answers.send(Err(status)).await;
+        status = aborted => {
+            // The caller may have disconnected.
+            let _ = responses.send(Err(status)).await;
         }
-        () = answers.closed() => {}
+        () = responses.closed() => {}
     }
 }
 
-/// Answers each request, until one fails. Requests are read whether or not answers come about.
+/// Responds to each request until one fails. Requests are read even while renewals are stalled.
 async fn renew<F>(
     requests: impl Stream<Item = Result<pb::LeaseKeepAliveRequest, Status>>,
-    answers: &mpsc::Sender<Result<pb::LeaseKeepAliveResponse, Status>>,
+    responses: &mpsc::Sender<Result<pb::LeaseKeepAliveResponse, Status>>,
     renewal: impl Fn(pb::LeaseKeepAliveRequest) -> F,
 ) where
     F: Future<Output = Result<pb::LeaseKeepAliveResponse, Status>> + Send + 'static,
 {
     let waiting = Arc::new(Renewals::default());
-    let renewals = in_order(Arc::clone(&waiting).turns(), move |asked: Asked| {
-        let renewal = renewal(asked.request);
-        async move { Ok((renewal.await?, asked.times)) }
+    let renewals = in_order(Arc::clone(&waiting).into_stream(), move |queued: QueuedRenewal| {
+        let renewal = renewal(queued.request);
+        async move { Ok((renewal.await?, queued.times)) }
     });
-    let answering = async move {
+    let responding = async move {
         tokio::pin!(renewals);
         while let Some(renewed) = renewals.next().await {
-            let (answer, times) = match renewed {
-                Ok((answer, times)) => (Ok(answer), times),
+            let (response, times) = match renewed {
+                Ok((response, times)) => (Ok(response), times),
                 Err(status) => (Err(status), 1),
             };
-            let failed = answer.is_err();
+            let failed = response.is_err();
             for _ in 0..times {
-                if answers.send(answer.clone()).await.is_err() {
+                if responses.send(response.clone()).await.is_err() {
                     return;
                 }
             }
@@ -135,37 +135,37 @@ async fn renew<F>(
             }
         }
     };
-    tokio::pin!(answering);
+    tokio::pin!(responding);
     tokio::select! {
-        () = &mut answering => {}
-        () = waiting.read(requests) => answering.await,
+        () = &mut responding => {}
+        () = waiting.read(requests) => responding.await,
     }
 }
 
-/// The answers to requests in their order, [`RENEWALS_MAX`] of them in the making. What is wrong with
-/// the requests themselves has its place among them.
+/// Handles up to [`RENEWALS_MAX`] requests concurrently and yields the responses in request order.
+/// An error of the request stream keeps its position in that order.
 fn in_order<Q, A: Send + 'static, F: Future<Output = Result<A, Status>> + Send + 'static>(
     requests: impl Stream<Item = Result<Q, Status>>,
-    answer: impl Fn(Q) -> F,
+    handle: impl Fn(Q) -> F,
 ) -> impl Stream<Item = Result<A, Status>> {
-    let begun = requests.map(move |request| {
-        let answer = request.map(|request| by_itself(answer(request)));
-        async { answer.map_err(reworded)?.await }
+    let started = requests.map(move |request| {
+        let response = request.map(|request| spawn_renewal(handle(request)));
+        async { response.map_err(reworded)?.await }
     });
-    begun.buffered(RENEWALS_MAX)
+    started.buffered(RENEWALS_MAX)
 }
 
-/// Lets an answer come about whether or not it is waited for: what it holds meanwhile others want,
-/// too, and its caller may not read for long.
-fn by_itself<A: Send + 'static>(
-    answer: impl Future<Output = Result<A, Status>> + Send + 'static,
+/// Runs a renewal as a task, so that it progresses without being polled. It holds resources that
+/// other renewals need, and its caller may not read for a long time.
+fn spawn_renewal<A: Send + 'static>(
+    response: impl Future<Output = Result<A, Status>> + Send + 'static,
 ) -> impl Future<Output = Result<A, Status>> {
-    // A set, so that the work ends when the caller leaves.
+    // A `JoinSet`, so that the task is aborted when the caller disconnects.
     let mut work = JoinSet::new();
-    work.spawn(answer);
+    work.spawn(response);
     async move {
-        let answered = work.join_next().await.and_then(Result::ok);
-        answered.unwrap_or_else(|| Err(Status::internal("the renewal broke off")))
+        let result = work.join_next().await.and_then(Result::ok);
+        result.unwrap_or_else(|| Err(Status::internal("the renewal broke off")))
     }
 }
 
@@ -180,91 +180,93 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const TIMEOUT: Duration = Duration::from_secs(60);
 
-    /// As many as a client with a thousand leases sends in 10 s without a leader. Unread, they would
-    /// cost it its connection.
+    /// A client with a thousand leases sends this many requests in 10 s without a leader. If they
+    /// stayed unread, its connection would be closed.
     #[tokio::test]
-    async fn requests_are_read_while_renewals_hang_and_each_is_answered() {
+    async fn requests_are_read_while_renewals_stall_and_each_gets_a_response() {
         const LEASES: i64 = 1000;
         const TIMES: i64 = 20;
         let leader = Arc::new(Semaphore::new(0));
-        let (asking, requests) = mpsc::channel(1);
-        let (sender, mut answers) = mpsc::channel(ANSWERS_MAX);
+        let (client, requests) = mpsc::channel(1);
+        let (sender, mut responses) = mpsc::channel(RESPONSES_MAX);
         let awaited = Arc::clone(&leader);
         tokio::spawn(async move {
             let renewal = |request: pb::LeaseKeepAliveRequest| {
                 let leader = Arc::clone(&awaited);
                 async move {
-                    let _led = leader.acquire().await;
+                    let _has_leader = leader.acquire().await;
                     Ok(pb::LeaseKeepAliveResponse { id: request.id, ..Default::default() })
                 }
             };
             renew(ReceiverStream::new(requests), &sender, renewal).await;
         });
-        let asked = async {
+        let sending = async {
             for number in 0..LEASES * TIMES {
                 let request = pb::LeaseKeepAliveRequest { id: number % LEASES };
-                asking.send(Ok(request)).await.expect("it is read");
+                client.send(Ok(request)).await.expect("the request is read");
             }
         };
-        tokio::time::timeout(PATIENCE, asked).await.expect("all are read");
-        drop(asking);
+        tokio::time::timeout(TIMEOUT, sending).await.expect("all are read");
+        drop(client);
         leader.add_permits(1);
         let mut times = BTreeMap::<i64, i64>::new();
-        while let Some(answer) = answers.recv().await {
-            *times.entry(answer.expect("an answer").id).or_default() += 1;
+        while let Some(response) = responses.recv().await {
+            *times.entry(response.expect("a response").id).or_default() += 1;
         }
         assert!(times.into_iter().eq((0..LEASES).map(|id| (id, TIMES))));
     }
 
     #[tokio::test]
-    async fn renewals_of_a_stream_share_rounds_and_are_answered_in_order() {
+    async fn renewals_run_concurrently_and_respond_in_order() {
         let count = 8 * RENEWALS_MAX;
-        // Nobody gets on before all that may be under way are.
+        // No renewal proceeds until the maximum number is in flight.
         let round = Arc::new(Barrier::new(RENEWALS_MAX));
-        let answers = in_order(iter(0..count).map(Ok), |number| {
+        let responses = in_order(iter(0..count).map(Ok), |number| {
             let round = Arc::clone(&round);
             async move {
                 round.wait().await;
                 Ok(number)
             }
         });
-        let answers = answers.map(|answer| answer.expect("an answer")).collect::<Vec<usize>>();
-        let answers = tokio::time::timeout(PATIENCE, answers).await.expect("they wait for a round");
-        assert!(answers.into_iter().eq(0..count));
+        let responses =
+            responses.map(|response| response.expect("a response")).collect::<Vec<usize>>();
+        let responses =
+            tokio::time::timeout(TIMEOUT, responses).await.expect("the renewals share a round");
+        assert!(responses.into_iter().eq(0..count));
     }
 
     #[tokio::test]
-    async fn a_refusal_and_a_broken_request_come_behind_the_answers_before_them() {
+    async fn errors_follow_the_responses_to_earlier_requests() {
         let requests = [Ok(1), Ok(2), Err(Status::internal("broken"))];
-        let answers = in_order(iter(requests), |number| async move {
+        let responses = in_order(iter(requests), |number| async move {
             if number == 1 {
                 tokio::task::yield_now().await;
                 return Ok(number);
             }
             Err(Status::not_found("refused"))
         });
-        let answers = answers.map(|answer| answer.map_err(|status| status.code()));
+        let responses = responses.map(|response| response.map_err(|status| status.code()));
         let expected = [Ok(1), Err(tonic::Code::NotFound), Err(tonic::Code::Internal)];
-        assert_eq!(answers.collect::<Vec<_>>().await, expected);
+        assert_eq!(responses.collect::<Vec<_>>().await, expected);
     }
 
     #[tokio::test]
-    async fn renewals_whose_answers_nobody_reads_leave_room_for_others() {
-        const PLACES: u32 = 2;
-        let places = Arc::new(Semaphore::new(PLACES as usize));
-        let answers = in_order(iter(0..RENEWALS_MAX).map(Ok), |number| {
-            let places = Arc::clone(&places);
+    async fn renewals_with_unread_responses_release_their_resources() {
+        const PERMITS: u32 = 2;
+        let permits = Arc::new(Semaphore::new(PERMITS as usize));
+        let responses = in_order(iter(0..RENEWALS_MAX).map(Ok), |number| {
+            let permits = Arc::clone(&permits);
             async move {
-                let _place = places.acquire().await;
+                let _permit = permits.acquire().await;
                 tokio::task::yield_now().await;
                 Ok(number)
             }
         });
-        tokio::pin!(answers);
-        answers.next().await.expect("one is there").expect("an answer");
-        let all = tokio::time::timeout(PATIENCE, places.acquire_many(PLACES)).await;
-        assert!(all.is_ok(), "they keep their places");
+        tokio::pin!(responses);
+        responses.next().await.expect("the stream is open").expect("a response");
+        let all = tokio::time::timeout(TIMEOUT, permits.acquire_many(PERMITS)).await;
+        assert!(all.is_ok(), "unread renewals keep their permits");
     }
 }

@@ -1,17 +1,17 @@
-//! gRPC in front of the API: one small adapter per service.
+//! The gRPC transport of the API: one small adapter per service.
 //!
-//! Knows no store and no HTTP routes: it turns tonic's requests into calls of [`api::Service`] and
-//! the answers, errors and streams back. That tonic carries gRPC stays inside this crate.
+//! Converts tonic's requests into calls of [`api::Service`], and converts the responses, errors and
+//! streams back. Does not know the store or HTTP routes. The use of tonic stays inside this crate.
 //!
-//! Invariant: an adapter decides nothing; what a request may and does is `api`'s.
+//! Invariant: an adapter makes no decisions; authorization and semantics belong to `api`.
 
 mod adapter;
 mod auth;
 mod calls;
 mod cluster;
 mod codec;
-mod edge;
 mod election;
+mod go_compat;
 mod health;
 mod kv;
 mod lease;
@@ -28,7 +28,7 @@ mod unary;
 mod watch;
 
 pub use calls::Call;
-pub use routes::{Answer, Grpc, Settings, is_grpc};
+pub use routes::{Grpc, ResponseFuture, Settings, is_grpc};
 pub use unary::GrpcBody;
 
 /// The generated services.

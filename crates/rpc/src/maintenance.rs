@@ -28,7 +28,7 @@ impl<S: Service> Maintenance for Adapter<S> {
         request: Request<pb::SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
         let caller = metadata::caller(&request);
-        let mut call = self.calls.snapshot.begin();
+        let mut call = self.calls.snapshot.start();
         call.received();
         let replies = self.service.snapshot(&caller, request.into_inner()).await;
         let replies = replies.map_err(|error| call.failed(error))?;

@@ -1,13 +1,13 @@
-//! What of a call's metadata the API wants to know.
+//! Extracts the metadata that the API needs from a call.
 
 use api::{Caller, Remote};
 use http::HeaderMap;
 
 /// Metadata key of the token.
 const TOKEN: &str = "token";
-/// The same under HTTP's own name.
+/// The alternative key of the token, as in HTTP.
 const AUTHORIZATION: &str = "authorization";
-/// Metadata key by which a client asks for an error while there is no leader.
+/// Metadata key with which a client requires a leader.
 const HAS_LEADER: &str = "hasleader";
 /// Metadata key that Go's JSON gateway adds. That gateway dials with the server's certificate, so
 /// the common name is not its client's (CVE-2018-16886).
@@ -18,8 +18,8 @@ pub(crate) fn caller<T>(request: &tonic::Request<T>) -> Caller {
     caller_of(request.metadata().as_ref(), request.extensions().get())
 }
 
-/// The caller by a call's metadata and its connection. A token that is not text is kept, so that it
-/// is rejected and the certificate does not take its place.
+/// The caller, from a call's metadata and its connection. A token that is not text is kept, so that
+/// it is rejected and the certificate does not take its place.
 pub(crate) fn caller_of(metadata: &HeaderMap, remote: Option<&Remote>) -> Caller {
     let token = metadata.get(TOKEN).or_else(|| metadata.get(AUTHORIZATION));
     let common_name = remote.and_then(Remote::common_name);

@@ -1,11 +1,12 @@
-//! The leases that a client asks to renew on one stream, and whose turn has not come.
+//! The queue of a keep-alive stream's renewals that have not started yet.
 //!
-//! A client asks again for a lease whose answer is late; while there is no leader, for all of them
-//! every half a second. All of that is read: small frames that wait in HTTP/2 soon count as an attack,
-//! which ends the client's connection with everything on it.
+//! A client repeats a request whose response is late; while there is no leader, it does so for
+//! every lease twice a second. All these requests must be read, because HTTP/2 soon treats small
+//! unread frames as an attack and closes the connection with all its streams.
 //!
-//! Invariants: requests have their turns in the order in which they came, as long as there are at most
-//! [`ORDERED_MAX`]; then a lease that waits already waits no second time. At most [`WAITING_MAX`] wait.
+//! Invariants: up to [`ORDERED_MAX`] queued requests keep their arrival order; beyond that, a
+//! request for a lease that is already queued is merged into its entry. The queue holds at most
+//! [`WAITING_MAX`] entries.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,21 +17,21 @@ use tokio::sync::Notify;
 use tokio::task::coop;
 use tonic::Status;
 
-/// How many requests wait before those for one lease are put together: more than a client has under way
-/// that takes answers by their order.
+/// The queue length from which requests for the same lease are merged. It exceeds the requests in
+/// flight of any client that matches responses by order.
 const ORDERED_MAX: usize = 1 << 10;
-/// How many wait; when there is another, nothing more is read.
+/// The maximum queue length. When the queue is full, no more requests are read.
 const WAITING_MAX: usize = 64 << 10;
 
 /// A lease to renew.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Asked {
+pub(crate) struct QueuedRenewal {
     pub(crate) request: LeaseKeepAliveRequest,
-    /// How many requests are to be answered.
+    /// The number of requests that this renewal responds to.
     pub(crate) times: usize,
 }
 
-/// See the module.
+/// The queue between the task that reads requests and the stream that renews leases.
 #[derive(Default)]
 pub(crate) struct Renewals {
     state: Mutex<State>,
@@ -40,55 +41,55 @@ pub(crate) struct Renewals {
 
 #[derive(Default)]
 struct State {
-    /// The leases, in the order in which they were asked for.
+    /// The lease IDs in arrival order.
     order: VecDeque<i64>,
-    /// Of each lease in it.
+    /// The state of each lease in `order`.
     leases: BTreeMap<i64, Waiting>,
-    /// What is wrong with the request behind them.
+    /// The error of the request stream, which follows the queued requests.
     failure: Option<Status>,
-    has_ended: bool,
+    is_closed: bool,
 }
 
-/// A lease that waits.
+/// A queued lease.
 #[derive(Default)]
 struct Waiting {
-    /// How often it is in the order.
-    places: usize,
-    /// How many requests more are answered at its next turn.
-    more: usize,
+    /// The number of its entries in the queue.
+    entries: usize,
+    /// The number of merged requests that its next renewal also responds to.
+    merged: usize,
 }
 
 impl State {
-    /// Takes a request in if there is room.
+    /// Queues a request. Returns `false` if the queue is full.
     fn add(&mut self, id: i64) -> bool {
         let is_full = self.order.len() >= WAITING_MAX;
         match self.leases.get_mut(&id) {
-            Some(waiting) if self.order.len() >= ORDERED_MAX => waiting.more += 1,
+            Some(waiting) if self.order.len() >= ORDERED_MAX => waiting.merged += 1,
             _ if is_full => return false,
             _ => {
-                self.leases.entry(id).or_default().places += 1;
+                self.leases.entry(id).or_default().entries += 1;
                 self.order.push_back(id);
             }
         }
         true
     }
 
-    fn pop(&mut self) -> Option<Result<Asked, Status>> {
+    fn pop(&mut self) -> Option<Result<QueuedRenewal, Status>> {
         let Some(id) = self.order.pop_front() else { return self.failure.take().map(Err) };
         let mut times = 1;
         if let Some(waiting) = self.leases.get_mut(&id) {
-            times += std::mem::take(&mut waiting.more);
-            waiting.places -= 1;
-            if waiting.places == 0 {
+            times += std::mem::take(&mut waiting.merged);
+            waiting.entries -= 1;
+            if waiting.entries == 0 {
                 self.leases.remove(&id);
             }
         }
-        Some(Ok(Asked { request: LeaseKeepAliveRequest { id }, times }))
+        Some(Ok(QueuedRenewal { request: LeaseKeepAliveRequest { id }, times }))
     }
 }
 
 impl Renewals {
-    /// Reads requests to their end, or to a broken one.
+    /// Reads requests until their stream closes or fails.
     pub(crate) async fn read(
         &self,
         requests: impl Stream<Item = Result<LeaseKeepAliveRequest, Status>>,
@@ -107,24 +108,26 @@ impl Renewals {
                 }
             }
             self.arrived.notify_one();
-            // Who asks without a pause must not keep the thread from others.
+            // A client that sends without pause must not starve other tasks.
             coop::consume_budget().await;
         }
-        self.state().has_ended = true;
+        self.state().is_closed = true;
         self.arrived.notify_one();
     }
 
-    /// The leases as their turn comes, then what was wrong with the requests.
-    pub(crate) fn turns(self: Arc<Self>) -> impl Stream<Item = Result<Asked, Status>> {
+    /// The queued renewals in order, followed by the request stream's error, if any.
+    pub(crate) fn into_stream(
+        self: Arc<Self>,
+    ) -> impl Stream<Item = Result<QueuedRenewal, Status>> {
         stream::unfold(self, |renewals| async move { Some((renewals.next().await?, renewals)) })
     }
 
-    async fn next(&self) -> Option<Result<Asked, Status>> {
+    async fn next(&self) -> Option<Result<QueuedRenewal, Status>> {
         loop {
             {
                 let mut state = self.state();
                 let next = state.pop();
-                if next.is_some() || state.has_ended {
+                if next.is_some() || state.is_closed {
                     self.has_room.notify_one();
                     return next;
                 }
@@ -150,34 +153,34 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn turns_come_in_order_and_what_is_wrong_comes_last() {
+    async fn renewals_keep_their_order_and_the_error_comes_last() {
         let renewals = Arc::new(Renewals::default());
         let broken = Err(Status::internal("broken"));
         let requests = [7, 8, 7, 9].map(request).into_iter().chain([broken, request(10)]);
         renewals.read(iter(requests)).await;
-        let turns = renewals.turns().map(|turn| turn.map_or(0, |asked| asked.request.id));
-        assert_eq!(turns.collect::<Vec<_>>().await, [7, 8, 7, 9, 0]);
+        let popped = renewals.into_stream().map(|item| item.map_or(0, |queued| queued.request.id));
+        assert_eq!(popped.collect::<Vec<_>>().await, [7, 8, 7, 9, 0]);
     }
 
     #[test]
-    fn a_lease_that_waits_among_many_waits_no_second_time() {
+    fn requests_for_a_queued_lease_are_merged_in_a_long_queue() {
         let mut state = State::default();
-        let asked = (1..=ORDERED_MAX as i64).chain([1, 2, 1]);
-        assert!(asked.into_iter().all(|id| state.add(id)));
-        let turns = std::iter::from_fn(|| state.pop()).map(|turn| turn.unwrap().times);
-        let turns: Vec<usize> = turns.collect();
-        assert_eq!((turns.len(), &turns[..3]), (ORDERED_MAX, &[3, 2, 1][..]));
+        let ids = (1..=ORDERED_MAX as i64).chain([1, 2, 1]);
+        assert!(ids.into_iter().all(|id| state.add(id)));
+        let popped = std::iter::from_fn(|| state.pop()).map(|item| item.unwrap().times);
+        let popped: Vec<usize> = popped.collect();
+        assert_eq!((popped.len(), &popped[..3]), (ORDERED_MAX, &[3, 2, 1][..]));
         assert!(state.leases.is_empty());
     }
 
     #[tokio::test]
-    async fn so_many_leases_wait_and_no_more_are_read() {
+    async fn reading_pauses_while_the_queue_is_full() {
         let renewals = Arc::new(Renewals::default());
         assert!((0..WAITING_MAX as i64).all(|id| renewals.state().add(id)));
         let reading = renewals.read(iter([7, -1].map(request)));
         tokio::pin!(reading);
         assert!((&mut reading).now_or_never().is_none());
-        let (turns, ()) = tokio::join!(Arc::clone(&renewals).turns().count(), reading);
-        assert_eq!(turns, WAITING_MAX + 1);
+        let (popped, ()) = tokio::join!(Arc::clone(&renewals).into_stream().count(), reading);
+        assert_eq!(popped, WAITING_MAX + 1);
     }
 }

@@ -1,4 +1,4 @@
-//! All services as one HTTP service: the path names the service, tonic does the rest.
+//! All gRPC services as one HTTP service: the path selects the service, and tonic does the rest.
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -18,7 +18,7 @@ use tower::Service as _;
 
 use crate::adapter::Adapter;
 use crate::calls::{self, Calls};
-use crate::edge;
+use crate::go_compat;
 use crate::grpc::etcdserverpb::{
     auth_server::AuthServer, cluster_server::ClusterServer, kv_server::KvServer,
     lease_server::LeaseServer, maintenance_server::MaintenanceServer, watch_server::WatchServer,
@@ -29,25 +29,25 @@ use crate::grpc::v3lockpb::lock_server::LockServer;
 use crate::metadata;
 use crate::status::status;
 use crate::traffic::{Shape, Traffic};
-use crate::unary::{self, Arrived, GrpcBody};
+use crate::unary::{self, GrpcBody, ReadBody};
 
-/// What a request may weigh beyond `--max-request-bytes` (etcd's `grpcOverheadBytes`).
+/// How much larger than `--max-request-bytes` a message may be (etcd's `grpcOverheadBytes`).
 const OVERHEAD_BYTES: usize = 512 << 10;
-/// The service of keys and values.
+/// The name of the KV service.
 const KV: &str = "etcdserverpb.KV";
 
-/// What the flags decide about calls.
+/// The flags that configure gRPC calls.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
     /// `--max-request-bytes`.
     pub request_bytes_max: usize,
     /// `--warning-unary-request-duration`.
     pub slow_call: Duration,
-    /// How long calls take is shown by method (`--metrics=extensive`).
+    /// Enables per-method latency histograms (`--metrics=extensive`).
     pub handling_times: bool,
 }
 
-/// Whether a request is gRPC's, in whatever encoding.
+/// Whether a request has a gRPC content type, with any message encoding.
 #[must_use]
 pub fn is_grpc<B>(request: &Request<B>) -> bool {
     let content_type = request.headers().get(header::CONTENT_TYPE);
@@ -77,18 +77,19 @@ struct Services<S: Service> {
     lock: LockServer<Adapter<S>>,
     election: ElectionServer<Adapter<S>>,
     health: HealthServer<Adapter<S>>,
-    /// What is behind all of them.
+    /// The adapter that all services share.
     adapter: Adapter<S>,
     traffic: Arc<Traffic>,
-    /// What a message may weigh.
+    /// The limit on the size of a request message.
     message_bytes_max: usize,
 }
 
-/// An answer to come.
-pub type Answer = Pin<Box<dyn Future<Output = Result<Response<GrpcBody>, Infallible>> + Send>>;
+/// The pending response to a gRPC request.
+pub type ResponseFuture =
+    Pin<Box<dyn Future<Output = Result<Response<GrpcBody>, Infallible>> + Send>>;
 
 impl<S: Service> Grpc<S> {
-    /// The services over an API; `registry` shows how they are called.
+    /// Creates the services on top of an API, and registers their metrics.
     #[must_use]
     pub fn new(service: Arc<S>, settings: Settings, registry: &Registry) -> Self {
         let traffic = Arc::new(Traffic::new(registry));
@@ -125,19 +126,20 @@ impl<S: Service> Grpc<S> {
 
     /// Counts the start of a call that arrives by another transport. `None` for an unknown method.
     #[must_use]
-    pub fn begin_call(&self, service: &str, method: &str) -> Option<calls::Call> {
-        self.0.adapter.calls.find(service, method).map(calls::Method::begin)
+    pub fn start_call(&self, service: &str, method: &str) -> Option<calls::Call> {
+        self.0.adapter.calls.find(service, method).map(calls::Method::start)
     }
 
-    /// Answers a request that came from here.
-    pub fn call<B>(&self, mut request: Request<B>, remote: Option<&Remote>) -> Answer
+    /// Serves a request from `remote`.
+    pub fn call<B>(&self, mut request: Request<B>, remote: Option<&Remote>) -> ResponseFuture
     where
         B: Body<Data = Bytes> + Send + Unpin + 'static,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>> + Send + Unpin + 'static,
     {
-        let refuse =
-            |refusal: Status| -> Answer { Box::pin(std::future::ready(Ok(refusal.into_http()))) };
-        let timeout = match edge::admit(request.headers()) {
+        let refuse = |refusal: Status| -> ResponseFuture {
+            Box::pin(std::future::ready(Ok(refusal.into_http())))
+        };
+        let timeout = match go_compat::check_metadata(request.headers()) {
             Ok(timeout) => timeout,
             Err(refusal) => return refuse(refusal),
         };
@@ -152,10 +154,12 @@ impl<S: Service> Grpc<S> {
         if service == KV && unary::is_plain(request.headers()) {
             let remote = remote.cloned();
             match method {
-                "Range" => return self.short(request, remote, timeout, unary::range),
-                "Put" => return self.short(request, remote, timeout, unary::put),
-                "DeleteRange" => return self.short(request, remote, timeout, unary::delete_range),
-                "Txn" => return self.short(request, remote, timeout, unary::txn),
+                "Range" => return self.fast_path(request, remote, timeout, unary::range),
+                "Put" => return self.fast_path(request, remote, timeout, unary::put),
+                "DeleteRange" => {
+                    return self.fast_path(request, remote, timeout, unary::delete_range);
+                }
+                "Txn" => return self.fast_path(request, remote, timeout, unary::txn),
                 _ => {}
             }
         }
@@ -165,13 +169,13 @@ impl<S: Service> Grpc<S> {
         macro_rules! route {
             ($($field:ident: $server:ident),*) => {
                 match service {
-                    // tonic looks at the path alone.
+                    // tonic would ignore the query.
                     $(<$server<Adapter<S>> as NamedService>::NAME if uri.query().is_some() => {
-                        refuse(edge::unknown_method(service, method))
+                        refuse(go_compat::unknown_method(service, method))
                     }
                     <$server<Adapter<S>> as NamedService>::NAME => {
-                        let answer = self.0.$field.clone().call(request);
-                        in_time(Box::pin(reworded(answer, uri)), timeout)
+                        let future = self.0.$field.clone().call(request);
+                        with_timeout(Box::pin(reworded(future, uri)), timeout)
                     })*
                     _ => refuse(Status::unimplemented(format!("unknown service {service}"))),
                 }
@@ -190,73 +194,73 @@ impl<S: Service> Grpc<S> {
         )
     }
 
-    /// Answers a call of one of the key-value service's unary methods the short way, if its body
-    /// turns out to be plain.
-    fn short<B, F>(
+    /// Serves a unary KV method on the fast path if the body is one uncompressed message, and
+    /// otherwise through tonic.
+    fn fast_path<B, F>(
         &self,
         request: Request<B>,
         remote: Option<Remote>,
         timeout: Option<Duration>,
         method: impl FnOnce(Adapter<S>, Caller, Option<Remote>, Bytes) -> F + Send + 'static,
-    ) -> Answer
+    ) -> ResponseFuture
     where
         F: Future<Output = Response<GrpcBody>> + Send + 'static,
         B: Body<Data = Bytes> + Send + Unpin + 'static,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>> + Send + Unpin + 'static,
     {
         let services = Arc::clone(&self.0);
-        let answer = async move {
+        let future = async move {
             let (mut head, body) = request.into_parts();
             match unary::read(body, services.message_bytes_max).await {
-                Arrived::Message(message) => {
+                ReadBody::Message(message) => {
                     let caller = metadata::caller_of(&head.headers, remote.as_ref());
                     drop(head);
                     Ok(method(services.adapter.clone(), caller, remote, message).await)
                 }
-                Arrived::Other(body) => {
+                ReadBody::Other(body) => {
                     if let Some(remote) = remote {
                         head.extensions.insert(remote);
                     }
                     let uri = head.uri.clone();
-                    let answer = services.kv.clone().call(Request::from_parts(head, body));
-                    reworded(answer, uri).await
+                    let future = services.kv.clone().call(Request::from_parts(head, body));
+                    reworded(future, uri).await
                 }
             }
         };
-        in_time(Box::pin(answer), timeout)
+        with_timeout(Box::pin(future), timeout)
     }
 }
 
-/// Waits for an answer as long as its caller does.
-fn in_time(mut answer: Answer, timeout: Option<Duration>) -> Answer {
+/// Applies the call's timeout to a response.
+fn with_timeout(mut future: ResponseFuture, timeout: Option<Duration>) -> ResponseFuture {
     match timeout {
-        None => answer,
-        Some(Duration::ZERO) => Box::pin(std::future::ready(Ok(edge::too_late()))),
+        None => future,
+        Some(Duration::ZERO) => Box::pin(std::future::ready(Ok(go_compat::deadline_exceeded()))),
         Some(timeout) => Box::pin(async move {
-            match tokio::time::timeout(timeout, &mut answer).await {
-                Ok(answered) => answered,
+            match tokio::time::timeout(timeout, &mut future).await {
+                Ok(response) => response,
                 Err(_) => {
-                    calls::out_of_time(|| drop(answer));
-                    Ok(edge::too_late())
+                    calls::with_deadline_exceeded(|| drop(future));
+                    Ok(go_compat::deadline_exceeded())
                 }
             }
         }),
     }
 }
 
-/// A method's answer in grpc-go's words.
+/// Replaces tonic's error texts in a response with grpc-go's.
 async fn reworded(
-    answer: impl Future<Output = Result<Response<tonic::body::Body>, Infallible>>,
+    future: impl Future<Output = Result<Response<tonic::body::Body>, Infallible>>,
     uri: Uri,
 ) -> Result<Response<GrpcBody>, Infallible> {
-    let mut response = answer.await?.map(GrpcBody::from);
+    let mut response = future.await?.map(GrpcBody::from);
     if let Ok((service, method)) = names(path(&uri)) {
-        edge::reword(&mut response, service, method);
+        go_compat::reword(&mut response, service, method);
     }
     Ok(response)
 }
 
-/// The path as it was sent.
+/// The path as it was sent, including any query.
 fn path(uri: &Uri) -> &str {
     uri.path_and_query().map_or("", |path| path.as_str())
 }
@@ -288,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn only_grpc_is_grpc() {
+    fn grpc_is_recognized_by_content_type() {
         let request = |content_type: &str| {
             Request::builder().header(header::CONTENT_TYPE, content_type).body(()).expect("valid")
         };

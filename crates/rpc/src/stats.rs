@@ -1,6 +1,6 @@
-//! Calls in the log: what each was about and how long it took, with a warning for the slow ones.
+//! Logs calls with their content and duration, and warns of slow ones.
 //!
-//! Knows the messages of the key-value service; of others it tells the method alone, as etcd does.
+//! As in etcd, only KV messages are described; other calls are logged with just their method.
 
 use std::any::Any;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -12,17 +12,17 @@ use proto::shown::Shown;
 use proto::twin;
 use telemetry::{GoDuration, Timestamp};
 
-/// What of a call is told when it ends.
+/// The data that is logged when a call finishes.
 pub(crate) struct Stats {
-    /// From when on a call is slow.
+    /// Calls that take longer than this are slow.
     slow: Duration,
     remote: Option<Remote>,
-    began: Instant,
-    request: Told,
+    started_at: Instant,
+    request: LoggedRequest,
 }
 
-/// A request, kept until its answer is there.
-enum Told {
+/// A request, kept until its response is ready.
+enum LoggedRequest {
     Range(pb::RangeRequest),
     Put(pb::PutRequest),
     DeleteRange(pb::DeleteRangeRequest),
@@ -30,7 +30,7 @@ enum Told {
     Other,
 }
 
-/// The numbers that are told of an exchange; -1 is unknown.
+/// The logged counts and sizes of a request and its response; -1 means unknown.
 #[derive(PartialEq, Eq, Debug)]
 struct Numbers {
     request_count: i64,
@@ -40,18 +40,18 @@ struct Numbers {
 }
 
 impl Stats {
-    pub(crate) fn begin<T: Any>(request: &T, remote: Option<Remote>, slow: Duration) -> Self {
-        Self { slow, remote, began: Instant::now(), request: Told::of(request) }
+    pub(crate) fn start<T: Any>(request: &T, remote: Option<Remote>, slow: Duration) -> Self {
+        Self { slow, remote, started_at: Instant::now(), request: LoggedRequest::of(request) }
     }
 
-    /// The call has ended without an answer.
+    /// Logs a call that failed.
     pub(crate) fn fail(self, path: impl FnOnce() -> String) {
-        self.end(path, None::<&()>);
+        self.finish(path, None::<&()>);
     }
 
-    /// The call has ended, with this reply if it was answered.
-    pub(crate) fn end<T: Any>(self, path: impl FnOnce() -> String, reply: Option<&T>) {
-        let took = self.began.elapsed();
+    /// Logs a finished call, with its response if it succeeded.
+    pub(crate) fn finish<T: Any>(self, path: impl FnOnce() -> String, reply: Option<&T>) {
+        let took = self.started_at.elapsed();
         let is_slow = took > self.slow;
         if !is_slow && !tracing::enabled!(tracing::Level::DEBUG) {
             return;
@@ -62,7 +62,7 @@ impl Stats {
         let (path, content) = (path(), self.request.shown());
         let start = start(took);
         let took = GoDuration::from(took);
-        macro_rules! tell {
+        macro_rules! log_stats {
             ($level:ident) => {
                 tracing::$level!(
                     "start time" = %start, "time spent" = %took, remote,
@@ -73,18 +73,18 @@ impl Stats {
                 )
             };
         }
-        if is_slow { tell!(warn) } else { tell!(debug) }
+        if is_slow { log_stats!(warn) } else { log_stats!(debug) }
     }
 }
 
-/// When a call began that took so long.
+/// The start time of a call that has run for `took`.
 fn start(took: Duration) -> Timestamp {
     let start = SystemTime::now().checked_sub(took).unwrap_or(UNIX_EPOCH);
     let nanos = start.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_nanos());
     Timestamp { unix_nanos: u64::try_from(nanos).unwrap_or(u64::MAX), offset_seconds: 0 }
 }
 
-impl Told {
+impl LoggedRequest {
     fn of(request: &dyn Any) -> Self {
         if let Some(range) = request.downcast_ref::<pb::RangeRequest>() {
             Self::Range(range.clone())
@@ -110,35 +110,37 @@ impl Told {
     }
 }
 
-/// As etcd counts them: a range's keys with the reply, a put as one request, a transaction's
-/// operations as those of the branch taken.
-fn numbers(request: &Told, reply: Option<&dyn Any>) -> Numbers {
+/// Counts as etcd does: a range's keys belong to the response, a put is one request, and a
+/// transaction has the operations of the branch taken.
+fn numbers(request: &LoggedRequest, reply: Option<&dyn Any>) -> Numbers {
     let reply_as = |count: i64, bytes: usize| (count, bytes as i64);
     let ((request_count, request_bytes), (reply_count, reply_bytes)) = match request {
-        Told::Range(range) => {
+        LoggedRequest::Range(range) => {
             let reply = reply.and_then(<dyn Any>::downcast_ref::<twin::RangeResponse>);
-            let told = reply.map(|reply| reply_as(reply.count, reply.encoded_len()));
-            ((0, range.encoded_len() as i64), told.unwrap_or_default())
+            let counts = reply.map(|reply| reply_as(reply.count, reply.encoded_len()));
+            ((0, range.encoded_len() as i64), counts.unwrap_or_default())
         }
-        Told::Put(put) => {
+        LoggedRequest::Put(put) => {
             let reply = reply.and_then(<dyn Any>::downcast_ref::<twin::PutResponse>);
-            let told = reply.map(|reply| reply_as(0, reply.encoded_len()));
-            ((1, put.encoded_len() as i64), told.unwrap_or_default())
+            let counts = reply.map(|reply| reply_as(0, reply.encoded_len()));
+            ((1, put.encoded_len() as i64), counts.unwrap_or_default())
         }
-        Told::DeleteRange(delete) => {
+        LoggedRequest::DeleteRange(delete) => {
             let reply = reply.and_then(<dyn Any>::downcast_ref::<twin::DeleteRangeResponse>);
-            let told = reply.map(|reply| reply_as(reply.deleted, reply.encoded_len()));
-            ((0, delete.encoded_len() as i64), told.unwrap_or_default())
+            let counts = reply.map(|reply| reply_as(reply.deleted, reply.encoded_len()));
+            ((0, delete.encoded_len() as i64), counts.unwrap_or_default())
         }
-        Told::Txn(txn) => match reply.and_then(<dyn Any>::downcast_ref::<twin::TxnResponse>) {
-            None => Default::default(),
-            Some(reply) => {
-                let ops = if reply.succeeded { &txn.success } else { &txn.failure };
-                let bytes = ops.iter().map(|op| op.encoded_len() as i64).sum();
-                ((ops.len() as i64, bytes), reply_as(0, reply.encoded_len()))
+        LoggedRequest::Txn(txn) => {
+            match reply.and_then(<dyn Any>::downcast_ref::<twin::TxnResponse>) {
+                None => Default::default(),
+                Some(reply) => {
+                    let ops = if reply.succeeded { &txn.success } else { &txn.failure };
+                    let bytes = ops.iter().map(|op| op.encoded_len() as i64).sum();
+                    ((ops.len() as i64, bytes), reply_as(0, reply.encoded_len()))
+                }
             }
-        },
-        Told::Other => ((-1, -1), (-1, -1)),
+        }
+        LoggedRequest::Other => ((-1, -1), (-1, -1)),
     };
     Numbers { request_count, request_bytes, reply_count, reply_bytes }
 }
@@ -154,7 +156,7 @@ mod tests {
         let op = pb::RequestOp { request: Some(Request::RequestRange(range)) };
         let bytes = op.encoded_len() as i64;
         let success = vec![op.clone(), op];
-        let txn = Told::of(&pb::TxnRequest { success, ..Default::default() });
+        let txn = LoggedRequest::of(&pb::TxnRequest { success, ..Default::default() });
         let reply = |succeeded| twin::TxnResponse { succeeded, ..Default::default() };
         let taken = numbers(&txn, Some(&reply(true)));
         assert_eq!((taken.request_count, taken.request_bytes), (2, 2 * bytes));
@@ -163,11 +165,11 @@ mod tests {
 
     #[test]
     fn other_methods_have_no_numbers() {
-        let status = Told::of(&pb::StatusRequest::default());
-        let told = numbers(&status, Some(&pb::StatusResponse::default()));
+        let status = LoggedRequest::of(&pb::StatusRequest::default());
+        let counts = numbers(&status, Some(&pb::StatusResponse::default()));
         let unknown =
             Numbers { request_count: -1, request_bytes: -1, reply_count: -1, reply_bytes: -1 };
-        assert_eq!(told, unknown);
+        assert_eq!(counts, unknown);
         assert_eq!(status.shown(), "");
     }
 }

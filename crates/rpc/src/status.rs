@@ -2,7 +2,7 @@
 
 use tonic::{Code, Status};
 
-/// The status of an error: code and text as they are.
+/// Converts an error, keeping its code and text.
 pub(crate) fn status(error: api::Error) -> Status {
     Status::new(Code::from_i32(error.code.number()), error.message)
 }

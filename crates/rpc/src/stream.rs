@@ -1,4 +1,5 @@
-//! Streams of replies, cut when their caller wants a leader and there is none for too long.
+//! Response streams, which are aborted if the caller requires a leader and there is none for too
+//! long.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -13,32 +14,32 @@ use tonic::Status;
 use crate::calls::Call;
 use crate::status::status;
 
-type Cut = Pin<Box<dyn Future<Output = Status> + Send>>;
+type AbortFuture = Pin<Box<dyn Future<Output = Status> + Send>>;
 
-/// What tonic takes a stream's answers from.
+/// The stream of responses that tonic polls.
 pub(crate) struct ReplyStream<T> {
     replies: Replies<T>,
-    cut: Option<Cut>,
+    aborted: Option<AbortFuture>,
     call: Call,
 }
 
 impl<T> ReplyStream<T> {
-    /// The answers as they come.
+    /// Wraps the API's responses for one call.
     pub(crate) fn new<S: Service>(
         replies: Replies<T>,
         service: &Arc<S>,
         caller: Caller,
         call: Call,
     ) -> Self {
-        Self { replies, cut: Some(cut(service, caller)), call }
+        Self { replies, aborted: Some(aborted(service, caller)), call }
     }
 
-    /// The same, which ends also with what is wrong with the caller's own messages.
+    /// Also aborts the stream when the caller's request stream fails.
     pub(crate) fn or_broken(mut self, broken: oneshot::Receiver<Status>) -> Self {
-        if let Some(cut) = self.cut.take() {
-            self.cut = Some(Box::pin(async move {
+        if let Some(aborted) = self.aborted.take() {
+            self.aborted = Some(Box::pin(async move {
                 tokio::select! {
-                    status = cut => status,
+                    status = aborted => status,
                     Ok(status) = broken => status,
                 }
             }));
@@ -47,17 +48,17 @@ impl<T> ReplyStream<T> {
     }
 }
 
-/// The status that ends a stream of this caller, when it is time.
-pub(crate) fn cut<S: Service>(service: &Arc<S>, caller: Caller) -> Cut {
+/// Resolves with the status that aborts this caller's streams.
+pub(crate) fn aborted<S: Service>(service: &Arc<S>, caller: Caller) -> AbortFuture {
     let service = Arc::clone(service);
-    Box::pin(async move { status(service.cut(&caller).await) })
+    Box::pin(async move { status(service.stream_aborted(&caller).await) })
 }
 
 impl<T> Stream for ReplyStream<T> {
     type Item = Result<T, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        // Answers that are there go out before a cut.
+        // Responses that are ready are sent before the abort.
         if let Poll::Ready(next) = self.replies.poll_next(context) {
             return Poll::Ready(match next {
                 Some(Ok(reply)) => {
@@ -71,9 +72,9 @@ impl<T> Stream for ReplyStream<T> {
                 }
             });
         }
-        let Some(cut) = &mut self.cut else { return Poll::Ready(None) };
-        cut.as_mut().poll(context).map(|status| {
-            self.cut = None;
+        let Some(aborted) = &mut self.aborted else { return Poll::Ready(None) };
+        aborted.as_mut().poll(context).map(|status| {
+            self.aborted = None;
             Some(Err(self.call.refused(status)))
         })
     }

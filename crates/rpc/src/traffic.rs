@@ -1,36 +1,37 @@
-//! Who calls and how much that weighs.
+//! Metrics of client traffic: bytes, client versions and stream failures.
 
 use std::sync::{LazyLock, OnceLock, PoisonError, RwLock};
 
 use http::HeaderMap;
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use telemetry::{Counter, Labelled, Registry};
 use tonic::{Code, Status};
 
-/// Bytes of messages, of all servers of the process: codecs are made where none is known.
+/// Message bytes of all servers in the process, because codecs are created without a reference to
+/// their server.
 static RECEIVED: LazyLock<Counter> = LazyLock::new(Counter::new);
 static SENT: LazyLock<Counter> = LazyLock::new(Counter::new);
 
-/// Metadata key of the version that a client speaks.
+/// Metadata key of the client's API version.
 const CLIENT_VERSION: &str = "client-api-version";
-/// What a client speaks that does not say.
+/// The label for a client that sends no version.
 const UNKNOWN: &str = "unknown";
-/// How long a version may be; what is longer is none, and would stay in the metrics for good.
+/// A longer version counts as unknown, since its label would stay in the metrics forever.
 const VERSION_BYTES_MAX: usize = 64;
-/// How many versions are found fast; more is a client that makes them up.
+/// The most versions whose counters are cached. Only a client that invents versions exceeds it.
 const KNOWN_MAX: usize = 16;
 
-/// Counts a message that came.
+/// Counts the bytes of a request message.
 pub(crate) fn received(bytes: usize) {
     RECEIVED.add(bytes as u64);
 }
 
-/// Counts a message that leaves.
+/// Counts the bytes of a response message.
 pub(crate) fn sent(bytes: usize) {
     SENT.add(bytes as u64);
 }
 
-/// Whether a method is answered once.
+/// Whether a method is unary or streaming.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Shape {
     Unary,
@@ -54,12 +55,12 @@ impl Shape {
     }
 }
 
-/// Calls by the version that their client speaks.
+/// Counts calls by client API version, and stream failures.
 pub(crate) struct Traffic {
     calls: Labelled<Counter>,
-    /// The counters of the first versions that came, by shape; each is made when it is needed.
+    /// The cached counters of the first versions seen, by shape. Each is created on first use.
     known: RwLock<Vec<(String, [OnceLock<Counter>; 2])>>,
-    /// Streams that broke, by method.
+    /// Failed streams, by method.
     failures: Labelled<Counter>,
 }
 
@@ -93,12 +94,12 @@ impl Traffic {
     /// Counts a call.
     ///
     /// # Errors
-    /// `etcdserver: invalid client api version` if that is no text.
-    pub(crate) fn count(&self, headers: &HeaderMap, shape: Shape) -> Result<(), Known> {
+    /// `etcdserver: invalid client api version` if the version is not UTF-8.
+    pub(crate) fn count(&self, headers: &HeaderMap, shape: Shape) -> Result<(), EtcdError> {
         let version = match headers.get(CLIENT_VERSION) {
             None => UNKNOWN,
             Some(version) => std::str::from_utf8(version.as_bytes())
-                .map_err(|_| Known::InvalidClientApiVersion)?,
+                .map_err(|_| EtcdError::InvalidClientApiVersion)?,
         };
         let version = if version.len() > VERSION_BYTES_MAX { UNKNOWN } else { version };
         let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
@@ -119,7 +120,7 @@ impl Traffic {
         self.calls.with(&[shape.label(), version])
     }
 
-    /// Lets the counters of a version be found without the family's lock.
+    /// Caches the counters of a version, so that they are found without the family's lock.
     fn remember(&self, version: &str) {
         let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
         if !known.iter().any(|(other, _)| other == version) {
@@ -127,7 +128,7 @@ impl Traffic {
         }
     }
 
-    /// A stream's requests broke off, though its caller did not take the stream back.
+    /// Counts a failed request stream, unless the caller canceled it.
     pub(crate) fn receive_failed(&self, status: &Status, api: &'static str) {
         if status.code() != Code::Cancelled {
             self.failures.with(&["receive", api]).inc();
@@ -161,7 +162,7 @@ mod tests {
         }
         traffic.count(&HeaderMap::new(), Shape::Stream).unwrap();
         let bad = traffic.count(&headers(b"\xff"), Shape::Unary);
-        assert_eq!(bad, Err(Known::InvalidClientApiVersion));
+        assert_eq!(bad, Err(EtcdError::InvalidClientApiVersion));
         let text = registry.render();
         for line in [
             r#"etcd_server_client_requests_total{client_api_version="3.7",type="unary"} 2"#,
@@ -172,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn versions_that_a_client_makes_up_are_bounded() {
+    fn version_labels_are_bounded() {
         let registry = Registry::new();
         let traffic = Traffic::new(&registry);
         for number in 0..10 * telemetry::CHILDREN_MAX {

@@ -1,11 +1,11 @@
-//! The short way of the calls that a key-value store lives by: one whole message in, one out.
+//! The fast path for unary KV calls: one whole message in, one out.
 //!
-//! tonic's way serves every shape of call, at the price of buffers of 16 KiB and half a dozen boxed
-//! futures for each. A request that is one plain message in one DATA frame needs none of them.
-//! Whatever else a body may be (several frames, compressed, too large, cut off) goes tonic's way,
-//! with what was read of it before its rest.
+//! tonic serves every kind of call, at the cost of 16 KiB buffers and half a dozen boxed futures
+//! per call. A request that is one uncompressed message in one DATA frame needs none of these. Any
+//! other body (several frames, compressed, too large, truncated) goes to tonic, with the frames
+//! already read replayed first.
 //!
-//! Invariant: which way a call takes cannot be told from its answer.
+//! Invariant: the response is the same on both paths.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -16,39 +16,39 @@ use bytes::{Buf, Bytes};
 use http::{HeaderMap, HeaderValue, Response, header};
 use http_body::{Body, Frame, SizeHint};
 use prost::Message;
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb as pb;
 use tonic::Status;
 
-use crate::adapter::{Adapter, ask};
+use crate::adapter::{Adapter, call_api};
 use crate::codec;
 use crate::status::status;
 use crate::traffic;
 
-/// What stands before a message: whether it is compressed, and its length.
+/// The size of a message's prefix: the compression flag and the length.
 const FRAME_BYTES: usize = 5;
-/// From which length on an answer is encoded away from the threads that all connections share.
+/// Responses of at least this size are encoded off the threads that all connections share.
 const LARGE_BYTES: usize = 1 << 20;
 const ENCODING: &str = "grpc-encoding";
 const STATUS: &str = "grpc-status";
 const OK: HeaderValue = HeaderValue::from_static("0");
 const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
 
-/// Whether a request's messages are not compressed, by what its headers say.
+/// Whether the headers declare no message compression.
 pub(crate) fn is_plain(headers: &HeaderMap) -> bool {
     !headers.contains_key(ENCODING)
 }
 
-/// What a request's body was.
-pub(crate) enum Arrived<B: Body> {
-    /// One plain message.
+/// The result of reading a request body.
+pub(crate) enum ReadBody<B: Body> {
+    /// One uncompressed message.
     Message(Bytes),
-    /// Anything else, to be read from its beginning.
+    /// Any other body, to be read again from its start.
     Other(Replayed<B>),
 }
 
-/// Reads a body of at most one message of at most this length.
-pub(crate) async fn read<B>(mut body: B, bytes_max: usize) -> Arrived<B>
+/// Reads a body that is expected to be one message of at most `bytes_max` bytes.
+pub(crate) async fn read<B>(mut body: B, bytes_max: usize) -> ReadBody<B>
 where
     B: Body<Data = Bytes> + Unpin,
 {
@@ -58,14 +58,14 @@ where
             Some(message) => message,
             None => {
                 frames.push_back(Ok(frame));
-                return Arrived::Other(Replayed { frames, rest: body });
+                return ReadBody::Other(Replayed { frames, rest: body });
             }
         },
         Some(Err(error)) => {
             frames.push_back(Err(error));
-            return Arrived::Other(Replayed { frames, rest: body });
+            return ReadBody::Other(Replayed { frames, rest: body });
         }
-        None => return Arrived::Other(Replayed { frames, rest: body }),
+        None => return ReadBody::Other(Replayed { frames, rest: body }),
     };
     while !body.is_end_stream() {
         match next(&mut body).await {
@@ -75,18 +75,18 @@ where
             Some(frame) => {
                 frames.push_back(Ok(Frame::data(framed(&message))));
                 frames.push_back(frame);
-                return Arrived::Other(Replayed { frames, rest: body });
+                return ReadBody::Other(Replayed { frames, rest: body });
             }
         }
     }
-    Arrived::Message(message)
+    ReadBody::Message(message)
 }
 
 async fn next<B: Body + Unpin>(body: &mut B) -> Option<Result<Frame<B::Data>, B::Error>> {
     std::future::poll_fn(|context| Pin::new(&mut *body).poll_frame(context)).await
 }
 
-/// The message that data is, if it is exactly one, plain and not too long.
+/// The message in `data`, if there is exactly one and it is uncompressed and within the limit.
 fn message_of(data: &Bytes, bytes_max: usize) -> Option<Bytes> {
     let mut head = data.get(..FRAME_BYTES)?;
     let is_compressed = head.get_u8() != 0;
@@ -95,7 +95,7 @@ fn message_of(data: &Bytes, bytes_max: usize) -> Option<Bytes> {
     (is_whole && !is_compressed && len <= bytes_max).then(|| data.slice(FRAME_BYTES..))
 }
 
-/// A message behind its frame, as it came.
+/// A message with its prefix, as it was received.
 fn framed(message: &Bytes) -> Bytes {
     let mut framed = Vec::with_capacity(FRAME_BYTES + message.len());
     framed.push(0);
@@ -104,7 +104,7 @@ fn framed(message: &Bytes) -> Bytes {
     framed.into()
 }
 
-/// A body of which something was read already.
+/// A body that replays the frames already read, then continues with the rest.
 pub(crate) struct Replayed<B: Body> {
     frames: VecDeque<Result<Frame<B::Data>, B::Error>>,
     rest: B,
@@ -139,17 +139,17 @@ where
     }
 }
 
-/// The body of an answer.
+/// The body of a gRPC response.
 #[derive(Debug)]
 pub struct GrpcBody(Kind);
 
 #[derive(Debug)]
 enum Kind {
-    /// As tonic makes it.
+    /// A body produced by tonic.
     Tonic(tonic::body::Body),
-    /// A message in its frame, to be followed by the status OK.
+    /// One message with its prefix, to be followed by the OK trailers.
     Message(Bytes),
-    /// That status.
+    /// Only the OK trailers remain.
     Ok,
 }
 
@@ -204,15 +204,15 @@ impl Body for GrpcBody {
     }
 }
 
-/// The answer to a call.
-async fn answer(outcome: Result<impl Message + 'static, Status>) -> Response<GrpcBody> {
+/// Encodes the result of a call as a response.
+async fn respond(outcome: Result<impl Message + 'static, Status>) -> Response<GrpcBody> {
     let reply = match outcome {
         Ok(reply) => reply,
         Err(status) => return status.into_http(),
     };
     let len = reply.encoded_len();
-    let Ok(shown_len) = u32::try_from(len) else {
-        // tonic's words.
+    let Ok(prefix_len) = u32::try_from(len) else {
+        // tonic's text.
         return Status::resource_exhausted(format!(
             "Cannot return body with more than 4GB of data but got {len} bytes"
         ))
@@ -221,7 +221,7 @@ async fn answer(outcome: Result<impl Message + 'static, Status>) -> Response<Grp
     let encode = move || {
         let mut framed = Vec::with_capacity(FRAME_BYTES + len);
         framed.push(0);
-        framed.extend(shown_len.to_be_bytes());
+        framed.extend(prefix_len.to_be_bytes());
         reply.encode(&mut framed).expect("a vector grows");
         framed
     };
@@ -230,8 +230,8 @@ async fn answer(outcome: Result<impl Message + 'static, Status>) -> Response<Grp
     } else {
         match tokio::task::spawn_blocking(encode).await {
             Ok(framed) => framed,
-            // The runtime is going down.
-            Err(_) => return status(Known::Stopped.into()).into_http(),
+            // The runtime is shutting down.
+            Err(_) => return status(EtcdError::Stopped.into()).into_http(),
         }
     };
     traffic::sent(len);
@@ -240,11 +240,11 @@ async fn answer(outcome: Result<impl Message + 'static, Status>) -> Response<Grp
     response
 }
 
-/// Methods, each with its own name's in the API.
+/// Defines fast-path handlers, each calling the API method of the same name.
 macro_rules! methods {
     ($( $name:ident($request:ty); )*) => {
         $(
-            /// The answer to one message.
+            /// Decodes the request, calls the API and encodes the response.
             pub(crate) async fn $name<S: Service>(
                 adapter: Adapter<S>,
                 caller: Caller,
@@ -254,7 +254,7 @@ macro_rules! methods {
                 match codec::decode::<$request>(message) {
                     Err(refusal) => refusal.into_http(),
                     Ok(request) => {
-                        answer(ask!(adapter, $name, caller, remote, request)).await
+                        respond(call_api!(adapter, $name, caller, remote, request)).await
                     }
                 }
             }
@@ -277,7 +277,7 @@ mod tests {
 
     use super::*;
 
-    /// A body of frames that are there already.
+    /// A body whose frames are all ready.
     struct Frames(VecDeque<Frame<Bytes>>);
 
     impl Body for Frames {
@@ -305,17 +305,17 @@ mod tests {
     }
 
     #[test]
-    fn a_large_answer_is_encoded_aside() {
+    fn large_response_is_encoded_on_a_blocking_thread() {
         let mut builder = tokio::runtime::Builder::new_current_thread();
         let runtime = builder.max_blocking_threads(1).build().unwrap();
         let (release, released) = std::sync::mpsc::sync_channel::<()>(1);
         runtime.spawn_blocking(move || released.recv());
         let reply = |bytes| pb::PutRequest { value: vec![7; bytes].into(), ..Default::default() };
         runtime.block_on(async {
-            let small = pin!(answer(Ok(reply(10))));
+            let small = pin!(respond(Ok(reply(10))));
             assert!(small.now_or_never().is_some());
             let whole = reply(LARGE_BYTES);
-            let mut large = pin!(answer(Ok(whole.clone())));
+            let mut large = pin!(respond(Ok(whole.clone())));
             assert!(large.as_mut().now_or_never().is_none());
             release.send(()).unwrap();
             let frame = next(&mut large.await.into_body()).await.unwrap().unwrap();
@@ -324,17 +324,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_plain_message_is_taken() {
+    async fn single_uncompressed_message_takes_the_fast_path() {
         for frames in [&[b"\0\0\0\0\x02ab".as_slice()] as &[&[u8]], &[b"\0\0\0\0\x02ab", b""]] {
             match read(body(frames), 2).await {
-                Arrived::Message(message) => assert_eq!(message, "ab"),
-                Arrived::Other(_) => panic!("{frames:?}"),
+                ReadBody::Message(message) => assert_eq!(message, "ab"),
+                ReadBody::Other(_) => panic!("{frames:?}"),
             }
         }
     }
 
     #[tokio::test]
-    async fn everything_else_is_read_again_from_the_beginning() {
+    async fn other_bodies_are_replayed_from_the_start() {
         for frames in [
             &[] as &[&[u8]],
             &[b"\0\0\0".as_slice()],
@@ -345,8 +345,8 @@ mod tests {
             &[b"\0\0\0\0\x02ab", b"\0\0\0\0\x02cd"],
         ] {
             match read(body(frames), 2).await {
-                Arrived::Message(message) => panic!("{frames:?} taken as {message:?}"),
-                Arrived::Other(replayed) => assert_eq!(all(replayed).await, frames),
+                ReadBody::Message(message) => panic!("{frames:?} taken as {message:?}"),
+                ReadBody::Other(replayed) => assert_eq!(all(replayed).await, frames),
             }
         }
     }

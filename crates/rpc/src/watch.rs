@@ -11,7 +11,7 @@ use tokio_stream::StreamExt;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::adapter::Adapter;
-use crate::edge::reworded;
+use crate::go_compat::reworded;
 use crate::grpc::etcdserverpb::watch_server::Watch;
 use crate::metadata;
 use crate::stream::ReplyStream;
@@ -26,14 +26,14 @@ impl<S: Service> Watch for Adapter<S> {
         request: Request<Streaming<pb::WatchRequest>>,
     ) -> Result<Response<Self::WatchStream>, Status> {
         let caller = metadata::caller(&request);
-        let mut call = self.calls.watch.begin();
-        self.service.admit_stream(&caller).map_err(|error| call.failed(error))?;
+        let mut call = self.calls.watch.start();
+        self.service.check_stream(&caller).map_err(|error| call.failed(error))?;
         let opened = self.service.watch(&caller).await;
         let (requests, replies) = opened.map_err(|error| call.failed(error))?;
         let (broken, is_broken) = oneshot::channel();
         let incoming = Incoming {
             stream: request.into_inner(),
-            receipts: call.receipts(),
+            received_counter: call.received_counter(),
             traffic: Arc::clone(&self.traffic),
         };
         tokio::spawn(forward(incoming, requests, broken));
@@ -42,15 +42,15 @@ impl<S: Service> Watch for Adapter<S> {
     }
 }
 
-/// The caller's messages, counted.
+/// The caller's request stream, with its metrics.
 struct Incoming {
     stream: Streaming<pb::WatchRequest>,
-    receipts: Counter,
+    received_counter: Counter,
     traffic: Arc<Traffic>,
 }
 
-/// Hands the caller's messages on until either side ends. That the caller has no more to say ends
-/// nothing: its watches go on.
+/// Forwards the caller's requests until either side closes. If the caller only half-closes the
+/// stream, its watches continue.
 async fn forward(
     mut incoming: Incoming,
     requests: Requests<pb::WatchRequest>,
@@ -59,14 +59,14 @@ async fn forward(
     while let Some(request) = incoming.stream.next().await {
         match request {
             Ok(request) => {
-                incoming.receipts.inc();
+                incoming.received_counter.inc();
                 if !requests.send(request).await {
                     return;
                 }
             }
             Err(status) => {
                 incoming.traffic.receive_failed(&status, "watch");
-                // The caller may be gone.
+                // The caller may have disconnected.
                 let _ = broken.send(reworded(status));
                 return;
             }

@@ -13,7 +13,7 @@ struct GatewayCall(Mutex<rpc::Call>);
 
 impl gateway::Metrics for GatewayMetrics {
     fn start(&self, route: &Route) -> Box<dyn CallMetrics> {
-        let call = self.0.begin_call(route.service, route.method);
+        let call = self.0.start_call(route.service, route.method);
         Box::new(GatewayCall(Mutex::new(call.expect("every route is a gRPC method"))))
     }
 }

@@ -1,7 +1,7 @@
-//! `GODEBUG=http2debug=2`: the header fields of each HTTP/2 request of a client on the standard
-//! error, in the lines of Go's `net/http2`, which tools read to see what a client sends.
+//! `GODEBUG=http2debug=2`: prints the header fields of each HTTP/2 client request to standard
+//! error, in the format of Go's `net/http2`. Tools parse these lines to see what a client sends.
 //!
-//! Knows no service. Frames are not shown, as they are behind the library that reads them.
+//! Does not know services. Frames are not printed, because the HTTP library hides them.
 
 use std::fmt::Write as _;
 use std::io::Write as _;
@@ -19,7 +19,7 @@ pub fn print_headers<B>(request: &Request<B>) {
     }
 }
 
-/// One line for each field, those of the request line first.
+/// One line for each field, pseudo-headers first.
 fn lines<B>(request: &Request<B>, time: &str) -> String {
     let uri = request.uri();
     let path = uri.path_and_query().map_or("/", |path| path.as_str());

@@ -165,7 +165,7 @@ impl Instance {
         }
     }
 
-    /// Cuts all connections and joins the threads of a member that has failed.
+    /// Aborts all connections and joins the threads of a member that has failed.
     pub async fn abort(mut self) {
         self.client_tasks.shutdown().await;
         self.other_tasks.shutdown().await;

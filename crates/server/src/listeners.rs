@@ -226,8 +226,8 @@ async fn address(url: &Url) -> Result<Address, Error> {
     choose(found).map(Address::Tcp).ok_or_else(missing)
 }
 
-/// The one address of a name that is listened at, Go's choice: the first of IPv4, else the first.
-/// Clients that are told of no endpoint ask at 127.0.0.1.
+/// Chooses the address to listen on as Go does: the first IPv4 address, or else the first address.
+/// Clients without a configured endpoint connect to 127.0.0.1.
 fn choose(found: impl Iterator<Item = SocketAddr>) -> Option<SocketAddr> {
     found.min_by_key(SocketAddr::is_ipv6)
 }
@@ -237,7 +237,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_a_name_with_addresses_of_both_kinds_the_first_of_ipv4_is_taken() {
+    fn first_ipv4_address_of_a_name_is_preferred() {
         let choose = |found: &[&str]| {
             let found = found.iter().map(|address| address.parse().unwrap());
             choose(found).map(|address| address.to_string())

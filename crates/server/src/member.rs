@@ -1,4 +1,4 @@
-//! From the flags to a running member.
+//! Converts the configuration to the node's options and starts the member.
 
 use std::sync::Arc;
 

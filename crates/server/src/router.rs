@@ -93,7 +93,7 @@ impl Routes {
             grpc,
             gateway,
             access: AccessControl::new(config),
-            metrics_endpoints: endpoints.of_metrics(),
+            metrics_endpoints: endpoints.for_metrics(),
             client_endpoints: endpoints,
             common_names_are_users,
             http2_debug: environment.http2_debug,
@@ -224,7 +224,7 @@ impl hyper::service::Service<Request<Incoming>> for Router {
 
 /// A pending response. An enum, so that gRPC calls need no second allocation.
 pub enum ResponseFuture {
-    Grpc(rpc::Answer),
+    Grpc(rpc::ResponseFuture),
     Http(Pin<Box<dyn Future<Output = Response<ResponseBody>> + Send>>),
 }
 

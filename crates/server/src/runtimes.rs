@@ -8,19 +8,19 @@ use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle, Runtime};
 
-/// The runtimes, each with its threads.
+/// The two runtimes of an instance.
 pub struct Runtimes {
-    /// For clients, and for what the member does beside its threads.
+    /// Serves clients and runs the member's background tasks.
     pub clients: Runtime,
-    /// For raft's messages alone.
+    /// Carries only raft messages.
     pub peers: Runtime,
 }
 
 impl Runtimes {
-    /// Starts their threads.
+    /// Starts the runtimes' threads.
     ///
     /// # Errors
-    /// When the system refuses one.
+    /// If the operating system cannot create a thread.
     pub fn start() -> io::Result<Self> {
         Ok(Self {
             clients: Builder::new_multi_thread().enable_all().build()?,

@@ -1,5 +1,5 @@
-//! The log line that says with which settings the server starts, under the names that etcd gives
-//! them: what an operator looks for first, and what tools read settings from.
+//! The log line with the server's settings at startup, under etcd's field names. Operators look for
+//! it first, and tools read settings from it.
 
 use std::path::Path;
 use std::time::Duration;
@@ -10,14 +10,15 @@ use membership::Url;
 use node::data_dir::Paths;
 use telemetry::{GoDuration, json_strings};
 
-/// What etcd 3.7 does with data of the v2 API, whatever it is told.
+/// How etcd 3.7 treats v2 API data, regardless of the flag.
 const V2_DEPRECATION: &str = "write-only";
 
-/// Logs the settings; before the member starts, since it says whether there was one.
+/// Logs the settings. Call this before the member starts, because the line reports whether the
+/// member was already initialized.
 pub fn log(config: &Config, disk: &dyn Disk) {
     let paths = Paths::new(&config.data_dir, config.wal_dir.as_deref());
     let was_started = has_segments(disk, &paths.wal);
-    // Not read where there is a cluster already.
+    // An initialized member ignores these two flags.
     let (initial_cluster, token) = if was_started {
         ("", "")
     } else {
@@ -62,8 +63,8 @@ pub fn log(config: &Config, disk: &dyn Disk) {
     );
 }
 
-/// Whether a member has written a log here before. A directory that cannot be read is refused when
-/// the member starts.
+/// Whether the WAL directory has any files. An unreadable directory is reported when the member
+/// starts.
 fn has_segments(disk: &dyn Disk, wal: &Path) -> bool {
     disk.list(wal).is_ok_and(|entries| !entries.is_empty())
 }
@@ -91,7 +92,7 @@ fn quota(quota: Quota) -> i64 {
     }
 }
 
-/// Mode and interval; a number of revisions stands in for nanoseconds, as in etcd.
+/// The mode and interval. As in etcd, a number of revisions is formatted as nanoseconds.
 fn compaction(compaction: Option<AutoCompaction>) -> (&'static str, String) {
     match compaction {
         None => ("periodic", duration(Duration::ZERO)),

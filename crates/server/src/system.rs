@@ -1,4 +1,4 @@
-//! The system's errors in Go's words.
+//! Formats operating system errors as Go does.
 
 use std::io;
 
@@ -16,7 +16,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_are_worded_as_in_go() {
+    fn os_errors_have_go_texts() {
         assert_eq!(go_error_text(&io::Error::from_raw_os_error(98)), "address already in use");
         assert_eq!(go_error_text(&io::Error::from_raw_os_error(2)), "no such file or directory");
         assert_eq!(go_error_text(&io::Error::other("Own words")), "own words");

@@ -1,4 +1,4 @@
-//! From the TLS flags to loaded certificates, for the peer side and the client side.
+//! Loads the certificates that the TLS flags name, for the peer side and the client side.
 
 use std::sync::Arc;
 use std::time::Duration;

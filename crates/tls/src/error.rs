@@ -1,4 +1,4 @@
-//! Errors of loading, and Go's words for errors of handshakes.
+//! Errors from loading files, and Go's texts for handshake errors.
 
 use std::io;
 use std::path::{Path, PathBuf};

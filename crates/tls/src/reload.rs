@@ -30,7 +30,7 @@ pub struct Reloading<T, const N: usize> {
 
 struct State<T> {
     last_good: Arc<T>,
-    /// Of the content last parsed, successfully or not; `None` after a failed read.
+    /// The digest of the content last parsed, successfully or not; `None` after a failed read.
     digest: Option<Vec<u8>>,
     /// Why the files on disk are not the ones in use.
     failure: Option<String>,

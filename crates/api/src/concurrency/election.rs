@@ -1,7 +1,7 @@
-//! `v3electionpb.Election`: whoever's key below the name was created first is the leader.
+//! `v3electionpb.Election`: the leader is the owner of the oldest key under the election's name.
 
 use bytes::Bytes;
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{RequestOp, ResponseHeader, TxnRequest, request_op::Request};
 use proto::mvccpb::{KeyValue, event::EventType};
 use proto::v3electionpb::{
@@ -14,10 +14,10 @@ use super::queue::{self, Watch};
 use super::{prefix, session, session_key};
 use crate::{Caller, Error, Replies, Service};
 
-/// Waits until the caller leads.
+/// Waits until the caller is the leader.
 ///
 /// # Errors
-/// As the requests it is made of.
+/// If one of the underlying requests fails.
 pub async fn campaign<S: Service + Clone>(
     service: &S,
     caller: &Caller,
@@ -31,10 +31,14 @@ pub async fn campaign<S: Service + Clone>(
         success: vec![queue::put_op(&key, request.value.clone(), lease)],
         failure: vec![queue::range_op(queue::get(&key))],
     };
-    let answer = service.txn(caller, txn).await.map_err(Error::into_unknown)?;
-    let mut leader =
-        LeaderKey { name: request.name, key, rev: queue::revision(answer.header.as_ref()), lease };
-    if let Some(before) = queue::first_of_op(&answer, 0).filter(|_| !answer.succeeded) {
+    let response = service.txn(caller, txn).await.map_err(Error::into_unknown)?;
+    let mut leader = LeaderKey {
+        name: request.name,
+        key,
+        rev: queue::revision(response.header.as_ref()),
+        lease,
+    };
+    if let Some(before) = queue::first_of_op(&response, 0).filter(|_| !response.succeeded) {
         leader.rev = before.create_revision;
         if before.value != request.value {
             announce(service, caller, &leader, request.value).await?;
@@ -48,57 +52,58 @@ pub async fn campaign<S: Service + Clone>(
     let waited = queue::wait_for_deletes(service, caller, &prefix, leader.rev - 1).await;
     candidacy.keep();
     waited.map_err(Error::into_unknown)?;
-    Ok(CampaignResponse { header: answer.header, leader: Some(leader) })
+    Ok(CampaignResponse { header: response.header, leader: Some(leader) })
 }
 
 /// Changes the leader's value.
 ///
 /// # Errors
-/// `election: not leader`, `"leader" field must be provided`, or as a transaction.
+/// `election: not leader`, `"leader" field must be provided`, or the transaction's error.
 pub async fn proclaim<S: Service>(
     service: &S,
     caller: &Caller,
     request: ProclaimRequest,
 ) -> Result<ProclaimResponse, Error> {
-    let mut leader = request.leader.ok_or(Known::ElectionMissingLeaderKey)?;
+    let mut leader = request.leader.ok_or(EtcdError::ElectionMissingLeaderKey)?;
     leader.lease = session(service, caller, leader.lease).await?;
     Ok(ProclaimResponse { header: announce(service, caller, &leader, request.value).await? })
 }
 
-/// Steps down; not to lead is no error.
+/// Gives up leadership. Succeeds also if the caller is not the leader.
 ///
 /// # Errors
-/// `"leader" field must be provided`, or as a transaction.
+/// `"leader" field must be provided`, or the transaction's error.
 pub async fn resign<S: Service>(
     service: &S,
     caller: &Caller,
     request: ResignRequest,
 ) -> Result<ResignResponse, Error> {
-    let leader = request.leader.ok_or(Known::ElectionMissingLeaderKey)?;
+    let leader = request.leader.ok_or(EtcdError::ElectionMissingLeaderKey)?;
     session(service, caller, leader.lease).await?;
-    let answer = service.txn(caller, resignation(&leader)).await.map_err(Error::into_unknown)?;
-    Ok(ResignResponse { header: answer.header })
+    let response = service.txn(caller, resignation(&leader)).await.map_err(Error::into_unknown)?;
+    Ok(ResignResponse { header: response.header })
 }
 
-/// Who leads.
+/// Returns the current leader's key and value.
 ///
 /// # Errors
-/// `election: no leader`, or as a range.
+/// `election: no leader`, or the range request's error.
 pub async fn leader<S: Service>(
     service: &S,
     caller: &Caller,
     request: LeaderRequest,
 ) -> Result<LeaderResponse, Error> {
     let range = queue::first_created(&prefix(&request.name));
-    let answer = service.range(caller, range).await.map_err(Error::into_unknown)?;
-    let kv = queue::first_of(&answer).ok_or(Known::ElectionNoLeader)?;
-    Ok(LeaderResponse { header: answer.header, kv: Some(kv) })
+    let response = service.range(caller, range).await.map_err(Error::into_unknown)?;
+    let kv = queue::first_of(&response).ok_or(EtcdError::ElectionNoLeader)?;
+    Ok(LeaderResponse { header: response.header, kv: Some(kv) })
 }
 
-/// Who leads, and everyone who does later. Ends without an error when it cannot go on, as in Go.
+/// Streams the current leader and every later one. As in Go, a failure closes the stream without an
+/// error.
 ///
 /// # Errors
-/// None at the start.
+/// Never: opening the stream cannot fail.
 pub async fn observe<S: Service + Clone>(
     service: &S,
     caller: &Caller,
@@ -127,13 +132,13 @@ async fn observe_all<S: Service>(
     observers: &Observers,
 ) -> Result<(), Error> {
     loop {
-        let answer = service.range(caller, queue::first_created(prefix)).await?;
-        let (header, kv) = match queue::first_of(&answer) {
-            Some(kv) => (answer.header, kv),
-            None => first_put(service, caller, prefix, answer.header).await?,
+        let response = service.range(caller, queue::first_created(prefix)).await?;
+        let (header, kv) = match queue::first_of(&response) {
+            Some(kv) => (response.header, kv),
+            None => first_put(service, caller, prefix, response.header).await?,
         };
         let (key, from) = (kv.key.clone(), queue::revision(header.as_ref()) + 1);
-        if !tell(observers, header, kv).await {
+        if !notify(observers, header, kv).await {
             return Ok(());
         }
         let mut watch = Watch::start(service, caller, key, Bytes::new(), from).await?;
@@ -144,7 +149,7 @@ async fn observe_all<S: Service>(
                     break 'leads;
                 }
                 let header = header.map(|header| ResponseHeader { revision, ..header });
-                if !tell(observers, header, event.kv.unwrap_or_default()).await {
+                if !notify(observers, header, event.kv.unwrap_or_default()).await {
                     return Ok(());
                 }
             }
@@ -152,11 +157,11 @@ async fn observe_all<S: Service>(
     }
 }
 
-async fn tell(observers: &Observers, header: Option<ResponseHeader>, kv: KeyValue) -> bool {
+async fn notify(observers: &Observers, header: Option<ResponseHeader>, kv: KeyValue) -> bool {
     observers.send(Ok(LeaderResponse { header, kv: Some(kv) })).await.is_ok()
 }
 
-/// Waits for the first key below the prefix.
+/// Waits for the first put under the prefix.
 async fn first_put<S: Service>(
     service: &S,
     caller: &Caller,
@@ -188,8 +193,8 @@ async fn announce<S: Service>(
         success: vec![queue::put_op(&leader.key, value, leader.lease)],
         failure: Vec::new(),
     };
-    let answer = service.txn(caller, txn).await.map_err(Error::into_unknown)?;
-    if answer.succeeded { Ok(answer.header) } else { Err(Known::ElectionNotLeader.into()) }
+    let response = service.txn(caller, txn).await.map_err(Error::into_unknown)?;
+    if response.succeeded { Ok(response.header) } else { Err(EtcdError::ElectionNotLeader.into()) }
 }
 
 fn resignation(leader: &LeaderKey) -> TxnRequest {
@@ -201,7 +206,7 @@ fn resignation(leader: &LeaderKey) -> TxnRequest {
     }
 }
 
-/// A candidate who waits. Given up when the caller gives up waiting.
+/// A waiting candidate. Dropping it, as a canceled call does, resigns.
 struct Candidacy<S: Service + Clone> {
     service: S,
     caller: Caller,
@@ -219,7 +224,7 @@ impl<S: Service + Clone> Drop for Candidacy<S> {
         let Some(leader) = self.leader.take() else { return };
         let (service, caller) = (self.service.clone(), self.caller.clone());
         tokio::spawn(async move {
-            // Should this fail, the end of the lease deletes the key.
+            // If this fails, the key is deleted when its lease expires.
             let _ = service.txn(&caller, resignation(&leader)).await;
         });
     }

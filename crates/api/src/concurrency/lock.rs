@@ -1,17 +1,18 @@
-//! `v3lockpb.Lock`: whoever's key below the name was created first has the lock.
+//! `v3lockpb.Lock`: the holder is the owner of the oldest key under the lock's name.
 
 use bytes::Bytes;
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb::TxnRequest;
 use proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 
 use super::{prefix, queue, session, session_key};
 use crate::{Caller, Error, Service};
 
-/// Waits for the lock; its key exists until it is deleted or its lease ends.
+/// Waits for the lock. Its key exists until it is deleted or its lease expires.
 ///
 /// # Errors
-/// As the requests it is made of; `mutex: session is expired` if the lease ended meanwhile.
+/// If one of the underlying requests fails; `mutex: session is expired` if the lease expired during
+/// the wait.
 pub async fn lock<S: Service + Clone>(
     service: &S,
     caller: &Caller,
@@ -31,33 +32,34 @@ pub async fn lock<S: Service + Clone>(
             queue::range_op(queue::first_created(&prefix)),
         ],
     };
-    let answer = service.txn(caller, txn).await.map_err(Error::into_unknown)?;
-    let mine = if answer.succeeded {
-        queue::revision(answer.header.as_ref())
+    let response = service.txn(caller, txn).await.map_err(Error::into_unknown)?;
+    let own_revision = if response.succeeded {
+        queue::revision(response.header.as_ref())
     } else {
-        queue::first_of_op(&answer, 0).map_or(0, |kv| kv.create_revision)
+        queue::first_of_op(&response, 0).map_or(0, |kv| kv.create_revision)
     };
-    let owner = queue::first_of_op(&answer, 1);
-    if owner.is_none_or(|owner| owner.create_revision == mine) {
-        return Ok(LockResponse { header: answer.header, key });
+    let owner = queue::first_of_op(&response, 1);
+    if owner.is_none_or(|owner| owner.create_revision == own_revision) {
+        return Ok(LockResponse { header: response.header, key });
     }
-    let entry = Entry { service: service.clone(), caller: caller.clone(), key: Some(key.clone()) };
-    queue::wait_for_deletes(service, caller, &prefix, mine - 1)
+    let waiter =
+        Waiter { service: service.clone(), caller: caller.clone(), key: Some(key.clone()) };
+    queue::wait_for_deletes(service, caller, &prefix, own_revision - 1)
         .await
         .map_err(Error::into_unknown)?;
-    // The lease may have ended while the lock was waited for, and the key with it.
-    let answer = service.range(caller, queue::get(&key)).await.map_err(Error::into_unknown)?;
-    entry.keep();
-    if answer.kvs.is_empty() {
-        return Err(Known::MutexSessionExpired.into());
+    // The lease, and with it the key, may have expired during the wait.
+    let response = service.range(caller, queue::get(&key)).await.map_err(Error::into_unknown)?;
+    waiter.keep();
+    if response.kvs.is_empty() {
+        return Err(EtcdError::MutexSessionExpired.into());
     }
-    Ok(LockResponse { header: answer.header, key })
+    Ok(LockResponse { header: response.header, key })
 }
 
-/// Gives the lock back.
+/// Releases the lock.
 ///
 /// # Errors
-/// As a delete.
+/// If the delete fails.
 pub async fn unlock<S: Service>(
     service: &S,
     caller: &Caller,
@@ -67,25 +69,25 @@ pub async fn unlock<S: Service>(
     Ok(UnlockResponse { header: deleted.map_err(Error::into_unknown)?.header })
 }
 
-/// A place in the queue. Given up when the caller gives up waiting.
-struct Entry<S: Service + Clone> {
+/// A waiter's key in the queue. Dropping it, as a canceled call does, deletes the key.
+struct Waiter<S: Service + Clone> {
     service: S,
     caller: Caller,
     key: Option<Bytes>,
 }
 
-impl<S: Service + Clone> Entry<S> {
+impl<S: Service + Clone> Waiter<S> {
     fn keep(mut self) {
         self.key = None;
     }
 }
 
-impl<S: Service + Clone> Drop for Entry<S> {
+impl<S: Service + Clone> Drop for Waiter<S> {
     fn drop(&mut self) {
         let Some(key) = self.key.take() else { return };
         let (service, caller) = (self.service.clone(), self.caller.clone());
         tokio::spawn(async move {
-            // Should this fail, the end of the lease deletes the key.
+            // If this fails, the key is deleted when its lease expires.
             let _ = service.delete_range(&caller, queue::delete(&key)).await;
         });
     }

@@ -1,8 +1,8 @@
-//! Locks and elections: recipes over keys and leases (etcd `client/v3/concurrency`, which Go's
-//! server runs on a client of its own).
+//! Locks and elections: recipes built on keys and leases (etcd `client/v3/concurrency`, which Go's
+//! server runs on an internal client).
 //!
-//! Written against [`Service`] alone, so they have no rights but the caller's. As in Go, an error
-//! of etcd's that comes out of one carries no code of its own.
+//! The recipes use only [`Service`], so they have exactly the caller's permissions. As in Go,
+//! etcd's errors lose their code and are returned as `Unknown`.
 
 mod election;
 mod lock;
@@ -14,10 +14,10 @@ pub use lock::{lock, unlock};
 use crate::{Caller, Error, Service};
 use proto::etcdserverpb::LeaseGrantRequest;
 
-/// Seconds of the lease that a session without one gets (`defaultSessionTTL`).
+/// The TTL, in seconds, of the lease granted to a session that has none (`defaultSessionTTL`).
 const SESSION_TTL: i64 = 60;
 
-/// The lease of a session: the given one, or a new one for 0.
+/// The session's lease: `lease`, or a new one if that is 0.
 async fn session<S: Service>(service: &S, caller: &Caller, lease: i64) -> Result<i64, Error> {
     if lease != 0 {
         return Ok(lease);
@@ -26,7 +26,7 @@ async fn session<S: Service>(service: &S, caller: &Caller, lease: i64) -> Result
     Ok(service.lease_grant(caller, request).await.map_err(Error::into_unknown)?.id)
 }
 
-/// The key of a session below a name: `<name>/<lease in hexadecimal>`.
+/// The session's key: `<name>/<lease in hexadecimal>`.
 fn session_key(prefix: &[u8], lease: i64) -> Vec<u8> {
     let sign = if lease < 0 { "-" } else { "" };
     let mut key = prefix.to_vec();
@@ -34,7 +34,7 @@ fn session_key(prefix: &[u8], lease: i64) -> Vec<u8> {
     key
 }
 
-/// What all keys of a name begin with: `<name>/`.
+/// The prefix of all keys of a lock or election: `<name>/`.
 fn prefix(name: &[u8]) -> Vec<u8> {
     let mut prefix = name.to_vec();
     prefix.push(b'/');

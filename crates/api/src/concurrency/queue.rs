@@ -1,7 +1,7 @@
-//! Keys below a prefix as a queue in the order of their creation.
+//! The keys under a prefix as a queue, ordered by create revision.
 
 use bytes::Bytes;
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use proto::etcdserverpb::request_op::Request;
@@ -15,7 +15,7 @@ use proto::twin;
 
 use crate::{Caller, Error, Service};
 
-/// The end of the range of all keys with a prefix.
+/// The exclusive end of the range of all keys with this prefix.
 pub(super) fn prefix_end(prefix: &[u8]) -> Bytes {
     let mut end = prefix.to_vec();
     while let Some(last) = end.pop() {
@@ -27,7 +27,7 @@ pub(super) fn prefix_end(prefix: &[u8]) -> Bytes {
     Bytes::from_static(b"\0")
 }
 
-/// A range for the key below a prefix that was created first.
+/// A range request for the oldest key under a prefix.
 pub(super) fn first_created(prefix: &[u8]) -> RangeRequest {
     RangeRequest {
         key: Bytes::copy_from_slice(prefix),
@@ -39,7 +39,7 @@ pub(super) fn first_created(prefix: &[u8]) -> RangeRequest {
     }
 }
 
-/// A range for the key below a prefix that was created last, at or before a revision.
+/// A range request for the newest key under a prefix that was created at or before a revision.
 fn last_created(prefix: &[u8], create_revision_max: i64) -> RangeRequest {
     RangeRequest {
         sort_order: SortOrder::Descend.into(),
@@ -48,12 +48,12 @@ fn last_created(prefix: &[u8], create_revision_max: i64) -> RangeRequest {
     }
 }
 
-/// A range for one key.
+/// A range request for one key.
 pub(super) fn get(key: &Bytes) -> RangeRequest {
     RangeRequest { key: key.clone(), ..RangeRequest::default() }
 }
 
-/// "The key was created at this revision"; 0 for "there is no such key".
+/// A comparison of the key's create revision; 0 tests that the key does not exist.
 pub(super) fn created_at(key: &Bytes, revision: i64) -> Compare {
     Compare {
         result: CompareResult::Equal.into(),
@@ -64,49 +64,49 @@ pub(super) fn created_at(key: &Bytes, revision: i64) -> Compare {
     }
 }
 
-/// A put with a lease, inside of a transaction.
+/// A transaction operation that puts a key with a lease.
 pub(super) fn put_op(key: &Bytes, value: Bytes, lease: i64) -> RequestOp {
     let put = PutRequest { key: key.clone(), value, lease, ..PutRequest::default() };
     RequestOp { request: Some(Request::RequestPut(put)) }
 }
 
-/// A range inside of a transaction.
+/// A transaction operation that reads a range.
 pub(super) fn range_op(range: RangeRequest) -> RequestOp {
     RequestOp { request: Some(Request::RequestRange(range)) }
 }
 
-/// A delete of one key.
+/// A delete request for one key.
 pub(super) fn delete(key: &Bytes) -> DeleteRangeRequest {
     DeleteRangeRequest { key: key.clone(), ..DeleteRangeRequest::default() }
 }
 
-/// The first key-value of a range's answer.
-pub(super) fn first_of(answer: &twin::RangeResponse) -> Option<KeyValue> {
-    answer.kvs.first().and_then(|kv| proto::decode(kv.clone()).ok())
+/// The first key-value pair of a range response.
+pub(super) fn first_of(response: &twin::RangeResponse) -> Option<KeyValue> {
+    response.kvs.first().and_then(|kv| proto::decode(kv.clone()).ok())
 }
 
-/// The first key-value of the answer to one operation of a transaction.
-pub(super) fn first_of_op(answer: &twin::TxnResponse, op: usize) -> Option<KeyValue> {
-    match answer.responses.get(op)?.response.as_ref()? {
+/// The first key-value pair in the response to operation number `op` of a transaction.
+pub(super) fn first_of_op(response: &twin::TxnResponse, op: usize) -> Option<KeyValue> {
+    match response.responses.get(op)?.response.as_ref()? {
         twin::Response::ResponseRange(range) => first_of(range),
         _ => None,
     }
 }
 
-/// The revision in an answer's header.
+/// The revision of a response header; 0 without a header.
 pub(super) fn revision(header: Option<&proto::etcdserverpb::ResponseHeader>) -> i64 {
     header.map_or(0, |header| header.revision)
 }
 
 /// Events of a watch on one range.
 pub(super) struct Watch {
-    // Dropped together with the replies, which ends the watch.
+    // Dropped together with the replies, which cancels the watch.
     _requests: crate::Requests<WatchRequest>,
     replies: crate::Replies<twin::WatchResponse>,
 }
 
 impl Watch {
-    /// Watches a key or range from a revision on.
+    /// Watches a key or range, starting at a revision.
     pub(super) async fn start<S: Service>(
         service: &S,
         caller: &Caller,
@@ -124,21 +124,21 @@ impl Watch {
 
     /// The next events, with the revision of their header.
     pub(super) async fn next(&mut self) -> Result<(i64, Vec<Event>), Error> {
-        let lost = || Error::from(Known::WatchCanceled);
-        let answer = self.replies.next().await.ok_or_else(lost)??;
-        if answer.compact_revision != 0 {
-            return Err(Known::Compacted.into());
+        let lost = || Error::from(EtcdError::WatchCanceled);
+        let response = self.replies.next().await.ok_or_else(lost)??;
+        if response.compact_revision != 0 {
+            return Err(EtcdError::Compacted.into());
         }
-        if answer.canceled {
+        if response.canceled {
             return Err(lost());
         }
-        let events = answer.events.into_iter().map(proto::decode);
+        let events = response.events.into_iter().map(proto::decode);
         let events = events.collect::<Result<_, _>>().map_err(|_| lost())?;
-        Ok((revision(answer.header.as_ref()), events))
+        Ok((revision(response.header.as_ref()), events))
     }
 }
 
-/// Waits until every key below the prefix that was created at or before a revision is gone.
+/// Waits until all keys under the prefix that were created at or before a revision are deleted.
 pub(super) async fn wait_for_deletes<S: Service>(
     service: &S,
     caller: &Caller,
@@ -146,20 +146,20 @@ pub(super) async fn wait_for_deletes<S: Service>(
     create_revision_max: i64,
 ) -> Result<(), Error> {
     loop {
-        let answer = service.range(caller, last_created(prefix, create_revision_max)).await?;
-        let Some(last) = first_of(&answer) else { return Ok(()) };
-        let from = revision(answer.header.as_ref());
+        let response = service.range(caller, last_created(prefix, create_revision_max)).await?;
+        let Some(last) = first_of(&response) else { return Ok(()) };
+        let from = revision(response.header.as_ref());
         let mut watch = Watch::start(service, caller, last.key, Bytes::new(), from).await?;
-        while !may_be_gone(watch.next().await)? {}
+        while !may_be_deleted(watch.next().await)? {}
     }
 }
 
-/// Whether it is to be looked again who is in front, by what came of the wait for a key's end. That
-/// may be compacted before the watch gets to it.
-fn may_be_gone(next: Result<(i64, Vec<Event>), Error>) -> Result<bool, Error> {
+/// True if the watched key may have been deleted, so that the queue must be read again. The delete
+/// event can be compacted before the watch reaches it.
+fn may_be_deleted(next: Result<(i64, Vec<Event>), Error>) -> Result<bool, Error> {
     match next {
         Ok((_, events)) => Ok(events.iter().any(|event| event.r#type() == EventType::Delete)),
-        Err(error) if error == Known::Compacted.into() => Ok(true),
+        Err(error) if error == EtcdError::Compacted.into() => Ok(true),
         Err(error) => Err(error),
     }
 }
@@ -169,17 +169,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_compaction_does_not_end_the_wait_for_a_place() {
+    fn compaction_does_not_fail_a_waiter() {
         let event = |kind: EventType| Event { r#type: kind.into(), ..Event::default() };
-        assert_eq!(may_be_gone(Ok((5, vec![event(EventType::Put)]))), Ok(false));
-        assert_eq!(may_be_gone(Ok((5, vec![event(EventType::Delete)]))), Ok(true));
-        assert_eq!(may_be_gone(Err(Known::Compacted.into())), Ok(true));
-        let lost: Error = Known::WatchCanceled.into();
-        assert_eq!(may_be_gone(Err(lost.clone())), Err(lost));
+        assert_eq!(may_be_deleted(Ok((5, vec![event(EventType::Put)]))), Ok(false));
+        assert_eq!(may_be_deleted(Ok((5, vec![event(EventType::Delete)]))), Ok(true));
+        assert_eq!(may_be_deleted(Err(EtcdError::Compacted.into())), Ok(true));
+        let lost: Error = EtcdError::WatchCanceled.into();
+        assert_eq!(may_be_deleted(Err(lost.clone())), Err(lost));
     }
 
     #[test]
-    fn ends_of_prefixes() {
+    fn prefix_end_increments_the_last_byte_below_0xff() {
         assert_eq!(prefix_end(b"ab"), Bytes::from_static(b"ac"));
         assert_eq!(prefix_end(b"a\xff"), Bytes::from_static(b"b"));
         assert_eq!(prefix_end(b"\xff"), Bytes::from_static(b"\0"));

@@ -1,38 +1,38 @@
-//! `etcdserverpb.Auth`: proposals, but for the state of authentication, which is answered from
-//! here, so that nobody without a login can make the log grow.
+//! `etcdserverpb.Auth`. Every RPC is a proposal except `AuthStatus`, which is served locally so
+//! that unauthenticated clients cannot grow the raft log.
 
 use ::auth::password;
 use apply::Response;
 use env::RealRng;
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{self as pb, InternalRaftRequest};
 
 use crate::server::Server;
-use crate::server::admit::Admitted;
+use crate::server::authorize::Principal;
 use crate::server::read::blocking;
 use crate::{Error, check};
 use node::Answer;
 
-/// How many passwords are compared at the same time; each takes a core.
-pub(crate) const LOGINS_AT_ONCE: usize = 2;
-/// How many passwords wait to be compared, or are; of more nobody can be told in time.
+/// The most bcrypt operations that run concurrently. Each occupies a core.
+pub(crate) const RUNNING_LOGINS_MAX: usize = 2;
+/// The most bcrypt operations that are queued or running. More could not finish in time.
 pub(crate) const LOGINS_MAX: usize = 1024;
-/// How often a login is begun again because users changed meanwhile.
+/// How often a login is retried because the auth revision changed during it.
 const LOGIN_ATTEMPTS: usize = 10;
 
-/// Proposals that are answered with a header alone.
+/// Defines handlers for proposals whose response is only a header.
 macro_rules! changes {
     ($( $name:ident($request:ty) -> $reply:ident: $field:ident; )*) => {
         $(
             pub(crate) async fn $name(
                 server: &Server,
-                who: &Admitted,
+                principal: &Principal,
                 request: $request,
             ) -> Result<pb::$reply, Error> {
                 let request =
                     InternalRaftRequest { $field: Some(request), ..InternalRaftRequest::default() };
-                let answer = server.propose(who, request).await?;
-                Ok(pb::$reply { header: server.header(answer.revision) })
+                let applied = server.propose(principal, request).await?;
+                Ok(pb::$reply { header: server.header(applied.revision) })
             }
         )*
     };
@@ -53,18 +53,18 @@ changes! {
         -> AuthRoleRevokePermissionResponse: auth_role_revoke_permission;
 }
 
-/// Questions whose answer is a list of names.
+/// Defines handlers for proposals whose response is a list of names.
 macro_rules! names {
     ($( $name:ident($request:ty) -> $reply:ident.$list:ident: $field:ident; )*) => {
         $(
             pub(crate) async fn $name(
                 server: &Server,
-                who: &Admitted,
+                principal: &Principal,
                 request: $request,
             ) -> Result<pb::$reply, Error> {
                 let request =
                     InternalRaftRequest { $field: Some(request), ..InternalRaftRequest::default() };
-                let Answer { revision, response, .. } = server.propose(who, request).await?;
+                let Answer { revision, response, .. } = server.propose(principal, request).await?;
                 let Response::Names($list) = response else { unreachable!("{response:?}") };
                 Ok(pb::$reply { header: server.header(revision), $list })
             }
@@ -80,31 +80,31 @@ names! {
 
 pub(crate) async fn role_add(
     server: &Server,
-    who: &Admitted,
+    principal: &Principal,
     request: pb::AuthRoleAddRequest,
 ) -> Result<pb::AuthRoleAddResponse, Error> {
     check::name(&request.name)?;
     let request =
         InternalRaftRequest { auth_role_add: Some(request), ..InternalRaftRequest::default() };
-    let answer = server.propose(who, request).await?;
-    Ok(pb::AuthRoleAddResponse { header: server.header(answer.revision) })
+    let applied = server.propose(principal, request).await?;
+    Ok(pb::AuthRoleAddResponse { header: server.header(applied.revision) })
 }
 
 pub(crate) async fn role_get(
     server: &Server,
-    who: &Admitted,
+    principal: &Principal,
     request: pb::AuthRoleGetRequest,
 ) -> Result<pb::AuthRoleGetResponse, Error> {
     let request =
         InternalRaftRequest { auth_role_get: Some(request), ..InternalRaftRequest::default() };
-    let Answer { revision, response, .. } = server.propose(who, request).await?;
+    let Answer { revision, response, .. } = server.propose(principal, request).await?;
     let Response::Permissions(perm) = response else { unreachable!("{response:?}") };
     Ok(pb::AuthRoleGetResponse { header: server.header(revision), perm })
 }
 
 pub(crate) async fn status(
     server: &Server,
-    _: &Admitted,
+    _: &Principal,
     _: pb::AuthStatusRequest,
 ) -> Result<pb::AuthStatusResponse, Error> {
     server.node.linearize().await?;
@@ -114,63 +114,66 @@ pub(crate) async fn status(
 
 pub(crate) async fn user_add(
     server: &Server,
-    who: &Admitted,
+    principal: &Principal,
     mut request: pb::AuthUserAddRequest,
 ) -> Result<pb::AuthUserAddResponse, Error> {
     check::name(&request.name)?;
-    let without = request.options.as_ref().is_some_and(|options| options.no_password);
-    if !without {
-        request.hashed_password = hashed(server, std::mem::take(&mut request.password)).await?;
+    let no_password = request.options.as_ref().is_some_and(|options| options.no_password);
+    if !no_password {
+        request.hashed_password =
+            hash_password(server, std::mem::take(&mut request.password)).await?;
     }
     request.password = String::new();
     let request =
         InternalRaftRequest { auth_user_add: Some(request), ..InternalRaftRequest::default() };
-    let answer = server.propose(who, request).await?;
-    Ok(pb::AuthUserAddResponse { header: server.header(answer.revision) })
+    let applied = server.propose(principal, request).await?;
+    Ok(pb::AuthUserAddResponse { header: server.header(applied.revision) })
 }
 
 pub(crate) async fn user_change_password(
     server: &Server,
-    who: &Admitted,
+    principal: &Principal,
     mut request: pb::AuthUserChangePasswordRequest,
 ) -> Result<pb::AuthUserChangePasswordResponse, Error> {
-    // An empty password makes a user without one, as in Go.
+    // As in Go, an empty password leaves the user without one.
     if !request.password.is_empty() {
-        request.hashed_password = hashed(server, std::mem::take(&mut request.password)).await?;
+        request.hashed_password =
+            hash_password(server, std::mem::take(&mut request.password)).await?;
     }
     let request = InternalRaftRequest {
         auth_user_change_password: Some(request),
         ..InternalRaftRequest::default()
     };
-    let answer = server.propose(who, request).await?;
-    Ok(pb::AuthUserChangePasswordResponse { header: server.header(answer.revision) })
+    let applied = server.propose(principal, request).await?;
+    Ok(pb::AuthUserChangePasswordResponse { header: server.header(applied.revision) })
 }
 
-/// What is proposed in place of a password: it never enters the log.
-async fn hashed(server: &Server, password: String) -> Result<String, Error> {
+/// Hashes a password for a proposal, so that the plain text never enters the raft log.
+async fn hash_password(server: &Server, password: String) -> Result<String, Error> {
     let cost = server.settings.bcrypt_cost;
     let hashing = move || password::for_request(&password, cost, &mut RealRng);
     server
-        .with_a_core(hashing)
+        .run_bcrypt(hashing)
         .await?
         .map_err(|error| Error::new(proto::error::Code::Unknown, error.to_string()))
 }
 
 pub(crate) async fn authenticate(
     server: &Server,
-    who: &Admitted,
+    principal: &Principal,
     request: pb::AuthenticateRequest,
 ) -> Result<pb::AuthenticateResponse, Error> {
     server.node.linearize().await?;
     for _ in 0..LOGIN_ATTEMPTS {
         let auth = server.node.view().auth.clone();
-        let check =
-            auth.password_check(&request.name, server.settings.bcrypt_cost).map_err(Known::from)?;
+        let check = auth
+            .password_check(&request.name, server.settings.bcrypt_cost)
+            .map_err(EtcdError::from)?;
         let password = request.password.clone();
-        let checked = server.with_a_core(move || check.run(&password)).await?;
+        let checked = server.run_bcrypt(move || check.run(&password)).await?;
         let revision = checked.map_err(|error| {
             tracing::warn!(user = %request.name, %error, "invalid authentication was requested");
-            Known::from(error)
+            EtcdError::from(error)
         })?;
         let login = pb::InternalAuthenticateRequest {
             name: request.name.clone(),
@@ -179,7 +182,7 @@ pub(crate) async fn authenticate(
         };
         let login =
             InternalRaftRequest { authenticate: Some(login), ..InternalRaftRequest::default() };
-        let Answer { revision: at, response, .. } = server.propose(who, login).await?;
+        let Answer { revision: at, response, .. } = server.propose(principal, login).await?;
         let Response::Login(login) = response else { unreachable!("{response:?}") };
         if login.revision == revision {
             let token = server.node.issue_token(login).await?;
@@ -187,27 +190,28 @@ pub(crate) async fn authenticate(
         }
         tracing::info!("revision when password checked became stale; retrying");
     }
-    Err(Known::AuthOldRevision.into())
+    Err(EtcdError::AuthOldRevision.into())
 }
 
 impl Server {
-    /// Runs what keeps a core busy off the network threads, so many at a time, while so many wait.
-    async fn with_a_core<T: Send + 'static>(
+    /// Runs a bcrypt operation off the network threads, with bounded concurrency and a bounded
+    /// queue.
+    async fn run_bcrypt<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Error> {
-        let Ok(_place) = self.login_places.try_acquire() else {
-            return Err(Known::TooManyRequests.into());
+        let Ok(_permit) = self.login_queue.try_acquire() else {
+            return Err(EtcdError::TooManyRequests.into());
         };
         blocking(&self.node, &self.logins, work).await
     }
 
-    /// Proposes a request in the caller's name and waits for what comes of it.
+    /// Proposes a request on behalf of the principal and waits for the result of applying it.
     pub(crate) fn propose(
         &self,
-        who: &Admitted,
+        principal: &Principal,
         request: InternalRaftRequest,
     ) -> impl Future<Output = Result<Answer, Error>> + Send + '_ {
-        self.node.propose(who.identity.clone(), request)
+        self.node.propose(principal.identity.clone(), request)
     }
 }

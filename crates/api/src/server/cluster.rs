@@ -1,18 +1,18 @@
-//! `etcdserverpb.Cluster`. Headers have no revision here.
+//! `etcdserverpb.Cluster`. Its response headers have no revision.
 
 use env::{Clock, RealClock};
 use membership::{Attributes, Change, Member, Url, ids};
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb as pb;
 use types::MemberId;
 
 use crate::Error;
 use crate::server::Server;
-use crate::server::admit::Admitted;
+use crate::server::authorize::Principal;
 
 pub(crate) async fn list(
     server: &Server,
-    _: &Admitted,
+    _: &Principal,
     request: pb::MemberListRequest,
 ) -> Result<pb::MemberListResponse, Error> {
     if request.linearizable {
@@ -24,10 +24,10 @@ pub(crate) async fn list(
 
 pub(crate) async fn add(
     server: &Server,
-    _: &Admitted,
+    _: &Principal,
     request: pb::MemberAddRequest,
 ) -> Result<pb::MemberAddResponse, Error> {
-    let urls = Url::parse_all(&request.peer_urls).map_err(|_| Known::MemberBadUrls)?;
+    let urls = Url::parse_all(&request.peer_urls).map_err(|_| EtcdError::MemberBadUrls)?;
     let added = Member {
         id: ids::added_member_id(&urls, RealClock::new().wall()),
         peer_urls: urls.iter().map(Url::to_string).collect(),
@@ -41,7 +41,7 @@ pub(crate) async fn add(
 
 pub(crate) async fn remove(
     server: &Server,
-    _: &Admitted,
+    _: &Principal,
     request: pb::MemberRemoveRequest,
 ) -> Result<pb::MemberRemoveResponse, Error> {
     let members = change(server, Change::Remove(MemberId(request.id))).await?;
@@ -50,14 +50,14 @@ pub(crate) async fn remove(
 
 pub(crate) async fn update(
     server: &Server,
-    _: &Admitted,
+    _: &Principal,
     request: pb::MemberUpdateRequest,
 ) -> Result<pb::MemberUpdateResponse, Error> {
-    // Go proposes whatever it is given, and every member dies of what is no URL.
+    // Go proposes the URLs unchecked, and an invalid one crashes every member.
     if Url::parse_all(&request.peer_urls).is_err() {
-        let known =
+        let exists =
             server.node.view().cluster.members().any(|member| member.id.get() == request.id);
-        let error = if known { Known::MemberBadUrls } else { Known::MemberNotFound };
+        let error = if exists { EtcdError::MemberBadUrls } else { EtcdError::MemberNotFound };
         return Err(error.into());
     }
     let update = Change::Update { id: MemberId(request.id), peer_urls: request.peer_urls };
@@ -67,10 +67,10 @@ pub(crate) async fn update(
 
 pub(crate) async fn promote(
     server: &Server,
-    who: &Admitted,
+    principal: &Principal,
     request: pb::MemberPromoteRequest,
 ) -> Result<pb::MemberPromoteResponse, Error> {
-    let token = who.caller.token.clone();
+    let token = principal.caller.token.clone();
     let members = server.node.promote_member(MemberId(request.id), token).await?;
     let members = members.iter().map(to_wire).collect();
     Ok(pb::MemberPromoteResponse { header: Some(server.bare_header()), members })

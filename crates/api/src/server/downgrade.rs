@@ -1,8 +1,8 @@
-//! `Maintenance.Downgrade`: whether the cluster may go one version down, that it does, and that it
-//! does not any more (etcd `server/etcdserver/version/version.go`).
+//! `Maintenance.Downgrade`: validates, enables or cancels a downgrade of the cluster by one version
+//! (etcd `server/etcdserver/version/version.go`).
 
 use membership::versions;
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb::downgrade_request::DowngradeAction;
 use proto::etcdserverpb::{self as pb, InternalRaftRequest};
 use proto::membershippb::DowngradeInfoSetRequest;
@@ -10,33 +10,33 @@ use proto::version::Version;
 
 use crate::Error;
 use crate::server::Server;
-use crate::server::admit::Admitted;
+use crate::server::authorize::Principal;
 
 pub(crate) async fn downgrade(
     server: &Server,
-    who: &Admitted,
+    principal: &Principal,
     request: pb::DowngradeRequest,
 ) -> Result<pb::DowngradeResponse, Error> {
     match DowngradeAction::try_from(request.action) {
         Ok(DowngradeAction::Validate) => _ = validate(server, &request.version).await?,
         Ok(DowngradeAction::Enable) => {
-            let begun = enable(server, who, &request.version).await;
-            begun.inspect_err(|error| tracing::warn!(%error, "reject downgrade request"))?;
+            let enabled = enable(server, principal, &request.version).await;
+            enabled.inspect_err(|error| tracing::warn!(%error, "reject downgrade request"))?;
         }
         Ok(DowngradeAction::Cancel) => {
-            // As in Go, the caller is not told that there was nothing to cancel.
-            if let Err(error) = cancel(server, who).await {
+            // As in Go, the call succeeds even if there was nothing to cancel.
+            if let Err(error) = cancel(server, principal).await {
                 tracing::warn!(%error, "failed to cancel downgrade");
             }
         }
-        Err(_) => return Err(Known::UnknownMethod.into()),
+        Err(_) => return Err(EtcdError::UnknownMethod.into()),
     }
     let version = server.node.view().cluster.version();
     let version = version.map_or_else(String::new, |v| format!("{}.{}", v.major, v.minor));
     Ok(pb::DowngradeResponse { header: server.header_now(), version })
 }
 
-/// The version asked for, if the cluster may go there now.
+/// Returns the parsed target version if the cluster may downgrade to it now.
 async fn validate(server: &Server, target: &str) -> Result<Version, Error> {
     let target = versions::parse_target(target)?;
     server.node.linearize().await?;
@@ -45,21 +45,25 @@ async fn validate(server: &Server, target: &str) -> Result<Version, Error> {
     Ok(target)
 }
 
-async fn enable(server: &Server, who: &Admitted, target: &str) -> Result<(), Error> {
+async fn enable(server: &Server, principal: &Principal, target: &str) -> Result<(), Error> {
     let target = validate(server, target).await?;
-    set(server, who, DowngradeInfoSetRequest { enabled: true, ver: target.to_string() }).await
+    set(server, principal, DowngradeInfoSetRequest { enabled: true, ver: target.to_string() }).await
 }
 
-async fn cancel(server: &Server, who: &Admitted) -> Result<(), Error> {
+async fn cancel(server: &Server, principal: &Principal) -> Result<(), Error> {
     server.node.linearize().await?;
     if !server.node.view().cluster.downgrade().is_enabled {
-        return Err(Known::NoInflightDowngrade.into());
+        return Err(EtcdError::NoInflightDowngrade.into());
     }
-    set(server, who, DowngradeInfoSetRequest { enabled: false, ver: String::new() }).await
+    set(server, principal, DowngradeInfoSetRequest { enabled: false, ver: String::new() }).await
 }
 
-async fn set(server: &Server, who: &Admitted, info: DowngradeInfoSetRequest) -> Result<(), Error> {
+async fn set(
+    server: &Server,
+    principal: &Principal,
+    info: DowngradeInfoSetRequest,
+) -> Result<(), Error> {
     let request =
         InternalRaftRequest { downgrade_info_set: Some(info), ..InternalRaftRequest::default() };
-    server.propose(who, request).await.map(|_| ())
+    server.propose(principal, request).await.map(|_| ())
 }

@@ -1,22 +1,23 @@
-//! The header of answers.
+//! Response headers.
 
 use proto::etcdserverpb::ResponseHeader;
 
 use crate::server::Server;
 
 impl Server {
-    /// A header with a revision.
+    /// A header with the given revision.
     pub(crate) fn header(&self, revision: i64) -> Option<ResponseHeader> {
         Some(ResponseHeader { revision, ..self.bare_header() })
     }
 
-    /// A header with the store's present revision.
+    /// A header with the store's current revision.
     pub(crate) fn header_now(&self) -> Option<ResponseHeader> {
         self.header(self.node.view().read.revision())
     }
 
-    /// Fills a header that may have its revision already; without one it gets the present one.
-    pub(crate) fn fill(&self, header: &mut Option<ResponseHeader>) {
+    /// Completes a header. Keeps its revision if it has one, and otherwise uses the current
+    /// revision.
+    pub(crate) fn fill_header(&self, header: &mut Option<ResponseHeader>) {
         *header = match header.map_or(0, |header| header.revision) {
             0 => self.header_now(),
             revision => self.header(revision),

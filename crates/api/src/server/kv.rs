@@ -1,7 +1,7 @@
-//! `etcdserverpb.KV`, but for the stream of ranges.
+//! `etcdserverpb.KV`, except `RangeStream`.
 //!
-//! What changes nothing is read from a view; the rest is proposed, and checked for permission where
-//! it is applied; a transaction before that, too.
+//! Read-only requests are served from a view. All others are proposed, and their permissions are
+//! checked during apply; those of a transaction also before it is proposed.
 
 use std::sync::Arc;
 
@@ -10,59 +10,59 @@ use mvcc::{Counts, ReadView};
 use node::{Answer, ReadKind, Slow};
 use prost::Message;
 use proto::access::{is_read_only, is_serializable};
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{self as pb, AlarmType, InternalRaftRequest};
 use proto::shown::Shown;
 use proto::twin;
 
 use crate::server::Server;
-use crate::server::admit::{Admitted, Rule};
-use crate::server::read::failed;
+use crate::server::authorize::{Principal, Rule};
+use crate::server::read::read_error;
 use crate::{Error, Read, check};
 
 pub(crate) async fn range(
     server: &Server,
-    who: &Admitted,
+    principal: &Principal,
     request: pb::RangeRequest,
 ) -> Result<twin::RangeResponse, Error> {
     if !request.serializable {
-        server.check_member(&who.caller, Rule::Keys)?;
+        server.check_member(&principal.caller, Rule::Keys)?;
     }
     check::range(&request)?;
     let start = server.node.now();
     let request = Arc::new(request);
-    let mut answer = read_range(server, who, &request).await;
+    let mut response = read_range(server, principal, &request).await;
     let took = server.node.now().since(start);
-    server.node.metrics().requests.read(ReadKind::Range, took, answer.is_ok(), || Slow {
+    server.node.metrics().requests.read(ReadKind::Range, took, response.is_ok(), || Slow {
         request: request.shown(),
-        response: answer.as_ref().map_or_else(
+        response: response.as_ref().map_or_else(
             |_| String::new(),
-            |answer| {
-                let (count, bytes) = (answer.kvs.len(), answer.encoded_len());
+            |response| {
+                let (count, bytes) = (response.kvs.len(), response.encoded_len());
                 format!("range_response_count:{count} size:{bytes}")
             },
         ),
-        error: answer.as_ref().err().map(|error| error.message.to_string()),
+        error: response.as_ref().err().map(|error| error.message.to_string()),
     });
-    if let Ok(answer) = &mut answer {
-        server.fill(&mut answer.header);
+    if let Ok(response) = &mut response {
+        server.fill_header(&mut response.header);
     }
-    answer
+    response
 }
 
 async fn read_range(
     server: &Server,
-    who: &Admitted,
+    principal: &Principal,
     request: &Arc<pb::RangeRequest>,
 ) -> Result<twin::RangeResponse, Error> {
     if request.serializable {
-        return server.read(who, ReadKind::Range, request, read_one).await;
+        return server.read(principal, ReadKind::Range, request, read_one).await;
     }
-    let who = server.linearize(who).await?;
-    server.read(&who, ReadKind::Range, request, read_one).await
+    let principal = server.linearize(principal).await?;
+    server.read(&principal, ReadKind::Range, request, read_one).await
 }
 
-/// Reads a range, and says what it cost.
+/// Reads a range. Also returns the operation counts for the metrics.
 fn read_one(
     view: &ReadView,
     request: &pb::RangeRequest,
@@ -72,152 +72,154 @@ fn read_one(
 
 pub(crate) async fn put(
     server: &Server,
-    who: &Admitted,
+    principal: &Principal,
     request: pb::PutRequest,
 ) -> Result<twin::PutResponse, Error> {
-    server.check_room(apply::put_cost(&request)).await?;
+    server.check_quota(apply::put_cost(&request)).await?;
     check::put(&request)?;
     let request = InternalRaftRequest { put: Some(request), ..InternalRaftRequest::default() };
-    let Answer { response, .. } = server.propose(who, request).await?;
-    let Response::Put(mut answer) = response else { unreachable!("{response:?}") };
-    server.fill(&mut answer.header);
-    Ok(answer)
+    let Answer { response, .. } = server.propose(principal, request).await?;
+    let Response::Put(mut response) = response else { unreachable!("{response:?}") };
+    server.fill_header(&mut response.header);
+    Ok(response)
 }
 
 pub(crate) async fn delete_range(
     server: &Server,
-    who: &Admitted,
+    principal: &Principal,
     request: pb::DeleteRangeRequest,
 ) -> Result<twin::DeleteRangeResponse, Error> {
     check::delete_range(&request)?;
     let request =
         InternalRaftRequest { delete_range: Some(request), ..InternalRaftRequest::default() };
-    let Answer { response, .. } = server.propose(who, request).await?;
-    let Response::DeleteRange(mut answer) = response else { unreachable!("{response:?}") };
-    server.fill(&mut answer.header);
-    Ok(answer)
+    let Answer { response, .. } = server.propose(principal, request).await?;
+    let Response::DeleteRange(mut response) = response else { unreachable!("{response:?}") };
+    server.fill_header(&mut response.header);
+    Ok(response)
 }
 
 pub(crate) async fn txn(
     server: &Server,
-    who: &Admitted,
+    principal: &Principal,
     request: pb::TxnRequest,
 ) -> Result<twin::TxnResponse, Error> {
-    server.check_room(apply::txn_cost(&request, NestedCost::Counted)).await?;
+    server.check_quota(apply::txn_cost(&request, NestedCost::Counted)).await?;
     check::txn(&request, server.settings.txn_ops_max)?;
-    let mut answer = if is_read_only(&request) {
-        read_txn(server, who, request).await?
+    let mut response = if is_read_only(&request) {
+        read_txn(server, principal, request).await?
     } else {
-        let newer = check_txn(server, who, &request).await?;
+        let refreshed = check_txn(server, principal, &request).await?;
         let request = InternalRaftRequest { txn: Some(request), ..InternalRaftRequest::default() };
         let Answer { response, .. } =
-            server.propose(newer.as_ref().unwrap_or(who), request).await?;
-        let Response::Txn(answer) = response else { unreachable!("{response:?}") };
-        answer
+            server.propose(refreshed.as_ref().unwrap_or(principal), request).await?;
+        let Response::Txn(response) = response else { unreachable!("{response:?}") };
+        response
     };
-    server.fill(&mut answer.header);
-    Ok(answer)
+    server.fill_header(&mut response.header);
+    Ok(response)
 }
 
-/// Refuses a transaction before it is proposed that members of other patches of etcd would carry out
-/// where this one refuses it: their data would differ from then on. Gives the caller as a newer state
-/// knows it, if that had to be asked.
+/// Rejects a transaction before proposing it if this member would reject it during apply while
+/// other etcd patch releases would execute it, which would make their data diverge. Returns the
+/// refreshed principal if the check needed a linearizable read.
 async fn check_txn(
     server: &Server,
-    who: &Admitted,
+    principal: &Principal,
     txn: &pb::TxnRequest,
-) -> Result<Option<Admitted>, Error> {
-    if refusal(server, who, txn).is_none() {
+) -> Result<Option<Principal>, Error> {
+    if refusal(server, principal, txn).is_none() {
         return Ok(None);
     }
-    // What is seen here may be behind what the caller knows.
-    let who = server.linearize(who).await?;
-    refusal(server, &who, txn).map_or(Ok(Some(who)), |refusal| Err(refusal.into()))
+    // The local state may be older than what the caller has seen.
+    let principal = server.linearize(principal).await?;
+    refusal(server, &principal, txn).map_or(Ok(Some(principal)), |refusal| Err(refusal.into()))
 }
 
-/// Why a transaction would be refused as it is applied, where not all members agree on that.
-fn refusal(server: &Server, who: &Admitted, txn: &pb::TxnRequest) -> Option<Known> {
+/// The error that applying the transaction would give, for the errors that etcd releases disagree
+/// on.
+fn refusal(server: &Server, principal: &Principal, txn: &pb::TxnRequest) -> Option<EtcdError> {
     let view = server.node.view();
     if view.alarms.is_active(AlarmType::Corrupt) {
         return None;
     }
     if view.alarms.is_active(AlarmType::Nospace) && apply::txn_cost(txn, NestedCost::Counted) > 0 {
-        return Some(Known::NoSpace);
+        return Some(EtcdError::NoSpace);
     }
-    let permitted = view.auth.check_op(&who.identity, txn, |lease| view.leases.keys(lease));
-    permitted.err().map(Known::from)
+    let permitted = view.auth.check_op(&principal.identity, txn, |lease| view.leases.keys(lease));
+    permitted.err().map(EtcdError::from)
 }
 
 async fn read_txn(
     server: &Server,
-    who: &Admitted,
+    principal: &Principal,
     request: pb::TxnRequest,
 ) -> Result<twin::TxnResponse, Error> {
-    let newer = match is_serializable(&request) {
+    let refreshed = match is_serializable(&request) {
         true => None,
-        false => Some(server.linearize(who).await?),
+        false => Some(server.linearize(principal).await?),
     };
-    let who = newer.as_ref().unwrap_or(who);
-    // As in Go the wait for the index does not count here.
+    let principal = refreshed.as_ref().unwrap_or(principal);
+    // As in Go, the wait for the read index is not part of the measured time.
     let start = server.node.now();
     let request = Arc::new(request);
     let run = |view: &ReadView, request: &pb::TxnRequest| {
         view.txn(request).map(|applied| (applied.response, applied.counts))
     };
-    let answer = server.read(who, ReadKind::Txn, &request, run).await;
+    let response = server.read(principal, ReadKind::Txn, &request, run).await;
     let took = server.node.now().since(start);
-    server.node.metrics().requests.read(ReadKind::Txn, took, answer.is_ok(), || Slow {
+    server.node.metrics().requests.read(ReadKind::Txn, took, response.is_ok(), || Slow {
         request: request.shown(),
-        response: answer.as_ref().map_or_else(|_| String::new(), shown_txn),
-        error: answer.as_ref().err().map(|error| error.message.to_string()),
+        response: response.as_ref().map_or_else(|_| String::new(), summarize_txn),
+        error: response.as_ref().err().map(|error| error.message.to_string()),
     });
-    answer
+    response
 }
 
-/// What a warning says of the answer to a transaction that only reads.
-fn shown_txn(answer: &twin::TxnResponse) -> String {
-    let counts = answer.responses.iter().filter_map(|op| match op.response.as_ref()? {
+/// Summarizes the response to a read-only transaction for the slow-request warning.
+fn summarize_txn(response: &twin::TxnResponse) -> String {
+    let counts = response.responses.iter().filter_map(|op| match op.response.as_ref()? {
         twin::Response::ResponseRange(range) => {
             Some(format!("range_response_count:{}", range.kvs.len()))
         }
         _ => None,
     });
     let counts = counts.collect::<Vec<_>>().join(" ");
-    format!("responses:<{counts}> size:{}", answer.encoded_len())
+    format!("responses:<{counts}> size:{}", response.encoded_len())
 }
 
 pub(crate) async fn compact(
     server: &Server,
-    who: &Admitted,
+    principal: &Principal,
     request: pb::CompactionRequest,
 ) -> Result<pb::CompactionResponse, Error> {
     let pb::CompactionRequest { revision, physical } = request;
     let request =
         InternalRaftRequest { compaction: Some(request), ..InternalRaftRequest::default() };
-    server.propose(who, request).await?;
+    server.propose(principal, request).await?;
     if physical {
         server.node.compacted(revision).await?;
     }
     Ok(pb::CompactionResponse { header: server.header_now() })
 }
 
-/// Asks for a key that nobody can have, with the rights of root.
+/// Reads the empty key, which cannot exist, with root's permissions.
 pub(crate) async fn try_read(server: &Server, read: Read) -> Result<(), Error> {
     let start = server.node.now();
     let request = pb::RangeRequest { limit: 1, keys_only: true, ..pb::RangeRequest::default() };
-    let answer = async {
+    let response = async {
         if read == Read::Linearizable {
             server.node.linearize().await?;
         }
-        let answer = server.timed(ReadKind::Range, || read_one(&server.node.view().read, &request));
-        answer.map(|_| ()).map_err(|error| failed(&server.node, error))
+        let response =
+            server.timed(ReadKind::Range, || read_one(&server.node.view().read, &request));
+        response.map(|_| ()).map_err(|error| read_error(&server.node, error))
     };
-    let answer = answer.await;
+    let response = response.await;
     let took = server.node.now().since(start);
-    server.node.metrics().requests.read(ReadKind::Range, took, answer.is_ok(), || Slow {
+    server.node.metrics().requests.read(ReadKind::Range, took, response.is_ok(), || Slow {
         request: request.shown(),
         response: String::new(),
-        error: answer.as_ref().err().map(|error| error.message.to_string()),
+        error: response.as_ref().err().map(|error| error.message.to_string()),
     });
-    answer
+    response
 }

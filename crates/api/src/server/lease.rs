@@ -3,27 +3,27 @@
 use ::auth::Identity;
 use apply::{Response, View};
 use node::Answer;
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{self as pb, InternalRaftRequest};
 use types::LeaseId;
 
 use crate::Error;
 use crate::server::Server;
-use crate::server::admit::Admitted;
+use crate::server::authorize::Principal;
 use crate::server::quota::LEASE_COST;
 
 pub(crate) async fn grant(
     server: &Server,
-    who: &Admitted,
+    principal: &Principal,
     mut request: pb::LeaseGrantRequest,
 ) -> Result<pb::LeaseGrantResponse, Error> {
-    server.check_room(LEASE_COST).await?;
+    server.check_quota(LEASE_COST).await?;
     while request.id == 0 {
         request.id = (server.node.next_id() & (u64::MAX >> 1)) as i64;
     }
     let request =
         InternalRaftRequest { lease_grant: Some(request), ..InternalRaftRequest::default() };
-    let Answer { revision, response, .. } = server.propose(who, request).await?;
+    let Answer { revision, response, .. } = server.propose(principal, request).await?;
     let Response::Lease(lease) = response else { unreachable!("{response:?}") };
     Ok(pb::LeaseGrantResponse {
         header: server.header(revision),
@@ -35,70 +35,71 @@ pub(crate) async fn grant(
 
 pub(crate) async fn revoke(
     server: &Server,
-    who: &Admitted,
+    principal: &Principal,
     request: pb::LeaseRevokeRequest,
 ) -> Result<pb::LeaseRevokeResponse, Error> {
     let request =
         InternalRaftRequest { lease_revoke: Some(request), ..InternalRaftRequest::default() };
-    let answer = server.propose(who, request).await?;
-    Ok(pb::LeaseRevokeResponse { header: server.header(answer.revision) })
+    let applied = server.propose(principal, request).await?;
+    Ok(pb::LeaseRevokeResponse { header: server.header(applied.revision) })
 }
 
-/// The header is filled before the lease is renewed: its revision is one at which the lease was
-/// alive (etcd `v3rpc/lease.go`).
+/// The header is filled before the lease is renewed, so that the lease was alive at the header's
+/// revision (etcd `v3rpc/lease.go`).
 pub(crate) async fn keep_alive(
     server: &Server,
-    who: &Admitted,
+    principal: &Principal,
     request: pb::LeaseKeepAliveRequest,
 ) -> Result<pb::LeaseKeepAliveResponse, Error> {
     let id = LeaseId(request.id);
     let header = server.header_now();
-    let check = |view: &View| check_keys(view, &server.identity_in(view, who)?, id, Touch::Write);
+    let check =
+        |view: &View| check_keys(view, &server.identity_in(view, principal)?, id, KeyAccess::Write);
     let ttl = match server.node.renew_lease(id, &check).await {
         Ok(ttl) => ttl,
-        Err(error) if error == Known::LeaseNotFound.into() => 0,
+        Err(error) if error == EtcdError::LeaseNotFound.into() => 0,
         Err(error) => return Err(error),
     };
     Ok(pb::LeaseKeepAliveResponse { header, id: request.id, ttl })
 }
 
-/// What is done with the keys of a lease.
+/// The permission that an RPC needs on the keys of a lease.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Touch {
+enum KeyAccess {
     Read,
     Write,
 }
 
-/// Whether somebody may do that with every key of a lease.
-fn check_keys(view: &View, who: &Identity, id: LeaseId, touch: Touch) -> Result<(), Error> {
+/// Checks that the user has this permission on every key of a lease.
+fn check_keys(view: &View, user: &Identity, id: LeaseId, access: KeyAccess) -> Result<(), Error> {
     let keys = view.leases.keys(id);
-    if touch == Touch::Write {
-        return Ok(view.auth.check_lease(who, keys).map_err(Known::from)?);
+    if access == KeyAccess::Write {
+        return Ok(view.auth.check_lease(user, keys).map_err(EtcdError::from)?);
     }
-    Ok(view.auth.check_names(who, keys).map_err(Known::from)?)
+    Ok(view.auth.check_names(user, keys).map_err(EtcdError::from)?)
 }
 
 pub(crate) async fn time_to_live(
     server: &Server,
-    who: &Admitted,
+    principal: &Principal,
     request: pb::LeaseTimeToLiveRequest,
 ) -> Result<pb::LeaseTimeToLiveResponse, Error> {
     let id = LeaseId(request.id);
     let check = |view: &View| match request.keys {
-        true => check_keys(view, &server.identity_in(view, who)?, id, Touch::Read),
+        true => check_keys(view, &server.identity_in(view, principal)?, id, KeyAccess::Read),
         false => Ok(()),
     };
     let found = server.node.lease_time_to_live(request, &check).await?;
     if let Some(found) = &found {
-        // A leader that was asked may know of keys that this member has not heard of yet.
+        // The leader's response may list keys that this member has not applied yet.
         let view = server.node.view();
-        let who = server.identity_in(&view, who)?;
-        view.auth.check_names(&who, &found.keys).map_err(Known::from)?;
+        let user = server.identity_in(&view, principal)?;
+        view.auth.check_names(&user, &found.keys).map_err(EtcdError::from)?;
     }
     let header = server.header_now();
     Ok(match found {
         Some(response) => pb::LeaseTimeToLiveResponse { header, ..response },
-        // Unlike its siblings this answers a lease that is gone with a TTL of -1.
+        // Unlike the other lease RPCs, this one reports an unknown lease with a TTL of -1.
         None => pb::LeaseTimeToLiveResponse {
             header,
             id: request.id,
@@ -110,13 +111,13 @@ pub(crate) async fn time_to_live(
 
 pub(crate) async fn leases(
     server: &Server,
-    who: &Admitted,
+    principal: &Principal,
     _: pb::LeaseLeasesRequest,
 ) -> Result<pb::LeaseLeasesResponse, Error> {
     let view = server.node.view();
-    let who = server.identity_in(&view, who)?;
+    let user = server.identity_in(&view, principal)?;
     for lease in view.leases.iter() {
-        check_keys(&view, &who, lease.id, Touch::Read)?;
+        check_keys(&view, &user, lease.id, KeyAccess::Read)?;
     }
     drop(view);
     let by_expiry = server.node.leases_by_expiry();

@@ -1,44 +1,44 @@
-//! `etcdserverpb.Maintenance`, but for snapshots, and what the health endpoints ask.
+//! `etcdserverpb.Maintenance` except snapshots, and the data for the health endpoints.
 
 use apply::{Quota, Response};
 use backend::schema::{Bucket, migration, storage_version as row};
 use node::Answer;
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{self as pb, AlarmMember, AlarmType, InternalRaftRequest};
 use proto::version::{SERVER, Version};
 use types::MemberId;
 
 use crate::server::Server;
-use crate::server::admit::Admitted;
-use crate::server::read::{failed, unreadable};
+use crate::server::authorize::Principal;
+use crate::server::read::{read_error, unreadable};
 use crate::{Error, Health, Versions};
 
 pub(crate) async fn alarm(
     server: &Server,
-    who: &Admitted,
+    principal: &Principal,
     request: pb::AlarmRequest,
 ) -> Result<pb::AlarmResponse, Error> {
     if request.action != i32::from(AlarmAction::Get) {
-        server.node.view().auth.check_admin(&who.identity).map_err(Known::from)?;
+        server.node.view().auth.check_admin(&principal.identity).map_err(EtcdError::from)?;
     }
     let request = InternalRaftRequest { alarm: Some(request), ..InternalRaftRequest::default() };
-    let Answer { response, .. } = server.propose(who, request).await?;
+    let Answer { response, .. } = server.propose(principal, request).await?;
     let Response::Alarms(alarms) = response else { unreachable!("{response:?}") };
     Ok(pb::AlarmResponse { header: server.header_now(), alarms })
 }
 
 pub(crate) async fn status(
     server: &Server,
-    who: &Admitted,
+    principal: &Principal,
     _: pb::StatusRequest,
 ) -> Result<pb::StatusResponse, Error> {
     let view = server.node.view();
-    if view.auth.is_enabled() && who.identity.revision == 0 {
-        return Err(Known::UserEmpty.into());
+    if view.auth.is_enabled() && principal.identity.revision == 0 {
+        return Err(EtcdError::UserEmpty.into());
     }
     let (raft, sizes) = (server.node.raft(), server.node.sizes());
-    let no_leader = (raft.leader == MemberId(0)).then(|| Known::NoLeader.text().to_owned());
+    let no_leader = (raft.leader == MemberId(0)).then(|| EtcdError::NoLeader.text().to_owned());
     let alarms = view.alarms.of_kind(AlarmType::None.into());
     let downgrade = view.cluster.downgrade();
     Ok(pb::StatusResponse {
@@ -64,8 +64,8 @@ pub(crate) async fn status(
     })
 }
 
-/// An alarm in the text form of its message as 3.5 and 3.6 print it, with a blank behind each field.
-/// (3.7's form has one or two blanks between them, by chance.)
+/// An alarm in protobuf text format as 3.5 and 3.6 print it, with a space after each field. (3.7
+/// randomly puts one or two spaces between fields.)
 fn alarm_text(alarm: &AlarmMember) -> String {
     let member = (alarm.member_id != 0).then(|| format!("memberID:{}", alarm.member_id));
     let kind = match AlarmType::try_from(alarm.alarm) {
@@ -76,7 +76,7 @@ fn alarm_text(alarm: &AlarmMember) -> String {
     member.into_iter().chain(kind).map(|field| field + " ").collect()
 }
 
-/// The version of the database's schema; `None` if the database does not tell.
+/// The database's schema version; `None` if it cannot be detected.
 fn schema_version(server: &Server) -> Option<Version> {
     let view = server.node.view();
     let state = view.read.records().committed();
@@ -92,7 +92,7 @@ fn schema_version(server: &Server) -> Option<Version> {
 
 pub(crate) async fn defragment(
     server: &Server,
-    _: &Admitted,
+    _: &Principal,
     _: pb::DefragmentRequest,
 ) -> Result<pb::DefragmentResponse, Error> {
     tracing::info!("starting defragment");
@@ -104,20 +104,20 @@ pub(crate) async fn defragment(
 
 pub(crate) async fn hash(
     server: &Server,
-    _: &Admitted,
+    _: &Principal,
     _: pb::HashRequest,
 ) -> Result<pb::HashResponse, Error> {
     let ticket = server.node.ticket().await?;
     let header = server.header_now();
     let start = server.node.now();
-    let hash = server.aside(move || ticket.state.hash()).await?;
+    let hash = server.spawn_large_read(move || ticket.state.hash()).await?;
     server.node.metrics().store.hashed(server.node.now().since(start));
     Ok(pb::HashResponse { header, hash: hash.map_err(|error| unreadable(&server.node, &error))? })
 }
 
 pub(crate) async fn hash_kv(
     server: &Server,
-    _: &Admitted,
+    _: &Principal,
     request: pb::HashKvRequest,
 ) -> Result<pb::HashKvResponse, Error> {
     let header = server.header_now();
@@ -127,8 +127,8 @@ pub(crate) async fn hash_kv(
         None => {
             let node = server.node.clone();
             let hashing = move || node.view().read.hash(request.revision);
-            let hash = server.aside(hashing).await?;
-            hash.map_err(|error| failed(&server.node, error))?
+            let hash = server.spawn_large_read(hashing).await?;
+            hash.map_err(|error| read_error(&server.node, error))?
         }
     };
     server.node.metrics().store.hashed_history(server.node.now().since(start));
@@ -142,11 +142,11 @@ pub(crate) async fn hash_kv(
 
 pub(crate) async fn move_leader(
     server: &Server,
-    _: &Admitted,
+    _: &Principal,
     request: pb::MoveLeaderRequest,
 ) -> Result<pb::MoveLeaderResponse, Error> {
     if !server.node.raft().is_leader {
-        return Err(Known::NotLeader.into());
+        return Err(EtcdError::NotLeader.into());
     }
     server.node.move_leader(MemberId(request.target_id)).await?;
     Ok(pb::MoveLeaderResponse { header: None })
@@ -162,7 +162,7 @@ pub(crate) fn health(server: &Server) -> Health {
         alarms: alarms.iter().map(name).collect(),
         has_leader: server.node.has_leader(),
         is_learner: server.node.is_learner(),
-        // The service goes on meanwhile.
+        // The member keeps serving during defragmentation.
         is_defragmenting: false,
     }
 }
@@ -182,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn alarms_print_as_their_message_does() {
+    fn alarms_are_printed_in_protobuf_text_format() {
         let text = |member_id, alarm| alarm_text(&AlarmMember { member_id, alarm });
         let cases = [
             (text(7, AlarmType::Nospace.into()), "memberID:7 alarm:NOSPACE "),

@@ -1,11 +1,10 @@
-//! The API over a member.
+//! The API implemented on top of a member.
 //!
-//! [`Service`] is implemented by one table: each RPC with the rule that its caller has to meet
-//! before anything is done, and the function that carries it out. A method without a row does not
-//! compile, so nothing is served without a rule.
+//! One table implements [`Service`]. Each row has an RPC, the rule that its caller must meet first,
+//! and its handler. A method without a row does not compile, so no RPC is served without a rule.
 
-mod admit;
 mod auth;
+mod authorize;
 mod cluster;
 mod downgrade;
 mod header;
@@ -28,10 +27,10 @@ use proto::etcdserverpb as pb;
 use proto::twin;
 use proto::{v3electionpb, v3lockpb};
 
-use crate::server::admit::Rule;
+use crate::server::authorize::Rule;
 use crate::{Caller, Error, Health, Read, Replies, Requests, Service, Versions};
 
-/// What the flags decide about the API.
+/// The flags that configure the API.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
     /// `--max-txn-ops`.
@@ -40,7 +39,7 @@ pub struct Settings {
     pub request_bytes_max: usize,
     /// `--bcrypt-cost`.
     pub bcrypt_cost: Cost,
-    /// An election timeout.
+    /// `--election-timeout`.
     pub election: Duration,
 }
 
@@ -49,11 +48,11 @@ pub struct Settings {
 pub struct Server {
     node: Node,
     settings: Settings,
-    /// Logins whose passwords are being compared: they take a core each.
+    /// Limits the bcrypt operations that are running, since each occupies a core.
     logins: Arc<tokio::sync::Semaphore>,
-    /// Those that wait for it, too.
-    login_places: Arc<tokio::sync::Semaphore>,
-    /// Reads that are too large for the network threads.
+    /// Limits the bcrypt operations that are running or queued.
+    login_queue: Arc<tokio::sync::Semaphore>,
+    /// Limits the reads that are too large for the network threads.
     large_reads: Arc<tokio::sync::Semaphore>,
     /// Turns true when a graceful shutdown begins.
     is_draining: tokio::sync::watch::Sender<bool>,
@@ -66,18 +65,18 @@ impl Server {
         self.node.view().auth.is_enabled()
     }
 
-    /// The API over a member.
+    /// Creates the API of a member.
     #[must_use]
     pub fn new(node: Node, settings: Settings) -> Self {
-        let logins = Arc::new(tokio::sync::Semaphore::new(auth::LOGINS_AT_ONCE));
-        let login_places = Arc::new(tokio::sync::Semaphore::new(auth::LOGINS_MAX));
-        let large_reads = Arc::new(tokio::sync::Semaphore::new(read::LARGE_READS_AT_ONCE));
+        let logins = Arc::new(tokio::sync::Semaphore::new(auth::RUNNING_LOGINS_MAX));
+        let login_queue = Arc::new(tokio::sync::Semaphore::new(auth::LOGINS_MAX));
+        let large_reads = Arc::new(tokio::sync::Semaphore::new(read::LARGE_READS_MAX));
         let is_draining = tokio::sync::watch::Sender::new(false);
-        Self { node, settings, logins, login_places, large_reads, is_draining }
+        Self { node, settings, logins, login_queue, large_reads, is_draining }
     }
 
-    /// Begins a graceful shutdown: ends streams and waits for locks, which would never finish by
-    /// themselves. Other calls go on.
+    /// Begins a graceful shutdown: aborts streams and lock waits, which would never finish by
+    /// themselves. Other calls continue.
     pub fn drain(&self) {
         self.is_draining.send_replace(true);
     }
@@ -98,8 +97,8 @@ macro_rules! serve {
         impl Service for Server {
             $(
                 async fn $name(&self, caller: &Caller, request: $request) -> Result<$reply, Error> {
-                    let caller = self.admit(caller, Rule::$rule).await?;
-                    $function(self, &caller, request).await
+                    let principal = self.authorize(caller, Rule::$rule).await?;
+                    $function(self, &principal, request).await
                 }
             )*
 
@@ -110,12 +109,12 @@ macro_rules! serve {
                 watch::open(self, caller)
             }
 
-            fn admit_stream(&self, caller: &Caller) -> Result<(), Error> {
+            fn check_stream(&self, caller: &Caller) -> Result<(), Error> {
                 self.check_member(caller, Rule::Stream)
             }
 
-            async fn cut(&self, caller: &Caller) -> Error {
-                self.cut_off(caller).await
+            async fn stream_aborted(&self, caller: &Caller) -> Error {
+                self.wait_for_abort(caller).await
             }
 
             fn health(&self) -> Health {

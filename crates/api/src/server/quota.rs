@@ -1,27 +1,27 @@
-//! The quota where requests are proposed (etcd `v3rpc/quota.go`): what would exceed it is refused
-//! without troubling the log, but for the alarm.
+//! The quota check before a proposal (etcd `v3rpc/quota.go`). A request that would exceed the quota
+//! is rejected without entering the raft log; only the alarm is proposed.
 
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest};
 
 use crate::Error;
 use crate::server::Server;
 
-/// What a lease costs (etcd `server/storage/quota.go`, `leaseOverhead`).
+/// The quota cost of a lease, in bytes (etcd `server/storage/quota.go`, `leaseOverhead`).
 pub(crate) const LEASE_COST: u64 = 64;
 
 impl Server {
-    /// Refuses a request of this cost that the database has no room for, and sees to it that the
-    /// alarm is raised.
-    pub(crate) async fn check_room(&self, cost: u64) -> Result<(), Error> {
+    /// Rejects a request whose cost in bytes would exceed the quota, and raises the NOSPACE alarm.
+    pub(crate) async fn check_quota(&self, cost: u64) -> Result<(), Error> {
         if self.node.quota().has_room(self.node.sizes().size(), cost) {
             return Ok(());
         }
         env::mark!("quota: no room for a proposal");
-        // Boxed, since hardly any request comes here and each would carry the place for it.
+        // Boxed, because few requests get here and all would otherwise carry this state in their
+        // future.
         Box::pin(self.raise_no_space()).await;
-        Err(Known::NoSpace.into())
+        Err(EtcdError::NoSpace.into())
     }
 
     async fn raise_no_space(&self) {

@@ -1,61 +1,63 @@
-//! `KV.RangeStream`: a range in chunks, each from the view that is current when there is room for
-//! it.
+//! `KV.RangeStream`: a range in chunks. Each chunk is read from the view that is current when the
+//! stream has capacity for it.
 //!
-//! Invariant: at most [`CHUNKS_MAX`] chunks wait for the caller; a chunk is made only when it can
-//! leave at once.
+//! Invariant: at most [`CHUNKS_MAX`] chunks are buffered for the caller; a chunk is read only when
+//! it can be queued immediately.
 
 use mvcc::{Counts, RangeStream};
 use node::ReadKind;
 use proto::access::Op;
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb as pb;
 use proto::twin;
 use tokio::sync::mpsc;
 use types::KeyRange;
 
 use crate::server::Server;
-use crate::server::admit::Admitted;
-use crate::server::read::failed;
+use crate::server::authorize::Principal;
+use crate::server::read::read_error;
 use crate::{Error, Replies, check, stream};
 
-/// How many chunks may wait for the caller. One may weigh a few times `--max-request-bytes`.
+/// The most chunks buffered for the caller. One chunk can be a few times `--max-request-bytes`.
 const CHUNKS_MAX: usize = 2;
 
 type Slots = mpsc::Sender<Result<twin::RangeStreamResponse, Error>>;
 
 pub(crate) async fn open(
     server: &Server,
-    who: &Admitted,
+    principal: &Principal,
     request: pb::RangeRequest,
 ) -> Result<Replies<twin::RangeStreamResponse>, Error> {
     check::range_stream(&request)?;
-    let who = match request.serializable {
-        true => who.clone(),
-        false => server.linearize(who).await?,
+    let principal = match request.serializable {
+        true => principal.clone(),
+        false => server.linearize(principal).await?,
     };
     let view = server.node.view();
     let op = Op::from(&request);
-    view.auth.check_op(&who.identity, op, |lease| view.leases.keys(lease)).map_err(Known::from)?;
+    view.auth
+        .check_op(&principal.identity, op, |lease| view.leases.keys(lease))
+        .map_err(EtcdError::from)?;
     drop(view);
     let keys = KeyRange::parse(request.key.clone(), request.range_end.clone());
     let chunks = RangeStream::new(request, server.settings.request_bytes_max);
     let (slots, replies) = stream::replies_of(CHUNKS_MAX);
-    let ranging = Ranging { server: server.clone(), who, keys, chunks };
-    tokio::spawn(ranging.run(slots));
+    let producer = ChunkProducer { server: server.clone(), principal, keys, chunks };
+    tokio::spawn(producer.run(slots));
     Ok(replies)
 }
 
-/// A stream under way.
-struct Ranging {
+/// The state of the task that produces a stream's chunks.
+struct ChunkProducer {
     server: Server,
-    who: Admitted,
+    principal: Principal,
     keys: KeyRange,
     chunks: RangeStream,
 }
 
-impl Ranging {
+impl ChunkProducer {
     async fn run(mut self, slots: Slots) {
-        // Nobody reads any more when there is no slot to be had.
+        // The reservation fails once the caller has dropped the stream.
         while let Ok(slot) = slots.reserve().await {
             let chunk;
             (self, chunk) = match self.next().await {
@@ -70,12 +72,12 @@ impl Ranging {
         }
     }
 
-    /// The next chunk, if the caller may still see it.
+    /// Reads the next chunk, if the caller still has permission.
     async fn next(mut self) -> Result<(Self, Result<Option<twin::RangeResponse>, Error>), Error> {
         let server = self.server.clone();
         let reading = move || {
             let view = self.server.node.view();
-            let access = view.auth.access(&self.who.identity);
+            let access = view.auth.access(&self.principal.identity);
             let chunk = match access.read(&self.keys) {
                 Ok(()) => {
                     let chunks = &mut self.chunks;
@@ -84,16 +86,16 @@ impl Ranging {
                         let ranges = u64::from(chunk.is_some());
                         Ok((chunk, Counts { ranges, ..Counts::default() }))
                     });
-                    chunk.map_err(|error| failed(&self.server.node, error))
+                    chunk.map_err(|error| read_error(&self.server.node, error))
                 }
-                Err(refusal) => Err(Known::from(refusal).into()),
+                Err(refusal) => Err(EtcdError::from(refusal).into()),
             };
             (self, chunk)
         };
-        server.aside(reading).await
+        server.spawn_large_read(reading).await
     }
 
-    /// The last chunk alone has a header, with the revision that all are of.
+    /// Only the last chunk has a header. It carries the revision of all chunks.
     fn reply(&self, mut chunk: twin::RangeResponse) -> twin::RangeStreamResponse {
         if let Some(header) = &mut chunk.header {
             *header = pb::ResponseHeader { revision: header.revision, ..self.server.bare_header() };

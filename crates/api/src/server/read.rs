@@ -1,7 +1,7 @@
-//! Reads from views: with the caller's rights, and off the network threads when they are large.
+//! Reads from views, with the caller's permissions. Large reads run off the network threads.
 //!
-//! Invariants: permission is asked of the view that is read; no view outlives a read, and none is
-//! held across an await; at most [`LARGE_READS_AT_ONCE`] large reads are under way.
+//! Invariants: permissions are checked in the view that is read; no view outlives a read or is held
+//! across an await; at most [`LARGE_READS_MAX`] large reads run at a time.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use ::auth::Identity;
 use mvcc::{Counts, ReadView};
 use node::{Node, ReadKind};
 use proto::access::{Access, Kind, Op, accesses};
-use proto::error::{Code, Error as Known};
+use proto::error::{Code, Error as EtcdError};
 use proto::etcdserverpb::RangeRequest;
 use proto::etcdserverpb::range_request::SortTarget;
 use tokio::sync::Semaphore;
@@ -17,23 +17,24 @@ use types::KeyRange;
 
 use crate::Error;
 use crate::server::Server;
-use crate::server::admit::Admitted;
+use crate::server::authorize::Principal;
 
-/// How many large reads are carried out at the same time: each may hold a large answer.
-pub(crate) const LARGE_READS_AT_ONCE: usize = 16;
-/// How many keys a read may look at on a network thread.
+/// The most large reads that run concurrently. Each may hold a large response in memory.
+pub(crate) const LARGE_READS_MAX: usize = 16;
+/// The most keys that a read may visit on a network thread.
 const KEYS_INLINE_MAX: i64 = 1000;
-/// What the records of a read on a network thread may weigh, but for a single one.
+/// The most bytes of records that a read may load on a network thread, unless it reads a single
+/// key.
 const BYTES_INLINE_MAX: usize = 512 << 10;
 
-/// What reads a request from a view, with the store's operations that it took.
+/// Executes a request on a view. Returns the response and the store's operation counts.
 type Run<R, T> = fn(&ReadView, &R) -> mvcc::Result<(T, Counts)>;
 
 impl Server {
-    /// Answers a request that only reads, from the newest view.
+    /// Serves a read-only request from the newest view.
     pub(crate) async fn read<R, T>(
         &self,
-        who: &Admitted,
+        principal: &Principal,
         kind: ReadKind,
         request: &Arc<R>,
         run: Run<R, T>,
@@ -43,82 +44,82 @@ impl Server {
         T: Send + 'static,
         for<'a> Op<'a>: From<&'a R>,
     {
-        let answer = match read_inline(self, &who.identity, kind, &**request, run) {
-            Some(answer) => answer,
+        let result = match read_inline(self, &principal.identity, kind, &**request, run) {
+            Some(result) => result,
             None => {
-                let (server, identity) = (self.clone(), who.identity.clone());
+                let (server, identity) = (self.clone(), principal.identity.clone());
                 let request = Arc::clone(request);
                 let read = move || read_now(&server, &identity, kind, &*request, run, None);
-                let answer = self.aside(read).await?;
-                answer.unwrap_or_else(|| Err(Known::RequestTooLarge.into()))
+                let result = self.spawn_large_read(read).await?;
+                result.unwrap_or_else(|| Err(EtcdError::RequestTooLarge.into()))
             }
         };
-        self.check_unchanged(who)?;
-        answer
+        self.check_unchanged(principal)?;
+        result
     }
 
-    /// Reads from the store, and counts what that took.
+    /// Runs a read of the store and records its metrics.
     pub(crate) fn timed<T>(
         &self,
         kind: ReadKind,
         read: impl FnOnce() -> mvcc::Result<(T, Counts)>,
     ) -> mvcc::Result<T> {
         let start = self.node.now();
-        let answer = read();
-        if let Err(mvcc::Error::TooMuch) = answer {
-            // It is read again, and counts then.
+        let result = read();
+        if let Err(mvcc::Error::TooMuch) = result {
+            // The read is retried off the network thread, and is counted then.
             return Err(mvcc::Error::TooMuch);
         }
         let metrics = self.node.metrics();
         if kind == ReadKind::Range {
-            metrics.requests.ranged(self.node.now().since(start), answer.is_ok());
+            metrics.requests.ranged(self.node.now().since(start), result.is_ok());
         }
-        let (answer, counts) = answer?;
+        let (response, counts) = result?;
         metrics.store.count(counts);
-        Ok(answer)
+        Ok(response)
     }
 
-    /// Runs a large read off the network threads, with a limited number of others.
-    pub(crate) async fn aside<T: Send + 'static>(
+    /// Runs a large read off the network threads, with bounded concurrency.
+    pub(crate) async fn spawn_large_read<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Error> {
         blocking(&self.node, &self.large_reads, work).await
     }
 
-    /// What was read is not shown if users or roles changed meanwhile: it may not be the caller's
-    /// to see any more.
-    pub(crate) fn check_unchanged(&self, who: &Admitted) -> Result<(), Error> {
-        let known = who.identity.revision;
-        if known != 0 && known != self.node.view().auth.revision() {
-            return Err(Known::AuthOldRevision.into());
+    /// Fails if the auth revision changed during a read, because the caller may have lost
+    /// permission to see the result.
+    pub(crate) fn check_unchanged(&self, principal: &Principal) -> Result<(), Error> {
+        let revision = principal.identity.revision;
+        if revision != 0 && revision != self.node.view().auth.revision() {
+            return Err(EtcdError::AuthOldRevision.into());
         }
         Ok(())
     }
 }
 
-/// Runs what takes its time on a thread of its own, once there is a place for it. The place stays
-/// taken until the work is done, also when nobody waits for it any more.
+/// Runs blocking work on its own thread, after acquiring a permit. The permit is held until the
+/// work is done, even if the caller is canceled.
 pub(crate) async fn blocking<T: Send + 'static>(
     node: &Node,
-    places: &Arc<Semaphore>,
+    permits: &Arc<Semaphore>,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Error> {
-    let place = Arc::clone(places).acquire_owned().await;
-    let place = place.map_err(|_| Error::from(Known::Stopped))?;
+    let permit = Arc::clone(permits).acquire_owned().await;
+    let permit = permit.map_err(|_| Error::from(EtcdError::Stopped))?;
     let working = node.blocking(move || {
         let result = work();
-        drop(place);
+        drop(permit);
         result
     });
-    // Without a result the runtime is going down.
-    working.await.ok_or_else(|| Known::Stopped.into())
+    // There is no result only if the runtime is shutting down.
+    working.await.ok_or_else(|| EtcdError::Stopped.into())
 }
 
-/// Reads on the caller's thread, unless that would take it for long.
+/// Reads on the current thread. Returns `None` if the read is too large for that.
 fn read_inline<R, T>(
     server: &Server,
-    who: &Identity,
+    identity: &Identity,
     kind: ReadKind,
     request: &R,
     run: Run<R, T>,
@@ -131,13 +132,13 @@ where
         return None;
     }
     let bytes_max = (keys > 1).then_some(BYTES_INLINE_MAX);
-    read_now(server, who, kind, request, run, bytes_max)
+    read_now(server, identity, kind, request, run, bytes_max)
 }
 
-/// Reads with the caller's rights; `None` if the records weigh more than they may.
+/// Reads with the caller's permissions. Returns `None` if the records exceed `bytes_max`.
 fn read_now<R, T>(
     server: &Server,
-    who: &Identity,
+    identity: &Identity,
     kind: ReadKind,
     request: &R,
     run: Run<R, T>,
@@ -148,34 +149,33 @@ where
 {
     let view = server.node.view();
     let op = Op::from(request);
-    if let Err(refusal) = view.auth.check_op(who, op, |lease| view.leases.keys(lease)) {
-        return Some(Err(Known::from(refusal).into()));
+    if let Err(refusal) = view.auth.check_op(identity, op, |lease| view.leases.keys(lease)) {
+        return Some(Err(EtcdError::from(refusal).into()));
     }
     let limited = bytes_max.map(|bytes| view.read.within(bytes));
     let read = limited.as_ref().unwrap_or(&view.read);
     match server.timed(kind, || run(read, request)) {
         Err(mvcc::Error::TooMuch) => None,
-        answer => Some(answer.map_err(|error| failed(&server.node, error))),
+        result => Some(result.map_err(|error| read_error(&server.node, error))),
     }
 }
 
-/// The answer to a read that failed: the caller's mistake, or a file that cannot be read.
-pub(crate) fn failed(node: &Node, error: mvcc::Error) -> Error {
+/// The error for a failed read: either the request is invalid or the database is unreadable.
+pub(crate) fn read_error(node: &Node, error: mvcc::Error) -> Error {
     match error.answer() {
-        Some(known) => known.into(),
+        Some(error) => error.into(),
         None => unreadable(node, &error),
     }
 }
 
-/// The answer when the database cannot be read, which ends the member: what it would answer to the
-/// next one is not known, and others of its cluster have the data.
+/// The error for an unreadable database. Also fails the member, because its later responses could
+/// be wrong and the other members have the data.
 pub(crate) fn unreadable(node: &Node, error: &dyn std::error::Error) -> Error {
     node.fail(format!("read the database: {error}"));
     Error::new(Code::Unknown, error.to_string())
 }
 
-/// At most so many keys are looked at; from too many for a thread that others wait for on they are
-/// not counted.
+/// An upper bound on the keys that a request visits. Counting stops above [`KEYS_INLINE_MAX`].
 fn keys_visited(view: &ReadView, op: Op<'_>) -> i64 {
     let mut keys = 0;
     for access in accesses(op) {
@@ -187,7 +187,7 @@ fn keys_visited(view: &ReadView, op: Op<'_>) -> i64 {
     keys
 }
 
-/// The keys that one operation looks at.
+/// The number of keys that one operation visits.
 fn keys_of(view: &ReadView, access: &Access<'_>) -> i64 {
     if matches!(access.range, KeyRange::Key(_)) {
         return 1;
@@ -197,15 +197,15 @@ fn keys_of(view: &ReadView, access: &Access<'_>) -> i64 {
         _ => (0, None),
     };
     if 0 < revision && revision < view.revision() {
-        // How many keys there were cannot be told without looking at those that changed since.
+        // Counting keys at a past revision requires visiting those that changed since.
         return KEYS_INLINE_MAX + 1;
     }
-    // A revision that cannot be read is refused before anything is looked at.
+    // An unreadable revision is rejected before any key is visited.
     let keys = view.count(&access.range, revision).unwrap_or(0);
     limit.map_or(keys, |limit| keys.min(limit))
 }
 
-/// How many keys are enough for a range; `None` if all have to be looked at.
+/// The number of keys after which a range can stop; `None` if it must visit all of them.
 fn limit(range: &RangeRequest) -> Option<i64> {
     if range.count_only {
         return Some(1);

@@ -1,11 +1,11 @@
-//! Locks and elections, with the caller's own rights.
+//! The handlers for locks and elections, which run with the caller's permissions.
 
 use proto::error::Error as EtcdError;
 use proto::{v3electionpb as epb, v3lockpb as lpb};
 
 use crate::concurrency;
 use crate::server::Server;
-use crate::server::admit::Admitted;
+use crate::server::authorize::Principal;
 use crate::{Error, Replies};
 
 macro_rules! recipe {
@@ -13,11 +13,11 @@ macro_rules! recipe {
         $(
             pub(crate) async fn $name(
                 server: &Server,
-                who: &Admitted,
+                principal: &Principal,
                 request: $request,
             ) -> Result<$reply, Error> {
                 // The recipe calls the API again, which would make this future contain itself.
-                Box::pin(concurrency::$name(server, &who.caller, request)).await
+                Box::pin(concurrency::$name(server, &principal.caller, request)).await
             }
         )*
     };
@@ -33,22 +33,23 @@ recipe! {
 
 pub(crate) async fn lock(
     server: &Server,
-    admitted: &Admitted,
+    principal: &Principal,
     request: lpb::LockRequest,
 ) -> Result<lpb::LockResponse, Error> {
-    until_draining(server, Box::pin(concurrency::lock(server, &admitted.caller, request))).await
+    until_draining(server, Box::pin(concurrency::lock(server, &principal.caller, request))).await
 }
 
 pub(crate) async fn campaign(
     server: &Server,
-    admitted: &Admitted,
+    principal: &Principal,
     request: epb::CampaignRequest,
 ) -> Result<epb::CampaignResponse, Error> {
-    until_draining(server, Box::pin(concurrency::campaign(server, &admitted.caller, request))).await
+    until_draining(server, Box::pin(concurrency::campaign(server, &principal.caller, request)))
+        .await
 }
 
-/// Ends a call that can wait without limit when the shutdown begins. Its code is `Unknown`, like
-/// that of every error of these calls, so clients do not retry it by themselves.
+/// Aborts a call that can wait without limit when the shutdown begins. Its code is `Unknown`, like
+/// that of every error of these calls, so clients do not retry it automatically.
 async fn until_draining<T>(
     server: &Server,
     call: impl Future<Output = Result<T, Error>>,

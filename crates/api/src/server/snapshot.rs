@@ -1,7 +1,8 @@
-//! `Maintenance.Snapshot`: a consistent copy of the database file in chunks, its SHA-256 last.
+//! `Maintenance.Snapshot`: a consistent copy of the database file in chunks, followed by its
+//! SHA-256.
 //!
-//! Invariants: the chunks are exactly the file of one committed state; a caller who does not read
-//! for [`PROGRESS_MAX`] keeps nothing of the file from being used again.
+//! Invariants: the chunks are exactly the file of one committed state; a caller that does not read
+//! for [`SEND_TIMEOUT`] stops pinning the file's pages.
 
 use std::time::Duration;
 
@@ -14,25 +15,25 @@ use sha2::{Digest, Sha256};
 use tokio::sync::mpsc;
 
 use crate::server::Server;
-use crate::server::admit::Admitted;
+use crate::server::authorize::Principal;
 use crate::server::read::unreadable;
 use crate::{Error, Replies, stream};
 
-/// Bytes of a message (etcd's `snapshotSendBufferSize`).
+/// The size of a message's chunk (etcd's `snapshotSendBufferSize`).
 const CHUNK_BYTES: usize = 32 << 10;
-/// Bytes that are read at a time.
+/// The size of one read from the file.
 const READ_BYTES: usize = 4 * CHUNK_BYTES;
-/// Messages that wait for the caller.
+/// The most messages buffered for the caller.
 const MESSAGES_MAX: usize = 4;
 /// How long a caller may take to read a message. Go has no limit; this one exists because the
 /// database grows while an abandoned snapshot pins its pages.
-const PROGRESS_MAX: Duration = Duration::from_mins(10);
+const SEND_TIMEOUT: Duration = Duration::from_mins(10);
 
 type Sender = mpsc::Sender<Result<pb::SnapshotResponse, Error>>;
 
 pub(crate) async fn open(
     server: &Server,
-    _: &Admitted,
+    _: &Principal,
     _: pb::SnapshotRequest,
 ) -> Result<Replies<pb::SnapshotResponse>, Error> {
     let state = server.node.ticket().await?.state;
@@ -41,58 +42,59 @@ pub(crate) async fn open(
     let version = stored.and_then(|stored| row::decode(&stored));
     let version = version.map_or_else(String::new, |version| version.to_string());
     let server = server.clone();
-    let copy = Copy { server, image: state.image(), digest: Sha256::new(), version };
+    let transfer = Transfer { server, image: state.image(), digest: Sha256::new(), version };
     let (sender, replies) = stream::replies_of(MESSAGES_MAX);
     tokio::spawn(async move {
-        if let Err(error) = copy.send(&sender).await {
+        if let Err(error) = transfer.send(&sender).await {
             tracing::warn!(%error, "failed to send database snapshot to client");
-            // The file is let go already; this waits for a caller who may never come back.
+            // The file is already released, so it is harmless if the caller never reads this.
             let _ = sender.send(Err(error)).await;
         }
     });
     Ok(replies)
 }
 
-/// A copy under way.
-struct Copy {
+/// A snapshot transfer in progress.
+struct Transfer {
     server: Server,
     image: Image,
     digest: Sha256,
     version: String,
 }
 
-impl Copy {
+impl Transfer {
     async fn send(self, sender: &Sender) -> Result<(), Error> {
         let start = self.server.node.now();
         let version = self.version.clone();
         let total = self.image.len();
         tracing::info!("total-bytes" = total, "storage-version" = %version,
             "sending database snapshot to client");
-        let mut copy = self;
+        let mut transfer = self;
         let mut left = total;
         while left > 0 {
             let block;
-            (copy, block) = copy.read().await?;
+            (transfer, block) = transfer.read().await?;
             for blob in chunks(block) {
                 left -= blob.len() as u64;
-                if send(sender, &version, left, blob).await? == Caller::Gone {
+                if send(sender, &version, left, blob).await? == Client::Disconnected {
                     return Ok(());
                 }
             }
         }
-        let digest = copy.digest.finalize();
+        let digest = transfer.digest.finalize();
         send(sender, &version, 0, Bytes::copy_from_slice(&digest)).await?;
-        let node = &copy.server.node;
+        let node = &transfer.server.node;
         node.metrics().storage.snapshot_sent(node.now().since(start));
         tracing::info!("total-bytes" = total, "storage-version" = %version,
             "successfully sent database snapshot to client");
         Ok(())
     }
 
-    /// The next bytes of the file; never none.
+    /// Reads the next block of the file, which is never empty.
     async fn read(mut self) -> Result<(Self, Bytes), Error> {
         let server = self.server.clone();
-        // Made where it is let go of: the allocator keeps for a thread what others give back.
+        // Allocated on the thread that frees it: the allocator retains memory that is freed by
+        // another thread.
         let mut block = BytesMut::zeroed(READ_BYTES);
         let reading = move || {
             let filled = self.image.read(&mut block);
@@ -101,19 +103,19 @@ impl Copy {
             self.digest.update(&block);
             Ok::<_, Error>((self, block.freeze()))
         };
-        let (copy, block) = server.aside(reading).await??;
+        let (transfer, block) = server.spawn_large_read(reading).await??;
         if block.is_empty() {
             return Err(Error::new(Code::Internal, "the database ended before its length"));
         }
-        Ok((copy, block))
+        Ok((transfer, block))
     }
 }
 
-/// Whether somebody still reads.
+/// Whether the client still reads the stream.
 #[derive(PartialEq, Eq)]
-enum Caller {
-    There,
-    Gone,
+enum Client {
+    Connected,
+    Disconnected,
 }
 
 async fn send(
@@ -121,17 +123,17 @@ async fn send(
     version: &str,
     remaining_bytes: u64,
     blob: Bytes,
-) -> Result<Caller, Error> {
+) -> Result<Client, Error> {
     let version = version.to_owned();
     let message = pb::SnapshotResponse { header: None, remaining_bytes, blob, version };
-    match tokio::time::timeout(PROGRESS_MAX, sender.send(Ok(message))).await {
-        Ok(Ok(())) => Ok(Caller::There),
-        Ok(Err(_)) => Ok(Caller::Gone),
+    match tokio::time::timeout(SEND_TIMEOUT, sender.send(Ok(message))).await {
+        Ok(Ok(())) => Ok(Client::Connected),
+        Ok(Err(_)) => Ok(Client::Disconnected),
         Err(_) => Err(Error::new(Code::DeadlineExceeded, "the snapshot is read too slowly")),
     }
 }
 
-/// A block in messages.
+/// Splits a block into message-sized chunks.
 fn chunks(mut block: Bytes) -> impl Iterator<Item = Bytes> {
     std::iter::from_fn(move || {
         let size = block.len().min(CHUNK_BYTES);

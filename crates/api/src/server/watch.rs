@@ -1,14 +1,15 @@
-//! `etcdserverpb.Watch`: a caller's messages to the hub, the hub's responses to the caller.
+//! `etcdserverpb.Watch`: passes a caller's requests to the watch hub, and the hub's responses to
+//! the caller.
 //!
-//! Invariants: a watch is begun only with permission to read its range; responses leave in the
-//! order of the hub; at most [`CREATES_MAX`] wishes for a watch are unanswered, and at most
-//! [`RESPONSES_MAX`] responses are taken from the hub and not yet read by the caller.
+//! Invariants: a watch is created only with permission to read its range; responses keep the hub's
+//! order; at most [`CREATES_MAX`] create requests are pending; at most [`RESPONSES_MAX`] responses
+//! have left the hub without being read by the caller.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use node::{Sent, WatchRequests, WatchStream};
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb::watch_create_request::FilterType;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchRequest};
@@ -18,13 +19,13 @@ use types::KeyRange;
 use watch::{Create, Filter};
 
 use crate::server::Server;
-use crate::server::admit::Rule;
+use crate::server::authorize::Rule;
 use crate::{Caller, Error, Replies, Requests, stream};
 
-/// How many responses may wait for the caller beyond those that the hub counts. One may weigh a few
-/// megabytes.
+/// The most responses buffered for the caller, in addition to those that the hub accounts for. One
+/// response can be a few megabytes.
 const RESPONSES_MAX: usize = 4;
-/// How many wishes for a watch may be unanswered before more are read.
+/// The most create requests without a response. At this limit no more requests are read.
 const CREATES_MAX: usize = 1024;
 
 type Sender = mpsc::Sender<Result<WatchResponse, Error>>;
@@ -48,13 +49,13 @@ pub(crate) fn open(
     let server = server.clone();
     tokio::spawn(async move {
         forward(&server, responses, &creates, &sender).await;
-        // Nobody answers any more, so nothing more is taken.
+        // No more responses can be sent, so stop reading requests.
         reading.abort();
     });
     Ok((requests, replies))
 }
 
-/// Hands responses on, until the caller is gone or the hub ends the stream.
+/// Forwards responses until the caller disconnects or the hub closes the stream.
 async fn forward(
     server: &Server,
     mut responses: WatchStream,
@@ -62,7 +63,7 @@ async fn forward(
     sender: &Sender,
 ) {
     loop {
-        // Without a slot the hub keeps, and counts, what comes next.
+        // Until there is a slot, the next response stays in the hub, which accounts for it.
         let Ok(slot) = sender.reserve().await else { return };
         let response = tokio::select! {
             biased;
@@ -70,14 +71,14 @@ async fn forward(
             () = sender.closed() => return,
         };
         let Some(mut response) = response else {
-            return slot.send(Err(why_ended(server).await));
+            return slot.send(Err(close_reason(server).await));
         };
         if response.created {
             creates.add_permits(1);
         }
         let start = server.node.now();
         let kind = kind_of(&response);
-        // As the hub has it: the answer to a watch of what is compacted has no revision.
+        // Keep the hub's revision: the response for a compacted watch has none.
         let revision = response.header.map_or(0, |header| header.revision);
         response.header = server.header(revision);
         slot.send(Ok(response));
@@ -93,22 +94,22 @@ fn kind_of(response: &WatchResponse) -> Sent {
     }
 }
 
-/// Why the hub gave a stream up.
-async fn why_ended(server: &Server) -> Error {
+/// The reason that the hub closed a stream.
+async fn close_reason(server: &Server) -> Error {
     tokio::select! {
         biased;
-        () = server.node.stopped() => Known::Stopped.into(),
-        // The caller let answers pile up.
-        () = std::future::ready(()) => Known::WatchCanceled.into(),
+        () = server.node.stopped() => EtcdError::Stopped.into(),
+        // The caller let too many responses accumulate.
+        () = std::future::ready(()) => EtcdError::WatchCanceled.into(),
     }
 }
 
-/// What takes the caller's messages.
+/// The task that reads the caller's requests.
 struct Reader {
     server: Server,
     caller: Caller,
     hub: WatchRequests,
-    /// One for each wish for a watch that may still be made.
+    /// One permit for each further create request that may be pending.
     creates: Arc<Semaphore>,
 }
 
@@ -117,8 +118,8 @@ impl Reader {
         while let Some(request) = incoming.recv().await {
             match request.request_union {
                 Some(RequestUnion::CreateRequest(create)) => {
-                    let Ok(place) = self.creates.acquire().await else { return };
-                    place.forget();
+                    let Ok(permit) = self.creates.acquire().await else { return };
+                    permit.forget();
                     self.create(create).await;
                 }
                 Some(RequestUnion::CancelRequest(cancel)) => self.hub.cancel(cancel.watch_id).await,
@@ -130,34 +131,34 @@ impl Reader {
 
     async fn create(&self, request: WatchCreateRequest) {
         if request.start_revision < 0 {
-            return self.hub.refuse(Known::Compacted.text().to_owned()).await;
+            return self.hub.refuse(EtcdError::Compacted.text().to_owned()).await;
         }
         let create = to_create(request);
-        match self.permit(&create.range).await {
+        match self.check_permission(&create.range).await {
             Ok(()) => self.hub.create(create).await,
             Err(refusal) => self.hub.refuse(Error::from(refusal).to_string()).await,
         }
     }
 
-    /// Whether the caller may read a range, asked anew for each watch, as in Go.
-    async fn permit(&self, range: &KeyRange) -> Result<(), Known> {
+    /// Checks that the caller may read a range. As in Go, this is checked again for each watch.
+    async fn check_permission(&self, range: &KeyRange) -> Result<(), EtcdError> {
         let permitted = async {
             let identity = self.server.identity(&self.caller).await?;
             self.server.node.view().auth.access(&identity).read(range)
         };
         permitted.await.map_err(|refusal| match refusal {
-            auth::Error::InvalidAuthToken => Known::InvalidAuthToken,
-            auth::Error::AuthOldRevision => Known::AuthOldRevision,
-            auth::Error::UserEmpty => Known::UserEmpty,
-            _ => Known::PermissionDenied,
+            auth::Error::InvalidAuthToken => EtcdError::InvalidAuthToken,
+            auth::Error::AuthOldRevision => EtcdError::AuthOldRevision,
+            auth::Error::UserEmpty => EtcdError::UserEmpty,
+            _ => EtcdError::PermissionDenied,
         })
     }
 }
 
-/// The wish as the hub takes it. No key stands for the smallest there is.
+/// Converts a create request for the hub. An empty key means the smallest key.
 fn to_create(request: WatchCreateRequest) -> Create {
     let key: &[u8] = if request.key.is_empty() { b"\0" } else { &request.key };
-    // A watch lives longer than the message that its range came with.
+    // Copy the range, because a watch outlives the buffer of its request.
     let own = Bytes::copy_from_slice;
     let filter = |filter: i32| match FilterType::try_from(filter) {
         Ok(FilterType::Noput) => Some(Filter::NoPut),
@@ -185,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_of_watches() {
+    fn empty_watch_key_means_the_smallest_key() {
         assert_eq!(range("", ""), KeyRange::Key("\0".into()));
         assert_eq!(range("", "\0"), KeyRange::All);
         assert_eq!(range("a", "\0"), KeyRange::From("a".into()));

@@ -1,57 +1,57 @@
-//! Who may do what.
+//! Tests of authorization.
 
 use api::{Caller, Service};
 use proto::authpb::permission::Type;
 use proto::authpb::{Permission, UserAddOptions};
-use proto::error::{Code, Error as Known};
+use proto::error::{Code, Error as EtcdError};
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{self as pb, WatchCreateRequest, WatchRequest};
 use proto::v3electionpb::LeaderRequest;
 use proto::v3lockpb::LockRequest;
 
-use crate::running::{Running, chunks, nobody, range, refusal};
+use crate::fixture::{TestMember, anonymous, chunks, range, refusal};
 
-async fn add_user(member: &Running, name: &str, role: &str) {
+async fn add_user(member: &TestMember, name: &str, role: &str) {
     let add = pb::AuthUserAddRequest {
         name: name.to_owned(),
         password: format!("{name}'s"),
         options: Some(UserAddOptions { no_password: false }),
         ..Default::default()
     };
-    member.user_add(&nobody(), add).await.unwrap();
-    member.role_add(&nobody(), pb::AuthRoleAddRequest { name: role.to_owned() }).await.unwrap();
+    member.user_add(&anonymous(), add).await.unwrap();
+    member.role_add(&anonymous(), pb::AuthRoleAddRequest { name: role.to_owned() }).await.unwrap();
     let grant = pb::AuthUserGrantRoleRequest { user: name.to_owned(), role: role.to_owned() };
-    member.user_grant_role(&nobody(), grant).await.unwrap();
+    member.user_grant_role(&anonymous(), grant).await.unwrap();
 }
 
-async fn login(member: &Running, name: &str) -> Caller {
+async fn login(member: &TestMember, name: &str) -> Caller {
     let request = pb::AuthenticateRequest { name: name.to_owned(), password: format!("{name}'s") };
-    let token = member.authenticate(&nobody(), request).await.unwrap().token;
+    let token = member.authenticate(&anonymous(), request).await.unwrap().token;
     Caller { token: Some(token), ..Caller::default() }
 }
 
-/// With users `root` and `ann`, who may read and write what begins with `a`.
-async fn with_users(name: &str) -> Running {
-    let member = Running::start(name).await;
+/// Starts a member with the users `root` and `ann`; `ann` may read and write the prefix `a`.
+async fn with_users(name: &str) -> TestMember {
+    let member = TestMember::start(name).await;
     add_user(&member, "root", "root").await;
     add_user(&member, "ann", "a").await;
     let perm =
         Permission { perm_type: Type::Readwrite.into(), key: "a".into(), range_end: "b".into() };
     let grant = pb::AuthRoleGrantPermissionRequest { name: "a".to_owned(), perm: Some(perm) };
-    member.role_grant_permission(&nobody(), grant).await.unwrap();
-    member.auth_enable(&nobody(), pb::AuthEnableRequest {}).await.unwrap();
+    member.role_grant_permission(&anonymous(), grant).await.unwrap();
+    member.auth_enable(&anonymous(), pb::AuthEnableRequest {}).await.unwrap();
     member
 }
 
-/// How far the log goes.
-async fn log_end(member: &Running, root: &Caller) -> u64 {
+/// The member's raft commit index.
+async fn raft_index(member: &TestMember, root: &Caller) -> u64 {
     member.status(root, pb::StatusRequest {}).await.unwrap().raft_index
 }
 
-/// Some patches of etcd would carry it out.
+/// Some etcd patch releases would execute such a transaction.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transaction_without_all_rights_does_not_come_into_the_log() {
+async fn unauthorized_transaction_is_not_proposed() {
     let member = with_users("txn-rights").await;
     member.version_decided().await;
     let root = login(&member, "root").await;
@@ -63,38 +63,41 @@ async fn a_transaction_without_all_rights_does_not_come_into_the_log() {
     member.lease_grant(&root, grant).await.unwrap();
     let put = |key: &str| pb::PutRequest { key: key.to_owned().into(), ..Default::default() };
     member.put(&root, pb::PutRequest { lease: 7, ..put("b") }).await.unwrap();
-    let before = log_end(&member, &root).await;
+    let before = raft_index(&member, &root).await;
     for (op, expected) in [
-        (pb::PutRequest { prev_kv: true, ..put("w") }, Some(Known::PermissionDenied)),
-        (pb::PutRequest { lease: 7, ..put("w") }, Some(Known::PermissionDenied)),
+        (pb::PutRequest { prev_kv: true, ..put("w") }, Some(EtcdError::PermissionDenied)),
+        (pb::PutRequest { lease: 7, ..put("w") }, Some(EtcdError::PermissionDenied)),
         (put("w"), None),
     ] {
         let op = pb::request_op::Request::RequestPut(op);
         let success = vec![pb::RequestOp { request: Some(op) }];
         let txn = pb::TxnRequest { success, ..Default::default() };
         assert_eq!(refusal(member.txn(&ann, txn).await), expected);
-        assert_eq!(log_end(&member, &root).await > before, expected.is_none());
+        assert_eq!(raft_index(&member, &root).await > before, expected.is_none());
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_are_shown_and_changed_by_permission() {
+async fn reads_and_writes_require_key_permissions() {
     let member = with_users("permission").await;
     let (root, ann) = (login(&member, "root").await, login(&member, "ann").await);
-    let denied = Some(Known::PermissionDenied);
+    let denied = Some(EtcdError::PermissionDenied);
     assert_eq!(refusal(member.put_as(&ann, "a1", "").await), None);
     assert_eq!(refusal(member.put_as(&ann, "b1", "").await), denied);
     assert_eq!(refusal(member.put_as(&root, "b1", "").await), None);
-    assert_eq!(refusal(member.put_as(&nobody(), "a1", "").await), Some(Known::UserEmpty));
-    let stranger = Caller { token: Some("stranger".to_owned()), ..Caller::default() };
-    assert_eq!(refusal(member.put_as(&stranger, "a1", "").await), Some(Known::InvalidAuthToken));
+    assert_eq!(refusal(member.put_as(&anonymous(), "a1", "").await), Some(EtcdError::UserEmpty));
+    let invalid_token = Caller { token: Some("stranger".to_owned()), ..Caller::default() };
+    assert_eq!(
+        refusal(member.put_as(&invalid_token, "a1", "").await),
+        Some(EtcdError::InvalidAuthToken)
+    );
 
     for (caller, end, expected) in [
         (&ann, "b", None),
         (&ann, "c", denied),
         (&root, "c", None),
-        (&nobody(), "b", Some(Known::UserEmpty)),
-        (&stranger, "b", Some(Known::InvalidAuthToken)),
+        (&anonymous(), "b", Some(EtcdError::UserEmpty)),
+        (&invalid_token, "b", Some(EtcdError::InvalidAuthToken)),
     ] {
         assert_eq!(refusal(member.range(caller, range("a", end)).await), expected);
         let stream = member.range_stream(caller, range("a", end)).await;
@@ -111,7 +114,7 @@ async fn keys_are_shown_and_changed_by_permission() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn watches_are_refused_in_etcd_s_words() {
+async fn unauthorized_watches_are_canceled_with_etcd_reasons() {
     let member = with_users("watch-permission").await;
     let ann = login(&member, "ann").await;
     let reason = async |caller: &Caller, key: &str| {
@@ -127,27 +130,27 @@ async fn watches_are_refused_in_etcd_s_words() {
     let denied = "rpc error: code = PermissionDenied desc = etcdserver: permission denied";
     assert_eq!(reason(&ann, "b").await, denied);
     let empty = "rpc error: code = InvalidArgument desc = etcdserver: user name is empty";
-    assert_eq!(reason(&nobody(), "a").await, empty);
-    let stranger = Caller { token: Some("stranger".to_owned()), ..Caller::default() };
+    assert_eq!(reason(&anonymous(), "a").await, empty);
+    let invalid_token = Caller { token: Some("stranger".to_owned()), ..Caller::default() };
     let invalid = "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token";
-    assert_eq!(reason(&stranger, "a").await, invalid);
+    assert_eq!(reason(&invalid_token, "a").await, invalid);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn administration_is_root_s_and_questions_are_everybody_s_who_logged_in() {
+async fn admin_rpcs_require_root_and_status_rpcs_require_a_user() {
     let member = with_users("administration").await;
     let (root, ann) = (login(&member, "root").await, login(&member, "ann").await);
-    let denied = Some(Known::PermissionDenied);
-    let no_user = Some(Known::UserEmpty);
+    let denied = Some(EtcdError::PermissionDenied);
+    let no_user = Some(EtcdError::UserEmpty);
 
-    for (caller, expected) in [(&root, None), (&ann, None), (&nobody(), no_user)] {
+    for (caller, expected) in [(&root, None), (&ann, None), (&anonymous(), no_user)] {
         assert_eq!(refusal(member.status(caller, pb::StatusRequest {}).await), expected);
         let alarms = pb::AlarmRequest::default();
         assert_eq!(refusal(member.alarm(caller, alarms).await), expected);
         let members = pb::MemberListRequest { linearizable: true };
         assert_eq!(refusal(member.member_list(caller, members).await), expected);
     }
-    for (caller, expected) in [(&root, None), (&ann, denied), (&nobody(), no_user)] {
+    for (caller, expected) in [(&root, None), (&ann, denied), (&anonymous(), no_user)] {
         let disarm =
             pb::AlarmRequest { action: AlarmAction::Deactivate.into(), ..Default::default() };
         assert_eq!(refusal(member.alarm(caller, disarm).await), expected);
@@ -160,71 +163,75 @@ async fn administration_is_root_s_and_questions_are_everybody_s_who_logged_in() 
         let list = pb::AuthUserListRequest {};
         assert_eq!(refusal(member.user_list(caller, list).await), expected);
     }
-    // Whether authentication is on may be asked by anybody; a token is never left unread.
-    let ask = pb::AuthStatusRequest {};
-    let stranger = Caller { token: Some("stranger".to_owned()), ..Caller::default() };
-    let refused = refusal(member.auth_status(&stranger, ask).await);
-    assert_eq!(refused, Some(Known::InvalidAuthToken));
-    for caller in [&nobody(), &ann] {
-        let status = member.auth_status(caller, ask).await.unwrap();
+    // `AuthStatus` needs no token, but a token that is sent is always checked.
+    let query = pb::AuthStatusRequest {};
+    let invalid_token = Caller { token: Some("stranger".to_owned()), ..Caller::default() };
+    let refused = refusal(member.auth_status(&invalid_token, query).await);
+    assert_eq!(refused, Some(EtcdError::InvalidAuthToken));
+    for caller in [&anonymous(), &ann] {
+        let status = member.auth_status(caller, query).await.unwrap();
         assert!(status.enabled && status.auth_revision > 1);
     }
     let wrong = pb::AuthenticateRequest { name: "ann".to_owned(), password: "x".to_owned() };
-    assert_eq!(refusal(member.authenticate(&nobody(), wrong).await), Some(Known::AuthFailed));
+    assert_eq!(
+        refusal(member.authenticate(&anonymous(), wrong).await),
+        Some(EtcdError::AuthFailed)
+    );
     member.auth_disable(&root, pb::AuthDisableRequest {}).await.unwrap();
-    assert_eq!(refusal(member.put_as(&nobody(), "b", "").await), None);
+    assert_eq!(refusal(member.put_as(&anonymous(), "b", "").await), None);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_recipe_refuses_a_token_without_a_code_of_its_own() {
+async fn recipe_rejects_an_invalid_token_with_code_unknown() {
     let member = with_users("recipe-token").await;
-    let stranger = Caller { token: Some("stranger".to_owned()), ..Caller::default() };
+    let invalid_token = Caller { token: Some("stranger".to_owned()), ..Caller::default() };
     let lock = LockRequest { name: "l".into(), lease: 0 };
-    let refused = member.lock(&stranger, lock).await.unwrap_err();
+    let refused = member.lock(&invalid_token, lock).await.unwrap_err();
     let text = "etcdserver: invalid auth token";
     assert_eq!((refused.code, &*refused.message), (Code::Unknown, text));
-    // An observer is told nothing, not even that.
+    // `Observe` closes its stream without reporting the error.
     let observe = LeaderRequest { name: "e".into() };
-    let mut replies = member.observe(&stranger, observe).await.unwrap();
+    let mut replies = member.observe(&invalid_token, observe).await.unwrap();
     assert!(replies.next().await.is_none());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lease_s_keys_decide_who_may_have_it() {
+async fn lease_access_requires_permission_on_its_keys() {
     let member = with_users("lease-permission").await;
     let (root, ann) = (login(&member, "root").await, login(&member, "ann").await);
     let grant = pb::LeaseGrantRequest { ttl: 60, id: 5 };
-    assert_eq!(refusal(member.lease_grant(&nobody(), grant).await), Some(Known::UserEmpty));
+    assert_eq!(refusal(member.lease_grant(&anonymous(), grant).await), Some(EtcdError::UserEmpty));
     member.lease_grant(&root, grant).await.unwrap();
     let keep = pb::LeaseKeepAliveRequest { id: 5 };
-    let ask = pb::LeaseTimeToLiveRequest { id: 5, keys: true };
+    let query = pb::LeaseTimeToLiveRequest { id: 5, keys: true };
     assert_eq!(member.lease_keep_alive(&ann, keep).await.unwrap().ttl, 60);
-    assert_eq!(member.lease_time_to_live(&ann, ask).await.unwrap().granted_ttl, 60);
+    assert_eq!(member.lease_time_to_live(&ann, query).await.unwrap().granted_ttl, 60);
     let put = pb::PutRequest { key: "b".into(), lease: 5, ..Default::default() };
     member.put(&root, put).await.unwrap();
-    let denied = Some(Known::PermissionDenied);
+    let denied = Some(EtcdError::PermissionDenied);
     assert_eq!(refusal(member.lease_keep_alive(&ann, keep).await), denied);
-    assert_eq!(refusal(member.lease_time_to_live(&ann, ask).await), denied);
+    assert_eq!(refusal(member.lease_time_to_live(&ann, query).await), denied);
     assert_eq!(refusal(member.lease_leases(&ann, pb::LeaseLeasesRequest {}).await), denied);
     let revoke = pb::LeaseRevokeRequest { id: 5 };
     assert_eq!(refusal(member.lease_revoke(&ann, revoke).await), denied);
-    let answer = member.lease_time_to_live(&root, ask).await.unwrap();
-    assert_eq!(answer.keys, ["b"]);
+    let response = member.lease_time_to_live(&root, query).await.unwrap();
+    assert_eq!(response.keys, ["b"]);
     member.lease_revoke(&root, revoke).await.unwrap();
 }
 
-/// A log that has such a name ends members that are etcd's own.
+/// A raft entry with such a name crashes Go members.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_name_that_is_too_long_is_not_proposed() {
-    let member = Running::start("names").await;
+async fn overlong_user_or_role_name_is_not_proposed() {
+    let member = TestMember::start("names").await;
     member.version_decided().await;
-    let index = async || member.status(&nobody(), pb::StatusRequest {}).await.unwrap().raft_index;
+    let index =
+        async || member.status(&anonymous(), pb::StatusRequest {}).await.unwrap().raft_index;
     let before = index().await;
     let name = "n".repeat(::auth::NAME_BYTES_MAX + 1);
     let user = pb::AuthUserAddRequest { name: name.clone(), ..Default::default() };
-    let too_large = Some(Known::RequestTooLarge);
-    assert_eq!(refusal(member.user_add(&nobody(), user).await), too_large);
+    let too_large = Some(EtcdError::RequestTooLarge);
+    assert_eq!(refusal(member.user_add(&anonymous(), user).await), too_large);
     let role = pb::AuthRoleAddRequest { name };
-    assert_eq!(refusal(member.role_add(&nobody(), role).await), too_large);
+    assert_eq!(refusal(member.role_add(&anonymous(), role).await), too_large);
     assert_eq!(index().await, before);
 }

@@ -1,11 +1,11 @@
-//! The API over a member on real files, without a transport.
+//! Tests of the API on a member with real files, without a transport.
 #![allow(clippy::unwrap_used)]
 
 mod auth;
-mod behind;
 mod cluster;
+mod fixture;
 mod kv;
+mod lagging;
 mod lease;
 mod maintenance;
-mod running;
 mod watch;

@@ -1,20 +1,20 @@
-//! Status, hashes, snapshots, versions.
+//! Tests of status, hashes, snapshots and versions.
 
 use api::Service;
 use env::RealDisk;
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::downgrade_request::DowngradeAction;
 use sha2::{Digest, Sha256};
 
-use crate::running::{Running, nobody, refusal};
+use crate::fixture::{TestMember, anonymous, refusal};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_status_of_a_member() {
-    let member = Running::start("status").await;
+async fn status_reports_the_member_state() {
+    let member = TestMember::start("status").await;
     member.version_decided().await;
     member.set("a", "1").await;
-    let status = member.status(&nobody(), pb::StatusRequest {}).await.unwrap();
+    let status = member.status(&anonymous(), pb::StatusRequest {}).await.unwrap();
     assert_eq!(status.version, "3.7.1");
     assert_eq!(status.leader, status.header.unwrap().member_id);
     assert_eq!(status.raft_term, status.header.unwrap().raft_term);
@@ -30,18 +30,19 @@ async fn the_status_of_a_member() {
     while member.versions().storage != "3.7.0" {
         tokio::task::yield_now().await;
     }
-    let status = member.status(&nobody(), pb::StatusRequest {}).await.unwrap();
+    let status = member.status(&anonymous(), pb::StatusRequest {}).await.unwrap();
     assert_eq!(status.storage_version, "3.7.0");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn hashes_tell_what_is_stored() {
-    let member = Running::start("hashes").await;
+async fn hashes_reflect_the_stored_data() {
+    let member = TestMember::start("hashes").await;
     for number in 0..5 {
         member.set("a", &number.to_string()).await;
     }
-    let hash = async || member.hash(&nobody(), pb::HashRequest {}).await.unwrap();
-    let hash_kv = async |revision| member.hash_kv(&nobody(), pb::HashKvRequest { revision }).await;
+    let hash = async || member.hash(&anonymous(), pb::HashRequest {}).await.unwrap();
+    let hash_kv =
+        async |revision| member.hash_kv(&anonymous(), pb::HashKvRequest { revision }).await;
     let (first, second) = (hash().await, hash().await);
     assert_eq!((first.hash, first.header.unwrap().revision), (second.hash, 6));
     let at_five = hash_kv(5).await.unwrap();
@@ -56,22 +57,22 @@ async fn hashes_tell_what_is_stored() {
     member.compact_at(5).await.unwrap();
     let kept = hash_kv(5).await.unwrap();
     assert_eq!(kept.hash_revision, 5);
-    assert_eq!(refusal(hash_kv(4).await), Some(Known::Compacted));
-    assert_eq!(refusal(hash_kv(9).await), Some(Known::FutureRev));
-    member.defragment(&nobody(), pb::DefragmentRequest {}).await.unwrap();
+    assert_eq!(refusal(hash_kv(4).await), Some(EtcdError::Compacted));
+    assert_eq!(refusal(hash_kv(9).await), Some(EtcdError::FutureRev));
+    member.defragment(&anonymous(), pb::DefragmentRequest {}).await.unwrap();
     let before = hash_kv(0).await.unwrap();
     assert_eq!((before.compact_revision, before.hash_revision), (5, 7));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn after_a_compaction_at_0_the_hash_of_the_newest_revision_goes_on_changing() {
-    let member = Running::start("hash-zero").await;
+async fn current_hash_keeps_changing_after_a_compaction_at_revision_0() {
+    let member = TestMember::start("hash-zero").await;
     let newest = async || {
         let newest = pb::HashKvRequest { revision: 0 };
-        member.hash_kv(&nobody(), newest).await.unwrap()
+        member.hash_kv(&anonymous(), newest).await.unwrap()
     };
     member.set("a", "1").await;
-    // The second one is answered when both are done.
+    // The second call returns when both compactions are done.
     member.compact_at(0).await.unwrap();
     member.compact_at(1).await.unwrap();
     let before = newest().await;
@@ -83,13 +84,13 @@ async fn after_a_compaction_at_0_the_hash_of_the_newest_revision_goes_on_changin
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_is_a_database_with_its_digest() {
-    let member = Running::start("snapshot").await;
+    let member = TestMember::start("snapshot").await;
     member.version_decided().await;
     let value = "v".repeat(10_000);
     for number in 0..120 {
         member.set(&format!("k{number}"), &value).await;
     }
-    let mut replies = member.snapshot(&nobody(), pb::SnapshotRequest {}).await.unwrap();
+    let mut replies = member.snapshot(&anonymous(), pb::SnapshotRequest {}).await.unwrap();
     let mut messages = Vec::new();
     while let Some(message) = replies.next().await {
         messages.push(message.unwrap());
@@ -119,43 +120,43 @@ async fn a_snapshot_is_a_database_with_its_digest() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leadership_goes_to_voters_only() {
-    let member = Running::start("transfer").await;
-    let me = member.status(&nobody(), pb::StatusRequest {}).await.unwrap().leader;
+async fn leadership_transfers_only_to_voters() {
+    let member = TestMember::start("transfer").await;
+    let me = member.status(&anonymous(), pb::StatusRequest {}).await.unwrap().leader;
     let to = |target_id| pb::MoveLeaderRequest { target_id };
-    member.move_leader(&nobody(), to(me)).await.unwrap();
-    let moved = member.move_leader(&nobody(), to(7)).await;
-    assert_eq!(refusal(moved), Some(Known::BadLeaderTransferee));
+    member.move_leader(&anonymous(), to(me)).await.unwrap();
+    let moved = member.move_leader(&anonymous(), to(7)).await;
+    assert_eq!(refusal(moved), Some(EtcdError::BadLeaderTransferee));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_downgrade_goes_one_version_down_and_is_begun_once() {
-    let member = Running::start("downgrade").await;
+async fn downgrade_targets_the_previous_version_and_is_enabled_once() {
+    let member = TestMember::start("downgrade").await;
     member.version_decided().await;
-    let ask = async |action: DowngradeAction, version: &str| {
+    let downgrade = async |action: DowngradeAction, version: &str| {
         let request = pb::DowngradeRequest { action: action.into(), version: version.to_owned() };
-        member.downgrade(&nobody(), request).await
+        member.downgrade(&anonymous(), request).await
     };
     use DowngradeAction::{Cancel, Enable, Validate};
-    assert_eq!(ask(Validate, "3.6").await.unwrap().version, "3.7");
-    let wrong = Some(Known::WrongDowngradeVersionFormat);
-    assert_eq!(refusal(ask(Validate, "x").await), wrong);
-    assert_eq!(refusal(ask(Enable, "3").await), wrong);
-    let invalid = Some(Known::InvalidDowngradeTargetVersion);
-    assert_eq!(refusal(ask(Validate, "3.5").await), invalid);
-    assert_eq!(refusal(ask(Enable, "3.7").await), invalid);
-    // There is nothing to cancel, which Go does not tell either.
-    assert_eq!(ask(Cancel, "").await.unwrap().version, "3.7");
+    assert_eq!(downgrade(Validate, "3.6").await.unwrap().version, "3.7");
+    let wrong = Some(EtcdError::WrongDowngradeVersionFormat);
+    assert_eq!(refusal(downgrade(Validate, "x").await), wrong);
+    assert_eq!(refusal(downgrade(Enable, "3").await), wrong);
+    let invalid = Some(EtcdError::InvalidDowngradeTargetVersion);
+    assert_eq!(refusal(downgrade(Validate, "3.5").await), invalid);
+    assert_eq!(refusal(downgrade(Enable, "3.7").await), invalid);
+    // As in Go, canceling succeeds although there is no downgrade.
+    assert_eq!(downgrade(Cancel, "").await.unwrap().version, "3.7");
 
-    ask(Enable, "3.6").await.unwrap();
-    let status = member.status(&nobody(), pb::StatusRequest {}).await.unwrap();
+    downgrade(Enable, "3.6").await.unwrap();
+    let status = member.status(&anonymous(), pb::StatusRequest {}).await.unwrap();
     let expected = pb::DowngradeInfo { enabled: true, target_version: "3.6.0".to_owned() };
     assert_eq!(status.downgrade_info, Some(expected));
-    assert!(ask(Enable, "3.6").await.is_err());
-    ask(Cancel, "").await.unwrap();
-    let status = member.status(&nobody(), pb::StatusRequest {}).await.unwrap();
+    assert!(downgrade(Enable, "3.6").await.is_err());
+    downgrade(Cancel, "").await.unwrap();
+    let status = member.status(&anonymous(), pb::StatusRequest {}).await.unwrap();
     assert_eq!(status.downgrade_info, Some(pb::DowngradeInfo::default()));
     let unknown = pb::DowngradeRequest { action: 9, ..Default::default() };
-    let unknown = member.downgrade(&nobody(), unknown).await;
-    assert_eq!(refusal(unknown), Some(Known::UnknownMethod));
+    let unknown = member.downgrade(&anonymous(), unknown).await;
+    assert_eq!(refusal(unknown), Some(EtcdError::UnknownMethod));
 }

@@ -1,4 +1,4 @@
-//! The walk over the arguments: Go's `flag.FlagSet` with `ContinueOnError`.
+//! Parses arguments like Go's `flag.FlagSet` with `ContinueOnError`.
 
 use super::value::Value;
 use crate::quote::quote;
@@ -15,12 +15,12 @@ pub struct FlagSet {
     set: BTreeSet<&'static str>,
 }
 
-/// Why a command line can't be read.
+/// Why a command line cannot be parsed.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Fault {
+pub enum FlagError {
     /// `-h` or `--help`.
     Help,
-    /// Go's words for what is wrong.
+    /// A usage error, with Go's text.
     Usage(String),
 }
 
@@ -33,11 +33,11 @@ impl FlagSet {
         Self { values, set: BTreeSet::new() }
     }
 
-    /// Reads arguments up to the first that is not a flag, and returns the rest.
+    /// Parses arguments up to the first that is not a flag, and returns the rest.
     ///
     /// # Errors
-    /// At the first fault, as Go.
-    pub fn parse<'a>(&mut self, mut arguments: &'a [String]) -> Result<&'a [String], Fault> {
+    /// The first error, as in Go.
+    pub fn parse<'a>(&mut self, mut arguments: &'a [String]) -> Result<&'a [String], FlagError> {
         while let Some((first, rest)) = arguments.split_first() {
             if first.len() < 2 || !first.starts_with('-') {
                 break;
@@ -50,12 +50,17 @@ impl FlagSet {
         Ok(arguments)
     }
 
-    /// Reads one flag, with the argument behind it where it needs one; returns what is left.
-    fn parse_one<'a>(&mut self, argument: &str, rest: &'a [String]) -> Result<&'a [String], Fault> {
+    /// Parses one flag, and the next argument if that is its value. Returns the remaining
+    /// arguments.
+    fn parse_one<'a>(
+        &mut self,
+        argument: &str,
+        rest: &'a [String],
+    ) -> Result<&'a [String], FlagError> {
         let name = argument.strip_prefix("--").or_else(|| argument.strip_prefix('-'));
         let name = name.unwrap_or_default();
         if name.is_empty() || name.starts_with(['-', '=']) {
-            return Err(Fault::Usage(explain(
+            return Err(FlagError::Usage(explain(
                 format!("bad flag syntax: {argument}"),
                 argument,
                 "--name=value",
@@ -68,8 +73,8 @@ impl FlagSet {
         let Some((flag, _)) = self.values.get(name) else {
             let help = matches!(name, "help" | "h");
             let fault = format!("flag provided but not defined: -{name}");
-            let fault = Fault::Usage(explain(fault, name, "a flag that `etcd --help` lists"));
-            return Err(if help { Fault::Help } else { fault });
+            let fault = FlagError::Usage(explain(fault, name, "a flag that `etcd --help` lists"));
+            return Err(if help { FlagError::Help } else { fault });
         };
         let kind = flag.kind;
         let (text, rest, label) = match (given, rest.split_first()) {
@@ -79,13 +84,13 @@ impl FlagSet {
             (None, Some((value, rest))) => (value.as_str(), rest, "value"),
             (None, None) => {
                 let message = format!("flag needs an argument: -{name}");
-                return Err(Fault::Usage(explain(message, "", &kind.expected())));
+                return Err(FlagError::Usage(explain(message, "", &kind.expected())));
             }
         };
         let between = if kind.is_switch() { "for" } else { "for flag" };
         self.set(name, text).map_err(|error| {
             let message = format!("invalid {label} {} {between} -{name}: {error}", quote(text));
-            Fault::Usage(explain(message, text, &kind.expected()))
+            FlagError::Usage(explain(message, text, &kind.expected()))
         })?;
         Ok(rest)
     }
@@ -93,7 +98,7 @@ impl FlagSet {
     /// Sets a flag of the table.
     ///
     /// # Errors
-    /// What is wrong with the value, without the flag's name.
+    /// If the value is invalid. The text does not include the flag's name.
     ///
     /// # Panics
     /// If there is no such flag.
@@ -104,18 +109,18 @@ impl FlagSet {
         Ok(())
     }
 
-    /// Takes a flag of the table as set, to the value that it has.
+    /// Marks a flag as set without changing its value.
     pub fn mark(&mut self, name: &str) {
         let (flag, _) = self.values.get(name).expect("only flags of the table are marked");
         self.set.insert(flag.name);
     }
 
-    /// The flag of a name.
+    /// The flag with this name.
     pub fn flag(&self, name: &str) -> Option<&'static Flag> {
         self.values.get(name).map(|(flag, _)| *flag)
     }
 
-    /// Gives a flag the value of another, which is its old name.
+    /// Copies the value of the deprecated alias `from` to the flag `to`.
     pub fn copy(&mut self, from: &str, to: &str) {
         let value = self.value(from).clone();
         let (flag, place) = self.values.get_mut(to).expect("only flags of the table are copied to");
@@ -123,17 +128,17 @@ impl FlagSet {
         self.set.insert(flag.name);
     }
 
-    /// Whether it was set, by argument or variable.
+    /// Whether an argument or a variable set the flag.
     pub fn is_set(&self, name: &str) -> bool {
         self.set.contains(name)
     }
 
-    /// The flags that were set, by name.
+    /// The flags that were set, sorted by name.
     pub fn set_flags(&self) -> impl Iterator<Item = &'static Flag> {
         self.set.iter().map(|name| self.values[name].0)
     }
 
-    /// All flags, by name.
+    /// All flags, sorted by name.
     pub fn flags(&self) -> impl Iterator<Item = &'static Flag> {
         self.values.values().map(|(flag, _)| *flag)
     }

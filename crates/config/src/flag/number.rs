@@ -1,8 +1,8 @@
-//! Numbers and truth values as Go's package `strconv` reads them.
+//! Parses numbers and booleans like Go's `strconv` package.
 
 /// Why a text is not a number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fault {
+pub enum NumberError {
     /// Not a number at all.
     Syntax,
     /// A number that does not fit.
@@ -19,7 +19,7 @@ pub fn parse_bool(text: &str) -> Option<bool> {
 }
 
 /// `strconv.ParseInt(text, 0, 64)`.
-pub fn parse_int(text: &str) -> Result<i64, Fault> {
+pub fn parse_int(text: &str) -> Result<i64, NumberError> {
     let (negative, digits) = match text.as_bytes().first() {
         Some(b'-') => (true, &text[1..]),
         Some(b'+') => (false, &text[1..]),
@@ -27,12 +27,12 @@ pub fn parse_int(text: &str) -> Result<i64, Fault> {
     };
     let magnitude = i128::from(parse_uint(digits)?);
     let value = if negative { -magnitude } else { magnitude };
-    i64::try_from(value).map_err(|_| Fault::Range)
+    i64::try_from(value).map_err(|_| NumberError::Range)
 }
 
 /// `strconv.ParseUint(text, 0, 64)`: decimal, `0x`, `0o`, `0b` or a leading zero for octal, with
 /// underscores between digits where there is a prefix or, as Go allows, in plain decimals.
-pub fn parse_uint(text: &str) -> Result<u64, Fault> {
+pub fn parse_uint(text: &str) -> Result<u64, NumberError> {
     let lower = text.to_ascii_lowercase();
     let (base, digits) = match lower.as_bytes() {
         [b'0', b'x', ..] => (16, &lower[2..]),
@@ -42,19 +42,19 @@ pub fn parse_uint(text: &str) -> Result<u64, Fault> {
         _ => (10, lower.as_str()),
     };
     let prefixed = digits.len() < lower.len();
-    // An underscore stands between digits, or between the prefix and the first digit.
-    let starts_well = prefixed || !digits.starts_with('_');
-    if digits.is_empty() || !starts_well || digits.ends_with('_') || digits.contains("__") {
-        return Err(Fault::Syntax);
+    // An underscore is allowed only between digits, or between the prefix and the first digit.
+    let has_valid_start = prefixed || !digits.starts_with('_');
+    if digits.is_empty() || !has_valid_start || digits.ends_with('_') || digits.contains("__") {
+        return Err(NumberError::Syntax);
     }
     let mut value: Option<u64> = Some(0);
     for character in digits.chars().filter(|character| *character != '_') {
-        let digit = character.to_digit(base).ok_or(Fault::Syntax)?;
+        let digit = character.to_digit(base).ok_or(NumberError::Syntax)?;
         value = value
             .and_then(|value| value.checked_mul(u64::from(base)))
             .and_then(|value| value.checked_add(u64::from(digit)));
     }
-    value.ok_or(Fault::Range)
+    value.ok_or(NumberError::Range)
 }
 
 #[cfg(test)]
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_gos() {
+    fn numbers_parse_as_in_go() {
         let good = [
             ("0", 0),
             ("10", 10),
@@ -81,18 +81,18 @@ mod tests {
         }
         for text in ["", "-1", "+1", "x", "08", "0x", "0b2", "1__0", "_1", "1_", "1.5", " 1", "é"]
         {
-            assert_eq!(parse_uint(text), Err(Fault::Syntax), "{text}");
+            assert_eq!(parse_uint(text), Err(NumberError::Syntax), "{text}");
         }
-        assert_eq!(parse_uint("18446744073709551616"), Err(Fault::Range));
+        assert_eq!(parse_uint("18446744073709551616"), Err(NumberError::Range));
         assert_eq!(parse_int("-0x10"), Ok(-16));
         assert_eq!(parse_int("+5"), Ok(5));
         assert_eq!(parse_int("-9223372036854775808"), Ok(i64::MIN));
-        assert_eq!(parse_int("9223372036854775808"), Err(Fault::Range));
-        assert_eq!(parse_int("--5"), Err(Fault::Syntax));
+        assert_eq!(parse_int("9223372036854775808"), Err(NumberError::Range));
+        assert_eq!(parse_int("--5"), Err(NumberError::Syntax));
     }
 
     #[test]
-    fn truth_is_gos() {
+    fn booleans_parse_as_in_go() {
         assert_eq!(parse_bool("T"), Some(true));
         assert_eq!(parse_bool("False"), Some(false));
         assert_eq!(parse_bool("yes"), None);

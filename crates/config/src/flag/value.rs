@@ -1,6 +1,6 @@
-//! The types of flags, and the errors of values that are not of them.
+//! The types of flags, and the parsing of their values.
 
-use super::number::{self, Fault};
+use super::number::{self, NumberError};
 use crate::duration::parse_duration;
 use crate::gates;
 use crate::quote::quote;
@@ -12,59 +12,59 @@ use telemetry::GoDuration;
 pub enum Kind {
     /// True or false; a value only after `=`.
     Bool,
-    /// 64 bits with sign.
+    /// A signed 64-bit integer.
     Int,
-    /// 64 bits without sign.
+    /// An unsigned 64-bit integer.
     Uint,
-    /// 32 bits without sign; errors in `strconv`'s words, as etcd's own type gives them.
+    /// An unsigned 32-bit integer. Errors have `strconv`'s texts, as with etcd's flag type.
     Uint32,
-    /// Nanoseconds.
+    /// A Go duration.
     Duration,
     /// Any text.
     Text,
     /// Comma-separated URLs; an empty text leaves the default.
     Urls,
-    /// As [`Kind::Urls`], but `*` is allowed and not a URL.
+    /// Like [`Kind::Urls`], or `*`.
     Origins,
-    /// Comma-separated texts, as they stand.
+    /// Comma-separated strings, in the order given.
     List,
-    /// Comma-separated texts, sorted, each once.
+    /// Comma-separated strings, sorted and without duplicates.
     Set,
-    /// One of these.
+    /// One of these strings.
     Choice(&'static [&'static str]),
-    /// Some of these, comma-separated.
+    /// Any number of these strings, comma-separated.
     Choices(&'static [&'static str]),
     /// `Name=bool` pairs of known feature gates.
     Gates,
-    /// Takes anything, needs nothing, means nothing.
+    /// Accepts any value or none, and has no effect.
     Ignored,
 }
 
 /// The value of a flag.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Value {
-    /// Of [`Kind::Bool`].
+    /// The value of a [`Kind::Bool`].
     Bool(bool),
-    /// Of [`Kind::Int`].
+    /// The value of a [`Kind::Int`].
     Int(i64),
-    /// Of [`Kind::Uint`] and [`Kind::Uint32`].
+    /// The value of a [`Kind::Uint`] or [`Kind::Uint32`].
     Uint(u64),
-    /// Of [`Kind::Duration`].
+    /// The value of a [`Kind::Duration`].
     Duration(GoDuration),
-    /// Of [`Kind::Text`] and [`Kind::Choice`].
+    /// The value of a [`Kind::Text`] or [`Kind::Choice`].
     Text(String),
-    /// Of [`Kind::Urls`].
+    /// The value of a [`Kind::Urls`].
     Urls(Vec<Url>),
-    /// Of the lists of texts.
+    /// The value of any kind that is a list of strings.
     Texts(Vec<String>),
-    /// Of [`Kind::Gates`], in the order given.
+    /// The value of a [`Kind::Gates`], in the order given.
     Gates(Vec<(String, bool)>),
-    /// Of [`Kind::Ignored`].
+    /// The value of a [`Kind::Ignored`].
     Nothing,
 }
 
 impl Kind {
-    /// Whether the flag stands alone, without a value.
+    /// Whether the flag can be given without a value.
     pub const fn is_switch(self) -> bool {
         matches!(self, Self::Bool | Self::Ignored)
     }
@@ -101,10 +101,10 @@ impl Kind {
         form.to_owned()
     }
 
-    /// Reads a value; `before` is what the flag holds already.
+    /// Parses a value; `before` is the flag's current value.
     ///
     /// # Errors
-    /// Go's words for what is wrong with the text.
+    /// Go's text for an invalid value.
     pub fn parse(self, text: &str, before: &Value) -> Result<Value, String> {
         match self {
             Self::Bool => number::parse_bool(text).map(Value::Bool).ok_or_else(parse_error),
@@ -143,20 +143,20 @@ fn parse_error() -> String {
     "parse error".to_owned()
 }
 
-fn number_error(fault: Fault) -> String {
+fn number_error(fault: NumberError) -> String {
     match fault {
-        Fault::Syntax => parse_error(),
-        Fault::Range => "value out of range".to_owned(),
+        NumberError::Syntax => parse_error(),
+        NumberError::Range => "value out of range".to_owned(),
     }
 }
 
 fn parse_uint32(text: &str) -> Result<Value, String> {
     let value = number::parse_uint(text)
-        .and_then(|value| u32::try_from(value).map(u64::from).map_err(|_| Fault::Range));
+        .and_then(|value| u32::try_from(value).map(u64::from).map_err(|_| NumberError::Range));
     value.map(Value::Uint).map_err(|fault| {
         let what = match fault {
-            Fault::Syntax => "invalid syntax",
-            Fault::Range => "value out of range",
+            NumberError::Syntax => "invalid syntax",
+            NumberError::Range => "value out of range",
         };
         format!("strconv.ParseUint: parsing {}: {what}", quote(text))
     })

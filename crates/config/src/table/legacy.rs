@@ -1,8 +1,8 @@
-//! Flags that 3.4, 3.5 or 3.6 had: other names of flags of today, no-ops, removed systems.
+//! Flags of etcd 3.4, 3.5 and 3.6: aliases of current flags, no-ops, and flags of removed features.
 
 use super::{Flag, Kind, Status, flag};
 
-/// The stages of the v2 store that 3.7 takes (its value is ignored).
+/// The v2 store stages that 3.7 accepts. The value is ignored.
 const V2_STAGES: &[&str] = &["gone", "write-only", "write-only-drop-data", "write-only-skip-check"];
 
 /// Sorted by name.
@@ -62,6 +62,6 @@ pub const FLAGS: &[Flag] = &[
     flag("test.coverprofile", Kind::Ignored, "", Status::Ignored, "Accepted and ignored; takes a value, warns"),
     flag("test.outputdir", Kind::Ignored, "", Status::Ignored, "Accepted and ignored; takes a value, warns"),
     flag("v", Kind::Ignored, "", Status::Ignored, "Accepted and ignored; takes a value, warns"),
-    flag("v2-deprecation", Kind::Choices(V2_STAGES), "", Status::Acts, "V2store phase; value ignored since 3.7, default enforced"),
+    flag("v2-deprecation", Kind::Choices(V2_STAGES), "", Status::Supported, "V2store phase; value ignored since 3.7, default enforced"),
     flag("vv", Kind::Ignored, "", Status::Ignored, "Accepted and ignored; takes a value, warns"),
 ];

@@ -1,4 +1,5 @@
-//! Every flag of `etcd`, from 3.4 to 3.7, and ours: type, default, whether it acts, what it means.
+//! Every flag of etcd 3.4 to 3.7 and oxetcd's own, with type, default, support status and help
+//! text.
 
 mod clustering;
 mod legacy;
@@ -9,33 +10,34 @@ mod tuning;
 
 pub use crate::flag::Kind;
 
-/// A flag.
+/// A row of the flag table.
 #[derive(PartialEq, Eq, Debug)]
 pub struct Flag {
-    /// Without dashes.
+    /// The name, without leading dashes.
     pub name: &'static str,
-    /// What values it takes.
+    /// The type of its value.
     pub kind: Kind,
-    /// As it would be given.
+    /// The default, as it would be written on the command line.
     pub default: &'static str,
-    /// Whether it acts.
+    /// Whether oxetcd supports the flag.
     pub status: Status,
-    /// For people, one sentence without a full stop.
+    /// The help text: one sentence without a full stop.
     pub help: &'static str,
 }
 
-/// Whether a flag acts.
+/// Whether oxetcd supports a flag.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Status {
-    /// It does what etcd's does.
-    Acts,
-    /// An old name of another flag.
+    /// Behaves as in etcd.
+    Supported,
+    /// A deprecated alias of the named flag.
     Alias(&'static str),
-    /// An old form of a feature gate.
+    /// A deprecated form of the named feature gate.
     Gate(&'static str),
-    /// Accepted with a warning.
+    /// Not implemented; accepted with a warning.
     NotYet,
-    /// Refused unless it says the default: without it something else would be started.
+    /// Not implemented; rejected unless it has its default value, because ignoring it would start
+    /// something else.
     Refused,
     /// A no-op in etcd too.
     Ignored,
@@ -60,7 +62,7 @@ pub const FLAGS: &[Group] = &[
 ];
 
 impl Flag {
-    /// The variable that sets it.
+    /// The name of the environment variable that sets the flag.
     pub fn variable(&self) -> String {
         format!("ETCD_{}", self.name.to_ascii_uppercase().replace('-', "_"))
     }
@@ -81,7 +83,7 @@ mod tests {
     use super::*;
     use std::collections::BTreeMap;
 
-    /// The rows of `testdata/etcd-flags.tsv`: flag, type, default, environment.
+    /// The rows of the test data that lists etcd's flags: flag, type, default, variable.
     fn rows() -> Vec<Vec<&'static str>> {
         let text = include_str!("../../testdata/etcd-flags.tsv");
         text.lines().skip(1).map(|line| line.split('\t').collect()).collect()
@@ -92,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flag_of_etcd_is_there_with_its_variable() {
+    fn every_etcd_flag_is_listed_with_its_variable() {
         let flags = flags();
         let rows = rows();
         assert_eq!(rows.len(), 168);
@@ -103,8 +105,8 @@ mod tests {
     }
 
     #[test]
-    fn defaults_are_etcds() {
-        // Where the listing describes the default instead of giving it.
+    fn defaults_match_etcd() {
+        // For these flags the listing describes the default instead of giving its value.
         let described = [
             ("discovery-fallback", "exit"),
             ("enable-v2", "false"),
@@ -124,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_unique_and_other_names_lead_somewhere() {
+    fn names_are_unique_and_aliases_resolve() {
         let flags = flags();
         let count: usize = FLAGS.iter().map(|group| group.flags.len()).sum();
         assert_eq!(flags.len(), count);

@@ -1,17 +1,18 @@
-//! The machine's disk, with one fault to order.
+//! The real disk, with one injectable fault.
 //!
-//! The order is a file with one line, `<file> <operation> <error> <count>`: from its appearance on,
-//! the operation of that number on such a file fails. `<file>` is `wal`, `mark` (the note of how far
-//! that is durable, which may fail), `db`, `copy` (what a defragmentation writes) or `snap`;
-//! `<operation>` is `read`, `write`, `sync`, `resize`, `rename` or `sync_dir`; `<error>` is:
+//! A control file with one line, `<file> <operation> <error> <count>`, defines the fault. Counting
+//! from when the control file appears, operation number `<count>` on such a file fails. `<file>` is
+//! `wal`, `mark` (the record of the WAL's durable offset, which is allowed to fail), `db`, `copy`
+//! (the output of a defragmentation) or `snap`. `<operation>` is `read`, `write`, `sync`, `resize`,
+//! `rename` or `sync_dir`. `<error>` is one of:
 //!
-//! - `EIO`: this operation fails, and all others go on as if nothing were wrong, as Linux has it.
-//!   What was written and not synced stays in the file.
-//! - `LOST`: as `EIO`, but what was written to the file since its last sync is gone.
-//! - `DEAD`: as `EIO`, and so do all like it.
-//! - `ENOSPC`: this operation and all like it fail.
+//! - `EIO`: this operation fails and all others succeed, as on Linux. Unsynced writes stay in the
+//!   file.
+//! - `LOST`: like `EIO`, but the file's writes since its last sync are lost.
+//! - `DEAD`: like `EIO`, and all later operations of this kind fail too.
+//! - `ENOSPC`: this operation and all later ones of this kind fail.
 //!
-//! A write that fails has written its first half, to the last sector's end.
+//! A failed write has written its first half, rounded down to a sector boundary.
 
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
@@ -19,17 +20,17 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use env::{DirEntry, Disk, File, Lock, Metadata, OpenMode, RealDisk};
 
-/// What a disk writes whole or not at all.
+/// The size of an atomic disk write, in bytes.
 const SECTOR: u64 = 512;
 
-/// Of [`Order::left`]: the operation has failed.
+/// The value of [`Fault::left`] once the operation has failed.
 const DONE: u64 = u64::MAX;
 
-/// Linux's numbers of the errors.
+/// Linux error numbers.
 const EIO: i32 = 5;
 const ENOSPC: i32 = 28;
 
-/// The disk.
+/// A [`RealDisk`] that injects the fault.
 #[derive(Clone)]
 pub struct FaultyDisk {
     faults: Arc<Faults>,
@@ -37,31 +38,31 @@ pub struct FaultyDisk {
 
 struct Faults {
     control: PathBuf,
-    order: Mutex<Option<Order>>,
+    fault: Mutex<Option<Fault>>,
     /// The open files, which may be renamed.
-    open: Mutex<Vec<Weak<Opened>>>,
+    open: Mutex<Vec<Weak<OpenFile>>>,
 }
 
-/// What is known of an open file.
-struct Opened {
-    /// Its name now.
+/// The state of an open file.
+struct OpenFile {
+    /// The current path.
     path: Mutex<PathBuf>,
-    /// What stood where something was written that is not synced, newest last.
-    before: Mutex<Vec<Before>>,
+    /// The undo records of unsynced writes, newest last.
+    undo: Mutex<Vec<UndoRecord>>,
 }
 
-/// The bytes and length of a part of a file before a write.
-struct Before {
+/// The overwritten bytes and the file's length before a write.
+struct UndoRecord {
     offset: u64,
     bytes: Vec<u8>,
     len: u64,
 }
 
-struct Order {
+struct Fault {
     file: String,
     operation: String,
     error: Error,
-    /// How many more of them go well.
+    /// The number of matching operations that still succeed.
     left: u64,
 }
 
@@ -73,7 +74,7 @@ enum Error {
     Enospc,
 }
 
-impl Order {
+impl Fault {
     fn parse(line: &str) -> Option<Self> {
         let mut words = line.split_whitespace();
         let (file, operation) = (words.next()?.to_owned(), words.next()?.to_owned());
@@ -90,10 +91,10 @@ impl Order {
 }
 
 impl FaultyDisk {
-    /// The machine's disk; `control` is where an order is looked for.
+    /// Wraps the real disk. `control` is the path of the control file.
     pub fn new(control: PathBuf) -> Self {
-        let (order, open) = (Mutex::default(), Mutex::default());
-        Self { faults: Arc::new(Faults { control, order, open }) }
+        let (fault, open) = (Mutex::default(), Mutex::default());
+        Self { faults: Arc::new(Faults { control, fault, open }) }
     }
 }
 
@@ -102,30 +103,31 @@ fn locked<T>(part: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Faults {
-    /// The error that is ordered for this operation, if it is its turn.
+    /// The error to inject, if this operation is the one that must fail.
     fn due(&self, operation: &str, path: &Path) -> Option<Error> {
-        let mut order = locked(&self.order);
-        if order.is_none() {
+        let mut fault = locked(&self.fault);
+        if fault.is_none() {
             let line = std::fs::read_to_string(&self.control).ok()?;
-            // The line is there in one piece, or not at all.
-            *order = Some(Order::parse(&line).expect("an order is a line of four words"));
+            // The control file appears atomically.
+            *fault =
+                Some(Fault::parse(&line).expect("the control file has one line of four words"));
         }
-        let order = order.as_mut()?;
-        if order.operation != operation || order.file != kind(path) {
+        let fault = fault.as_mut()?;
+        if fault.operation != operation || fault.file != kind(path) {
             return None;
         }
-        if order.left == DONE {
-            return matches!(order.error, Error::Dead | Error::Enospc).then_some(order.error);
+        if fault.left == DONE {
+            return matches!(fault.error, Error::Dead | Error::Enospc).then_some(fault.error);
         }
-        if order.left > 0 {
-            order.left -= 1;
+        if fault.left > 0 {
+            fault.left -= 1;
             return None;
         }
-        order.left = DONE;
-        Some(order.error)
+        fault.left = DONE;
+        Some(fault.error)
     }
 
-    /// Open files keep what they are under a new name.
+    /// Updates the paths of open files after a rename.
     fn renamed(&self, from: &Path, to: &Path) {
         let mut open = locked(&self.open);
         open.retain(|opened| opened.strong_count() > 0);
@@ -153,7 +155,7 @@ impl From<Error> for io::Error {
     }
 }
 
-/// What a file is to the server.
+/// Classifies a path as the control file's `<file>` does.
 fn kind(path: &Path) -> &'static str {
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     let is_in = |dir: &str| path.components().any(|part| part.as_os_str() == dir);
@@ -176,7 +178,7 @@ impl Disk for FaultyDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         let file = RealDisk.open(path, mode)?;
         let path = Mutex::new(path.to_path_buf());
-        let opened = Arc::new(Opened { path, before: Mutex::default() });
+        let opened = Arc::new(OpenFile { path, undo: Mutex::default() });
         locked(&self.faults.open).push(Arc::downgrade(&opened));
         Ok(Arc::new(FaultyFile { file, opened, faults: Arc::clone(&self.faults) }))
     }
@@ -220,7 +222,7 @@ impl Disk for FaultyDisk {
 
 struct FaultyFile {
     file: Arc<dyn File>,
-    opened: Arc<Opened>,
+    opened: Arc<OpenFile>,
     faults: Arc<Faults>,
 }
 
@@ -236,12 +238,12 @@ impl FaultyFile {
 
     fn sync(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         let due = self.due("sync");
-        let before = std::mem::take(&mut *locked(&self.opened.before));
+        let undo = std::mem::take(&mut *locked(&self.opened.undo));
         let Some(error) = due else { return sync() };
         if error == Error::Lost {
-            for before in before.iter().rev() {
-                self.file.write_at(&before.bytes, before.offset)?;
-                self.file.set_len(before.len)?;
+            for undo in undo.iter().rev() {
+                self.file.write_at(&undo.bytes, undo.offset)?;
+                self.file.set_len(undo.len)?;
             }
         }
         Err(error.into())
@@ -251,7 +253,7 @@ impl FaultyFile {
         let mut bytes = vec![0; len];
         let filled = self.file.read_at(&mut bytes, offset)?;
         bytes.truncate(filled);
-        locked(&self.opened.before).push(Before { offset, bytes, len: self.file.len()? });
+        locked(&self.opened.undo).push(UndoRecord { offset, bytes, len: self.file.len()? });
         Ok(())
     }
 }

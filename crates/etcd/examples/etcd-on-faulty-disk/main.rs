@@ -1,5 +1,5 @@
-//! The program `etcd` over a disk that fails when a file tells it to: for tests of what the server
-//! does then. `OXETCD_FAULT` names that file; see [`faulty`].
+//! The `etcd` program on a disk that injects a fault, for tests of the server's reaction.
+//! `OXETCD_FAULT` names the control file; see [`faulty`].
 
 mod faulty;
 
@@ -13,7 +13,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     let Some(control) = std::env::var_os("OXETCD_FAULT") else {
-        eprintln!("OXETCD_FAULT does not name the file that orders a fault");
+        eprintln!("OXETCD_FAULT must name the fault control file");
         return ExitCode::FAILURE;
     };
     etcd::main(Arc::new(FaultyDisk::new(control.into())))

@@ -1,38 +1,38 @@
-//! The fail points that only several members reach.
+//! Tests of the fail points that only a multi-member cluster reaches.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use harness::{Cluster, ClusterOptions, Network, Port};
 
-use crate::OF_CLUSTERS;
+use crate::CLUSTER_POINTS;
 use crate::control::Control;
 use crate::traffic::{Kind, Traffic};
 
-/// How long a point may take to be reached.
-const REACHED_MAX: Duration = Duration::from_secs(90);
+/// How long to wait for a fail point to be reached.
+const REACH_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// What does not change the members.
+/// The kinds of traffic that do not change the membership.
 const TRAFFIC: [Kind; 3] = [Kind::Keys, Kind::Leases, Kind::Compact];
 
-/// Entries that make a snapshot, and that are kept behind one.
+/// Frequent snapshots, with few entries kept after each.
 const FLAGS: [&str; 2] = ["--snapshot-count=40", "--snapshot-catchup-entries=5"];
 
 /// Three members with their fail points.
-struct Three {
+struct ThreeMembers {
     cluster: Cluster,
     controls: Vec<Control>,
 }
 
-impl Three {
+impl ThreeMembers {
     fn start() -> Self {
-        let mut three = Self::made();
+        let mut three = Self::new();
         three.cluster.start().unwrap();
         three
     }
 
-    /// None of them runs yet.
-    fn made() -> Self {
+    /// Creates the cluster without starting any member.
+    fn new() -> Self {
         let program = PathBuf::from(env!("CARGO_BIN_EXE_etcd"));
         let options = ClusterOptions {
             programs: vec![program; 3],
@@ -52,7 +52,7 @@ impl Three {
         Self { cluster, controls }
     }
 
-    /// What its fail points are armed with at the next start.
+    /// The member's `GOFAIL_FAILPOINTS` variable, which applies at its next start.
     fn variable(&mut self, position: usize) -> &mut (String, String) {
         &mut self.cluster.member(position).options.variables[1]
     }
@@ -61,16 +61,16 @@ impl Three {
         Traffic::start(&self.cluster.endpoints()[position], &TRAFFIC)
     }
 
-    /// Lets a member miss so much that its leader sends it a snapshot, and starts it again with fail
-    /// points armed.
-    fn restart_behind(&mut self, position: usize, failpoints: &str) {
+    /// Lets a member lag until its leader must send a snapshot, then restarts it with fail points
+    /// enabled.
+    fn restart_lagging(&mut self, position: usize, failpoints: &str) {
         let member = self.cluster.member(position);
         if member.is_running() {
             member.kill().unwrap();
         }
         let other = Traffic::quiet(&self.cluster.endpoints()[(position + 1) % 3]);
         for _ in 0..150 {
-            // One that comes between two leaders is refused.
+            // A put fails during a leader change.
             let _ = other.put("behind");
         }
         let member = self.cluster.member(position);
@@ -80,152 +80,153 @@ impl Three {
 }
 
 #[test]
-fn the_points_of_a_cluster_are_reached_and_it_goes_on() {
-    let mut three = Three::start();
-    let armed = OF_CLUSTERS.map(|name| format!("{name}=sleep(1)")).join(";");
+fn every_cluster_fail_point_is_reached() {
+    let mut three = ThreeMembers::start();
+    let armed = CLUSTER_POINTS.map(|name| format!("{name}=sleep(1)")).join(";");
     for control in &three.controls[..2] {
         assert_eq!(control.put("/failpoints", &armed).0, 204);
     }
-    three.restart_behind(2, &armed);
+    three.restart_lagging(2, &armed);
     three.cluster.start().unwrap();
     let _traffic: Vec<Traffic> = (0..3).map(|position| three.traffic(position)).collect();
     let started = Instant::now();
     loop {
         let reached = |name: &str| three.controls.iter().any(|control| control.count(name) > 0);
-        let missing: Vec<&str> = OF_CLUSTERS.into_iter().filter(|name| !reached(name)).collect();
+        let missing: Vec<&str> = CLUSTER_POINTS.into_iter().filter(|name| !reached(name)).collect();
         if missing.is_empty() {
             break;
         }
-        assert!(started.elapsed() < REACHED_MAX, "not reached: {missing:?}");
+        assert!(started.elapsed() < REACH_TIMEOUT, "not reached: {missing:?}");
         std::thread::sleep(Duration::from_millis(50));
     }
 }
 
 #[test]
-fn a_panic_at_any_point_of_a_cluster_ends_its_member_and_it_comes_back() {
-    for name in OF_CLUSTERS {
-        // For a while after a snapshot a leader keeps what the next one would be needed for.
-        let mut three = Three::start();
+fn member_restarts_after_a_panic_at_any_cluster_fail_point() {
+    for name in CLUSTER_POINTS {
+        // Use a new cluster each time: after sending a snapshot, a leader keeps its entries for a
+        // while, so no second snapshot would be needed.
+        let mut three = ThreeMembers::start();
         let (position, code) = match name {
             "beforeLookupWhenForwardLeaseTimeToLive" | "beforeServeHTTPLeaseRenew" => {
-                three.end_of_a_leader(name)
+                three.crash_leader(name)
             }
             _ => {
-                three.restart_behind(2, &format!("{name}=panic({name:?})"));
-                let exit = three.cluster.member(2).wait_end(REACHED_MAX);
+                three.restart_lagging(2, &format!("{name}=panic({name:?})"));
+                let exit = three.cluster.member(2).wait_end(REACH_TIMEOUT);
                 (2, exit.unwrap_or_else(|error| panic!("{name}: {error:#}")).code)
             }
         };
         assert_eq!(code, 2, "{name}");
         let member = three.cluster.member(position);
         member.options.variables[1].1.clear();
-        let said = format!("panic: failpoint panic: {name}\n");
+        let expected = format!("panic: failpoint panic: {name}\n");
         let log = std::fs::read(&member.options.log).unwrap();
-        assert!(String::from_utf8_lossy(&log).contains(&said), "{name}");
+        assert!(String::from_utf8_lossy(&log).contains(&expected), "{name}");
         three.cluster.start().unwrap_or_else(|error| panic!("{name}: {error:#}"));
     }
 }
 
-impl Three {
-    /// What other members ask of the leader ends it; gives its position and exit code. The leader that
-    /// follows is spared.
-    fn end_of_a_leader(&mut self, name: &str) -> (usize, i32) {
+impl ThreeMembers {
+    /// Crashes the leader with a request that another member forwards. Returns its position and
+    /// exit code. The fail point is then disabled, so that the next leader survives.
+    fn crash_leader(&mut self, name: &str) -> (usize, i32) {
         let _traffic: Vec<Traffic> = (0..3).map(|position| self.traffic(position)).collect();
         for control in &self.controls {
             assert_eq!(control.put(&format!("/{name}"), &format!("panic({name:?})")).0, 204);
         }
         let started = Instant::now();
         let position = loop {
-            if let Some(gone) = self.controls.iter().position(|control| !control.is_there()) {
+            if let Some(gone) = self.controls.iter().position(|control| !control.is_listening()) {
                 break gone;
             }
-            assert!(started.elapsed() < REACHED_MAX, "{name}: the leader lives");
+            assert!(started.elapsed() < REACH_TIMEOUT, "{name}: the leader did not exit");
             std::thread::sleep(Duration::from_millis(20));
         };
-        for control in self.controls.iter().filter(|control| control.is_there()) {
+        for control in self.controls.iter().filter(|control| control.is_listening()) {
             assert_eq!(control.delete(&format!("/{name}")).0, 204);
         }
-        (position, self.cluster.member(position).wait_end(REACHED_MAX).unwrap().code)
+        (position, self.cluster.member(position).wait_end(REACH_TIMEOUT).unwrap().code)
     }
 }
 
 #[test]
-fn a_member_that_drops_what_it_hears_is_heard_of_no_more_until_it_listens() {
-    let mut three = Three::start();
+fn member_recovers_after_dropping_heartbeats() {
+    let mut three = ThreeMembers::start();
     let _traffic = three.traffic(0);
     assert_eq!(three.controls[2].put("/raftDropHeartbeat", "return()").0, 204);
     let before = three.controls[2].count("raftDropHeartbeat");
     let started = Instant::now();
     while three.controls[2].count("raftDropHeartbeat") < before + 20 {
-        assert!(started.elapsed() < REACHED_MAX, "nothing was dropped");
+        assert!(started.elapsed() < REACH_TIMEOUT, "nothing was dropped");
         std::thread::sleep(Duration::from_millis(20));
     }
     assert_eq!(three.controls[2].delete("/raftDropHeartbeat").0, 204);
-    three.cluster.member(2).wait_ready_within(REACHED_MAX).unwrap();
+    three.cluster.member(2).wait_ready_within(REACH_TIMEOUT).unwrap();
 }
 
-/// The first leader and its only follower, which does not stand for election itself. Each stores the
-/// founding, its vote, and then what the leader begins its term with.
-const FOUNDERS: [usize; 2] = [0, 1];
+/// The first leader and its only follower, which never campaigns. Each persists the bootstrap
+/// entries, its vote, and then the leader's first entry of the term.
+const INITIAL_MEMBERS: [usize; 2] = [0, 1];
 
-impl Three {
-    /// Starts two founders with fail points armed.
-    fn found(failpoints: [&str; 2]) -> Self {
-        let mut three = Self::made();
-        let patience = "--election-timeout=50000".to_owned();
-        three.cluster.member(FOUNDERS[1]).options.arguments.push(patience);
-        for (position, armed) in FOUNDERS.into_iter().zip(failpoints) {
+impl ThreeMembers {
+    /// Starts two initial members with fail points enabled.
+    fn bootstrap(failpoints: [&str; 2]) -> Self {
+        let mut three = Self::new();
+        let long_timeout = "--election-timeout=50000".to_owned();
+        three.cluster.member(INITIAL_MEMBERS[1]).options.arguments.push(long_timeout);
+        for (position, armed) in INITIAL_MEMBERS.into_iter().zip(failpoints) {
             armed.clone_into(&mut three.variable(position).1);
             three.cluster.member(position).spawn().unwrap();
         }
         three
     }
 
-    /// Starts both again, and waits until they serve without the third.
-    fn go_on(mut self) {
-        self.cluster.member(FOUNDERS[1]).options.arguments.pop();
-        for position in FOUNDERS {
+    /// Restarts both members and waits until they serve without the third.
+    fn restart_and_write(mut self) {
+        self.cluster.member(INITIAL_MEMBERS[1]).options.arguments.pop();
+        for position in INITIAL_MEMBERS {
             self.variable(position).1.clear();
             self.cluster.member(position).spawn().unwrap();
         }
-        self.cluster.member(FOUNDERS[0]).wait_ready_within(REACHED_MAX).unwrap();
-        Traffic::quiet(&self.cluster.endpoints()[FOUNDERS[0]]).put("k").unwrap();
+        self.cluster.member(INITIAL_MEMBERS[0]).wait_ready_within(REACH_TIMEOUT).unwrap();
+        Traffic::quiet(&self.cluster.endpoints()[INITIAL_MEMBERS[0]]).put("k").unwrap();
     }
 }
 
 #[test]
-fn two_founders_go_on_of_whom_only_the_first_leader_has_stored_its_beginning() {
-    let mut three = Three::found(["", "raftBeforeSave=2*off->panic"]);
-    let [leader, follower] = FOUNDERS;
-    three.cluster.member(follower).wait_end(REACHED_MAX).unwrap();
+fn bootstrap_recovers_if_only_the_leader_persisted_its_first_entry() {
+    let mut three = ThreeMembers::bootstrap(["", "raftBeforeSave=2*off->panic"]);
+    let [leader, follower] = INITIAL_MEMBERS;
+    three.cluster.member(follower).wait_end(REACH_TIMEOUT).unwrap();
     three.cluster.member(leader).kill().unwrap();
-    three.go_on();
+    three.restart_and_write();
 }
 
 #[test]
-fn two_founders_go_on_of_whom_only_the_follower_has_stored_their_first_leaders_beginning() {
+fn bootstrap_recovers_if_only_the_follower_persisted_the_first_entry() {
     let armed = ["raftBeforeSave=2*off->sleep(60000)", "raftBeforeSave=sleep(1)"];
-    let mut three = Three::found(armed);
-    let [leader, follower] = FOUNDERS;
+    let mut three = ThreeMembers::bootstrap(armed);
+    let [leader, follower] = INITIAL_MEMBERS;
     let (control, started) = (&three.controls[follower], Instant::now());
-    while !control.is_there() || control.count("raftBeforeSave") < 3 {
-        assert!(started.elapsed() < REACHED_MAX, "the leader does not begin");
+    while !control.is_listening() || control.count("raftBeforeSave") < 3 {
+        assert!(started.elapsed() < REACH_TIMEOUT, "the leader did not start its term");
         std::thread::sleep(Duration::from_millis(20));
     }
     three.cluster.member(leader).kill().unwrap();
-    // It stores what it has before it stops.
+    // A graceful stop persists the pending entries.
     three.cluster.member(follower).terminate().unwrap();
-    three.go_on();
+    three.restart_and_write();
 }
 
 #[test]
-fn two_founders_go_on_whose_first_leader_gives_up_as_their_logs_stall() {
-    let mut three = Three::made();
-    for position in FOUNDERS {
+fn bootstrap_recovers_if_the_first_leader_steps_down_during_a_wal_stall() {
+    let mut three = ThreeMembers::new();
+    for position in INITIAL_MEMBERS {
         // Longer than an election timeout.
         "raftBeforeSave=2*off->1*sleep(4000)".clone_into(&mut three.variable(position).1);
         three.cluster.member(position).spawn().unwrap();
     }
-    three.cluster.member(FOUNDERS[0]).wait_ready_within(REACHED_MAX).unwrap();
-    Traffic::quiet(&three.cluster.endpoints()[FOUNDERS[0]]).put("k").unwrap();
+    three.cluster.member(INITIAL_MEMBERS[0]).wait_ready_within(REACH_TIMEOUT).unwrap();
+    Traffic::quiet(&three.cluster.endpoints()[INITIAL_MEMBERS[0]]).put("k").unwrap();
 }

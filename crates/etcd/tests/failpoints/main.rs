@@ -1,7 +1,7 @@
-//! The fail points of a running server: each is listed, is reached by ordinary traffic, and does
-//! what it is told.
+//! Tests of a running server's fail points: each is listed, is reached by ordinary traffic, and
+//! performs its action.
 //!
-//! Only in a build that has them: `cargo test -p etcd --features failpoints --test failpoints`.
+//! Needs a build with fail points: `cargo test -p etcd --features failpoints --test failpoints`.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod cluster;
@@ -16,11 +16,11 @@ use env::fail::POINTS;
 use harness::{Folder, Port, Server, ServerOptions};
 use traffic::Traffic;
 
-/// How long a point may take to be reached.
-const REACHED_MAX: Duration = Duration::from_secs(60);
+/// How long to wait for a fail point to be reached.
+const REACH_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What only several members reach.
-const OF_CLUSTERS: [&str; 11] = [
+/// The fail points that only a multi-member cluster reaches.
+const CLUSTER_POINTS: [&str; 11] = [
     "applyAfterOpenSnapshot",
     "applyBeforeOpenSnapshot",
     "beforeLookupWhenForwardLeaseTimeToLive",
@@ -34,11 +34,11 @@ const OF_CLUSTERS: [&str; 11] = [
     "raftDropHeartbeat",
 ];
 
-fn of_one_member() -> impl Iterator<Item = &'static str> {
-    POINTS.iter().map(|(name, _)| *name).filter(|name| !OF_CLUSTERS.contains(name))
+fn single_member_points() -> impl Iterator<Item = &'static str> {
+    POINTS.iter().map(|(name, _)| *name).filter(|name| !CLUSTER_POINTS.contains(name))
 }
 
-/// A member of one with its fail points.
+/// A single-member cluster with its fail points.
 struct Member {
     server: Option<Server>,
     options: ServerOptions,
@@ -67,11 +67,11 @@ impl Member {
         let (client, peer) = (Port::take().unwrap(), Port::take().unwrap());
         let control = Control::new(port);
         let mut member = Self { server: None, options, client, peer, control, _folder: folder };
-        member.go();
+        member.start_server();
         member
     }
 
-    fn go(&mut self) {
+    fn start_server(&mut self) {
         self.server = Some(Server::start(&self.options, &self.client, &self.peer).unwrap());
     }
 
@@ -85,13 +85,13 @@ impl Member {
 }
 
 #[test]
-fn every_point_is_listed_and_reached_and_goes_on() {
+fn every_fail_point_is_listed_and_reached() {
     let mut member = Member::start("reached", "beforePublishing=sleep(1)");
     let listed = member.control.list();
     let names: Vec<&str> = listed.iter().map(|(name, _)| name.as_str()).collect();
     assert_eq!(names, POINTS.map(|(name, _)| name));
     assert_eq!(member.control.get("/beforePublishing/count"), (200, "1".to_owned()));
-    let armed: Vec<String> = of_one_member()
+    let armed: Vec<String> = single_member_points()
         .filter(|name| *name != "beforePublishing")
         .map(|n| format!("{n}=sleep(1)"))
         .collect();
@@ -100,40 +100,40 @@ fn every_point_is_listed_and_reached_and_goes_on() {
     let started = Instant::now();
     loop {
         let reached = |name: &str| member.control.count(name) > 0;
-        let missing: Vec<&str> = of_one_member().filter(|name| !reached(name)).collect();
+        let missing: Vec<&str> = single_member_points().filter(|name| !reached(name)).collect();
         if missing.is_empty() {
             break;
         }
-        assert!(started.elapsed() < REACHED_MAX, "not reached: {missing:?}");
+        assert!(started.elapsed() < REACH_TIMEOUT, "not reached: {missing:?}");
         std::thread::sleep(Duration::from_millis(50));
     }
     assert_eq!(member.server.unwrap().terminate().unwrap().code, 143);
 }
 
 #[test]
-fn a_panic_at_any_point_ends_the_process_and_it_starts_again() {
+fn server_restarts_after_a_panic_at_any_fail_point() {
     let mut member = Member::start("panics", "");
-    for name in of_one_member().filter(|name| *name != "beforePublishing") {
+    for name in single_member_points().filter(|name| *name != "beforePublishing") {
         let traffic = member.traffic();
         let panic = format!("panic({name:?})");
         assert_eq!(member.control.put(&format!("/{name}"), &panic).0, 204, "{name}");
-        let exit = member.server().wait(REACHED_MAX).unwrap();
+        let exit = member.server().wait(REACH_TIMEOUT).unwrap();
         drop(traffic);
-        let exit = exit.unwrap_or_else(|| panic!("{name}: the process lives"));
+        let exit = exit.unwrap_or_else(|| panic!("{name}: the process did not exit"));
         assert_eq!(exit.code, 2, "{name}");
-        let said = format!("panic: failpoint panic: {name}\n");
-        assert!(member.server().log().contains(&said), "{name}");
-        member.go();
+        let expected = format!("panic: failpoint panic: {name}\n");
+        assert!(member.server().log().contains(&expected), "{name}");
+        member.start_server();
     }
     member.options.variables[1].1 = "beforePublishing=panic".to_owned();
     assert_eq!(member.server.take().unwrap().terminate().unwrap().code, 143);
     let mut server = Server::spawn(&member.options, &member.client, &member.peer).unwrap();
-    assert_eq!(server.wait(REACHED_MAX).unwrap().unwrap().code, 2);
+    assert_eq!(server.wait(REACH_TIMEOUT).unwrap().unwrap().code, 2);
     assert!(server.log().contains("panic: failpoint panic: {}\n"));
 }
 
 #[test]
-fn a_sleeping_point_holds_what_passes_it() {
+fn sleep_action_delays_requests() {
     let mut member = Member::start("sleeps", "");
     let traffic = member.traffic();
     let time = |traffic: &Traffic| {
@@ -152,25 +152,25 @@ fn a_sleeping_point_holds_what_passes_it() {
 }
 
 #[test]
-fn a_call_that_sleeps_at_a_point_holds_no_other() {
+fn sleeping_call_does_not_block_other_calls() {
     let point = "beforeLookupWhenLeaseTimeToLive";
     let mut member = Member::start("sleeps-alone", &format!("{point}=sleep(\"1h\")"));
     let endpoint = member.server().endpoint();
-    // More of them than the server has threads for its clients.
+    // More sleeping calls than the server has client threads.
     let sleepers = 2 * std::thread::available_parallelism().unwrap().get();
     let _sleeping = Traffic::start(&endpoint, &vec![traffic::Kind::Leases; sleepers]);
     let (traffic, started) = (Traffic::quiet(&endpoint), Instant::now());
-    // Each has put a key by then, with which its way to the point begins.
+    // Wait until each client has put its key, which is its first step towards the fail point.
     while traffic.version_of("leased").unwrap() < sleepers as i64
         || member.control.count(point) == 0
     {
-        assert!(started.elapsed() < REACHED_MAX, "the point is not reached");
+        assert!(started.elapsed() < REACH_TIMEOUT, "the point is not reached");
     }
     (0..50).for_each(|_| traffic.put("awake").unwrap());
 }
 
 #[test]
-fn a_text_to_return_is_the_error() {
+fn return_action_sets_the_error_text() {
     let mut member = Member::start("returns", "");
     let traffic = Traffic::quiet(&member.server().endpoint());
     for name in ["defragOpenFileError", "defragdbFail"] {
@@ -187,17 +187,17 @@ fn a_text_to_return_is_the_error() {
 }
 
 #[test]
-fn what_cannot_be_read_is_told_before_the_start() {
+fn invalid_gofail_variables_are_reported_at_startup() {
     let run = |name: &str, value: &str| {
         let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_etcd"));
         command.arg("--version").env(name, value);
         let output = command.output().unwrap();
         (output.status.code().unwrap(), String::from_utf8(output.stdout).unwrap())
     };
-    let (code, said) = run("GOFAIL_FAILPOINTS", "beforeCommit");
-    assert_eq!((code, &*said), (1, "fail to parse failpoint: bad failpoint \"beforeCommit\"\n"));
-    let (code, said) = run("GOFAIL_FAILPOINTS", "beforeCommit=x;nobody=panic");
+    let (code, stdout) = run("GOFAIL_FAILPOINTS", "beforeCommit");
+    assert_eq!((code, &*stdout), (1, "fail to parse failpoint: bad failpoint \"beforeCommit\"\n"));
+    let (code, stdout) = run("GOFAIL_FAILPOINTS", "beforeCommit=x;nobody=panic");
     let refused = "failed to enable \"beforeCommit=x\" (failpoint: could not parse terms)\n";
-    assert!(code == 0 && said.starts_with(refused), "{said}");
+    assert!(code == 0 && stdout.starts_with(refused), "{stdout}");
     assert_eq!(run("GOFAIL_HTTP", "nowhere").0, 1);
 }

@@ -1,4 +1,4 @@
-//! What clients do, of all kinds and without end, whatever the server answers.
+//! Continuous client traffic of every kind that ignores errors.
 
 use std::time::Duration;
 
@@ -18,9 +18,9 @@ use tokio::runtime::Runtime;
 use tokio_stream::StreamExt;
 
 /// How long one round of calls may take.
-const ROUND_MAX: Duration = Duration::from_secs(20);
+const ROUND_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// What a client does again and again.
+/// A kind of request that a client repeats.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
     Keys,
@@ -31,7 +31,7 @@ pub enum Kind {
     Defragment,
 }
 
-/// All of it.
+/// Every kind of traffic.
 pub const ALL: [Kind; 6] =
     [Kind::Keys, Kind::Watch, Kind::Leases, Kind::Compact, Kind::Members, Kind::Defragment];
 
@@ -48,30 +48,30 @@ impl Kind {
     }
 }
 
-/// Traffic to a server, until this goes.
+/// Traffic to a server, which stops when this is dropped.
 pub struct Traffic {
     runtime: Option<Runtime>,
     channel: Channel,
 }
 
 impl Traffic {
-    /// Connects and waits to be told what to do.
+    /// Connects without starting any background traffic.
     pub fn quiet(endpoint: &str) -> Self {
         let runtime = Runtime::new().unwrap();
-        let options = Options { dial_timeout: ROUND_MAX, ..Options::default() };
+        let options = Options { dial_timeout: ROUND_TIMEOUT, ..Options::default() };
         let channel = runtime.block_on(connect(endpoint, &options)).unwrap();
         Self { runtime: Some(runtime), channel }
     }
 
-    /// Connects and begins.
+    /// Connects and starts one task for each kind.
     pub fn start(endpoint: &str, kinds: &[Kind]) -> Self {
         let traffic = Self::quiet(endpoint);
         for kind in kinds.iter().copied() {
             let channel = traffic.channel.clone();
             traffic.runtime.as_ref().unwrap().spawn(async move {
                 loop {
-                    // A refusal or an end is as good as an answer.
-                    let _ = tokio::time::timeout(ROUND_MAX, kind.round(channel.clone())).await;
+                    // Errors and disconnects are expected.
+                    let _ = tokio::time::timeout(ROUND_TIMEOUT, kind.round(channel.clone())).await;
                     tokio::time::sleep(Duration::from_millis(5)).await;
                 }
             });
@@ -79,27 +79,27 @@ impl Traffic {
         traffic
     }
 
-    /// One put.
+    /// Puts a key once.
     pub fn put(&self, key: &'static str) -> Result<(), String> {
         self.call(put(self.channel.clone(), key.to_owned(), 0))
     }
 
-    /// How often a key was put.
+    /// The key's version, which is how often it was put.
     pub fn version_of(&self, key: &'static str) -> Result<i64, String> {
         let range = RangeRequest { key: key.into(), ..RangeRequest::default() };
         let found = self.call(KvClient::new(self.channel.clone()).range(range))?.into_inner();
         Ok(found.kvs.first().map_or(0, |kv| kv.version))
     }
 
-    /// One defragmentation.
+    /// Defragments once.
     pub fn defragment(&self) -> Result<(), String> {
         self.call(defragment(self.channel.clone()))
     }
 
     fn call<T>(&self, call: impl Future<Output = Result<T, tonic::Status>>) -> Result<T, String> {
-        let timely = async { tokio::time::timeout(ROUND_MAX, call).await };
-        let answer = self.runtime.as_ref().unwrap().block_on(timely);
-        answer.map_err(|late| late.to_string())?.map_err(|error| error.to_string())
+        let timely = async { tokio::time::timeout(ROUND_TIMEOUT, call).await };
+        let response = self.runtime.as_ref().unwrap().block_on(timely);
+        response.map_err(|late| late.to_string())?.map_err(|error| error.to_string())
     }
 }
 
@@ -118,7 +118,7 @@ async fn put(channel: Channel, key: String, lease: i64) -> Done {
     KvClient::new(channel).put(put).await.map(drop)
 }
 
-/// Puts, and lists them in pieces.
+/// Puts keys and reads them with `RangeStream`.
 async fn keys(channel: Channel) -> Done {
     for number in 0..20 {
         put(channel.clone(), format!("key{number}"), 0).await?;
@@ -130,7 +130,7 @@ async fn keys(channel: Channel) -> Done {
     Ok(())
 }
 
-/// Watches until something comes.
+/// Watches until the first event.
 async fn watch(channel: Channel) -> Done {
     let create = WatchCreateRequest {
         key: "key".into(),
@@ -148,7 +148,7 @@ async fn watch(channel: Channel) -> Done {
     Ok(())
 }
 
-/// Grants a lease, keeps it alive, asks for what is left of it.
+/// Grants a lease, keeps it alive, and requests its remaining TTL.
 async fn leases(channel: Channel) -> Done {
     let mut client = LeaseClient::new(channel.clone());
     let grant = LeaseGrantRequest { ttl: 10, id: 0 };
@@ -160,7 +160,7 @@ async fn leases(channel: Channel) -> Done {
     Ok(())
 }
 
-/// Compacts to what is newest, in the file too.
+/// Compacts physically to the current revision.
 async fn compact(channel: Channel) -> Done {
     let mut client = KvClient::new(channel);
     let range = RangeRequest { key: "key".into(), count_only: true, ..RangeRequest::default() };
@@ -169,7 +169,7 @@ async fn compact(channel: Channel) -> Done {
     client.compact(CompactionRequest { revision, physical: true }).await.map(drop)
 }
 
-/// Adds a member that does not vote and does not exist, and removes it.
+/// Adds a learner that never starts, and removes it.
 async fn members(channel: Channel) -> Done {
     let mut client = ClusterClient::new(channel);
     let peer_urls = vec!["http://127.0.0.1:1".to_owned()];

@@ -1,14 +1,14 @@
-//! Metrics of parts that Go's server has and this one has not, under their names, since dashboards
-//! and alerts ask for them: Go's runtime, the store of API v2, the gRPC proxy.
+//! Metrics of components that only Go etcd has: the Go runtime, the v2 store and the gRPC proxy.
+//! They are exported because dashboards and alerts query them.
 //!
-//! Each tells what comes nearest to it here, or zero where there is no such thing.
+//! Each reports the closest equivalent in oxetcd, or zero if there is none.
 
 use telemetry::{Kind, Registry};
 use tokio::runtime::Handle;
 
 use super::process;
 
-/// Gauges without anything here that they could tell.
+/// Gauges that have no equivalent in oxetcd.
 const ZERO_GAUGES: &[&str] = &[
     "etcd_debugging_store_watchers",
     "etcd_grpc_proxy_cache_hits_total",
@@ -33,7 +33,7 @@ const ZERO_GAUGES: &[&str] = &[
     "go_memstats_stack_sys_bytes",
 ];
 
-/// Counters without anything here that they could count.
+/// Counters that have no equivalent in oxetcd.
 const ZERO_COUNTERS: &[&str] = &[
     "etcd_debugging_store_expires_total",
     "etcd_debugging_store_watch_requests_total",
@@ -43,7 +43,7 @@ const ZERO_COUNTERS: &[&str] = &[
     "go_memstats_mallocs_total",
 ];
 
-/// Gauges of Go's heap: here all of the process's memory.
+/// Gauges of Go's heap, which report the process's resident memory.
 const HEAP_GAUGES: &[&str] = &[
     "go_memstats_alloc_bytes",
     "go_memstats_heap_alloc_bytes",
@@ -52,29 +52,34 @@ const HEAP_GAUGES: &[&str] = &[
     "go_memstats_sys_bytes",
 ];
 
-const NOTHING: &str = "Always 0: this server has no such thing, or does not count it.";
-const HEAP: &str = "Memory of the process that is in RAM.";
+const ZERO_HELP: &str = "Always 0: this server has no such thing, or does not count it.";
+const HEAP_HELP: &str = "Memory of the process that is in RAM.";
 
-/// Registers them; to be called within the runtime that serves.
+/// Registers the metrics. Must be called in the runtime that serves clients.
 pub fn register(registry: &Registry) {
     for name in ZERO_GAUGES {
-        registry.gauge_fn(name, NOTHING, || 0.0);
+        registry.gauge_fn(name, ZERO_HELP, || 0.0);
     }
     for name in ZERO_COUNTERS {
-        registry.counter_fn(name, NOTHING, || 0.0);
+        registry.counter_fn(name, ZERO_HELP, || 0.0);
     }
     for name in HEAP_GAUGES {
-        registry.gauge_fn(name, HEAP, || process::resident_bytes().unwrap_or_default());
+        registry.gauge_fn(name, HEAP_HELP, || process::resident_bytes().unwrap_or_default());
     }
-    registry.collect("go_gc_duration_seconds", NOTHING, Kind::Summary, |samples| {
+    registry.collect("go_gc_duration_seconds", ZERO_HELP, Kind::Summary, |samples| {
         for quantile in ["0", "0.25", "0.5", "0.75", "1"] {
             samples.add("", &[("quantile", quantile)], 0.0);
         }
         samples.add("_sum", &[], 0.0);
         samples.add("_count", &[], 0.0);
     });
-    one(registry, "go_info", "What this server is made with.", "version");
-    one(registry, "etcd_server_go_version", "What this server is made with.", "server_go_version");
+    register_version_gauge(registry, "go_info", "What this server is made with.", "version");
+    register_version_gauge(
+        registry,
+        "etcd_server_go_version",
+        "What this server is made with.",
+        "server_go_version",
+    );
     registry.gauge_fn("go_threads", "Threads of the process.", || {
         process::threads().unwrap_or_default()
     });
@@ -90,7 +95,12 @@ pub fn register(registry: &Registry) {
     );
 }
 
-/// A gauge of 1 with a label for the version.
-fn one(registry: &Registry, name: &'static str, help: &'static str, label: &'static str) {
+/// Registers a gauge with the value 1 and the version as its label.
+fn register_version_gauge(
+    registry: &Registry,
+    name: &'static str,
+    help: &'static str,
+    label: &'static str,
+) {
     registry.gauges(name, help, &[label]).with(&[config::GO_VERSION]).set(1.0);
 }

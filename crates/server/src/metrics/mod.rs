@@ -19,7 +19,7 @@ pub fn registry(config: &Config) -> Registry {
         "1 for features that are on, 0 for others.",
         &["name", "stage"],
     );
-    for (name, stage, on) in config.feature_gates.shown() {
+    for (name, stage, on) in config.feature_gates.with_stages() {
         features.with(&[name, stage]).set(f64::from(u8::from(on)));
     }
     registry

@@ -52,12 +52,12 @@ pub fn threads() -> Option<f64> {
     Some(Stat::read()?.threads)
 }
 
-/// How many file descriptors the process may have.
+/// The soft limit on the process's file descriptors.
 pub fn descriptors_max() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
-/// How many bytes of the process are in RAM.
+/// The process's resident memory, in bytes.
 pub fn resident_bytes() -> Option<f64> {
     Some(Stat::read()?.resident_bytes())
 }
@@ -90,12 +90,12 @@ impl Stat {
         Self::parse(&fs::read_to_string("/proc/self/stat").ok()?)
     }
 
-    /// Reads the fields behind the program's name, which may hold spaces and brackets.
+    /// Parses the fields after the program name, which may contain spaces and parentheses.
     fn parse(line: &str) -> Option<Self> {
-        /// The number of the first field behind the name, as `proc(5)` counts.
+        /// The number of the first field after the name, as in `proc(5)`.
         const FIRST: usize = 3;
-        let (_, behind) = line.rsplit_once(')')?;
-        let fields: Vec<&str> = behind.split_ascii_whitespace().collect();
+        let (_, after_name) = line.rsplit_once(')')?;
+        let fields: Vec<&str> = after_name.split_ascii_whitespace().collect();
         let field = |number: usize| fields.get(number - FIRST)?.parse::<f64>().ok();
         Some(Self {
             cpu_ticks: field(14)? + field(15)?,
@@ -123,28 +123,29 @@ fn ticks_per_second() -> f64 {
     rustix::param::clock_ticks_per_second() as f64
 }
 
-/// When the machine began, in seconds of Unix time.
+/// The machine's boot time, in seconds since the Unix epoch.
 fn boot_time() -> Option<f64> {
     let text = fs::read_to_string("/proc/stat").ok()?;
     text.lines().find_map(|line| line.strip_prefix("btime "))?.trim().parse().ok()
 }
 
-/// A resource's limit; without one, what Prometheus' own library says: the largest number there is.
+/// A resource's soft limit. As in the Prometheus client library, no limit is reported as
+/// `u64::MAX`.
 fn limit(resource: Resource) -> Option<f64> {
     Some(getrlimit(resource).current.unwrap_or(u64::MAX) as f64)
 }
 
 fn open_descriptors() -> Option<f64> {
-    // The folder's own descriptor is open while it is read.
+    // Excludes the descriptor of the directory being read.
     Some(fs::read_dir("/proc/self/fd").ok()?.count().saturating_sub(1) as f64)
 }
 
 fn octets(name: &str) -> Option<f64> {
-    of_table(&fs::read_to_string("/proc/self/net/netstat").ok()?, "IpExt:", name)
+    table_value(&fs::read_to_string("/proc/self/net/netstat").ok()?, "IpExt:", name)
 }
 
-/// A value of a table whose lines come in pairs: names, then numbers.
-fn of_table(text: &str, table: &str, name: &str) -> Option<f64> {
+/// A value from a table that consists of a line of names followed by a line of numbers.
+fn table_value(text: &str, table: &str, name: &str) -> Option<f64> {
     let mut lines = text.lines().filter(|line| line.starts_with(table));
     let (names, values) = (lines.next()?, lines.next()?);
     let position = names.split_ascii_whitespace().position(|other| other == name)?;
@@ -166,14 +167,14 @@ mod tests {
     }
 
     #[test]
-    fn a_value_stands_below_its_name() {
+    fn table_value_is_found_by_column_name() {
         let text = "TcpExt: A B\nTcpExt: 1 2\nIpExt: InPkts InOctets\nIpExt: 5 700\n";
-        assert_eq!(of_table(text, "IpExt:", "InOctets"), Some(700.0));
-        assert_eq!(of_table(text, "IpExt:", "OutOctets"), None);
+        assert_eq!(table_value(text, "IpExt:", "InOctets"), Some(700.0));
+        assert_eq!(table_value(text, "IpExt:", "OutOctets"), None);
     }
 
     #[test]
-    fn all_of_it_can_be_read_here() {
+    fn every_process_metric_is_exported() {
         let registry = Registry::new();
         register(&registry);
         let text = registry.render();

@@ -1,4 +1,4 @@
-//! The network between members, for the node: the transport and single requests to its peers.
+//! The node's network: the raft transport, and one-off requests to peers.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -20,11 +20,11 @@ use telemetry::Registry;
 use tokio::runtime::Handle;
 use types::{ClusterId, MemberId};
 
-/// How large another member's answer may be: all keys of a lease are in one.
-const ANSWER_BYTES_MAX: usize = 100 << 20;
+/// The limit on a peer's response, which may list all keys of a lease.
+const RESPONSE_BYTES_MAX: usize = 100 << 20;
 const CLUSTER_ID: &str = "x-etcd-cluster-id";
 
-/// The network of a member.
+/// Implements the node's [`Network`] with the `peer` crate.
 pub struct PeerNetwork {
     client: Client,
     connector: Arc<dyn Connector>,
@@ -35,13 +35,13 @@ pub struct PeerNetwork {
     snapshots: Snapshots,
     clock: Arc<dyn Clock>,
     registry: Registry,
-    /// Of the transport.
+    /// The runtime that the transport runs in.
     runtime: Handle,
     entered: Mutex<Option<(Transport, Inbound)>>,
 }
 
 impl PeerNetwork {
-    /// The network of the member that the flags describe; raft's messages go on in the runtime.
+    /// Creates the network from the configuration. Raft messages are handled in `runtime`.
     pub fn new(
         config: &Config,
         snapshots: Snapshots,
@@ -65,21 +65,21 @@ impl PeerNetwork {
         }
     }
 
-    /// The transport, once the member has entered the network; what it brings goes to the member
-    /// from now on.
+    /// Starts delivering inbound events to the node, and returns the transport.
     ///
     /// # Panics
-    /// Before the member has entered, and the second time.
+    /// If the node has not started the transport yet, or on a second call.
     pub fn attach(&self, node: &Node) -> Transport {
         let entered = self.entered.lock().unwrap_or_else(PoisonError::into_inner).take();
         let (transport, inbound) = entered.expect("a member enters the network when it starts");
-        self.runtime.spawn(bring(node.clone(), inbound));
+        self.runtime.spawn(deliver_inbound(node.clone(), inbound));
         transport
     }
 }
 
-/// Takes what comes in to the member. Proposals wait while there is no leader for them, or no room.
-async fn bring(node: Node, mut inbound: Inbound) {
+/// Delivers inbound events to the node. Proposals stay queued while the node has no leader or no
+/// capacity for them.
+async fn deliver_inbound(node: Node, mut inbound: Inbound) {
     loop {
         let event = if node.takes_proposals() {
             inbound.next().await
@@ -126,7 +126,7 @@ impl Network for PeerNetwork {
     fn enter(&self, identity: &Identity) -> Arc<dyn Peers> {
         let (snapshots, clock) = (self.snapshots.clone(), Arc::clone(&self.clock));
         let registry = self.registry.clone();
-        let usual =
+        let defaults =
             peer::Options::new(identity.member, identity.cluster, snapshots, clock, registry);
         let _entered = self.runtime.enter();
         let (transport, inbound) = Transport::start(peer::Options {
@@ -137,7 +137,7 @@ impl Network for PeerNetwork {
             read_timeout: self.read_timeout,
             write_timeout: self.write_timeout,
             connector: Arc::clone(&self.connector),
-            ..usual
+            ..defaults
         });
         let mut entered = self.entered.lock().unwrap_or_else(PoisonError::into_inner);
         *entered = Some((transport.clone(), inbound));
@@ -145,10 +145,10 @@ impl Network for PeerNetwork {
     }
 }
 
-/// What the system's resolver says of a name that does not exist.
+/// The system resolver's text for a name that does not exist.
 const UNKNOWN_HOST: &str = "Name or service not known";
 
-/// Why a name has no address: in Go's words where the name does not exist.
+/// Formats a lookup error, with Go's text if the name does not exist.
 fn lookup_failure(name: &str, error: &str) -> String {
     let reason = error.rsplit(": ").next().unwrap_or(error);
     let reason = if reason == UNKNOWN_HOST { "no such host" } else { reason };
@@ -179,7 +179,7 @@ async fn ask(client: &Client, question: Question) -> Result<Answer, String> {
         headers,
         body: body.unwrap_or_default(),
         timeout: question.timeout,
-        answer_bytes_max: ANSWER_BYTES_MAX,
+        answer_bytes_max: RESPONSE_BYTES_MAX,
     };
     let answer = client.send(request).await.map_err(|error| error.to_string())?;
     let header = |name| answer.headers.get(name).and_then(|value| value.to_str().ok());
@@ -192,7 +192,7 @@ async fn ask(client: &Client, question: Question) -> Result<Answer, String> {
     })
 }
 
-/// The transport as the node uses it.
+/// Adapts the transport to the node's [`Peers`] trait.
 struct Links(Transport);
 
 impl Peers for Links {

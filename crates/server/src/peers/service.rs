@@ -1,5 +1,5 @@
-//! The peer listener: raft's paths to the transport, the small endpoints to the member
-//! (spec/peer.md 5.1).
+//! The peer listener's service: routes raft's paths to the transport and the other endpoints to the
+//! node. See `docs/formats/peer.md`.
 
 use std::convert::Infallible;
 use std::future::{Future, ready};
@@ -24,28 +24,30 @@ use types::ClusterId;
 
 use super::repair_access;
 
-/// What a request's body may weigh, in bytes.
+/// The limit on a request body, in bytes.
 const BODY_BYTES_MAX: usize = 64 << 10;
-/// A question's own limit; the asker's counts here.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The timeout field of an inbound request. The requesting peer's own timeout is the one that
+/// applies.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 const CLUSTER_ID: &str = "x-etcd-cluster-id";
 
 type Reply = Response<PeerBody>;
 
-/// Answers other members.
+/// Serves requests from other members.
 #[derive(Clone)]
 pub struct PeerService {
     node: Node,
     transport: Transport,
-    /// For what is not raft's: leases of others' clients are renewed there, too.
+    /// The runtime for endpoints other than raft's, including lease renewals that other members
+    /// forward.
     others: Handle,
 }
 
 impl PeerService {
-    /// The endpoints of a member; the runtime of the caller carries out what is not raft's.
+    /// Creates the service. Endpoints other than raft's run in the current runtime.
     ///
     /// # Panics
-    /// Outside of a runtime.
+    /// If called outside a runtime.
     pub fn new(node: Node, transport: Transport) -> Self {
         Self { node, transport, others: Handle::current() }
     }
@@ -71,7 +73,7 @@ impl hyper::service::Service<Request<Incoming>> for PeerRouter {
         let (parts, body) = request.into_parts();
         let path = match httpd::head::path(&parts) {
             Ok(path) => path,
-            Err(answer) => return Box::pin(ready(Ok(answer.map(PeerBody::Whole)))),
+            Err(reply) => return Box::pin(ready(Ok(reply.map(PeerBody::Whole)))),
         };
         let request = Request::from_parts(parts, body);
         if path == "/raft" || path.starts_with("/raft/") {
@@ -79,21 +81,21 @@ impl hyper::service::Service<Request<Incoming>> for PeerRouter {
             return Box::pin(async move { Ok(transport.serve(request).await.map(PeerBody::Raft)) });
         }
         let (node, connection) = (self.service.node.clone(), self.connection.clone());
-        // A set, so that the work ends when the asker leaves.
+        // A `JoinSet`, so that the task is aborted when the peer disconnects.
         let mut work = JoinSet::new();
         work.spawn_on(
-            async move { answer(&node, &connection, path, request).await },
+            async move { serve_endpoint(&node, &connection, path, request).await },
             &self.service.others,
         );
         Box::pin(async move {
-            let answered = work.join_next().await.and_then(Result::ok);
+            let response = work.join_next().await.and_then(Result::ok);
             let failed = || text(StatusCode::INTERNAL_SERVER_ERROR, "Internal Server Error");
-            Ok(answered.unwrap_or_else(failed).map(PeerBody::Whole))
+            Ok(response.unwrap_or_else(failed).map(PeerBody::Whole))
         })
     }
 }
 
-async fn answer(
+async fn serve_endpoint(
     node: &Node,
     connection: &Connection,
     path: String,
@@ -120,7 +122,7 @@ async fn answer(
     };
     if parts.method != method {
         let mut reply = text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed");
-        // As in Go, the leases' endpoints do not say what they allow.
+        // As in Go, the lease endpoints send no `Allow` header.
         if !path.starts_with("/leases") {
             reply.headers_mut().insert(ALLOW, HeaderValue::from_static(name));
         }
@@ -134,7 +136,7 @@ async fn answer(
         Err(_) => return text(StatusCode::BAD_REQUEST, "error reading body"),
     };
     let header = |name: &str| parts.headers.get(name).and_then(|value| value.to_str().ok());
-    // What is no id is no cluster's.
+    // A malformed ID becomes 0, which matches no cluster.
     let cluster = header(CLUSTER_ID)
         .filter(|text| !text.is_empty())
         .map(|text| ClusterId(membership::ids::parse(text).unwrap_or(0)));
@@ -145,7 +147,7 @@ async fn answer(
         cluster,
         token: header(AUTHORIZATION.as_str()).map(str::to_owned),
         body: Some(("", body)),
-        timeout: PATIENCE,
+        timeout: REQUEST_TIMEOUT,
     };
     reply(node.answer(question).await)
 }
@@ -178,11 +180,11 @@ fn text(status: StatusCode, line: &str) -> Response<Full<Bytes>> {
     reply
 }
 
-/// The body of an answer of either side.
+/// The body of a response on the peer listener.
 pub enum PeerBody {
-    /// Of the transport.
+    /// A body from the raft transport.
     Raft(ReplyBody),
-    /// Of the member.
+    /// A complete body from the node's endpoints.
     Whole(Full<Bytes>),
 }
 

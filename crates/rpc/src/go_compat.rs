@@ -1,7 +1,7 @@
-//! What gRPC's own Go server does around a method and tonic leaves to others: metadata that it
-//! refuses, a caller's deadline, and its words where tonic has its own.
+//! Behaviour of grpc-go's server that tonic lacks or implements differently: metadata validation,
+//! deadlines and error texts.
 //!
-//! Knows no service and no method.
+//! Does not know services or methods.
 
 use std::time::Duration;
 
@@ -14,39 +14,39 @@ const TIMEOUT: &str = "grpc-timeout";
 const ENCODING: &str = "grpc-encoding";
 const STATUS: HeaderName = HeaderName::from_static("grpc-status");
 const MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
-/// The most digits that a deadline may have, its unit not counted.
+/// The most digits in a `grpc-timeout`, excluding the unit.
 const TIMEOUT_DIGITS_MAX: usize = 8;
-/// How names of binary metadata end.
+/// The suffix of the keys of binary metadata.
 const BINARY: &str = "-bin";
 
-/// Looks at a request's metadata; how long the caller waits, if that is bounded.
+/// Validates a request's metadata. Returns the call's timeout, if it has one.
 ///
 /// # Errors
-/// The status that the request is refused with.
-pub(crate) fn admit(headers: &HeaderMap) -> Result<Option<Duration>, Status> {
+/// The status to reject the request with.
+pub(crate) fn check_metadata(headers: &HeaderMap) -> Result<Option<Duration>, Status> {
     for (name, value) in headers {
         if name.as_str().ends_with(BINARY) && !is_base64(value.as_bytes()) {
-            let shown = String::from_utf8_lossy(value.as_bytes());
+            let text_value = String::from_utf8_lossy(value.as_bytes());
             return Err(Status::internal(format!(
-                "malformed binary metadata {shown:?} in header \"{name}\": illegal base64 data"
+                "malformed binary metadata {text_value:?} in header \"{name}\": illegal base64 data"
             )));
         }
     }
     if let Some(encoding) = headers.get(ENCODING).filter(|encoding| !is_known(encoding)) {
-        let shown = String::from_utf8_lossy(encoding.as_bytes());
+        let text_value = String::from_utf8_lossy(encoding.as_bytes());
         return Err(Status::unimplemented(format!(
-            "grpc: Decompressor is not installed for grpc-encoding {shown:?}"
+            "grpc: Decompressor is not installed for grpc-encoding {text_value:?}"
         )));
     }
     headers.get(TIMEOUT).map(timeout).transpose()
 }
 
-/// Whether messages of this encoding can be read.
+/// Whether this message encoding is supported.
 fn is_known(encoding: &HeaderValue) -> bool {
     matches!(encoding.as_bytes(), b"" | b"identity" | b"gzip")
 }
 
-/// Base64 of the usual alphabet, with or without padding; several values are parted by commas.
+/// Standard base64, with or without padding. Multiple values are separated by commas.
 fn is_base64(text: &[u8]) -> bool {
     let is_digit = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'/');
     text.split(|byte| *byte == b',').map(<[u8]>::trim_ascii).all(|value| {
@@ -59,7 +59,7 @@ fn is_base64(text: &[u8]) -> bool {
     })
 }
 
-/// Reads `<digits><unit>`. One below zero is over before it begins.
+/// Parses `<digits><unit>`. A negative timeout has already expired.
 fn timeout(value: &HeaderValue) -> Result<Duration, Status> {
     let text = value.to_str().unwrap_or_default();
     let malformed = |reason: String| Status::internal(format!("malformed grpc-timeout: {reason}"));
@@ -87,17 +87,17 @@ fn timeout(value: &HeaderValue) -> Result<Duration, Status> {
     Ok(unit.saturating_mul(number.try_into().unwrap_or(0)))
 }
 
-/// The answer to a caller whose time is over.
-pub(crate) fn too_late() -> Response<GrpcBody> {
+/// The response to a call whose deadline has passed.
+pub(crate) fn deadline_exceeded() -> Response<GrpcBody> {
     Status::deadline_exceeded("context deadline exceeded").into_http()
 }
 
-/// The answer to a method that a service has not.
+/// The status for a method that the service does not have.
 pub(crate) fn unknown_method(service: &str, method: &str) -> Status {
     Status::unimplemented(format!("unknown method {method} for service {service}"))
 }
 
-/// Puts grpc-go's words in the place of tonic's, where an answer is nothing but a status.
+/// Replaces tonic's text with grpc-go's in a response that consists only of a status.
 pub(crate) fn reword(response: &mut Response<GrpcBody>, service: &str, method: &str) {
     let headers = response.headers();
     let Some(code) = headers.get(&STATUS) else { return };
@@ -114,12 +114,12 @@ pub(crate) fn reword(response: &mut Response<GrpcBody>, service: &str, method: &
     *response = status.into_http();
 }
 
-/// As [`reword`], for the status that ended a stream of requests.
+/// Like [`reword`], for the status of a failed request stream.
 pub(crate) fn reworded(status: Status) -> Status {
     too_large(&status).unwrap_or(status)
 }
 
-/// What grpc-go says in the place of tonic's "message length too large".
+/// grpc-go's status for tonic's "message length too large".
 fn too_large(status: &Status) -> Option<Status> {
     let is_length = status.message().starts_with("Error, decoded message length too large");
     if status.code() != Code::OutOfRange || !is_length {
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn deadlines() {
+    fn timeouts_are_parsed_like_grpc_go() {
         for (text, expected) in [
             ("5S", Duration::from_secs(5)),
             ("99999999H", Duration::from_secs(99_999_999 * 3600)),
@@ -165,21 +165,21 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_compression_is_refused_in_grpc_gos_words() {
-        let admitted = |encoding: &'static str| {
+    fn unknown_compression_is_rejected_with_grpc_go_text() {
+        let check = |encoding: &'static str| {
             let mut headers = HeaderMap::new();
             headers.insert(ENCODING, HeaderValue::from_static(encoding));
-            admit(&headers).map_err(|status| (status.code(), status.message().to_owned()))
+            check_metadata(&headers).map_err(|status| (status.code(), status.message().to_owned()))
         };
         for known in ["", "identity", "gzip"] {
-            assert_eq!(admitted(known), Ok(None), "{known}");
+            assert_eq!(check(known), Ok(None), "{known}");
         }
         let text = "grpc: Decompressor is not installed for grpc-encoding \"snappy\"".to_owned();
-        assert_eq!(admitted("snappy"), Err((Code::Unimplemented, text)));
+        assert_eq!(check("snappy"), Err((Code::Unimplemented, text)));
     }
 
     #[test]
-    fn binary_metadata() {
+    fn binary_metadata_must_be_base64() {
         for good in ["", "QQ==", "QQ", "QUJD", "QUI=", "QUI", "QQ==, QUJD"] {
             assert!(is_base64(good.as_bytes()), "{good}");
         }

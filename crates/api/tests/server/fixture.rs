@@ -1,4 +1,4 @@
-//! A member that runs for a test.
+//! A single-member cluster for tests.
 
 use std::ops::Deref;
 use std::path::PathBuf;
@@ -14,28 +14,29 @@ use node::data_dir::Paths;
 use node::log::Keep;
 use node::network::{Alone, Network};
 use node::{ClusterState, MaxClusterVersion, Member, Options};
-use proto::error::{Error as Known, Status};
+use proto::error::{Error as EtcdError, Status};
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::mvccpb::KeyValue;
 use proto::twin;
 
-/// A member with its API and its folder, which is removed at the end.
-pub struct Running {
+/// A member with its API. Its data directory is removed on drop.
+pub struct TestMember {
     server: Server,
     member: Option<Member>,
-    folder: PathBuf,
+    data_dir: PathBuf,
 }
 
-impl Running {
+impl TestMember {
     pub async fn start(name: &str) -> Self {
         Self::with_quota(name, Quota::Bytes(2 << 30)).await
     }
 
     pub async fn with_quota(name: &str, quota: Quota) -> Self {
-        let folder = std::env::temp_dir().join(format!("oxetcd-api-{}-{name}", std::process::id()));
-        let _ = std::fs::remove_dir_all(&folder);
-        let options = options(Paths::new(&folder, None), quota);
+        let data_dir =
+            std::env::temp_dir().join(format!("oxetcd-api-{}-{name}", std::process::id()));
+        let _ = std::fs::remove_dir_all(&data_dir);
+        let options = options(Paths::new(&data_dir, None), quota);
         let clock = Arc::new(RealClock::new());
         let registry = telemetry::Registry::new();
         let alone: Arc<dyn Network> = Arc::new(Alone);
@@ -44,7 +45,7 @@ impl Running {
         });
         let server = Server::new(member.node().clone(), settings());
         member.node().ready().await;
-        Self { server, member: Some(member), folder }
+        Self { server, member: Some(member), data_dir }
     }
 
     /// Returns when the cluster has decided on its version.
@@ -54,20 +55,20 @@ impl Running {
         }
     }
 
-    /// Compacts when all who watch have been told what is to go.
+    /// Compacts after the watch hub has caught up with the current revision.
     pub async fn compact_at(&self, revision: i64) -> Result<pb::CompactionResponse, Status> {
-        let now = self.status(&nobody(), pb::StatusRequest {}).await?.header.unwrap().revision;
-        let mut told = 0;
-        while told < now {
-            let (requests, mut replies) = self.watch(&nobody()).await?;
+        let now = self.status(&anonymous(), pb::StatusRequest {}).await?.header.unwrap().revision;
+        let mut watch_revision = 0;
+        while watch_revision < now {
+            let (requests, mut replies) = self.watch(&anonymous()).await?;
             let create = RequestUnion::CreateRequest(pb::WatchCreateRequest::default());
             requests.send(pb::WatchRequest { request_union: Some(create) }).await;
-            told = replies.next().await.unwrap()?.header.unwrap().revision;
+            watch_revision = replies.next().await.unwrap()?.header.unwrap().revision;
         }
-        self.compact(&nobody(), pb::CompactionRequest { revision, physical: true }).await
+        self.compact(&anonymous(), pb::CompactionRequest { revision, physical: true }).await
     }
 
-    /// Puts in somebody's name; returns the revision.
+    /// Puts a key on behalf of `caller`. Returns the revision.
     pub async fn put_as(&self, caller: &Caller, key: &str, value: &str) -> Result<i64, Status> {
         let put = pb::PutRequest {
             key: key.to_owned().into(),
@@ -78,16 +79,16 @@ impl Running {
     }
 
     pub async fn set(&self, key: &str, value: &str) -> i64 {
-        self.put_as(&nobody(), key, value).await.unwrap()
+        self.put_as(&anonymous(), key, value).await.unwrap()
     }
 
-    /// The values of a range, with their keys.
+    /// The key-value pairs of a range.
     pub async fn get(&self, key: &str, range_end: &str) -> Vec<(String, String)> {
-        kvs(&self.range(&nobody(), range(key, range_end)).await.unwrap().kvs)
+        kvs(&self.range(&anonymous(), range(key, range_end)).await.unwrap().kvs)
     }
 }
 
-impl Deref for Running {
+impl Deref for TestMember {
     type Target = Server;
 
     fn deref(&self) -> &Server {
@@ -95,15 +96,15 @@ impl Deref for Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for TestMember {
     fn drop(&mut self) {
         let member = self.member.take().unwrap();
-        // A test that fails is told what its member died of.
+        // Show the member's failure in the output of a failing test.
         if let Some(reason) = member.node().failure() {
             eprintln!("the member has failed: {reason}");
         }
         tokio::task::block_in_place(|| member.stop());
-        let _ = std::fs::remove_dir_all(&self.folder);
+        let _ = std::fs::remove_dir_all(&self.data_dir);
     }
 }
 
@@ -163,7 +164,7 @@ pub fn options(paths: Paths, quota: Quota) -> Options {
     }
 }
 
-pub fn nobody() -> Caller {
+pub fn anonymous() -> Caller {
     Caller::default()
 }
 
@@ -185,15 +186,15 @@ pub fn pairs(expected: &[(&str, &str)]) -> Vec<(String, String)> {
     expected.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
 }
 
-/// The refusal, which has to be one of etcd's.
-pub fn refusal<T>(result: Result<T, Status>) -> Option<Known> {
+/// The error of a result, which must be one of etcd's.
+pub fn refusal<T>(result: Result<T, Status>) -> Option<EtcdError> {
     let status = result.err()?;
-    let known = Known::from_text(&status.message).unwrap_or_else(|| panic!("{status}"));
-    assert_eq!(status, known.into());
-    Some(known)
+    let error = EtcdError::from_text(&status.message).unwrap_or_else(|| panic!("{status}"));
+    assert_eq!(status, error.into());
+    Some(error)
 }
 
-/// All that a stream of chunks gives.
+/// Collects all chunks of a range stream.
 pub async fn chunks(
     mut replies: api::Replies<twin::RangeStreamResponse>,
 ) -> Result<Vec<twin::RangeResponse>, Status> {

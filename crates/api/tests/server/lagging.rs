@@ -1,5 +1,5 @@
-//! Calls under way while users and roles change, at a member that is behind with applying. Its turns
-//! are taken by the test.
+//! Calls in flight while users and roles change, on a member whose apply is lagging. The test steps
+//! the member manually.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -18,10 +18,10 @@ use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{self as pb, InternalRaftRequest};
 use tokio::task::JoinHandle;
 
-use crate::running::{chunks, options, range, settings};
+use crate::fixture::{chunks, options, range, settings};
 
-/// Lets these parts work once, and then the tasks.
-async fn work(member: &mut ByHand, parts: &[Part]) {
+/// Steps each of these workers once if it is due, then yields to the tasks.
+async fn step(member: &mut ByHand, parts: &[Part]) {
     for part in parts {
         if member.due(*part).is_some_and(|due| due <= member.node().now()) {
             let written = member.turn(*part);
@@ -31,9 +31,9 @@ async fn work(member: &mut ByHand, parts: &[Part]) {
     tokio::task::yield_now().await;
 }
 
-async fn done<T>(member: &mut ByHand, task: JoinHandle<T>) -> T {
+async fn run_to_completion<T>(member: &mut ByHand, task: JoinHandle<T>) -> T {
     while !task.is_finished() {
-        work(member, &Part::ALL).await;
+        step(member, &Part::ALL).await;
     }
     task.await.unwrap()
 }
@@ -46,8 +46,9 @@ fn propose(
     tokio::spawn(async move { node.propose(Identity::root(u64::MAX), request).await })
 }
 
-/// What gives `ann` the key `a`, which has the lease 7, and turns authentication on.
-fn enabling() -> Vec<InternalRaftRequest> {
+/// The requests that give `ann` access to the key `a`, attach it to lease 7, and enable
+/// authentication.
+fn setup_requests() -> Vec<InternalRaftRequest> {
     let entry = InternalRaftRequest::default;
     let mut all = Vec::new();
     for (name, role) in [("root", "root"), ("ann", "a")].map(|(a, b)| (a.to_owned(), b.to_owned()))
@@ -87,12 +88,12 @@ async fn login(member: &mut ByHand) -> Caller {
         member,
         InternalRaftRequest { authenticate: Some(login), ..InternalRaftRequest::default() },
     );
-    done(member, login).await.unwrap();
+    run_to_completion(member, login).await.unwrap();
     Caller { token: Some(format!("letters.{before}")), ..Caller::default() }
 }
 
-/// Begins calls that wait for what is committed, each in the caller's name.
-fn begin(server: &Server, caller: &Caller) -> Vec<JoinHandle<Result<(), Status>>> {
+/// Starts calls on behalf of the caller that must wait until all committed entries are applied.
+fn start_calls(server: &Server, caller: &Caller) -> Vec<JoinHandle<Result<(), Status>>> {
     let with = || (server.clone(), caller.clone());
     let (one, ranging) = with();
     let (two, streaming) = with();
@@ -112,17 +113,17 @@ fn begin(server: &Server, caller: &Caller) -> Vec<JoinHandle<Result<(), Status>>
 }
 
 #[tokio::test]
-async fn a_change_of_roles_fails_no_call_that_waits_for_it() {
-    let folder = std::env::temp_dir().join(format!("oxetcd-api-{}-behind", std::process::id()));
-    let _ = std::fs::remove_dir_all(&folder);
+async fn role_change_does_not_fail_calls_waiting_for_apply() {
+    let data_dir = std::env::temp_dir().join(format!("oxetcd-api-{}-lagging", std::process::id()));
+    let _ = std::fs::remove_dir_all(&data_dir);
     let world = World::new(Arc::new(RealDisk), Arc::new(RealClock::new()), Arc::new(Alone));
-    let options = options(Paths::new(Path::new(&folder), None), Quota::Bytes(2 << 30));
+    let options = options(Paths::new(Path::new(&data_dir), None), Quota::Bytes(2 << 30));
     let registry = telemetry::Registry::new();
     let mut member = Box::pin(ByHand::start(&world, &registry, &options)).await.unwrap();
     let server = Server::new(member.node(), settings());
-    for request in enabling() {
+    for request in setup_requests() {
         let proposed = propose(&member, request);
-        done(&mut member, proposed).await.unwrap();
+        run_to_completion(&mut member, proposed).await.unwrap();
     }
     let ann = login(&mut member).await;
 
@@ -133,17 +134,17 @@ async fn a_change_of_roles_fails_no_call_that_waits_for_it() {
         InternalRaftRequest { auth_role_add: Some(role), ..InternalRaftRequest::default() },
     );
     while member.node().raft().committed == before {
-        work(&mut member, &[Part::Raft, Part::Log]).await;
+        step(&mut member, &[Part::Raft, Part::Log]).await;
     }
-    let calls = begin(&server, &ann);
+    let calls = start_calls(&server, &ann);
     for _ in 0..20 {
-        work(&mut member, &[Part::Raft, Part::Log]).await;
+        step(&mut member, &[Part::Raft, Part::Log]).await;
     }
-    assert!(calls.iter().all(|call| !call.is_finished()), "one did not wait");
+    assert!(calls.iter().all(|call| !call.is_finished()), "a call did not wait for the apply");
     for (number, call) in calls.into_iter().enumerate() {
-        assert_eq!(done(&mut member, call).await, Ok(()), "call {number}");
+        assert_eq!(run_to_completion(&mut member, call).await, Ok(()), "call {number}");
     }
-    done(&mut member, change).await.unwrap();
+    run_to_completion(&mut member, change).await.unwrap();
     member.kill();
-    let _ = std::fs::remove_dir_all(&folder);
+    let _ = std::fs::remove_dir_all(&data_dir);
 }

@@ -1,9 +1,10 @@
-//! A stream that writes after everybody else who is ready has had a turn: what they have to say in
-//! the meantime leaves in the same system call.
+//! Write coalescing: a stream that yields to the other ready tasks before it writes, so that their
+//! output goes out in the same system call.
 //!
-//! Knows nothing of what is written. Works for whoever flushes behind what belongs together.
+//! Does not know what is written. The writer must flush after each batch.
 //!
-//! Invariant: a write waits once, for one turn of the scheduler, and then goes on until the flush.
+//! Invariant: the first write after a flush yields to the scheduler once; later writes pass through
+//! until the next flush.
 
 use std::io;
 use std::pin::Pin;
@@ -11,36 +12,36 @@ use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// See the module.
-pub(crate) struct Gathering<S> {
+/// Wraps a stream so that its first write after each flush yields once.
+pub(crate) struct Coalescing<S> {
     stream: S,
     state: State,
 }
 
 enum State {
-    /// The next write gives the others a turn.
+    /// The next write yields.
     Flushed,
-    /// They have their turn.
-    Waiting,
-    /// Writes go through.
+    /// A write has yielded and will be polled again.
+    Yielded,
+    /// Writes pass through.
     Writing,
 }
 
-impl<S> Gathering<S> {
+impl<S> Coalescing<S> {
     pub(crate) const fn new(stream: S) -> Self {
         Self { stream, state: State::Flushed }
     }
 
-    /// Ready when the others had their turn: a task that wakes itself comes behind them.
-    fn turn(&mut self, context: &Context<'_>) -> Poll<()> {
+    /// Ready once the other tasks have run: a task that wakes itself is queued after them.
+    fn poll_yield(&mut self, context: &Context<'_>) -> Poll<()> {
         match self.state {
             State::Writing => Poll::Ready(()),
-            State::Waiting => {
+            State::Yielded => {
                 self.state = State::Writing;
                 Poll::Ready(())
             }
             State::Flushed => {
-                self.state = State::Waiting;
+                self.state = State::Yielded;
                 context.waker().wake_by_ref();
                 Poll::Pending
             }
@@ -48,7 +49,7 @@ impl<S> Gathering<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Gathering<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for Coalescing<S> {
     fn poll_read(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -58,14 +59,14 @@ impl<S: AsyncRead + Unpin> AsyncRead for Gathering<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Gathering<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for Coalescing<S> {
     fn poll_write(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
-        std::task::ready!(this.turn(context));
+        std::task::ready!(this.poll_yield(context));
         Pin::new(&mut this.stream).poll_write(context, bytes)
     }
 
@@ -75,7 +76,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Gathering<S> {
         buffers: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
-        std::task::ready!(this.turn(context));
+        std::task::ready!(this.poll_yield(context));
         Pin::new(&mut this.stream).poll_write_vectored(context, buffers)
     }
 
@@ -101,7 +102,7 @@ mod tests {
 
     use tokio::io::AsyncWriteExt as _;
 
-    /// Counts writes.
+    /// Records each write.
     #[derive(Default)]
     struct Writes(Vec<Vec<u8>>);
 
@@ -125,8 +126,8 @@ mod tests {
     }
 
     #[test]
-    fn the_first_write_behind_a_flush_waits_one_turn() {
-        let mut stream = Gathering::new(Writes::default());
+    fn first_write_after_a_flush_yields_once() {
+        let mut stream = Coalescing::new(Writes::default());
         let waker = std::task::Waker::noop();
         let mut context = Context::from_waker(waker);
         for _ in 0..2 {
@@ -139,8 +140,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_written_arrives() {
-        let mut stream = Gathering::new(Writes::default());
+    async fn written_bytes_reach_the_inner_stream() {
+        let mut stream = Coalescing::new(Writes::default());
         stream.write_all(b"first").await.unwrap();
         stream.flush().await.unwrap();
         stream.write_all(b"second").await.unwrap();

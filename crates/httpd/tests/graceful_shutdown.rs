@@ -1,4 +1,4 @@
-//! What a client of HTTP/2 reads, byte by byte, when the server stops.
+//! The frames that an HTTP/2 client reads during a graceful shutdown.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use std::convert::Infallible;
@@ -34,10 +34,10 @@ struct Frame {
     payload: Vec<u8>,
 }
 
-/// A server whose requests wait, each for a permit.
+/// A server in which each request waits for a permit.
 struct Slow {
     address: SocketAddr,
-    begun: Arc<Semaphore>,
+    started: Arc<Semaphore>,
     permits: Arc<Semaphore>,
     stop: watch::Sender<bool>,
     task: tokio::task::JoinHandle<()>,
@@ -49,12 +49,12 @@ impl Slow {
         let listener = Listener::bind(&any).await.unwrap();
         let Address::Tcp(address) = listener.local().unwrap() else { panic!("no TCP address") };
         let (stop, stopped) = watch::channel(false);
-        let (begun, permits) = (Arc::new(Semaphore::new(0)), Arc::new(Semaphore::new(0)));
-        let (has_begun, permitted) = (Arc::clone(&begun), Arc::clone(&permits));
+        let (started, permits) = (Arc::new(Semaphore::new(0)), Arc::new(Semaphore::new(0)));
+        let (has_started, permitted) = (Arc::clone(&started), Arc::clone(&permits));
         let service = move |_| {
-            let (has_begun, permitted) = (Arc::clone(&has_begun), Arc::clone(&permitted));
+            let (has_started, permitted) = (Arc::clone(&has_started), Arc::clone(&permitted));
             service_fn(move |_| {
-                has_begun.add_permits(1);
+                has_started.add_permits(1);
                 let permitted = Arc::clone(&permitted);
                 async move {
                     permitted.acquire().await.unwrap().forget();
@@ -64,11 +64,11 @@ impl Slow {
             })
         };
         let task = serve(listener, Security::Plain, service, Limits::default(), stopped);
-        Self { address, begun, permits, stop, task: tokio::spawn(task) }
+        Self { address, started, permits, stop, task: tokio::spawn(task) }
     }
 }
 
-/// A client that follows the protocol by hand.
+/// A client that reads and writes raw frames.
 struct Client {
     stream: TcpStream,
 }
@@ -89,12 +89,12 @@ impl Client {
         self.stream.write_all(&frame).await.unwrap();
     }
 
-    /// `GET http:///`, all of it in HPACK's static table.
+    /// Sends `GET http:///`, using only HPACK's static table.
     async fn request(&mut self, stream: u32) {
         self.send(HEADERS, END_STREAM | END_HEADERS, stream, &[0x82, 0x86, 0x84]).await;
     }
 
-    /// The next frame; `None` at an orderly end.
+    /// The next frame; `None` if the connection was closed cleanly.
     async fn read(&mut self) -> Option<Frame> {
         let mut head = [0; 9];
         match self.stream.read_exact(&mut head).await {
@@ -117,57 +117,57 @@ impl Client {
         }
     }
 
-    /// Waits until the server has written its last byte, and reads none.
-    async fn wait_for_end(&self) {
+    /// Waits until the server has shut down its write side, without reading.
+    async fn wait_for_close(&self) {
         while !self.stream.ready(Interest::READABLE).await.unwrap().is_read_closed() {
             tokio::task::yield_now().await;
         }
     }
 }
 
-/// The last stream that is answered, and the reason.
+/// The last stream ID and the error code of a GOAWAY frame.
 fn goaway(frame: &Frame) -> (u32, u32) {
     let number = |at: usize| u32::from_be_bytes(frame.payload[at..at + 4].try_into().unwrap());
     (number(0), number(4))
 }
 
 async fn within<T>(test: impl Future<Output = T>) -> T {
-    tokio::time::timeout(Duration::from_secs(30), test).await.expect("it ends")
+    tokio::time::timeout(Duration::from_secs(30), test).await.expect("the test finishes in time")
 }
 
 #[tokio::test]
-async fn requests_that_cross_the_stop_are_answered_and_the_end_can_be_read() {
+async fn requests_that_race_with_shutdown_complete_without_a_reset() {
     within(async {
         let server = Slow::start().await;
         let mut client = Client::connect(server.address).await;
         client.read_until(SETTINGS, ACK).await;
         client.request(1).await;
-        server.begun.acquire().await.unwrap().forget();
+        server.started.acquire().await.unwrap().forget();
 
         server.stop.send(true).unwrap();
-        // No stream is excluded yet, but no new one is to be begun.
+        // The first GOAWAY excludes no stream, but forbids new ones.
         assert_eq!(goaway(&client.read_until(GOAWAY, 0).await), (u32::MAX >> 1, 0));
         let ping = client.read_until(PING, 0).await;
-        // One that was begun before the client read that.
+        // A request that was sent before the client read the GOAWAY.
         client.request(3).await;
         client.send(PING, ACK, 0, &ping.payload).await;
-        server.begun.acquire().await.unwrap().forget();
+        server.started.acquire().await.unwrap().forget();
         assert_eq!(goaway(&client.read_until(GOAWAY, 0).await), (3, 0));
 
         server.permits.add_permits(2);
-        client.wait_for_end().await;
-        // What a client says before it has read all that: nobody wants to know it any more.
+        client.wait_for_close().await;
+        // Frames that the client sends before it has read the responses; the server discards them.
         for _ in 0..3 {
             client.send(WINDOW_UPDATE, 0, 0, &[0, 0, 0, 1]).await;
         }
-        let mut answered = Vec::new();
+        let mut completed = Vec::new();
         while let Some(frame) = client.read().await {
             if frame.kind == DATA && frame.flags & END_STREAM != 0 {
-                answered.push(frame.stream);
+                completed.push(frame.stream);
             }
         }
-        answered.sort_unstable();
-        assert_eq!(answered, [1, 3]);
+        completed.sort_unstable();
+        assert_eq!(completed, [1, 3]);
         drop(client);
         server.task.await.unwrap();
     })
@@ -175,7 +175,7 @@ async fn requests_that_cross_the_stop_are_answered_and_the_end_can_be_read() {
 }
 
 #[tokio::test]
-async fn a_client_that_never_closes_does_not_hold_up_the_stop() {
+async fn client_that_never_closes_does_not_block_shutdown() {
     within(async {
         let server = Slow::start().await;
         let mut client = Client::connect(server.address).await;
@@ -183,7 +183,7 @@ async fn a_client_that_never_closes_does_not_hold_up_the_stop() {
         server.stop.send(true).unwrap();
         let ping = client.read_until(PING, 0).await;
         client.send(PING, ACK, 0, &ping.payload).await;
-        client.wait_for_end().await;
+        client.wait_for_close().await;
         server.task.await.unwrap();
     })
     .await;

@@ -13,16 +13,16 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// Whether a connection has met its deadline.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Begin(Arc<AtomicBool>);
+pub(crate) struct FirstByteTimeout(Arc<AtomicBool>);
 
-impl Begin {
-    /// A request or the preface has arrived.
-    pub(crate) fn done(&self) {
+impl FirstByteTimeout {
+    /// Records that a request or the preface has arrived.
+    pub(crate) fn cancel(&self) {
         self.0.store(true, Ordering::Relaxed);
     }
 
     /// Resolves after `limit` if neither has arrived by then, else never.
-    pub(crate) async fn missed(&self, limit: Duration) {
+    pub(crate) async fn expired(&self, limit: Duration) {
         tokio::time::sleep(limit).await;
         if self.0.load(Ordering::Relaxed) {
             std::future::pending::<()>().await;
@@ -30,21 +30,21 @@ impl Begin {
     }
 
     /// Wraps the stream to look for the preface.
-    pub(crate) fn watch<T>(&self, inner: T) -> Watched<T> {
-        Watched { inner, begin: self.clone(), expected: Some(PREFACE) }
+    pub(crate) fn watch<T>(&self, inner: T) -> PrefaceDetector<T> {
+        PrefaceDetector { inner, timeout: self.clone(), expected: Some(PREFACE) }
     }
 }
 
 /// A connection whose first bytes are compared with the preface.
 #[derive(Debug)]
-pub(crate) struct Watched<T> {
+pub(crate) struct PrefaceDetector<T> {
     inner: T,
-    begin: Begin,
+    timeout: FirstByteTimeout,
     /// The rest of the preface; `None` once the comparison is over.
     expected: Option<&'static [u8]>,
 }
 
-impl<T: AsyncRead + Unpin> AsyncRead for Watched<T> {
+impl<T: AsyncRead + Unpin> AsyncRead for PrefaceDetector<T> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -55,7 +55,7 @@ impl<T: AsyncRead + Unpin> AsyncRead for Watched<T> {
         if let Some(expected) = self.expected {
             let read = &buffer.filled()[before..];
             if read.starts_with(expected) {
-                self.begin.done();
+                self.timeout.cancel();
             }
             self.expected = expected.strip_prefix(read);
         }
@@ -63,7 +63,7 @@ impl<T: AsyncRead + Unpin> AsyncRead for Watched<T> {
     }
 }
 
-impl<T: AsyncWrite + Unpin> AsyncWrite for Watched<T> {
+impl<T: AsyncWrite + Unpin> AsyncWrite for PrefaceDetector<T> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

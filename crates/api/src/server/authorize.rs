@@ -1,0 +1,172 @@
+//! Authorization: the rules of the RPC table, and the conditions under which a member serves at
+//! all.
+//!
+//! Invariant: with authentication enabled, every rule except [`Rule::Open`] checks the token; a
+//! recipe does so in each API call that it makes. Permissions on keys are checked where the keys
+//! are known.
+
+use std::sync::Arc;
+
+use ::auth::Identity;
+use apply::View;
+use proto::error::Error as EtcdError;
+
+use crate::server::Server;
+use crate::{Caller, Error};
+
+/// What an RPC requires of its caller.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Rule {
+    /// No requirement: the RPC is the login.
+    Open,
+    /// No token is required, but a token that is sent must be valid.
+    Guest,
+    /// Read or write permission on the request's keys, which is checked where the keys are known.
+    Keys,
+    /// Each API call that the recipe makes is authorized separately, with the same token.
+    Recipe,
+    /// Like `Keys` or `User`, and also served by a learner.
+    LearnerToo,
+    /// Any authenticated user.
+    User,
+    /// A user with the root role.
+    Root,
+    /// Like `Root`, and also served by a learner.
+    LearnerRoot,
+    /// Each message of the stream is authorized separately.
+    Stream,
+}
+
+/// A caller that has met the RPC's rule.
+#[derive(Clone, Debug)]
+pub(crate) struct Principal {
+    /// The credentials that the transport extracted.
+    pub(crate) caller: Arc<Caller>,
+    /// The default for a caller with neither token nor certificate.
+    pub(crate) identity: Identity,
+}
+
+impl Server {
+    /// Checks the caller against a rule.
+    pub(crate) async fn authorize(&self, caller: &Caller, rule: Rule) -> Result<Principal, Error> {
+        self.check_member(caller, rule)?;
+        let identity = self.identify(caller, rule).await?;
+        let auth = &self.node.view().auth;
+        if auth.is_enabled() {
+            match rule {
+                Rule::Root | Rule::LearnerRoot => {
+                    auth.check_admin(&identity).map_err(EtcdError::from)?;
+                }
+                Rule::User if identity.revision == 0 => return Err(EtcdError::UserEmpty.into()),
+                Rule::Open
+                | Rule::Guest
+                | Rule::Keys
+                | Rule::Recipe
+                | Rule::LearnerToo
+                | Rule::User
+                | Rule::Stream => {}
+            }
+        }
+        Ok(Principal { caller: Arc::new(caller.clone()), identity })
+    }
+
+    /// The user of the caller's token or, without one, of its certificate. An invalid token is an
+    /// error even with a certificate. While authentication is off, both are ignored.
+    async fn identify(&self, caller: &Caller, rule: Rule) -> Result<Identity, Error> {
+        if matches!(rule, Rule::Open | Rule::Recipe) {
+            return Ok(Identity::default());
+        }
+        Ok(self.identity(caller).await.map_err(EtcdError::from)?)
+    }
+
+    /// The caller's current identity, regardless of any rule.
+    pub(crate) async fn identity(&self, caller: &Caller) -> Result<Identity, ::auth::Error> {
+        match (caller.token.as_deref(), &caller.common_name) {
+            // Boxed, because most calls have no token and would otherwise carry the lookup's state
+            // in their future.
+            (Some(token), _) if self.node.view().auth.is_enabled() => {
+                Box::pin(self.node.identify(token)).await
+            }
+            (None, Some(_)) => Ok(certificate_user(&self.node.view(), caller)),
+            _ => Ok(Identity::default()),
+        }
+    }
+
+    /// The principal's identity in `view`. Users and roles may have changed since it was
+    /// authorized.
+    pub(crate) fn identity_in(
+        &self,
+        view: &View,
+        principal: &Principal,
+    ) -> Result<Identity, Error> {
+        match principal.caller.token.as_deref() {
+            Some(_) if !view.auth.is_enabled() => Ok(Identity::default()),
+            Some(_) if self.has_verified_jwt(principal) => Ok(principal.identity.clone()),
+            Some(token) => Ok(self.node.identify_again(view, token).map_err(EtcdError::from)?),
+            None => Ok(certificate_user(view, &principal.caller)),
+        }
+    }
+
+    /// Waits until a read is linearizable. Returns the principal with its identity in the state
+    /// that is then read.
+    pub(crate) async fn linearize(&self, principal: &Principal) -> Result<Principal, Error> {
+        self.node.linearize().await?;
+        let identity = match self.has_verified_jwt(principal) {
+            true => self.identity_in(&self.node.view(), principal)?,
+            false => self.identity(&principal.caller).await.map_err(EtcdError::from)?,
+        };
+        Ok(Principal { caller: Arc::clone(&principal.caller), identity })
+    }
+
+    /// True if the identity comes from a JWT, whose signature is then not checked a second time.
+    fn has_verified_jwt(&self, principal: &Principal) -> bool {
+        principal.caller.token.is_some()
+            && principal.identity.revision != 0
+            && self.node.has_signed_tokens()
+    }
+
+    /// Checks whether this member serves the call at all: learner status and the leader
+    /// requirement.
+    pub(crate) fn check_member(&self, caller: &Caller, rule: Rule) -> Result<(), Error> {
+        let on_learner = matches!(rule, Rule::LearnerToo | Rule::LearnerRoot);
+        if !on_learner && self.node.is_learner() {
+            return Err(EtcdError::NotSupportedForLearner.into());
+        }
+        if caller.requires_leader && !self.node.has_leader() {
+            return Err(EtcdError::NoLeader.into());
+        }
+        Ok(())
+    }
+
+    /// Resolves with the error that aborts this caller's streams.
+    pub(crate) async fn wait_for_abort(&self, caller: &Caller) -> Error {
+        let stopped = async {
+            self.draining().await;
+            EtcdError::Stopped
+        };
+        if !caller.requires_leader {
+            return stopped.await.into();
+        }
+        let leaderless = async {
+            self.node.leaderless_for(3 * self.settings.election).await;
+            EtcdError::NoLeader
+        };
+        let reason = tokio::select! {
+            biased;
+            reason = stopped => reason,
+            reason = leaderless => reason,
+        };
+        reason.into()
+    }
+}
+
+/// The user that a client certificate names, at the view's auth revision. As in Go, the name may be
+/// empty or unknown: such a caller counts as authenticated and has no permissions.
+fn certificate_user(view: &View, caller: &Caller) -> Identity {
+    match &caller.common_name {
+        Some(name) if view.auth.is_enabled() => {
+            Identity { user: name.as_ref().to_owned(), revision: view.auth.revision() }
+        }
+        _ => Identity::default(),
+    }
+}
