@@ -1,4 +1,4 @@
-//! Requests about alarms.
+//! Applies alarm requests.
 
 use proto::error::Error;
 use proto::etcdserverpb::alarm_request::AlarmAction;
@@ -9,7 +9,7 @@ use crate::applied::{Effect, Response};
 use crate::applier::Applier;
 
 impl Applier {
-    /// An unknown action is answered with nothing, as in Go.
+    /// An unknown action returns an empty list, as in Go etcd.
     pub(crate) fn alarm(
         &mut self,
         request: &AlarmRequest,

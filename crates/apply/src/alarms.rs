@@ -1,6 +1,6 @@
-//! The active alarms: replicated, kept as rows of the bucket `alarm`.
+//! The active alarms, which are replicated and stored in the `alarm` bucket.
 //!
-//! Invariant: what is active is what has a row. `NONE` is never active.
+//! Invariant: an alarm is active if and only if it has a row. `NONE` is never active.
 
 use std::collections::BTreeSet;
 
@@ -10,17 +10,17 @@ use bytes::Bytes;
 use proto::etcdserverpb::{AlarmMember, AlarmType};
 use types::MemberId;
 
-/// Who raised which alarm. Ordered by member, then kind.
+/// The active alarms, ordered by member and then by type.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Alarms {
     active: BTreeSet<(MemberId, i32)>,
 }
 
 impl Alarms {
-    /// Reads the rows.
+    /// Loads the alarms from the backend.
     ///
     /// # Errors
-    /// When the file cannot be read, or a row is damaged.
+    /// If the backend cannot be read, or a row is corrupt.
     pub fn load(backend: &Backend) -> Result<Self> {
         let mut active = BTreeSet::new();
         for (key, _) in backend.rows(Bucket::Alarm)? {
@@ -31,7 +31,7 @@ impl Alarms {
         Ok(Self { active })
     }
 
-    /// Raises an alarm; one that is up already stays. Returns it.
+    /// Activates an alarm, unless it is already active, and returns it.
     pub fn activate(&mut self, backend: &mut Backend, member: MemberId, kind: i32) -> AlarmMember {
         let alarm = AlarmMember { member_id: member.get(), alarm: kind };
         if self.active.insert((member, kind)) {
@@ -40,7 +40,7 @@ impl Alarms {
         alarm
     }
 
-    /// Ends an alarm; `None` if it is not up.
+    /// Deactivates an alarm. Returns `None` if it was not active.
     pub fn deactivate(
         &mut self,
         backend: &mut Backend,
@@ -55,7 +55,7 @@ impl Alarms {
         Some(alarm)
     }
 
-    /// Those of a kind; `NONE` stands for every kind.
+    /// The active alarms of a type. `NONE` matches every type.
     #[must_use]
     pub fn of_kind(&self, kind: i32) -> Vec<AlarmMember> {
         let any = kind == i32::from(AlarmType::None);
@@ -66,13 +66,13 @@ impl Alarms {
             .collect()
     }
 
-    /// Whether some member raised this kind.
+    /// Whether any member has an active alarm of this type.
     #[must_use]
     pub fn is_active(&self, kind: AlarmType) -> bool {
         self.active.iter().any(|(_, active)| *active == i32::from(kind))
     }
 
-    /// Whether this member raised this kind.
+    /// Whether `member` has an active alarm of this type.
     #[must_use]
     pub fn is_raised_by(&self, member: MemberId, kind: AlarmType) -> bool {
         self.active.contains(&(member, i32::from(kind)))

@@ -1,9 +1,9 @@
-//! What came of an entry.
+//! The result of applying an entry.
 
 use auth::Login;
 use lease::Lease;
 use membership::Change;
-use mvcc::{CompactionOrder, Counts};
+use mvcc::{Counts, ScheduledCompaction};
 use prost::Message as _;
 use proto::RequestKind;
 use proto::authpb::Permission;
@@ -16,53 +16,55 @@ use types::{Index, LeaseId, Term};
 
 /// The result of one entry.
 pub struct Applied {
-    /// Where the entry stands.
+    /// The entry's raft index.
     pub index: Index,
-    /// The request that waits for it, on the member that proposed it; 0 for none.
+    /// The id under which the proposing member waits for the result, or 0 for none.
     pub request_id: u64,
-    /// What the request asks for; `None` if the entry is none, or of a form that 3.5 wrote.
+    /// The type of request. `None` if the entry is not a request, or is a legacy request from etcd
+    /// 3.5.
     pub kind: Option<RequestKind>,
-    /// The store's operations that it took.
+    /// The store operations that the entry performed, for metrics.
     pub counts: Counts,
-    /// The store's revision after it, for the answer's header.
+    /// The store's revision after the entry, for the response header.
     pub revision: i64,
-    /// The answer, or the refusal. A refused request has changed nothing, and counts as applied.
+    /// The response or the client error. A rejected request has changed nothing, but counts as
+    /// applied.
     pub outcome: Result<Response, Error>,
-    /// What `node` has to do about it, in order.
+    /// The side effects that `node` must perform, in order.
     pub effects: Vec<Effect>,
 }
 
-/// An answer without its header.
+/// A response without its header.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Response {
-    /// Nothing but a header.
+    /// A response that consists of only a header.
     Empty,
-    /// To a range.
+    /// The response to a range.
     Range(twin::RangeResponse),
-    /// To a put.
+    /// The response to a put.
     Put(twin::PutResponse),
-    /// To a delete.
+    /// The response to a delete.
     DeleteRange(twin::DeleteRangeResponse),
-    /// To a transaction.
+    /// The response to a transaction.
     Txn(twin::TxnResponse),
-    /// To a grant.
+    /// The granted lease.
     Lease(Lease),
-    /// To any request about alarms.
+    /// The alarms listed, activated or deactivated.
     Alarms(Vec<pb::AlarmMember>),
-    /// To a login.
+    /// The result of an `Authenticate` request.
     Login(Login),
-    /// To a question for the state of authentication.
+    /// The response to an `AuthStatus` request.
     AuthStatus(pb::AuthStatusResponse),
-    /// Names: of a user's roles, of users, or of roles.
+    /// A user's roles, or all user names, or all role names.
     Names(Vec<String>),
-    /// To a question for a role.
+    /// The permissions of a role.
     Permissions(Vec<Permission>),
-    /// To a change of members: those there are now.
+    /// The members after a membership change.
     Members(Vec<membership::Member>),
 }
 
 impl Response {
-    /// How many bytes an answer about keys has without its header; `None` for others.
+    /// The encoded size of a KV response without its header. `None` for other responses.
     #[must_use]
     pub fn encoded_len(&self) -> Option<usize> {
         match self {
@@ -75,48 +77,48 @@ impl Response {
     }
 }
 
-/// What an entry asks of `node`.
+/// A side effect of an entry, for `node` to perform.
 pub enum Effect {
-    /// Tell raft about a configuration change in the log.
+    /// Report an applied configuration change to raft.
     ConfChange {
-        /// As it stands in the log; `None` if it was refused, so that it is not made.
+        /// The change from the raft log, or `None` if it was rejected and must not take effect.
         change: Option<ConfChangeV2>,
-        /// The configuration after it, which raft's own has to equal.
+        /// The resulting configuration, which raft's own must equal.
         conf_state: ConfState,
     },
-    /// A change of members was made.
+    /// A membership change took effect.
     MembersChanged(Change),
-    /// The first entry of a leader's term.
+    /// The empty entry that starts a leader's term was applied.
     TermBegun(Term),
-    /// A lease begins.
+    /// A lease was granted.
     LeaseGranted(Lease),
-    /// A lease has ended.
+    /// A lease was revoked.
     LeaseRevoked(LeaseId),
-    /// What is left of a lease was noted.
+    /// A lease's remaining TTL was checkpointed.
     LeaseCheckpointed {
-        /// Which.
+        /// The checkpointed lease.
         id: LeaseId,
-        /// Seconds; 0 takes an earlier note back.
+        /// The remaining TTL in seconds. 0 clears an earlier checkpoint.
         remaining_ttl: i64,
     },
-    /// Authentication changed.
+    /// The auth state changed.
     Auth(auth::Effect),
-    /// Somebody logged in.
+    /// A user authenticated.
     LoggedIn(Login),
-    /// A compaction has to be carried out: in the index, and once everything written so far is
-    /// committed in the file.
-    Compact(CompactionOrder),
-    /// The database is beyond its quota: raise the alarm.
+    /// Run a compaction: first in the index, then in the backend once all earlier writes are
+    /// committed.
+    Compact(ScheduledCompaction),
+    /// The database exceeds its quota: raise the NOSPACE alarm.
     NoSpace,
-    /// Alarms were raised or ended.
+    /// An alarm was activated or deactivated.
     AlarmsChanged,
-    /// The cluster version is another.
+    /// The cluster version was set.
     ClusterVersion {
-        /// Before; `None` if it was undecided.
+        /// The previous version, or `None` if it was undecided.
         from: Option<Version>,
-        /// From now on.
+        /// The new version.
         to: Version,
     },
-    /// A downgrade was begun or ended.
+    /// A downgrade was enabled or cancelled.
     DowngradeChanged,
 }

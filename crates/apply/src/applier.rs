@@ -1,11 +1,12 @@
-//! The state machine: what it owns, how it takes an entry, and what it gives for commits and views.
+//! The state machine: it owns the replicated state, applies entries, and produces commit jobs and
+//! views.
 
 use backend::{Backend, CommitJob, Done, Position, Ticket, TicketId};
 use bytes::Bytes;
 use membership::Store as Members;
-use mvcc::{Compaction, CompactionOrder, Counts, Slice, Store};
+use mvcc::{Compaction, Counts, ScheduledCompaction, Slice, Store};
 use proto::RequestKind;
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::raftpb::{ConfState, Entry, EntryType};
 use proto::version::Version;
@@ -16,59 +17,60 @@ use crate::applied::{Applied, Effect, Response};
 use crate::quota::Quota;
 use crate::view::View;
 
-/// What the applier is told of this member. Nothing here changes the state, but for rules that all
+/// This member's configuration for the applier. It affects the state only through rules that all
 /// members share.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
-    /// This member.
+    /// The local member's id.
     pub member: MemberId,
     /// `--quota-backend-bytes`.
     pub quota: Quota,
-    /// What is left of leases is stored (feature `LeaseCheckpointPersist`).
+    /// Persist lease checkpoints (feature gate `LeaseCheckpointPersist`).
     pub persist_checkpoints: bool,
     /// `--max-learners`.
     pub learners_max: usize,
 }
 
-/// The parts of the state, loaded from the same file.
+/// The parts of the state, all loaded from the same database.
 pub struct Parts {
-    /// Their file.
+    /// The backend that the other parts were loaded from.
     pub backend: Backend,
-    /// Keys.
+    /// The MVCC key-value store.
     pub store: Store,
     /// Leases, with their keys attached.
     pub leases: lease::Leases,
     /// Users and roles.
     pub auth: auth::Store,
-    /// Members.
+    /// The cluster's members and version.
     pub members: Members,
-    /// The term of the last entry in the file, as the log has it: a file of etcd 3.4 does not tell.
+    /// The term of the last entry applied to the database, taken from the raft log because etcd 3.4
+    /// does not store it.
     pub term: Term,
-    /// The configuration as of the file's position.
+    /// The raft configuration at the database's consistent index.
     pub conf_state: ConfState,
 }
 
-/// Whether somebody here waits for the answer to an entry.
+/// Whether a client on this member waits for an entry's response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Waiter {
-    /// Somebody does.
+    /// A client is waiting.
     Present,
-    /// Nobody does: what only answers may be left out.
+    /// No client is waiting, so work that only produces the response may be skipped.
     Absent,
 }
 
-/// Why the process has to end.
+/// A fatal error: the process must exit.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The file.
+    /// The backend failed.
     #[error(transparent)]
     Backend(#[from] backend::Error),
-    /// An entry is not what any etcd writes.
+    /// An entry has content that no etcd version writes.
     #[error("entry {index} cannot be applied: {reason}")]
     Entry {
-        /// Where it stands.
+        /// The entry's raft index.
         index: Index,
-        /// What is wrong with it.
+        /// Why the entry is invalid.
         reason: String,
     },
 }
@@ -83,17 +85,17 @@ pub struct Applier {
     pub(crate) alarms: Alarms,
     pub(crate) settings: Settings,
     pub(crate) conf_state: ConfState,
-    /// The store's operations for the entry that is being applied.
+    /// The store operations of the entry being applied.
     pub(crate) counts: Counts,
     index: Index,
     term: Term,
 }
 
 impl Applier {
-    /// The state as it was loaded, as of the file's position.
+    /// Creates the applier from the loaded state, at the database's consistent index.
     ///
     /// # Errors
-    /// When the alarms cannot be read.
+    /// If the alarms cannot be read.
     pub fn new(parts: Parts, settings: Settings) -> Result<Self, Error> {
         let Parts { backend, store, leases, auth, members, term, conf_state } = parts;
         let alarms = Alarms::load(&backend)?;
@@ -113,13 +115,13 @@ impl Applier {
         })
     }
 
-    /// The last entry applied.
+    /// The index of the last applied entry.
     #[must_use]
     pub const fn index(&self) -> Index {
         self.index
     }
 
-    /// The configuration after it.
+    /// The raft configuration after the last applied entry.
     #[must_use]
     pub const fn conf_state(&self) -> &ConfState {
         &self.conf_state
@@ -131,7 +133,7 @@ impl Applier {
         self.members.cluster()
     }
 
-    /// The write side of the file, for what is local to this member: its storage version.
+    /// Write access to the backend for member-local state, namely the storage version.
     pub const fn backend(&mut self) -> &mut Backend {
         &mut self.backend
     }
@@ -140,13 +142,14 @@ impl Applier {
         self.members.cluster().version()
     }
 
-    /// Applies the next entry. `waiter` says whether somebody here waits for the request with an id.
+    /// Applies the next entry. `waiter` reports whether a local client waits for the request with a
+    /// given id.
     ///
     /// # Errors
-    /// Final: the process ends with the reason.
+    /// Any error is fatal: the process must exit.
     ///
     /// # Panics
-    /// When the entry is not the next one.
+    /// If the entry is not the next one.
     pub fn apply(
         &mut self,
         entry: &Entry,
@@ -182,7 +185,7 @@ impl Applier {
         Ok(Applied { index, request_id, kind, counts, revision, outcome, effects })
     }
 
-    /// A request, in whichever of its forms.
+    /// Applies a normal entry, in either the current or the legacy request format.
     fn normal(
         &mut self,
         index: Index,
@@ -190,9 +193,10 @@ impl Applier {
         waiter: impl FnOnce(u64) -> Waiter,
         kind: &mut Option<RequestKind>,
         effects: &mut Vec<Effect>,
-    ) -> Result<(u64, Result<Response, Known>), Error> {
+    ) -> Result<(u64, Result<Response, EtcdError>), Error> {
         let Ok(request) = proto::decode::<InternalRaftRequest>(data.clone()) else {
-            // What etcd 3.5 proposes for the cluster itself is no such message.
+            // etcd 3.5 proposes cluster-level changes as v2 requests, which do not decode as this
+            // message.
             let legacy = membership::LegacyRequest::parse(data);
             let (id, legacy) =
                 legacy.map_err(|error| Error::Entry { index, reason: error.to_string() })?;
@@ -206,7 +210,7 @@ impl Applier {
         Ok((id, outcome))
     }
 
-    /// What readers may see: everything applied so far.
+    /// A snapshot of everything applied so far, for readers.
     #[must_use]
     pub fn view(&self) -> View {
         View {
@@ -224,60 +228,61 @@ impl Applier {
         Position { index: self.index, term: self.term, conf_state: self.conf_state.clone() }
     }
 
-    /// Whether what was written should be committed now rather than at the next tick.
+    /// Whether the pending writes should be committed now rather than at the next tick.
     #[must_use]
     pub fn is_commit_due(&self) -> bool {
         self.backend.is_commit_due()
     }
 
-    /// Whether nothing more may be applied before a commit.
+    /// Whether applying must pause until the next commit.
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.backend.is_full()
     }
 
-    /// Whether there is something to commit and no commit under way.
+    /// Whether there is something to commit and no commit is in progress.
     #[must_use]
     pub fn can_commit(&self) -> bool {
-        let behind = self.backend.last_committed().position().index < self.index;
-        self.backend.can_freeze() && (behind || self.backend.pending_operations() > 0)
+        let has_uncommitted_entries = self.backend.last_committed().position().index < self.index;
+        self.backend.can_freeze()
+            && (has_uncommitted_entries || self.backend.pending_operations() > 0)
     }
 
-    /// Whether everything applied is in the file, and no commit is under way.
+    /// Whether everything applied is committed and no commit is in progress.
     #[must_use]
     pub fn is_committed(&self) -> bool {
         self.backend.can_freeze() && !self.can_commit()
     }
 
-    /// Freezes everything applied so far for the commit thread; `None` while a commit is under way.
+    /// Freezes everything applied so far for the commit thread. `None` while a commit is in
+    /// progress.
     pub fn freeze(&mut self) -> Option<CommitJob> {
         let position = self.position();
         self.backend.can_freeze().then(|| self.backend.freeze(position))
     }
 
-    /// Asks for a committed state that has everything applied so far.
+    /// Requests a committed snapshot that includes everything applied so far.
     pub fn freeze_now(&mut self) -> TicketId {
         self.backend.freeze_now()
     }
 
-    /// Takes the result of a job of the commit thread; gives the tickets that it resolves.
+    /// Takes the result of a commit job. Returns the requested snapshots that it completes.
     pub fn committed(&mut self, done: Done) -> Vec<Ticket> {
         self.backend.committed(done)
     }
 
-    /// Removes from the index some of what a compaction removes: as much as so many leaves of it
-    /// have.
-    pub fn compact_index(&mut self, order: &CompactionOrder, leaves_max: usize) -> Slice {
-        self.store.compact_index(order, leaves_max)
+    /// Compacts up to `leaves_max` leaves of the key index.
+    pub fn compact_index(&mut self, scheduled: &ScheduledCompaction, leaves_max: usize) -> Slice {
+        self.store.compact_index(scheduled, leaves_max)
     }
 
-    /// The job for the records of a compaction whose index is compacted.
+    /// Creates the job that deletes a compaction's records, once its index is compacted.
     #[must_use]
-    pub fn begin_compaction(&self, order: CompactionOrder) -> Compaction {
-        self.store.begin_compaction(order)
+    pub fn begin_compaction(&self, scheduled: ScheduledCompaction) -> Compaction {
+        self.store.begin_compaction(scheduled)
     }
 
-    /// A handle to the sizes of the file.
+    /// A handle for reading the database's sizes.
     #[must_use]
     pub fn sizes(&self) -> backend::Sizes {
         self.backend.sizes()

@@ -1,4 +1,4 @@
-//! Requests about users, roles and authentication. Who may make them was checked before.
+//! Applies requests for users, roles and authentication. Permissions were checked earlier.
 
 use proto::error::Error;
 use proto::etcdserverpb::InternalRaftRequest;
@@ -10,18 +10,18 @@ use crate::applier::Applier;
 type Outcome = Result<Response, Error>;
 
 impl Applier {
-    /// Carries out a request of this kind; `None` if it is of another.
+    /// Applies an auth request. Returns `None` for any other request.
     pub(crate) fn auth(
         &mut self,
         request: &InternalRaftRequest,
         index: Index,
         effects: &mut Vec<Effect>,
     ) -> Option<Outcome> {
-        if let Some(answer) = self.auth_question(request) {
-            return Some(answer);
+        if let Some(outcome) = self.auth_read(request) {
+            return Some(outcome);
         }
         if let Some(login) = &request.authenticate {
-            // The index of the entry before becomes part of the token, the same on all members.
+            // The previous entry's index becomes part of the token, and is the same on all members.
             let before = Index(index.0.saturating_sub(1));
             let login = self.auth.authenticate(login, before).map_err(Error::from);
             return Some(login.map(|login| {
@@ -36,9 +36,9 @@ impl Applier {
         }))
     }
 
-    fn auth_question(&self, request: &InternalRaftRequest) -> Option<Outcome> {
+    fn auth_read(&self, request: &InternalRaftRequest) -> Option<Outcome> {
         let view = self.auth.view();
-        let answer = if request.auth_status.is_some() {
+        let outcome = if request.auth_status.is_some() {
             Ok(Response::AuthStatus(view.status()))
         } else if let Some(get) = &request.auth_user_get {
             view.user_get(&get.name).map(Response::Names)
@@ -51,7 +51,7 @@ impl Applier {
         } else {
             return None;
         };
-        Some(answer.map_err(Error::from))
+        Some(outcome.map_err(Error::from))
     }
 
     fn auth_change(

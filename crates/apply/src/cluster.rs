@@ -1,7 +1,7 @@
-//! Requests and entries about the cluster itself: members, versions, downgrades.
+//! Applies cluster-level requests and entries: members, versions and downgrades.
 
 use membership::{Attributes, Change, Downgrade, LegacyRequest};
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::raftpb::Entry;
 use proto::version::Version;
@@ -14,8 +14,8 @@ use crate::content;
 use crate::request::Outcome;
 
 impl Applier {
-    /// Carries out a request of this kind; `None` if it is of another.
-    pub(crate) fn of_cluster(
+    /// Applies a cluster-level request. Returns `None` for any other request.
+    pub(crate) fn cluster_request(
         &mut self,
         index: Index,
         request: &InternalRaftRequest,
@@ -26,8 +26,9 @@ impl Applier {
             let version = content::cluster_version(&set.ver).map_err(malformed)?;
             self.set_version(version, effects);
         } else if let Some(set) = &request.cluster_member_attr_set {
-            let said = set.member_attributes.clone().unwrap_or_default();
-            let attributes = Attributes { name: said.name, client_urls: said.client_urls };
+            let published = set.member_attributes.clone().unwrap_or_default();
+            let attributes =
+                Attributes { name: published.name, client_urls: published.client_urls };
             self.set_attributes(MemberId(set.member_id), attributes);
         } else if let Some(set) = &request.downgrade_info_set {
             let target = if set.enabled { set.ver.clone() } else { String::new() };
@@ -42,7 +43,7 @@ impl Applier {
         Ok(Some(Ok(Response::Empty)))
     }
 
-    /// What etcd 3.5 proposes in the form of API version 2.
+    /// Applies a request that etcd 3.5 proposes in the v2 API format.
     pub(crate) fn legacy(&mut self, request: LegacyRequest, effects: &mut Vec<Effect>) {
         match request {
             LegacyRequest::SetAttributes { id, attributes } => self.set_attributes(id, attributes),
@@ -65,8 +66,8 @@ impl Applier {
         }
     }
 
-    /// A configuration change: made only if it fits the members. One that does not is refused, and
-    /// raft is told so.
+    /// Applies a configuration change if it is valid for the current members. Otherwise rejects it
+    /// and reports the rejection to raft.
     pub(crate) fn conf_change(
         &mut self,
         entry: &Entry,
@@ -81,20 +82,21 @@ impl Applier {
             Ok(change)
         });
         let in_log = ConfChangeEntry::V1(in_log).into_v2();
-        let fitting = change.map_err(|refusal| (refusal.to_string(), refusal.wire()));
-        let fitting = fitting.and_then(|change| {
-            // Above all the last voter stays. Go's members all end at such an entry.
+        let validated = change.map_err(|refusal| (refusal.to_string(), refusal.client_error()));
+        let validated = validated.and_then(|change| {
+            // In particular, this rejects removing the last voter. Go etcd's members all crash on
+            // such an entry.
             let after = confchange::apply_to_conf_state(&self.conf_state, &in_log)
-                .map_err(|error| (error.to_string(), Known::MemberNotEnoughStarted))?;
+                .map_err(|error| (error.to_string(), EtcdError::MemberNotEnoughStarted))?;
             Ok((change, after))
         });
-        let (change, conf_state) = match fitting {
-            Ok(fitting) => fitting,
-            Err((refusal, answer)) => {
+        let (change, conf_state) = match validated {
+            Ok(validated) => validated,
+            Err((refusal, client_error)) => {
                 tracing::warn!(refusal, index = index.get(), "refused a change of members");
                 let conf_state = self.conf_state.clone();
                 effects.push(Effect::ConfChange { change: None, conf_state });
-                return Ok((id, Err(answer)));
+                return Ok((id, Err(client_error)));
             }
         };
         self.conf_state = conf_state;
@@ -103,6 +105,6 @@ impl Applier {
         effects.push(Effect::ConfChange { change: Some(in_log), conf_state });
         effects.push(Effect::MembersChanged(change));
         let members = self.cluster().members().cloned().collect();
-        Ok((id, Ok::<Response, Known>(Response::Members(members))))
+        Ok((id, Ok::<Response, EtcdError>(Response::Members(members))))
     }
 }

@@ -1,4 +1,4 @@
-//! Whether an entry of the log can be read.
+//! Checks that the content of a raft entry can be applied.
 
 use membership::LegacyRequest;
 use proto::RequestKind;
@@ -7,11 +7,11 @@ use proto::raftpb::{ConfChange, Entry, EntryType};
 use proto::version::Version;
 use raft::confchange::ConfChangeEntry;
 
-/// Says why an entry cannot be applied, whatever the state: every member at which it is committed
-/// ends, at each start anew.
+/// Rejects an entry that cannot be applied in any state. Once committed, such an entry would make
+/// every member exit, again after each restart.
 ///
 /// # Errors
-/// The reason.
+/// The reason why the entry cannot be applied.
 pub fn check(entry: &Entry) -> Result<(), String> {
     if entry.entry_type != EntryType::Normal {
         if entry.data.is_empty() {
@@ -40,7 +40,7 @@ pub fn check(entry: &Entry) -> Result<(), String> {
     Ok(())
 }
 
-/// What is said of a request that asks for nothing known.
+/// The error text for a request of an unknown type.
 pub(crate) const UNKNOWN: &str = "unknown kind of request";
 
 pub(crate) fn cluster_version(version: &str) -> Result<Version, String> {

@@ -1,4 +1,4 @@
-//! Requests about keys: carried out by `mvcc`, with leases following what changed.
+//! Applies KV requests through `mvcc`, and updates the lease attachments of the changed keys.
 
 use bytes::Bytes;
 use mvcc::{Changed, Counts, Ranges};
@@ -9,7 +9,7 @@ use crate::applier::{Applier, Error, Waiter};
 use crate::request::Outcome;
 
 impl Applier {
-    /// Carries out a request of this kind; `None` if it is of another.
+    /// Applies a KV request. Returns `None` for any other request.
     pub(crate) fn kv(
         &mut self,
         request: &InternalRaftRequest,
@@ -33,12 +33,12 @@ impl Applier {
                 (Response::DeleteRange(applied.response), applied.changes, applied.counts)
             })
         } else if let Some(range) = &request.range {
-            let answer = store.view(backend).range(range);
+            let result = store.view(backend).range(range);
             let counts = Counts { ranges: 1, ..Counts::default() };
-            answer.map(|answer| (Response::Range(answer), Vec::new(), counts))
+            result.map(|response| (Response::Range(response), Vec::new(), counts))
         } else if let Some(compaction) = &request.compaction {
-            store.compact(backend, compaction.revision).map(|order| {
-                effects.push(Effect::Compact(order));
+            store.compact(backend, compaction.revision).map(|scheduled| {
+                effects.push(Effect::Compact(scheduled));
                 (Response::Empty, Vec::new(), Counts::default())
             })
         } else {
@@ -47,28 +47,29 @@ impl Applier {
         match done {
             Ok((response, changes, counts)) => {
                 self.counts = counts;
-                self.follow(&changes);
+                self.update_lease_attachments(&changes);
                 Ok(Some(Ok(response)))
             }
             Err(mvcc::Error::Backend(error)) => Err(error.into()),
             Err(refusal) => {
-                let known = refusal.answer().expect("all but the file's errors have an answer");
-                Ok(Some(Err(known)))
+                let error =
+                    refusal.client_error().expect("all but the file's errors have an answer");
+                Ok(Some(Err(error)))
             }
         }
     }
 
-    /// Deletes the keys of a lease that has ended.
+    /// Deletes the keys of a revoked lease.
     pub(crate) fn delete_keys(&mut self, keys: &[lease::Key]) {
         let keys: Vec<Bytes> = keys.iter().map(|key| Bytes::copy_from_slice(key)).collect();
         self.counts = self.store.delete_keys(&mut self.backend, &keys).counts;
     }
 
     /// Attaches the changed keys to their leases, in the order of the changes. A put with
-    /// `ignore_lease` keeps the number of whatever lease the key has, also of one that is not there:
-    /// in a restored database a key may name a lease whose row is missing. Go's members all end at
-    /// such a put, each time they are started; here the key is just a key without a lease.
-    fn follow(&mut self, changes: &[Changed]) {
+    /// `ignore_lease` keeps the key's lease id even if that lease does not exist: in a restored
+    /// database a key may name a lease whose row is missing. Go etcd's members all crash on such a
+    /// put, again after each restart; oxetcd leaves the key unattached.
+    fn update_lease_attachments(&mut self, changes: &[Changed]) {
         for Changed { key, lease } in changes {
             if !lease.is_some() {
                 self.leases.detach(key);

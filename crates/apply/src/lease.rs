@@ -1,4 +1,4 @@
-//! Requests about leases. Keys are deleted by `mvcc`, in one transaction for each lease.
+//! Applies lease requests. `mvcc` deletes a revoked lease's keys in one transaction.
 
 use lease::Checkpoints;
 use proto::error::Error;

@@ -1,14 +1,13 @@
 //! The only writer of the replicated state: entries in, results and effects out.
 //!
-//! [`Applier`] owns the store, leases, users, members and alarms, and carries out entries in the
-//! order of the log. What an entry asks of others comes back as [`Effect`]s; what readers may see
-//! is a [`View`].
+//! [`Applier`] owns the store, leases, users, members and alarms, and applies entries in raft log
+//! order. Work for other components is returned as [`Effect`]s; readers get a [`View`].
 //!
-//! Deterministic: no clock, no randomness, no order of a hash map, no request context, no branch on
-//! this member's own version. The quota is the one local branch there is, and it changes an answer
-//! only. A refused request is a normal result and counts as applied.
+//! Applying is deterministic: it uses no clock, randomness, hash map order or request context, and
+//! does not branch on this member's own version. The quota is the only member-local input, and it
+//! changes only the response. A rejected request is a normal result and counts as applied.
 //!
-//! Invariants: entries are applied in order and each once; `view.index` is the last entry whose
+//! Invariants: entries are applied in order and exactly once; `view.index` is the last entry whose
 //! effects the view shows; the configuration here equals raft's own at the same index.
 
 mod alarm;

@@ -1,8 +1,8 @@
-//! Who may make a request, asked when it is applied: the same answer on every member.
+//! Permission checks at apply time, which give the same result on every member.
 
 use auth::Identity;
 use proto::access::Op;
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb::InternalRaftRequest;
 use types::LeaseId;
 
@@ -10,22 +10,22 @@ use crate::applier::Applier;
 use crate::quota::{self, NestedCost};
 
 impl Applier {
-    pub(crate) fn permit(
+    pub(crate) fn check_permission(
         &self,
-        who: &Identity,
+        identity: &Identity,
         request: &InternalRaftRequest,
-    ) -> Result<(), Known> {
+    ) -> Result<(), EtcdError> {
         let (auth, leases) = (self.auth.view(), self.leases.view());
         if !auth.is_enabled() {
             return Ok(());
         }
         if let Some(op) = Op::in_entry(request) {
-            auth.check_op(who, op, |lease| leases.keys(lease))?;
+            auth.check_op(identity, op, |lease| leases.keys(lease))?;
         }
         if let Some(revoke) = &request.lease_revoke {
-            auth.check_lease(who, leases.keys(LeaseId(revoke.id)))?;
+            auth.check_lease(identity, leases.keys(LeaseId(revoke.id)))?;
         }
-        Ok(auth.check_request(who, request)?)
+        Ok(auth.check_request(identity, request)?)
     }
 
     /// What a request costs against the quota.
@@ -39,8 +39,8 @@ impl Applier {
         if request.lease_grant.is_some() { quota::lease_cost() } else { 0 }
     }
 
-    /// All members have to agree, and those of 3.5 don't count nested operations (spec/apply.md
-    /// 6.8): the cluster version decides, since it is replicated.
+    /// All members must agree, and etcd 3.5 does not count nested operations
+    /// (`docs/formats/apply.md`). The cluster version decides, since it is replicated.
     fn nested_cost(&self) -> NestedCost {
         let counted = self.cluster_version().is_some_and(|version| version >= proto::version::V3_6);
         if counted { NestedCost::Counted } else { NestedCost::Free }

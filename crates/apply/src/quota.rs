@@ -1,38 +1,39 @@
 //! What a request costs against `--quota-backend-bytes` (etcd `server/storage/quota.go`).
 //!
-//! At apply the quota changes an answer only, never the state: the one local branch there is.
+//! The quota is the only member-local input at apply time, so it changes only the response, never
+//! the state.
 
 use proto::access::{self, Access, Kind, Op};
 use proto::etcdserverpb::{PutRequest, TxnRequest};
 
-/// `--quota-backend-bytes=0` means this.
+/// The quota in bytes for `--quota-backend-bytes=0`.
 pub const DEFAULT_BYTES: i64 = 2 << 30;
-/// More than this gives a warning at start.
+/// A larger quota logs a warning at startup.
 pub const SUGGESTED_BYTES_MAX: i64 = 8 << 30;
 
 const LEASE_COST: u64 = 64;
 const KEY_COST: u64 = 256;
 
-/// How many bytes the database may have.
+/// The limit on the database size.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Quota {
-    /// Any number.
+    /// No limit.
     Unlimited,
-    /// Fewer than this.
+    /// The size must stay below this many bytes.
     Bytes(u64),
 }
 
-/// How the operations of nested transactions count (spec/apply.md 6.8).
+/// How the operations of nested transactions are counted (`docs/formats/apply.md`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum NestedCost {
-    /// As any other: from cluster version 3.6 on, and always where a request is proposed.
+    /// Like any other operation: from cluster version 3.6 on, and always at proposal time.
     Counted,
-    /// Not at all: below cluster version 3.6.
+    /// Not counted: below cluster version 3.6.
     Free,
 }
 
 impl Quota {
-    /// The meaning of the flag: negative is unlimited, 0 the default.
+    /// Interprets the flag: negative is unlimited, and 0 is the default.
     #[must_use]
     pub const fn from_flag(bytes: i64) -> Self {
         match bytes {
@@ -42,7 +43,7 @@ impl Quota {
         }
     }
 
-    /// The number for the metric and for `Status`: 0 when unlimited.
+    /// The quota in bytes for the metric and for `Status`, or 0 if unlimited.
     #[must_use]
     pub const fn bytes(self) -> u64 {
         match self {
@@ -51,8 +52,8 @@ impl Quota {
         }
     }
 
-    /// Whether a database of `size` bytes has room for a request of this cost. What costs nothing
-    /// always has.
+    /// Whether a database of `size` bytes has room for a request of this cost. A request of cost 0
+    /// always fits.
     #[must_use]
     pub const fn has_room(self, size: u64, cost: u64) -> bool {
         match self {
@@ -62,23 +63,24 @@ impl Quota {
     }
 }
 
-/// The cost of a put.
+/// The cost of a put in bytes: its key and value plus a fixed overhead.
 #[must_use]
 pub fn put_cost(put: &PutRequest) -> u64 {
     KEY_COST + put.key.len() as u64 + put.value.len() as u64
 }
 
-/// The cost of a transaction: that of its dearer branch.
+/// The cost of a transaction in bytes: that of its more expensive branch.
 #[must_use]
 pub fn txn_cost(txn: &TxnRequest, nested: NestedCost) -> u64 {
-    let is_counted = nested == NestedCost::Counted && !env::planted!("quota-ignores-nested");
+    let is_counted = nested == NestedCost::Counted;
+    env::planted!("quota-ignores-nested", is_counted = false);
     access::largest_cost(Op::Txn(txn), |access: &Access<'_>| match access.kind {
         Kind::Put(put) if is_counted || access.txn_depth <= 1 => put_cost(put),
         _ => 0,
     })
 }
 
-/// The cost of a lease.
+/// The cost of a lease grant in bytes.
 #[must_use]
 pub const fn lease_cost() -> u64 {
     LEASE_COST
@@ -112,14 +114,14 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_costs_what_its_dearer_branch_does() {
+    fn transaction_costs_its_more_expensive_branch() {
         let both = txn(vec![put(10), put(20)], vec![put(1000)]);
         assert_eq!(txn_cost(&both, NestedCost::Counted), KEY_COST + 3 + 1000);
         assert_eq!(txn_cost(&txn(Vec::new(), Vec::new()), NestedCost::Counted), 0);
     }
 
     #[test]
-    fn nested_puts_cost_as_much_as_others_where_they_count() {
+    fn nested_puts_are_charged_only_when_counted() {
         let inner = txn(vec![put(500)], vec![put(700)]);
         let deeper = txn(vec![nested(txn(vec![nested(inner)], Vec::new()))], vec![put(20)]);
         assert_eq!(txn_cost(&deeper, NestedCost::Counted), KEY_COST + 3 + 700);

@@ -1,7 +1,7 @@
-//! One request: who may make it, whether there is room, and to whom it goes.
+//! Applies one request: checks alarms, permissions and the quota, and dispatches it.
 
 use auth::Identity;
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{AlarmType, InternalRaftRequest};
 use types::Index;
 
@@ -9,8 +9,8 @@ use crate::applied::{Effect, Response};
 use crate::applier::{Applier, Error, Waiter};
 use crate::content::UNKNOWN;
 
-/// The answer, or the refusal.
-pub(crate) type Outcome = Result<Response, Known>;
+/// The response or the client error.
+pub(crate) type Outcome = Result<Response, EtcdError>;
 
 impl Applier {
     pub(crate) fn request(
@@ -20,29 +20,31 @@ impl Applier {
         waiter: Waiter,
         effects: &mut Vec<Effect>,
     ) -> Result<Outcome, Error> {
-        if let Some(outcome) = self.of_cluster(index, request, effects)? {
+        if let Some(outcome) = self.cluster_request(index, request, effects)? {
             return Ok(outcome);
         }
-        if waiter == Waiter::Absent && is_question(request) {
+        if waiter == Waiter::Absent && is_read_only(request) {
             return Ok(Ok(Response::Empty));
         }
-        let who = Identity::of(request.header.as_ref());
-        if let Err(refusal) = self.alarm_refusal(request).and_then(|()| self.permit(&who, request))
+        let identity = Identity::of(request.header.as_ref());
+        if let Err(refusal) =
+            self.check_alarms(request).and_then(|()| self.check_permission(&identity, request))
         {
             return Ok(Err(refusal));
         }
         let has_room = self.has_room(request);
-        let outcome = self.carry_out(index, request, waiter, effects)?;
+        let outcome = self.dispatch(index, request, waiter, effects)?;
         if outcome.is_ok() && !has_room {
-            // It is applied all the same, as on every member; the answer alone says otherwise.
+            // The request stays applied, as on every other member. Only the response reports the
+            // error.
             env::mark!("quota: exceeded by what is applied");
             effects.push(Effect::NoSpace);
-            return Ok(Err(Known::NoSpace));
+            return Ok(Err(EtcdError::NoSpace));
         }
         Ok(outcome)
     }
 
-    fn carry_out(
+    fn dispatch(
         &mut self,
         index: Index,
         request: &InternalRaftRequest,
@@ -68,9 +70,9 @@ impl Applier {
         outcome.ok_or_else(|| Error::Entry { index, reason: UNKNOWN.to_owned() })
     }
 
-    /// What an active alarm forbids (etcd `apply/corrupt.go`, `apply/capped.go`). Alarms are
-    /// replicated, so every member gives the same answer.
-    fn alarm_refusal(&self, request: &InternalRaftRequest) -> Result<(), Known> {
+    /// Rejects requests that an active alarm forbids (etcd `apply/corrupt.go`, `apply/capped.go`).
+    /// Alarms are replicated, so every member gets the same result.
+    fn check_alarms(&self, request: &InternalRaftRequest) -> Result<(), EtcdError> {
         let touches_keys = request.put.is_some()
             || request.range.is_some()
             || request.delete_range.is_some()
@@ -78,12 +80,12 @@ impl Applier {
             || request.compaction.is_some();
         let touches_leases = request.lease_grant.is_some() || request.lease_revoke.is_some();
         if self.alarms.is_active(AlarmType::Corrupt) && (touches_keys || touches_leases) {
-            return Err(Known::Corrupt);
+            return Err(EtcdError::Corrupt);
         }
         let grows = self.cost(request) > 0;
         if self.alarms.is_active(AlarmType::Nospace) && grows {
             env::mark!("quota: refused under the alarm");
-            return Err(Known::NoSpace);
+            return Err(EtcdError::NoSpace);
         }
         Ok(())
     }
@@ -93,8 +95,8 @@ impl Applier {
     }
 }
 
-/// Whether a request changes nothing: it is carried out for its answer alone.
-fn is_question(request: &InternalRaftRequest) -> bool {
+/// Whether a request changes nothing and is executed only for its response.
+fn is_read_only(request: &InternalRaftRequest) -> bool {
     request.range.is_some()
         || request.auth_user_get.is_some()
         || request.auth_role_get.is_some()

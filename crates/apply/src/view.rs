@@ -1,4 +1,4 @@
-//! What readers see of the replicated state.
+//! The readers' snapshot of the replicated state.
 
 use auth::View as AuthView;
 use lease::View as LeaseView;
@@ -8,21 +8,21 @@ use types::{Index, Term};
 
 use crate::alarms::Alarms;
 
-/// The replicated state after an entry. Never changes; cheap to clone.
+/// The replicated state after an entry. Immutable and cheap to clone.
 #[derive(Clone)]
 pub struct View {
-    /// The last entry whose effects are seen here.
+    /// The last entry whose effects the view includes.
     pub index: Index,
-    /// Its term.
+    /// The term of that entry.
     pub term: Term,
-    /// Keys.
+    /// The key-value store.
     pub read: ReadView,
     /// Users and roles.
     pub auth: AuthView,
-    /// Leases.
+    /// The leases and their keys.
     pub leases: LeaseView,
     /// Members and cluster version.
     pub cluster: Cluster,
-    /// Alarms.
+    /// The active alarms.
     pub alarms: Alarms,
 }

@@ -1,21 +1,22 @@
-//! Whether somebody may do something (server/etcdserver/apply/auth.go and server/auth/store.go).
+//! Permission checks (etcd's `server/etcdserver/apply/auth.go` and `server/auth/store.go`).
 //!
-//! Knows the requests, not how they are carried out. What keys a lease has is an argument.
+//! The checks inspect requests but do not execute them. The caller supplies the keys attached to a
+//! lease.
 //!
-//! Invariants: while authentication is off nothing is refused; while it is on, keys are only shown
-//! to or changed for a user whose roles allow it, at the current revision; every kind of request in
-//! the log stands in one of the two tables below.
+//! Invariants: while authentication is off, nothing is rejected; while it is on, keys are read or
+//! written only for a user whose roles allow it at the current auth revision; every type of request
+//! in the raft log is classified in `is_for_admins`.
 
 use bytes::Bytes;
-use proto::access::{Access as Touch, Kind, Op, accesses};
+use proto::access::{Access as KeyAccess, Kind, Op, accesses};
 use proto::etcdserverpb::InternalRaftRequest;
 use types::{KeyRange, LeaseId};
 
 use crate::permissions::Permissions;
 use crate::{Error, Identity, View};
 
-/// What somebody may do with keys. Refuses only when asked, so that a request without any key is
-/// never refused.
+/// A user's permissions on keys. An invalid identity fails only when a key is checked, so a request
+/// without keys is never rejected.
 #[derive(Clone, Copy, Debug)]
 pub struct Access<'a> {
     scope: Result<Scope<'a>, Error>,
@@ -28,134 +29,135 @@ enum Scope<'a> {
 }
 
 impl View {
-    /// What somebody may do with keys. Holds for as long as the view does.
+    /// The key permissions of `identity`, valid for the lifetime of the view.
     #[must_use]
-    pub fn access(&self, who: &Identity) -> Access<'_> {
-        Access { scope: self.scope(who) }
+    pub fn access(&self, identity: &Identity) -> Access<'_> {
+        Access { scope: self.scope(identity) }
     }
 
-    fn scope(&self, who: &Identity) -> Result<Scope<'_>, Error> {
+    fn scope(&self, identity: &Identity) -> Result<Scope<'_>, Error> {
         if !self.is_enabled() {
             return Ok(Scope::Everything);
         }
-        if who.revision == 0 {
+        if identity.revision == 0 {
             return Err(Error::UserEmpty);
         }
-        if who.revision < self.revision() {
+        if identity.revision < self.revision() {
             return Err(Error::AuthOldRevision);
         }
-        let account = self.state.user(&who.user).ok_or(Error::PermissionDenied)?;
+        let account = self.state.user(&identity.user).ok_or(Error::PermissionDenied)?;
         if account.is_root {
             return Ok(Scope::Everything);
         }
         Ok(Scope::Granted(&account.permissions))
     }
 
-    /// Whether somebody may do what only an administrator may. As in Go the revision does not
-    /// matter here.
+    /// Checks that `identity` has the root role. As in Go etcd, the auth revision is not checked.
     ///
     /// # Errors
     /// [`Error::UserEmpty`], [`Error::UserNotFound`], [`Error::PermissionDenied`].
-    pub fn check_admin(&self, who: &Identity) -> Result<(), Error> {
+    pub fn check_admin(&self, identity: &Identity) -> Result<(), Error> {
         if !self.is_enabled() {
             return Ok(());
         }
-        if who.user.is_empty() {
+        if identity.user.is_empty() {
             return Err(Error::UserEmpty);
         }
-        let account = self.state.user(&who.user).ok_or(Error::UserNotFound)?;
+        let account = self.state.user(&identity.user).ok_or(Error::UserNotFound)?;
         if account.is_root { Ok(()) } else { Err(Error::PermissionDenied) }
     }
 
-    /// Whether somebody may write every key of a lease, as revoking and renewing it and attaching
-    /// another key to it need. An administrator may always.
+    /// Checks write permission for every key of a lease, which is required to revoke or renew the
+    /// lease or to attach another key. An administrator always passes.
     ///
     /// # Errors
-    /// As [`Access::write`].
+    /// As for [`Access::write`].
     pub fn check_lease<K: AsRef<[u8]>>(
         &self,
-        who: &Identity,
+        identity: &Identity,
         keys: impl IntoIterator<Item = K>,
     ) -> Result<(), Error> {
-        if self.check_admin(who).is_ok() || env::planted!("lease-needs-no-right") {
+        let is_admin = self.check_admin(identity).is_ok();
+        env::planted!("lease-needs-no-right", is_admin = true);
+        if is_admin {
             return Ok(());
         }
-        let access = self.access(who);
+        let access = self.access(identity);
         keys.into_iter().try_for_each(|key| access.write_key(key.as_ref()))
     }
 
-    /// Whether somebody may know of every one of these keys, as being told the keys of a lease needs.
-    /// An administrator may always.
+    /// Checks read permission for every key, which is required to list the keys of a lease. An
+    /// administrator always passes.
     ///
     /// # Errors
-    /// As [`Access::read`].
-    pub fn check_names<K: AsRef<[u8]>>(
+    /// As for [`Access::read`].
+    pub fn check_read_keys<K: AsRef<[u8]>>(
         &self,
-        who: &Identity,
+        identity: &Identity,
         keys: impl IntoIterator<Item = K>,
     ) -> Result<(), Error> {
-        if self.check_admin(who).is_ok() {
+        if self.check_admin(identity).is_ok() {
             return Ok(());
         }
-        let access = self.access(who);
+        let access = self.access(identity);
         keys.into_iter()
             .try_for_each(|key| access.read(&KeyRange::Key(Bytes::copy_from_slice(key.as_ref()))))
     }
 
-    /// Checks a request that reads or writes keys, at any nesting of transactions. `lease_keys`
-    /// gives the keys attached to a lease, none for one that is not there.
+    /// Checks a request that reads or writes keys, including nested transactions. `lease_keys`
+    /// returns the keys attached to a lease, or none if the lease does not exist.
     ///
     /// # Errors
-    /// As [`Access::read`].
+    /// As for [`Access::read`].
     pub fn check_op<'a, K: AsRef<[u8]>, Keys: IntoIterator<Item = K>>(
         &self,
-        who: &Identity,
+        identity: &Identity,
         op: impl Into<Op<'a>>,
         lease_keys: impl Fn(LeaseId) -> Keys,
     ) -> Result<(), Error> {
         if !self.is_enabled() {
             return Ok(());
         }
-        let access = self.access(who);
-        for touch in accesses(op) {
-            access.check(&touch)?;
-            if let Some(lease) = touch.lease() {
-                self.check_lease(who, lease_keys(lease))?;
+        let access = self.access(identity);
+        for key_access in accesses(op) {
+            access.check(&key_access)?;
+            if let Some(lease) = key_access.lease() {
+                self.check_lease(identity, lease_keys(lease))?;
             }
         }
         Ok(())
     }
 
-    /// Checks a request about users and roles. What touches keys or leases is checked by
-    /// [`check_op`](Self::check_op) and [`check_lease`](Self::check_lease); the rest is for
-    /// everyone, or was checked before it was proposed.
+    /// Checks a request about users and roles. Requests on keys or leases are checked by
+    /// [`check_op`](Self::check_op) and [`check_lease`](Self::check_lease). All others need no
+    /// permission, or were checked before they were proposed.
     ///
     /// # Errors
-    /// As [`check_admin`](Self::check_admin).
+    /// As for [`check_admin`](Self::check_admin).
     pub fn check_request(
         &self,
-        who: &Identity,
+        identity: &Identity,
         request: &InternalRaftRequest,
     ) -> Result<(), Error> {
         if is_for_admins(request) {
-            return self.check_admin(who);
+            return self.check_admin(identity);
         }
         if let Some(get) = &request.auth_user_get {
             return self
-                .check_admin(who)
-                .or_else(|refusal| if get.name == who.user { Ok(()) } else { Err(refusal) });
+                .check_admin(identity)
+                .or_else(|refusal| if get.name == identity.user { Ok(()) } else { Err(refusal) });
         }
         if let Some(get) = &request.auth_role_get {
-            return self.check_admin(who).or_else(|refusal| {
-                if self.has_role(&who.user, &get.role) { Ok(()) } else { Err(refusal) }
+            return self.check_admin(identity).or_else(|refusal| {
+                if self.has_role(&identity.user, &get.role) { Ok(()) } else { Err(refusal) }
             });
         }
         Ok(())
     }
 }
 
-/// Whether a request in the log is for administrators. Names every kind, so that a new one is not
-/// forgotten here.
+/// Whether a request in the raft log requires the root role. The pattern is exhaustive, so that a
+/// new request type must be classified here.
 fn is_for_admins(request: &InternalRaftRequest) -> bool {
     let InternalRaftRequest {
         // For administrators.
@@ -172,28 +174,28 @@ fn is_for_admins(request: &InternalRaftRequest) -> bool {
         auth_role_list,
         auth_role_grant_permission,
         auth_role_revoke_permission,
-        // For administrators and whom it is about.
+        // For administrators, and for the user named or holding the role.
         auth_user_get: _,
         auth_role_get: _,
-        // By keys, or by the keys of a lease.
+        // Checked against their keys, or the keys of their lease.
         range: _,
         put: _,
         delete_range: _,
         txn: _,
         lease_revoke: _,
-        // For everyone: what has to be checked is checked before the proposal.
+        // Not checked at apply time. Any check runs before the proposal.
         auth_status: _,
         authenticate: _,
         compaction: _,
         lease_grant: _,
         lease_checkpoint: _,
         alarm: _,
-        // The cluster's own.
+        // Internal cluster requests.
         cluster_version_set: _,
         cluster_member_attr_set: _,
         downgrade_info_set: _,
         downgrade_version_test: _,
-        // No requests.
+        // Not requests.
         id: _,
         header: _,
         v2: _,
@@ -214,7 +216,7 @@ fn is_for_admins(request: &InternalRaftRequest) -> bool {
 }
 
 impl Access<'_> {
-    /// Whether all keys of the range may be read.
+    /// Checks read permission for all keys of the range.
     ///
     /// # Errors
     /// [`Error::UserEmpty`], [`Error::AuthOldRevision`], [`Error::PermissionDenied`].
@@ -222,31 +224,35 @@ impl Access<'_> {
         self.covers(|permissions| permissions.read.cover(range))
     }
 
-    /// Whether all keys of the range may be written.
+    /// Checks write permission for all keys of the range.
     ///
     /// # Errors
-    /// As [`read`](Self::read).
+    /// As for [`read`](Self::read).
     pub fn write(&self, range: &KeyRange) -> Result<(), Error> {
         self.covers(|permissions| permissions.write.cover(range))
     }
 
-    /// Whether a key may be written.
+    /// Checks write permission for one key.
     ///
     /// # Errors
-    /// As [`read`](Self::read).
+    /// As for [`read`](Self::read).
     pub fn write_key(&self, key: &[u8]) -> Result<(), Error> {
         self.covers(|permissions| permissions.write.contain(key))
     }
 
-    /// Whether one read or write of a request is allowed.
+    /// Checks one read or write of a request.
     ///
     /// # Errors
-    /// As [`read`](Self::read).
-    pub fn check(&self, touch: &Touch<'_>) -> Result<(), Error> {
-        match touch.kind {
-            Kind::Compare(_) | Kind::PrevKv if env::planted!("compare-needs-no-right") => Ok(()),
-            Kind::Range(_) | Kind::Compare(_) | Kind::PrevKv => self.read(&touch.range),
-            Kind::Put(_) | Kind::DeleteRange(_) => self.write(&touch.range),
+    /// As for [`read`](Self::read).
+    pub fn check(&self, key_access: &KeyAccess<'_>) -> Result<(), Error> {
+        env::planted!("compare-needs-no-right", {
+            if matches!(key_access.kind, Kind::Compare(_) | Kind::PrevKv) {
+                return Ok(());
+            }
+        });
+        match key_access.kind {
+            Kind::Range(_) | Kind::Compare(_) | Kind::PrevKv => self.read(&key_access.range),
+            Kind::Put(_) | Kind::DeleteRange(_) => self.write(&key_access.range),
         }
     }
 

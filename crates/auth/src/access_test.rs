@@ -1,4 +1,5 @@
-//! Who may do what: tables of rules, and random transactions against a plain recursive check.
+//! Tests of permission checks: tables of rules, and random transactions against a naive recursive
+//! check.
 
 use bytes::Bytes;
 use env::{Rng, SeededRng};
@@ -48,7 +49,7 @@ fn view() -> View {
     View { state: Arc::new(state) }
 }
 
-fn who(user: &str) -> Identity {
+fn as_user(user: &str) -> Identity {
     Identity { user: user.to_owned(), revision: REVISION }
 }
 
@@ -57,19 +58,19 @@ fn key(key: &str) -> KeyRange {
 }
 
 #[test]
-fn nothing_is_refused_while_authentication_is_off() {
+fn nothing_is_rejected_while_authentication_is_off() {
     let off = View::default();
-    let nobody = Identity::default();
-    assert_eq!(off.access(&nobody).write(&KeyRange::All), Ok(()));
-    assert_eq!(off.check_admin(&nobody), Ok(()));
+    let anonymous = Identity::default();
+    assert_eq!(off.access(&anonymous).write(&KeyRange::All), Ok(()));
+    assert_eq!(off.check_admin(&anonymous), Ok(()));
     let request =
         InternalRaftRequest { auth_user_list: Some(AuthUserListRequest {}), ..Default::default() };
-    assert_eq!(off.check_request(&nobody, &request), Ok(()));
-    assert_eq!(off.check_lease(&nobody, ["z"]), Ok(()));
+    assert_eq!(off.check_request(&anonymous, &request), Ok(()));
+    assert_eq!(off.check_lease(&anonymous, ["z"]), Ok(()));
 }
 
 #[test]
-fn the_revision_comes_first_then_the_user_then_the_keys() {
+fn checks_run_in_the_order_revision_user_keys() {
     let view = view();
     let read = |identity: &Identity| view.access(identity).read(&key("a"));
     assert_eq!(read(&Identity::default()), Err(Error::UserEmpty));
@@ -77,20 +78,20 @@ fn the_revision_comes_first_then_the_user_then_the_keys() {
     assert_eq!(read(&old("reader")), Err(Error::AuthOldRevision));
     assert_eq!(read(&old(ROOT)), Err(Error::AuthOldRevision));
     assert_eq!(read(&old("nobody")), Err(Error::AuthOldRevision));
-    assert_eq!(read(&who("nobody")), Err(Error::PermissionDenied));
-    assert_eq!(read(&who("bare")), Err(Error::PermissionDenied));
-    assert_eq!(read(&who("reader")), Ok(()));
-    assert_eq!(read(&who(ROOT)), Ok(()));
-    let newer = Identity { revision: REVISION + 1, ..who("reader") };
+    assert_eq!(read(&as_user("nobody")), Err(Error::PermissionDenied));
+    assert_eq!(read(&as_user("bare")), Err(Error::PermissionDenied));
+    assert_eq!(read(&as_user("reader")), Ok(()));
+    assert_eq!(read(&as_user(ROOT)), Ok(()));
+    let newer = Identity { revision: REVISION + 1, ..as_user("reader") };
     assert_eq!(read(&newer), Ok(()));
     assert_eq!(read(&Identity::root(REVISION)), Ok(()));
 }
 
 #[test]
-fn reads_and_writes_of_each_user() {
+fn read_and_write_permissions_follow_the_users_roles() {
     let view = view();
     let allowed = |user: &str, text: &str| {
-        let access = view.access(&who(user));
+        let access = view.access(&as_user(user));
         (access.read(&key(text)).is_ok(), access.write(&key(text)).is_ok())
     };
     assert_eq!(allowed("reader", "b"), (true, false));
@@ -102,13 +103,13 @@ fn reads_and_writes_of_each_user() {
 }
 
 #[test]
-fn what_is_for_administrators() {
+fn admin_requests_require_the_root_role() {
     let view = view();
     assert_eq!(view.check_admin(&Identity::default()), Err(Error::UserEmpty));
-    assert_eq!(view.check_admin(&who("nobody")), Err(Error::UserNotFound));
-    assert_eq!(view.check_admin(&who("owner")), Err(Error::PermissionDenied));
-    assert_eq!(view.check_admin(&who(ROOT)), Ok(()));
-    let old = Identity { revision: 1, ..who(ROOT) };
+    assert_eq!(view.check_admin(&as_user("nobody")), Err(Error::UserNotFound));
+    assert_eq!(view.check_admin(&as_user("owner")), Err(Error::PermissionDenied));
+    assert_eq!(view.check_admin(&as_user(ROOT)), Ok(()));
+    let old = Identity { revision: 1, ..as_user(ROOT) };
     assert_eq!(view.check_admin(&old), Ok(()), "whatever the revision");
     let admin = [
         InternalRaftRequest { auth_enable: Some(AuthEnableRequest {}), ..Default::default() },
@@ -116,8 +117,8 @@ fn what_is_for_administrators() {
         InternalRaftRequest { auth_role_list: Some(AuthRoleListRequest {}), ..Default::default() },
     ];
     for request in admin {
-        assert_eq!(view.check_request(&who("owner"), &request), Err(Error::PermissionDenied));
-        assert_eq!(view.check_request(&who(ROOT), &request), Ok(()));
+        assert_eq!(view.check_request(&as_user("owner"), &request), Err(Error::PermissionDenied));
+        assert_eq!(view.check_request(&as_user(ROOT), &request), Ok(()));
     }
     let status =
         InternalRaftRequest { auth_status: Some(AuthStatusRequest {}), ..Default::default() };
@@ -125,7 +126,7 @@ fn what_is_for_administrators() {
 }
 
 #[test]
-fn everyone_may_see_himself_and_his_roles() {
+fn users_may_get_their_own_account_and_roles() {
     let view = view();
     let user = |name: &str| InternalRaftRequest {
         auth_user_get: Some(AuthUserGetRequest { name: name.to_owned() }),
@@ -135,38 +136,41 @@ fn everyone_may_see_himself_and_his_roles() {
         auth_role_get: Some(AuthRoleGetRequest { role: role.to_owned() }),
         ..Default::default()
     };
-    let check = |name: &str, request| view.check_request(&who(name), &request);
+    let check = |name: &str, request| view.check_request(&as_user(name), &request);
     assert_eq!(check("reader", user("reader")), Ok(()));
     assert_eq!(check("reader", user("writer")), Err(Error::PermissionDenied));
     assert_eq!(check(ROOT, user("writer")), Ok(()));
     assert_eq!(check("reader", role("read")), Ok(()));
     assert_eq!(check("reader", role("write")), Err(Error::PermissionDenied));
     assert_eq!(check("nobody", role("write")), Err(Error::UserNotFound));
-    let nobody = Identity::default();
-    assert_eq!(view.check_request(&nobody, &role("read")), Err(Error::UserEmpty));
+    let anonymous = Identity::default();
+    assert_eq!(view.check_request(&anonymous, &role("read")), Err(Error::UserEmpty));
 }
 
 #[test]
-fn a_lease_is_for_those_who_may_write_all_its_keys() {
+fn lease_requires_write_permission_on_all_its_keys() {
     let view = view();
-    assert_eq!(view.check_lease(&who("writer"), ["b", "bz", "c"]), Ok(()));
-    assert_eq!(view.check_lease(&who("writer"), ["b", "d"]), Err(Error::PermissionDenied));
-    assert_eq!(view.check_lease(&who("reader"), ["b"]), Err(Error::PermissionDenied));
-    assert_eq!(view.check_lease(&who(ROOT), ["zzz"]), Ok(()));
-    assert_eq!(view.check_lease::<&str>(&who("nobody"), []), Ok(()), "no keys, no harm");
-    let old = Identity { revision: 1, ..who("writer") };
+    assert_eq!(view.check_lease(&as_user("writer"), ["b", "bz", "c"]), Ok(()));
+    assert_eq!(view.check_lease(&as_user("writer"), ["b", "d"]), Err(Error::PermissionDenied));
+    assert_eq!(view.check_lease(&as_user("reader"), ["b"]), Err(Error::PermissionDenied));
+    assert_eq!(view.check_lease(&as_user(ROOT), ["zzz"]), Ok(()));
+    assert_eq!(view.check_lease::<&str>(&as_user("nobody"), []), Ok(()), "a lease without keys");
+    let old = Identity { revision: 1, ..as_user("writer") };
     assert_eq!(view.check_lease(&old, ["b"]), Err(Error::AuthOldRevision));
 }
 
 #[test]
-fn the_keys_of_a_lease_are_named_to_those_who_may_read_them_all() {
+fn listing_lease_keys_requires_read_permission_on_all_of_them() {
     let view = view();
-    assert_eq!(view.check_names(&who("reader"), ["a", "ab"]), Ok(()));
-    assert_eq!(view.check_names(&who("reader"), ["a", "zzz"]), Err(Error::PermissionDenied));
-    assert_eq!(view.check_names(&who(ROOT), ["zzz"]), Ok(()));
-    assert_eq!(view.check_names::<&str>(&who("nobody"), []), Ok(()), "nothing is told");
-    let old = Identity { revision: 1, ..who("reader") };
-    assert_eq!(view.check_names(&old, ["a"]), Err(Error::AuthOldRevision));
+    assert_eq!(view.check_read_keys(&as_user("reader"), ["a", "ab"]), Ok(()));
+    assert_eq!(
+        view.check_read_keys(&as_user("reader"), ["a", "zzz"]),
+        Err(Error::PermissionDenied)
+    );
+    assert_eq!(view.check_read_keys(&as_user(ROOT), ["zzz"]), Ok(()));
+    assert_eq!(view.check_read_keys::<&str>(&as_user("nobody"), []), Ok(()), "no keys to list");
+    let old = Identity { revision: 1, ..as_user("reader") };
+    assert_eq!(view.check_read_keys(&old, ["a"]), Err(Error::AuthOldRevision));
 }
 
 fn put(key: &str, lease: i64, prev_kv: bool) -> PutRequest {
@@ -174,38 +178,42 @@ fn put(key: &str, lease: i64, prev_kv: bool) -> PutRequest {
 }
 
 #[test]
-fn puts_show_what_they_replace_and_join_a_lease() {
+fn put_checks_permissions_for_prev_kv_and_lease() {
     let view = view();
     let keys = |lease: LeaseId| match lease {
         LeaseId(1) => vec!["b"],
         LeaseId(2) => vec!["b", "z"],
         _ => vec![],
     };
-    let check = |user: &str, request: &PutRequest| view.check_op(&who(user), request, keys);
+    let check = |user: &str, request: &PutRequest| view.check_op(&as_user(user), request, keys);
     assert_eq!(check("writer", &put("b", 0, false)), Ok(()));
     assert_eq!(check("writer", &put("b", 0, true)), Err(Error::PermissionDenied));
     assert_eq!(check("owner", &put("b", 0, true)), Ok(()));
     assert_eq!(check("writer", &put("b", 1, false)), Ok(()));
     assert_eq!(check("writer", &put("b", 2, false)), Err(Error::PermissionDenied));
-    assert_eq!(check("writer", &put("b", 3, false)), Ok(()), "no such lease is not for us to say");
+    assert_eq!(
+        check("writer", &put("b", 3, false)),
+        Ok(()),
+        "a missing lease is not an auth error"
+    );
     assert_eq!(check(ROOT, &put("b", 2, true)), Ok(()));
 }
 
 #[test]
-fn a_transaction_without_keys_is_for_everyone() {
+fn transaction_without_keys_needs_no_permission() {
     let none = |_| Vec::<&str>::new();
     let empty = TxnRequest::default();
     assert_eq!(view().check_op(&Identity::default(), &empty, none), Ok(()));
 }
 
-/// The same question as `check_op`, asked by walking down the messages.
+/// A reference implementation of `check_op` that recurses through the messages.
 fn allowed(
     view: &View,
-    who: &Identity,
+    identity: &Identity,
     txn: &TxnRequest,
     leases: &dyn Fn(i64) -> Vec<String>,
 ) -> bool {
-    let access = view.access(who);
+    let access = view.access(identity);
     let range = |key: &Bytes, end: &Bytes| KeyRange::parse(key.clone(), end.clone());
     let op = |op: &RequestOp| match &op.request {
         Some(Request::RequestRange(read)) => {
@@ -222,7 +230,7 @@ fn allowed(
             let range = range(&delete.key, &delete.range_end);
             access.write(&range).is_ok() && (!delete.prev_kv || access.read(&range).is_ok())
         }
-        Some(Request::RequestTxn(nested)) => allowed(view, who, nested, leases),
+        Some(Request::RequestTxn(nested)) => allowed(view, identity, nested, leases),
         None => true,
     };
     txn.compare.iter().all(|c| access.read(&range(&c.key, &c.range_end)).is_ok())
@@ -280,7 +288,7 @@ fn random_nested_transactions_agree_with_a_plain_walk() {
     for seed in 0..rounds {
         let mut rng = SeededRng::new(seed);
         let txn = random_txn(&mut rng, 3);
-        let user = who(["reader", "writer", "owner", ROOT, "bare"][rng.below(5) as usize]);
+        let user = as_user(["reader", "writer", "owner", ROOT, "bare"][rng.below(5) as usize]);
         let leases = |lease: i64| match lease {
             1 => vec!["b".to_owned()],
             2 => vec!["bz".to_owned(), "d".to_owned()],

@@ -1,16 +1,16 @@
-//! Why a request is refused.
+//! Errors of auth requests and permission checks.
 
-use proto::error::Error as Wire;
+use proto::error::Error as EtcdError;
 
 macro_rules! refusals {
     ($($(#[$doc:meta])* $variant:ident,)+) => {
-        /// Why a request is refused. `Display` prints the text that clients see.
+        /// Why a request is rejected. `Display` prints the text that clients see.
         #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
         pub enum Error {
-            $($(#[$doc])* #[error("{}", Wire::$variant)] $variant,)+
+            $($(#[$doc])* #[error("{}", EtcdError::$variant)] $variant,)+
         }
 
-        impl From<Error> for Wire {
+        impl From<Error> for EtcdError {
             fn from(error: Error) -> Self {
                 match error {
                     $(Error::$variant => Self::$variant,)+
@@ -21,29 +21,29 @@ macro_rules! refusals {
 }
 
 refusals! {
-    /// To enable authentication there has to be a user `root`.
+    /// Enabling authentication requires the user `root`.
     RootUserNotExist,
-    /// To enable authentication the user `root` has to have the role `root`.
+    /// Enabling authentication requires the user `root` to have the role `root`.
     RootRoleNotExist,
-    /// There is such a user already.
+    /// The user already exists.
     UserAlreadyExist,
-    /// No user is named where one is needed.
+    /// A user name is required but empty.
     UserEmpty,
     /// There is no such user.
     UserNotFound,
-    /// There is such a role already.
+    /// The role already exists.
     RoleAlreadyExist,
     /// There is no such role.
     RoleNotFound,
-    /// No role is named where one is needed.
+    /// A role name is required but empty.
     RoleEmpty,
     /// A grant without a permission.
     PermissionNotGiven,
-    /// Unknown user, wrong password, or a user who has none.
+    /// The user is unknown, the password is wrong, or the user has no password.
     AuthFailed,
-    /// A password where none can be.
+    /// The user is a no-password user, or the supplied password or hash is unusable.
     NoPasswordUser,
-    /// The user may not do this.
+    /// The user lacks the required permission.
     PermissionDenied,
     /// The user does not have the role.
     RoleNotGranted,
@@ -51,12 +51,12 @@ refusals! {
     PermissionNotGranted,
     /// A name that is longer than [`NAME_BYTES_MAX`](crate::NAME_BYTES_MAX).
     RequestTooLarge,
-    /// Logging in makes no sense while authentication is off.
+    /// A login was attempted while authentication is off.
     AuthNotEnabled,
-    /// The state changed since the caller was checked; to be tried again with the new one.
+    /// The auth state changed after the caller was authenticated. Retry at the new revision.
     AuthOldRevision,
-    /// The token is unknown, has expired, or is none.
+    /// The token is unknown, expired or malformed.
     InvalidAuthToken,
-    /// A change that would lock everybody out, or a range that is none.
+    /// The change would remove root access, or a permission's range is invalid.
     InvalidAuthMgmt,
 }

@@ -1,14 +1,15 @@
-//! Users, roles and permissions: replicated state, and the checks against it.
+//! Users, roles and permissions: the replicated auth state and the checks against it.
 //!
-//! - [`Store`] is the state, owned by apply: changed by applied entries only, the same on all
-//!   members bit by bit, with a revision that every change raises;
-//! - [`View`] is a picture of it for readers: every check of a request is made here, by
-//!   [`View::access`] for keys, [`View::check_request`] for what only an administrator may do;
-//! - [`password`] hashes and compares, for the caller to run where it may take its time;
-//! - [`TokenProvider`] is what this member knows of logins. Time is an argument;
-//! - [`jwt`] signs and verifies tokens that need no state.
+//! - [`Store`] is the state, owned by the applier. Only applied entries change it, it is
+//!   byte-identical on all members, and every change increments its revision.
+//! - [`View`] is a snapshot for readers, and makes all permission checks: [`View::access`] for
+//!   keys, [`View::check_request`] for administrative requests.
+//! - [`password`] hashes and verifies passwords. The caller runs it where blocking is acceptable.
+//! - [`TokenProvider`] holds this member's login tokens. The time is an argument.
+//! - [`jwt`] signs and verifies stateless tokens.
 //!
-//! Knows nothing of raft, leases, the wire or where a token stands in a request. Reads no clock.
+//! The crate does not depend on raft, leases or the transport that carries tokens, and reads no
+//! clock.
 //!
 //! ```
 //! use auth::{Identity, View};

@@ -1,9 +1,9 @@
-//! Passwords: hashed with bcrypt, as Go's golang.org/x/crypto/bcrypt does it.
+//! Password hashing with bcrypt, compatible with Go's golang.org/x/crypto/bcrypt.
 //!
-//! Everything here takes its time on purpose and belongs on a thread that may.
+//! Hashing is slow by design and must run on a thread that may block.
 //!
-//! Invariants: a password is never stored or proposed; comparing takes as long for a user that does
-//! not exist.
+//! Invariants: a plaintext password is never stored or proposed; verification takes as long for a
+//! user that does not exist.
 
 use base64::Engine;
 use base64::alphabet::STANDARD;
@@ -15,35 +15,36 @@ use types::Index;
 
 use crate::Error;
 
-/// How many bytes of a password bcrypt looks at.
+/// The maximum password length that bcrypt supports, in bytes.
 const LENGTH_MAX: usize = 72;
 
-/// How much work a hash is: 2 to the power of this number.
+/// The bcrypt cost. The work is 2 to the power of this number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Cost(u32);
 
 impl Cost {
-    /// The least that bcrypt knows.
+    /// The lowest cost that bcrypt supports.
     pub const MIN: Self = Self(4);
-    /// What is used unless set otherwise (`--bcrypt-cost`).
+    /// The default of `--bcrypt-cost`.
     pub const DEFAULT: Self = Self(10);
-    /// The most that bcrypt knows.
+    /// The highest cost that bcrypt supports.
     pub const MAX: Self = Self(31);
 
-    /// A cost that bcrypt knows. Go takes the default instead of any other, with a warning.
+    /// Returns `None` if the cost is out of range. Go etcd then logs a warning and uses the
+    /// default.
     #[must_use]
     pub fn new(cost: u32) -> Option<Self> {
         (Self::MIN.0..=Self::MAX.0).contains(&cost).then_some(Self(cost))
     }
 }
 
-/// A password is longer than bcrypt can tell apart. Has no code of its own on the wire.
+/// The password exceeds bcrypt's length limit. This error has no gRPC code of its own.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("bcrypt: password length exceeds 72 bytes")]
 pub struct TooLong;
 
-/// What is proposed in place of a new password: the base64 text of its hash
-/// (`hashedPassword` of a request).
+/// Hashes a new password for a proposal. Returns the hash in base64, for the request's
+/// `hashedPassword`.
 ///
 /// # Errors
 /// [`TooLong`].
@@ -67,9 +68,9 @@ pub fn hash(password: &str, cost: Cost, salt: [u8; 16]) -> Result<String, TooLon
     Ok(parts.format_for_version(bcrypt::Version::TwoA))
 }
 
-/// What a request stores as password: the hash that it brings, or for entries from before 3.5, which
-/// carry the password itself, a hash of that. Go salts those at random, so they differ between its
-/// members; here the salt follows from the entry.
+/// The hash to store for a request: its `hashedPassword`, or a hash of the plaintext password that
+/// entries from before etcd 3.5 carry. Go etcd salts the latter randomly, so its members differ;
+/// oxetcd derives the salt from the entry.
 pub(crate) fn stored(
     password: &str,
     hashed_password: &str,
@@ -87,8 +88,8 @@ pub(crate) fn stored(
     decode(hashed_password).map(Bytes::from).ok_or(Error::NoPasswordUser)
 }
 
-/// Reads base64 as Go's decoder does: line breaks are passed over, padding is required, and bits
-/// left over at the end may have any value.
+/// Decodes base64 as Go does: line breaks are skipped, padding is required, and trailing bits may
+/// have any value.
 fn decode(text: &str) -> Option<Vec<u8>> {
     const CONFIG: GeneralPurposeConfig =
         GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true);
@@ -97,9 +98,9 @@ fn decode(text: &str) -> Option<Vec<u8>> {
     ENGINE.decode(text).ok()
 }
 
-/// A login that was begun; see [`View::password_check`](crate::View::password_check).
+/// A pending password verification; see [`View::password_check`](crate::View::password_check).
 pub struct Check {
-    /// Empty where there is nothing to compare with.
+    /// The stored hash, or empty if there is none.
     stored: Bytes,
     refusal: Option<Error>,
     revision: u64,
@@ -116,15 +117,15 @@ impl Check {
         Self { stored, refusal, revision, cost }
     }
 
-    /// Compares. Gives the revision at which the user was looked up: if it has changed when the
-    /// login is applied, the login begins anew.
+    /// Verifies the password. Returns the auth revision at which the user was looked up: if the
+    /// revision has changed when the login is applied, the login is retried.
     ///
     /// # Errors
     /// [`Error::AuthFailed`], [`Error::NoPasswordUser`].
     pub fn run(self, password: &str) -> Result<u64, Error> {
         let stored = std::str::from_utf8(&self.stored).unwrap_or_default();
         let Ok(equal) = bcrypt::verify(password, stored) else {
-            // Nothing to compare with: do the same work all the same.
+            // There is no valid hash. Hash anyway, so that the timing is the same.
             _ = bcrypt::hash_with_salt(password, self.cost.0, [0; 16]);
             return Err(self.refusal.unwrap_or(Error::AuthFailed));
         };
@@ -138,7 +139,7 @@ mod tests {
     use env::SeededRng;
 
     #[test]
-    fn the_text_is_go_s() {
+    fn hash_format_matches_go() {
         let hash = hash("rootpw", Cost::MIN, [7; 16]).unwrap();
         assert!(hash.starts_with("$2a$04$"), "{hash}");
         assert_eq!(hash.len(), 60);
@@ -155,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_made_here_is_accepted_and_another_is_not() {
+    fn hash_accepts_only_its_own_password() {
         let text = for_request("päss\0word", Cost::MIN, &mut SeededRng::new(1)).unwrap();
         let stored = stored("", &text, "user", Index(9)).unwrap();
         let check = |password| Check::new(stored.clone(), None, 3, Cost::MIN).run(password);
@@ -165,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn bcrypt_s_limit() {
+    fn password_length_and_cost_are_limited() {
         let longest = "x".repeat(LENGTH_MAX);
         assert!(hash(&longest, Cost::MIN, [0; 16]).is_ok());
         let longer = "x".repeat(LENGTH_MAX + 1);
@@ -177,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_entry_s_password_is_hashed_the_same_everywhere() {
+    fn plaintext_password_of_an_old_entry_hashes_deterministically() {
         let one = stored("secret", "", "user", Index(9)).unwrap();
         assert_eq!(one, stored("secret", "", "user", Index(9)).unwrap());
         assert_ne!(one, stored("secret", "", "user", Index(10)).unwrap());
@@ -197,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_hashes_and_refusals_fail() {
+    fn corrupt_or_missing_hashes_fail_verification() {
         let run = |stored: &'static [u8], refusal| {
             Check::new(Bytes::from_static(stored), refusal, 1, Cost::MIN).run("password")
         };

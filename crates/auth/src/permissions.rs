@@ -1,29 +1,27 @@
-//! What a user may read and write: the permissions of all roles, merged.
+//! The key ranges that a user may read and write, merged from all of the user's roles.
 //!
-//! Knows neither users nor roles by name.
-//!
-//! Invariants: the intervals of a [`Ranges`] ascend, are not empty, and neither overlap nor touch;
-//! so whatever is covered at all is covered by a single one.
+//! Invariants: the intervals of a [`Ranges`] ascend, are not empty, and neither overlap nor touch,
+//! so any covered range is covered by a single interval.
 
 use bytes::Bytes;
 use proto::authpb::Permission;
 use proto::authpb::permission::Type;
 use types::KeyRange;
 
-/// The smallest key. Ranges over all keys begin here.
+/// The smallest key, at which a range over all keys starts.
 const FIRST: &[u8] = b"\0";
 
-/// What a user may do.
+/// A user's merged permissions.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Permissions {
-    /// What may be read.
+    /// The readable keys.
     pub read: Ranges,
-    /// What may be written.
+    /// The writable keys.
     pub write: Ranges,
 }
 
 impl Permissions {
-    /// Merges permissions, in whatever order.
+    /// Merges permissions given in any order.
     #[must_use]
     pub fn merge<'a>(permissions: impl IntoIterator<Item = &'a Permission>) -> Self {
         let (mut read, mut write) = (Vec::new(), Vec::new());
@@ -49,7 +47,7 @@ pub struct Ranges {
     intervals: Vec<Interval>,
 }
 
-/// Keys from `start` on, below `end` if there is one.
+/// The keys `[start, end)`. An `end` of `None` is unbounded.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Interval {
     start: Bytes,
@@ -57,8 +55,8 @@ struct Interval {
 }
 
 impl Interval {
-    /// The keys of a permission; none for one without a key or with its end at or below its start,
-    /// as only a version without a check for that could have stored.
+    /// The interval of a permission. `None` if the key is empty or the end is not above the start,
+    /// which only an etcd version without that validation could have stored.
     fn of(permission: &Permission) -> Option<Self> {
         if permission.key.is_empty() {
             return None;
@@ -102,8 +100,8 @@ impl Ranges {
         Self { intervals: merged }
     }
 
-    /// Whether every key that the range names is in the set. A range whose end is not above its
-    /// start names none; as in Go its start has to be in the set.
+    /// Whether the set contains every key of the range. A range whose end is not above its start is
+    /// empty; as in Go etcd, the set must then contain its start.
     #[must_use]
     pub fn cover(&self, range: &KeyRange) -> bool {
         match range {
@@ -128,7 +126,7 @@ impl Ranges {
         self.before(start).is_some_and(|interval| interval.end.is_none())
     }
 
-    /// The last interval that begins at or before the key.
+    /// The last interval that starts at or before the key.
     fn before(&self, key: &[u8]) -> Option<&Interval> {
         let count = self.intervals.partition_point(|interval| &interval.start[..] <= key);
         self.intervals[..count].last()

@@ -1,4 +1,4 @@
-//! Merged permissions against a check that looks at each key by itself.
+//! Tests merged permissions against a key-by-key check.
 
 use env::{Rng, SeededRng};
 
@@ -25,7 +25,7 @@ fn read(permissions: &[(&str, &str)]) -> Ranges {
 }
 
 #[test]
-fn neighbours_and_overlaps_become_one() {
+fn adjacent_and_overlapping_ranges_are_merged() {
     let ranges = read(&[("c", "d"), ("a", "b"), ("b", "c"), ("x", ""), ("x\0", "z")]);
     assert_eq!(ranges.intervals.len(), 2);
     assert!(ranges.cover(&range(b"a", b"d")));
@@ -36,21 +36,21 @@ fn neighbours_and_overlaps_become_one() {
 }
 
 #[test]
-fn open_ends() {
+fn open_ended_ranges_cover_all_later_keys() {
     let ranges = read(&[("m", "\0"), ("b", "n")]);
     assert!(ranges.cover(&range(b"b", b"\0")));
     assert!(ranges.cover(&range(b"zzz", b"")));
     assert!(!ranges.cover(&range(b"a", b"\0")));
     assert!(!ranges.cover(&KeyRange::All));
     assert!(read(&[("\0", "\0")]).cover(&KeyRange::All));
-    // All keys in two pieces are all keys.
+    // Two adjacent ranges together cover all keys.
     let pieces = read(&[("m", "\0"), ("\0", "m")]);
     assert!(pieces.cover(&KeyRange::All));
     assert!(pieces.cover(&range(b"\0", b"")));
 }
 
 #[test]
-fn a_range_without_keys_needs_its_start() {
+fn empty_range_requires_permission_on_its_start() {
     let ranges = read(&[("b", "c")]);
     assert!(ranges.cover(&range(b"b", b"a")));
     assert!(ranges.cover(&range(b"bb", b"bb")));
@@ -58,7 +58,7 @@ fn a_range_without_keys_needs_its_start() {
 }
 
 #[test]
-fn what_no_check_let_through_grants_nothing() {
+fn invalid_permissions_grant_nothing() {
     let ranges = read(&[("", ""), ("", "\0"), ("", "z"), ("c", "b"), ("c", "c")]);
     assert_eq!(ranges, Ranges::default());
     let odd = Permission { perm_type: 7, key: "k".into(), range_end: Bytes::new() };
@@ -66,7 +66,7 @@ fn what_no_check_let_through_grants_nothing() {
 }
 
 #[test]
-fn kinds_are_kept_apart() {
+fn read_and_write_permissions_are_separate() {
     let permissions = [
         permission(Type::Read, b"r", b""),
         permission(Type::Write, b"w", b""),
@@ -80,13 +80,13 @@ fn kinds_are_kept_apart() {
     assert_eq!(allowed(b"y"), (false, false));
 }
 
-/// All keys of up to two letters out of four, in order: small enough to try every one, and each
-/// interval between bounds made of them holds some.
+/// All keys of up to two letters from an alphabet of four, in order. The set is small enough to
+/// test exhaustively, and every interval between such bounds contains some of its keys.
 fn universe() -> Vec<Vec<u8>> {
     let letters = [0_u8, b'a', b'b', b'c'];
     let mut keys: Vec<Vec<u8>> = letters.iter().map(|letter| vec![*letter]).collect();
     keys.extend(letters.iter().flat_map(|one| letters.map(|two| vec![*one, two])));
-    // What lies behind a bound of two letters and before the next.
+    // Keys between one two-letter bound and the next.
     keys.extend(letters.iter().flat_map(|one| letters.map(|two| vec![*one, two, 0])));
     keys.extend(letters.iter().flat_map(|one| letters.map(|two| vec![*one, two, b'z'])));
     keys.push(vec![b'z']);
@@ -129,15 +129,19 @@ fn random_permissions_agree_with_key_by_key_checks() {
         }
         for _ in 0..10 {
             let (start, end) = random_bounds(&mut rng);
-            let asked = range(&start, &end);
-            let named = universe.iter().filter(|key| asked.contains(key));
+            let requested = range(&start, &end);
+            let named = universe.iter().filter(|key| requested.contains(key));
             let named: Vec<&Vec<u8>> = named.collect();
             let expected = if named.is_empty() {
                 merged.contain(&start)
             } else {
                 named.iter().all(|key| granted.iter().any(|range| range.contains(key)))
             };
-            assert_eq!(merged.cover(&asked), expected, "seed {seed}, {asked:?}, {granted:?}");
+            assert_eq!(
+                merged.cover(&requested),
+                expected,
+                "seed {seed}, {requested:?}, {granted:?}"
+            );
         }
     }
 }

@@ -35,11 +35,11 @@ impl Store {
         }
         let name = Bytes::copy_from_slice(request.name.as_bytes());
         self.put_role(backend, Role { name, key_permission: Vec::new() });
-        self.raise_revision(backend);
+        self.increment_revision(backend);
         Ok(Effect::None)
     }
 
-    /// Deletes a role and takes it from every user.
+    /// Deletes a role and revokes it from every user.
     ///
     /// # Errors
     /// [`Error::InvalidAuthMgmt`] for `root` while authentication is on, [`Error::RoleNotFound`].
@@ -63,15 +63,15 @@ impl Store {
             self.put_user(backend, user);
         }
         self.delete_role(backend, &request.role);
-        self.raise_revision(backend);
+        self.increment_revision(backend);
         Ok(Effect::None)
     }
 
-    /// Gives a role a permission, or changes the kind of one that it has. This raises the revision
-    /// even if nothing changes.
+    /// Grants a permission to a role, or changes the type of an existing one. Increments the
+    /// revision even if nothing changes.
     ///
     /// # Errors
-    /// [`Error::PermissionNotGiven`]; [`Error::InvalidAuthMgmt`] for a range without keys;
+    /// [`Error::PermissionNotGiven`]; [`Error::InvalidAuthMgmt`] for an empty range;
     /// [`Error::RoleNotFound`].
     pub fn role_grant_permission(
         &mut self,
@@ -79,14 +79,14 @@ impl Store {
         request: &AuthRoleGrantPermissionRequest,
     ) -> Result<Effect, Error> {
         let Some(permission) = &request.perm else { return Err(Error::PermissionNotGiven) };
-        if !names_keys(permission) {
+        if !is_valid_range(permission) {
             return Err(Error::InvalidAuthMgmt);
         }
         let mut role = self.role(&request.name)?;
         let granted = &mut role.key_permission;
         let place = granted.partition_point(|other| other.key < permission.key);
-        // As in Go only the first permission of a key is looked at: a later one with the same range
-        // gets a second entry.
+        // As in Go etcd, only the first permission with this key is compared, so granting the range
+        // of a later one adds a duplicate.
         match granted.get_mut(place) {
             Some(same)
                 if (&same.key, &same.range_end) == (&permission.key, &permission.range_end) =>
@@ -99,11 +99,11 @@ impl Store {
             }
         }
         self.put_role(backend, role);
-        self.raise_revision(backend);
+        self.increment_revision(backend);
         Ok(Effect::None)
     }
 
-    /// Takes a permission from a role.
+    /// Revokes a permission from a role.
     ///
     /// # Errors
     /// [`Error::RoleNotFound`], [`Error::PermissionNotGranted`].
@@ -120,7 +120,7 @@ impl Store {
             return Err(Error::PermissionNotGranted);
         }
         self.put_role(backend, role);
-        self.raise_revision(backend);
+        self.increment_revision(backend);
         Ok(Effect::None)
     }
 
@@ -129,8 +129,9 @@ impl Store {
     }
 }
 
-/// Whether a permission's range can hold a key: it has a beginning and, if bounded, an end above.
-fn names_keys(permission: &Permission) -> bool {
+/// Whether a permission's range can contain a key: its start is not empty, and its end, if any, is
+/// above the start.
+fn is_valid_range(permission: &Permission) -> bool {
     let range = KeyRange::parse(permission.key.clone(), permission.range_end.clone());
     match range {
         KeyRange::Range(start, end) => !start.is_empty() && start < end,
@@ -139,7 +140,7 @@ fn names_keys(permission: &Permission) -> bool {
     }
 }
 
-/// A copy that does not hold on to the request's memory.
+/// A copy that does not keep the request's buffer alive.
 fn owned(permission: &Permission) -> Permission {
     Permission {
         perm_type: permission.perm_type,

@@ -1,11 +1,11 @@
-//! Simple tokens: random letters and the index of the log at the login. Every member keeps those
-//! whose logins it has applied since it loaded its state, each for as long as it is used.
+//! Simple tokens: random letters and the raft index at login. Every member keeps the tokens of the
+//! logins that it has applied since it loaded its state, until they go unused for their TTL.
 //!
-//! Does not know passwords. Time is an argument; a lookup moves a token's end, so it may be made
-//! through a shared reference by many at once.
+//! The time is an argument. A lookup extends a token's expiry atomically, so concurrent lookups
+//! need only a shared reference.
 //!
-//! Invariants: at most [`TOKENS_MAX`] tokens are kept; a token past its end is never accepted;
-//! while authentication is off there are none.
+//! Invariants: at most [`TOKENS_MAX`] tokens are kept; an expired token is never accepted; there
+//! are no tokens while authentication is off.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,16 +14,16 @@ use std::time::Duration;
 use env::{Monotonic, Rng};
 use types::Index;
 
-/// How long a token lives after its last use, unless set otherwise (`--auth-token-ttl`).
+/// The default of `--auth-token-ttl`: how long a token is valid after its last use.
 pub const TOKEN_TTL: Duration = Duration::from_secs(300);
-/// How many tokens are kept. A login beyond that ends the tokens that would end next.
+/// The maximum number of tokens. A login beyond it evicts the tokens closest to expiry.
 pub const TOKENS_MAX: usize = 1 << 20;
 
-/// The letters at the beginning of a token.
+/// The alphabet of a token's random prefix.
 const LETTERS: &[u8; 52] = b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
 const LETTER_COUNT: usize = 16;
 
-/// The tokens that a member knows.
+/// A member's simple tokens.
 pub struct Simple {
     ttl: Duration,
     /// `None` while authentication is off.
@@ -33,26 +33,26 @@ pub struct Simple {
 
 struct Token {
     user: String,
-    /// A [`Monotonic`]. Lookups only ever move it forward.
-    end: AtomicU64,
+    /// The expiry as a [`Monotonic`]. Lookups only move it forward.
+    expiry: AtomicU64,
 }
 
 impl Simple {
-    /// Of a member on which authentication is off. A `ttl` of zero stands for [`TOKEN_TTL`].
+    /// Creates an empty set with authentication off. A `ttl` of zero means [`TOKEN_TTL`].
     #[must_use]
     pub const fn new(ttl: Duration) -> Self {
         let ttl = if ttl.is_zero() { TOKEN_TTL } else { ttl };
         Self { ttl, tokens: None, tokens_max: TOKENS_MAX }
     }
 
-    /// The random part of a token that is to be proposed.
+    /// Generates the random part of a token, for the login proposal.
     #[must_use]
     pub fn prefix(rng: &mut (impl Rng + ?Sized)) -> String {
         let letter = |_| LETTERS[rng.below(LETTERS.len() as u64) as usize] as char;
         (0..LETTER_COUNT).map(letter).collect()
     }
 
-    /// The index of the entry before the token's login; `None` for what is no token.
+    /// The index of the entry before the token's login, or `None` if the token is malformed.
     #[must_use]
     pub fn index(token: &str) -> Option<Index> {
         let (_, index) = token.split_once('.')?;
@@ -60,72 +60,72 @@ impl Simple {
         digits.then(|| index.parse().ok().map(Index))?
     }
 
-    /// Begins to keep tokens.
+    /// Starts storing tokens.
     pub fn enable(&mut self) {
         self.tokens.get_or_insert_default();
     }
 
-    /// Forgets all tokens and keeps none.
+    /// Drops all tokens and stops storing new ones.
     pub fn disable(&mut self) {
         self.tokens = None;
     }
 
-    /// Keeps a token.
+    /// Stores a token, unless authentication is off.
     pub fn assign(&mut self, now: Monotonic, user: &str, token: &str) {
         let Some(tokens) = &mut self.tokens else { return };
         if tokens.len() >= self.tokens_max {
             make_room(tokens, self.tokens_max);
         }
-        let end = AtomicU64::new((now + self.ttl).0);
-        tokens.insert(token.to_owned(), Token { user: user.to_owned(), end });
+        let expiry = AtomicU64::new((now + self.ttl).0);
+        tokens.insert(token.to_owned(), Token { user: user.to_owned(), expiry });
     }
 
-    /// Whose token it is, if it is one; its time begins anew.
+    /// The user of a valid token. Restarts the token's TTL.
     #[must_use]
     pub fn user(&self, now: Monotonic, token: &str) -> Option<&str> {
         let token = self.tokens.as_ref()?.get(token)?;
-        if Monotonic(token.end.load(Ordering::Relaxed)) < now {
+        if Monotonic(token.expiry.load(Ordering::Relaxed)) < now {
             return None;
         }
-        token.end.fetch_max((now + self.ttl).0, Ordering::Relaxed);
+        token.expiry.fetch_max((now + self.ttl).0, Ordering::Relaxed);
         Some(&token.user)
     }
 
-    /// Forgets a user's tokens.
+    /// Drops a user's tokens.
     pub fn invalidate(&mut self, user: &str) {
         if let Some(tokens) = &mut self.tokens {
             tokens.retain(|_, token| token.user != user);
         }
     }
 
-    /// Forgets the tokens whose time is over. Once a second will do.
+    /// Drops expired tokens. Calling it once a second is enough.
     pub fn sweep(&mut self, now: Monotonic) {
         if let Some(tokens) = &mut self.tokens {
-            tokens.retain(|_, token| Monotonic(*token.end.get_mut()) >= now);
+            tokens.retain(|_, token| Monotonic(*token.expiry.get_mut()) >= now);
         }
     }
 
-    /// How many tokens are kept.
+    /// The number of stored tokens.
     #[must_use]
     pub fn len(&self) -> usize {
         self.tokens.as_ref().map_or(0, BTreeMap::len)
     }
 
-    /// Whether none is kept.
+    /// Whether no token is stored.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 }
 
-/// Drops a sixteenth of the tokens, those that would end next, so that this is not done at every
-/// login.
+/// Evicts the sixteenth of the tokens that is closest to expiry, so that not every login has to
+/// evict.
 fn make_room(tokens: &mut BTreeMap<String, Token>, tokens_max: usize) {
-    let mut ends: Vec<u64> = tokens.values_mut().map(|token| *token.end.get_mut()).collect();
-    let dropped = (tokens_max / 16).max(1).min(ends.len());
-    let (_, last_dropped, _) = ends.select_nth_unstable(dropped - 1);
+    let mut expiries: Vec<u64> = tokens.values_mut().map(|token| *token.expiry.get_mut()).collect();
+    let dropped = (tokens_max / 16).max(1).min(expiries.len());
+    let (_, last_dropped, _) = expiries.select_nth_unstable(dropped - 1);
     let last_dropped = *last_dropped;
-    tokens.retain(|_, token| *token.end.get_mut() > last_dropped);
+    tokens.retain(|_, token| *token.expiry.get_mut() > last_dropped);
 }
 
 #[cfg(test)]
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_s_end_moves_with_its_use() {
+    fn using_a_token_extends_its_expiry() {
         let mut simple = enabled();
         simple.assign(at(0), "alice", "a.1");
         assert_eq!(simple.user(at(300), "a.1"), Some("alice"));
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn what_ends_tokens() {
+    fn invalidate_and_disable_drop_tokens() {
         let mut simple = enabled();
         for (user, token) in [("alice", "a.1"), ("bob", "b.1"), ("alice", "c.2")] {
             simple.assign(at(0), user, token);
@@ -167,7 +167,7 @@ mod tests {
         assert_eq!(simple.user(at(1), "a.1"), None);
         assert_eq!(simple.user(at(1), "b.1"), Some("bob"));
         simple.enable();
-        assert_eq!(simple.len(), 1, "enabling twice ends nothing");
+        assert_eq!(simple.len(), 1, "enabling twice drops no token");
         simple.disable();
         assert_eq!(simple.user(at(1), "b.1"), None);
         simple.assign(at(1), "bob", "b.3");
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn prefixes_and_indexes() {
+    fn prefix_is_random_and_index_is_parsed_strictly() {
         let mut rng = SeededRng::new(1);
         let prefix = Simple::prefix(&mut rng);
         assert_eq!(prefix.len(), 16);
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_of_logins_ends_the_oldest_tokens() {
+    fn too_many_logins_evict_the_oldest_tokens() {
         let mut simple = enabled();
         simple.tokens_max = 32;
         for login in 0..100 {

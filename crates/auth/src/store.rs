@@ -1,12 +1,12 @@
-//! The replicated state: loaded at the start, changed by applied entries.
+//! The replicated auth state: loaded at startup and changed by applied entries.
 //!
-//! What changes users is in `users`, what changes roles in `roles`; both write through the few
-//! functions here, so that rows, memory and revision never differ.
+//! User changes are in `users` and role changes in `roles`. Both write through the few functions
+//! here, which keeps the rows, the in-memory state and the revision consistent.
 //!
-//! Does not know tokens or time: what a change means for them is given back as an [`Effect`].
+//! The store has no tokens: the consequence of a change for them is returned as an [`Effect`].
 //!
 //! Invariants: rows and memory are equal after every call; the revision grows by one with every
-//! change and with nothing else (`auth_enable` is no change); a refused request changes nothing.
+//! change and at no other time (`auth_enable` is not a change); a rejected request changes nothing.
 
 use std::sync::Arc;
 
@@ -19,62 +19,62 @@ use types::Index;
 use crate::view::{State, has_role, is_without_password};
 use crate::{Error, ROOT, View};
 
-/// The longest name of a user or a role: it is the key of a row.
+/// The maximum length of a user or role name, which is the key of its row.
 pub const NAME_BYTES_MAX: usize = backend::KEY_BYTES_MAX;
 
-/// Users and roles. Owned by apply.
+/// Users and roles. Owned by the applier.
 pub struct Store {
     view: View,
 }
 
-/// What a change means for the tokens that members hold.
+/// The effect of a change on the members' tokens.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect {
-    /// Nothing.
+    /// Tokens are unaffected.
     None,
-    /// Tokens are given out from now on.
+    /// Authentication was enabled: tokens are issued from now on.
     Enabled,
-    /// All tokens end.
+    /// Authentication was disabled: all tokens become invalid.
     Disabled,
-    /// A user's tokens end.
+    /// One user's tokens become invalid.
     Invalidated {
         /// The user's name.
         user: String,
     },
 }
 
-/// A login that was applied.
+/// An applied login.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Login {
-    /// Who.
+    /// The user's name.
     pub user: String,
-    /// The revision at that time.
+    /// The auth revision at login.
     pub revision: u64,
     /// The simple token, the same on all members.
     pub simple_token: String,
 }
 
 impl Store {
-    /// Loads users and roles; the first start sets the revision to 1.
+    /// Loads users and roles. The first start sets the revision to 1.
     ///
     /// # Errors
-    /// When the file cannot be read or a row is not what it should be.
+    /// If the backend cannot be read or a row is malformed.
     pub fn open(backend: &mut Backend) -> backend::Result<Self> {
         let state = load(backend)?;
         let mut store = Self { view: View { state: Arc::new(state) } };
         if store.view.revision() == 0 {
-            store.raise_revision(backend);
+            store.increment_revision(backend);
         }
         Ok(store)
     }
 
-    /// The present state, for readers; a clone of it stays as it is.
+    /// The current state, for readers. A clone is an immutable snapshot.
     #[must_use]
     pub const fn view(&self) -> &View {
         &self.view
     }
 
-    /// Turns authentication on. When it is on already nothing happens.
+    /// Enables authentication. Does nothing if it is already enabled.
     ///
     /// # Errors
     /// [`Error::RootUserNotExist`], [`Error::RootRoleNotExist`].
@@ -90,19 +90,19 @@ impl Store {
         Ok(Effect::Enabled)
     }
 
-    /// Turns authentication off. When it is off already nothing happens.
+    /// Disables authentication. Does nothing if it is already disabled.
     pub fn disable(&mut self, backend: &mut Backend) -> Effect {
         if !self.view.is_enabled() {
             return Effect::None;
         }
         self.set_enabled(backend, false);
-        self.raise_revision(backend);
+        self.increment_revision(backend);
         Effect::Disabled
     }
 
-    /// Applies a login whose password was checked before it was proposed. `consistent_index` is
-    /// that of the entry before: it becomes part of the token, so it is the same on all members
-    /// (spec/apply.md 6.4).
+    /// Applies a login whose password was checked before it was proposed. `consistent_index` is the
+    /// index of the previous entry. It becomes part of the token, which is thus the same on all
+    /// members (`docs/formats/apply.md`).
     ///
     /// # Errors
     /// [`Error::AuthNotEnabled`], [`Error::AuthFailed`].
@@ -125,10 +125,10 @@ impl Store {
         })
     }
 
-    /// Checks the relations named at the top of this module and in `view`.
+    /// Checks the invariants of this module and of `view`.
     ///
     /// # Panics
-    /// When one does not hold.
+    /// If an invariant is violated.
     pub fn check_invariants(&self, backend: &Backend) {
         let stored = load(backend).expect("the rows can be read");
         let state = self.state();
@@ -156,7 +156,7 @@ impl Store {
         self.state_mut().enabled = enabled;
     }
 
-    pub(crate) fn raise_revision(&mut self, backend: &mut Backend) {
+    pub(crate) fn increment_revision(&mut self, backend: &mut Backend) {
         let revision = self.view.revision() + 1;
         let value = schema::auth::encode_revision(revision);
         backend.put(Bucket::Auth, schema::auth::REVISION, value.to_vec());
@@ -195,7 +195,7 @@ fn load(backend: &Backend) -> backend::Result<State> {
             .map_err(corrupted)?,
         ..State::default()
     };
-    state.enabled &= !env::planted!("auth-off-after-restore");
+    env::planted!("auth-off-after-restore", { state.enabled = false });
     for (key, value) in backend.rows(Bucket::AuthRoles)? {
         let role = schema::role::decode(&key, &value).map_err(corrupted)?;
         state.roles.insert(role.name.clone(), Arc::new(role));

@@ -1,4 +1,4 @@
-//! Users, roles and revisions, entry by entry, and the rows that they leave.
+//! Tests of users, roles and revisions, entry by entry, and of the rows stored for them.
 
 use env::{Rng, SeededRng};
 use prost::Message;
@@ -12,11 +12,11 @@ use proto::etcdserverpb::{
 };
 
 use super::*;
-use crate::testing::{Opened, golden, open};
+use crate::testing::{TempBackend, golden, open};
 
-/// A store and its backend; calls by name, and every one checks the invariants.
+/// A store and its backend, with a method per request. Every call checks the invariants.
 struct Fixture {
-    opened: Opened,
+    temp: TempBackend,
     store: Store,
 }
 
@@ -24,12 +24,12 @@ type Outcome = Result<Effect, Error>;
 
 impl Fixture {
     fn new() -> Self {
-        let mut opened = open();
-        let store = Store::open(&mut opened.backend).unwrap();
-        Self { opened, store }
+        let mut temp = open();
+        let store = Store::open(&mut temp.backend).unwrap();
+        Self { temp, store }
     }
 
-    /// With user and role root, and authentication on.
+    /// A store with authentication enabled and a `root` user that has the `root` role.
     fn enabled() -> Self {
         let mut fixture = Self::new();
         fixture.user_add(ROOT).unwrap();
@@ -40,8 +40,8 @@ impl Fixture {
 
     fn call(&mut self, call: impl FnOnce(&mut Store, &mut Backend) -> Outcome) -> Outcome {
         let before = self.store.view().clone();
-        let outcome = call(&mut self.store, &mut self.opened.backend);
-        self.store.check_invariants(&self.opened.backend);
+        let outcome = call(&mut self.store, &mut self.temp.backend);
+        self.store.check_invariants(&self.temp.backend);
         if outcome.is_err() {
             assert!(Arc::ptr_eq(&before.state, &self.store.view.state), "refused, but changed");
         }
@@ -123,19 +123,19 @@ impl Fixture {
 }
 
 #[test]
-fn the_first_start_sets_revision_1_and_the_next_finds_it() {
+fn first_start_persists_revision_1() {
     let mut fixture = Fixture::new();
     assert_eq!(fixture.revision(), 1);
-    let row = fixture.opened.backend.get(Bucket::Auth, b"authRevision").unwrap().unwrap();
+    let row = fixture.temp.backend.get(Bucket::Auth, b"authRevision").unwrap().unwrap();
     assert_eq!(row[..], [0, 0, 0, 0, 0, 0, 0, 1]);
-    assert_eq!(fixture.opened.backend.get(Bucket::Auth, b"authEnabled").unwrap(), None);
-    let again = Store::open(&mut fixture.opened.backend).unwrap();
+    assert_eq!(fixture.temp.backend.get(Bucket::Auth, b"authEnabled").unwrap(), None);
+    let again = Store::open(&mut fixture.temp.backend).unwrap();
     assert_eq!(again.view().status().auth_revision, 1);
     assert!(!again.view().status().enabled);
 }
 
 #[test]
-fn what_raises_the_revision() {
+fn only_changes_increment_the_revision() {
     let mut fixture = Fixture::new();
     let mut expected = 1;
     let mut raised = |fixture: &Fixture, by| {
@@ -179,7 +179,7 @@ fn what_raises_the_revision() {
 }
 
 #[test]
-fn authentication_needs_a_root_that_can_do_everything() {
+fn enable_requires_a_root_user_with_the_root_role() {
     let mut fixture = Fixture::new();
     let enable = |fixture: &mut Fixture| fixture.call(|store, backend| store.enable(backend));
     assert_eq!(enable(&mut fixture), Err(Error::RootUserNotExist));
@@ -187,12 +187,12 @@ fn authentication_needs_a_root_that_can_do_everything() {
     assert_eq!(enable(&mut fixture), Err(Error::RootRoleNotExist));
     fixture.grant_role(ROOT, ROOT).unwrap();
     assert_eq!(enable(&mut fixture), Ok(Effect::Enabled));
-    let row = fixture.opened.backend.get(Bucket::Auth, b"authEnabled").unwrap().unwrap();
+    let row = fixture.temp.backend.get(Bucket::Auth, b"authEnabled").unwrap().unwrap();
     assert_eq!(row[..], [1]);
 }
 
 #[test]
-fn nobody_locks_everybody_out() {
+fn root_cannot_be_removed_while_authentication_is_on() {
     let mut fixture = Fixture::enabled();
     fixture.role_add(ROOT).unwrap();
     assert_eq!(fixture.user_delete(ROOT), Err(Error::InvalidAuthMgmt));
@@ -206,7 +206,7 @@ fn nobody_locks_everybody_out() {
 }
 
 #[test]
-fn refusals() {
+fn invalid_requests_are_rejected() {
     let mut fixture = Fixture::new();
     assert_eq!(fixture.user_add(""), Err(Error::UserEmpty));
     let too_long = "n".repeat(NAME_BYTES_MAX + 1);
@@ -239,7 +239,7 @@ fn refusals() {
 }
 
 #[test]
-fn texts_and_codes_are_the_api_s() {
+fn error_codes_and_texts_match_the_api() {
     let wire = |error: Error| {
         let wire = proto::error::Error::from(error);
         assert_eq!(wire.text(), error.to_string());
@@ -252,7 +252,7 @@ fn texts_and_codes_are_the_api_s() {
 }
 
 #[test]
-fn permissions_are_sorted_and_of_one_kind_each() {
+fn permissions_are_sorted_and_a_regrant_updates_the_type() {
     let mut fixture = Fixture::new();
     fixture.role_add("r").unwrap();
     for (kind, key, end) in [
@@ -268,7 +268,7 @@ fn permissions_are_sorted_and_of_one_kind_each() {
     let expected =
         [text(1, "a", "c"), text(0, "a", "b"), text(2, "from", "\0"), text(0, "only", "")];
     assert_eq!(fixture.permissions("r"), expected);
-    // Only the first permission of a key is found again, as in Go.
+    // Only the first permission with a key is updated in place, as in Go etcd.
     fixture.grant("r", Type::Write, "a", "b").unwrap();
     assert_eq!(fixture.permissions("r").len(), 5);
     fixture.revoke("r", "a", "b").unwrap();
@@ -278,7 +278,7 @@ fn permissions_are_sorted_and_of_one_kind_each() {
 }
 
 #[test]
-fn a_deleted_role_goes_from_all_users_with_what_it_allowed() {
+fn deleting_a_role_revokes_it_from_all_users() {
     let mut fixture = Fixture::new();
     for role in ["b", "a", "c"] {
         fixture.role_add(role).unwrap();
@@ -304,7 +304,7 @@ fn options_are_stored_even_when_empty_and_kept() {
     let mut fixture = Fixture::new();
     fixture.user_add("u").unwrap();
     let row = |fixture: &Fixture, name: &str| {
-        fixture.opened.backend.get(Bucket::AuthUsers, name.as_bytes()).unwrap().unwrap().to_vec()
+        fixture.temp.backend.get(Bucket::AuthUsers, name.as_bytes()).unwrap().unwrap().to_vec()
     };
     assert_eq!(row(&fixture, "u"), b"\x0a\x01u\x12\x04hash\x22\x00");
     let options = Some(UserAddOptions { no_password: true });
@@ -316,15 +316,15 @@ fn options_are_stored_even_when_empty_and_kept() {
     assert_eq!(row(&fixture, "n"), b"\x0a\x01n\x22\x02\x08\x01");
     fixture.change_password("n", "aGFzaA==").unwrap();
     assert_eq!(row(&fixture, "n"), b"\x0a\x01n\x22\x02\x08\x01", "still without");
-    // A user from before 3.4 has no options and gets none.
-    fixture.opened.backend.put(Bucket::AuthUsers, &b"old"[..], &b"\x0a\x03old"[..]);
-    fixture.store = Store::open(&mut fixture.opened.backend).unwrap();
+    // A user created before etcd 3.4 has no options, and none are added.
+    fixture.temp.backend.put(Bucket::AuthUsers, &b"old"[..], &b"\x0a\x03old"[..]);
+    fixture.store = Store::open(&mut fixture.temp.backend).unwrap();
     fixture.change_password("old", "aGFzaA==").unwrap();
     assert_eq!(row(&fixture, "old"), b"\x0a\x03old\x12\x04hash");
 }
 
 #[test]
-fn a_login_names_the_index_before_it() {
+fn login_token_contains_the_previous_index() {
     let mut fixture = Fixture::new();
     let request = |name: &str| InternalAuthenticateRequest {
         name: name.to_owned(),
@@ -349,17 +349,17 @@ fn a_login_names_the_index_before_it() {
 }
 
 #[test]
-fn damaged_rows_are_named_and_no_hash_is_shown() {
-    let mut opened = open();
-    opened.backend.put(Bucket::AuthUsers, &b"u"[..], &b"\x0a\x01v\x12\x03abc"[..]);
-    let error = Store::open(&mut opened.backend).err().unwrap().to_string();
+fn corrupt_rows_are_reported_without_the_password_hash() {
+    let mut temp = open();
+    temp.backend.put(Bucket::AuthUsers, &b"u"[..], &b"\x0a\x01v\x12\x03abc"[..]);
+    let error = Store::open(&mut temp.backend).err().unwrap().to_string();
     assert!(error.contains("bucket authUsers") && !error.contains("abc"), "{error}");
-    let mut opened = open();
-    opened.backend.put(Bucket::Auth, &b"authEnabled"[..], &b"\x02"[..]);
-    assert!(Store::open(&mut opened.backend).is_err());
+    let mut temp = open();
+    temp.backend.put(Bucket::Auth, &b"authEnabled"[..], &b"\x02"[..]);
+    assert!(Store::open(&mut temp.backend).is_err());
 }
 
-/// Applies an entry's request about users and roles.
+/// Applies an entry's user or role request.
 fn apply(fixture: &mut Fixture, request: &InternalRaftRequest, index: Index) -> Outcome {
     fixture.call(|store, backend| {
         if let Some(request) = &request.auth_role_add {
@@ -390,7 +390,7 @@ const GOLDEN: [&str; 2] =
     [include_str!("../testdata/golden-3.5.1.txt"), include_str!("../testdata/golden-3.7.1.txt")];
 
 #[test]
-fn entries_of_the_real_etcd_leave_its_rows() {
+fn golden_entries_produce_the_rows_of_go_etcd() {
     for text in GOLDEN {
         let golden = golden(text);
         let mut fixture = Fixture::new();
@@ -399,7 +399,7 @@ fn entries_of_the_real_etcd_leave_its_rows() {
             apply(&mut fixture, &request, Index(*index)).unwrap();
         }
         for bucket in [Bucket::Auth, Bucket::AuthRoles, Bucket::AuthUsers] {
-            let rows = fixture.opened.backend.rows(bucket).unwrap();
+            let rows = fixture.temp.backend.rows(bucket).unwrap();
             let rows: Vec<_> =
                 rows.into_iter().map(|(key, value)| (key.to_vec(), value.to_vec())).collect();
             assert_eq!(rows, golden.rows_of(bucket.name()), "{bucket}");
@@ -429,7 +429,8 @@ fn random_changes_keep_rows_and_memory_equal() {
             let role = ["r", "s", ROOT][rng.below(3) as usize];
             let key = ["k", "l", "m", "n"][rng.below(4) as usize];
             let end = ["", "\0", "m", "o"][rng.below(4) as usize];
-            // Each call checks the rows against memory, and that a refusal changes nothing.
+            // Each call checks the rows against memory, and that a rejected request changes
+            // nothing.
             _ = match rng.below(12) {
                 0 | 1 => fixture.user_add(user),
                 2 | 3 => fixture.role_add(role),

@@ -1,4 +1,4 @@
-//! What tests need: a backend of their own, and what the real etcd left.
+//! Test support: a temporary backend, and data recorded from Go etcd.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -7,20 +7,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use backend::{Backend, Committer, Options};
 use env::{Disk, RealDisk};
 
-/// A backend in a directory that goes with it.
-pub(crate) struct Opened {
+/// A backend in a temporary directory that is removed on drop.
+pub(crate) struct TempBackend {
     pub(crate) backend: Backend,
     _committer: Committer,
     dir: PathBuf,
 }
 
-impl Drop for Opened {
+impl Drop for TempBackend {
     fn drop(&mut self) {
         _ = RealDisk.remove_dir_all(&self.dir);
     }
 }
 
-pub(crate) fn open() -> Opened {
+pub(crate) fn open() -> TempBackend {
     static COUNT: AtomicU64 = AtomicU64::new(0);
     let number = COUNT.fetch_add(1, Ordering::Relaxed);
     let name = format!("{}-{}-{number}", env!("CARGO_PKG_NAME"), std::process::id());
@@ -28,10 +28,10 @@ pub(crate) fn open() -> Opened {
     RealDisk.create_dir_all(&dir).unwrap();
     let (backend, committer) =
         backend::open(Arc::new(RealDisk), Options::new(dir.join("db"))).unwrap();
-    Opened { backend, _committer: committer, dir }
+    TempBackend { backend, _committer: committer, dir }
 }
 
-/// Entries of a log and the rows that they left.
+/// Raft entries and the backend rows that Go etcd wrote for them.
 pub(crate) struct Golden {
     /// Index, whether it is a configuration change, data.
     pub(crate) entries: Vec<(u64, bool, Vec<u8>)>,
@@ -46,7 +46,7 @@ impl Golden {
     }
 }
 
-/// Reads a file of `testdata`; the form is explained there.
+/// Parses a file from `testdata`. The file's header describes the format.
 pub(crate) fn golden(text: &str) -> Golden {
     let mut golden = Golden { entries: Vec::new(), rows: Vec::new() };
     for line in text.lines().filter(|line| !line.starts_with('#')) {

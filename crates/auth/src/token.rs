@@ -1,6 +1,7 @@
-//! What a member makes of tokens, whichever kind they are.
+//! The token provider: one interface for all types of token.
 //!
-//! Does not know where in a request a token stands, and does not wait: it says what to wait for.
+//! The caller extracts the token from the request. Lookups never block: they return the index to
+//! wait for.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,13 +15,13 @@ use types::Index;
 use crate::jwt::{self, Jwt, KeyError, Method};
 use crate::{Effect, Error, Identity, Login, Simple};
 
-/// The kind of tokens of this member, and what it knows of them.
+/// This member's token type and token state.
 pub enum TokenProvider {
-    /// Letters and an index, kept by every member.
+    /// Simple tokens: random letters and an index, stored by every member.
     Simple(Simple),
     /// Signed tokens. They have no state here: use [`TokenProvider::jwt`], without a lock.
     Jwt(Arc<Jwt>),
-    /// None: nobody can log in (`--auth-token=`).
+    /// No tokens, so logins are impossible (`--auth-token=`).
     Nothing,
 }
 
@@ -53,19 +54,19 @@ pub enum SpecError {
     KeyMismatch { private: PathBuf, public: PathBuf },
 }
 
-/// What a token says.
+/// The result of looking up a token.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Lookup {
-    /// Who it belongs to.
+    /// The token is valid and belongs to this identity.
     Known(Identity),
-    /// Nothing before this index is applied: ask again then.
+    /// The login may not be applied yet. Retry once this index is applied.
     WaitFor(Index),
-    /// Nothing.
+    /// The token is unknown, expired or malformed.
     Unknown,
 }
 
 impl Lookup {
-    /// The identity, when there is nothing to wait for.
+    /// The identity of a valid token. A lookup that would still have to wait counts as invalid.
     ///
     /// # Errors
     /// [`Error::InvalidAuthToken`].
@@ -110,9 +111,9 @@ impl TokenProvider {
         }
     }
 
-    /// Begins as the state says after it was loaded, without any token: what was passed over to get
-    /// there may have ended those that are known.
-    pub fn begin(&mut self, enabled: bool) {
+    /// Resets the provider after the auth state was loaded. Drops all tokens, because entries
+    /// skipped on the way to that state may have invalidated them.
+    pub fn reset(&mut self, enabled: bool) {
         let Self::Simple(simple) = self else { return };
         simple.disable();
         if enabled {
@@ -120,8 +121,8 @@ impl TokenProvider {
         }
     }
 
-    /// Follows an applied change.
-    pub fn follow(&mut self, effect: &Effect) {
+    /// Updates the tokens for an applied change.
+    pub fn apply_effect(&mut self, effect: &Effect) {
         match (self, effect) {
             (Self::Simple(simple), Effect::Enabled) => simple.enable(),
             (Self::Simple(simple), Effect::Disabled) => simple.disable(),
@@ -140,8 +141,8 @@ impl TokenProvider {
         }
     }
 
-    /// Who a token belongs to. `applied` is the last index applied here, `revision` the
-    /// authentication state's there. The login's entry is the one behind the token's index.
+    /// Looks up the user of a token. `applied` is this member's applied index and `revision` the
+    /// auth revision at that index. The login is the entry after the token's index.
     #[must_use]
     pub fn lookup(&self, now: Monotonic, token: &str, applied: Index, revision: u64) -> Lookup {
         let Self::Simple(simple) = self else { return Lookup::Unknown };
@@ -154,7 +155,7 @@ impl TokenProvider {
         }
     }
 
-    /// Forgets what is over. Once a second will do.
+    /// Drops expired tokens. Calling it once a second is enough.
     pub fn sweep(&mut self, now: Monotonic) {
         if let Self::Simple(simple) = self {
             simple.sweep(now);
@@ -172,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn the_flag() {
+    fn auth_token_flag_is_parsed() {
         let kind = |spec| match TokenProvider::new(spec, Duration::ZERO, &RealDisk) {
             Ok(TokenProvider::Simple(_)) => "simple".to_owned(),
             Ok(TokenProvider::Jwt(_)) => "jwt".to_owned(),
@@ -193,9 +194,9 @@ mod tests {
     }
 
     #[test]
-    fn a_simple_token_from_login_to_disable() {
+    fn simple_token_is_valid_from_login_until_invalidated() {
         let mut provider = TokenProvider::new("simple", Duration::ZERO, &RealDisk).unwrap();
-        provider.begin(true);
+        provider.reset(true);
         let now = Monotonic(0);
         let lookup =
             |provider: &TokenProvider, applied| provider.lookup(now, "abc.7", Index(applied), 5);
@@ -205,22 +206,22 @@ mod tests {
         provider.assign(now, &login("abc.7"));
         let alice = Identity { user: "alice".to_owned(), revision: 5 };
         assert_eq!(lookup(&provider, 8).identity(), Ok(alice.clone()));
-        provider.follow(&Effect::Invalidated { user: "bob".to_owned() });
+        provider.apply_effect(&Effect::Invalidated { user: "bob".to_owned() });
         assert_eq!(lookup(&provider, 8), Lookup::Known(alice));
-        provider.follow(&Effect::Invalidated { user: "alice".to_owned() });
+        provider.apply_effect(&Effect::Invalidated { user: "alice".to_owned() });
         assert_eq!(lookup(&provider, 8).identity(), Err(Error::InvalidAuthToken));
         provider.assign(now, &login("abc.7"));
-        provider.follow(&Effect::Disabled);
+        provider.apply_effect(&Effect::Disabled);
         assert_eq!(lookup(&provider, 8), Lookup::Unknown);
         assert_eq!(provider.lookup(now, "nonsense", Index(8), 5), Lookup::Unknown);
     }
 
     #[test]
-    fn a_state_that_was_loaded_in_place_of_another_has_no_tokens() {
+    fn reset_drops_all_tokens() {
         let mut provider = TokenProvider::new("simple", Duration::ZERO, &RealDisk).unwrap();
-        provider.begin(true);
+        provider.reset(true);
         provider.assign(Monotonic(0), &login("abc.7"));
-        provider.begin(true);
+        provider.reset(true);
         assert_eq!(provider.lookup(Monotonic(0), "abc.7", Index(9), 5), Lookup::Unknown);
         provider.assign(Monotonic(0), &login("abd.9"));
         let known = provider.lookup(Monotonic(0), "abd.9", Index(10), 5);
@@ -230,15 +231,15 @@ mod tests {
     #[test]
     fn login_without_a_random_part_creates_no_simple_token() {
         let mut provider = TokenProvider::new("simple", Duration::ZERO, &RealDisk).unwrap();
-        provider.begin(true);
+        provider.reset(true);
         provider.assign(Monotonic(0), &login(".7"));
         assert_eq!(provider.lookup(Monotonic(0), ".7", Index(9), 5), Lookup::Unknown);
     }
 
     #[test]
-    fn without_tokens_nobody_logs_in() {
+    fn empty_provider_accepts_no_token() {
         let mut provider = TokenProvider::new("", Duration::ZERO, &RealDisk).unwrap();
-        provider.begin(true);
+        provider.reset(true);
         provider.assign(Monotonic(0), &login("a.1"));
         assert_eq!(provider.lookup(Monotonic(0), "a.1", Index(9), 1), Lookup::Unknown);
     }

@@ -1,6 +1,6 @@
 //! The requests that change users.
 //!
-//! Invariant: a user's roles are sorted and none stands there twice.
+//! Invariant: a user's roles are sorted and have no duplicates.
 
 use backend::Backend;
 use bytes::Bytes;
@@ -15,12 +15,12 @@ use crate::view::is_without_password;
 use crate::{Effect, Error, NAME_BYTES_MAX, ROOT, Store, password};
 
 impl Store {
-    /// Creates a user. `index` is the entry's; it matters for entries from before 3.5 only, which
-    /// carry the password itself.
+    /// Creates a user. `index` is the entry's index; it matters only for entries from before etcd
+    /// 3.5, which carry a plaintext password.
     ///
     /// # Errors
     /// [`Error::UserEmpty`], [`Error::RequestTooLarge`] for the name, [`Error::UserAlreadyExist`],
-    /// and [`Error::NoPasswordUser`] when what should be the password's hash is no base64.
+    /// and [`Error::NoPasswordUser`] if the password hash is not base64.
     pub fn user_add(
         &mut self,
         backend: &mut Backend,
@@ -45,7 +45,7 @@ impl Store {
         let name = Bytes::copy_from_slice(request.name.as_bytes());
         let user = User { name, password, roles: Vec::new(), options: Some(options) };
         self.put_user(backend, user);
-        self.raise_revision(backend);
+        self.increment_revision(backend);
         Ok(Effect::None)
     }
 
@@ -63,16 +63,15 @@ impl Store {
         }
         self.user(&request.name)?;
         self.delete_user(backend, &request.name);
-        self.raise_revision(backend);
+        self.increment_revision(backend);
         Ok(Effect::Invalidated { user: request.name.clone() })
     }
 
-    /// Changes a user's password; one who may not have one is left without. `index` as in
+    /// Changes a user's password. A no-password user stays without one. `index` is as in
     /// [`user_add`](Self::user_add).
     ///
     /// # Errors
-    /// [`Error::UserNotFound`], and [`Error::NoPasswordUser`] when what should be the password's
-    /// hash is no base64.
+    /// [`Error::UserNotFound`], and [`Error::NoPasswordUser`] if the password hash is not base64.
     pub fn user_change_password(
         &mut self,
         backend: &mut Backend,
@@ -86,15 +85,15 @@ impl Store {
             password::stored(&request.password, &request.hashed_password, &request.name, index)?
         };
         self.put_user(backend, User { password, ..user });
-        self.raise_revision(backend);
+        self.increment_revision(backend);
         Ok(Effect::Invalidated { user: request.name.clone() })
     }
 
-    /// Gives a user a role. One that the user has already is no change.
+    /// Grants a role to a user. Changes nothing if the user already has the role.
     ///
     /// # Errors
-    /// [`Error::UserNotFound`]; [`Error::RoleNotFound`], but `root` can be given without having
-    /// been created.
+    /// [`Error::UserNotFound`]; [`Error::RoleNotFound`], except that `root` can be granted without
+    /// having been created.
     pub fn user_grant_role(
         &mut self,
         backend: &mut Backend,
@@ -107,16 +106,16 @@ impl Store {
         if let Err(place) = user.roles.binary_search(&request.role) {
             user.roles.insert(place, request.role.clone());
             self.put_user(backend, user);
-            self.raise_revision(backend);
+            self.increment_revision(backend);
         }
         Ok(Effect::None)
     }
 
-    /// Takes a role from a user.
+    /// Revokes a role from a user.
     ///
     /// # Errors
-    /// [`Error::InvalidAuthMgmt`] for `root`'s role `root` while authentication is on,
-    /// [`Error::UserNotFound`], [`Error::RoleNotGranted`].
+    /// [`Error::InvalidAuthMgmt`] for the role `root` of the user `root` while authentication is
+    /// on, [`Error::UserNotFound`], [`Error::RoleNotGranted`].
     pub fn user_revoke_role(
         &mut self,
         backend: &mut Backend,
@@ -132,7 +131,7 @@ impl Store {
             return Err(Error::RoleNotGranted);
         }
         self.put_user(backend, user);
-        self.raise_revision(backend);
+        self.increment_revision(backend);
         Ok(Effect::None)
     }
 

@@ -1,9 +1,7 @@
-//! A stable picture of users and roles, for readers.
+//! An immutable snapshot of users and roles, for readers.
 //!
-//! Knows no tokens and no clock.
-//!
-//! Invariants: a view, once taken, never changes; an account's permissions are those of its roles;
-//! the role `root` may do everything and has no permissions of its own that matter.
+//! Invariants: a view never changes once taken; an account's permissions are those of its roles;
+//! the role `root` allows everything, regardless of the permissions stored for it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,16 +14,16 @@ use proto::etcdserverpb::AuthStatusResponse;
 use crate::password::{self, Cost};
 use crate::{Error, Permissions};
 
-/// The name of the user and of the role that may do everything.
+/// The name of the user and of the role that have all permissions.
 pub const ROOT: &str = "root";
 
-/// Users and roles at one moment. Cloning is O(1).
+/// A snapshot of users and roles. Cloning is O(1).
 #[derive(Clone, Default)]
 pub struct View {
     pub(crate) state: Arc<State>,
 }
 
-/// What [`crate::Store`] changes and [`View`] shows.
+/// The auth state, written by [`crate::Store`] and read through [`View`].
 #[derive(Clone, Default)]
 pub(crate) struct State {
     pub(crate) enabled: bool,
@@ -34,9 +32,9 @@ pub(crate) struct State {
     pub(crate) roles: BTreeMap<Bytes, Arc<Role>>,
 }
 
-/// A user with what follows from its roles.
+/// A user with the permissions derived from its roles.
 pub(crate) struct Account {
-    /// As stored.
+    /// The user as stored.
     pub(crate) user: User,
     pub(crate) is_root: bool,
     pub(crate) permissions: Permissions,
@@ -51,7 +49,7 @@ impl State {
         self.roles.get(name.as_bytes()).map(|role| &**role)
     }
 
-    /// Sets a user, whatever was there before.
+    /// Inserts or replaces a user.
     pub(crate) fn set_user(&mut self, user: User) {
         let roles = user.roles.iter().filter_map(|role| self.role(role));
         let permissions = Permissions::merge(roles.flat_map(|role| &role.key_permission));
@@ -60,7 +58,7 @@ impl State {
         self.users.insert(name, Arc::new(Account { user, is_root, permissions }));
     }
 
-    /// Sets or, with `None`, removes a role, and finds out anew what its users may do.
+    /// Sets a role, or removes it if `role` is `None`, and recomputes the permissions of its users.
     pub(crate) fn set_role(&mut self, name: &str, role: Option<Role>) {
         match role {
             Some(role) => _ = self.roles.insert(role.name.clone(), Arc::new(role)),
@@ -84,13 +82,13 @@ pub(crate) fn is_without_password(user: &User) -> bool {
 }
 
 impl View {
-    /// Whether requests are checked.
+    /// Whether authentication is enabled.
     #[must_use]
     pub fn is_enabled(&self) -> bool {
         self.state.enabled
     }
 
-    /// How often the state was changed; 1 for an empty one.
+    /// The auth revision: 1 for a new store, incremented by every change.
     #[must_use]
     pub fn revision(&self) -> u64 {
         self.state.revision
@@ -118,7 +116,7 @@ impl View {
         self.state.users.keys().map(text).collect()
     }
 
-    /// A role's permissions, sorted by key. Of `root` always the one for everything.
+    /// A role's permissions, sorted by key. For `root`, always the single permission for all keys.
     ///
     /// # Errors
     /// [`Error::RoleNotFound`].
@@ -144,8 +142,9 @@ impl View {
         self.state.user(user).is_some_and(|account| has_role(&account.user, role))
     }
 
-    /// Begins a login. What comes back takes its time to run, so it is run elsewhere; it takes as
-    /// long for a user that does not exist, given that `cost` is what passwords are hashed with.
+    /// Prepares the password check of a login. The check is slow, so the caller runs it on another
+    /// thread. It takes as long for a user that does not exist, provided that passwords are hashed
+    /// with `cost`.
     ///
     /// # Errors
     /// [`Error::AuthNotEnabled`].
@@ -164,7 +163,7 @@ impl View {
     }
 }
 
-/// Names come from requests, where they are text; one that is not could only be damage.
+/// Names come from UTF-8 request fields, so only corruption can make the conversion lossy.
 fn text(name: &Bytes) -> String {
     String::from_utf8_lossy(name).into_owned()
 }

@@ -1,16 +1,17 @@
-//! The leader's part of leases: when each of them ends.
+//! The leader's part of leases: when each lease expires.
 //!
-//! Owned by `node`. Filled at promotion, dropped at step-down; in between it follows what apply has
-//! done ([`granted`](Deadlines::granted), [`revoked`](Deadlines::revoked),
-//! [`checkpointed`](Deadlines::checkpointed)) and what clients ask ([`renew`](Deadlines::renew)).
-//! What is due is proposed by the caller, as leader and in the term of the promotion only.
+//! Owned by `node`. It is filled at promotion and cleared at step-down. In between it tracks
+//! applied entries ([`granted`](Deadlines::granted), [`revoked`](Deadlines::revoked),
+//! [`checkpointed`](Deadlines::checkpointed)) and client renewals ([`renew`](Deadlines::renew)).
+//! The caller proposes the revokes and checkpoints that are due, but only as leader in the term of
+//! the promotion.
 //!
-//! Does not know keys, raft, or a clock: time is an argument and never goes back.
+//! It does not depend on keys, raft or a clock: the time is an argument and must be monotonic.
 //!
-//! Invariants: without a promotion there are no deadlines; each lease stands in `queue` exactly
-//! once, at its `due`, and in `checkpoints` at most once; `due == expiry` until the lease was given
-//! out as expired. A lease whose expiry has passed never gets a later one: it can only be revoked,
-//! or forgotten at step-down.
+//! Invariants: without a promotion there are no deadlines; each lease is in `queue` exactly once,
+//! at its `due`, and in `checkpoints` at most once; `due == expiry` until the lease has been
+//! reported as expired. An expired lease is never extended: it can only be revoked, or forgotten at
+//! step-down.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,28 +22,29 @@ use types::{LeaseId, Term};
 
 use crate::{Error, Lease, spread};
 
-/// How often the caller asks what is due.
+/// How often the caller polls for expired leases and due checkpoints.
 pub const LOOP_INTERVAL: Duration = Duration::from_millis(500);
-/// How many leases a leader revokes per second at most; half of them per [`LOOP_INTERVAL`].
+/// The maximum number of leases that a leader revokes per second; half as many per
+/// [`LOOP_INTERVAL`].
 pub const REVOKES_PER_SECOND: usize = 1000;
-/// How many revokes the caller has in flight at most.
+/// The maximum number of revokes that the caller has in flight.
 pub const REVOKES_IN_FLIGHT_MAX: usize = 16;
-/// After how long a lease that is still there is given out as expired again.
+/// The retry interval after which an expired lease that still exists is reported again.
 pub const REVOKE_INTERVAL: Duration = Duration::from_secs(3);
-/// How long before a lease's remaining time is noted again, unless set otherwise.
+/// The default interval between checkpoints of a lease's remaining TTL.
 pub const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(300);
-/// How many checkpoints go into one proposal at most.
+/// The maximum number of checkpoints in one proposal.
 pub const CHECKPOINT_BATCH_MAX: usize = 1000;
 
-/// How deadlines are kept.
+/// The configuration of [`Deadlines`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Options {
-    /// How often the remaining time of a long lease is noted; `None` when the feature
+    /// The interval between checkpoints of a long lease. `None` if the feature gate
     /// `LeaseCheckpoint` is off.
     pub checkpoint_interval: Option<Duration>,
-    /// After how long an expired lease that is still there is given out again.
+    /// The retry interval after which an expired lease that still exists is reported again.
     pub revoke_interval: Duration,
-    /// The rate that a promotion spreads deadlines for.
+    /// The revoke rate for which a promotion spreads the deadlines.
     pub revokes_per_second: usize,
 }
 
@@ -56,32 +58,32 @@ impl Default for Options {
     }
 }
 
-/// What became of a renewal.
+/// The result of a renewal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Renewal {
-    /// The lease lives another `ttl` seconds.
+    /// The lease was renewed for another `ttl` seconds.
     Renewed {
-        /// Seconds.
+        /// The lease's TTL in seconds.
         ttl: i64,
     },
-    /// The lease has a checkpoint: propose one with a remaining time of 0, and ask again when it is
-    /// applied. It lives another time to live from now on already, which is also what a checkpoint that
-    /// comes due meanwhile says.
+    /// The lease has a checkpoint. The caller must clear it by proposing a remaining TTL of 0, and
+    /// retry once that is applied. The deadline is already extended, so a checkpoint that comes due
+    /// in the meantime records the renewed TTL.
     CheckpointFirst,
-    /// The lease has expired. The answer is [`Error::NotFound`] once it is revoked, or
-    /// [`Error::NotPrimary`] if leadership goes before that.
+    /// The lease has expired. The caller responds with [`Error::NotFound`] once it is revoked, or
+    /// with [`Error::NotPrimary`] if leadership is lost first.
     RevokePending,
 }
 
-/// When each lease ends, as the leader has it.
+/// The leader's expiry time for each lease.
 pub struct Deadlines {
     options: Options,
-    /// The term of the promotion; `None` without one.
+    /// The term of the promotion, or `None` if this member is not the primary.
     term: Option<Term>,
     leases: BTreeMap<LeaseId, Deadline>,
-    /// When each lease is to be given out as expired.
+    /// When each lease is next reported as expired.
     queue: BTreeSet<(Monotonic, LeaseId)>,
-    /// When the remaining time of each long lease is to be noted.
+    /// When each long lease is next checkpointed.
     checkpoints: BTreeSet<(Monotonic, LeaseId)>,
 }
 
@@ -89,14 +91,14 @@ struct Deadline {
     ttl: i64,
     remaining_ttl: i64,
     expiry: Monotonic,
-    /// Where it stands in the queue: its expiry, or when it is given out again.
+    /// The lease's key in `queue`: its expiry, or the time of the next revoke retry.
     due: Monotonic,
-    /// Where it stands among the checkpoints.
+    /// The lease's key in `checkpoints`.
     checkpoint: Option<Monotonic>,
 }
 
 impl Deadlines {
-    /// Of a member that is not the leader.
+    /// Creates the empty state of a member that is not the leader.
     #[must_use]
     pub const fn new(options: Options) -> Self {
         Self {
@@ -108,21 +110,22 @@ impl Deadlines {
         }
     }
 
-    /// Whether this member keeps deadlines.
+    /// Whether this member is the primary lessor, which tracks deadlines.
     #[must_use]
     pub const fn is_primary(&self) -> bool {
         self.term.is_some()
     }
 
-    /// The term of the promotion, in which alone what is due may be proposed; `None` without one.
+    /// The term of the promotion, the only one in which revokes and checkpoints may be proposed.
+    /// `None` if this member is not the primary.
     #[must_use]
     pub const fn term(&self) -> Option<Term> {
         self.term
     }
 
-    /// Begins to keep deadlines as the leader of a term: each lease gets its whole remaining time and
-    /// `extend`, an election timeout, on top, since the leader before may have renewed it a moment
-    /// ago. Deadlines that pile up are spread.
+    /// Starts tracking deadlines as the leader of `term`. Each lease gets its full remaining TTL
+    /// plus `extend` (an election timeout), since the previous leader may have just renewed it.
+    /// Clustered deadlines are spread out.
     pub fn promote(
         &mut self,
         term: Term,
@@ -140,37 +143,37 @@ impl Deadlines {
         let mut delays = Vec::new();
         if all.len() >= self.options.revokes_per_second {
             env::mark!("lease: ends are spread");
-            let lefts: Vec<Duration> = all.iter().map(|(left, _)| *left).collect();
-            delays = spread::delays(&lefts, self.options.revokes_per_second);
+            let remaining: Vec<Duration> = all.iter().map(|(left, _)| *left).collect();
+            delays = spread::delays(&remaining, self.options.revokes_per_second);
         }
         for (position, (left, lease)) in all.into_iter().enumerate() {
             let delay = delays.get(position).copied().unwrap_or_default();
-            if env::planted!("lease-deadlines-kept") && self.leases.contains_key(&lease.id) {
-                continue;
-            }
+            env::planted!("lease-deadlines-kept", {
+                if self.leases.contains_key(&lease.id) {
+                    continue;
+                }
+            });
             self.insert(now, lease, now + left + delay);
         }
     }
 
-    /// Stops to keep deadlines and forgets them.
+    /// Stops tracking deadlines and drops them.
     pub fn demote(&mut self) {
         self.term = None;
-        if env::planted!("lease-deadlines-kept") {
-            return;
-        }
+        env::planted!("lease-deadlines-kept", { return });
         self.leases.clear();
         self.queue.clear();
         self.checkpoints.clear();
     }
 
-    /// A grant was applied.
+    /// Records an applied grant.
     pub fn granted(&mut self, now: Monotonic, lease: Lease) {
         if self.is_primary() {
             self.insert(now, lease, now + seconds(lease.ttl));
         }
     }
 
-    /// A revoke was applied: whoever waits to renew this lease is told that it is gone.
+    /// Records an applied revoke. Pending renewals of the lease then fail with [`Error::NotFound`].
     pub fn revoked(&mut self, id: LeaseId) {
         if let Some(deadline) = self.leases.remove(&id) {
             self.queue.remove(&(deadline.due, id));
@@ -180,8 +183,8 @@ impl Deadlines {
         }
     }
 
-    /// A checkpoint was applied. Changes no deadline: the remaining time counts at the next
-    /// promotion.
+    /// Records an applied checkpoint. No deadline changes: the remaining TTL takes effect at the
+    /// next promotion.
     pub fn checkpointed(&mut self, now: Monotonic, id: LeaseId, remaining_ttl: i64) {
         if let Some(deadline) = self.leases.get_mut(&id) {
             deadline.remaining_ttl = remaining_ttl;
@@ -189,12 +192,13 @@ impl Deadlines {
         }
     }
 
-    /// Renews a lease for a client, or says what has to come before. (The fail point
-    /// `beforeCheckpointInLeaseRenew` belongs to the caller, before it proposes the checkpoint or
-    /// answers: this core must not be held up.)
+    /// Renews a lease for a client, or reports what must happen first. The fail point
+    /// `beforeCheckpointInLeaseRenew` is in the caller, before it proposes the checkpoint or
+    /// responds, because this state machine must not block.
     ///
-    /// A checkpoint is also taken back while checkpoints are switched off: the next leader would go by
-    /// it. (Go leaves it, sets the deadline to the remaining time and answers with the whole one.)
+    /// A checkpoint is cleared even if checkpoints are disabled, since the next leader would use
+    /// it. (Go etcd keeps it, sets the deadline from the remaining TTL and responds with the full
+    /// TTL.)
     ///
     /// # Errors
     /// [`Error::NotPrimary`], [`Error::NotFound`].
@@ -203,7 +207,9 @@ impl Deadlines {
             return Err(Error::NotPrimary);
         }
         let deadline = self.leases.get_mut(&id).ok_or(Error::NotFound)?;
-        if deadline.expiry <= now && !env::planted!("lease-renewed-while-revoked") {
+        let is_expired = deadline.expiry <= now;
+        env::planted!("lease-renewed-while-revoked", is_expired = false);
+        if is_expired {
             return Ok(Renewal::RevokePending);
         }
         self.queue.remove(&(deadline.due, id));
@@ -217,22 +223,22 @@ impl Deadlines {
         Ok(Renewal::Renewed { ttl: deadline.ttl })
     }
 
-    /// Leases that have expired, the oldest first and at most `max`. Each is to be revoked; one
-    /// that is still there after the revoke interval is given out again.
+    /// Returns up to `max` expired leases, oldest first, for the caller to revoke. A lease that
+    /// still exists after the revoke interval is returned again.
     pub fn expired(&mut self, now: Monotonic, max: usize) -> Vec<LeaseId> {
         let due: Vec<(Monotonic, LeaseId)> =
             self.queue.iter().take_while(|(due, _)| *due <= now).take(max).copied().collect();
         for (due, id) in &due {
             self.queue.remove(&(*due, *id));
-            let again = now + self.options.revoke_interval;
-            self.queue.insert((again, *id));
-            self.leases.get_mut(id).expect("what is queued is there").due = again;
+            let retry_at = now + self.options.revoke_interval;
+            self.queue.insert((retry_at, *id));
+            self.leases.get_mut(id).expect("what is queued is there").due = retry_at;
         }
         due.into_iter().map(|(_, id)| id).collect()
     }
 
-    /// Remaining times that are to be noted in the log, of at most `max` leases. Each comes again
-    /// after the interval if nothing comes of it.
+    /// Returns the due checkpoints of up to `max` leases, for the caller to propose. A checkpoint
+    /// that is never applied is due again after the interval.
     pub fn checkpoints_due(&mut self, now: Monotonic, max: usize) -> Vec<LeaseCheckpoint> {
         let due = self.checkpoints.iter().take_while(|(time, _)| *time <= now).take(max);
         let due: Vec<LeaseId> = due.map(|(_, id)| *id).collect();
@@ -241,19 +247,20 @@ impl Deadlines {
             let deadline = self.leases.get(&id).expect("what is scheduled is there");
             let left = deadline.expiry.since(now);
             let remaining_ttl = seconds_up(left);
-            let is_noted = !left.is_zero() && remaining_ttl < deadline.ttl;
+            let needs_checkpoint = !left.is_zero() && remaining_ttl < deadline.ttl;
             self.schedule_checkpoint(now, id);
-            if is_noted {
+            if needs_checkpoint {
                 env::mark!("lease: a checkpoint is proposed");
                 checkpoints.push(LeaseCheckpoint { id: id.0, remaining_ttl });
-                // A renewal that comes before it is applied has to take it back behind it.
+                // A renewal that arrives before this checkpoint is applied must propose to clear it
+                // afterwards.
                 self.leases.get_mut(&id).expect("the lease is there").remaining_ttl = remaining_ttl;
             }
         }
         checkpoints
     }
 
-    /// How long a lease still lives; zero when it has expired.
+    /// A lease's remaining time, or zero if it has expired.
     ///
     /// # Errors
     /// [`Error::NotPrimary`], [`Error::NotFound`].
@@ -264,7 +271,7 @@ impl Deadlines {
         self.leases.get(&id).map(|deadline| deadline.expiry.since(now)).ok_or(Error::NotFound)
     }
 
-    /// All leases, those that expire first in front, as the leader lists them.
+    /// All leases in order of expiry, which is the order in which the leader lists them.
     #[must_use]
     pub fn by_expiry(&self) -> Vec<LeaseId> {
         let mut all: Vec<(Monotonic, LeaseId)> =
@@ -273,18 +280,18 @@ impl Deadlines {
         all.into_iter().map(|(_, id)| id).collect()
     }
 
-    /// When [`expired`](Self::expired) or [`checkpoints_due`](Self::checkpoints_due) have something
-    /// next; `None` when never.
+    /// The next time at which [`expired`](Self::expired) or
+    /// [`checkpoints_due`](Self::checkpoints_due) has work. `None` if nothing is scheduled.
     #[must_use]
     pub fn next_due(&self) -> Option<Monotonic> {
         let first = |set: &BTreeSet<(Monotonic, LeaseId)>| set.first().map(|(time, _)| *time);
         first(&self.queue).into_iter().chain(first(&self.checkpoints)).min()
     }
 
-    /// Checks the relations named at the top of this module.
+    /// Checks the module's invariants.
     ///
     /// # Panics
-    /// When one does not hold.
+    /// If an invariant is violated.
     pub fn check_invariants(&self) {
         assert!(self.is_primary() || self.leases.is_empty());
         assert!(self.queue.len() == self.leases.len());
@@ -312,15 +319,16 @@ impl Deadlines {
         self.schedule_checkpoint(now, lease.id);
     }
 
-    /// Schedules the next checkpoint of a lease that is there, if it is long enough for one.
+    /// Schedules the next checkpoint of an existing lease, if its TTL exceeds the checkpoint
+    /// interval.
     fn schedule_checkpoint(&mut self, now: Monotonic, id: LeaseId) {
         let deadline = self.leases.get_mut(&id).expect("the lease is there");
         if let Some(time) = deadline.checkpoint.take() {
             self.checkpoints.remove(&(time, id));
         }
         let Some(interval) = self.options.checkpoint_interval else { return };
-        let long = if deadline.remaining_ttl > 0 { deadline.remaining_ttl } else { deadline.ttl };
-        if seconds(long) > Duration::from_secs(interval.as_secs()) {
+        let ttl = if deadline.remaining_ttl > 0 { deadline.remaining_ttl } else { deadline.ttl };
+        if seconds(ttl) > Duration::from_secs(interval.as_secs()) {
             let time = now + interval;
             deadline.checkpoint = Some(time);
             self.checkpoints.insert((time, id));
@@ -328,12 +336,12 @@ impl Deadlines {
     }
 }
 
-/// Seconds as stored; a negative number, which only a damaged row could hold, counts as none.
+/// Converts stored seconds. A negative value, which only a corrupt row could hold, counts as zero.
 fn seconds(number: i64) -> Duration {
     Duration::from_secs(u64::try_from(number).unwrap_or(0))
 }
 
-/// Whole seconds, a begun one counted.
+/// A duration in whole seconds, rounded up.
 fn seconds_up(duration: Duration) -> i64 {
     let whole = duration.as_secs() + u64::from(duration.subsec_nanos() > 0);
     i64::try_from(whole).unwrap_or(i64::MAX)

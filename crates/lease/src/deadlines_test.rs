@@ -1,5 +1,5 @@
-//! Deadlines: single rules, and random histories against a model that looks at every lease each
-//! time.
+//! Tests of individual deadline rules, and of random histories against a model that scans all
+//! leases.
 
 use env::{Rng, SeededRng};
 
@@ -31,7 +31,7 @@ fn with_checkpoints() -> Options {
 }
 
 #[test]
-fn what_is_due_is_due_in_the_term_of_the_promotion() {
+fn deadlines_belong_to_the_term_of_the_promotion() {
     let mut deadlines = promoted(Options::default(), &[lease(1, 10)]);
     assert_eq!(deadlines.term(), Some(Term(5)));
     deadlines.demote();
@@ -71,7 +71,7 @@ fn a_promotion_gives_the_remaining_time_and_an_election_timeout() {
 }
 
 #[test]
-fn an_expired_lease_is_given_out_again_and_never_renewed() {
+fn expired_lease_is_reported_again_and_never_renewed() {
     let mut deadlines = promoted(Options::default(), &[lease(1, 10), lease(2, 9)]);
     assert!(deadlines.expired(at(9), 10).is_empty());
     assert_eq!(deadlines.expired(at(11), 1), ids(&[2]), "the older first, one only");
@@ -94,7 +94,7 @@ fn expiry_blocks_renewal_before_anything_is_proposed() {
 }
 
 #[test]
-fn a_checkpoint_counts_at_the_next_promotion_and_is_taken_back_by_a_renewal() {
+fn checkpoint_keeps_the_deadline_and_is_cleared_by_a_renewal() {
     let mut deadlines = promoted(with_checkpoints(), &[lease(1, 1000), lease(2, 200)]);
     assert!(deadlines.checkpoints_due(at(299), 10).is_empty());
     let due = deadlines.checkpoints_due(at(300), 10);
@@ -110,10 +110,10 @@ fn a_checkpoint_counts_at_the_next_promotion_and_is_taken_back_by_a_renewal() {
     deadlines.check_invariants();
 }
 
-/// Else the checkpoint would be applied behind the renewal, and the next leader would end the lease too
-/// soon.
+/// Otherwise the checkpoint would be applied after the renewal, and the next leader would expire
+/// the lease too early.
 #[test]
-fn a_checkpoint_on_its_way_is_taken_back_before_a_renewal() {
+fn in_flight_checkpoint_is_cleared_before_a_renewal() {
     let mut deadlines = promoted(with_checkpoints(), &[lease(1, 1000)]);
     assert_eq!(deadlines.checkpoints_due(at(300), 10).len(), 1);
     assert_eq!(deadlines.renew(at(301), LeaseId(1)), Ok(Renewal::CheckpointFirst));
@@ -124,9 +124,10 @@ fn a_checkpoint_on_its_way_is_taken_back_before_a_renewal() {
     deadlines.check_invariants();
 }
 
-/// Else it would be applied behind the one that takes the first back, and shorten the renewal.
+/// Otherwise the stale checkpoint would be applied after the clearing one and shorten the renewed
+/// lease.
 #[test]
-fn a_checkpoint_that_comes_due_during_a_renewal_says_the_renewed_time() {
+fn checkpoint_due_during_a_renewal_records_the_renewed_ttl() {
     let mut deadlines = promoted(with_checkpoints(), &[lease(1, 1000)]);
     deadlines.checkpointed(at(0), LeaseId(1), 990);
     assert_eq!(deadlines.renew(at(299), LeaseId(1)), Ok(Renewal::CheckpointFirst));
@@ -136,13 +137,13 @@ fn a_checkpoint_that_comes_due_during_a_renewal_says_the_renewed_time() {
 }
 
 #[test]
-fn a_checkpoint_that_was_lost_comes_again() {
+fn lost_checkpoint_is_retried() {
     let mut deadlines = promoted(with_checkpoints(), &[lease(1, 1000)]);
     assert_eq!(deadlines.checkpoints_due(at(300), 10).len(), 1);
     assert!(deadlines.checkpoints_due(at(301), 10).is_empty());
     let due = deadlines.checkpoints_due(at(600), 10);
     assert_eq!(due, [LeaseCheckpoint { id: 1, remaining_ttl: 401 }]);
-    // One that was renewed a moment ago has nothing to note, but does later.
+    // A lease that was just renewed needs no checkpoint yet, but gets one later.
     deadlines.checkpointed(at(900), LeaseId(1), 0);
     deadlines.renew(at(900), LeaseId(1)).unwrap();
     assert!(deadlines.checkpoints_due(at(900), 10).is_empty());
@@ -154,7 +155,7 @@ fn an_old_checkpoint_does_not_shorten_a_renewal_when_checkpoints_are_off() {
     let old = Lease { id: LeaseId(1), ttl: 1000, remaining_ttl: 5 };
     let mut deadlines = promoted(Options::default(), &[old]);
     assert_eq!(deadlines.remaining(at(0), LeaseId(1)), Ok(6 * SECOND));
-    // The next leader would go by it: so it is taken back.
+    // The next leader would use the checkpoint, so it is cleared.
     assert_eq!(deadlines.renew(at(1), LeaseId(1)), Ok(Renewal::CheckpointFirst));
     assert_eq!(deadlines.remaining(at(1), LeaseId(1)), Ok(1000 * SECOND));
     deadlines.checkpointed(at(2), LeaseId(1), 0);
@@ -163,7 +164,7 @@ fn an_old_checkpoint_does_not_shorten_a_renewal_when_checkpoints_are_off() {
 }
 
 #[test]
-fn many_leases_of_one_length_do_not_expire_at_once() {
+fn many_leases_with_one_ttl_do_not_expire_at_once() {
     let leases: Vec<Lease> = (1..=20_000).map(|id| lease(id, 10)).collect();
     let mut deadlines = promoted(Options::default(), &leases);
     let mut per_second = BTreeMap::new();
@@ -173,19 +174,20 @@ fn many_leases_of_one_length_do_not_expire_at_once() {
         *per_second.entry(left.as_secs()).or_insert(0) += 1;
     }
     assert!(per_second.values().all(|count| *count <= 751), "{per_second:?}");
-    let mut gone = 0;
+    let mut revoked_count = 0;
     for round in 22..80 {
         let now = at(0) + LOOP_INTERVAL * round;
         for id in deadlines.expired(now, REVOKES_PER_SECOND / 2) {
             deadlines.revoked(id);
-            gone += 1;
+            revoked_count += 1;
         }
     }
-    assert_eq!(gone, 20_000, "all within 29 seconds");
+    assert_eq!(revoked_count, 20_000, "all within 29 seconds");
     deadlines.check_invariants();
 }
 
-/// Every lease looked at each time: its expiry and when it may be given out next.
+/// A model that scans all leases. Each has its TTL, its expiry, and the time at which it is next
+/// reported as expired.
 #[derive(Default)]
 struct Model {
     leases: BTreeMap<LeaseId, (i64, Monotonic, Monotonic)>,

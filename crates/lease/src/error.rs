@@ -1,18 +1,18 @@
-//! What a caller can do wrong with leases.
+//! Errors of lease requests.
 
-/// Why a request about a lease is refused. `Display` prints the text that clients see.
+/// Why a lease request is rejected. `Display` prints the text that clients see.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Error {
     /// There is no such lease.
     #[error("{}", proto::error::Error::LeaseNotFound)]
     NotFound,
-    /// The id is taken.
+    /// A lease with this id already exists.
     #[error("{}", proto::error::Error::LeaseExist)]
     Exists,
-    /// The time to live is above [`TTL_MAX`](crate::TTL_MAX).
+    /// The TTL is above [`TTL_MAX`](crate::TTL_MAX).
     #[error("{}", proto::error::Error::LeaseTtlTooLarge)]
     TtlTooLarge,
-    /// Only the leader knows deadlines, and this member is not it, or not any more.
+    /// This member is not the leader, or is no longer, and only the leader tracks deadlines.
     #[error("{}", proto::error::Error::NotPrimaryLessor)]
     NotPrimary,
 }

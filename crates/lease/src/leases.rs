@@ -1,11 +1,11 @@
-//! The replicated leases (server/lease/lessor.go without its clock): granted, attached, checkpointed
-//! and revoked by applied entries only.
+//! The replicated leases (etcd's `server/lease/lessor.go` without its clock). Only applied entries
+//! grant, attach, checkpoint and revoke them.
 //!
-//! Does not know time: when a lease ends is the leader's affair. Does not delete keys: a revoke
-//! gives their names back.
+//! Expiry is left to the leader's [`Deadlines`](crate::Deadlines). A revoke returns the lease's
+//! keys for the caller to delete.
 //!
-//! Invariants: `owners` and `view.keys` hold the same pairs; every pair's lease is in `view.leases`;
-//! `ttl >= ttl_min` for every lease.
+//! Invariants: `owners` and `view.keys` hold the same pairs; every pair's lease is in
+//! `view.leases`; `ttl >= ttl_min` for every lease.
 
 use std::collections::HashMap;
 
@@ -14,24 +14,24 @@ use backend::{Backend, Bucket};
 use proto::version::{V3_6, Version};
 use types::LeaseId;
 
-use crate::view::Terms;
+use crate::view::Ttls;
 use crate::{Error, Key, Lease, View};
 
-/// The longest time to live, in seconds.
+/// The maximum TTL, in seconds.
 pub const TTL_MAX: i64 = 9_000_000_000;
 
-/// Whether a checkpoint outlives a restart.
+/// Whether checkpoints survive a restart.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Checkpoints {
-    /// They are forgotten.
+    /// Checkpoints are lost at a restart.
     InMemory,
-    /// They are written into the lease's row.
+    /// Checkpoints are written to the lease's row.
     Persisted,
 }
 
 impl Checkpoints {
-    /// The rule of all versions: persisted when the feature `LeaseCheckpointPersist` is on, and
-    /// always from cluster version 3.6 on.
+    /// The rule of all etcd versions: checkpoints are persisted if the feature gate
+    /// `LeaseCheckpointPersist` is on, and always from cluster version 3.6 on.
     #[must_use]
     pub fn rule(feature: bool, cluster_version: Option<Version>) -> Self {
         let always = cluster_version.is_some_and(|version| version >= V3_6);
@@ -39,41 +39,41 @@ impl Checkpoints {
     }
 }
 
-/// The leases and what is attached to them. Owned by apply.
+/// The leases and their attached keys. Owned by the applier.
 pub struct Leases {
     view: View,
-    /// The lease of each attached key; for look-ups only, its order is never seen.
+    /// The lease of each attached key. Used only for lookups, so its order is never observable.
     owners: HashMap<Key, LeaseId>,
     ttl_min: i64,
 }
 
 impl Leases {
-    /// Loads all leases. Keys are not stored with them: the caller attaches each key that has a
-    /// lease, in the order of revisions, before anything else.
+    /// Loads all leases. Attachments are not stored with them: before anything else, the caller
+    /// attaches each key that has a lease, in revision order.
     ///
-    /// `ttl_min` is in seconds and the same on all members: the smallest whole number not below one
-    /// and a half election timeouts.
+    /// `ttl_min` is in seconds and must be the same on all members: one and a half election
+    /// timeouts, rounded up.
     ///
     /// # Errors
-    /// When the file cannot be read or a row is no lease.
+    /// If the backend cannot be read or a row is not a valid lease.
     pub fn open(backend: &Backend, ttl_min: i64) -> backend::Result<Self> {
         let mut leases = Self { view: View::default(), owners: HashMap::new(), ttl_min };
         for (key, value) in backend.rows(Bucket::Lease)? {
             let stored = row::decode(&key, &value)
                 .map_err(|malformed| backend.last_committed().corrupted(malformed))?;
-            let terms = Terms { ttl: stored.ttl.max(ttl_min), remaining_ttl: stored.remaining_ttl };
-            leases.view.leases.insert(LeaseId(stored.id), terms);
+            let ttls = Ttls { ttl: stored.ttl.max(ttl_min), remaining_ttl: stored.remaining_ttl };
+            leases.view.leases.insert(LeaseId(stored.id), ttls);
         }
         Ok(leases)
     }
 
-    /// The present state, for readers; a clone of it stays as it is.
+    /// The current state, for readers. A clone is an immutable snapshot.
     #[must_use]
     pub const fn view(&self) -> &View {
         &self.view
     }
 
-    /// Makes a lease; a time to live below the minimum becomes the minimum.
+    /// Grants a lease. A TTL below the minimum is raised to the minimum.
     ///
     /// # Errors
     /// [`Error::NotFound`] for the id 0, [`Error::TtlTooLarge`], [`Error::Exists`].
@@ -93,8 +93,8 @@ impl Leases {
         Ok(lease)
     }
 
-    /// Ends a lease and detaches its keys, which are given back sorted: the order in which every
-    /// member has to delete them, in the transaction that also deletes the lease's row.
+    /// Revokes a lease and returns its detached keys, sorted. Every member must delete them in this
+    /// order, in the transaction that also deletes the lease's row.
     ///
     /// # Errors
     /// [`Error::NotFound`].
@@ -111,9 +111,9 @@ impl Leases {
         Ok(keys)
     }
 
-    /// Notes how many seconds a lease has left; 0 takes an earlier note back. Gives the lease as it
-    /// is then; a lease that is not there is passed over. What is taken back is so in the file by any
-    /// rule: an earlier one may have stored it.
+    /// Records a lease's remaining TTL in seconds; 0 clears an earlier checkpoint. Returns the
+    /// updated lease, or `None` if it does not exist. Clearing is persisted under either rule,
+    /// since an earlier checkpoint may have been persisted.
     pub fn checkpoint(
         &mut self,
         backend: &mut Backend,
@@ -124,16 +124,17 @@ impl Leases {
         let lease = Lease { remaining_ttl, ..self.view.lookup(id)? };
         self.set(lease);
         let is_stored = checkpoints == Checkpoints::Persisted || remaining_ttl == 0;
-        if is_stored && !env::planted!("checkpoint-not-stored") {
+        env::planted!("checkpoint-not-stored", is_stored = false);
+        if is_stored {
             persist(backend, lease);
         }
         Some(lease)
     }
 
-    /// Attaches a key to a lease, taking it from the lease that it had.
+    /// Attaches a key to a lease, detaching it from its previous lease.
     ///
     /// # Errors
-    /// [`Error::NotFound`]; the key then has the lease that it had.
+    /// [`Error::NotFound`]. The key then keeps its previous lease.
     pub fn attach(&mut self, id: LeaseId, key: &[u8]) -> Result<(), Error> {
         if self.view.leases.get(&id).is_none() {
             return Err(Error::NotFound);
@@ -155,23 +156,23 @@ impl Leases {
         Ok(())
     }
 
-    /// Takes a key from the lease that it has, if it has one.
+    /// Detaches a key from its lease, if it has one.
     pub fn detach(&mut self, key: &[u8]) {
         if let Some((key, owner)) = self.owners.remove_entry(key) {
             self.view.keys.remove(&(owner, key));
         }
     }
 
-    /// The lease of a key; [`LeaseId::NONE`] when it has none.
+    /// The lease of a key, or [`LeaseId::NONE`] if it has none.
     #[must_use]
     pub fn lease_of(&self, key: &[u8]) -> LeaseId {
         self.owners.get(key).copied().unwrap_or(LeaseId::NONE)
     }
 
-    /// Checks the relations named at the top of this module.
+    /// Checks the module's invariants.
     ///
     /// # Panics
-    /// When one does not hold.
+    /// If an invariant is violated.
     pub fn check_invariants(&self) {
         let mut attached = 0;
         for lease in self.view.iter() {
@@ -185,8 +186,8 @@ impl Leases {
     }
 
     fn set(&mut self, lease: Lease) {
-        let terms = Terms { ttl: lease.ttl, remaining_ttl: lease.remaining_ttl };
-        self.view.leases.insert(lease.id, terms);
+        let ttls = Ttls { ttl: lease.ttl, remaining_ttl: lease.remaining_ttl };
+        self.view.leases.insert(lease.id, ttls);
     }
 }
 

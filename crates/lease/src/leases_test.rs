@@ -1,4 +1,5 @@
-//! Grants, revokes, attached keys and rows, as every member has to have them.
+//! Tests of grants, revokes, attached keys and stored rows, which must be identical on every
+//! member.
 
 use env::{Rng, SeededRng};
 use prost::Message;
@@ -23,8 +24,8 @@ fn rows(backend: &Backend) -> Vec<(i64, Vec<u8>)> {
 
 #[test]
 fn a_grant_is_checked_and_stored_as_go_stores_it() {
-    let mut opened = open();
-    let backend = &mut opened.backend;
+    let mut temp = open();
+    let backend = &mut temp.backend;
     let mut leases = Leases::open(backend, TTL_MIN).unwrap();
     let grant = |leases: &mut Leases, backend: &mut Backend, id, ttl| {
         leases.grant(backend, LeaseId(id), ttl).map(|lease| lease.ttl)
@@ -48,11 +49,11 @@ const GOLDEN: [&str; 2] =
     [include_str!("../testdata/golden-3.5.1.txt"), include_str!("../testdata/golden-3.7.1.txt")];
 
 #[test]
-fn entries_of_the_real_etcd_leave_its_rows() {
+fn golden_entries_produce_the_rows_of_go_etcd() {
     for text in GOLDEN {
         let golden = golden(text);
-        let mut opened = open();
-        let backend = &mut opened.backend;
+        let mut temp = open();
+        let backend = &mut temp.backend;
         let mut leases = Leases::open(backend, TTL_MIN).unwrap();
         assert_eq!(golden.entries.len(), 4);
         for (_, _, data) in &golden.entries {
@@ -72,7 +73,7 @@ fn entries_of_the_real_etcd_leave_its_rows() {
 }
 
 #[test]
-fn errors_are_those_of_the_api() {
+fn error_codes_and_texts_match_the_api() {
     let texts = [Error::NotFound, Error::Exists, Error::TtlTooLarge, Error::NotPrimary]
         .map(|error| (proto::error::Error::from(error).code().number(), error.to_string()));
     assert_eq!(
@@ -87,9 +88,9 @@ fn errors_are_those_of_the_api() {
 }
 
 #[test]
-fn a_revoke_gives_the_keys_sorted_and_leaves_nothing() {
-    let mut opened = open();
-    let backend = &mut opened.backend;
+fn revoke_returns_sorted_keys_and_removes_the_lease() {
+    let mut temp = open();
+    let backend = &mut temp.backend;
     let mut leases = Leases::open(backend, TTL_MIN).unwrap();
     for id in [1, 2] {
         leases.grant(backend, LeaseId(id), 60).unwrap();
@@ -114,8 +115,8 @@ fn a_revoke_gives_the_keys_sorted_and_leaves_nothing() {
 
 #[test]
 fn a_put_moves_a_key_between_leases() {
-    let mut opened = open();
-    let backend = &mut opened.backend;
+    let mut temp = open();
+    let backend = &mut temp.backend;
     let mut leases = Leases::open(backend, TTL_MIN).unwrap();
     for id in [-1, 1, i64::MAX] {
         leases.grant(backend, LeaseId(id), 60).unwrap();
@@ -137,9 +138,9 @@ fn a_put_moves_a_key_between_leases() {
 }
 
 #[test]
-fn a_checkpoint_is_stored_by_the_rule() {
-    let mut opened = open();
-    let backend = &mut opened.backend;
+fn checkpoint_is_persisted_according_to_the_rule() {
+    let mut temp = open();
+    let backend = &mut temp.backend;
     let mut leases = Leases::open(backend, TTL_MIN).unwrap();
     leases.grant(backend, LeaseId(1), 600).unwrap();
     leases.checkpoint(backend, LeaseId(1), 300, Checkpoints::InMemory).unwrap();
@@ -165,9 +166,9 @@ fn a_checkpoint_is_stored_by_the_rule() {
 }
 
 #[test]
-fn loading_raises_short_leases_and_takes_negative_ids() {
-    let mut opened = open();
-    let backend = &mut opened.backend;
+fn loading_raises_short_ttls_and_accepts_negative_ids() {
+    let mut temp = open();
+    let backend = &mut temp.backend;
     for (id, ttl) in [(-5, 60), (7, 1)] {
         let stored = proto::leasepb::Lease { id, ttl, remaining_ttl: 0 };
         backend.put(Bucket::Lease, row::key(LeaseId(id)).to_vec(), row::encode(&stored));
@@ -178,18 +179,18 @@ fn loading_raises_short_leases_and_takes_negative_ids() {
 }
 
 #[test]
-fn a_damaged_row_is_named() {
-    let mut opened = open();
-    opened.backend.put(Bucket::Lease, vec![0_u8; 8], vec![0x08_u8]);
-    let error = Leases::open(&opened.backend, TTL_MIN).err().unwrap().to_string();
+fn corrupt_row_is_reported_with_its_bucket() {
+    let mut temp = open();
+    temp.backend.put(Bucket::Lease, vec![0_u8; 8], vec![0x08_u8]);
+    let error = Leases::open(&temp.backend, TTL_MIN).err().unwrap().to_string();
     assert!(error.contains("bucket lease") && error.contains("a Lease message"), "{error}");
 }
 
 #[test]
 fn random_histories_agree_with_a_plain_model() {
     for seed in 0..30 {
-        let mut opened = open();
-        let backend = &mut opened.backend;
+        let mut temp = open();
+        let backend = &mut temp.backend;
         let mut rng = SeededRng::new(seed);
         let mut leases = Leases::open(backend, TTL_MIN).unwrap();
         let mut model: BTreeMap<i64, BTreeSet<Vec<u8>>> = BTreeMap::new();

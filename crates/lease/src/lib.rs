@@ -1,12 +1,13 @@
-//! Leases: keys that live no longer than their holder keeps them alive.
+//! Leases: keys that are deleted unless a client keeps their lease alive.
 //!
-//! Two cores that know nothing of each other's state:
-//! - [`Leases`] is the replicated part, owned by apply: which leases there are, with which time to
-//!   live and which keys. It has no clock, so that every member has the same;
-//! - [`Deadlines`] is the leader's part, owned by `node`: when each lease ends. Time is an argument.
-//!   What it says is due becomes a proposal, and only an applied proposal ends a lease.
+//! There are two independent state machines:
+//! - [`Leases`] is the replicated part, owned by the applier: the leases, their TTLs and their
+//!   keys. It has no clock, so it is identical on every member.
+//! - [`Deadlines`] is the leader's part, owned by `node`: when each lease expires. The time is an
+//!   argument. An expired lease becomes a revoke proposal, and only the applied proposal removes
+//!   the lease.
 //!
-//! Knows nothing of raft, of how keys are stored and deleted, or of who may do what.
+//! The crate does not depend on raft, the key-value store or auth.
 //!
 //! ```
 //! use std::time::Duration;

@@ -1,8 +1,7 @@
-//! An ordered map whose copies share what they have in common: cloning is O(1), and a change after
-//! that copies one path from the root.
+//! A persistent ordered map: cloning is O(1), and a later change copies one path from the root.
 //!
-//! A weight-balanced tree (Adams 1993) with the parameters (3, 2), which Hirai and Yamamoto (2011)
-//! prove right. Knows nothing of leases.
+//! It is a weight-balanced tree (Adams 1993) with the parameters (3, 2), which Hirai and Yamamoto
+//! (2011) prove correct.
 //!
 //! Invariants: keys ascend from left to right; for every node, with `weight = size + 1`, neither
 //! subtree's weight is more than 3 times the other's.
@@ -10,9 +9,9 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-/// How many times heavier than its sibling a subtree may be.
+/// The maximum weight ratio between sibling subtrees.
 const DELTA: usize = 3;
-/// How many times heavier than its sibling the inner grandchild may be for one rotation to do.
+/// The weight ratio of the inner to the outer grandchild at which a double rotation is needed.
 const GAMMA: usize = 2;
 
 type Link<K, V> = Option<Arc<Node<K, V>>>;
@@ -21,13 +20,13 @@ type Link<K, V> = Option<Arc<Node<K, V>>>;
 struct Node<K, V> {
     key: K,
     value: V,
-    /// Entries in this subtree, this one included.
+    /// The number of entries in this subtree, including this node's.
     size: usize,
     left: Link<K, V>,
     right: Link<K, V>,
 }
 
-/// The map.
+/// An ordered map whose clones share their nodes.
 #[derive(Clone)]
 pub(crate) struct Map<K, V> {
     root: Link<K, V>,
@@ -40,13 +39,13 @@ impl<K, V> Default for Map<K, V> {
 }
 
 impl<K, V> Map<K, V> {
-    /// How many entries there are.
+    /// The number of entries.
     pub(crate) fn len(&self) -> usize {
         size(&self.root)
     }
 
-    /// The entries from the first key on for which `reached` holds; `reached` must hold for all
-    /// keys above one for which it does.
+    /// Iterates from the first key for which `reached` is true. `reached` must then be true for all
+    /// greater keys.
     pub(crate) fn iter_from(&self, reached: impl Fn(&K) -> bool) -> Iter<'_, K, V> {
         let mut path = Vec::new();
         let mut link = &self.root;
@@ -88,18 +87,18 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
         insert(&mut self.root, key, value);
     }
 
-    /// Removes a key, if it is there.
+    /// Removes a key, if present.
     pub(crate) fn remove(&mut self, key: &K) {
-        // The walk down copies shared nodes, so it has to be known that there is something to do.
+        // The descent copies shared nodes, so check first that the key exists.
         if self.get(key).is_some() {
             remove(&mut self.root, key);
         }
     }
 }
 
-/// The entries of a map, or of its upper part, in order.
+/// An in-order iterator over a map's entries.
 pub(crate) struct Iter<'a, K, V> {
-    /// Nodes that are still to come, the next one last; of each also its right subtree is.
+    /// A stack of the nodes still to visit. Each node's right subtree is also unvisited.
     path: Vec<&'a Node<K, V>>,
 }
 
@@ -142,7 +141,7 @@ fn insert<K: Ord + Clone, V: Clone>(link: &mut Link<K, V>, key: K, value: V) {
     node.balance();
 }
 
-/// Removes a key that is there.
+/// Removes a key that is known to exist.
 fn remove<K: Ord + Clone, V: Clone>(link: &mut Link<K, V>, key: &K) {
     let Some(shared) = link else { return };
     let node = Arc::make_mut(shared);
@@ -167,7 +166,7 @@ fn remove<K: Ord + Clone, V: Clone>(link: &mut Link<K, V>, key: &K) {
     node.balance();
 }
 
-/// Takes the first entry out.
+/// Removes and returns the first entry.
 fn pop_first<K: Clone, V: Clone>(link: &mut Link<K, V>) -> Option<(K, V)> {
     let node = Arc::make_mut(link.as_mut()?);
     let first = pop_first(&mut node.left);
@@ -181,13 +180,13 @@ fn pop_first<K: Clone, V: Clone>(link: &mut Link<K, V>) -> Option<(K, V)> {
 }
 
 impl<K: Clone, V: Clone> Node<K, V> {
-    /// Restores size and balance after one entry came to or went from a subtree.
+    /// Restores size and balance after one insertion into or removal from a subtree.
     fn balance(&mut self) {
         let (left, right) = (weight(&self.left), weight(&self.right));
         if right > DELTA * left {
-            self.lean_left();
+            self.rebalance_left();
         } else if left > DELTA * right {
-            self.lean_right();
+            self.rebalance_right();
         } else {
             self.count();
         }
@@ -197,7 +196,7 @@ impl<K: Clone, V: Clone> Node<K, V> {
         self.size = size(&self.left) + size(&self.right) + 1;
     }
 
-    fn lean_left(&mut self) {
+    fn rebalance_left(&mut self) {
         let right = Arc::make_mut(self.right.as_mut().expect("the heavier subtree has nodes"));
         if weight(&right.left) >= GAMMA * weight(&right.right) {
             right.rotate_right();
@@ -205,7 +204,7 @@ impl<K: Clone, V: Clone> Node<K, V> {
         self.rotate_left();
     }
 
-    fn lean_right(&mut self) {
+    fn rebalance_right(&mut self) {
         let left = Arc::make_mut(self.left.as_mut().expect("the heavier subtree has nodes"));
         if weight(&left.right) >= GAMMA * weight(&left.left) {
             left.rotate_left();
@@ -256,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn agrees_with_the_standard_map_and_leaves_copies_alone() {
+    fn matches_btree_map_and_leaves_clones_unchanged() {
         for seed in 0..20 {
             let mut rng = SeededRng::new(seed);
             let mut map = Map::default();

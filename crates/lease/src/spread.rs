@@ -1,17 +1,16 @@
-//! Spreads deadlines that pile up at a promotion, so that revoking them does not take all of what
-//! the leader may revoke in a second (server/lease/lessor.go, `Promote`).
-//!
-//! Knows neither leases nor clocks: durations in, delays out.
+//! Spreads out deadlines that cluster at a promotion, so that revoking them does not use up the
+//! leader's revoke rate (etcd's `server/lease/lessor.go`, `Promote`).
 
 use std::time::Duration;
 
 const SECOND: u128 = 1_000_000_000;
 
-/// How much later than planned each deadline should be, for deadlines in ascending order.
+/// The delay to add to each deadline. `deadlines` must be in ascending order.
 ///
-/// In a window that begins as one second, up to three quarters of `revokes_per_second` deadlines
-/// stay as they are. Each further one is put where that rate has it, counted from the beginning of
-/// the window, and the window is drawn out to there. A deadline behind the window opens a new one.
+/// A window starts one second long, and its first deadlines, up to three quarters of
+/// `revokes_per_second`, are not delayed. Each further deadline moves to its slot at that rate,
+/// counted from the start of the window, and the window is extended to it. A deadline after the
+/// window starts a new window.
 pub(crate) fn delays(deadlines: &[Duration], revokes_per_second: usize) -> Vec<Duration> {
     let target = u128::from((3 * revokes_per_second as u64 / 4).max(1));
     let mut window_begin = deadlines.first().map_or(0, Duration::as_nanos);
@@ -44,14 +43,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn few_deadlines_stay() {
+    fn few_deadlines_are_not_delayed() {
         let deadlines: Vec<_> = (0..700).map(|n| Duration::from_millis(n / 10)).collect();
         assert!(delays(&deadlines, 1000).iter().all(Duration::is_zero));
         assert!(delays(&[], 1000).is_empty());
     }
 
     #[test]
-    fn a_pile_is_spread_at_three_quarters_of_the_rate() {
+    fn clustered_deadlines_are_spread_at_three_quarters_of_the_rate() {
         let deadlines = vec![Duration::from_secs(5); 10_000];
         let delays = delays(&deadlines, 1000);
         let mut per_second = std::collections::BTreeMap::new();
@@ -63,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn deadlines_far_apart_are_windows_of_their_own() {
+    fn distant_deadlines_are_not_delayed() {
         let deadlines: Vec<_> = (0..5_000).map(|n| Duration::from_secs(n * 2)).collect();
         assert!(delays(&deadlines, 1000).iter().all(Duration::is_zero));
     }

@@ -1,9 +1,6 @@
-//! A stable picture of all leases, for readers.
+//! An immutable snapshot of all leases, for readers. It has no deadlines.
 //!
-//! Knows no deadlines and no clock.
-//!
-//! Invariants: a view, once taken, never changes; every attached key belongs to a lease that is
-//! there.
+//! Invariants: a view never changes once taken; every attached key belongs to an existing lease.
 
 use std::sync::Arc;
 
@@ -11,76 +8,77 @@ use types::LeaseId;
 
 use crate::map::{Iter, Map};
 
-/// A key, shared by all places that hold it.
+/// A reference-counted key.
 pub type Key = Arc<[u8]>;
 
-/// A lease as it is replicated.
+/// The replicated state of a lease.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Lease {
-    /// Its identity.
+    /// The lease's id, never 0 for a granted lease.
     pub id: LeaseId,
-    /// Seconds at the grant and after each renewal.
+    /// The TTL in seconds, at the grant and after each renewal.
     pub ttl: i64,
-    /// Seconds that a new leader begins with, from the last checkpoint; 0 means `ttl`.
+    /// The remaining TTL in seconds at the last checkpoint, which a new leader starts from. 0 means
+    /// `ttl`.
     pub remaining_ttl: i64,
 }
 
 impl Lease {
-    /// Seconds that a new leader begins with.
+    /// The TTL in seconds that a new leader starts from.
     #[must_use]
     pub const fn seconds_at_promotion(&self) -> i64 {
         if self.remaining_ttl > 0 { self.remaining_ttl } else { self.ttl }
     }
 }
 
-/// What is stored of a lease beside its id.
+/// The stored fields of a lease other than its id.
 #[derive(Clone, Copy)]
-pub(crate) struct Terms {
+pub(crate) struct Ttls {
     pub(crate) ttl: i64,
     pub(crate) remaining_ttl: i64,
 }
 
-/// All leases and their keys at one moment. Cloning is O(1).
+/// A snapshot of all leases and their keys. Cloning is O(1).
 #[derive(Clone, Default)]
 pub struct View {
-    pub(crate) leases: Map<LeaseId, Terms>,
+    pub(crate) leases: Map<LeaseId, Ttls>,
     /// Ordered by lease, then by key, so that one lease's keys are a range.
     pub(crate) keys: Map<(LeaseId, Key), ()>,
 }
 
 impl View {
-    /// How many leases there are.
+    /// The number of leases.
     #[must_use]
     pub fn len(&self) -> usize {
         self.leases.len()
     }
 
-    /// Whether there is none.
+    /// Whether there are no leases.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// A lease by its id.
+    /// Looks up a lease by id.
     #[must_use]
     pub fn lookup(&self, id: LeaseId) -> Option<Lease> {
-        self.leases.get(&id).map(|terms| lease(id, *terms))
+        self.leases.get(&id).map(|ttls| lease(id, *ttls))
     }
 
     /// All leases in the order of their ids.
     pub fn iter(&self) -> impl Iterator<Item = Lease> {
-        self.leases.iter().map(|(id, terms)| lease(*id, *terms))
+        self.leases.iter().map(|(id, ttls)| lease(*id, *ttls))
     }
 
-    /// The keys attached to a lease, sorted. None for a lease that is not there.
+    /// The keys attached to a lease, sorted. Empty if the lease does not exist.
     #[must_use]
     pub fn keys(&self, id: LeaseId) -> Keys<'_> {
         Keys { id, entries: self.keys.iter_from(|(lease, _)| *lease >= id) }
     }
 }
 
-const fn lease(id: LeaseId, terms: Terms) -> Lease {
-    Lease { id, ttl: terms.ttl, remaining_ttl: terms.remaining_ttl }
+const fn lease(id: LeaseId, ttls: Ttls) -> Lease {
+    Lease { id, ttl: ttls.ttl, remaining_ttl: ttls.remaining_ttl }
 }
 
 /// The keys attached to a lease, sorted.

@@ -1,10 +1,10 @@
-//! A change of members, as it stands in the log: a configuration change of raft whose context is
-//! the member in JSON.
+//! A membership change as stored in the raft log: a raft configuration change whose context is the
+//! member in JSON.
 //!
-//! Knows the form only; whether a change fits the cluster is `cluster`'s to say.
+//! This module handles only the encoding; `cluster` validates a change.
 //!
-//! Invariants: the identity in the change and in its context are the same; a member is added as a
-//! learner exactly if its JSON says that it is one.
+//! Invariants: the change and its context have the same member id; a member is added as a learner
+//! if and only if its JSON marks it as one.
 
 use bytes::Bytes;
 use proto::raftpb::{ConfChange, ConfChangeType};
@@ -16,23 +16,23 @@ use crate::{Cluster, Malformed, Member};
 /// A change of one member.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Change {
-    /// A voter or a learner comes.
+    /// Adds a voter or a learner.
     Add(Member),
-    /// A learner becomes a voter.
+    /// Promotes a learner to a voter.
     Promote(MemberId),
-    /// A member goes, for good.
+    /// Removes a member permanently.
     Remove(MemberId),
-    /// A member's peer URLs are replaced; nothing else of it changes.
+    /// Replaces a member's peer URLs and nothing else.
     Update {
-        /// Which.
+        /// The member to update.
         id: MemberId,
-        /// Where its peers reach it from then on.
+        /// The new peer URLs.
         peer_urls: Vec<String>,
     },
 }
 
 impl Change {
-    /// Whom it is about.
+    /// The id of the affected member.
     #[must_use]
     pub const fn id(&self) -> MemberId {
         match self {
@@ -41,8 +41,8 @@ impl Change {
         }
     }
 
-    /// The change as it is proposed. `request_id` is what its proposer waits for; 0 for the members
-    /// that a cluster is founded with.
+    /// Encodes the change for a proposal. `request_id` is the id that the proposer waits on, or 0
+    /// for the initial members at bootstrap.
     #[must_use]
     pub fn to_conf_change(&self, request_id: u64) -> ConfChange {
         let bare = |id, peer_urls| Member { id, peer_urls, ..Member::default() };
@@ -68,9 +68,9 @@ impl Change {
         }
     }
 
-    /// The same for a cluster as it is. The URLs of a learner come with the word that it is one: Go up
-    /// to 3.5.30 and 3.6.11 takes that from here as well, and would refuse to promote it later, while
-    /// others do.
+    /// Like [`to_conf_change`](Self::to_conf_change), but an update of a learner in `cluster` also
+    /// sets `isLearner`. Go etcd up to 3.5.30 and 3.6.11 takes that flag from the update too;
+    /// without it, those members would later reject a promotion that the others accept.
     #[must_use]
     pub fn to_conf_change_in(&self, cluster: &Cluster, request_id: u64) -> ConfChange {
         let mut change = self.to_conf_change(request_id);
@@ -84,11 +84,11 @@ impl Change {
         change
     }
 
-    /// Reads a change from the log.
+    /// Decodes a change from the raft log.
     ///
     /// # Errors
-    /// [`Malformed`]: no etcd writes such a change, and Go's stops at it. It has to be refused like
-    /// one that does not fit.
+    /// [`Malformed`]: no etcd writes such a change, and Go etcd crashes on it. The caller must
+    /// reject it like an invalid change.
     pub fn parse(change: &ConfChange) -> Result<Self, Malformed> {
         let id = MemberId(change.node_id);
         if change.change_type == ConfChangeType::RemoveNode {
@@ -100,7 +100,7 @@ impl Change {
         if member.id != id {
             return malformed(format!("it names {id} and {}", member.id));
         }
-        // No member has this number, so that there is nothing to update.
+        // An update of id 0 is left to validation, which finds no such member.
         if id == MemberId(0) && change.change_type != ConfChangeType::UpdateNode {
             return malformed("it names no member".to_owned());
         }
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_read_back() {
+    fn changes_round_trip() {
         let learner = Member { is_learner: true, ..member(2) };
         let peer_urls = vec!["http://a:1".to_owned(), "http://b:1".to_owned()];
         for change in [
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn contexts_are_go_s() {
+    fn contexts_match_go() {
         let context =
             |change: Change| String::from_utf8(change.to_conf_change(0).context.to_vec()).unwrap();
         assert_eq!(
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn the_new_urls_of_a_learner_say_that_it_is_one() {
+    fn update_of_a_learner_sets_is_learner() {
         let learner = Member { is_learner: true, ..member(2) };
         let members = [member(1), learner].map(|member| (member.id, member)).into();
         let cluster = crate::Contents { members, ..Default::default() }.into();
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_etcd_writes_is_refused() {
+    fn malformed_changes_are_rejected() {
         let change = |change_type, node_id, context: &'static str| {
             let context = Bytes::from_static(context.as_bytes());
             Change::parse(&ConfChange { id: 1, change_type, node_id, context })

@@ -1,9 +1,8 @@
-//! The cluster at one moment, and the rules for changing it (spec/peer.md 5.12).
+//! A snapshot of the cluster's membership, and the rules for changing it (`docs/formats/peer.md`).
 //!
-//! Does not know the log: who calls applies each entry once, in its order. Does not know rows, which
-//! are `store`'s.
+//! The caller applies each entry once, in raft log order. `store` writes the backend rows.
 //!
-//! Invariants: no identity is a member's and removed; a member's entry is under its own identity.
+//! Invariants: no id is both a member and removed; each member is stored under its own id.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,42 +13,43 @@ use types::MemberId;
 use crate::json::{Fields, Object};
 use crate::{Attributes, Change, Error, Malformed, Member};
 
-/// How many learners there may be, unless set otherwise (`--max-learners`).
+/// The default of `--max-learners`.
 pub const LEARNERS_MAX: usize = 1;
 
-/// How many learners a cluster of a version may be asked to have. Those of 3.5 know no other number than
-/// one, and would not take in another. What is in the log is judged by the flag alone, as Go does.
+/// The number of learners that may be proposed at a cluster version. etcd 3.5 supports only one and
+/// would reject another. Entries in the raft log are validated against the flag alone, as in Go
+/// etcd.
 #[must_use]
 pub fn learners_max(cluster: Option<Version>, flag: usize) -> usize {
     if cluster.is_some_and(|cluster| cluster >= V3_6) { flag } else { LEARNERS_MAX }
 }
 
-/// The members of a cluster, and what they agreed on about themselves. Cloning is O(1).
+/// The members of a cluster, its version and its downgrade state. Cloning is O(1).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Cluster {
     contents: Arc<Contents>,
 }
 
-/// All that there is to a cluster, to be made from or turned into other forms: the membership in the
-/// data of a raft snapshot has the same parts, with the members in the order of their identities.
+/// The complete state of a cluster, for conversion from and to other forms. The membership in a
+/// raft snapshot's data has the same parts, with the members in id order.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Contents {
-    /// The members by identity.
+    /// The members by id.
     pub members: BTreeMap<MemberId, Member>,
-    /// Identities that do not come back.
+    /// The ids of removed members, which cannot be reused.
     pub removed: BTreeSet<MemberId>,
-    /// The version whose features all members have. `None` before it is decided.
+    /// The cluster version, whose features all members support. `None` until it is decided.
     pub version: Option<Version>,
-    /// The downgrade that is going on, if one ever was asked for.
+    /// The downgrade state, if a downgrade was ever requested.
     pub downgrade: Option<Downgrade>,
 }
 
-/// Whether the cluster is on its way to a lower version.
+/// Whether the cluster is being downgraded, and to which version.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Downgrade {
-    /// Where to, such as `3.5.0`; empty when it is not.
+    /// The target version, such as `3.5.0`; empty if no downgrade is in progress.
     pub target: String,
-    /// Whether it is.
+    /// Whether a downgrade is in progress.
     pub is_enabled: bool,
 }
 
@@ -61,10 +61,10 @@ impl Downgrade {
         object.boolean("enabled", self.is_enabled).end()
     }
 
-    /// Reads the stored JSON.
+    /// Parses the stored JSON.
     ///
     /// # Errors
-    /// [`Malformed`], also when it goes on and the target is no version.
+    /// [`Malformed`], also if the downgrade is enabled and its target is not a version.
     pub fn from_json(text: &[u8]) -> Result<Self, Malformed> {
         let fields = Fields::parse("downgrade", text)?;
         let (target, is_enabled) = (fields.string("target-version")?, fields.boolean("enabled")?);
@@ -75,7 +75,7 @@ impl Downgrade {
         Ok(downgrade)
     }
 
-    /// The version that the cluster is on its way to; `None` when it is not on its way.
+    /// The target version, or `None` if no downgrade is in progress.
     #[must_use]
     pub fn target_version(&self) -> Option<Version> {
         self.target.parse().ok().filter(|_| self.is_enabled)
@@ -89,29 +89,29 @@ impl From<Contents> for Cluster {
 }
 
 impl Cluster {
-    /// All that there is to it.
+    /// The complete state of the cluster.
     #[must_use]
     pub fn contents(&self) -> &Contents {
         &self.contents
     }
 
-    /// The members in the order of their identities.
+    /// The members in id order.
     pub fn members(&self) -> impl Iterator<Item = &Member> {
         self.contents.members.values()
     }
 
-    /// The members that have a vote.
+    /// The voting members, in id order.
     pub fn voters(&self) -> impl Iterator<Item = &Member> {
         self.members().filter(|member| !member.is_learner)
     }
 
-    /// A member.
+    /// Looks up a member by id.
     #[must_use]
     pub fn member(&self, id: MemberId) -> Option<&Member> {
         self.contents.members.get(&id)
     }
 
-    /// Whether there is such a member; asked for each request that a learner may have to refuse.
+    /// Whether the member exists. Called for each request that a learner may have to reject.
     #[must_use]
     pub fn is_member(&self, id: MemberId) -> bool {
         let is_member = self.contents.members.contains_key(&id);
@@ -119,14 +119,14 @@ impl Cluster {
         is_member
     }
 
-    /// The member of a name, if exactly one has it.
+    /// The member with this name, if exactly one has it.
     #[must_use]
     pub fn member_by_name(&self, name: &str) -> Option<&Member> {
         let mut named = self.members().filter(|member| member.attributes.name == name);
         named.next().filter(|_| named.next().is_none())
     }
 
-    /// Whether an identity was removed and does not come back.
+    /// Whether the id belongs to a removed member, and so cannot be reused.
     #[must_use]
     pub fn is_removed(&self, id: MemberId) -> bool {
         self.contents.removed.contains(&id)
@@ -144,23 +144,23 @@ impl Cluster {
         sorted(self.members().flat_map(|member| &member.attributes.client_urls))
     }
 
-    /// The version whose features all members have; `None` before it is decided.
+    /// The cluster version, whose features all members support. `None` until it is decided.
     #[must_use]
     pub fn version(&self) -> Option<Version> {
         self.contents.version
     }
 
-    /// The downgrade that is going on, or one that is not.
+    /// The downgrade state; disabled if no downgrade was ever requested.
     #[must_use]
     pub fn downgrade(&self) -> Downgrade {
         self.contents.downgrade.clone().unwrap_or_default()
     }
 
-    /// Whether a change fits the cluster as it is when the change is applied. One that does not is
-    /// committed all the same, and changes nothing. `learners` is `--max-learners`.
+    /// Validates a change against the cluster at apply time. An invalid change is still committed,
+    /// but has no effect. `learners` is `--max-learners`.
     ///
     /// # Errors
-    /// All but [`Error::Malformed`].
+    /// Any variant except [`Error::Malformed`].
     pub fn validate(&self, change: &Change, learners: usize) -> Result<(), Error> {
         if self.is_removed(change.id()) {
             return Err(Error::IdRemoved);
@@ -191,17 +191,17 @@ impl Cluster {
         }
     }
 
-    /// Whether the URLs are nobody else's.
+    /// Checks that no other member uses one of the URLs.
     fn check_urls(&self, id: MemberId, peer_urls: &[String]) -> Result<(), Error> {
         let mut others = self.members().filter(|member| member.id != id);
         let taken = others.any(|member| member.peer_urls.iter().any(|url| peer_urls.contains(url)));
         if taken { Err(Error::PeerUrlExists) } else { Ok(()) }
     }
 
-    /// Carries out a change that was validated.
+    /// Applies a validated change.
     ///
     /// # Panics
-    /// When the change does not fit.
+    /// If the change is invalid.
     pub fn apply(&mut self, change: &Change) {
         let contents = Arc::make_mut(&mut self.contents);
         match change {
@@ -215,17 +215,17 @@ impl Cluster {
                 contents.members.remove(id);
                 contents.removed.insert(*id);
             }
-            // Go once replaced the whole member here, and the learner had a vote (#21694).
+            // Replacing the whole member here would turn a learner into a voter (etcd #21694).
             Change::Update { id, peer_urls } => {
                 let member = contents.existing(*id);
                 member.peer_urls.clone_from(peer_urls);
-                member.is_learner &= !env::planted!("update-makes-voter");
+                env::planted!("update-makes-voter", { member.is_learner = false });
             }
         }
     }
 
-    /// Notes what a member says about itself. `false` when there is no such member, and nothing is
-    /// noted: it was removed meanwhile, or (which stops Go) never was one.
+    /// Records a member's published attributes. Returns `false` and changes nothing if there is no
+    /// such member: it was removed in the meantime, or never existed (which crashes Go etcd).
     pub fn set_attributes(&mut self, id: MemberId, attributes: Attributes) -> bool {
         if self.member(id).is_none() {
             return false;
@@ -234,20 +234,20 @@ impl Cluster {
         true
     }
 
-    /// Sets the version whose features all members have.
+    /// Sets the cluster version.
     pub fn set_version(&mut self, version: Version) {
         Arc::make_mut(&mut self.contents).version = Some(version);
     }
 
-    /// Begins or ends a downgrade.
+    /// Enables or cancels a downgrade.
     pub fn set_downgrade(&mut self, downgrade: Downgrade) {
         Arc::make_mut(&mut self.contents).downgrade = Some(downgrade);
     }
 
-    /// Checks the relations named at the top of this module.
+    /// Checks the module's invariants.
     ///
     /// # Panics
-    /// When one does not hold.
+    /// If an invariant is violated.
     pub fn check_invariants(&self) {
         let contents = &self.contents;
         assert!(contents.members.keys().all(|id| !contents.removed.contains(id)));

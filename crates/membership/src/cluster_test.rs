@@ -1,4 +1,4 @@
-//! The rules for changes, one by one and in random histories.
+//! Tests of the rules for membership changes, individually and in random histories.
 
 use env::{Rng, SeededRng};
 use proto::version::V3_5;
@@ -34,7 +34,7 @@ fn update(id: u64, urls: &[u64]) -> Change {
 }
 
 #[test]
-fn what_fits() {
+fn changes_are_validated_against_the_members() {
     let cluster = cluster();
     let check = |change| cluster.validate(&change, 2);
     assert_eq!(check(Change::Add(voter(4))), Ok(()));
@@ -59,30 +59,30 @@ fn what_fits() {
 }
 
 #[test]
-fn members_of_3_5_know_of_one_learner_whatever_the_flag_says() {
+fn cluster_below_3_6_allows_one_learner_regardless_of_the_flag() {
     assert_eq!([None, Some(V3_5), Some(V3_6)].map(|cluster| learners_max(cluster, 2)), [1, 1, 2]);
 }
 
 #[test]
-fn texts_and_codes() {
-    use proto::error::Error as Wire;
+fn error_texts_and_client_errors_match_go() {
+    use proto::error::Error as EtcdError;
     for (error, text, wire) in [
-        (Error::IdRemoved, "membership: ID removed", Wire::MemberNotFound),
-        (Error::IdExists, "membership: ID exists", Wire::MemberExist),
-        (Error::IdNotFound, "membership: ID not found", Wire::MemberNotFound),
-        (Error::PeerUrlExists, "membership: peerURL exists", Wire::PeerUrlExist),
+        (Error::IdRemoved, "membership: ID removed", EtcdError::MemberNotFound),
+        (Error::IdExists, "membership: ID exists", EtcdError::MemberExist),
+        (Error::IdNotFound, "membership: ID not found", EtcdError::MemberNotFound),
+        (Error::PeerUrlExists, "membership: peerURL exists", EtcdError::PeerUrlExist),
         (
             Error::NotLearner,
             "membership: can only promote a learner member",
-            Wire::MemberNotLearner,
+            EtcdError::MemberNotLearner,
         ),
         (
             Error::TooManyLearners,
             "membership: too many learner members in cluster",
-            Wire::TooManyLearners,
+            EtcdError::TooManyLearners,
         ),
     ] {
-        assert_eq!((error.to_string().as_str(), error.wire()), (text, wire));
+        assert_eq!((error.to_string().as_str(), error.client_error()), (text, wire));
     }
 }
 
@@ -103,7 +103,7 @@ fn an_update_replaces_peer_urls_and_nothing_else() {
 }
 
 #[test]
-fn attributes_of_members_only() {
+fn attributes_are_set_only_for_existing_members() {
     let mut cluster = cluster();
     let before = cluster.clone();
     let attributes = Attributes { name: "x".to_owned(), client_urls: Vec::new() };
@@ -114,7 +114,7 @@ fn attributes_of_members_only() {
     assert!(cluster.set_attributes(MemberId(1), attributes.clone()));
     assert_eq!(cluster.member_by_name("x").map(|member| member.id), Some(MemberId(1)));
     assert!(cluster.set_attributes(MemberId(2), attributes));
-    assert_eq!(cluster.member_by_name("x"), None, "two of a name are none");
+    assert_eq!(cluster.member_by_name("x"), None, "an ambiguous name matches no member");
     assert_eq!(before.member_by_name("x"), None, "a copy does not change");
 }
 
@@ -127,7 +127,7 @@ fn urls_are_listed_sorted() {
 }
 
 #[test]
-fn downgrades_read_back_as_go_writes_them() {
+fn downgrade_json_matches_go_and_round_trips() {
     let on = Downgrade { target: "3.5.0".to_owned(), is_enabled: true };
     assert_eq!(on.to_json(), r#"{"target-version":"3.5.0","enabled":true}"#);
     assert_eq!(on.target_version(), Some(Version::new(3, 5, 0)));
@@ -141,7 +141,7 @@ fn downgrades_read_back_as_go_writes_them() {
 }
 
 #[test]
-fn random_changes_that_fit_keep_the_cluster_sound() {
+fn random_valid_changes_preserve_the_invariants() {
     for seed in 0..200 {
         let mut rng = SeededRng::new(seed);
         let mut cluster = Cluster::default();
@@ -155,7 +155,7 @@ fn random_changes_that_fit_keep_the_cluster_sound() {
                 4 => Change::Remove(MemberId(id)),
                 _ => update(id, &[1 + rng.below(12)]),
             };
-            // What is in the log is what counts.
+            // Use the change as it would be decoded from the raft log.
             let change = Change::parse(&change.to_conf_change(1)).unwrap();
             if cluster.validate(&change, 1).is_ok() {
                 cluster.apply(&change);

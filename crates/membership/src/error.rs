@@ -1,13 +1,13 @@
-//! Why a change of members is refused.
+//! Errors of membership changes.
 
-/// Why a change of members is refused. `Display` prints etcd's own text, which the promotion over
-/// HTTP shows; clients of the API see the [wire](Self::wire) error.
+/// Why a membership change is rejected. `Display` prints etcd's internal text, which the HTTP
+/// promote endpoint returns; gRPC clients see the [client error](Self::client_error).
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Error {
-    /// The identity was removed, and does not come back.
+    /// The id belongs to a removed member and cannot be reused.
     #[error("membership: ID removed")]
     IdRemoved,
-    /// There is such a member already.
+    /// The member already exists.
     #[error("membership: ID exists")]
     IdExists,
     /// There is no such member.
@@ -19,21 +19,21 @@ pub enum Error {
     /// Only a learner can be promoted.
     #[error("membership: can only promote a learner member")]
     NotLearner,
-    /// There are as many learners as there may be.
+    /// The cluster already has the maximum number of learners.
     #[error("membership: too many learner members in cluster")]
     TooManyLearners,
-    /// The entry is not what any etcd writes.
+    /// The entry has content that no etcd version writes.
     #[error("membership: {0}")]
     Malformed(#[from] Malformed),
 }
 
-/// Bytes that should describe a member, and do not.
+/// Membership data that cannot be parsed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("malformed {what}: {reason}")]
 pub struct Malformed {
-    /// What the bytes should be.
+    /// What was being parsed.
     pub what: &'static str,
-    /// What is wrong with them.
+    /// Why parsing failed.
     pub reason: String,
 }
 
@@ -44,17 +44,17 @@ impl Malformed {
 }
 
 impl Error {
-    /// What clients of the API see.
+    /// The error that API clients see.
     #[must_use]
-    pub const fn wire(&self) -> proto::error::Error {
-        use proto::error::Error as Wire;
+    pub const fn client_error(&self) -> proto::error::Error {
+        use proto::error::Error as EtcdError;
         match self {
-            Self::IdRemoved | Self::IdNotFound => Wire::MemberNotFound,
-            Self::IdExists => Wire::MemberExist,
-            Self::PeerUrlExists => Wire::PeerUrlExist,
-            Self::NotLearner => Wire::MemberNotLearner,
-            Self::TooManyLearners => Wire::TooManyLearners,
-            Self::Malformed(_) => Wire::MemberBadUrls,
+            Self::IdRemoved | Self::IdNotFound => EtcdError::MemberNotFound,
+            Self::IdExists => EtcdError::MemberExist,
+            Self::PeerUrlExists => EtcdError::PeerUrlExist,
+            Self::NotLearner => EtcdError::MemberNotLearner,
+            Self::TooManyLearners => EtcdError::TooManyLearners,
+            Self::Malformed(_) => EtcdError::MemberBadUrls,
         }
     }
 }

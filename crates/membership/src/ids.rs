@@ -1,4 +1,4 @@
-//! How members and clusters are named (spec/peer.md 5.9).
+//! Derivation of member and cluster ids (`docs/formats/peer.md`).
 
 use env::WallTime;
 use sha1::{Digest, Sha1};
@@ -6,13 +6,13 @@ use types::{ClusterId, MemberId};
 
 use crate::{Member, Url};
 
-/// The identity of a member that the cluster is founded with.
+/// The id of an initial member, derived from its peer URLs and the cluster token.
 #[must_use]
-pub fn founding_member_id(peer_urls: &[Url], token: &str) -> MemberId {
+pub fn initial_member_id(peer_urls: &[Url], token: &str) -> MemberId {
     member_id(peer_urls, token)
 }
 
-/// The identity of a member that is added at a time.
+/// The id of a member added at runtime, derived from its peer URLs and the time in seconds.
 #[must_use]
 pub fn added_member_id(peer_urls: &[Url], now: WallTime) -> MemberId {
     member_id(peer_urls, &now.unix_seconds().to_string())
@@ -24,7 +24,7 @@ fn member_id(peer_urls: &[Url], suffix: &str) -> MemberId {
     MemberId(first_bytes(Sha1::new().chain_update(texts.concat()).chain_update(suffix)))
 }
 
-/// The identity of the cluster that these members found.
+/// The id of the cluster bootstrapped with these members.
 #[must_use]
 pub fn cluster_id(members: &[Member]) -> ClusterId {
     let mut ids: Vec<u64> = members.iter().map(|member| member.id.0).collect();
@@ -38,7 +38,7 @@ fn first_bytes(digest: Sha1) -> u64 {
     digest.iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
-/// Reads an identity as it is printed: hexadecimal, in either case, no longer than 64 bits.
+/// Parses a printed id: hexadecimal in either case, at most 64 bits.
 #[must_use]
 pub fn parse(text: &str) -> Option<u64> {
     let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_hexdigit());
@@ -54,11 +54,11 @@ mod tests {
     }
 
     #[test]
-    fn the_real_etcd_s_identities() {
-        // golden/traffic-m1: three members found a cluster, and its WAL holds these numbers.
+    fn member_and_cluster_ids_match_go() {
+        // golden/traffic-m1 bootstraps a cluster of three members, and its WAL holds these ids.
         let member = |port| {
             let url = format!("http://127.0.0.1:{port}");
-            founding_member_id(&urls(&[&url]), "golden-traffic")
+            initial_member_id(&urls(&[&url]), "golden-traffic")
         };
         let ids = [23312, 23322, 23332].map(member);
         let expected = [0x4ab5_1af7_6208_9dbc, 0x96cc_6e99_f5e2_d4e1, 0x2b23_c2af_3da3_6039];
@@ -68,18 +68,19 @@ mod tests {
     }
 
     #[test]
-    fn urls_count_in_any_order_and_an_added_member_s_time_counts() {
+    fn member_id_ignores_url_order_and_depends_on_the_time() {
         let one = urls(&["http://b:1", "http://a:1"]);
         let two = urls(&["http://a:1", "http://b:1"]);
-        assert_eq!(founding_member_id(&one, "t"), founding_member_id(&two, "t"));
+        assert_eq!(initial_member_id(&one, "t"), initial_member_id(&two, "t"));
         let at = |seconds: u64| added_member_id(&one, WallTime(seconds * 1_000_000_000 + 5));
         assert_ne!(at(1), at(2));
-        // No time stands between URLs and seconds, so a founding token can spell it.
-        assert_eq!(at(1), founding_member_id(&one, "1"));
+        // There is no separator between the URLs and the seconds, so a cluster token can produce
+        // the same id.
+        assert_eq!(at(1), initial_member_id(&one, "1"));
     }
 
     #[test]
-    fn identities_read_back() {
+    fn ids_are_parsed_as_hexadecimal() {
         assert_eq!(parse("b8542dd57c78f06"), Some(0x0b85_42dd_57c7_8f06));
         assert_eq!(parse("FFffFFffFFffFFff"), Some(u64::MAX));
         assert_eq!(parse("000000000000000001"), Some(1));

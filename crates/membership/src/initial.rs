@@ -1,6 +1,6 @@
-//! The members that a cluster is founded with, and those of a cluster that is joined.
+//! The `--initial-cluster` members, for bootstrapping a cluster or joining one.
 //!
-//! Knows no network: names are resolved by a function of the caller's.
+//! Host names are resolved by a function that the caller supplies.
 //!
 //! Invariant: the URLs of each name are sorted.
 
@@ -14,47 +14,47 @@ use crate::quote::{quote, quote_list};
 use crate::url::split_host_port;
 use crate::{Attributes, Member, Url, UrlError, ids};
 
-/// Gives the `address:port` that the host of a URL stands for; the error says why it cannot.
+/// Resolves the host of a URL to `address:port`, or returns the reason for the failure.
 pub type Resolve<'a> = &'a dyn Fn(&Url) -> Result<String, String>;
 
-/// Names and peer URLs of members: the flag `--initial-cluster`. Prints as Go prints it.
+/// The names and peer URLs of the `--initial-cluster` flag. Prints as in Go etcd.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct InitialCluster {
     /// The peer URLs of each name, sorted.
     pub urls: BTreeMap<String, Vec<Url>>,
 }
 
-/// Why members cannot be those of a cluster.
+/// Why an initial cluster configuration is invalid.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum InitialError {
-    /// Two members would have one identity.
+    /// Two members would have the same id.
     #[error("member exists with identical ID {0}")]
     SameId(MemberId),
-    /// A member would have the identity that stands for none.
+    /// A member would have the reserved id 0.
     #[error("cannot use 0 as member id")]
     NoId,
-    /// This member is not named.
+    /// The local member's name is not listed.
     #[error("couldn't find local name {} in the initial cluster configuration", quote(.0))]
     NotNamed(String),
-    /// A URL stands there twice.
+    /// A URL is listed twice.
     #[error("initial cluster {0} has duplicate url")]
     DuplicateUrl(InitialCluster),
-    /// This member advertises other URLs than are named; in Go's words.
+    /// The local member advertises other URLs than are listed for it. The text is Go etcd's.
     #[error("{0}")]
     Advertised(String),
-    /// The cluster that is joined has more or fewer members than are named.
+    /// The existing cluster has more or fewer members than are listed.
     #[error("member count is unequal")]
     Count,
-    /// A member of the cluster that is joined is not named.
+    /// A member of the existing cluster is not listed.
     #[error(
         "PeerURLs: no match found for existing member ({id}, {urls}), last resolver error ({reason})"
     )]
     NoMatch {
-        /// The member.
+        /// The id of the unmatched member.
         id: MemberId,
-        /// Its peer URLs.
+        /// The peer URLs of the unmatched member.
         urls: String,
-        /// How the last one that it was compared with differs.
+        /// Why the last comparison failed.
         reason: String,
     },
 }
@@ -62,7 +62,7 @@ pub enum InitialError {
 impl FromStr for InitialCluster {
     type Err = UrlError;
 
-    /// Reads `name=url,name=url`; a name may stand there several times.
+    /// Parses `name=url,name=url`. A name may appear several times.
     fn from_str(text: &str) -> Result<Self, UrlError> {
         let mut texts: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for pair in text.split(',').filter(|pair| !pair.is_empty()) {
@@ -98,7 +98,7 @@ impl InitialCluster {
         !self.urls.values().flatten().all(|url| seen.insert(url))
     }
 
-    /// Checks the members of a cluster that this one joins.
+    /// Validates the configuration for joining an existing cluster.
     ///
     /// # Errors
     /// [`InitialError::NotNamed`], [`InitialError::DuplicateUrl`].
@@ -112,12 +112,12 @@ impl InitialCluster {
         Ok(())
     }
 
-    /// Checks the members with which this one founds a cluster; it has to be named with the URLs
-    /// that it advertises.
+    /// Validates the configuration for bootstrapping a new cluster. The local member must be listed
+    /// with the URLs that it advertises.
     ///
     /// # Errors
-    /// As [`verify_join`](Self::verify_join), [`InitialError::Advertised`].
-    pub fn verify_founding(
+    /// As for [`verify_join`](Self::verify_join), and [`InitialError::Advertised`].
+    pub fn verify_bootstrap(
         &self,
         name: &str,
         advertised: &[Url],
@@ -125,21 +125,21 @@ impl InitialCluster {
     ) -> Result<(), InitialError> {
         let listed = self.urls.get(name);
         let listed = listed.ok_or_else(|| InitialError::NotNamed(name.to_owned()))?;
-        if let Err(reason) = same_place(&sorted(advertised), listed, resolve) {
+        if let Err(reason) = check_equivalent_urls(&sorted(advertised), listed, resolve) {
             return Err(InitialError::Advertised(mismatch(name, advertised, listed, &reason)));
         }
         self.verify_join(name)
     }
 
-    /// The founding members in the order of their identities: the order in which each of them
-    /// writes all of them into its empty log.
+    /// The initial members in id order, which is the order in which each of them writes them all to
+    /// its empty raft log.
     ///
     /// # Errors
     /// [`InitialError::SameId`], [`InitialError::NoId`].
     pub fn members(&self, token: &str) -> Result<Vec<Member>, InitialError> {
         let mut members = BTreeMap::new();
         for (name, urls) in &self.urls {
-            let id = ids::founding_member_id(urls, token);
+            let id = ids::initial_member_id(urls, token);
             if id == MemberId(0) {
                 return Err(InitialError::NoId);
             }
@@ -157,8 +157,8 @@ impl InitialCluster {
     }
 }
 
-/// Gives the members that a joining one was told of the identities that the cluster knows them by.
-/// They are matched by their peer URLs, where that is needed after resolving names.
+/// Assigns the existing cluster's ids to a joining member's configured members. Members are matched
+/// by peer URLs, resolving host names if necessary.
 ///
 /// # Errors
 /// [`InitialError::Count`], [`InitialError::NoMatch`].
@@ -176,7 +176,7 @@ pub fn assign_ids(
     for member in existing {
         let mut reason = String::new();
         let found = local.iter_mut().find(|named| {
-            let compared = same_texts(&member.peer_urls, &named.peer_urls, resolve);
+            let compared = check_equivalent_url_texts(&member.peer_urls, &named.peer_urls, resolve);
             compared.map_err(|differs| reason = differs).is_ok()
         });
         match found {
@@ -191,20 +191,28 @@ pub fn assign_ids(
     Ok(local)
 }
 
-fn same_texts(one: &[String], other: &[String], resolve: Resolve<'_>) -> Result<(), String> {
+fn check_equivalent_url_texts(
+    one: &[String],
+    other: &[String],
+    resolve: Resolve<'_>,
+) -> Result<(), String> {
     let parse = |texts: &[String]| -> Result<Vec<Url>, String> {
         let fault = |text: &String| format!("failed to parse string to URL: {}", quote(text));
         texts.iter().map(|text| text.parse().map_err(|_| fault(text))).collect()
     };
-    same_place(&parse(one)?, &parse(other)?, resolve)
+    check_equivalent_urls(&parse(one)?, &parse(other)?, resolve)
 }
 
-/// Whether two lists of URLs lead to the same places, as they stand or after resolving names
-/// (pkg/netutil).
+/// Checks that two URL lists name the same endpoints, either as written or after resolving host
+/// names (etcd's `pkg/netutil`).
 ///
 /// # Errors
-/// In which way they differ, in Go's words.
-pub fn same_place(one: &[Url], other: &[Url], resolve: Resolve<'_>) -> Result<(), String> {
+/// How the lists differ, in Go etcd's wording.
+pub fn check_equivalent_urls(
+    one: &[Url],
+    other: &[Url],
+    resolve: Resolve<'_>,
+) -> Result<(), String> {
     if one.len() != other.len() {
         return Err(format!("len({}) != len({})", quote_list(one), quote_list(other)));
     }
@@ -224,7 +232,7 @@ pub fn same_place(one: &[Url], other: &[Url], resolve: Resolve<'_>) -> Result<()
     }
 }
 
-/// How the advertised URLs of a member differ from those that are listed, in Go's words.
+/// Describes, in Go etcd's wording, how a member's advertised URLs differ from its listed ones.
 fn mismatch(name: &str, advertised: &[Url], listed: &[Url], reason: &str) -> String {
     let texts = |urls: &[Url]| urls.iter().map(Url::to_string).collect::<BTreeSet<_>>();
     let (listed, wanted) = (texts(listed), texts(advertised));
@@ -251,7 +259,7 @@ fn mismatch(name: &str, advertised: &[Url], listed: &[Url], reason: &str) -> Str
 }
 
 fn different<'a>(one: &'a [Url], other: &'a [Url]) -> Option<(&'a Url, &'a Url)> {
-    one.iter().zip(other).find(|(one, other)| !one.is_same_place(other))
+    one.iter().zip(other).find(|(one, other)| !one.is_equivalent(other))
 }
 
 fn sorted(urls: &[Url]) -> Vec<Url> {
@@ -288,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn the_flag() {
+    fn initial_cluster_flag_is_parsed_and_printed() {
         let cluster = initial("b=http://b:1,,a=http://a:2,a=http://a:1");
         assert_eq!(cluster.to_string(), "a=http://a:1,a=http://a:2,b=http://b:1");
         assert_eq!(cluster.urls["a"].len(), 2);
@@ -300,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn founding_members_are_in_the_order_of_their_identities() {
+    fn initial_members_are_in_id_order() {
         let cluster = initial(
             "m1=http://127.0.0.1:23312,m2=http://127.0.0.1:23322,m3=http://127.0.0.1:23332",
         );
@@ -325,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn a_joining_member_takes_the_identities_that_the_cluster_has() {
+    fn joining_member_adopts_the_clusters_ids() {
         let local =
             vec![member(1, &["http://one:1", "http://10.0.0.9:1"]), member(2, &["http://[::1]:1"])];
         let existing = [
@@ -347,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn a_founder_is_named_with_the_urls_that_it_advertises() {
+    fn bootstrap_requires_the_advertised_urls_to_be_listed() {
         let advertised = Url::parse_list("http://10.0.0.1:1,http://10.0.0.1:2").unwrap();
         let check = |cluster: &str| {
             let resolve = |url: &Url| match url.host() {
@@ -355,7 +363,7 @@ mod tests {
                 "nobody:1" => Err("no such host".to_owned()),
                 other => Ok(other.to_owned()),
             };
-            let checked = initial(cluster).verify_founding("a", &advertised, &resolve);
+            let checked = initial(cluster).verify_bootstrap("a", &advertised, &resolve);
             checked.map_err(|error| error.to_string())
         };
         assert_eq!(check("a=http://10.0.0.1:2,b=http://x:1,a=http://10.0.0.1:1"), Ok(()));
@@ -388,22 +396,22 @@ mod tests {
     fn names_are_resolved_only_where_texts_differ() {
         let urls = |texts: &[&str]| Url::parse_all(texts).unwrap();
         let (one, two) = (urls(&["http://one:1"]), urls(&["http://two:1"]));
-        assert_eq!(same_place(&one, &one, &no_names), Ok(()));
+        assert_eq!(check_equivalent_urls(&one, &one, &no_names), Ok(()));
         assert_eq!(
-            same_place(&one, &two, &no_names).unwrap_err(),
+            check_equivalent_urls(&one, &two, &no_names).unwrap_err(),
             "failed to resolve \"http://one:1\" (no such host one:1)"
         );
-        assert_eq!(same_place(&one, &urls(&["http://10.0.0.1:1"]), &names), Ok(()));
+        assert_eq!(check_equivalent_urls(&one, &urls(&["http://10.0.0.1:1"]), &names), Ok(()));
         assert_eq!(
-            same_place(&one, &two, &names).unwrap_err(),
+            check_equivalent_urls(&one, &two, &names).unwrap_err(),
             "resolved urls: \"http://10.0.0.1:1\" != \"http://10.0.0.2:1\""
         );
         let both = urls(&["http://one:1", "http://two:1"]);
         assert_eq!(
-            same_place(&one, &both, &names).unwrap_err(),
+            check_equivalent_urls(&one, &both, &names).unwrap_err(),
             "len([\"http://one:1\"]) != len([\"http://one:1\" \"http://two:1\"])"
         );
         let local = urls(&["http://localhost:1"]);
-        assert!(same_place(&local, &urls(&["http://127.0.0.1:1"]), &names).is_err());
+        assert!(check_equivalent_urls(&local, &urls(&["http://127.0.0.1:1"]), &names).is_err());
     }
 }

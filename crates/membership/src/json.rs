@@ -1,7 +1,7 @@
-//! JSON as Go's `encoding/json` writes it, and the few values that are read back.
+//! Writes JSON as Go's `encoding/json` does, and reads back the few value types needed.
 //!
-//! Knows no message. What is written is stored and hashed, so it is Go's to the letter: the order of
-//! fields is the caller's, and `&`, `<`, `>` and the line separators are escaped.
+//! The output is stored and hashed, so it must match Go's byte for byte: the caller determines the
+//! field order, and `&`, `<`, `>` and the Unicode line separators are escaped.
 
 use serde_json::{Map, Value};
 
@@ -35,7 +35,7 @@ impl Object {
         self
     }
 
-    /// A list; an empty one is Go's nil slice, `null`.
+    /// Writes a list. An empty list is written as `null`, like Go's nil slice.
     pub(crate) fn strings(mut self, name: &str, values: &[String]) -> Self {
         self.name(name);
         if values.is_empty() {
@@ -84,15 +84,15 @@ fn write_string(out: &mut String, value: &str) {
     out.push('"');
 }
 
-/// Fields read from an object, as Go reads them: names in any case, unknown ones passed over,
-/// absent and `null` ones zero.
+/// The fields of an object, read as Go does: names are case-insensitive, unknown fields are
+/// ignored, and absent or `null` fields are zero.
 pub(crate) struct Fields {
     what: &'static str,
     fields: Map<String, Value>,
 }
 
 impl Fields {
-    /// Reads an object; `what` is it for errors.
+    /// Parses an object. `what` names it in errors.
     pub(crate) fn parse(what: &'static str, text: &[u8]) -> Result<Self, Malformed> {
         match serde_json::from_slice(text) {
             Ok(Value::Object(fields)) => Ok(Self { what, fields }),

@@ -1,7 +1,7 @@
-//! The requests of API version 2 that etcd 3.5 still proposes (spec/apply.md 6.7): a member's
-//! attributes and the cluster version, as paths of the v2 store.
+//! The v2 API requests that etcd 3.5 still proposes (`docs/formats/apply.md`): member attributes
+//! and the cluster version, as paths in the v2 store.
 //!
-//! Knows their form only. What else was in the v2 store is not ours to apply.
+//! This module only parses them. oxetcd does not apply any other v2 request.
 
 use prost::Message;
 use proto::etcdserverpb::Request;
@@ -10,43 +10,44 @@ use types::MemberId;
 
 use crate::{Attributes, Malformed, ids};
 
-/// A request of API version 2.
+/// A v2 API request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LegacyRequest {
-    /// What a member says about itself.
+    /// A member publishes its attributes.
     SetAttributes {
-        /// Which member.
+        /// The publishing member.
         id: MemberId,
-        /// What it says.
+        /// The member's name and client URLs.
         attributes: Attributes,
     },
-    /// The version whose features all members have.
+    /// Sets the cluster version.
     SetVersion(Version),
-    /// Something else: users' keys of the v2 API, or its clock. Changes nothing here.
+    /// Any other request, such as one for v2 user keys or the v2 clock. oxetcd ignores it.
     Other {
-        /// Such as `PUT` or `SYNC`.
+        /// The v2 method, such as `PUT` or `SYNC`.
         method: String,
-        /// Of the v2 store.
+        /// The path in the v2 store.
         path: String,
     },
 }
 
 impl LegacyRequest {
-    /// Reads the data of an entry that is no request of version 3. Gives the number that the
-    /// proposer waits for, too.
+    /// Parses the data of an entry that is not a v3 request. Also returns the request id that the
+    /// proposer waits on.
     ///
     /// # Errors
-    /// [`Malformed`] when it is no request of version 2 either, or one of ours that cannot be read.
+    /// [`Malformed`] if it is not a v2 request either, or sets attributes or a version that cannot
+    /// be parsed.
     pub fn parse(data: &[u8]) -> Result<(u64, Self), Malformed> {
         let request = Request::decode(data)
             .map_err(|error| Malformed::new("request of API version 2", error.to_string()))?;
         Ok((request.id(), Self::of(&request)?))
     }
 
-    /// Reads a request that stands inside one of version 3.
+    /// Parses a v2 request that is embedded in a v3 request.
     ///
     /// # Errors
-    /// [`Malformed`] when it is one of ours and cannot be read.
+    /// [`Malformed`] if it sets attributes or a version that cannot be parsed.
     pub fn of(request: &Request) -> Result<Self, Malformed> {
         let (method, path) = (request.method(), request.path());
         if method != "PUT" {
@@ -86,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn the_two_that_count() {
+    fn version_and_attribute_requests_are_parsed() {
         let data = request("PUT", "/0/version", "3.5.0").encode_to_vec();
         let expected = LegacyRequest::SetVersion(Version::new(3, 5, 0));
         assert_eq!(LegacyRequest::parse(&data), Ok((7, expected)));
@@ -103,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn others_are_told_apart() {
+    fn other_v2_requests_are_classified_as_other() {
         for (method, path) in [
             ("SYNC", ""),
             ("DELETE", "/0/version"),
@@ -118,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_an_error() {
+    fn malformed_requests_are_errors() {
         assert!(LegacyRequest::parse(b"\x08").is_err());
         assert!(LegacyRequest::of(&request("PUT", "/0/version", "three")).is_err());
         assert!(LegacyRequest::of(&request("PUT", "/0/members/1/attributes", "{")).is_err());

@@ -1,16 +1,15 @@
-//! Who belongs to the cluster: replicated state, the rules for changing it, and how members are
-//! named.
+//! Cluster membership: the replicated state, the rules for changing it, and member ids.
 //!
-//! - [`Cluster`] is the members, removed identities, cluster version and downgrade at one moment;
-//!   [`Store`] is the one that apply owns, which also writes the rows;
-//! - [`Change`] is a change of members as it stands in the log; [`Cluster::validate`] and
-//!   [`Store::apply`] are its rules;
-//! - [`reconfiguration`] holds the checks that a proposer makes first, [`versions`] the rules for
-//!   the cluster version and downgrades;
+//! - [`Cluster`] is a snapshot of the members, removed ids, cluster version and downgrade state.
+//!   [`Store`] is the applier's copy, which also writes the backend rows.
+//! - [`Change`] is a membership change as stored in the raft log. [`Cluster::validate`] and
+//!   [`Store::apply`] implement its rules.
+//! - [`reconfiguration`] has the checks that run before a change is proposed, and [`versions`] the
+//!   rules for the cluster version and downgrades.
 //! - [`Url`], [`InitialCluster`] and [`ids`] turn flags into members.
 //!
-//! Knows nothing of raft, of connections or of the network: names are resolved and peers are
-//! watched by the caller. Reads no clock.
+//! The crate does not depend on the raft library or the network: the caller resolves names and
+//! tracks peer connections. It reads no clock.
 //!
 //! ```
 //! use membership::InitialCluster;
@@ -41,7 +40,7 @@ pub mod versions;
 pub use change::Change;
 pub use cluster::{Cluster, Contents, Downgrade, LEARNERS_MAX, learners_max};
 pub use error::{Error, Malformed};
-pub use initial::{InitialCluster, InitialError, Resolve, assign_ids, same_place};
+pub use initial::{InitialCluster, InitialError, Resolve, assign_ids, check_equivalent_urls};
 pub use legacy::LegacyRequest;
 pub use member::{Attributes, Member};
 pub use store::Store;

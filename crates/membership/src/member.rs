@@ -1,42 +1,40 @@
-//! A member, and its JSON (server/etcdserver/api/membership/member.go).
-//!
-//! Knows no other member.
+//! A member and its JSON encoding (etcd's `server/etcdserver/api/membership/member.go`).
 
 use types::MemberId;
 
 use crate::Malformed;
 use crate::json::{Fields, Object};
 
-/// What a member says about itself once it runs.
+/// The attributes that a member publishes once it runs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Attributes {
-    /// Its name. Empty until it was started for the first time.
+    /// The member's name. Empty until its first start.
     pub name: String,
-    /// Where clients reach it.
+    /// The URLs that the member advertises to clients.
     pub client_urls: Vec<String>,
 }
 
-/// A member.
+/// A member of the cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Member {
-    /// Its identity.
+    /// The member's id, unique for the lifetime of the cluster.
     pub id: MemberId,
-    /// Where its peers reach it.
+    /// The URLs that the member advertises to its peers.
     pub peer_urls: Vec<String>,
-    /// It has no vote.
+    /// True for a non-voting member.
     pub is_learner: bool,
-    /// What it says about itself.
+    /// The name and client URLs that the member has published.
     pub attributes: Attributes,
 }
 
 impl Member {
-    /// Whether it was ever started: it has told its name.
+    /// Whether the member has ever started, that is, has published its name.
     #[must_use]
     pub fn is_started(&self) -> bool {
         !self.attributes.name.is_empty()
     }
 
-    /// The JSON that is stored, proposed and shown to peers.
+    /// The JSON that is stored, proposed and sent to peers.
     #[must_use]
     pub fn to_json(&self) -> String {
         self.fields().end()
@@ -56,7 +54,7 @@ impl Member {
         object
     }
 
-    /// Reads the JSON of any version.
+    /// Parses the JSON written by any etcd version.
     ///
     /// # Errors
     /// [`Malformed`].
@@ -64,7 +62,7 @@ impl Member {
         Self::of(&Fields::parse("member", text)?)
     }
 
-    /// Reads a list of members, as peers answer with.
+    /// Parses a list of members, as returned by a peer.
     ///
     /// # Errors
     /// [`Malformed`].
@@ -93,7 +91,7 @@ impl Member {
 }
 
 impl Attributes {
-    /// Reads the JSON that older versions propose.
+    /// Parses the JSON that older etcd versions propose.
     ///
     /// # Errors
     /// [`Malformed`].
@@ -131,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_read_back() {
+    fn member_lists_round_trip() {
         let members: Vec<Member> =
             [1, u64::MAX].map(|id| Member { id: MemberId(id), ..Member::default() }).into();
         let text = Member::list_to_json(&members);

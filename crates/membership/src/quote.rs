@@ -1,8 +1,8 @@
-//! Text in quotation marks, as Go's `%q` shows it in messages.
+//! Quotes strings for messages as Go's `%q` does.
 
 use std::fmt::Write;
 
-/// The text in quotation marks.
+/// Quotes and escapes a string.
 pub(crate) fn quote(text: &str) -> String {
     let mut quoted = String::from("\"");
     for character in text.chars() {
@@ -20,7 +20,7 @@ pub(crate) fn quote(text: &str) -> String {
     quoted
 }
 
-/// A list of texts in quotation marks: `["a" "b"]`.
+/// Formats a list of quoted strings: `["a" "b"]`.
 pub(crate) fn quote_list<T: ToString>(items: &[T]) -> String {
     let items: Vec<String> = items.iter().map(|item| quote(&item.to_string())).collect();
     format!("[{}]", items.join(" "))

@@ -1,8 +1,8 @@
-//! What a proposer of a change checks first, so that the change cannot cost the quorum
-//! (`--strict-reconfig-check`, server/etcdserver/server.go).
+//! Checks that run before a membership change is proposed, so that it cannot cause a loss of quorum
+//! (`--strict-reconfig-check`, etcd's `server/etcdserver/server.go`).
 //!
-//! Pure functions: since when a member is connected is the caller's to know. Not part of applying:
-//! a committed change is applied whatever these say.
+//! These are pure functions: the caller supplies each peer's connection time. They play no part in
+//! applying: a committed change is applied regardless of them.
 
 use std::time::Duration;
 
@@ -11,13 +11,13 @@ use types::MemberId;
 
 use crate::{Cluster, Member};
 
-/// For how long a member has to be connected to count.
+/// How long a member must have been connected to count as healthy.
 pub const HEALTH_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Why a change is not proposed. `Display` prints the text that clients see.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Refusal {
-    /// Too few members were ever started for the quorum that would be needed then.
+    /// Too few members have started to form the quorum needed after the change.
     #[error("{}", proto::error::Error::MemberNotEnoughStarted)]
     NotEnoughStarted,
     /// Too few members are connected.
@@ -34,19 +34,20 @@ impl From<Refusal> for proto::error::Error {
     }
 }
 
-/// Who is connected to this member.
+/// The local member's connections to its peers.
 #[derive(Clone, Copy)]
 pub struct Connections<'a> {
-    /// This member.
+    /// The local member, which always counts as connected.
     pub local: MemberId,
-    /// Now.
+    /// The current time.
     pub now: Monotonic,
-    /// Since when a peer is connected; `None` when it is not.
+    /// The time since which a peer has been connected, or `None` if it is disconnected.
     pub active_since: &'a dyn Fn(MemberId) -> Option<Monotonic>,
 }
 
 impl Connections<'_> {
-    /// How many of the members are connected for long enough, this one included.
+    /// The number of `members` connected for longer than [`HEALTH_INTERVAL`], including the local
+    /// member.
     #[must_use]
     pub fn count<'m>(&self, members: impl IntoIterator<Item = &'m Member>) -> usize {
         members.into_iter().filter(|member| self.is_healthy(member.id)).count()
@@ -58,14 +59,14 @@ impl Connections<'_> {
     }
 }
 
-/// How many of so many voters are a quorum.
+/// The quorum size for this number of voters.
 #[must_use]
 pub const fn quorum(voters: usize) -> usize {
     voters / 2 + 1
 }
 
-/// Whether a member may be added. A new voter counts as not started and not connected; a cluster of
-/// one may always grow.
+/// Checks whether a member may be added. A new voter counts as neither started nor connected; a
+/// single-member cluster may always grow.
 ///
 /// # Errors
 /// [`Refusal`].
@@ -76,19 +77,20 @@ pub fn may_add(
 ) -> Result<(), Refusal> {
     let voters = cluster.voters().count();
     let started = started(cluster.voters());
-    let is_first_of_one = started == 1 && voters == 1;
-    if !is_learner && !is_first_of_one && started < quorum(voters + 1) {
+    let is_single_member = started == 1 && voters == 1;
+    if !is_learner && !is_single_member && started < quorum(voters + 1) {
         return Err(Refusal::NotEnoughStarted);
     }
-    let needed = if env::planted!("add-needs-all") { voters } else { quorum(voters + 1) };
+    let needed = quorum(voters + 1);
+    env::planted!("add-needs-all", needed = voters);
     if voters != 1 && connections.count(cluster.voters()) < needed {
         return Err(Refusal::Unhealthy);
     }
     Ok(())
 }
 
-/// Whether a member may be removed. A learner and a voter that is not connected always may, as long
-/// as enough of the others were started.
+/// Checks whether a member may be removed. A learner always may; a disconnected voter may if enough
+/// of the other voters have started.
 ///
 /// # Errors
 /// [`Refusal`].
@@ -108,32 +110,35 @@ pub fn may_remove(
         return Ok(());
     }
     let voters = cluster.voters().count();
-    let active_then = connections.count(cluster.voters()).saturating_sub(1);
-    if active_then < 1 + voters.saturating_sub(1) / 2 {
+    let active_after = connections.count(cluster.voters()).saturating_sub(1);
+    if active_after < 1 + voters.saturating_sub(1) / 2 {
         return Err(Refusal::Unhealthy);
     }
     Ok(())
 }
 
-/// Whether a learner may become a voter; it counts as started.
+/// Checks whether a learner may be promoted. The learner counts as started.
 ///
 /// # Errors
 /// [`Refusal::NotEnoughStarted`].
 pub fn may_promote(cluster: &Cluster) -> Result<(), Refusal> {
     let voters = cluster.voters().count();
-    if started(cluster.voters()) + 1 < quorum(voters + 1) && !env::planted!("promotion-unchecked") {
+    let lacks_quorum = started(cluster.voters()) + 1 < quorum(voters + 1);
+    env::planted!("promotion-unchecked", lacks_quorum = false);
+    if lacks_quorum {
         return Err(Refusal::NotEnoughStarted);
     }
     Ok(())
 }
 
-/// Whether a learner has enough of the leader's log to be promoted: nine tenths of what the leader
-/// has itself. Both are the index of the last entry that is known to be there.
+/// Whether a learner has caught up enough to be promoted: its match index must be at least 90% of
+/// the leader's.
 #[must_use]
 pub fn is_learner_ready(learner_match: types::Index, leader_match: types::Index) -> bool {
-    // Exact, where Go divides floating-point numbers; they agree at any length a log can have.
-    env::planted!("learner-promoted-unready")
-        || u128::from(learner_match.0) * 10 >= u128::from(leader_match.0) * 9
+    // Exact arithmetic, where Go etcd uses floating point. They agree for any realistic log length.
+    let is_ready = u128::from(learner_match.0) * 10 >= u128::from(leader_match.0) * 9;
+    env::planted!("learner-promoted-unready", is_ready = true);
+    is_ready
 }
 
 fn started<'a>(members: impl Iterator<Item = &'a Member>) -> usize {
@@ -148,8 +153,8 @@ mod tests {
 
     const NOW: Monotonic = Monotonic(100_000_000_000);
 
-    /// Members 1.. by what is said of each: `s` a started voter, `u` one never started, `l` a
-    /// learner.
+    /// Builds members 1, 2, ... from one letter each: `s` is a started voter, `u` an unstarted
+    /// voter, `l` a learner.
     fn cluster(kinds: &str) -> Cluster {
         let mut contents = Contents::default();
         for (kind, id) in kinds.chars().zip(1..) {
@@ -165,11 +170,11 @@ mod tests {
         contents.into()
     }
 
-    /// Asks with member 1 as this one and those given as connected for a minute.
-    fn with<T>(connected: &[u64], ask: impl FnOnce(Connections<'_>) -> T) -> T {
+    /// Runs `check` with member 1 as the local member and the given members connected for a minute.
+    fn with<T>(connected: &[u64], check: impl FnOnce(Connections<'_>) -> T) -> T {
         let since =
             |id: MemberId| connected.contains(&id.0).then_some(Monotonic(NOW.0 - 60_000_000_000));
-        ask(Connections { local: MemberId(1), now: NOW, active_since: &since })
+        check(Connections { local: MemberId(1), now: NOW, active_since: &since })
     }
 
     #[test]
@@ -195,14 +200,14 @@ mod tests {
     }
 
     #[test]
-    fn removing_keeps_a_quorum_of_those_that_are_left() {
+    fn removing_keeps_a_quorum_of_the_remaining_voters() {
         let remove = |kinds, id, connected: &[u64]| {
             with(connected, |connections| may_remove(&cluster(kinds), MemberId(id), connections))
         };
         assert_eq!(remove("s", 1, &[]), Err(Refusal::NotEnoughStarted), "the last one");
         assert_eq!(remove("sss", 3, &[2, 3]), Ok(()));
         assert_eq!(remove("sss", 3, &[2]), Ok(()), "it is down anyway");
-        assert_eq!(remove("sss", 3, &[3]), Err(Refusal::Unhealthy), "2 is down, 3 goes");
+        assert_eq!(remove("sss", 3, &[3]), Err(Refusal::Unhealthy), "2 is down and 3 is removed");
         assert_eq!(remove("sss", 1, &[2]), Err(Refusal::Unhealthy), "itself");
         assert_eq!(remove("ssu", 2, &[2, 3]), Err(Refusal::NotEnoughStarted));
         assert_eq!(remove("sul", 3, &[]), Ok(()), "a learner");
@@ -232,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_are_the_api_s() {
+    fn error_texts_match_the_api() {
         for refusal in [Refusal::NotEnoughStarted, Refusal::Unhealthy] {
             assert_eq!(proto::error::Error::from(refusal).text(), refusal.to_string());
         }

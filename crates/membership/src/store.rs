@@ -1,7 +1,7 @@
-//! The cluster that apply owns, and its rows.
+//! The applier's copy of the cluster, and its backend rows.
 //!
-//! Knows the rules from `cluster`; adds that each change is written where etcd 3.6 and 3.7 write it
-//! (spec/schema.md 2.5).
+//! The rules are in `cluster`. This module also writes each change to the rows that etcd 3.6 and
+//! 3.7 use (`docs/formats/schema.md`).
 //!
 //! Invariant: rows and memory are equal after every call.
 
@@ -12,7 +12,7 @@ use types::MemberId;
 
 use crate::{Attributes, Change, Cluster, Contents, Downgrade, Member};
 
-/// The cluster and its rows.
+/// The cluster, kept in sync with its backend rows.
 pub struct Store {
     cluster: Cluster,
 }
@@ -20,23 +20,23 @@ pub struct Store {
 impl Store {
     /// Loads the cluster.
     ///
-    /// In a directory of etcd 3.5 the rows are no authority: see [`reset`](Self::reset).
+    /// In a data directory of etcd 3.5 the rows are not authoritative: see [`reset`](Self::reset).
     ///
     /// # Errors
-    /// When the file cannot be read or a row is not what it should be.
+    /// If the backend cannot be read or a row is malformed.
     pub fn open(backend: &Backend) -> backend::Result<Self> {
         Ok(Self { cluster: load(backend)?.into() })
     }
 
-    /// The present state; a clone of it stays as it is.
+    /// The current state. A clone is an immutable snapshot.
     #[must_use]
     pub const fn cluster(&self) -> &Cluster {
         &self.cluster
     }
 
-    /// Makes the cluster another one, and the rows with it: for a directory of 3.5, whose members
-    /// are those of its raft snapshot and of the log behind that, and for recoveries that decide
-    /// the members anew.
+    /// Replaces the cluster and its rows. Used for an etcd 3.5 data directory, whose members come
+    /// from its raft snapshot and the log after it, and for recovery procedures that redefine the
+    /// members.
     pub fn reset(&mut self, backend: &mut Backend, cluster: Cluster) {
         let (old, new) = (self.cluster.contents(), cluster.contents());
         for id in old.members.keys().filter(|id| !new.members.contains_key(id)) {
@@ -66,16 +66,19 @@ impl Store {
         self.cluster = cluster;
     }
 
-    /// Carries out a change that was [validated](Cluster::validate).
+    /// Applies a [validated](Cluster::validate) change.
     ///
     /// # Panics
-    /// When the change does not fit.
+    /// If the change is invalid.
     pub fn apply(&mut self, backend: &mut Backend, change: &Change) {
         self.cluster.apply(change);
         let id = change.id();
-        let is_promotion = matches!(change, Change::Promote(_));
+        env::planted!("promotion-not-stored", {
+            if matches!(change, Change::Promote(_)) {
+                return;
+            }
+        });
         match self.cluster.member(id) {
-            Some(_) if is_promotion && env::planted!("promotion-not-stored") => {}
             Some(member) => put_member(backend, member),
             None => {
                 backend.delete(Bucket::Members, rows::key(id));
@@ -84,7 +87,7 @@ impl Store {
         }
     }
 
-    /// Notes what a member says about itself; see [`Cluster::set_attributes`].
+    /// Records a member's published attributes; see [`Cluster::set_attributes`].
     pub fn set_attributes(
         &mut self,
         backend: &mut Backend,
@@ -98,22 +101,22 @@ impl Store {
         is_member
     }
 
-    /// Sets the version whose features all members have.
+    /// Sets the cluster version.
     pub fn set_version(&mut self, backend: &mut Backend, version: Version) {
         self.cluster.set_version(version);
         put_version(backend, version);
     }
 
-    /// Begins or ends a downgrade.
+    /// Enables or cancels a downgrade.
     pub fn set_downgrade(&mut self, backend: &mut Backend, downgrade: Downgrade) {
         put_downgrade(backend, &downgrade);
         self.cluster.set_downgrade(downgrade);
     }
 
-    /// Checks the relation named at the top of this module, and those of the cluster.
+    /// Checks the invariants of this module and of the cluster.
     ///
     /// # Panics
-    /// When one does not hold.
+    /// If an invariant is violated.
     pub fn check_invariants(&self, backend: &Backend) {
         self.cluster.check_invariants();
         let stored = load(backend).expect("the rows can be read");
@@ -151,9 +154,8 @@ fn load(backend: &Backend) -> backend::Result<Contents> {
     }
     for (key, _) in backend.rows(Bucket::MembersRemoved)? {
         let id = rows::decode_key(Bucket::MembersRemoved, &key).map_err(corrupted)?;
-        if !env::planted!("removed-members-forgotten") {
-            contents.removed.insert(id);
-        }
+        env::planted!("removed-members-forgotten", { continue });
+        contents.removed.insert(id);
     }
     if let Some(value) = backend.get(Bucket::Cluster, cluster_rows::VERSION)? {
         let version = std::str::from_utf8(&value).ok().and_then(|text| text.parse().ok());

@@ -1,4 +1,4 @@
-//! Rows: those of the real etcd, and those that go and come with a whole other cluster.
+//! Tests of the stored rows: comparison with Go etcd's, and replacement of the whole cluster.
 
 use env::{Rng, SeededRng};
 use prost::Message;
@@ -21,7 +21,7 @@ fn expected(golden: &Golden, bucket: Bucket) -> Vec<(String, String)> {
     rows.into_iter().map(|(key, value)| (text(key), text(value))).collect()
 }
 
-/// Applies an entry; gives why a change of members does not fit.
+/// Applies an entry. Returns the error if a membership change is invalid.
 fn apply(
     store: &mut Store,
     backend: &mut Backend,
@@ -57,7 +57,7 @@ fn apply(
     Ok(())
 }
 
-/// Applies all entries; gives those that do not fit.
+/// Applies all entries and returns the rejected ones.
 fn replay(golden: &Golden, store: &mut Store, backend: &mut Backend) -> Vec<(u64, Error)> {
     let mut refused = Vec::new();
     for (index, is_change, data) in &golden.entries {
@@ -70,30 +70,30 @@ fn replay(golden: &Golden, store: &mut Store, backend: &mut Backend) -> Vec<(u64
 }
 
 #[test]
-fn entries_of_etcd_3_7_leave_its_rows() {
+fn entries_of_etcd_3_7_produce_its_rows() {
     let golden = golden(include_str!("../testdata/golden-3.7.1.txt"));
-    let mut opened = open();
-    let mut store = Store::open(&opened.backend).unwrap();
-    let refused = replay(&golden, &mut store, &mut opened.backend);
+    let mut temp = open();
+    let mut store = Store::open(&temp.backend).unwrap();
+    let refused = replay(&golden, &mut store, &mut temp.backend);
     assert_eq!(refused, [(61, Error::NotLearner)]);
     for bucket in [Bucket::Members, Bucket::MembersRemoved, Bucket::Cluster] {
-        assert_eq!(stored(&opened.backend, bucket), expected(&golden, bucket), "{bucket}");
+        assert_eq!(stored(&temp.backend, bucket), expected(&golden, bucket), "{bucket}");
     }
     assert_eq!(store.cluster().version(), Some(Version::new(3, 7, 0)));
     assert_eq!(store.cluster().members().count(), 3);
 }
 
 #[test]
-fn entries_of_etcd_3_5_leave_its_rows_with_client_urls() {
+fn entries_of_etcd_3_5_produce_its_rows_plus_client_urls() {
     let golden = golden(include_str!("../testdata/golden-3.5.1.txt"));
-    let mut opened = open();
-    let mut store = Store::open(&opened.backend).unwrap();
-    let refused = replay(&golden, &mut store, &mut opened.backend);
+    let mut temp = open();
+    let mut store = Store::open(&temp.backend).unwrap();
+    let refused = replay(&golden, &mut store, &mut temp.backend);
     assert_eq!(refused, [(61, Error::IdNotFound), (62, Error::NotLearner)]);
     for bucket in [Bucket::MembersRemoved, Bucket::Cluster] {
-        assert_eq!(stored(&opened.backend, bucket), expected(&golden, bucket), "{bucket}");
+        assert_eq!(stored(&temp.backend, bucket), expected(&golden, bucket), "{bucket}");
     }
-    // 3.5.1 left the rows as the members were added.
+    // etcd 3.5.1 does not update a member's row after adding it.
     let without_client_urls: Vec<(String, String)> = store
         .cluster()
         .members()
@@ -123,15 +123,15 @@ fn changes_in_the_log_are_written_as_go_writes_them() {
 }
 
 #[test]
-fn rows_read_back() {
+fn rows_written_by_go_are_loaded() {
     let golden = golden(include_str!("../testdata/golden-3.7.1.txt"));
-    let mut opened = open();
+    let mut temp = open();
     for (bucket, key, value) in &golden.rows {
         let bucket = Bucket::ALL.into_iter().find(|known| known.name() == bucket).unwrap();
-        opened.backend.put(bucket, key.clone(), value.clone());
+        temp.backend.put(bucket, key.clone(), value.clone());
     }
-    let store = Store::open(&opened.backend).unwrap();
-    store.check_invariants(&opened.backend);
+    let store = Store::open(&temp.backend).unwrap();
+    store.check_invariants(&temp.backend);
     let names: Vec<&str> =
         store.cluster().members().map(|member| member.attributes.name.as_str()).collect();
     assert_eq!(names, ["m3", "m1", "m2"]);
@@ -140,10 +140,10 @@ fn rows_read_back() {
 }
 
 #[test]
-fn another_cluster_takes_the_place_of_one() {
+fn reset_replaces_the_cluster_and_its_rows() {
     let golden = golden(include_str!("../testdata/golden-3.7.1.txt"));
-    let mut opened = open();
-    let backend = &mut opened.backend;
+    let mut temp = open();
+    let backend = &mut temp.backend;
     let mut store = Store::open(backend).unwrap();
     replay(&golden, &mut store, backend);
     store.set_downgrade(backend, Downgrade { target: "3.6.0".to_owned(), is_enabled: true });
@@ -162,7 +162,7 @@ fn another_cluster_takes_the_place_of_one() {
 }
 
 #[test]
-fn damaged_rows_are_named() {
+fn corrupt_rows_are_reported_with_bucket_and_key() {
     for (bucket, key, value) in [
         (Bucket::Members, "xyz", "{}"),
         (Bucket::Members, "1", "{\"id\":2}"),
@@ -171,15 +171,15 @@ fn damaged_rows_are_named() {
         (Bucket::Cluster, "clusterVersion", "three"),
         (Bucket::Cluster, "downgrade", "{\"enabled\":true}"),
     ] {
-        let mut opened = open();
-        opened.backend.put(bucket, key, value);
-        let error = Store::open(&opened.backend).err().unwrap().to_string();
+        let mut temp = open();
+        temp.backend.put(bucket, key, value);
+        let error = Store::open(&temp.backend).err().unwrap().to_string();
         assert!(error.contains(&format!("bucket {bucket}")) && error.contains(key), "{error}");
     }
 }
 
 #[test]
-fn mutated_entries_and_rows_are_refused_without_a_panic() {
+fn parsing_mutated_entries_and_rows_does_not_panic() {
     let golden = golden(include_str!("../testdata/golden-3.5.1.txt"));
     let mut inputs: Vec<Vec<u8>> = golden.entries.into_iter().map(|(_, _, data)| data).collect();
     inputs.extend(golden.rows.into_iter().map(|(_, _, value)| value));

@@ -1,11 +1,11 @@
-//! URLs as etcd takes and prints them: Go's `net/url`, and etcd's rules on top
-//! (client/pkg/types/urls.go).
+//! URLs as etcd parses and prints them: Go's `net/url` plus etcd's own rules
+//! (`client/pkg/types/urls.go`).
 //!
-//! What is printed matters: a member's identity is a hash of it, and it is stored. Does not resolve
-//! names.
+//! The printed form matters, because it is stored and hashed into the member id. Host names are not
+//! resolved.
 //!
-//! Invariants: a URL of scheme `http` or `https` has a host and a port and no path; `parse` of what
-//! is printed prints the same, but for blanks at its end.
+//! Invariants: an `http` or `https` URL has a host and a port and no path; parsing a printed URL
+//! and printing it again gives the same text, except for trailing blanks.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -13,8 +13,8 @@ use std::str::FromStr;
 
 use crate::quote::quote;
 
-/// A URL of a scheme that etcd knows: `http`, `https`, `unix` or `unixs`. Ordered by what is
-/// printed.
+/// A URL with a scheme that etcd supports: `http`, `https`, `unix` or `unixs`. Ordered by its
+/// printed form.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Url {
     text: String,
@@ -23,7 +23,7 @@ pub struct Url {
     path: String,
 }
 
-/// Why a text is no URL, in Go's words or etcd's.
+/// Why a URL is invalid, in the wording of Go's `net/url` or of etcd.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct UrlError(pub(crate) String);
@@ -61,10 +61,10 @@ impl FromStr for Url {
 }
 
 impl Url {
-    /// Reads several; sorted, as etcd keeps them.
+    /// Parses several URLs and sorts them, as etcd does.
     ///
     /// # Errors
-    /// Of the first that has one, or that there is none.
+    /// The first parse error, or an error if `texts` is empty.
     pub fn parse_all<T: AsRef<str>>(texts: &[T]) -> Result<Vec<Self>, UrlError> {
         if texts.is_empty() {
             return Err(UrlError("no valid URLs given".to_owned()));
@@ -75,21 +75,21 @@ impl Url {
         Ok(urls)
     }
 
-    /// Reads a comma-separated list; sorted.
+    /// Parses a comma-separated list of URLs and sorts them.
     ///
     /// # Errors
-    /// Of the first that has one.
+    /// The first parse error.
     pub fn parse_list(text: &str) -> Result<Vec<Self>, UrlError> {
         Self::parse_all(&text.split(',').collect::<Vec<_>>())
     }
 
-    /// Whether it leads to a unix socket.
+    /// Whether the URL names a unix socket.
     #[must_use]
     pub fn is_unix(&self) -> bool {
         matches!(self.scheme.as_str(), "unix" | "unixs")
     }
 
-    /// Whether TLS is spoken there.
+    /// Whether the scheme uses TLS.
     #[must_use]
     pub fn is_tls(&self) -> bool {
         matches!(self.scheme.as_str(), "https" | "unixs")
@@ -101,13 +101,13 @@ impl Url {
         split_host_port(&self.host).map_or("", |(host, _)| host)
     }
 
-    /// The port's text; may be empty.
+    /// The port as text. May be empty.
     #[must_use]
     pub fn port(&self) -> &str {
         split_host_port(&self.host).map_or("", |(_, port)| port)
     }
 
-    /// The file of a unix socket; `None` for TCP.
+    /// The path of a unix socket, or `None` for TCP.
     #[must_use]
     pub fn socket_path(&self) -> Option<String> {
         self.is_unix().then(|| format!("{}{}", self.host, self.path))
@@ -119,22 +119,22 @@ impl Url {
         &self.scheme
     }
 
-    /// Host and port, as given; empty for a socket's path.
+    /// The host and port as given; empty for a URL with only a socket path.
     #[must_use]
     pub fn host(&self) -> &str {
         &self.host
     }
 
-    /// The path without escapes; of `unix` and `unixs` only.
+    /// The unescaped path. Only `unix` and `unixs` URLs have one.
     #[must_use]
     pub fn path(&self) -> &str {
         &self.path
     }
 
-    /// Whether both lead to the same place without resolving names: equal but for the way an
-    /// address is written.
+    /// Whether both URLs are equal except for the notation of an IP address. Host names are not
+    /// resolved.
     #[must_use]
-    pub fn is_same_place(&self, other: &Self) -> bool {
+    pub fn is_equivalent(&self, other: &Self) -> bool {
         self.scheme == other.scheme
             && self.path == other.path
             && normal_host(&self.host) == normal_host(&other.host)
@@ -143,7 +143,7 @@ impl Url {
     /// The same URL with another host and port.
     ///
     /// # Errors
-    /// When there cannot be such a host.
+    /// If the host is invalid.
     pub fn with_host(&self, host: &str) -> Result<Self, UrlError> {
         format!("{}://{host}{}", self.scheme, self.path).parse()
     }
@@ -162,7 +162,8 @@ pub(crate) fn split_host_port(text: &str) -> Option<(&str, &str)> {
     (clean(host) && clean(port) && !port.contains(':')).then_some((host, port))
 }
 
-/// Host and port with an address written in its usual form (pkg/netutil/host_normalize.go).
+/// The host and port, with an IP address in canonical form (etcd's
+/// `pkg/netutil/host_normalize.go`).
 fn normal_host(host: &str) -> String {
     let (name, port) = match split_host_port(host) {
         Some((name, port)) if !port.is_empty() => (name, format!(":{port}")),
@@ -178,25 +179,26 @@ fn normal_host(host: &str) -> String {
     }
 }
 
-/// A URL cut where Go's `net/url` cuts it, without escapes.
+/// The unescaped components of a URL, split as by Go's `net/url`.
 #[derive(Default)]
 struct Parts {
     scheme: String,
-    /// Instead of all behind: what stands behind a scheme without a slash.
+    /// The text after the scheme if it does not start with a slash. It then replaces user, host and
+    /// path.
     opaque: String,
     user: Option<(String, Option<String>)>,
     host: String,
     path: String,
-    /// The path as given, where printing would not give it back.
+    /// The path as given, if escaping `path` would not reproduce it.
     raw_path: Option<String>,
-    /// Whether the path stood behind the scheme without `//` between.
+    /// Whether the path followed the scheme without `//`.
     without_host: bool,
     query: Option<String>,
     fragment: String,
     raw_fragment: Option<String>,
 }
 
-type Fault = String;
+type ParseError = String;
 
 impl Parts {
     fn parse(text: &str) -> Result<Self, UrlError> {
@@ -207,13 +209,13 @@ impl Parts {
         };
         let mut parts = Self::parse_front(front).map_err(|what| fault(front, what))?;
         if let Some(fragment) = fragment {
-            (parts.fragment, parts.raw_fragment) =
-                unescape_keeping(fragment, Place::Fragment).map_err(|what| fault(text, what))?;
+            (parts.fragment, parts.raw_fragment) = unescape_keeping(fragment, Component::Fragment)
+                .map_err(|what| fault(text, what))?;
         }
         Ok(parts)
     }
 
-    fn parse_front(text: &str) -> Result<Self, Fault> {
+    fn parse_front(text: &str) -> Result<Self, ParseError> {
         if text.bytes().any(|byte| byte < b' ' || byte == 0x7f) {
             return Err("net/url: invalid control character in URL".to_owned());
         }
@@ -244,11 +246,11 @@ impl Parts {
                 rest
             }
         };
-        (parts.path, parts.raw_path) = unescape_keeping(path, Place::Path)?;
+        (parts.path, parts.raw_path) = unescape_keeping(path, Component::Path)?;
         Ok(parts)
     }
 
-    fn parse_authority(&mut self, authority: &str) -> Result<(), Fault> {
+    fn parse_authority(&mut self, authority: &str) -> Result<(), ParseError> {
         let (user, host) = match authority.rsplit_once('@') {
             Some((user, host)) => (Some(user), host),
             None => (None, authority),
@@ -260,10 +262,10 @@ impl Parts {
             return Err("net/url: invalid userinfo".to_owned());
         }
         let (name, password) = match user.split_once(':') {
-            Some((name, password)) => (name, Some(unescape(password, Place::User)?)),
+            Some((name, password)) => (name, Some(unescape(password, Component::User)?)),
             None => (user, None),
         };
-        self.user = Some((unescape(name, Place::User)?, password));
+        self.user = Some((unescape(name, Component::User)?, password));
         Ok(())
     }
 
@@ -277,7 +279,7 @@ impl Parts {
             if !self.path.is_empty() && !self.path.starts_with('/') && !self.host.is_empty() {
                 text.push('/');
             }
-            text.push_str(&escape_unless_kept(&self.path, self.raw_path.as_ref(), Place::Path));
+            text.push_str(&escape_unless_kept(&self.path, self.raw_path.as_ref(), Component::Path));
         } else {
             text.push_str(&self.opaque);
         }
@@ -288,7 +290,7 @@ impl Parts {
         if !self.fragment.is_empty() {
             text.push('#');
             let kept = self.raw_fragment.as_ref();
-            text.push_str(&escape_unless_kept(&self.fragment, kept, Place::Fragment));
+            text.push_str(&escape_unless_kept(&self.fragment, kept, Component::Fragment));
         }
         text
     }
@@ -300,18 +302,18 @@ impl Parts {
         }
         text.push_str("//");
         if let Some((name, password)) = &self.user {
-            text.push_str(&escape(name, Place::User));
+            text.push_str(&escape(name, Component::User));
             if let Some(password) = password {
                 text.push(':');
-                text.push_str(&escape(password, Place::User));
+                text.push_str(&escape(password, Component::User));
             }
             text.push('@');
         }
-        text.push_str(&escape(&self.host, Place::Host));
+        text.push_str(&escape(&self.host, Component::Host));
     }
 }
 
-fn split_scheme(text: &str) -> Result<(&str, &str), Fault> {
+fn split_scheme(text: &str) -> Result<(&str, &str), ParseError> {
     for (position, character) in text.char_indices() {
         match character {
             'a'..='z' | 'A'..='Z' => {}
@@ -324,26 +326,26 @@ fn split_scheme(text: &str) -> Result<(&str, &str), Fault> {
     Ok(("", text))
 }
 
-fn parse_host(scheme: &str, host: &str) -> Result<String, Fault> {
+fn parse_host(scheme: &str, host: &str) -> Result<String, ParseError> {
     let port = match host.rfind('[') {
         Some(0) => return parse_literal(host),
         Some(_) => return Err("invalid IP-literal".to_owned()),
-        // Only URLs of other schemes may have colons before the one of the port.
+        // Only other schemes allow colons before the one that precedes the port.
         None if matches!(scheme, "http" | "https") => host.find(':'),
         None => host.rfind(':'),
     };
     check_port(port.map_or("", |position| &host[position..]))?;
-    unescape(host, Place::Host)
+    unescape(host, Component::Host)
 }
 
-/// A host in brackets: an IPv6 address, possibly with a zone, and what stands behind it.
-fn parse_literal(host: &str) -> Result<String, Fault> {
+/// Parses a bracketed host: an IPv6 address with an optional zone, and the port after it.
+fn parse_literal(host: &str) -> Result<String, ParseError> {
     let end = host.rfind(']').ok_or_else(|| "missing ']' in host".to_owned())?;
     let port = &host[end + 1..];
     check_port(port)?;
     let literal = &host[1..end];
     let (address, zone) = literal.split_at(literal.find("%25").unwrap_or(literal.len()));
-    let (address, zone) = (unescape(address, Place::Host)?, unescape(zone, Place::Zone)?);
+    let (address, zone) = (unescape(address, Component::Host)?, unescape(zone, Component::Zone)?);
     match address.parse() {
         Ok(IpAddr::V6(_)) if zone != "%" => Ok(format!("[{address}{zone}]{port}")),
         Ok(IpAddr::V4(_)) if zone.is_empty() => Err("invalid IP-literal".to_owned()),
@@ -354,17 +356,17 @@ fn parse_literal(host: &str) -> Result<String, Fault> {
     }
 }
 
-/// What may stand behind a host: nothing, or a colon and digits, possibly none.
-fn check_port(text: &str) -> Result<(), Fault> {
+/// Checks the text after a host: either empty, or a colon and zero or more digits.
+fn check_port(text: &str) -> Result<(), ParseError> {
     let digits = text.strip_prefix(':');
     let valid = text.is_empty()
         || digits.is_some_and(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()));
     if valid { Ok(()) } else { Err(format!("invalid port {} after host", quote(text))) }
 }
 
-/// Where in a URL a text stands: what has to be escaped depends on it.
+/// A component of a URL. It determines which bytes must be escaped.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum Component {
     User,
     Host,
     Zone,
@@ -372,8 +374,8 @@ enum Place {
     Fragment,
 }
 
-impl Place {
-    /// Whether a byte is escaped when it is printed here.
+impl Component {
+    /// Whether a byte is escaped when printed in this component.
     fn escapes(self, byte: u8) -> bool {
         let plain = byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte);
         let allowed: &[u8] = match self {
@@ -386,31 +388,31 @@ impl Place {
     }
 }
 
-/// Replaces `%xx` by its byte. Hosts may hold hardly any.
-fn unescape(text: &str, place: Place) -> Result<String, Fault> {
-    let in_host = matches!(place, Place::Host | Place::Zone);
+/// Decodes `%xx` escapes. Hosts allow very few of them.
+fn unescape(text: &str, component: Component) -> Result<String, ParseError> {
+    let in_host = matches!(component, Component::Host | Component::Zone);
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text;
     while let Some(first) = rest.chars().next() {
         if first != '%' {
-            let refused = in_host && first.is_ascii() && place.escapes(first as u8);
+            let refused = in_host && first.is_ascii() && component.escapes(first as u8);
             if refused {
                 let shown = quote(&first.to_string());
                 return Err(format!("invalid character {shown} in host name"));
             }
-            let (character, behind) = rest.split_at(first.len_utf8());
+            let (character, tail) = rest.split_at(first.len_utf8());
             bytes.extend_from_slice(character.as_bytes());
-            rest = behind;
+            rest = tail;
             continue;
         }
         let shown: String = rest.chars().take(3).collect();
         let fault = || format!("invalid URL escape {}", quote(&shown));
         let digits = rest.get(1..3).filter(|two| two.bytes().all(|byte| byte.is_ascii_hexdigit()));
         let byte = digits.and_then(|two| u8::from_str_radix(two, 16).ok()).ok_or_else(fault)?;
-        let refused = match place {
-            Place::Host => byte < 0x80 && byte != b'%',
-            Place::Zone => byte != b'%' && byte != b' ' && Place::Host.escapes(byte),
-            Place::User | Place::Path | Place::Fragment => false,
+        let refused = match component {
+            Component::Host => byte < 0x80 && byte != b'%',
+            Component::Zone => byte != b'%' && byte != b' ' && Component::Host.escapes(byte),
+            Component::User | Component::Path | Component::Fragment => false,
         };
         if refused {
             return Err(fault());
@@ -418,21 +420,24 @@ fn unescape(text: &str, place: Place) -> Result<String, Fault> {
         bytes.push(byte);
         rest = &rest[3..];
     }
-    // Go's strings hold any bytes. Where an escape stands for what is no text, it is refused here.
+    // Go's strings can hold any bytes. oxetcd rejects escapes that are not valid UTF-8.
     String::from_utf8(bytes).map_err(|_| format!("invalid URL escape {}", quote(text)))
 }
 
-/// Also gives the text itself, where printing what is read would not give it back.
-fn unescape_keeping(text: &str, place: Place) -> Result<(String, Option<String>), Fault> {
-    let read = unescape(text, place)?;
-    let kept = (escape(&read, place) != text).then(|| text.to_owned());
+/// Unescapes `text`, and also returns the original if escaping the result would not reproduce it.
+fn unescape_keeping(
+    text: &str,
+    component: Component,
+) -> Result<(String, Option<String>), ParseError> {
+    let read = unescape(text, component)?;
+    let kept = (escape(&read, component) != text).then(|| text.to_owned());
     Ok((read, kept))
 }
 
-fn escape(text: &str, place: Place) -> String {
+fn escape(text: &str, component: Component) -> String {
     let mut escaped = String::with_capacity(text.len());
     for byte in text.bytes() {
-        if place.escapes(byte) {
+        if component.escapes(byte) {
             escaped.push_str(&format!("%{byte:02X}"));
         } else {
             escaped.push(byte as char);
@@ -441,13 +446,13 @@ fn escape(text: &str, place: Place) -> String {
     escaped
 }
 
-/// Prints what was given if it is a valid way to write the text, else the usual way.
-fn escape_unless_kept(text: &str, kept: Option<&String>, place: Place) -> String {
+/// Returns the original text if it is a valid encoding, and otherwise the default escaping.
+fn escape_unless_kept(text: &str, kept: Option<&String>, component: Component) -> String {
     let valid = |kept: &&String| {
-        let allowed = |byte: u8| b"!$&'()*+,;=:@[]%".contains(&byte) || !place.escapes(byte);
+        let allowed = |byte: u8| b"!$&'()*+,;=:@[]%".contains(&byte) || !component.escapes(byte);
         kept.bytes().all(allowed)
     };
-    kept.filter(valid).cloned().unwrap_or_else(|| escape(text, place))
+    kept.filter(valid).cloned().unwrap_or_else(|| escape(text, component))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! URLs: what is taken, what is printed, and what is refused in which words.
+//! Tests of URL parsing, printing and error texts.
 
 use env::{Rng, SeededRng};
 
@@ -9,7 +9,7 @@ fn printed(text: &str) -> String {
 }
 
 #[test]
-fn urls_are_taken_printed_and_refused_as_in_go() {
+fn urls_are_parsed_printed_and_rejected_as_in_go() {
     let table = include_str!("../testdata/urls.txt");
     let text = |json: &str| serde_json::from_str::<String>(json).unwrap();
     let mut count = 0;
@@ -18,18 +18,18 @@ fn urls_are_taken_printed_and_refused_as_in_go() {
         let (given, expected) = (text(given), text(expected));
         assert_eq!(printed(&given), expected, "{given}");
         if !expected.starts_with("refused") {
-            assert_eq!(printed(&expected), expected, "what is printed is read again");
+            assert_eq!(printed(&expected), expected, "a printed URL round-trips");
         }
         count += 1;
     }
     assert_eq!(count, 96);
     assert_eq!(Url::parse_all::<&str>(&[]).unwrap_err().to_string(), "no valid URLs given");
-    // Go takes what is no text; here it is refused.
+    // Go accepts escapes that are not UTF-8; oxetcd rejects them.
     assert!("unix:///%ff".parse::<Url>().is_err());
 }
 
 #[test]
-fn several_are_sorted() {
+fn parse_all_sorts_the_urls() {
     let urls = Url::parse_all(&["http://b:1", "http://a:2", "http://a:1"]).unwrap();
     let texts: Vec<String> = urls.iter().map(Url::to_string).collect();
     assert_eq!(texts, ["http://a:1", "http://a:2", "http://b:1"]);
@@ -38,7 +38,7 @@ fn several_are_sorted() {
 #[test]
 fn addresses_are_the_same_in_any_notation() {
     let same =
-        |one: &str, other: &str| one.parse::<Url>().unwrap().is_same_place(&other.parse().unwrap());
+        |one: &str, other: &str| one.parse::<Url>().unwrap().is_equivalent(&other.parse().unwrap());
     assert!(same("http://[::1]:1", "http://[0:0:0:0:0:0:0:1]:1"));
     assert!(same("http://[::ffff:1.2.3.4]:1", "http://1.2.3.4:1"));
     assert!(!same("http://1.2.3.4:1", "http://1.2.3.4:2"));
@@ -49,7 +49,7 @@ fn addresses_are_the_same_in_any_notation() {
 }
 
 #[test]
-fn parts() {
+fn accessors_return_the_url_components() {
     let url: Url = "HTTPS://[::1]:2380".parse().unwrap();
     assert_eq!((url.scheme(), url.host(), url.path()), ("https", "[::1]:2380", ""));
     assert_eq!(url.with_host("10.0.0.1:9").unwrap().to_string(), "https://10.0.0.1:9");
@@ -63,7 +63,7 @@ fn parts() {
 }
 
 #[test]
-fn no_text_breaks_the_parser() {
+fn random_input_does_not_panic_and_round_trips() {
     let pieces = [
         "http", "unix", ":", "//", "[", "]", "%", "%2", "%25", "@", "?", "#", "::1", "\u{e4}", "1",
         "a b",

@@ -1,14 +1,15 @@
-//! The rules for the cluster version and downgrades (server/etcdserver/version, spec/apply.md 6.6).
+//! The rules for the cluster version and downgrades (etcd's `server/etcdserver/version`,
+//! `docs/formats/apply.md`).
 //!
-//! Pure functions of what is known. What level a member of ours speaks, and when it holds the
-//! cluster at a lower one, is `node`'s.
+//! These are pure functions. `node` decides which version an oxetcd member advertises, and when it
+//! holds the cluster at a lower one.
 
-use proto::error::Error as Wire;
+use proto::error::Error as EtcdError;
 use proto::version::{MIN_CLUSTER, Version};
 
 use crate::Downgrade;
 
-/// The only version that a cluster may be downgraded to: one minor lower.
+/// The only version that a cluster may be downgraded to: one minor version lower.
 #[must_use]
 pub fn downgrade_target(from: Version) -> Option<Version> {
     let minor = from.minor.checked_sub(1)?;
@@ -21,49 +22,49 @@ pub fn is_valid_downgrade(from: Version, to: Version) -> bool {
     downgrade_target(from) == Some(to)
 }
 
-/// Reads the version that a downgrade is asked for: `3.5.0` or `3.5`.
+/// Parses a requested downgrade target: `3.5.0` or `3.5`.
 ///
 /// # Errors
-/// [`Wire::WrongDowngradeVersionFormat`].
-pub fn parse_target(text: &str) -> Result<Version, Wire> {
+/// [`EtcdError::WrongDowngradeVersionFormat`].
+pub fn parse_target(text: &str) -> Result<Version, EtcdError> {
     let parsed = text.parse().or_else(|_| format!("{text}.0").parse());
-    let version: Version = parsed.map_err(|_| Wire::WrongDowngradeVersionFormat)?;
+    let version: Version = parsed.map_err(|_| EtcdError::WrongDowngradeVersionFormat)?;
     Ok(version.without_patch())
 }
 
-/// Whether a downgrade may be begun.
+/// Checks whether a downgrade may be enabled.
 ///
 /// # Errors
-/// [`Wire::ClusterVersionUnavailable`], [`Wire::InvalidDowngradeTargetVersion`],
-/// [`Wire::DowngradeInProcess`].
+/// [`EtcdError::ClusterVersionUnavailable`], [`EtcdError::InvalidDowngradeTargetVersion`],
+/// [`EtcdError::DowngradeInProcess`].
 pub fn validate_downgrade(
     cluster_version: Option<Version>,
     target: Version,
     current: &Downgrade,
-) -> Result<(), Wire> {
-    let from = cluster_version.ok_or(Wire::ClusterVersionUnavailable)?;
+) -> Result<(), EtcdError> {
+    let from = cluster_version.ok_or(EtcdError::ClusterVersionUnavailable)?;
     if !is_valid_downgrade(from, target) {
-        return Err(Wire::InvalidDowngradeTargetVersion);
+        return Err(EtcdError::InvalidDowngradeTargetVersion);
     }
     if current.is_enabled {
-        return Err(Wire::DowngradeInProcess);
+        return Err(EtcdError::DowngradeInProcess);
     }
     Ok(())
 }
 
-/// Whether a server of this version cannot work in a cluster of that version.
+/// Whether a server's version is too old for the cluster version.
 #[must_use]
 pub fn is_below_cluster(server: Version, cluster_version: Option<Version>) -> bool {
     cluster_version.is_some_and(|cluster| server.without_patch() < cluster)
 }
 
-/// The cluster version that a leader should propose; `None` to leave it as it is.
+/// The cluster version that a leader should propose, or `None` to leave it unchanged.
 ///
-/// `lowest_server` is the lowest version among all members, `None` while one is not known.
+/// `lowest_server` is the lowest version among all members, or `None` while any is unknown.
 ///
 /// # Errors
-/// When a downgrade goes on whose target is not one minor below both the cluster version and the
-/// lowest server's.
+/// If a downgrade is in progress whose target is not one minor version below both the cluster
+/// version and the lowest server version.
 pub fn decide(
     current: Option<Version>,
     lowest_server: Option<Version>,
@@ -86,13 +87,13 @@ pub fn decide(
     Ok(rises.then_some(lowest))
 }
 
-/// A downgrade that cannot go on.
+/// A downgrade that cannot proceed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("invalid downgrade target {target}: cluster version {current}, lowest server {lowest}")]
 pub struct InvalidTarget {
-    /// Where it should go.
+    /// The downgrade target.
     pub target: Version,
-    /// Where the cluster is.
+    /// The current cluster version.
     pub current: Version,
     /// The lowest server version, without its patch.
     pub lowest: Version,
@@ -111,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn one_minor_down_and_no_further() {
+    fn downgrade_is_limited_to_one_minor_version() {
         assert!(is_valid_downgrade(v(6), v(5)));
         assert!(is_valid_downgrade(Version::new(3, 6, 4), v(5)), "patches don't count");
         assert!(!is_valid_downgrade(v(7), v(5)));
@@ -123,23 +124,26 @@ mod tests {
     }
 
     #[test]
-    fn what_may_be_asked_for() {
+    fn downgrade_requests_are_validated() {
         assert_eq!(parse_target("3.5"), Ok(v(5)));
         assert_eq!(parse_target("3.5.9"), Ok(v(5)));
         for text in ["", "3", "x.y", "3.5.0.0"] {
-            assert_eq!(parse_target(text), Err(Wire::WrongDowngradeVersionFormat), "{text}");
+            assert_eq!(parse_target(text), Err(EtcdError::WrongDowngradeVersionFormat), "{text}");
         }
         let none = Downgrade::default();
         assert_eq!(validate_downgrade(Some(v(6)), v(5), &none), Ok(()));
-        assert_eq!(validate_downgrade(None, v(5), &none), Err(Wire::ClusterVersionUnavailable));
+        assert_eq!(
+            validate_downgrade(None, v(5), &none),
+            Err(EtcdError::ClusterVersionUnavailable)
+        );
         let error = validate_downgrade(Some(v(7)), v(5), &none);
-        assert_eq!(error, Err(Wire::InvalidDowngradeTargetVersion));
+        assert_eq!(error, Err(EtcdError::InvalidDowngradeTargetVersion));
         let error = validate_downgrade(Some(v(6)), v(5), &downgrade("3.5.0"));
-        assert_eq!(error, Err(Wire::DowngradeInProcess));
+        assert_eq!(error, Err(EtcdError::DowngradeInProcess));
     }
 
     #[test]
-    fn what_a_leader_proposes() {
+    fn cluster_version_follows_the_lowest_server_or_the_downgrade() {
         let none = Downgrade::default();
         let patched = Version::new(3, 6, 14);
         assert_eq!(decide(None, None, &none), Ok(Some(MIN_CLUSTER)));
@@ -150,7 +154,7 @@ mod tests {
         assert_eq!(decide(Some(v(7)), Some(patched), &none), Ok(None), "never down by itself");
         assert_eq!(decide(Some(v(6)), Some(patched), &downgrade("3.5.0")), Ok(Some(v(5))));
         assert_eq!(decide(Some(v(5)), Some(patched), &downgrade("3.5.0")), Ok(None));
-        // A server that announces 3.7 can be taken to 3.6 and no further.
+        // A server that advertises 3.7 can be downgraded to 3.6 and no further.
         let seven = Some(Version::new(3, 7, 1));
         assert!(decide(Some(v(6)), seven, &downgrade("3.5.0")).is_err());
         assert!(decide(Some(v(7)), seven, &downgrade("3.5.0")).is_err());

@@ -1,5 +1,6 @@
-//! What the store costs in time on a processor, with a million keys of 20 bytes and values of 64 (another number of keys as
-//! the argument): memory per key, writes, pages of ranges now and long ago, restore, compaction.
+//! Measures the store's memory per key and its CPU time for writes, range pages at the current and
+//! at an old revision, restore and compaction. Uses 20-byte keys and 64-byte values; the argument
+//! is the number of keys (default one million).
 //!
 //! `cargo run --release -p mvcc --example measure [keys]`
 #![allow(clippy::unwrap_used)]
@@ -38,7 +39,7 @@ impl Bench {
         self.committing += cpu() - start;
     }
 
-    /// Writes keys; a view is published each time after so many.
+    /// Writes keys, publishing a view every `batch` writes. Returns the CPU time without commits.
     fn put(&mut self, numbers: impl Iterator<Item = u64>, batch: usize) -> Duration {
         let start = cpu();
         let before = self.committing;
@@ -82,7 +83,7 @@ impl Bench {
     }
 }
 
-/// How long this thread has run on a processor, which other load hardly changes.
+/// This thread's CPU time, which other load on the machine hardly affects.
 fn cpu() -> Duration {
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap();
     Duration::from_nanos(text.split(' ').next().unwrap().parse().unwrap())
@@ -156,17 +157,17 @@ fn main() {
     println!("index: {:.1} bytes per key", bytes as f64 / keys as f64);
 
     let start = cpu();
-    let order = bench.store.compact(&mut bench.backend, bench.store.revision()).unwrap();
+    let scheduled = bench.store.compact(&mut bench.backend, bench.store.revision()).unwrap();
     let (mut slices, mut longest) = (1, Duration::ZERO);
     let mut slice_start = cpu();
-    while bench.store.compact_index(&order, 32) == Slice::More {
+    while bench.store.compact_index(&scheduled, 32) == Slice::More {
         slices += 1;
         longest = longest.max(cpu() - slice_start);
         slice_start = cpu();
     }
     let took = cpu() - start;
     println!("compaction of the index: {took:.1?} in {slices} slices, {longest:.1?} at most");
-    let mut compaction = bench.store.begin_compaction(order);
+    let mut compaction = bench.store.begin_compaction(scheduled);
     bench.commit();
     let start = cpu();
     let (mut steps, mut deleted) = (0, 0);
@@ -180,7 +181,7 @@ fn main() {
         }
     }
     let took = cpu() - start;
-    println!("compaction of the file: {deleted} records in {steps} steps, {took:.1?}");
+    println!("compaction of the records: {deleted} records in {steps} steps, {took:.1?}");
     drop(compaction);
     drop(bench);
     open(&options);

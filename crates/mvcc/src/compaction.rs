@@ -1,12 +1,12 @@
-//! The physical part of a compaction: which records go is looked up, one by one, in the index as it
-//! was when it was compacted.
+//! Physical compaction. Each record is looked up in a snapshot of the compacted index to decide
+//! whether it is deleted.
 //!
-//! First the index is compacted, a slice at a time between entries ([`CompactionOrder`]); then the
-//! records, on the commit thread between commits ([`Compaction`]). Knows neither their pace nor a
-//! clock.
+//! The index is compacted first, in slices between raft entries ([`ScheduledCompaction`]). Then the
+//! records are deleted on the commit thread, between commits ([`Compaction`]). The caller controls
+//! the timing.
 //!
-//! Invariants: records above the compact revision stay; a record at or below it stays exactly if it
-//! is the newest such one of its key, and not a deletion before the compact revision.
+//! Invariants: records above the compact revision are kept; a record at or below it is kept if and
+//! only if it is its key's newest such record and is not a tombstone below the compact revision.
 
 use backend::{Committer, CompactionStep, Done, Fate};
 use types::Revision;
@@ -17,90 +17,91 @@ use crate::index::Index;
 use crate::record::Record;
 use crate::{KvHash, ReadView};
 
-/// A compaction that was ordered: nothing is read below its revision any more, and nothing is
-/// removed yet. Several are carried out one after the other, in the order in which they were ordered.
+/// A scheduled compaction: reads below its revision already fail, but nothing has been removed yet.
+/// Scheduled compactions run one at a time, in order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct CompactionOrder {
+pub struct ScheduledCompaction {
     pub(crate) revision: i64,
-    /// That of the compaction before.
+    /// The revision of the previous compaction.
     pub(crate) previous: i64,
     pub(crate) origin: Origin,
 }
 
-impl CompactionOrder {
-    /// The main revision compacted at.
+impl ScheduledCompaction {
+    /// The main revision to compact at.
     #[must_use]
     pub const fn revision(&self) -> i64 {
         self.revision
     }
 }
 
-/// How far the index is compacted.
+/// The result of compacting one slice of the index.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Slice {
-    /// There is more to do.
+    /// More slices remain.
     More,
-    /// Nothing is left.
+    /// The index is fully compacted.
     Last,
 }
 
-/// A compaction whose records are to be removed.
+/// The job that deletes a compaction's records from the backend.
 pub struct Compaction {
     revision: i64,
     previous: i64,
     index: Index,
     hasher: Hasher,
-    /// Whether the hash covers all of (previous, revision]; not known before the first step.
-    hash_is_whole: Option<bool>,
+    /// Whether the hash covers all of (previous, revision]. Unknown before the first step.
+    hash_is_complete: Option<bool>,
     next: Revision,
 }
 
-/// What a step of a compaction did.
+/// The result of one compaction step.
 pub struct Step {
-    /// For [`backend::Backend::committed`].
+    /// To be passed to [`backend::Backend::committed`].
     pub done: Done,
-    /// How many records were looked at.
+    /// The number of records examined.
     pub visited: usize,
-    /// How many of them were deleted.
+    /// The number of records deleted.
     pub deleted: usize,
-    /// There is more to do.
+    /// More steps remain.
     pub more: bool,
-    /// After the last step: the hash to keep in [`Hashes`](crate::Hashes); none if the compaction
-    /// was taken up after a restart, when part of what it hashes may be gone.
+    /// After the last step, the hash to store in [`Hashes`](crate::Hashes). `None` if the
+    /// compaction resumed after a restart, since some of the records to hash may already be gone.
     pub hash: Option<KvHash>,
 }
 
 impl Compaction {
-    pub(crate) fn new(order: CompactionOrder, index: Index) -> Self {
-        let CompactionOrder { revision, previous, origin } = order;
+    pub(crate) fn new(scheduled: ScheduledCompaction, index: Index) -> Self {
+        let ScheduledCompaction { revision, previous, origin } = scheduled;
         let hasher = Hasher::new(previous, revision, index.has_any(revision));
-        let hash_is_whole = (origin == Origin::Restart).then_some(false);
-        Self { revision, previous, index, hasher, hash_is_whole, next: Revision::default() }
+        let hash_is_complete = (origin == Origin::Restart).then_some(false);
+        Self { revision, previous, index, hasher, hash_is_complete, next: Revision::default() }
     }
 
-    /// The main revision compacted at.
+    /// The main revision to compact at.
     #[must_use]
     pub const fn revision(&self) -> i64 {
         self.revision
     }
 
-    /// Carries out the next step: looks at up to `batch_records` records
-    /// (`--compaction-batch-limit`) and deletes those that go, in one transaction. Between steps the
-    /// caller rests for `--compaction-sleep-interval` and lets commits through.
+    /// Runs the next step: examines up to `batch_records` records (`--compaction-batch-limit`) and
+    /// deletes the compacted ones in one transaction. Between steps the caller waits for
+    /// `--compaction-sleep-interval` and lets commits run.
     ///
-    /// The first step must follow a ticket of [`backend::Backend::freeze_now`] that was taken after
+    /// The first step must wait for a committed snapshot that was requested with
+    /// [`backend::Backend::freeze_now`] after
     /// [`Store::begin_compaction`](crate::Store::begin_compaction).
     ///
     /// # Errors
-    /// When the file cannot be read or written, or holds what is no record. Final.
+    /// If the backend cannot be read or written, or holds a malformed record. The error is fatal.
     pub fn step(
         &mut self,
         committer: &mut Committer,
         batch_records: usize,
     ) -> backend::Result<Step> {
-        let whole = match self.hash_is_whole {
-            Some(whole) => whole,
-            None => *self.hash_is_whole.insert(self.follows_a_finished_one(committer)?),
+        let is_complete = match self.hash_is_complete {
+            Some(is_complete) => is_complete,
+            None => *self.hash_is_complete.insert(self.previous_finished(committer)?),
         };
         let step =
             CompactionStep { from: self.next, compact_revision: self.revision, batch_records };
@@ -117,14 +118,13 @@ impl Compaction {
         if let Some(next) = compacted.next {
             self.next = next;
         }
-        let hash = (!more && whole).then(|| self.hasher.finish());
+        let hash = (!more && is_complete).then(|| self.hasher.finish());
         let backend::Compacted { done, visited, deleted, .. } = compacted;
         Ok(Step { done, visited, deleted, more, hash })
     }
 
-    /// Whether the compaction before this one has come to its end, so that nothing that this one
-    /// hashes is missing.
-    fn follows_a_finished_one(&self, committer: &Committer) -> backend::Result<bool> {
+    /// Whether the previous compaction finished, so that no record that this one hashes is missing.
+    fn previous_finished(&self, committer: &Committer) -> backend::Result<bool> {
         use backend::schema::compact_revision::{FINISHED, decode};
         let state = committer.state();
         let finished = match state.get(backend::Bucket::Meta, FINISHED)? {
@@ -136,15 +136,16 @@ impl Compaction {
 }
 
 impl ReadView {
-    /// The first record that is there and that a compaction at the compact revision removes, or the end
-    /// of those that it looks at: there may be some until that has come to its end. Reads all records up to there: for tests.
+    /// The first remaining record that a compaction at the compact revision should remove, or the
+    /// end of the compacted range if the index is not compacted yet. `None` once the compaction has
+    /// finished. For tests: reads all records up to that point.
     ///
     /// # Errors
-    /// When the file cannot be read.
+    /// If the backend cannot be read.
     pub fn leftover(&self) -> crate::Result<Option<Revision>> {
         let end = Revision::new(self.compact_revision.saturating_add(1), 0);
         if !self.index.is_compacted(self.compact_revision) {
-            // What survives is not known before.
+            // Until the index is compacted, it is not known which records survive.
             return Ok(Some(end));
         }
         for record in self.records.records(Revision::default(), end) {
@@ -157,11 +158,11 @@ impl ReadView {
     }
 }
 
-/// Where a compaction comes from.
+/// How a compaction was scheduled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Origin {
-    /// It was ordered since the start.
-    Order,
-    /// It was ordered before a restart, and perhaps partly carried out.
+    /// By a request applied since the process started.
+    Request,
+    /// Before a restart. It may have partly run.
     Restart,
 }

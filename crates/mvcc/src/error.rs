@@ -1,40 +1,41 @@
-//! What a call can end with besides a result.
+//! The crate's error type.
 
 use backend::Bucket;
 use backend::schema::Malformed;
 use types::RecordKey;
 
-/// Why a call gave no result. All but the last leave the store as it was, and the first four are the
-/// caller's mistakes; the last is final: the process ends with the reason.
+/// Why a store operation failed. Every variant but `Backend` leaves the store unchanged, and the
+/// first four are client errors. `Backend` is fatal: the process exits with the error.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The revision is below the compact revision; of a compaction, not above it.
+    /// The revision is below the compact revision or, for a compaction, not above it.
     #[error("mvcc: required revision has been compacted")]
     Compacted,
-    /// The revision is above the store's.
+    /// The revision is above the store's current revision.
     #[error("mvcc: required revision is a future revision")]
     FutureRevision,
-    /// A put that keeps value or lease names a key that is not there.
+    /// A put with `ignore_value` or `ignore_lease` names a key that does not exist.
     #[error("etcdserver: key not found")]
     KeyNotFound,
-    /// A put names a lease that is not there.
+    /// A put names a lease that does not exist.
     #[error("lease not found")]
     LeaseNotFound,
-    /// More was to be read than [`ReadView::within`](crate::ReadView::within) allows.
+    /// The read exceeds the limit set by
+    /// [`ReadView::with_read_limit`](crate::ReadView::with_read_limit).
     #[error("etcdserver: request is too large")]
     TooMuch,
-    /// The file cannot be read, or holds what is no record.
+    /// The backend cannot be read, or holds a malformed record.
     #[error(transparent)]
     Backend(#[from] backend::Error),
 }
 
-/// The result of the crate's calls.
+/// The result of a store operation.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 impl Error {
-    /// What a client is answered; `None` if the process has to end.
+    /// The error to return to the client, or `None` if the error is fatal.
     #[must_use]
-    pub const fn answer(&self) -> Option<proto::error::Error> {
+    pub const fn client_error(&self) -> Option<proto::error::Error> {
         match self {
             Self::Compacted => Some(proto::error::Error::Compacted),
             Self::FutureRevision => Some(proto::error::Error::FutureRev),
@@ -46,7 +47,7 @@ impl Error {
     }
 }
 
-/// A record of `state`'s file that is not what it should be.
+/// The corruption error for a malformed record in the database of `state`.
 pub(crate) fn corrupted(
     state: &backend::Committed,
     key: RecordKey,

@@ -6,7 +6,7 @@ use types::{RecordKey, Revision};
 
 use crate::{Error, ReadView, Result, record};
 
-/// What happened.
+/// The type of an event.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum EventKind {
     /// A key was written.
@@ -18,19 +18,22 @@ pub enum EventKind {
 /// One change of one key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Event {
-    /// When. Events of one transaction have one main revision and come one after the other.
+    /// The revision of the change. Events of one transaction are consecutive and share a main
+    /// revision.
     pub revision: Revision,
-    /// What.
+    /// Put or delete.
     pub kind: EventKind,
-    /// The write created the key: there is nothing that `prev_kv` could show.
+    /// True if the put created the key, so there is no `prev_kv`.
     pub created: bool,
-    /// Of which key; shares the memory of `kv`.
+    /// The key. Shares its memory with `kv`.
     pub key: Bytes,
-    /// The encoded `mvccpb.KeyValue` of the event; of a deletion key and `mod_revision` only.
+    /// The encoded `mvccpb.KeyValue` of the event. For a delete it has only the key and
+    /// `mod_revision`.
     pub kv: Bytes,
 }
 
-/// The events of a range of revisions, in order; see [`ReadView::events`]. Ends after an error.
+/// An iterator over the events of a revision range, in order; see [`ReadView::events`]. Stops after
+/// an error.
 pub struct Events<'a> {
     view: &'a ReadView,
     records: Records<'a>,
@@ -41,7 +44,7 @@ impl ReadView {
     /// The events with `from <= main revision <= to`, in order, but none after the view's revision.
     ///
     /// # Errors
-    /// [`Error::Compacted`] when `from` is below the compact revision: events would be missing.
+    /// [`Error::Compacted`] if `from` is below the compact revision, since events would be missing.
     pub fn events(&self, from: i64, to: i64) -> Result<Events<'_>> {
         if from < self.compact_revision {
             return Err(Error::Compacted);
@@ -49,9 +52,9 @@ impl ReadView {
         Ok(self.all_events(from, to))
     }
 
-    /// As [`events`](Self::events), without asking for the compact revision: for whoever has the
-    /// first view with its compact revision. Nothing that this compaction removes is gone in it, as
-    /// records go only when a commit after it is done.
+    /// Like [`events`](Self::events), without checking the compact revision. Use it only on the
+    /// first view with its compact revision. That view still has every record that the compaction
+    /// removes, because records are deleted only after a later commit.
     #[must_use]
     pub fn all_events(&self, from: i64, to: i64) -> Events<'_> {
         let end = to.min(self.revision).saturating_add(1);

@@ -1,7 +1,8 @@
-//! Hashes over the history, by which members compare what they have (spec/schema.md 2.7).
+//! Hashes of the key history, which members compare to detect corruption
+//! (`docs/formats/schema.md`).
 //!
 //! Invariant: members with the same compact revision have the same hash at the same revision,
-//! whether or not their compactions have got to the records already.
+//! whether or not their physical compactions have finished.
 
 use types::{RecordKey, Revision};
 
@@ -9,7 +10,7 @@ use crate::index::{Entry, Index};
 use crate::record::Record;
 use crate::{Error, ReadView, Result};
 
-/// How many hashes of compactions are kept.
+/// The number of compaction hashes that are kept.
 pub const HASHES_MAX: usize = 10;
 
 /// A hash of the history.
@@ -17,22 +18,22 @@ pub const HASHES_MAX: usize = 10;
 pub struct KvHash {
     /// CRC-32C.
     pub hash: u32,
-    /// The compact revision that it was taken with; -1 if there was none. Only hashes with equal
-    /// ones compare.
+    /// The compact revision when the hash was computed, or -1 if there was none. Hashes are
+    /// comparable only if their compact revisions are equal.
     pub compact_revision: i64,
-    /// The last main revision in it.
+    /// The last main revision that the hash covers.
     pub revision: i64,
 }
 
-/// The hashes that compactions left behind: of the latest [`HASHES_MAX`] revisions, ascending.
+/// The hashes computed by the latest [`HASHES_MAX`] compactions, ascending by revision.
 #[derive(Clone, Default, Debug)]
 pub struct Hashes {
     hashes: Vec<KvHash>,
 }
 
 impl Hashes {
-    /// Adds one; the lowest goes when there are too many. That of revision 0 is not kept: who asks
-    /// for 0 wants the newest.
+    /// Adds a hash, evicting the lowest revision when full. A hash at revision 0 is not stored,
+    /// because a request for revision 0 means the newest revision.
     pub fn insert(&mut self, hash: KvHash) {
         if hash.revision == 0 {
             return;
@@ -44,13 +45,13 @@ impl Hashes {
         }
     }
 
-    /// The one of a revision. HashKV answers with it where there is one.
+    /// The stored hash at a revision. HashKV returns it if there is one.
     #[must_use]
     pub fn get(&self, revision: i64) -> Option<KvHash> {
         self.hashes.iter().copied().find(|hash| hash.revision == revision)
     }
 
-    /// All, ascending by revision.
+    /// All stored hashes, ascending by revision.
     #[must_use]
     pub fn all(&self) -> &[KvHash] {
         &self.hashes
@@ -58,11 +59,12 @@ impl Hashes {
 }
 
 impl ReadView {
-    /// The hash up to a revision (0: the newest; below: of nothing, as Go answers). Reads all records up to it: a job, not for a
-    /// thread that others wait for.
+    /// Hashes the history through `revision`. 0 means the newest revision; a negative revision
+    /// hashes no records, as in Go etcd. Reads every record up to the revision, so do not call it
+    /// on a latency-sensitive thread.
     ///
     /// # Errors
-    /// [`Error::Compacted`], [`Error::FutureRevision`], or when the file cannot be read.
+    /// [`Error::Compacted`], [`Error::FutureRevision`], or if the backend cannot be read.
     pub fn hash(&self, revision: i64) -> Result<KvHash> {
         let at = match revision {
             0 => self.revision,
@@ -70,16 +72,16 @@ impl ReadView {
             at if at > self.revision => return Err(Error::FutureRevision),
             at => at,
         };
-        // Where no key is left, Go hashes all that a compaction has left: what is yet to be deleted
-        // is told by the index.
-        let shown_at = if self.index.has_live(at) { at } else { self.compact_revision };
+        // If no key is live, Go etcd hashes every record that the compaction left. The index shows
+        // which records the compaction has yet to delete.
+        let visible_at = if self.index.has_live(at) { at } else { self.compact_revision };
         let mut hasher = Hasher::new(self.compact_revision, at, true);
         let end = Revision::new(at.saturating_add(1), 0);
         for record in self.records.records(Revision::default(), end) {
             let (key, bytes) = record?;
             let kept = || {
                 let key_bytes = self.parse(key, &bytes)?.key;
-                let entry = self.index.get(key_bytes, shown_at);
+                let entry = self.index.get(key_bytes, visible_at);
                 Ok::<_, Error>(entry.is_some_and(|entry| entry.revision == key.revision))
             };
             hasher.write(key, &bytes, kept)?;
@@ -88,14 +90,15 @@ impl ReadView {
     }
 }
 
-/// Takes records in the order of revisions into a hash.
+/// Hashes records, which must be given in revision order.
 #[derive(Clone, Debug)]
 pub(crate) struct Hasher {
     hash: u32,
     compact_revision: i64,
     revision: i64,
-    /// At or below the compact revision only what is kept is hashed. Not so for a compaction that
-    /// keeps nothing: it hashes all that the one before has left, as Go does.
+    /// At or below the compact revision, hash only the records that are kept. False for a
+    /// compaction that keeps nothing: as in Go etcd, it hashes every record that the previous
+    /// compaction left.
     only_kept: bool,
 }
 
@@ -105,8 +108,8 @@ impl Hasher {
         Self { hash, compact_revision, revision, only_kept }
     }
 
-    /// Takes a record, or passes over one that a compaction removes or may have removed: `kept` says
-    /// whether it is what its key shows, and is asked only where that matters.
+    /// Hashes a record, unless a compaction removes it or may have removed it. `kept` returns
+    /// whether the record is its key's visible version, and is called only when that matters.
     pub(crate) fn write<E>(
         &mut self,
         key: RecordKey,
@@ -120,7 +123,7 @@ impl Hasher {
         if main <= self.compact_revision && self.only_kept && !kept()? {
             return Ok(());
         }
-        // Releases before 3.5.16 removed a deletion at the compact revision.
+        // etcd before 3.5.16 removed a tombstone at the compact revision.
         if main == self.compact_revision && key.tombstone {
             return Ok(());
         }
@@ -136,7 +139,8 @@ impl Hasher {
     }
 }
 
-/// Whether a record survives a compaction at `revision`; `index` is compacted up to that.
+/// Whether a record survives a compaction at `revision`. `index` must be compacted up to
+/// `revision`.
 pub(crate) fn survives(index: &Index, revision: i64, key: RecordKey, record: &Record<'_>) -> bool {
     let newest: Option<Entry> = index.newest(record.key, revision);
     newest.is_some_and(|entry| entry.revision == key.revision)
@@ -147,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_lowest_hash_goes() {
+    fn the_lowest_revision_is_evicted() {
         let mut hashes = Hashes::default();
         for revision in (1..=12).rev() {
             hashes.insert(KvHash { hash: 0, compact_revision: -1, revision });

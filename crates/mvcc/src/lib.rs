@@ -1,19 +1,19 @@
 //! The multi-version key-value store: revisions, the key index, ranges, transactions, compaction
 //! and hashes.
 //!
-//! - The **apply** thread owns the [`Store`] and writes through it into its
-//!   [`backend::Backend`]: [`Store::put`], [`Store::delete_range`], [`Store::delete_keys`],
-//!   [`Store::txn`], [`Store::compact`]. It publishes a [`ReadView`] per batch of entries.
-//! - **Readers** on any thread ask a [`ReadView`]: [`ReadView::range`], [`ReadView::txn`],
+//! - The **apply** thread owns the [`Store`] and writes through it to the [`backend::Backend`]:
+//!   [`Store::put`], [`Store::delete_range`], [`Store::delete_keys`], [`Store::txn`],
+//!   [`Store::compact`]. It publishes a [`ReadView`] per batch of entries.
+//! - **Readers** on any thread query a [`ReadView`]: [`ReadView::range`], [`ReadView::txn`],
 //!   [`RangeStream`], [`ReadView::events`], [`ReadView::prev_kv`], [`ReadView::hash`].
-//! - The **commit** thread carries out a [`Compaction`] step by step.
+//! - The **commit** thread runs a [`Compaction`] step by step.
 //!
-//! Knows nothing of leases (each [`Changed`] key carries its lease, and who applies attaches and
-//! detaches), of users, of clocks, or of the log; and nothing of who watches.
+//! The crate does not depend on the lessor (each [`Changed`] key carries its lease id, and the
+//! applier attaches or detaches the key), auth, clocks, the raft log or watchers.
 //!
-//! Invariants: `compact_revision <= revision`; a transaction that changes anything takes exactly one
-//! main revision, and its changes are numbered from 0 in the order of execution; one that changes
-//! nothing, or fails, takes none and leaves no trace; a view never changes.
+//! Invariants: `compact_revision <= revision`; a transaction that changes anything takes exactly
+//! one main revision, and its changes are numbered from 0 in execution order; a transaction that
+//! changes nothing or fails takes no revision and has no effect; a view is immutable.
 
 mod compaction;
 mod error;
@@ -29,7 +29,7 @@ mod txn;
 mod view;
 mod write;
 
-pub use compaction::{Compaction, CompactionOrder, Slice, Step};
+pub use compaction::{Compaction, ScheduledCompaction, Slice, Step};
 pub use error::{Error, Result};
 pub use events::{Event, EventKind, Events};
 pub use hash::{HASHES_MAX, Hashes, KvHash};

@@ -1,7 +1,7 @@
-//! Ranges: a request with every option, answered from a view as Go 3.7 answers it.
+//! Range requests with all their options, served from a view with the semantics of Go etcd 3.7.
 //!
-//! Only records that are in the answer are read: filters, orders other than by value, counts and
-//! `keys_only` need the index alone.
+//! Only records that appear in the response are read. Filters, counts, `keys_only` and all sort
+//! targets except the value need only the index.
 
 use std::cmp::Ordering;
 use std::ops::ControlFlow;
@@ -17,26 +17,26 @@ use crate::record::Record;
 use crate::view::Found;
 use crate::{ReadView, Result};
 
-/// What an answer's `count` says.
+/// What the `count` of a response counts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Count {
-    /// All keys of the range, whatever the limit.
+    /// All keys in the range, regardless of the limit.
     All,
-    /// The keys that were looked at: the limit and one more at most. For a stream, which counts in
-    /// the end, and whose chunks are cut in the order of keys and sorted after.
+    /// The keys visited: at most the limit plus one. Used by [`RangeStream`](crate::RangeStream),
+    /// which counts only at the end, and which cuts chunks in key order before sorting them.
     Visited,
 }
 
 impl ReadView {
-    /// Answers a range.
+    /// Executes a range request.
     ///
-    /// `count` is the number of keys in the range at that revision, whatever limit and filters say;
-    /// `more` tells that the limit cut something off. `keys_only` gives no leases, but for the sort
-    /// target VALUE. Keys that are equal under a sort stay in the order of keys.
+    /// `count` is the number of keys in the range at the revision, regardless of limit and filters.
+    /// `more` is set if the limit truncated the result. `keys_only` also omits leases, unless the
+    /// sort target is VALUE. Keys that sort as equal stay in key order.
     ///
     /// # Errors
     /// [`Error::FutureRevision`](crate::Error::FutureRevision),
-    /// [`Error::Compacted`](crate::Error::Compacted), or when the file cannot be read.
+    /// [`Error::Compacted`](crate::Error::Compacted), or if the backend cannot be read.
     pub fn range(&self, request: &RangeRequest) -> Result<RangeResponse> {
         self.range_counting(request, Count::All)
     }
@@ -70,32 +70,32 @@ impl ReadView {
         Ok(RangeResponse { header, kvs, more, count })
     }
 
-    /// How many keys of a range were there at a revision (0: the newest).
+    /// The number of keys in a range at a revision (0 for the newest).
     ///
     /// # Errors
-    /// As [`range`](Self::range), but for the file's.
+    /// The revision errors of [`range`](Self::range). The backend is not read.
     pub fn count(&self, keys: &KeyRange, revision: i64) -> Result<i64> {
         let at = self.read_at(revision)?;
         Ok(self.index.count(keys, at))
     }
 
-    /// The keys that can be in the answer, in the order of keys in the direction of the selection.
+    /// The candidate keys for the response, in key order in the selection's direction.
     fn select(&self, selection: &Selection, keys: &KeyRange, at: i64) -> (Vec<Found<'_>>, Visited) {
         let mut found = Vec::new();
         let mut visited = 0;
-        let mut ended = false;
+        let mut reached_limit = false;
         self.index.visit(keys, at, selection.direction, &mut |key, entry| {
             visited += 1;
-            if selection.filter.admits(&entry) {
+            if selection.filter.matches(&entry) {
                 found.push(Found { key, entry });
             }
-            ended = selection.take.is_some_and(|most| found.len() == most);
-            if ended { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            reached_limit = selection.take.is_some_and(|most| found.len() == most);
+            if reached_limit { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });
-        (found, if ended { Visited::Limited(visited) } else { Visited::All(visited) })
+        (found, if reached_limit { Visited::Limited(visited) } else { Visited::All(visited) })
     }
 
-    /// Orders what was found and gives the first `page` of it, encoded.
+    /// Sorts `found` and returns its first `page` key-values, encoded.
     fn page(
         &self,
         selection: &Selection,
@@ -131,29 +131,29 @@ impl ReadView {
         }
         records.sort_by(|(a, _), (b, _)| order.apply(a.value.cmp(b.value)));
         records.truncate(page);
-        let shown = |(record, bytes): (Record<'_>, &Bytes)| match selection.keys_only {
+        let encode = |(record, bytes): (Record<'_>, &Bytes)| match selection.keys_only {
             true => Record { value: b"", ..record }.encode(),
             false => bytes.clone(),
         };
-        Ok(records.into_iter().map(shown).collect())
+        Ok(records.into_iter().map(encode).collect())
     }
 }
 
-/// How many keys a selection looked at.
+/// The number of keys that a selection visited.
 enum Visited {
-    /// All of the range.
+    /// The whole range was visited.
     All(usize),
-    /// Until it had enough.
+    /// The visit stopped at the limit.
     Limited(usize),
 }
 
-/// What of a range is looked at, and in which order it is shown.
+/// Which keys of a range are visited, and the order in which they are returned.
 struct Selection {
     direction: Direction,
-    /// How many keys are enough.
+    /// The number of matching keys after which the visit stops.
     take: Option<usize>,
     filter: Filter,
-    /// Any order but that in which the keys were found.
+    /// The sort to apply after the visit, or `None` to keep the visit order.
     sort: Option<(SortTarget, Order)>,
     keys_only: bool,
 }
@@ -173,16 +173,16 @@ impl Selection {
             // No order means ascending for a target that is not the key.
             SortOrder::None | SortOrder::Ascend => Some((target, Order::Ascending)),
         };
-        // One more than the limit shows whether there is more. As in Go, a target without an order
-        // sorts only what the limit lets through, unless something is filtered.
-        let limits = sort.is_none() || order == SortOrder::None && filter.is_open();
+        // One key beyond the limit determines `more`. As in Go etcd, a sort target without an order
+        // sorts only the keys within the limit, unless a filter is set.
+        let limits = sort.is_none() || order == SortOrder::None && filter.is_unbounded();
         let limit = usize::try_from(request.limit).unwrap_or(0);
         let take = (limits && limit > 0).then(|| limit.saturating_add(1));
         Self { direction, take, filter, sort, keys_only: request.keys_only }
     }
 }
 
-/// Bounds of revisions, inclusive; 0 is none.
+/// Inclusive revision bounds. 0 means unbounded.
 struct Filter {
     min_mod: i64,
     max_mod: i64,
@@ -200,11 +200,11 @@ impl Filter {
         }
     }
 
-    const fn is_open(&self) -> bool {
+    const fn is_unbounded(&self) -> bool {
         self.min_mod == 0 && self.max_mod == 0 && self.min_create == 0 && self.max_create == 0
     }
 
-    const fn admits(&self, entry: &Entry) -> bool {
+    const fn matches(&self, entry: &Entry) -> bool {
         let main = entry.revision.main;
         (self.max_mod == 0 || main <= self.max_mod)
             && (self.min_mod == 0 || main >= self.min_mod)
@@ -228,7 +228,7 @@ impl Order {
     }
 }
 
-/// What a target other than key and value sorts by.
+/// The sort key for a target other than key and value.
 const fn field(target: SortTarget, entry: &Entry) -> i64 {
     match target {
         SortTarget::Version => entry.version,
@@ -238,7 +238,7 @@ const fn field(target: SortTarget, entry: &Entry) -> i64 {
     }
 }
 
-/// A key without value and lease.
+/// The encoded key-value without its value and lease.
 fn key_only(found: &Found<'_>) -> Bytes {
     let Found { key, entry } = found;
     Record {

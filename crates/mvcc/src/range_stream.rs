@@ -1,9 +1,10 @@
-//! A range answered in chunks, each from the view that is current when it is made, all at one
-//! revision (the RPC RangeStream).
+//! The RangeStream RPC: a range returned in chunks. All chunks are read at one revision, each from
+//! the view that is current at the time.
 //!
-//! Knows no stream: its caller asks for the next chunk when the last has left. Holds no view.
+//! The caller requests the next chunk once the previous one has been sent. No view is held between
+//! chunks.
 //!
-//! Invariants: every key of a chunk is above those of the chunks before it; `sent <= limit`; the
+//! Invariants: every key of a chunk is above the keys of all earlier chunks; `sent <= limit`; the
 //! header's revision is that of the first view.
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -16,26 +17,26 @@ use crate::range::Count;
 use crate::record::Record;
 use crate::{ReadView, Result};
 
-/// How many keys the first chunk has at most.
+/// The maximum number of keys in the first chunk.
 const FIRST_CHUNK_KEYS: i64 = 10;
 
-/// Where a stream of chunks stands.
+/// The state of a chunked range.
 #[derive(Clone, Debug)]
 pub struct RangeStream {
-    /// What is still to be read; the limit is the next chunk's.
+    /// The rest of the range. Its limit is that of the next chunk.
     request: RangeRequest,
     limit: i64,
     sent: i64,
-    /// The first view's revision, once there was one.
+    /// The revision of the first view, set by the first chunk.
     header_revision: Option<i64>,
     chunk_bytes: usize,
     done: bool,
 }
 
 impl RangeStream {
-    /// Begins a stream. Its request has neither an order nor filters: both are ignored. A target
-    /// without an order sorts each chunk by itself, as in Go. Chunks grow and shrink by halves and
-    /// doubles towards `chunk_bytes` (`--max-request-bytes`).
+    /// Starts a stream. The request's sort order and filters are ignored. A sort target without an
+    /// order sorts each chunk separately, as in Go etcd. The keys per chunk double or halve so that
+    /// the chunk size approaches `chunk_bytes` (`--max-request-bytes`).
     #[must_use]
     pub fn new(request: RangeRequest, chunk_bytes: usize) -> Self {
         let limit = if request.limit > 0 { request.limit } else { i64::MAX };
@@ -51,11 +52,11 @@ impl RangeStream {
         Self { request, limit, sent: 0, header_revision: None, chunk_bytes, done: false }
     }
 
-    /// The next chunk, from the view that is current now; `None` when the last was given. Only the
-    /// last one has a header (its revision only), `more` and `count`.
+    /// Reads the next chunk from the current view, or returns `None` after the last chunk. Only the
+    /// last chunk has a header (with only the revision), `more` and `count`.
     ///
     /// # Errors
-    /// As [`ReadView::range`]: what was not compacted at the last chunk may be now.
+    /// As for [`ReadView::range`]. The revision may have been compacted since the previous chunk.
     pub fn next(&mut self, view: &ReadView) -> Result<Option<RangeResponse>> {
         if self.done {
             return Ok(None);
@@ -77,26 +78,26 @@ impl RangeStream {
             self.request.key = after(last);
         }
         self.done = !more || self.sent == self.limit;
-        let mut answer = RangeResponse { kvs, ..RangeResponse::default() };
+        let mut response = RangeResponse { kvs, ..RangeResponse::default() };
         if self.done {
-            answer.header =
+            response.header =
                 Some(ResponseHeader { revision: header_revision, ..ResponseHeader::default() });
-            answer.more = more;
-            answer.count = self.sent + if more { self.remaining(view)? } else { 0 };
+            response.more = more;
+            response.count = self.sent + if more { self.remaining(view)? } else { 0 };
         } else {
             self.request.limit = self.next_limit(chunk_bytes);
         }
-        Ok(Some(answer))
+        Ok(Some(response))
     }
 
-    /// How many keys come behind what was sent.
+    /// The number of keys in the range after those already sent.
     fn remaining(&self, view: &ReadView) -> Result<i64> {
         let RangeRequest { key, range_end, revision, .. } = &self.request;
         view.count(&KeyRange::parse(key.clone(), range_end.clone()), *revision)
     }
 
-    /// The next chunk's limit: doubled or halved only when the last was off by more than a factor of
-    /// two, so that it does not swing.
+    /// The next chunk's limit. To avoid oscillation, it doubles or halves only if the previous
+    /// chunk missed the target size by more than a factor of two.
     fn next_limit(&self, chunk_bytes: usize) -> i64 {
         let last = self.request.limit;
         let next = if chunk_bytes < self.chunk_bytes / 2 {
@@ -115,7 +116,7 @@ fn key(kv: &[u8]) -> &[u8] {
     Record::parse(kv).expect("a range gives records that were read").key
 }
 
-/// The key right after another.
+/// The smallest key greater than `key`.
 fn after(key: &[u8]) -> Bytes {
     let mut next = BytesMut::with_capacity(key.len() + 1);
     next.put_slice(key);

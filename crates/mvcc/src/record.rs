@@ -1,10 +1,8 @@
-//! The stored form of a key's change: an encoded `mvccpb.KeyValue`, written to the byte as Go
-//! writes it and read in place (spec/schema.md 2.1).
-//!
-//! Knows nothing of where records are kept.
+//! The stored form of a change: an encoded `mvccpb.KeyValue`, written byte for byte as Go etcd
+//! writes it and parsed without copying (`docs/formats/schema.md`).
 //!
 //! Invariant: [`Record::parse`] reads back what [`Record::encode`] and [`tombstone`] wrote; fields
-//! ascend and defaults are left out, since hashes are taken over the bytes.
+//! are in ascending order and defaults are omitted, since hashes are computed over the bytes.
 
 use bytes::{BufMut, Bytes};
 use types::LeaseId;
@@ -21,7 +19,7 @@ const WIRE_FIXED64: u64 = 1;
 const WIRE_BYTES: u64 = 2;
 const WIRE_FIXED32: u64 = 5;
 
-/// A record, its bytes borrowed.
+/// A record that borrows its key and value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Record<'a> {
     pub(crate) key: &'a [u8],
@@ -29,14 +27,14 @@ pub(crate) struct Record<'a> {
     pub(crate) create_revision: i64,
     /// The main revision of this change; 0 in a stored tombstone.
     pub(crate) mod_revision: i64,
-    /// How many changes since the creation, this one included.
+    /// The number of puts since the key was created, including this one.
     pub(crate) version: i64,
     pub(crate) value: &'a [u8],
     pub(crate) lease: LeaseId,
 }
 
 impl<'a> Record<'a> {
-    /// The record's bytes, in an allocation of their own of exactly their size.
+    /// Encodes the record into a new allocation of exactly its size.
     pub(crate) fn encode(&self) -> Bytes {
         let mut out = Vec::with_capacity(self.encoded_len());
         put_bytes(&mut out, KEY, self.key);
@@ -58,8 +56,9 @@ impl<'a> Record<'a> {
             + number_len(self.lease.get())
     }
 
-    /// Reads a record in place; `None` if the bytes are none. Fields may come in any order, the last
-    /// of each counts, and unknown ones are passed over, as any protobuf reader does.
+    /// Parses a record without copying, or returns `None` if it is malformed. As in any protobuf
+    /// reader, fields may come in any order, the last occurrence wins, and unknown fields are
+    /// skipped.
     pub(crate) fn parse(bytes: &'a [u8]) -> Option<Self> {
         let mut record = Self::default();
         let mut rest = bytes;
@@ -97,7 +96,7 @@ impl<'a> Record<'a> {
     }
 }
 
-/// The stored bytes of a deletion: the key alone.
+/// The stored bytes of a tombstone: only the key.
 pub(crate) fn tombstone(key: &[u8]) -> Bytes {
     Record { key, ..Record::default() }.encode()
 }
@@ -138,7 +137,7 @@ pub(crate) const fn varint_len(value: u64) -> usize {
     (64 - (value | 1).leading_zeros() as usize).div_ceil(7)
 }
 
-/// Writes a number in groups of 7 bits, lowest first.
+/// Appends a varint: groups of 7 bits, lowest first.
 pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);
@@ -147,7 +146,7 @@ pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     out.push(value as u8);
 }
 
-/// Reads such a number off the front; `None` if there is none.
+/// Consumes a varint from the front of `rest`. `None` if it is truncated or too large.
 pub(crate) fn take_varint(rest: &mut &[u8]) -> Option<u64> {
     let mut value = 0;
     for shift in (0..64).step_by(7) {
@@ -172,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_are_what_any_protobuf_reader_makes_of_them() {
+    fn encoding_matches_protobuf_and_round_trips() {
         let mut rng = SeededRng::new(1);
         let numbers = [0, 1, 127, 128, 1 << 40, i64::MAX, -1];
         for round in 0..2000 {
@@ -207,15 +206,15 @@ mod tests {
     }
 
     #[test]
-    fn damaged_bytes_are_no_record_or_another_but_never_a_panic() {
+    fn parsing_corrupt_bytes_does_not_panic() {
         let whole = Record { key: b"key", version: 300, value: b"value", ..Record::default() };
         let bytes = whole.encode();
         let mut rng = SeededRng::new(2);
         for _ in 0..20_000 {
-            let mut damaged = bytes.to_vec();
-            damaged[rng.below(bytes.len() as u64) as usize] = rng.next_u64() as u8;
-            damaged.truncate(rng.below(bytes.len() as u64 + 1) as usize);
-            let _ = Record::parse(&damaged);
+            let mut corrupt = bytes.to_vec();
+            corrupt[rng.below(bytes.len() as u64) as usize] = rng.next_u64() as u8;
+            corrupt.truncate(rng.below(bytes.len() as u64 + 1) as usize);
+            let _ = Record::parse(&corrupt);
         }
         assert_eq!(Record::parse(&[0x0a, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f]), None);
         assert_eq!(Record::parse(b""), Some(Record::default()));

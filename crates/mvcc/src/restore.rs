@@ -1,5 +1,5 @@
-//! A store from the records in its file, at start or when a snapshot was installed
-//! (spec/schema.md 2.6).
+//! Rebuilds the store from the backend's records, at startup or after a snapshot is installed
+//! (`docs/formats/schema.md`).
 
 use std::collections::BTreeMap;
 
@@ -13,52 +13,52 @@ use crate::error::corrupted;
 use crate::index::{Entry, Loader};
 use crate::record::Record;
 use crate::store::{NEVER_COMPACTED, NEVER_WRITTEN};
-use crate::{CompactionOrder, Store};
+use crate::{ScheduledCompaction, Store};
 
-/// What [`Store::restore`] found.
+/// The result of [`Store::restore`].
 pub struct Restored {
-    /// The store.
+    /// The store, with its index rebuilt.
     pub store: Store,
-    /// The keys that are there and have a lease, in order, to be attached.
+    /// The live keys that have a lease, in key order, for the caller to attach.
     pub leases: Vec<(Bytes, LeaseId)>,
-    /// A compaction that was ordered and did not come to its end. The store and its views stand
-    /// after it already; what is left is to carry it out.
-    pub compaction: Option<CompactionOrder>,
+    /// A compaction that was scheduled but did not finish. The store and its views already use its
+    /// compact revision; the caller still has to run it.
+    pub compaction: Option<ScheduledCompaction>,
 }
 
 impl Store {
-    /// Reads the file's records, past the page cache. Nothing must have been written since the file
-    /// was opened: what waits to be committed is not seen.
+    /// Reads all committed records, bypassing the page cache. Nothing may have been written since
+    /// the backend was opened, because uncommitted writes are not seen.
     ///
     /// # Errors
-    /// When the file cannot be read, or holds what is no record.
+    /// If the backend cannot be read, or holds a malformed record.
     pub fn restore(state: &Committed) -> backend::Result<Restored> {
-        let finished = mark(state, FINISHED)?;
-        let scheduled = mark(state, SCHEDULED)?;
+        let finished = read_marker(state, FINISHED)?;
+        let scheduled = read_marker(state, SCHEDULED)?;
         let mut scan = Scan::default();
         state.scan_records(|key, value| scan.record(state, key, value))?;
 
         let compact_revision = finished.unwrap_or(NEVER_COMPACTED);
-        // Everything up to a compaction may be gone, the newest records included.
-        let marked = compact_revision.max(scheduled.unwrap_or(NEVER_COMPACTED));
-        let is_ignored = env::planted!("restored-revision-too-low");
-        let revision = if is_ignored { scan.revision } else { scan.revision.max(marked) };
+        // A compaction may have removed every record up to its revision, including the newest.
+        let compacted = compact_revision.max(scheduled.unwrap_or(NEVER_COMPACTED));
+        let revision = scan.revision.max(compacted);
+        env::planted!("restored-revision-too-low", revision = scan.revision);
         let mut store = Self { revision, compact_revision, index: scan.loader.finish() };
         let unfinished = scheduled.filter(|scheduled| *scheduled > compact_revision);
         let compaction =
-            unfinished.map(|revision| store.order_compaction(revision, Origin::Restart));
+            unfinished.map(|revision| store.schedule_compaction(revision, Origin::Restart));
         let leases = scan.leases.into_iter().collect();
         Ok(Restored { store, leases, compaction })
     }
 }
 
-/// One of the two marks of compactions.
-fn mark(state: &Committed, key: &'static [u8]) -> backend::Result<Option<i64>> {
+/// Reads the scheduled or the finished compact revision from the `meta` bucket.
+fn read_marker(state: &Committed, key: &'static [u8]) -> backend::Result<Option<i64>> {
     let Some(value) = state.get(Bucket::Meta, key)? else { return Ok(None) };
     decode(key, &value).map(Some).map_err(|row| state.corrupted(row))
 }
 
-/// What a pass over the records collects.
+/// The state accumulated by a scan of the records.
 struct Scan {
     revision: i64,
     loader: Loader,

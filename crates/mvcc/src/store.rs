@@ -1,22 +1,22 @@
-//! The store itself: where the next transaction stands, and the index that it writes into.
+//! The write side of the store: the current revision and the key index.
 //!
-//! Invariants: `compact_revision <= revision`; the index has exactly the records in the backend's
-//! bucket `key`, but for those that a compaction in progress is still to delete from either.
+//! Invariants: `compact_revision <= revision`; the index has exactly the records of the backend's
+//! `key` bucket, except those that a running compaction has yet to delete from one or the other.
 
 use backend::schema::compact_revision::{SCHEDULED, encode};
 use backend::{Backend, Bucket};
 
 use crate::compaction::{Origin, Slice};
 use crate::index::Index;
-use crate::{Compaction, CompactionOrder, Error, ReadView, Result};
+use crate::{Compaction, Error, ReadView, Result, ScheduledCompaction};
 
-/// The compact revision of a store that was never compacted, as Go counts it.
+/// The compact revision of a store that was never compacted, as in Go etcd.
 pub(crate) const NEVER_COMPACTED: i64 = -1;
 /// The revision of a store that was never written.
 pub(crate) const NEVER_WRITTEN: i64 = 1;
 
-/// The writer's side of the store, owned by the apply thread. Each call that writes is given the
-/// backend that the store was restored from.
+/// The write side of the store, owned by the apply thread. Every write must be given the backend
+/// that the store was restored from.
 pub struct Store {
     pub(crate) revision: i64,
     pub(crate) compact_revision: i64,
@@ -36,7 +36,7 @@ impl Store {
         self.compact_revision
     }
 
-    /// The present state, for readers: O(1).
+    /// A snapshot of the current state for readers, in O(1).
     #[must_use]
     pub fn view(&self, backend: &Backend) -> ReadView {
         ReadView {
@@ -44,20 +44,20 @@ impl Store {
             compact_revision: self.compact_revision,
             index: self.index.clone(),
             records: backend.view(),
-            allowance: None,
+            read_limit: None,
         }
     }
 
-    /// Orders a compaction: from now on views read nothing below `revision`. What that removes goes
-    /// later. The caller compacts the index by [`compact_index`](Self::compact_index), a slice at a
-    /// time; begins the rest by [`begin_compaction`](Self::begin_compaction); takes a ticket with
-    /// [`Backend::freeze_now`]; and when that is resolved lets the commit thread carry out the
-    /// [`Compaction`].
+    /// Schedules a compaction: from now on, new views reject reads below `revision`. The data is
+    /// removed later. The caller compacts the index in slices with
+    /// [`compact_index`](Self::compact_index), creates the job with
+    /// [`begin_compaction`](Self::begin_compaction), requests a committed snapshot with
+    /// [`Backend::freeze_now`], and once it has that lets the commit thread run the [`Compaction`].
     ///
     /// # Errors
     /// [`Error::Compacted`] if `revision` is not above the compact revision,
-    /// [`Error::FutureRevision`] if it is above the store's.
-    pub fn compact(&mut self, backend: &mut Backend, revision: i64) -> Result<CompactionOrder> {
+    /// [`Error::FutureRevision`] if it is above the current revision.
+    pub fn compact(&mut self, backend: &mut Backend, revision: i64) -> Result<ScheduledCompaction> {
         if revision <= self.compact_revision {
             return Err(Error::Compacted);
         }
@@ -67,29 +67,35 @@ impl Store {
         let mark = encode(revision).to_vec();
         backend.put(Bucket::Meta, SCHEDULED, mark);
         env::fail_point!("compactBeforeCommitScheduledCompact");
-        Ok(self.order_compaction(revision, Origin::Order))
+        Ok(self.schedule_compaction(revision, Origin::Request))
     }
 
-    pub(crate) fn order_compaction(&mut self, revision: i64, origin: Origin) -> CompactionOrder {
+    pub(crate) fn schedule_compaction(
+        &mut self,
+        revision: i64,
+        origin: Origin,
+    ) -> ScheduledCompaction {
         let previous = std::mem::replace(&mut self.compact_revision, revision);
-        CompactionOrder { revision, previous, origin }
+        ScheduledCompaction { revision, previous, origin }
     }
 
-    /// Removes from the index some of what the compaction removes: as much as `leaves_max` of its
-    /// leaves have, which hold up to 64 keys each. To be called for the oldest order until it says
-    /// [`Slice::Last`]. Changes nothing that can be seen.
-    pub fn compact_index(&mut self, order: &CompactionOrder, leaves_max: usize) -> Slice {
-        self.index.compact(order.revision, leaves_max);
-        if self.index.is_compacted(order.revision) { Slice::Last } else { Slice::More }
+    /// Compacts one slice of the index: up to `leaves_max` leaves of up to 64 keys each. Call it
+    /// for the oldest scheduled compaction until it returns [`Slice::Last`]. Readers see no change.
+    pub fn compact_index(&mut self, scheduled: &ScheduledCompaction, leaves_max: usize) -> Slice {
+        self.index.compact(scheduled.revision, leaves_max);
+        if self.index.is_compacted(scheduled.revision) { Slice::Last } else { Slice::More }
     }
 
-    /// The job for the records, once the index is compacted.
+    /// Creates the job that deletes the records, once the index is compacted.
     ///
     /// # Panics
-    /// When the index is not compacted up to the order.
+    /// If the index is not compacted up to the scheduled revision.
     #[must_use]
-    pub fn begin_compaction(&self, order: CompactionOrder) -> Compaction {
-        assert!(self.index.is_compacted(order.revision), "{order:?} begins before its index");
-        Compaction::new(order, self.index.clone())
+    pub fn begin_compaction(&self, scheduled: ScheduledCompaction) -> Compaction {
+        assert!(
+            self.index.is_compacted(scheduled.revision),
+            "{scheduled:?} begins before its index"
+        );
+        Compaction::new(scheduled, self.index.clone())
     }
 }

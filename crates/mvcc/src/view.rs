@@ -1,7 +1,7 @@
-//! A state of the store for readers.
+//! Read-only snapshots of the store.
 //!
-//! Invariants: a view never changes; every revision from the compact revision to the view's own is
-//! readable in full; nothing that a compaction removed is missing from a view taken before it.
+//! Invariants: a view is immutable; every revision from the compact revision to the view's own is
+//! fully readable; a view taken before a compaction keeps everything that the compaction removes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,21 +15,21 @@ use crate::index::{Entry, Index, Key};
 use crate::record::Record;
 use crate::{Error, Result};
 
-/// A state of the store. Cheap to clone, for any thread; reading may do I/O.
+/// A snapshot of the store. Cheap to clone and usable on any thread; reads may do I/O.
 ///
-/// It holds back pages of the file, so keep it no longer than one read or one chunk of a long one,
-/// and never across a wait for a client.
+/// A view pins database pages, so hold it for at most one read or one chunk of a long read, and
+/// never while waiting for a client.
 #[derive(Clone)]
 pub struct ReadView {
     pub(crate) revision: i64,
     pub(crate) compact_revision: i64,
     pub(crate) index: Index,
     pub(crate) records: View,
-    /// How many bytes of records may still be read; `None` for any number.
-    pub(crate) allowance: Option<Arc<AtomicUsize>>,
+    /// The bytes of records that may still be read, or `None` for no limit.
+    pub(crate) read_limit: Option<Arc<AtomicUsize>>,
 }
 
-/// A key that a range found, and the change that it shows.
+/// A key found by a range, with its entry at the requested revision.
 #[derive(Clone, Copy)]
 pub(crate) struct Found<'a> {
     pub(crate) key: Key<'a>,
@@ -37,11 +37,11 @@ pub(crate) struct Found<'a> {
 }
 
 impl ReadView {
-    /// The same state, for reads that end with [`Error::TooMuch`] when all their records together weigh
-    /// more than this: what a range weighs is not known before it is read.
+    /// The same snapshot with a limit on the total bytes of records read. Reads beyond it fail with
+    /// [`Error::TooMuch`]. The size of a range is not known until it is read.
     #[must_use]
-    pub fn within(&self, bytes: usize) -> Self {
-        Self { allowance: Some(Arc::new(AtomicUsize::new(bytes))), ..self.clone() }
+    pub fn with_read_limit(&self, bytes: usize) -> Self {
+        Self { read_limit: Some(Arc::new(AtomicUsize::new(bytes))), ..self.clone() }
     }
 
     /// The main revision of the last transaction; 1 in a store that was never written.
@@ -50,7 +50,7 @@ impl ReadView {
         self.revision
     }
 
-    /// The committed state of the file below it.
+    /// The committed backend state that the view is based on.
     #[must_use]
     pub const fn committed(&self) -> &backend::Committed {
         self.records.committed()
@@ -62,25 +62,26 @@ impl ReadView {
         self.compact_revision
     }
 
-    /// How many keys are there.
+    /// The number of live keys.
     #[must_use]
     pub fn live_keys(&self) -> i64 {
         self.index.live()
     }
 
-    /// Bytes of memory that the key index takes. Visits all of it: for tests and diagnosis.
+    /// The memory used by the key index, in bytes. For tests and diagnostics: visits the whole
+    /// index.
     #[must_use]
     pub fn index_bytes(&self) -> usize {
         self.index.heap_bytes()
     }
 
-    /// The records behind the view, for who has to know their file.
+    /// The backend view that holds the records, for callers that need to identify its file.
     #[must_use]
     pub const fn records(&self) -> &View {
         &self.records
     }
 
-    /// The revision that a read names: 0 and below stand for the newest.
+    /// Resolves a requested revision. 0 and negative values mean the newest.
     ///
     /// # Errors
     /// [`Error::FutureRevision`] and [`Error::Compacted`].
@@ -95,24 +96,24 @@ impl ReadView {
         Ok(at)
     }
 
-    /// One key at a revision (0: the newest), as an encoded `mvccpb.KeyValue`; `None` if it was not
-    /// there.
+    /// The encoded `mvccpb.KeyValue` of a key at a revision (0 for the newest), or `None` if the
+    /// key did not exist.
     ///
     /// # Errors
-    /// [`Error::FutureRevision`], [`Error::Compacted`], or when the file cannot be read.
+    /// [`Error::FutureRevision`], [`Error::Compacted`], or if the backend cannot be read.
     pub fn get(&self, key: &[u8], revision: i64) -> Result<Option<Bytes>> {
         let at = self.read_at(revision)?;
         let entry = self.index.get(key, at);
         entry.map(|entry| self.record(key, entry.revision)).transpose()
     }
 
-    /// What an event's key was before it (`prev_kv` of a watch): the key at `mod_revision - 1`.
-    /// `None` if it was not there or that revision is compacted.
+    /// The `prev_kv` of a watch event: the key at `mod_revision - 1`. `None` if the key did not
+    /// exist or that revision is compacted.
     ///
     /// # Errors
-    /// When the file cannot be read.
+    /// If the backend cannot be read.
     pub fn prev_kv(&self, key: &[u8], mod_revision: i64) -> Result<Option<Bytes>> {
-        // Revision 0 is not "the newest" here but the time before the first write.
+        // Here revision 0 is the state before the first write, not the newest revision.
         if mod_revision <= 1 {
             return Ok(None);
         }
@@ -122,26 +123,26 @@ impl ReadView {
         }
     }
 
-    /// As [`prev_kv`](Self::prev_kv), for an event that no view before this one had, in the first view
-    /// with a compact revision: there the index is not compacted at it yet, and keeps the records that
-    /// it knows. In later views it may be `None`, but is never what was there at another time: all that
-    /// is older than what a compaction keeps of a key goes at once.
+    /// Like [`prev_kv`](Self::prev_kv), for an event that is new in this view, without checking the
+    /// compact revision. In the first view with a given compact revision the index is not compacted
+    /// yet, and its records still exist. Later views may return `None`, but never the value of
+    /// another revision, because a compaction removes all of a key's older entries at once.
     ///
     /// # Errors
-    /// When the file cannot be read.
+    /// If the backend cannot be read.
     pub fn new_prev_kv(&self, key: &[u8], mod_revision: i64) -> Result<Option<Bytes>> {
         let entry = self.index.get(key, mod_revision - 1);
         entry.map(|entry| self.record(key, entry.revision)).transpose()
     }
 
-    /// The record of a key's change.
+    /// Reads the record of `key` at exactly `revision`.
     pub(crate) fn record(&self, key: &[u8], revision: Revision) -> Result<Bytes> {
         let bytes = self.records.record(revision)?;
         self.checked(revision, bytes, |found| found == key)
     }
 
-    /// The records of what a range found, in its order. They are read in the order of revisions, by
-    /// one forward cursor.
+    /// Reads the records of `found` and returns them in the same order. They are read in revision
+    /// order, with a single forward cursor.
     pub(crate) fn fetch(&self, found: &[Found<'_>]) -> Result<Vec<Bytes>> {
         let mut order: Vec<usize> = (0..found.len()).collect();
         let revision = |&at: &usize| found[at].entry.revision;
@@ -157,7 +158,7 @@ impl ReadView {
         Ok(kvs)
     }
 
-    /// A record that must be there and be of the right key.
+    /// Checks that a record exists and has the expected key, and counts it against the read limit.
     fn checked(
         &self,
         revision: Revision,
@@ -176,13 +177,13 @@ impl ReadView {
     }
 
     fn spend(&self, bytes: usize) -> Result<()> {
-        let Some(left) = &self.allowance else { return Ok(()) };
+        let Some(left) = &self.read_limit else { return Ok(()) };
         let rest = |left: usize| left.checked_sub(bytes);
         let spent = left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, rest);
         spent.map(drop).map_err(|_| Error::TooMuch)
     }
 
-    /// Reads a record.
+    /// Parses a record, reporting a malformed one as corruption.
     pub(crate) fn parse<'a>(&self, key: RecordKey, bytes: &'a [u8]) -> Result<Record<'a>> {
         Record::parse(bytes).ok_or_else(|| self.corrupted(key, "an encoded KeyValue", bytes))
     }
@@ -197,7 +198,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn views_and_compactions_go_to_other_threads() {
+    fn views_and_compactions_are_send() {
         fn is_shared<T: Send + Sync + Clone>() {}
         fn is_sent<T: Send>() {}
         is_shared::<ReadView>();

@@ -1,7 +1,8 @@
-//! One transaction: its changes go into index and backend at once, and are taken back if it fails.
+//! A write transaction. Its changes go into the index and the backend immediately, and are rolled
+//! back if it fails.
 //!
-//! Invariants: all changes have the main revision after the store's, numbered from 0; what is
-//! dropped without [`commit`](Write::commit) leaves store and backend as they were.
+//! Invariants: all changes have the store's next main revision and are numbered from 0; a
+//! transaction dropped without [`commit`](Write::commit) leaves store and backend unchanged.
 
 use std::ops::ControlFlow;
 
@@ -16,21 +17,21 @@ use crate::{ReadView, Store};
 /// A key that a transaction changed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Changed {
-    /// The key.
+    /// The key that was put or deleted.
     pub key: Bytes,
-    /// The lease that it has from now on; [`LeaseId::NONE`] if none, or if the key is gone.
+    /// The key's new lease. [`LeaseId::NONE`] if it has none or was deleted.
     pub lease: LeaseId,
 }
 
-/// How much a request did, as Go's `etcd_mvcc_*_total` and `etcd_debugging_mvcc_total_put_size_in_bytes`
-/// count it.
+/// The operations of a request, counted as Go etcd does for `etcd_mvcc_*_total` and
+/// `etcd_debugging_mvcc_total_put_size_in_bytes`.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Counts {
-    /// Ranges, those of compares and for previous values included.
+    /// Ranges, including those for compares and previous values.
     pub ranges: u64,
-    /// Puts.
+    /// Put operations.
     pub puts: u64,
-    /// Delete ranges.
+    /// Delete-range operations, regardless of the number of keys deleted.
     pub deletes: u64,
     /// Bytes of keys and values put.
     pub put_bytes: u64,
@@ -39,8 +40,9 @@ pub struct Counts {
 }
 
 impl Counts {
-    /// Ends what Go's store counts as one transaction.
-    pub(crate) const fn ended(mut self) -> Self {
+    /// Closes what Go etcd's store treats as one transaction, and counts it if it has several
+    /// operations.
+    pub(crate) const fn close_txn(mut self) -> Self {
         if self.ranges + self.puts + self.deletes > 1 {
             self.txns += 1;
         }
@@ -58,18 +60,18 @@ impl Counts {
     }
 }
 
-/// The result of a request that was carried out.
+/// The result of an executed request.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Applied<R> {
-    /// The answer. Its header has the revision only.
+    /// The response. Its header has only the revision.
     pub response: R,
-    /// The changes, in order; a key changed twice is there twice.
+    /// The changes in order. A key changed twice appears twice.
     pub changes: Vec<Changed>,
-    /// How much was done.
+    /// The operation counts, for metrics.
     pub counts: Counts,
 }
 
-/// A transaction that is being carried out.
+/// A write transaction in progress.
 pub(crate) struct Write<'a> {
     store: &'a mut Store,
     backend: &'a mut Backend,
@@ -77,12 +79,12 @@ pub(crate) struct Write<'a> {
     undo: Option<(Index, Mark)>,
 }
 
-/// Whether a transaction can be taken back.
+/// Whether a transaction supports rollback.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Undo {
-    /// It can. Costs copies of the index's paths that it changes.
+    /// Rollback is supported, at the cost of copying the index paths that change.
     Possible,
-    /// It cannot: once it has changed something nothing fails but the file, which ends the process.
+    /// No rollback: after the first change only a backend error is possible, which is fatal.
     Needless,
 }
 
@@ -92,12 +94,12 @@ impl<'a> Write<'a> {
         Self { store, backend, changes: Vec::new(), undo }
     }
 
-    /// The revision that reads inside see: the transaction's own once it has changed something.
+    /// The revision seen by reads in the transaction: its own once it has changed something.
     pub(crate) fn revision(&self) -> i64 {
         self.store.revision + i64::from(!self.changes.is_empty())
     }
 
-    /// What reads inside see: the transaction's own changes too.
+    /// A view for reads in the transaction, including its own changes.
     pub(crate) fn view(&self) -> ReadView {
         ReadView { revision: self.revision(), ..self.store.view(self.backend) }
     }
@@ -123,20 +125,20 @@ impl<'a> Write<'a> {
         self.changes.push(Changed { key: key.clone(), lease });
     }
 
-    /// Deletes the keys of a range; returns how many there were.
+    /// Deletes the keys of a range and returns their number.
     pub(crate) fn delete_range(&mut self, keys: &KeyRange) -> i64 {
-        let mut doomed: Vec<Bytes> = Vec::new();
+        let mut to_delete: Vec<Bytes> = Vec::new();
         let at = self.revision();
         self.store.index.visit(keys, at, Direction::Ascending, &mut |key, _| {
-            doomed.push(key.to_vec().into());
+            to_delete.push(key.to_vec().into());
             ControlFlow::Continue(())
         });
-        if doomed.is_empty() {
+        if to_delete.is_empty() {
             return 0;
         }
-        let deleted = doomed.len() as i64;
-        self.store.index.delete(&doomed, self.next_revision());
-        for key in doomed {
+        let deleted = to_delete.len() as i64;
+        self.store.index.delete(&to_delete, self.next_revision());
+        for key in to_delete {
             let record_key = RecordKey { revision: self.next_revision(), tombstone: true };
             self.backend.put_record(record_key, record::tombstone(&key));
             self.changes.push(Changed { key, lease: LeaseId::NONE });
@@ -144,7 +146,7 @@ impl<'a> Write<'a> {
         deleted
     }
 
-    /// Ends the transaction; returns its changes and the store's revision from now on.
+    /// Commits the transaction. Returns its changes and the store's new revision.
     pub(crate) fn commit(mut self) -> (Vec<Changed>, i64) {
         self.undo = None;
         self.store.revision = self.revision();
@@ -154,10 +156,10 @@ impl<'a> Write<'a> {
 
 impl Drop for Write<'_> {
     fn drop(&mut self) {
-        if env::planted!("partial-txn-kept") {
+        env::planted!("partial-txn-kept", {
             self.store.revision = self.revision();
             self.undo = None;
-        }
+        });
         if let Some((index, mark)) = self.undo.take() {
             self.store.index = index;
             self.backend.rollback(mark);

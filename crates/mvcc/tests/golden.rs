@@ -1,4 +1,4 @@
-//! What the real etcd wrote and answered.
+//! Tests against databases and responses recorded from Go etcd.
 #![allow(clippy::unwrap_used)]
 
 mod support;
@@ -15,11 +15,11 @@ use proto::etcdserverpb::{
 };
 use proto::mvccpb::KeyValue;
 use serde_json::Value;
-use support::Stand;
+use support::Fixture;
 use support::golden::{self, Archive};
 use types::{LeaseId, RecordKey, Revision};
 
-/// The archives with one member.
+/// The single-member archives.
 const SINGLE: [&str; 10] = [
     "single-sigterm",
     "single-sigkill",
@@ -33,8 +33,8 @@ const SINGLE: [&str; 10] = [
     "v3.7.1/single-sigterm-nosnap",
 ];
 
-fn database(archive: &Archive) -> Stand {
-    Stand::with_file(archive.file("data/member/snap/db"))
+fn database(archive: &Archive) -> Fixture {
+    Fixture::with_file(archive.file("data/member/snap/db"))
 }
 
 fn everything(view: &ReadView, revision: i64) -> Vec<KeyValue> {
@@ -52,8 +52,8 @@ fn base64(value: &Value) -> Bytes {
     STANDARD.decode(value.as_str().unwrap_or_default()).unwrap().into()
 }
 
-/// The pairs of an answer in `etcdctl -w json`.
-fn pairs(answer: &Value) -> Vec<KeyValue> {
+/// The key-values of a response printed by `etcdctl -w json`.
+fn pairs(response: &Value) -> Vec<KeyValue> {
     let pair = |kv: &Value| KeyValue {
         key: base64(&kv["key"]),
         create_revision: kv["create_revision"].as_i64().unwrap_or(0),
@@ -62,43 +62,42 @@ fn pairs(answer: &Value) -> Vec<KeyValue> {
         value: base64(&kv["value"]),
         lease: kv["lease"].as_i64().unwrap_or(0),
     };
-    answer["kvs"].as_array().unwrap().iter().map(pair).collect()
+    response["kvs"].as_array().unwrap().iter().map(pair).collect()
 }
 
-/// Checks a file against the contents that were recorded; returns how many revisions it could be
-/// asked for.
-fn check_contents(stand: &Stand, archive: &Archive) -> usize {
-    let view = stand.view();
+/// Checks a database against the recorded contents. Returns the number of revisions checked.
+fn check_contents(fixture: &Fixture, archive: &Archive) -> usize {
+    let view = fixture.view();
     let mut checked = 0;
     for name in archive.names("expected") {
         let Some(rest) = name.strip_prefix("get-all.") else { continue };
-        let answer = archive.json(&format!("expected/{name}"));
+        let response = archive.json(&format!("expected/{name}"));
         let revision = match rest.strip_prefix("rev").and_then(|rest| rest.strip_suffix(".json")) {
             Some(revision) => revision.parse().unwrap(),
-            None => answer["header"]["revision"].as_i64().unwrap(),
+            None => response["header"]["revision"].as_i64().unwrap(),
         };
         if revision <= view.revision() {
-            assert_eq!(everything(&view, revision), pairs(&answer), "{name}");
+            assert_eq!(everything(&view, revision), pairs(&response), "{name}");
             checked += 1;
         }
     }
     checked
 }
 
-/// Checks a file against the hashes that were recorded; returns how many.
-fn check_hashes(stand: &Stand, recorded: &Value) -> usize {
-    let view = stand.view();
+/// Checks a database against the recorded hashes. Returns the number of hashes checked.
+fn check_hashes(fixture: &Fixture, recorded: &Value) -> usize {
+    let view = fixture.view();
     let mut checked = 0;
     for entry in recorded.as_array().unwrap() {
         for member in entry["resp"].as_array().unwrap() {
-            let answer = &member["HashKV"];
-            let header = answer["header"]["revision"].as_i64().unwrap();
+            let response = &member["HashKV"];
+            let header = response["header"]["revision"].as_i64().unwrap();
             let revision = entry["revision"].as_i64().filter(|at| *at > 0).unwrap_or(header);
             if revision > view.revision() {
                 continue;
             }
-            let hash = u32::try_from(answer["hash"].as_u64().unwrap()).unwrap();
-            let compact_revision = answer["compact_revision"].as_i64().unwrap();
+            let hash = u32::try_from(response["hash"].as_u64().unwrap()).unwrap();
+            let compact_revision = response["compact_revision"].as_i64().unwrap();
             let expected = KvHash { hash, compact_revision, revision };
             assert_eq!(view.hash(revision).unwrap(), expected, "at {revision}");
             checked += 1;
@@ -108,54 +107,54 @@ fn check_hashes(stand: &Stand, recorded: &Value) -> usize {
 }
 
 #[test]
-fn hashes_of_single_members() {
+fn single_member_hashes_match_go() {
     for name in SINGLE {
         let archive = Archive::open(name);
-        let stand = database(&archive);
-        let hashes = check_hashes(&stand, &archive.json("expected/hashkv.json"));
+        let fixture = database(&archive);
+        let hashes = check_hashes(&fixture, &archive.json("expected/hashkv.json"));
         assert!(hashes >= 4, "{name}: {hashes}");
-        assert!(stand.compactions.is_empty());
+        assert!(fixture.compactions.is_empty());
         if !name.contains("lagging") {
-            assert_eq!((stand.store.revision(), stand.store.compact_revision()), (117, 30));
+            assert_eq!((fixture.store.revision(), fixture.store.compact_revision()), (117, 30));
         }
     }
 }
 
 #[test]
-fn contents_at_every_revision_recorded() {
+fn contents_match_go_at_every_recorded_revision() {
     let archive = Archive::open("v3.7.1/single-sigterm");
     assert_eq!(check_contents(&database(&archive), &archive), 8);
 }
 
 #[test]
-fn contents_and_hashes_of_cluster_members() {
+fn cluster_member_contents_and_hashes_match_go() {
     for version in ["", "v3.7.1/"] {
         let expected = Archive::open(&format!("{version}cluster3-expected"));
         for member in 1..=3 {
             let name = format!("{version}cluster3-m{member}");
-            let stand = Stand::with_file(Archive::open(&name).file("member/snap/db"));
-            assert!(check_hashes(&stand, &expected.json("hashkv.json")) >= 4, "{name}");
-            let answer = expected.json("get-all.json");
-            assert_eq!(everything(&stand.view(), 0), pairs(&answer), "{name}");
+            let fixture = Fixture::with_file(Archive::open(&name).file("member/snap/db"));
+            assert!(check_hashes(&fixture, &expected.json("hashkv.json")) >= 4, "{name}");
+            let response = expected.json("get-all.json");
+            assert_eq!(everything(&fixture.view(), 0), pairs(&response), "{name}");
         }
     }
 }
 
 #[test]
-fn snapshots_and_restored_directories() {
-    let saved = Stand::with_file(golden::compressed("etcdctl-snapshot-save.db.gz"));
-    let answer = Archive::open("single-sigterm").json("expected/get-all.json");
-    assert_eq!(everything(&saved.view(), 0), pairs(&answer));
+fn saved_and_restored_snapshots_have_the_recorded_contents() {
+    let saved = Fixture::with_file(golden::compressed("etcdctl-snapshot-save.db.gz"));
+    let response = Archive::open("single-sigterm").json("expected/get-all.json");
+    assert_eq!(everything(&saved.view(), 0), pairs(&response));
     let restored = database(&Archive::open("etcdutl-restored-before-first-boot"));
-    assert_eq!(everything(&restored.view(), 0), pairs(&answer));
+    assert_eq!(everything(&restored.view(), 0), pairs(&response));
 }
 
 #[test]
-fn leases_are_found_again() {
-    let stand = database(&Archive::open("v3.7.1/single-sigterm"));
-    let with_lease = everything(&stand.view(), 0).into_iter().filter(|kv| kv.lease != 0);
+fn restore_returns_the_leased_keys() {
+    let fixture = database(&Archive::open("v3.7.1/single-sigterm"));
+    let with_lease = everything(&fixture.view(), 0).into_iter().filter(|kv| kv.lease != 0);
     let expected: Vec<_> = with_lease.map(|kv| (kv.key, LeaseId(kv.lease))).collect();
-    assert_eq!(stand.leases, expected);
+    assert_eq!(fixture.leases, expected);
     assert_eq!(expected.len(), 2);
 }
 
@@ -190,50 +189,50 @@ fn script_txn() -> TxnRequest {
     }
 }
 
-/// The writes that the golden directories were made with, the compaction at 30 among them.
-fn run_script(stand: &mut Stand, big: Bytes, binary: Bytes) {
-    let write = |stand: &mut Stand, request: PutRequest| {
-        stand.store.put(&mut stand.backend, &request, &|_| true).unwrap();
+/// Replays the writes that produced the golden directories, including the compaction at 30.
+fn run_script(fixture: &mut Fixture, big: Bytes, binary: Bytes) {
+    let write = |fixture: &mut Fixture, request: PutRequest| {
+        fixture.store.put(&mut fixture.backend, &request, &|_| true).unwrap();
     };
-    write(stand, put("empty", ""));
-    write(stand, put("big", big));
-    write(stand, put("bin", binary));
-    write(stand, put(&b"\x00\x01\xffbinkey"[..], "binary key"));
+    write(fixture, put("empty", ""));
+    write(fixture, put("big", big));
+    write(fixture, put("bin", binary));
+    write(fixture, put(&b"\x00\x01\xffbinkey"[..], "binary key"));
     for letter in ["v", "w"] {
         for at in 0..20 {
-            write(stand, put(format!("k/{at:02}"), format!("{letter}{at}")));
+            write(fixture, put(format!("k/{at:02}"), format!("{letter}{at}")));
         }
     }
     let ten_to_fifteen =
         DeleteRangeRequest { key: "k/10".into(), range_end: "k/15".into(), prev_kv: false };
-    stand.store.delete_range(&mut stand.backend, &ten_to_fifteen).unwrap();
-    write(stand, put("k/12", "reborn"));
+    fixture.store.delete_range(&mut fixture.backend, &ten_to_fifteen).unwrap();
+    write(fixture, put("k/12", "reborn"));
     let missing = DeleteRangeRequest { key: "nosuchkey".into(), ..DeleteRangeRequest::default() };
-    stand.store.delete_range(&mut stand.backend, &missing).unwrap();
+    fixture.store.delete_range(&mut fixture.backend, &missing).unwrap();
     let applied =
-        stand.store.txn(&mut stand.backend, &script_txn(), &|_| true, Ranges::Skip).unwrap();
+        fixture.store.txn(&mut fixture.backend, &script_txn(), &|_| true, Ranges::Skip).unwrap();
     assert!(applied.response.succeeded);
     let leased =
         |key: &'static str, value: &'static str, lease| PutRequest { lease, ..put(key, value) };
-    write(stand, leased("lease/a", "la", 0x1111));
-    write(stand, leased("lease/b", "lb", 0x1111));
-    write(stand, leased("lease/c", "lc", 0x2222));
-    write(stand, leased("lease/c", "lc2", 0x7fff_ffff_ffff_ff01));
-    write(stand, PutRequest { ignore_lease: true, ..put("lease/a", "la2") });
-    write(stand, PutRequest { ignore_value: true, ..put("lease/b", "") });
-    stand.compact(30).unwrap();
-    stand.finish_compactions();
+    write(fixture, leased("lease/a", "la", 0x1111));
+    write(fixture, leased("lease/b", "lb", 0x1111));
+    write(fixture, leased("lease/c", "lc", 0x2222));
+    write(fixture, leased("lease/c", "lc2", 0x7fff_ffff_ffff_ff01));
+    write(fixture, PutRequest { ignore_lease: true, ..put("lease/a", "la2") });
+    write(fixture, PutRequest { ignore_value: true, ..put("lease/b", "") });
+    fixture.compact(30).unwrap();
+    fixture.finish_compactions();
     for at in 0..60 {
-        write(stand, put(format!("loop/{:03}", at % 7), format!("loop{at}")));
+        write(fixture, put(format!("loop/{:03}", at % 7), format!("loop{at}")));
     }
-    write(stand, put("asroot", "rootval"));
-    write(stand, put("only", "aliceval"));
-    write(stand, put("fromstdin", "stdin\0value"));
+    write(fixture, put("asroot", "rootval"));
+    write(fixture, put("only", "aliceval"));
+    write(fixture, put("fromstdin", "stdin\0value"));
 }
 
-fn records(stand: &Stand) -> Vec<(RecordKey, Bytes)> {
+fn records(fixture: &Fixture) -> Vec<(RecordKey, Bytes)> {
     let (from, to) = (Revision::default(), Revision::new(i64::MAX, 0));
-    stand.backend.view().records(from, to).map(Result::unwrap).collect()
+    fixture.backend.view().records(from, to).map(Result::unwrap).collect()
 }
 
 #[test]
@@ -244,19 +243,19 @@ fn the_same_writes_make_the_same_records_and_the_same_compaction_hash() {
         let kv = real.view().get(key, 0).unwrap().unwrap();
         KeyValue::decode(kv).unwrap().value
     };
-    let mut stand = Stand::new();
-    run_script(&mut stand, value(b"big"), value(b"bin"));
-    let (ours, theirs) = (records(&stand), records(&real));
-    assert_eq!(ours.len(), theirs.len());
-    for (ours, theirs) in ours.iter().zip(&theirs) {
-        assert_eq!(ours, theirs);
+    let mut fixture = Fixture::new();
+    run_script(&mut fixture, value(b"big"), value(b"bin"));
+    let (actual, expected) = (records(&fixture), records(&real));
+    assert_eq!(actual.len(), expected.len());
+    for (actual, expected) in actual.iter().zip(&expected) {
+        assert_eq!(actual, expected);
     }
-    // The server logged it: "storing new hash".
+    // Go etcd logged the hash in its "storing new hash" line.
     let log = String::from_utf8(archive.file("etcd.log")).unwrap();
     let line = log.lines().find(|line| line.contains("storing new hash")).unwrap();
     let line: Value = serde_json::from_str(line).unwrap();
     let hash = u32::try_from(line["hash"].as_u64().unwrap()).unwrap();
     let compact_revision = line["compact-revision"].as_i64().unwrap();
     let revision = line["revision"].as_i64().unwrap();
-    assert_eq!(stand.hashes.get(30), Some(KvHash { hash, compact_revision, revision }));
+    assert_eq!(fixture.hashes.get(30), Some(KvHash { hash, compact_revision, revision }));
 }

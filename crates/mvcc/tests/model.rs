@@ -1,4 +1,4 @@
-//! Random requests, commits, compactions and restarts against a store done naively.
+//! Random requests, commits, compactions and restarts, checked against a naive model.
 #![allow(clippy::unwrap_used)]
 
 mod support;
@@ -11,23 +11,23 @@ use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::*;
 use proto::mvccpb::KeyValue;
 use proto::{access, twin};
-use support::Stand;
+use support::Fixture;
 use support::model::{Model, Refusal, is_lease};
 use types::LeaseId;
 
 struct Run {
     seed: u64,
     rng: SeededRng,
-    stand: Stand,
+    fixture: Fixture,
     model: Model,
-    /// Older views with what they have to stay like.
+    /// Earlier views, each with the model that it must keep matching.
     views: Vec<(ReadView, Model)>,
 }
 
 impl Run {
     fn new(seed: u64) -> Self {
         let rng = SeededRng::new(seed);
-        Self { seed, rng, stand: Stand::new(), model: Model::new(), views: Vec::new() }
+        Self { seed, rng, fixture: Fixture::new(), model: Model::new(), views: Vec::new() }
     }
 
     fn below(&mut self, bound: u64) -> u64 {
@@ -55,7 +55,7 @@ impl Run {
         }
     }
 
-    /// About as often as not one that is in the history, else just outside or far away.
+    /// A revision within the history about half of the time, otherwise at its edge or outside it.
     fn revision(&mut self) -> i64 {
         let now = self.model.revision as u64;
         match self.below(8) {
@@ -169,24 +169,24 @@ impl Run {
             46 => self.run_stream(),
             47..50 => self.read_events(),
             50 => self.compact(),
-            51 => _ = self.stand.step(1 + self.rng.below(20) as usize),
-            52 => self.stand.commit(),
+            51 => _ = self.fixture.step(1 + self.rng.below(20) as usize),
+            52 => self.fixture.commit(),
             53 => self.hash(),
-            54 => self.views.push((self.stand.view(), self.model.clone())),
+            54 => self.views.push((self.fixture.view(), self.model.clone())),
             55 => self.check_view(),
             56 if self.one_in(4) => self.reopen(),
-            57 => self.refuse_what_does_not_fit(),
+            57 => self.check_failed_txn(),
             _ => {}
         }
-        assert_eq!(self.stand.store.revision(), self.model.revision, "seed {}", self.seed);
-        assert_eq!(self.stand.store.compact_revision(), self.model.compacted);
+        assert_eq!(self.fixture.store.revision(), self.model.revision, "seed {}", self.seed);
+        assert_eq!(self.fixture.store.compact_revision(), self.model.compacted);
     }
 
     fn write(&mut self) {
         if self.one_in(4) {
             let request = self.delete();
             let expected = self.model.delete_range(&request);
-            let Stand { store, backend, .. } = &mut self.stand;
+            let Fixture { store, backend, .. } = &mut self.fixture;
             let applied = store.delete_range(backend, &request).unwrap();
             assert_eq!(applied.response, (&expected).into(), "seed {}: {request:?}", self.seed);
             assert!(applied.changes.iter().all(|changed| changed.lease == LeaseId::NONE));
@@ -195,16 +195,16 @@ impl Run {
         }
         let request = self.put();
         let expected = self.model.put(&request);
-        let Stand { store, backend, .. } = &mut self.stand;
-        let answer = store.put(backend, &request, &is_lease);
-        if let Ok(applied) = &answer {
+        let Fixture { store, backend, .. } = &mut self.fixture;
+        let actual = store.put(backend, &request, &is_lease);
+        if let Ok(applied) = &actual {
             let now = self.model.get(&request.key, self.model.revision).unwrap();
             let [changed] = &applied.changes[..] else { panic!("{:?}", applied.changes) };
             assert_eq!((&changed.key, changed.lease.get()), (&request.key, now.lease));
         }
-        let answer = answer.map(|applied| applied.response).map_err(Refusal::from);
+        let actual = actual.map(|applied| applied.response).map_err(Refusal::from);
         let expected = expected.map(|response| twin::PutResponse::from(&response));
-        assert_eq!(answer, expected, "seed {}: {request:?}", self.seed);
+        assert_eq!(actual, expected, "seed {}: {request:?}", self.seed);
     }
 
     fn run_txn(&mut self) {
@@ -214,13 +214,13 @@ impl Run {
         let expected = self.model.txn(&request, ranges);
         let expected = expected.map(|response| twin::TxnResponse::from(&response));
         if access::is_read_only(&request) && ranges == Ranges::Execute {
-            let answer = self.stand.view().txn(&request).map(|applied| applied.response);
-            assert_eq!(answer.map_err(Refusal::from), expected, "seed {}", self.seed);
+            let actual = self.fixture.view().txn(&request).map(|applied| applied.response);
+            assert_eq!(actual.map_err(Refusal::from), expected, "seed {}", self.seed);
         }
-        let Stand { store, backend, .. } = &mut self.stand;
-        let answer = store.txn(backend, &request, &is_lease, ranges);
-        let answer = answer.map(|applied| (applied.response, applied.changes));
-        match (answer, expected) {
+        let Fixture { store, backend, .. } = &mut self.fixture;
+        let actual = store.txn(backend, &request, &is_lease, ranges);
+        let actual = actual.map(|applied| (applied.response, applied.changes));
+        match (actual, expected) {
             (Ok((response, changes)), Ok(expected)) => {
                 assert_eq!(response, expected, "seed {}: {request:?}", self.seed);
                 let made = self.model.history();
@@ -231,16 +231,16 @@ impl Run {
                 });
                 assert!(leases.eq(changes.into_iter().map(|changed| (changed.key, changed.lease))));
             }
-            (answer, expected) => {
-                let answer = answer.map(|_| ()).map_err(Refusal::from);
-                assert_eq!(answer, expected.map(|_| ()), "seed {}: {request:?}", self.seed);
+            (actual, expected) => {
+                let actual = actual.map(|_| ()).map_err(Refusal::from);
+                assert_eq!(actual, expected.map(|_| ()), "seed {}: {request:?}", self.seed);
             }
         }
     }
 
     fn read(&mut self) {
         let request = self.range();
-        compare_range(&self.stand.view(), &self.model, &request, self.seed);
+        compare_range(&self.fixture.view(), &self.model, &request, self.seed);
     }
 
     fn run_stream(&mut self) {
@@ -262,10 +262,11 @@ impl Run {
         let mut stream = RangeStream::new(request, chunk_bytes);
         let mut kvs = Vec::new();
         loop {
-            let chunk = match stream.next(&self.stand.view()) {
-                Ok(chunk) => chunk.expect("the last chunk was not given yet"),
+            let chunk = match stream.next(&self.fixture.view()) {
+                Ok(chunk) => chunk.expect("the stream has not finished"),
                 Err(error) => {
-                    // Refused at once, or compacted in between.
+                    // The request was rejected up front, or its revision was compacted between
+                    // chunks.
                     let refusal = Refusal::from(error);
                     let compacted = pinned.revision < self.model.compacted;
                     assert!(Err(refusal) == expected || compacted, "seed {}", self.seed);
@@ -287,14 +288,14 @@ impl Run {
                 self.compact();
             }
         }
-        assert_eq!(stream.next(&self.stand.view()).unwrap(), None);
+        assert_eq!(stream.next(&self.fixture.view()).unwrap(), None);
     }
 
     fn read_events(&mut self) {
         let from = self.model.compacted.max(0) + 1;
         let from = from + self.below((self.model.revision - from + 2).max(1) as u64) as i64;
         let to = from + self.below(10) as i64;
-        let view = self.stand.view();
+        let view = self.fixture.view();
         let events: Vec<_> = view.events(from, to).unwrap().map(Result::unwrap).collect();
         let history = self.model.history();
         let expected: Vec<_> =
@@ -323,21 +324,21 @@ impl Run {
 
     fn compact(&mut self) {
         let revision = self.revision();
-        let answer = self.stand.compact(revision).map_err(Refusal::from);
-        assert_eq!(answer, self.model.compact(revision), "seed {}", self.seed);
+        let actual = self.fixture.compact(revision).map_err(Refusal::from);
+        assert_eq!(actual, self.model.compact(revision), "seed {}", self.seed);
     }
 
     fn hash(&mut self) {
         let at = self.revision();
-        let view = self.stand.view();
-        let answer = view.hash(at.max(0)).map_err(Refusal::from);
+        let view = self.fixture.view();
+        let actual = view.hash(at.max(0)).map_err(Refusal::from);
         let at = if at <= 0 { self.model.revision } else { at };
         if at < self.model.compacted {
-            assert_eq!(answer, Err(Refusal::Compacted), "seed {}", self.seed);
+            assert_eq!(actual, Err(Refusal::Compacted), "seed {}", self.seed);
         } else if at > self.model.revision {
-            assert_eq!(answer, Err(Refusal::FutureRevision), "seed {}", self.seed);
+            assert_eq!(actual, Err(Refusal::FutureRevision), "seed {}", self.seed);
         } else {
-            let hash = answer.unwrap();
+            let hash = actual.unwrap();
             assert_eq!((hash.revision, hash.compact_revision), (at, self.model.compacted));
             assert_eq!(hash.hash, self.model.hash(at), "seed {} at {at}", self.seed);
         }
@@ -354,19 +355,19 @@ impl Run {
 
     fn reopen(&mut self) {
         self.views.clear();
-        self.stand.commit();
-        self.stand.reopen();
+        self.fixture.commit();
+        self.fixture.reopen();
         let now = self.model.revision;
         let keys: Vec<Bytes> = self.model.changes.keys().cloned().collect();
         let with_lease = keys.iter().filter_map(|key| {
             let kv = self.model.get(key, now).filter(|kv| kv.lease != 0)?;
             Some((kv.key, LeaseId(kv.lease)))
         });
-        assert!(with_lease.eq(self.stand.leases.iter().cloned()), "seed {}", self.seed);
+        assert!(with_lease.eq(self.fixture.leases.iter().cloned()), "seed {}", self.seed);
     }
 
-    /// Requests that fail leave no trace.
-    fn refuse_what_does_not_fit(&mut self) {
+    /// Checks that a failed request has no effect.
+    fn check_failed_txn(&mut self) {
         let put = |key: &str| RequestOp {
             request: Some(Request::RequestPut(PutRequest {
                 key: key.to_owned().into(),
@@ -378,20 +379,20 @@ impl Run {
             success: vec![put("trace"), RequestOp { request: Some(Request::RequestPut(keep)) }],
             ..TxnRequest::default()
         };
-        let records = self.stand.record_count();
-        let Stand { store, backend, .. } = &mut self.stand;
-        let answer = store.txn(backend, &txn, &is_lease, Ranges::Execute);
-        assert!(matches!(answer, Err(mvcc::Error::KeyNotFound)));
-        assert_eq!(self.stand.record_count(), records);
-        assert_eq!(self.stand.view().get(b"trace", 0).unwrap(), None);
+        let records = self.fixture.record_count();
+        let Fixture { store, backend, .. } = &mut self.fixture;
+        let actual = store.txn(backend, &txn, &is_lease, Ranges::Execute);
+        assert!(matches!(actual, Err(mvcc::Error::KeyNotFound)));
+        assert_eq!(self.fixture.record_count(), records);
+        assert_eq!(self.fixture.view().get(b"trace", 0).unwrap(), None);
     }
 
     fn finish(&mut self) {
-        self.stand.finish_compactions();
-        let records = self.stand.record_count();
+        self.fixture.finish_compactions();
+        let records = self.fixture.record_count();
         assert_eq!(records, self.model.surviving().len(), "seed {}", self.seed);
         self.reopen();
-        assert!(self.stand.compactions.is_empty());
+        assert!(self.fixture.compactions.is_empty());
         for _ in 0..20 {
             self.read();
         }
@@ -399,12 +400,12 @@ impl Run {
 }
 
 fn compare_range(view: &ReadView, model: &Model, request: &RangeRequest, seed: u64) {
-    let answer = view.range(request).map_err(Refusal::from);
+    let actual = view.range(request).map_err(Refusal::from);
     let expected = model.range(request).map(|response| twin::RangeResponse::from(&response));
-    assert_eq!(answer, expected, "seed {seed}: {request:?}");
+    assert_eq!(actual, expected, "seed {seed}: {request:?}");
 }
 
-/// How many times as many runs as usual: for long runs by hand.
+/// The multiplier for the number of runs, for long manual runs.
 fn scale() -> u64 {
     std::env::var("OXETCD_TEST_SCALE").ok().and_then(|text| text.parse().ok()).unwrap_or(1)
 }

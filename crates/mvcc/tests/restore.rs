@@ -1,4 +1,4 @@
-//! What a store makes of a file: marks of compactions, leases, damage.
+//! Restoring a store from its database: compaction markers, leases and corruption.
 #![allow(clippy::unwrap_used)]
 
 mod support;
@@ -10,7 +10,7 @@ use mvcc::{Error, Store};
 use prost::Message;
 use proto::etcdserverpb::{PutRequest, RangeRequest};
 use proto::mvccpb::KeyValue;
-use support::Stand;
+use support::Fixture;
 use types::{RecordKey, Revision};
 
 fn kv(key: &'static str, create_revision: i64, mod_revision: i64, version: i64) -> Bytes {
@@ -25,99 +25,99 @@ fn kv(key: &'static str, create_revision: i64, mod_revision: i64, version: i64) 
     kv.encode_to_vec().into()
 }
 
-fn put_record(stand: &mut Stand, main: i64, value: Bytes) {
+fn put_record(fixture: &mut Fixture, main: i64, value: Bytes) {
     let key = RecordKey { revision: Revision::new(main, 0), tombstone: false };
-    stand.backend.put_record(key, value);
+    fixture.backend.put_record(key, value);
 }
 
-fn delete_record(stand: &mut Stand, main: i64, key: &'static str) {
+fn delete_record(fixture: &mut Fixture, main: i64, key: &'static str) {
     let value = KeyValue { key: key.into(), ..KeyValue::default() }.encode_to_vec();
     let key = RecordKey { revision: Revision::new(main, 0), tombstone: true };
-    stand.backend.put_record(key, value.into());
+    fixture.backend.put_record(key, value.into());
 }
 
-fn mark(stand: &mut Stand, key: &'static [u8], main: i64) {
-    stand.backend.put(Bucket::Meta, key, encode(main).to_vec());
+fn put_marker(fixture: &mut Fixture, key: &'static [u8], main: i64) {
+    fixture.backend.put(Bucket::Meta, key, encode(main).to_vec());
 }
 
-fn committed(mut stand: Stand) -> Stand {
-    stand.commit();
-    stand.reopen();
-    stand
+fn committed(mut fixture: Fixture) -> Fixture {
+    fixture.commit();
+    fixture.reopen();
+    fixture
 }
 
 #[test]
-fn an_empty_file_is_at_revision_1() {
-    let stand = committed(Stand::new());
-    assert_eq!((stand.store.revision(), stand.store.compact_revision()), (1, -1));
-    assert!(stand.compactions.is_empty());
+fn empty_database_is_at_revision_1() {
+    let fixture = committed(Fixture::new());
+    assert_eq!((fixture.store.revision(), fixture.store.compact_revision()), (1, -1));
+    assert!(fixture.compactions.is_empty());
 }
 
-/// Releases before 3.5.16 removed a deletion at the compact revision: the newest record can be older
-/// than the compaction.
+/// etcd before 3.5.16 removed a tombstone at the compact revision, so the newest record can be
+/// older than the compaction.
 #[test]
-fn the_revision_never_goes_back_behind_a_compaction() {
-    let mut stand = Stand::new();
-    put_record(&mut stand, 2, kv("key", 2, 2, 1));
-    mark(&mut stand, SCHEDULED, 5);
-    mark(&mut stand, FINISHED, 5);
-    let stand = committed(stand);
-    assert_eq!((stand.store.revision(), stand.store.compact_revision()), (5, 5));
+fn restored_revision_is_at_least_the_compact_revision() {
+    let mut fixture = Fixture::new();
+    put_record(&mut fixture, 2, kv("key", 2, 2, 1));
+    put_marker(&mut fixture, SCHEDULED, 5);
+    put_marker(&mut fixture, FINISHED, 5);
+    let fixture = committed(fixture);
+    assert_eq!((fixture.store.revision(), fixture.store.compact_revision()), (5, 5));
 
-    let mut stand = Stand::new();
-    put_record(&mut stand, 2, kv("key", 2, 2, 1));
-    mark(&mut stand, SCHEDULED, 5);
-    let mut stand = committed(stand);
-    assert_eq!((stand.store.revision(), stand.store.compact_revision()), (5, 5));
-    assert_eq!(stand.compactions.len(), 1);
-    stand.finish_compactions();
-    assert_eq!(stand.hashes.all(), [], "what was hashed may not have been whole");
-    stand.reopen();
-    assert!(stand.compactions.is_empty());
-    assert!(stand.view().get(b"key", 5).unwrap().is_some());
+    let mut fixture = Fixture::new();
+    put_record(&mut fixture, 2, kv("key", 2, 2, 1));
+    put_marker(&mut fixture, SCHEDULED, 5);
+    let mut fixture = committed(fixture);
+    assert_eq!((fixture.store.revision(), fixture.store.compact_revision()), (5, 5));
+    assert_eq!(fixture.compactions.len(), 1);
+    fixture.finish_compactions();
+    assert_eq!(fixture.hashes.all(), [], "the hash may be incomplete");
+    fixture.reopen();
+    assert!(fixture.compactions.is_empty());
+    assert!(fixture.view().get(b"key", 5).unwrap().is_some());
 }
 
 /// `etcdutl snapshot restore --bump-revision --mark-compacted` writes such a record.
 #[test]
-fn a_record_without_content_only_raises_the_revision() {
-    let mut stand = Stand::new();
-    put_record(&mut stand, 2, kv("key", 2, 2, 1));
-    put_record(&mut stand, 1_000_000_002, Bytes::new());
-    mark(&mut stand, SCHEDULED, 1_000_000_002);
-    let mut stand = committed(stand);
-    assert_eq!(stand.store.revision(), 1_000_000_002);
-    assert_eq!(stand.store.compact_revision(), 1_000_000_002);
-    stand.finish_compactions();
+fn empty_record_only_bumps_the_revision() {
+    let mut fixture = Fixture::new();
+    put_record(&mut fixture, 2, kv("key", 2, 2, 1));
+    put_record(&mut fixture, 1_000_000_002, Bytes::new());
+    put_marker(&mut fixture, SCHEDULED, 1_000_000_002);
+    let mut fixture = committed(fixture);
+    assert_eq!(fixture.store.revision(), 1_000_000_002);
+    assert_eq!(fixture.store.compact_revision(), 1_000_000_002);
+    fixture.finish_compactions();
     let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..RangeRequest::default() };
-    assert_eq!(stand.view().range(&all).unwrap().count, 1);
+    assert_eq!(fixture.view().range(&all).unwrap().count, 1);
     let old = RangeRequest { revision: 2, ..all };
-    assert!(matches!(stand.view().range(&old), Err(Error::Compacted)));
+    assert!(matches!(fixture.view().range(&old), Err(Error::Compacted)));
     let put = PutRequest { key: "new".into(), ..PutRequest::default() };
-    let applied = stand.store.put(&mut stand.backend, &put, &|_| true).unwrap();
+    let applied = fixture.store.put(&mut fixture.backend, &put, &|_| true).unwrap();
     assert_eq!(applied.response.header.unwrap().revision, 1_000_000_003);
-    let stand = committed(stand);
-    assert_eq!(stand.store.revision(), 1_000_000_003);
+    let fixture = committed(fixture);
+    assert_eq!(fixture.store.revision(), 1_000_000_003);
 }
 
 #[test]
-fn a_compacted_key_goes_on_where_it_was() {
-    let mut stand = Stand::new();
-    put_record(&mut stand, 9, kv("key", 3, 9, 7));
-    delete_record(&mut stand, 10, "gone");
-    mark(&mut stand, SCHEDULED, 10);
-    mark(&mut stand, FINISHED, 10);
-    let mut stand = committed(stand);
+fn compacted_key_keeps_its_create_revision_and_version() {
+    let mut fixture = Fixture::new();
+    put_record(&mut fixture, 9, kv("key", 3, 9, 7));
+    delete_record(&mut fixture, 10, "gone");
+    put_marker(&mut fixture, SCHEDULED, 10);
+    put_marker(&mut fixture, FINISHED, 10);
+    let mut fixture = committed(fixture);
     for (key, create_revision, version) in [("key", 3, 8), ("gone", 12, 1)] {
         let put = PutRequest { key: key.into(), ..PutRequest::default() };
-        stand.store.put(&mut stand.backend, &put, &|_| true).unwrap();
-        let found = stand.view().get(key.as_bytes(), 0).unwrap().unwrap();
+        fixture.store.put(&mut fixture.backend, &put, &|_| true).unwrap();
+        let found = fixture.view().get(key.as_bytes(), 0).unwrap().unwrap();
         let found = KeyValue::decode(found).unwrap();
         assert_eq!((found.create_revision, found.version), (create_revision, version));
     }
 }
 
 #[test]
-fn a_damaged_record_is_told_with_its_place() {
+fn corrupt_record_is_reported_with_its_location() {
     let cases: [(Bytes, &str); 4] = [
         (Bytes::from_static(&[0x0a, 0x7f, b'x']), "an encoded KeyValue"),
         (kv("key", 9, 2, 1), "a creation at or before the revision"),
@@ -125,51 +125,52 @@ fn a_damaged_record_is_told_with_its_place() {
         (kv("key", 2, 2, -5), "a creation at or before the revision"),
     ];
     for (value, expected) in cases {
-        let mut stand = Stand::new();
-        put_record(&mut stand, 2, value);
-        stand.commit();
-        let error = Store::restore(stand.backend.last_committed()).err().unwrap().to_string();
+        let mut fixture = Fixture::new();
+        put_record(&mut fixture, 2, value);
+        fixture.commit();
+        let error = Store::restore(fixture.backend.last_committed()).err().unwrap().to_string();
         assert!(error.contains(support::PATH) && error.contains("bucket key"), "{error}");
         assert!(error.contains(expected), "{error}");
     }
 }
 
 #[test]
-fn a_write_and_a_deletion_at_one_revision_are_damage() {
-    let mut stand = Stand::new();
-    put_record(&mut stand, 2, kv("key", 2, 2, 1));
-    delete_record(&mut stand, 2, "key");
-    stand.commit();
-    let error = Store::restore(stand.backend.last_committed()).err().unwrap().to_string();
+fn put_and_tombstone_at_one_revision_are_corruption() {
+    let mut fixture = Fixture::new();
+    put_record(&mut fixture, 2, kv("key", 2, 2, 1));
+    delete_record(&mut fixture, 2, "key");
+    fixture.commit();
+    let error = Store::restore(fixture.backend.last_committed()).err().unwrap().to_string();
     assert!(error.contains("a revision above the one before"), "{error}");
 }
 
 #[test]
-fn marks_that_are_no_revisions_are_damage() {
+fn malformed_compaction_markers_are_corruption() {
     for key in [SCHEDULED, FINISHED] {
-        let mut stand = Stand::new();
-        stand.backend.put(Bucket::Meta, key, &b"no revision"[..]);
-        stand.commit();
-        let error = Store::restore(stand.backend.last_committed()).err().unwrap();
+        let mut fixture = Fixture::new();
+        fixture.backend.put(Bucket::Meta, key, &b"no revision"[..]);
+        fixture.commit();
+        let error = Store::restore(fixture.backend.last_committed()).err().unwrap();
         assert!(matches!(error, backend::Error::Corrupted { .. }), "{error}");
     }
 }
 
-/// The index says which key a record has; a record of another key means that one of both is wrong.
+/// The index determines a record's key. A record with another key means that the index or the
+/// record is corrupt.
 #[test]
-fn a_record_of_another_key_is_never_shown() {
-    let mut stand = Stand::new();
+fn record_with_another_key_is_reported_as_corruption() {
+    let mut fixture = Fixture::new();
     let put = PutRequest { key: "key".into(), ..PutRequest::default() };
-    stand.store.put(&mut stand.backend, &put, &|_| true).unwrap();
-    let index_of_key = Store::restore(stand.backend.last_committed()).unwrap().store;
+    fixture.store.put(&mut fixture.backend, &put, &|_| true).unwrap();
+    let index_of_key = Store::restore(fixture.backend.last_committed()).unwrap().store;
     drop(index_of_key);
-    let mut other = Stand::new();
+    let mut other = Fixture::new();
     put_record(&mut other, 2, kv("other", 2, 2, 1));
-    let view = stand.store.view(&other.backend);
+    let view = fixture.store.view(&other.backend);
     let request = RangeRequest { key: "key".into(), ..RangeRequest::default() };
     let error = view.range(&request).unwrap_err().to_string();
     assert!(error.contains("the key that the index has"), "{error}");
-    let view = stand.store.view(&Stand::new().backend);
+    let view = fixture.store.view(&Fixture::new().backend);
     let error = view.get(b"key", 0).unwrap_err().to_string();
     assert!(error.contains("a record that the index knows"), "{error}");
 }

@@ -1,4 +1,4 @@
-//! Streams of ranges with a sort target but no order, which etcd's own client sends.
+//! Range streams with a sort target but no sort order, which etcd's own client sends.
 #![allow(clippy::unwrap_used)]
 
 mod support;
@@ -6,22 +6,22 @@ mod support;
 use mvcc::RangeStream;
 use proto::etcdserverpb::range_request::SortTarget;
 use proto::etcdserverpb::{PutRequest, RangeRequest};
-use support::Stand;
+use support::Fixture;
 
 /// `k00`, `k01`, ... with values that fall as the keys rise.
-fn stand(keys: usize) -> Stand {
-    let mut stand = Stand::new();
+fn fixture(keys: usize) -> Fixture {
+    let mut fixture = Fixture::new();
     for number in 0..keys {
         let key = format!("k{number:02}").into();
         let value = format!("{:02}", keys - number).into();
         let put = PutRequest { key, value, ..PutRequest::default() };
-        stand.store.put(&mut stand.backend, &put, &|_| true).unwrap();
+        fixture.store.put(&mut fixture.backend, &put, &|_| true).unwrap();
     }
-    stand
+    fixture
 }
 
-/// The numbers of the keys in the chunks of a stream by value, without an order.
-fn chunks(stand: &Stand) -> Vec<Vec<usize>> {
+/// The key numbers in each chunk of a stream with sort target VALUE and no sort order.
+fn chunks(fixture: &Fixture) -> Vec<Vec<usize>> {
     let request = RangeRequest {
         key: "k".into(),
         range_end: "l".into(),
@@ -30,7 +30,7 @@ fn chunks(stand: &Stand) -> Vec<Vec<usize>> {
     };
     let mut stream = RangeStream::new(request, usize::MAX);
     let mut chunks = Vec::new();
-    while let Some(chunk) = stream.next(&stand.view()).unwrap() {
+    while let Some(chunk) = stream.next(&fixture.view()).unwrap() {
         let kvs = chunk.kvs.into_iter().map(|kv| proto::decode(kv).unwrap());
         let key = |kv: proto::mvccpb::KeyValue| String::from_utf8(kv.key.to_vec()).unwrap();
         chunks.push(kvs.map(|kv| key(kv)[1..].parse().unwrap()).collect());
@@ -40,12 +40,12 @@ fn chunks(stand: &Stand) -> Vec<Vec<usize>> {
 
 #[test]
 fn a_target_without_an_order_sorts_the_chunk_as_go_does() {
-    assert_eq!(chunks(&stand(6)), [[5, 4, 3, 2, 1, 0]]);
+    assert_eq!(chunks(&fixture(6)), [[5, 4, 3, 2, 1, 0]]);
 }
 
 #[test]
-fn sorted_chunks_leave_no_key_out_and_give_none_twice() {
-    let chunks = chunks(&stand(35));
+fn sorted_chunks_return_every_key_exactly_once() {
+    let chunks = chunks(&fixture(35));
     assert_eq!(chunks[0], (0..10).rev().collect::<Vec<_>>());
     assert_eq!(chunks[1], (10..30).rev().collect::<Vec<_>>());
     assert_eq!(chunks[2], (30..35).rev().collect::<Vec<_>>());

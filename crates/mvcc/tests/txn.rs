@@ -1,4 +1,4 @@
-//! Transactions: what is refused and when, what is answered, and how deep they nest.
+//! Transactions: errors and their order, responses, and nesting depth.
 #![allow(clippy::unwrap_used)]
 
 mod support;
@@ -11,7 +11,7 @@ use proto::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
 use proto::twin::{Response, TxnResponse};
-use support::Stand;
+use support::Fixture;
 use types::LeaseId;
 
 fn put(key: &'static str) -> PutRequest {
@@ -34,60 +34,60 @@ fn txn(ops: Vec<Request>) -> TxnRequest {
     TxnRequest { success: ops.into_iter().map(op).collect(), ..TxnRequest::default() }
 }
 
-fn run(stand: &mut Stand, request: &TxnRequest) -> Result<TxnResponse, Error> {
+fn run(fixture: &mut Fixture, request: &TxnRequest) -> Result<TxnResponse, Error> {
     let lease_exists = |id| id == LeaseId(7);
-    let applied = stand.store.txn(&mut stand.backend, request, &lease_exists, Ranges::Execute);
+    let applied = fixture.store.txn(&mut fixture.backend, request, &lease_exists, Ranges::Execute);
     applied.map(|applied| applied.response)
 }
 
-fn with_keys(keys: &[&'static str]) -> Stand {
-    let mut stand = Stand::new();
+fn with_keys(keys: &[&'static str]) -> Fixture {
+    let mut fixture = Fixture::new();
     for key in keys {
-        stand.store.put(&mut stand.backend, &put(key), &|_| true).unwrap();
+        fixture.store.put(&mut fixture.backend, &put(key), &|_| true).unwrap();
     }
-    stand
+    fixture
 }
 
 #[test]
-fn the_first_operation_that_does_not_fit_decides_the_error() {
-    let mut stand = with_keys(&["key"]);
+fn first_invalid_operation_determines_the_error() {
+    let mut fixture = with_keys(&["key"]);
     let future = RangeRequest { revision: 3, ..range("key") };
     let leased = PutRequest { lease: 9, ..put("other") };
     let keeping = PutRequest { ignore_value: true, lease: 9, ..put("missing") };
     let kept = PutRequest { ignore_lease: true, ..put("missing") };
 
     let request = txn(vec![Request::RequestPut(put("a")), Request::RequestRange(future.clone())]);
-    assert!(matches!(run(&mut stand, &request), Err(Error::FutureRevision)));
+    assert!(matches!(run(&mut fixture, &request), Err(Error::FutureRevision)));
     let request =
         txn(vec![Request::RequestPut(leased.clone()), Request::RequestRange(future.clone())]);
-    assert!(matches!(run(&mut stand, &request), Err(Error::LeaseNotFound)));
+    assert!(matches!(run(&mut fixture, &request), Err(Error::LeaseNotFound)));
     let request = txn(vec![Request::RequestPut(keeping)]);
-    assert!(matches!(run(&mut stand, &request), Err(Error::LeaseNotFound)));
+    assert!(matches!(run(&mut fixture, &request), Err(Error::LeaseNotFound)));
     let request = txn(vec![Request::RequestPut(kept)]);
-    assert!(matches!(run(&mut stand, &request), Err(Error::KeyNotFound)));
-    // In the branch that is not taken, and in one nested into it, everything may be wrong.
+    assert!(matches!(run(&mut fixture, &request), Err(Error::KeyNotFound)));
+    // The branch not taken is not validated, nor are transactions nested in it.
     let nested = txn(vec![Request::RequestRange(future)]);
     let request = TxnRequest {
         failure: vec![op(Request::RequestPut(leased)), op(Request::RequestTxn(nested))],
         ..TxnRequest::default()
     };
-    assert!(run(&mut stand, &request).unwrap().succeeded);
-    assert_eq!(stand.store.revision(), 2);
+    assert!(run(&mut fixture, &request).unwrap().succeeded);
+    assert_eq!(fixture.store.revision(), 2);
 }
 
 #[test]
-fn a_range_of_a_transaction_may_not_name_the_revision_that_it_makes() {
-    let mut stand = with_keys(&["key"]);
+fn range_at_the_transactions_own_revision_is_a_future_revision() {
+    let mut fixture = with_keys(&["key"]);
     let own = RangeRequest { revision: 3, ..range("key") };
     let request = txn(vec![Request::RequestPut(put("key")), Request::RequestRange(own)]);
-    assert!(matches!(run(&mut stand, &request), Err(Error::FutureRevision)));
+    assert!(matches!(run(&mut fixture, &request), Err(Error::FutureRevision)));
     let current = RangeRequest { revision: 2, ..range("new") };
     let request = txn(vec![
         Request::RequestPut(put("new")),
         Request::RequestRange(current),
         Request::RequestRange(range("new")),
     ]);
-    let response = run(&mut stand, &request).unwrap();
+    let response = run(&mut fixture, &request).unwrap();
     let counts: Vec<i64> = response
         .responses
         .iter()
@@ -101,58 +101,58 @@ fn a_range_of_a_transaction_may_not_name_the_revision_that_it_makes() {
 
 #[test]
 fn negative_revisions_are_checked_against_the_compact_revision() {
-    let mut stand = with_keys(&["key"]);
+    let mut fixture = with_keys(&["key"]);
     let at = |revision| txn(vec![Request::RequestRange(RangeRequest { revision, ..range("key") })]);
-    assert!(run(&mut stand, &at(-1)).is_ok());
-    assert!(matches!(run(&mut stand, &at(-2)), Err(Error::Compacted)));
+    assert!(run(&mut fixture, &at(-1)).is_ok());
+    assert!(matches!(run(&mut fixture, &at(-2)), Err(Error::Compacted)));
     assert_eq!(
-        stand.view().range(&RangeRequest { revision: -2, ..range("key") }).unwrap().count,
+        fixture.view().range(&RangeRequest { revision: -2, ..range("key") }).unwrap().count,
         1
     );
 }
 
 #[test]
-fn a_failure_behind_a_write_takes_everything_back() {
-    let mut stand = with_keys(&["key", "other"]);
+fn failure_after_a_write_rolls_back_the_transaction() {
+    let mut fixture = with_keys(&["key", "other"]);
     let keeping = PutRequest { ignore_value: true, ..put("key") };
     let request = txn(vec![
         Request::RequestPut(put("new")),
         Request::RequestDeleteRange(delete("key")),
         Request::RequestPut(keeping),
     ]);
-    let records = stand.record_count();
-    assert!(matches!(run(&mut stand, &request), Err(Error::KeyNotFound)));
-    assert_eq!(stand.record_count(), records);
-    assert_eq!(stand.store.revision(), 3);
-    let view = stand.view();
+    let records = fixture.record_count();
+    assert!(matches!(run(&mut fixture, &request), Err(Error::KeyNotFound)));
+    assert_eq!(fixture.record_count(), records);
+    assert_eq!(fixture.store.revision(), 3);
+    let view = fixture.view();
     assert_eq!(view.live_keys(), 2);
     assert!(view.get(b"key", 0).unwrap().is_some());
-    run(&mut stand, &txn(vec![Request::RequestPut(put("new"))])).unwrap();
-    assert_eq!(stand.store.revision(), 4);
+    run(&mut fixture, &txn(vec![Request::RequestPut(put("new"))])).unwrap();
+    assert_eq!(fixture.store.revision(), 4);
 }
 
 #[test]
 fn a_transaction_that_changes_nothing_makes_no_revision() {
-    let mut stand = with_keys(&["key"]);
+    let mut fixture = with_keys(&["key"]);
     let request = txn(vec![
         Request::RequestDeleteRange(delete("missing")),
         Request::RequestRange(range("key")),
     ]);
-    let response = run(&mut stand, &request).unwrap();
+    let response = run(&mut fixture, &request).unwrap();
     assert_eq!(response.header.unwrap().revision, 2);
-    assert_eq!(stand.store.revision(), 2);
+    assert_eq!(fixture.store.revision(), 2);
 }
 
 #[test]
-fn the_revisions_in_answers_are_those_that_go_gives() {
-    let mut stand = with_keys(&["key"]);
+fn response_header_revisions_match_go() {
+    let mut fixture = with_keys(&["key"]);
     let request = txn(vec![
         Request::RequestRange(range("key")),
         Request::RequestDeleteRange(delete("missing")),
         Request::RequestTxn(txn(vec![Request::RequestPut(put("new"))])),
         Request::RequestRange(range("key")),
     ]);
-    let response = run(&mut stand, &request).unwrap();
+    let response = run(&mut fixture, &request).unwrap();
     let revisions: Vec<i64> = response
         .responses
         .iter()
@@ -168,10 +168,10 @@ fn the_revisions_in_answers_are_those_that_go_gives() {
 }
 
 #[test]
-fn compares_of_values_and_leases_that_are_not_there() {
-    let mut stand = with_keys(&["key"]);
+fn compares_handle_missing_keys_and_mismatched_operands() {
+    let mut fixture = with_keys(&["key"]);
     let holds =
-        |stand: &mut Stand, target, result, union: Option<TargetUnion>, key: &'static str| {
+        |fixture: &mut Fixture, target, result, union: Option<TargetUnion>, key: &'static str| {
             let compare = Compare {
                 result: result as i32,
                 target,
@@ -180,44 +180,44 @@ fn compares_of_values_and_leases_that_are_not_there() {
                 target_union: union,
             };
             let request = TxnRequest { compare: vec![compare], ..TxnRequest::default() };
-            run(stand, &request).unwrap().succeeded
+            run(fixture, &request).unwrap().succeeded
         };
     let value = CompareTarget::Value as i32;
     let lease = CompareTarget::Lease as i32;
     let (equal, not_equal) = (CompareResult::Equal, CompareResult::NotEqual);
     let is = |text: &'static str| Some(TargetUnion::Value(text.into()));
-    assert!(!holds(&mut stand, value, equal, is(""), "missing"));
-    assert!(!holds(&mut stand, value, not_equal, is("x"), "missing"));
-    assert!(holds(&mut stand, lease, equal, Some(TargetUnion::Lease(0)), "missing"));
-    assert!(holds(&mut stand, value, equal, is("value"), "key"));
-    assert!(holds(&mut stand, value, CompareResult::Greater, None, "key"));
-    // What was given is not the target's: it counts as zero.
+    assert!(!holds(&mut fixture, value, equal, is(""), "missing"));
+    assert!(!holds(&mut fixture, value, not_equal, is("x"), "missing"));
+    assert!(holds(&mut fixture, lease, equal, Some(TargetUnion::Lease(0)), "missing"));
+    assert!(holds(&mut fixture, value, equal, is("value"), "key"));
+    assert!(holds(&mut fixture, value, CompareResult::Greater, None, "key"));
+    // An operand that does not match the target counts as zero.
     let version = CompareTarget::Version as i32;
-    assert!(holds(&mut stand, version, CompareResult::Greater, is("9"), "key"));
-    // A target of the future is equal to everything.
-    assert!(holds(&mut stand, 99, equal, None, "key"));
-    assert!(!holds(&mut stand, 99, not_equal, None, "missing"));
+    assert!(holds(&mut fixture, version, CompareResult::Greater, is("9"), "key"));
+    // An unknown target equals everything.
+    assert!(holds(&mut fixture, 99, equal, None, "key"));
+    assert!(!holds(&mut fixture, 99, not_equal, None, "missing"));
 }
 
 #[test]
-fn ranges_that_nobody_waits_for_are_checked_and_skipped() {
-    let mut stand = with_keys(&["key"]);
+fn skipped_ranges_are_still_validated() {
+    let mut fixture = with_keys(&["key"]);
     let request = txn(vec![Request::RequestPut(put("new")), Request::RequestRange(range("key"))]);
-    let store = &mut stand.store;
-    let applied = store.txn(&mut stand.backend, &request, &|_| true, Ranges::Skip).unwrap();
-    let Some(Response::ResponseRange(answer)) = &applied.response.responses[1].response else {
+    let store = &mut fixture.store;
+    let applied = store.txn(&mut fixture.backend, &request, &|_| true, Ranges::Skip).unwrap();
+    let Some(Response::ResponseRange(skipped)) = &applied.response.responses[1].response else {
         panic!("{:?}", applied.response)
     };
-    assert_eq!((answer.header.unwrap().revision, answer.count, answer.kvs.len()), (3, 0, 0));
+    assert_eq!((skipped.header.unwrap().revision, skipped.count, skipped.kvs.len()), (3, 0, 0));
     let request = txn(vec![
         Request::RequestPut(put("new")),
         Request::RequestRange(RangeRequest { revision: 9, ..range("key") }),
     ]);
-    let refused = store.txn(&mut stand.backend, &request, &|_| true, Ranges::Skip);
+    let refused = store.txn(&mut fixture.backend, &request, &|_| true, Ranges::Skip);
     assert!(matches!(refused, Err(Error::FutureRevision)));
 }
 
-/// The limit of what can be decoded: each transaction is two messages deep.
+/// The deepest nesting that can be decoded. Each transaction is two messages deep.
 const DEPTH: u32 = proto::NESTING_MAX / 2 - 1;
 
 #[test]
@@ -227,9 +227,9 @@ fn the_deepest_transaction_fits_into_half_a_threads_stack() {
         for _ in 0..DEPTH {
             request = txn(vec![Request::RequestTxn(request), Request::RequestRange(range("new"))]);
         }
-        let mut stand = Stand::new();
-        let response = run(&mut stand, &request).unwrap();
-        assert_eq!(stand.view().txn(&deep_reads()).unwrap().response.responses.len(), 1);
+        let mut fixture = Fixture::new();
+        let response = run(&mut fixture, &request).unwrap();
+        assert_eq!(fixture.view().txn(&deep_reads()).unwrap().response.responses.len(), 1);
         response
     });
     let mut response = &thread.unwrap().join().unwrap();
@@ -251,43 +251,46 @@ fn deep_reads() -> TxnRequest {
 }
 
 #[test]
-fn keys_of_a_lease_go_in_one_revision() {
-    let mut stand = with_keys(&["a", "b", "c"]);
+fn delete_keys_takes_one_revision() {
+    let mut fixture = with_keys(&["a", "b", "c"]);
     let keys = ["a".into(), "missing".into(), "c".into()];
-    let applied = stand.store.delete_keys(&mut stand.backend, &keys);
+    let applied = fixture.store.delete_keys(&mut fixture.backend, &keys);
     assert_eq!(applied.response, 5);
     assert_eq!(applied.changes.len(), 2);
-    let events: Vec<_> = stand.view().events(5, 5).unwrap().map(Result::unwrap).collect();
+    let events: Vec<_> = fixture.view().events(5, 5).unwrap().map(Result::unwrap).collect();
     let revisions: Vec<_> = events.iter().map(|event| event.revision.sub).collect();
     assert_eq!(revisions, [0, 1]);
-    assert_eq!(stand.store.delete_keys(&mut stand.backend, &keys).response, 5);
+    assert_eq!(fixture.store.delete_keys(&mut fixture.backend, &keys).response, 5);
 }
 
 #[test]
-fn what_was_done_is_counted_as_go_counts_it() {
-    let mut stand = with_keys(&["key"]);
+fn operation_counts_match_go() {
+    let mut fixture = with_keys(&["key"]);
     let with_prev = PutRequest { prev_kv: true, ..put("key") };
-    let applied = stand.store.put(&mut stand.backend, &with_prev, &|_| true).unwrap();
+    let applied = fixture.store.put(&mut fixture.backend, &with_prev, &|_| true).unwrap();
     let expected = Counts { ranges: 1, puts: 1, deletes: 0, put_bytes: 8, txns: 1 };
     assert_eq!(applied.counts, expected);
-    let applied = stand.store.put(&mut stand.backend, &put("key"), &|_| true).unwrap();
+    let applied = fixture.store.put(&mut fixture.backend, &put("key"), &|_| true).unwrap();
     assert_eq!(applied.counts, Counts { ranges: 0, txns: 0, ..expected });
     let request = TxnRequest {
         compare: vec![Compare { key: "key".into(), ..Compare::default() }],
         failure: vec![op(Request::RequestPut(put("key"))), op(Request::RequestRange(range("key")))],
         ..TxnRequest::default()
     };
-    let store = &mut stand.store;
-    let applied = store.txn(&mut stand.backend, &request, &|_| true, Ranges::Execute).unwrap();
+    let store = &mut fixture.store;
+    let applied = store.txn(&mut fixture.backend, &request, &|_| true, Ranges::Execute).unwrap();
     let expected = Counts { ranges: 2, puts: 1, deletes: 0, put_bytes: 8, txns: 1 };
     assert_eq!(applied.counts, expected);
 }
 
 #[test]
-fn a_view_with_an_allowance_reads_that_much_in_all() {
-    let stand = with_keys(&["a", "b"]);
-    let weight = stand.view().range(&range("a")).unwrap().kvs[0].len();
+fn read_limit_applies_to_the_total_bytes_read() {
+    let fixture = with_keys(&["a", "b"]);
+    let weight = fixture.view().range(&range("a")).unwrap().kvs[0].len();
     let both = txn(vec![Request::RequestRange(range("a")), Request::RequestRange(range("b"))]);
-    assert!(stand.view().within(2 * weight).txn(&both).is_ok());
-    assert!(matches!(stand.view().within(2 * weight - 1).txn(&both), Err(Error::TooMuch)));
+    assert!(fixture.view().with_read_limit(2 * weight).txn(&both).is_ok());
+    assert!(matches!(
+        fixture.view().with_read_limit(2 * weight - 1).txn(&both),
+        Err(Error::TooMuch)
+    ));
 }

@@ -18,10 +18,10 @@ use crate::index::Index;
 use crate::response;
 use crate::watcher::Watcher;
 
-/// Reads the value of a key at a revision from a view.
+/// Reads the encoded `mvccpb.KeyValue` of a key at a revision from a view.
 pub(crate) type ValueAt<H> = fn(&H, &[u8], i64) -> Result<Option<Bytes>, <H as History>::Error>;
 
-/// What changes are matched against, and where their previous values are read.
+/// The watchers that changes are matched against, and the view that `prev_kv` is read from.
 pub(crate) struct Matcher<'a, H: History> {
     pub(crate) view: &'a H,
     pub(crate) value_at: ValueAt<H>,
@@ -42,7 +42,7 @@ impl<H: History> Matcher<'_, H> {
     }
 }
 
-/// See the module.
+/// Encoded events of consecutive revisions, with the watchers that each event goes to.
 pub(crate) struct Batch {
     /// The last revision covered. Events after it belong to a revision that did not fit.
     pub(crate) through: i64,
@@ -51,7 +51,7 @@ pub(crate) struct Batch {
     events: Vec<(i64, Bytes)>,
     /// Positions in `events` by watcher id.
     recipients: IdMap<u64, Vec<usize>>,
-    /// The size of `events` in a response.
+    /// The size of `events` in a response, in bytes.
     bytes: usize,
     /// The number of positions in `recipients`.
     matches: usize,

@@ -7,7 +7,7 @@ use super::*;
 
 const MIB: usize = 1 << 20;
 
-/// The limits of a server.
+/// The limits that a real server uses.
 const SERVER_LIMITS: Limits = Limits {
     stream_bytes_max: 4 * MIB,
     total_bytes_max: 256 * MIB,
@@ -42,8 +42,8 @@ fn revisions(response: &WatchResponse) -> Vec<i64> {
     response.events.iter().map(|event| decode(event).kv.expect("a key").mod_revision).collect()
 }
 
-/// The responses to a `prev_kv` watcher when 100 keys of 100 kB are deleted, in revisions of these
-/// many keys.
+/// The responses to a `prev_kv` watcher when 100 keys of 100 kB are deleted. Each element of
+/// `keys_per_revision` is the number of keys that one revision deletes.
 fn responses_to_deletes(keys_per_revision: &[usize], is_lagging: bool) -> Vec<WatchResponse> {
     let mut clients = Clients::with_limits(1, SERVER_LIMITS);
     let stream = StreamId(0);
@@ -60,8 +60,8 @@ fn responses_to_deletes(keys_per_revision: &[usize], is_lagging: bool) -> Vec<Wa
     }
     events.into_iter().for_each(|event| clients.event(event));
     let mut responses = Vec::new();
-    while !clients.queues[&stream].is_empty() || clients.hub.is_behind() {
-        responses.append(clients.queues.get_mut(&stream).expect("it is open"));
+    while !clients.queues[&stream].is_empty() || clients.hub.needs_catch_up() {
+        responses.append(clients.queues.get_mut(&stream).expect("the stream is open"));
         clients.event(Event::Drained(stream, usize::MAX));
         clients.catch_up_once();
     }
@@ -93,7 +93,7 @@ fn a_revision_above_the_bound_is_sent_whole_and_alone() {
 fn resuming_after_a_header_revision_skips_no_event() {
     for is_lagging in [false, true] {
         for response in responses_to_deletes(&[1; 100], is_lagging) {
-            let header = response.header.expect("always").revision;
+            let header = response.header.expect("a header").revision;
             assert_eq!(Some(&header), revisions(&response).last(), "lagging: {is_lagging}");
         }
     }
@@ -136,7 +136,7 @@ impl History for Counted {
     }
 }
 
-/// What it took to catch up.
+/// The work done to catch up.
 #[derive(Debug, Default)]
 struct Work {
     changes_read: usize,
@@ -162,7 +162,7 @@ fn catch_up_work(starts: [i64; 4], drain_bytes: usize) -> Work {
     let mut work = Work::default();
     let mut queues: [VecDeque<usize>; 4] = Default::default();
     for turn in (0..4).cycle() {
-        while hub.is_behind() {
+        while hub.needs_catch_up() {
             let Ok(actions) = hub.catch_up();
             for Action::Send(stream, response) in actions {
                 work.responses += 1;
@@ -175,7 +175,7 @@ fn catch_up_work(starts: [i64; 4], drain_bytes: usize) -> Work {
         }
         let mut bytes = 0;
         while bytes < drain_bytes && !queues[turn].is_empty() {
-            bytes += queues[turn].pop_front().expect("it is not empty");
+            bytes += queues[turn].pop_front().expect("the queue is not empty");
         }
         let Ok(_) = hub.handle(Event::Drained(StreamId(turn as u64), bytes));
     }

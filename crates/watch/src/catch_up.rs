@@ -1,9 +1,9 @@
 //! Builds one batch of history for lagging watchers, no larger than their streams have room for.
 //!
-//! A watcher joins when the scan reaches its position. A stream leaves, with all its watchers at the
-//! same revision, when its room runs out, so that they share the next scan too. The scan stops when
-//! no stream is left. History is read in growing pieces, so the cost of a step follows what it
-//! delivers and not the length of the backlog.
+//! A watcher joins when the scan reaches its position. A stream leaves, with all its watchers at
+//! the same revision, when its room runs out, so that they share the next scan too. The scan stops
+//! when no stream is left. History is read in growing chunks, so the cost of a step is proportional
+//! to the events delivered and not to the length of the backlog.
 
 use crate::batch::{Batch, Matcher};
 use crate::change::History;
@@ -14,10 +14,10 @@ use crate::index::Index;
 use crate::views::Views;
 use crate::watcher::Watcher;
 
-/// The first read of a scan. Each later read is as large as all before it together.
+/// The size of a scan's first read. Each later read is as large as all earlier reads together.
 const FIRST_READ_BYTES: usize = 4 << 10;
 
-/// A stream's part in a scan.
+/// A stream's byte budget and progress in a scan.
 #[derive(Default)]
 struct Budget {
     /// Bytes that the stream's queue can take.
@@ -32,7 +32,7 @@ struct Budget {
     through: Option<i64>,
 }
 
-/// See the module.
+/// One pass over history that builds a [`Batch`] for lagging watchers.
 pub(crate) struct Scan<'a> {
     watchers: &'a IdMap<u64, Watcher>,
     /// Positions and ids of the watchers that have not joined yet, ascending.
@@ -78,8 +78,9 @@ impl<'a> Scan<'a> {
         let mut batch = Batch::new(from, limits);
         let mut read_bytes = 0;
         'scan: while batch.through < last && read_bytes <= limits.read_bytes_max {
-            let piece = read_bytes.max(FIRST_READ_BYTES).min(limits.read_bytes_max - read_bytes);
-            let (view, read) = views.changes(batch.through + 1, last, piece)?;
+            let chunk_bytes =
+                read_bytes.max(FIRST_READ_BYTES).min(limits.read_bytes_max - read_bytes);
+            let (view, read) = views.changes(batch.through + 1, last, chunk_bytes)?;
             for changes in read.revisions() {
                 let revision = changes[0].revision;
                 self.join(revision);
@@ -124,8 +125,8 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Takes out a stream that has no room for `revision`. If that is its first revision it keeps
-    /// it, since it would otherwise never advance.
+    /// Removes a stream that has no room for `revision` from the scan. If `revision` is the
+    /// stream's first, the stream still gets it, since it would otherwise never advance.
     fn leave(&mut self, stream: StreamId, revision: i64) {
         let budget = self.budgets.get_mut(&stream).expect("it was charged");
         budget.through = Some(if budget.first == Some(revision) { revision } else { revision - 1 });

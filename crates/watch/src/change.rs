@@ -1,70 +1,70 @@
-//! What the hub reads: changes by revision.
+//! The hub's input: changes to keys, ordered by revision.
 
 use bytes::Bytes;
 
-/// What happened to a key.
+/// The type of a change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
-    /// It was put.
+    /// The key was created or updated.
     Put,
-    /// It was deleted.
+    /// The key was deleted.
     Delete,
 }
 
 /// One change of one key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Change {
-    /// The revision of its transaction.
+    /// The main revision of the transaction that made the change.
     pub revision: i64,
-    /// The key.
+    /// The key that changed.
     pub key: Bytes,
-    /// What happened.
+    /// Put or delete.
     pub kind: Kind,
-    /// The key was not there before.
+    /// True if the key did not exist before, so there is no `prev_kv`.
     pub creates: bool,
     /// The encoded `mvccpb.KeyValue` as an event carries it.
     pub kv: Bytes,
 }
 
-/// A stretch of history.
+/// The changes of a range of consecutive revisions.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Changes {
-    /// In the order in which they happened.
+    /// The changes in revision order.
     pub changes: Vec<Change>,
-    /// The last revision that is covered: all its changes are here.
+    /// The last revision covered. All of its changes are included.
     pub through: i64,
 }
 
 impl Changes {
-    /// The changes of each revision that has some.
+    /// The changes grouped by revision. Revisions without changes are skipped.
     pub(crate) fn revisions(&self) -> impl Iterator<Item = &[Change]> {
         self.changes.chunk_by(|change, next| change.revision == next.revision)
     }
 }
 
-/// A view of the store, as far as watching needs it.
+/// The part of a store view that the hub reads.
 pub trait History: Clone {
-    /// Why it cannot be read.
+    /// The error of a failed read.
     type Error;
 
-    /// The newest revision in it.
+    /// The newest revision in the view.
     fn revision(&self) -> i64;
 
-    /// The compact revision; what is below it may be gone.
+    /// The compact revision. Records below it may have been removed.
     fn compacted(&self) -> i64;
 
-    /// The changes from one revision through another, cut after the revision with which they
-    /// exceed `bytes_max`; at least one revision.
+    /// The changes of revisions `from..=through`, truncated after the revision at which they exceed
+    /// `bytes_max`. Covers at least one revision.
     ///
     /// # Errors
-    /// When the file cannot be read.
+    /// If the backend cannot be read.
     fn changes(&self, from: i64, through: i64, bytes_max: usize) -> Result<Changes, Self::Error>;
 
-    /// As [`changes`](Self::changes), for changes that are new since the last view: they are all
-    /// there in the first view with its compact revision, also below it.
+    /// Like [`changes`](Self::changes), for changes that are new since the previous view. The first
+    /// view with a given compact revision still has all of them, even those below that revision.
     ///
     /// # Errors
-    /// When the file cannot be read.
+    /// If the backend cannot be read.
     fn new_changes(
         &self,
         from: i64,
@@ -72,17 +72,18 @@ pub trait History: Clone {
         bytes_max: usize,
     ) -> Result<Changes, Self::Error>;
 
-    /// The encoded `mvccpb.KeyValue` of a key as of a revision; `None` if it was not there then, or
-    /// the revision is compacted.
+    /// The encoded `mvccpb.KeyValue` of a key at a revision. `None` if the key did not exist then
+    /// or the revision is compacted.
     ///
     /// # Errors
-    /// When the file cannot be read.
+    /// If the backend cannot be read.
     fn value_at(&self, key: &[u8], revision: i64) -> Result<Option<Bytes>, Self::Error>;
 
-    /// As [`value_at`](Self::value_at), for what a change replaced that is new since the last view: it
-    /// is there in the first view with its compact revision, also below that.
+    /// Like [`value_at`](Self::value_at), for the previous value of a change that is new since the
+    /// previous view. The first view with a given compact revision still has that value, even below
+    /// that revision.
     ///
     /// # Errors
-    /// When the file cannot be read.
+    /// If the backend cannot be read.
     fn new_value_at(&self, key: &[u8], revision: i64) -> Result<Option<Bytes>, Self::Error>;
 }

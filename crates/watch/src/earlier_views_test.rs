@@ -1,9 +1,8 @@
-//! Earlier views, kept for who reads slower for a moment while somebody compacts.
+//! Earlier views, which serve a briefly lagging watcher across a compaction.
 
 use super::*;
 
-/// A client that watches everything and does not read for a moment: its watch is some revisions
-/// behind.
+/// A client that watches all keys and has stopped reading, so its watcher lags by a few revisions.
 fn slow_reader(rng: &mut SeededRng) -> Clients {
     let mut clients = idle_readers(1);
     let mut missed = 0;
@@ -16,42 +15,42 @@ fn slow_reader(rng: &mut SeededRng) -> Clients {
 }
 
 impl Clients {
-    /// Compacts at the newest revision, and sees the store as it is before anything is removed and
-    /// after that.
+    /// Compacts at the newest revision and gives the hub two views: one before and one after the
+    /// records are removed.
     fn compact(&mut self) {
         self.list.compacted = self.list.revision;
         self.event(Event::View(self.list.clone()));
         self.event(Event::View(self.list.clone()));
     }
 
-    /// Reads on to the end; whether the only watch was ended by a compaction.
-    fn is_ended(&mut self) -> bool {
-        self.settle();
-        let heard = self.watches.values().next().expect("there is one");
-        let expected = self.list.expected(heard);
-        assert!(expected.starts_with(&heard.events), "a gap");
-        assert!(heard.ended || heard.events == expected, "something never came");
-        heard.ended
+    /// Reads all remaining responses. Returns true if a compaction cancelled the only watch.
+    fn is_cancelled(&mut self) -> bool {
+        self.drain_all();
+        let watch = self.watches.values().next().expect("one watch exists");
+        let expected = self.list.expected(watch);
+        assert!(expected.starts_with(&watch.events), "a gap");
+        assert!(watch.canceled || watch.events == expected, "events are missing");
+        watch.canceled
     }
 }
 
 #[test]
-fn a_compaction_does_not_end_the_watch_of_who_reads_slower_for_a_moment() {
+fn compaction_does_not_cancel_a_briefly_lagging_watcher() {
     let mut rng = SeededRng::new(1);
     let mut clients = slow_reader(&mut rng);
     clients.compact();
     clients.list.write(&mut rng);
     clients.event(Event::View(clients.list.clone()));
-    assert!(!clients.is_ended());
+    assert!(!clients.is_cancelled());
 }
 
 #[test]
-fn several_compactions_in_a_row_leave_nothing_out_for_who_is_behind() {
+fn lagging_watcher_misses_no_event_across_consecutive_compactions() {
     for seed in 0..50 {
         let mut rng = SeededRng::new(seed);
         let mut clients = slow_reader(&mut rng);
         for _ in 0..4 {
-            // What is new is compacted before anybody has seen it.
+            // The new revisions are compacted before the hub sees them.
             (0..rng.below(4)).for_each(|_| clients.list.write(&mut rng));
             clients.compact();
             (0..rng.below(2)).for_each(|_| clients.catch_up_once());
@@ -59,24 +58,24 @@ fn several_compactions_in_a_row_leave_nothing_out_for_who_is_behind() {
                 clients.take(StreamId(0));
             }
         }
-        assert!(!clients.is_ended(), "seed {seed}");
-        assert!(!clients.hub.views.has_past(), "seed {seed}: a view is kept for nobody");
+        assert!(!clients.is_cancelled(), "seed {seed}");
+        assert!(!clients.hub.views.has_past(), "seed {seed}: an unneeded view is retained");
     }
 }
 
 #[test]
-fn who_stays_behind_for_long_is_told_that_it_is_compacted() {
-    for (ticks, is_ended) in [(0, false), (1, false), (2, true)] {
+fn watcher_lagging_for_two_ticks_is_cancelled_as_compacted() {
+    for (ticks, is_cancelled) in [(0, false), (1, false), (2, true)] {
         let mut clients = slow_reader(&mut SeededRng::new(2));
         clients.compact();
         (0..ticks).for_each(|_| clients.event(Event::PastTick));
-        assert_eq!(clients.hub.views.has_past(), !is_ended);
-        assert_eq!(clients.is_ended(), is_ended, "{ticks} ticks");
+        assert_eq!(clients.hub.views.has_past(), !is_cancelled);
+        assert_eq!(clients.is_cancelled(), is_cancelled, "{ticks} ticks");
     }
 }
 
 #[test]
-fn who_stays_behind_for_many_compactions_is_told_that_it_is_compacted() {
+fn watcher_lagging_across_many_compactions_is_cancelled() {
     let mut rng = SeededRng::new(3);
     let mut clients = slow_reader(&mut rng);
     for _ in 0..20 {
@@ -84,32 +83,32 @@ fn who_stays_behind_for_many_compactions_is_told_that_it_is_compacted() {
         clients.event(Event::View(clients.list.clone()));
         clients.compact();
     }
-    assert!(clients.is_ended());
+    assert!(clients.is_cancelled());
 }
 
 #[test]
-fn an_earlier_view_is_kept_only_while_somebody_needs_it() {
+fn earlier_view_is_retained_only_while_a_watcher_needs_it() {
     let mut rng = SeededRng::new(4);
     let mut clients = idle_readers(1);
     clients.list.write(&mut rng);
     clients.compact();
-    assert!(!clients.hub.views.has_past(), "nobody is behind");
+    assert!(!clients.hub.views.has_past(), "no watcher lags");
 
     let mut clients = slow_reader(&mut rng);
     clients.compact();
     assert!(clients.hub.views.has_past());
-    assert!(!clients.is_ended());
-    assert!(!clients.hub.views.has_past(), "it has been told everything");
+    assert!(!clients.is_cancelled());
+    assert!(!clients.hub.views.has_past(), "the watcher has caught up");
 
     let mut clients = slow_reader(&mut rng);
     clients.compact();
     clients.event(Event::Close(StreamId(0)));
     clients.event(Event::View(clients.list.clone()));
-    assert!(!clients.hub.views.has_past(), "it is gone");
+    assert!(!clients.hub.views.has_past(), "the stream is closed");
 }
 
 #[test]
-fn a_watch_from_a_compacted_revision_is_refused_though_an_earlier_view_has_it() {
+fn new_watch_at_a_compacted_revision_is_cancelled_despite_earlier_views() {
     let mut clients = slow_reader(&mut SeededRng::new(5));
     clients.compact();
     assert!(clients.hub.views.has_past());
@@ -117,18 +116,18 @@ fn a_watch_from_a_compacted_revision_is_refused_though_an_earlier_view_has_it() 
     sent(&mut clients.hub, Event::Open(stream));
     let start = clients.list.compacted - 1;
     sent(&mut clients.hub, Event::Create(stream, create(KeyRange::All, 0, start)));
-    let answers = clients.hub.catch_up().unwrap_or_else(|error| match error {});
-    let Action::Send(of, answer) = &answers[0];
-    assert_eq!((*of, answer.canceled), (stream, true));
-    assert_eq!(answer.compact_revision, clients.list.compacted);
+    let responses = clients.hub.catch_up().unwrap_or_else(|error| match error {});
+    let Action::Send(of, response) = &responses[0];
+    assert_eq!((*of, response.canceled), (stream, true));
+    assert_eq!(response.compact_revision, clients.list.compacted);
 }
 
 #[test]
-fn who_needs_earlier_views_does_not_wait_for_those_ahead() {
+fn watchers_that_need_earlier_views_are_served_first() {
     let passes = [false, true].map(|has_others| {
         let mut rng = SeededRng::new(6);
         let mut clients = slow_reader(&mut rng);
-        // A stretch of history is more than it has room for.
+        // One batch of history exceeds the stream's room.
         clients.hub.limits.read_bytes_max = 2 * LIMITS.stream_bytes_max;
         clients.hub.limits.events_max = usize::MAX;
         for is_compacted in [true, false] {
@@ -152,7 +151,7 @@ fn who_needs_earlier_views_does_not_wait_for_those_ahead() {
             clients.catch_up_once();
             passes += 1;
         }
-        assert!(!clients.is_ended());
+        assert!(!clients.is_cancelled());
         passes
     });
     assert_eq!(passes[0], passes[1]);

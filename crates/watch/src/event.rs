@@ -1,82 +1,82 @@
-//! What goes into the hub and what comes out.
+//! The hub's input events and output actions.
 
 use proto::twin::WatchResponse;
 use types::KeyRange;
 
 use crate::Kind;
 
-/// A client's stream of watches.
+/// Identifies a client's watch stream.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct StreamId(pub u64);
 
-/// What a watcher does not want to hear of.
+/// An event type that a watcher filters out.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Filter {
-    /// Puts.
+    /// Drop put events.
     NoPut,
-    /// Deletes.
+    /// Drop delete events.
     NoDelete,
 }
 
 impl Filter {
-    pub(crate) const fn hides(self, kind: Kind) -> bool {
+    pub(crate) const fn excludes(self, kind: Kind) -> bool {
         matches!((self, kind), (Self::NoPut, Kind::Put) | (Self::NoDelete, Kind::Delete))
     }
 }
 
-/// The wish for a watch; permitted already.
+/// A request to create a watch, already authorized.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Create {
-    /// Chosen by the client; 0 leaves it to the hub.
+    /// The id chosen by the client, or 0 to let the hub assign one.
     pub watch_id: i64,
-    /// Which keys.
+    /// The keys to watch.
     pub range: KeyRange,
-    /// The first revision of interest; 0 for what comes from now on.
+    /// The first revision to send, or 0 to start after the current revision.
     pub start_revision: i64,
-    /// What to leave out.
+    /// The event types to drop.
     pub filters: Vec<Filter>,
-    /// Tell what a change replaced.
+    /// Include the previous key-value in each event.
     pub prev_kv: bool,
-    /// Tell the revision from time to time when nothing happens.
+    /// Send periodic progress notifications while the watch is idle.
     pub progress_notify: bool,
-    /// Large responses may be split.
+    /// Allow large responses to be split into fragments.
     pub fragment: bool,
 }
 
-/// What the hub is told.
+/// An input to the hub.
 #[derive(Clone, Debug)]
 pub enum Event<H> {
-    /// The store moved on, or was committed or compacted.
+    /// A new view, after a write, a commit or a compaction.
     View(H),
-    /// Another store is in the place of this one, which has the same history further on: what it has
-    /// compacted may be gone, also where that is new here.
+    /// The store was replaced by one with a longer version of the same history. Revisions that the
+    /// new store has compacted may be gone, even if the hub has not seen them yet.
     Replaced(H),
     /// A client opened a stream.
     Open(StreamId),
-    /// A stream is gone.
+    /// A stream was closed.
     Close(StreamId),
-    /// A client wants a watch.
+    /// A client requests a watch.
     Create(StreamId, Create),
-    /// A client may not have the watch that it wanted, for this reason.
+    /// A create request was rejected, with this reason.
     Refuse(StreamId, String),
-    /// A client ends a watch.
+    /// A client cancels a watch.
     Cancel(StreamId, i64),
-    /// A client asks how far it has been told.
+    /// A client requests a progress notification.
     Progress(StreamId),
-    /// So many bytes of responses left a stream's queue.
+    /// This many bytes of responses left a stream's queue.
     Drained(StreamId, usize),
-    /// It is time for the progress notifications of one slot of
-    /// [`PROGRESS_SLOTS`](crate::PROGRESS_SLOTS).
+    /// Progress notifications are due for one of the [`PROGRESS_SLOTS`](crate::PROGRESS_SLOTS)
+    /// slots.
     ProgressTick(u64),
-    /// Time has passed: who needs what was compacted before the last such tick is told that it is
-    /// gone.
+    /// Expires the earlier views that were already retained at the previous such tick. Watchers
+    /// that still need them are cancelled as compacted.
     PastTick,
 }
 
-/// What the hub wants done.
+/// An output of the hub, for the caller to perform.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Action {
-    /// Queue a response. Its header holds the revision alone. Its [weight](crate::weight) comes back
-    /// as [`Event::Drained`].
+    /// Queue a response. Its header holds only the revision. The caller reports its
+    /// [weight](crate::weight) in an [`Event::Drained`] once it leaves the queue.
     Send(StreamId, WatchResponse),
 }

@@ -18,41 +18,42 @@ use crate::sweep::Sweep;
 use crate::views::Views;
 use crate::watcher::{COMPACTED, Watcher};
 
-/// Progress notifications are spread over so many ticks of an interval.
+/// The number of ticks over which one interval's progress notifications are spread.
 pub const PROGRESS_SLOTS: u64 = 10;
 
-/// etcd's words when a client gives an id twice.
+/// etcd's cancel reason for a duplicate watch id.
 const DUPLICATE_ID: &str = "mvcc: duplicate watch ID provided on the WatchStream";
-/// etcd's words for a range that can hold no key.
+/// etcd's cancel reason for a range that can contain no key.
 const EMPTY_RANGE: &str = "mvcc: watcher range is empty";
-/// etcd's words for a negative start revision.
+/// etcd's cancel reason for a negative start revision.
 const NEGATIVE_START: &str = "etcdserver: mvcc: required revision has been compacted";
 
-/// The hub's bounds.
+/// Limits on the hub's memory use and response sizes.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// What may be queued for a stream before its watchers have to wait.
+    /// Bytes that may be queued for a stream before its watchers have to wait.
     pub stream_bytes_max: usize,
-    /// What may be queued for all streams together: where there are many, each may have less, but
-    /// not less than `stream_bytes_min`.
+    /// Bytes that may be queued for all streams together. Each stream gets an equal share, but at
+    /// least `stream_bytes_min`.
     pub total_bytes_max: usize,
-    /// What each stream may have queued, however many there are.
+    /// Bytes that each stream may have queued, regardless of the number of streams.
     pub stream_bytes_min: usize,
     /// Bytes of history read at a time, and of events encoded at a time, `prev_kv` included. This
     /// bounds the events of a response, unless they are all of one revision.
     pub read_bytes_max: usize,
-    /// How many events are made at a time, over all watchers; those of a revision stay together.
+    /// Events produced per batch, summed over all watchers. A revision's events are never split
+    /// across batches.
     pub events_max: usize,
-    /// From which size on a response is split for a client that allows it.
+    /// The size in bytes at which a response is fragmented, if the client allows it.
     pub fragment_bytes_max: usize,
 }
 
-/// Who watches what, and what each has been told.
+/// All watch streams and watchers, and the revision that each watcher has reached.
 #[derive(Debug)]
 pub struct Hub<H> {
     limits: Limits,
     views: Views<H>,
-    /// Everything up to here was told to the synced watchers.
+    /// Synced watchers have been sent all events through this revision.
     revision: i64,
     streams: BTreeMap<StreamId, Stream>,
     watchers: IdMap<u64, Watcher>,
@@ -65,7 +66,7 @@ pub struct Hub<H> {
 }
 
 impl<H: History> Hub<H> {
-    /// A hub without watchers, as of a view.
+    /// Creates a hub without watchers, at the revision of `view`.
     pub fn new(view: H, limits: Limits) -> Self {
         let revision = view.revision();
         Self {
@@ -81,24 +82,24 @@ impl<H: History> Hub<H> {
         }
     }
 
-    /// How many watchers there are, and how many of them are behind.
+    /// The number of watchers, and the number of those that lag.
     #[must_use]
     pub fn counts(&self) -> (usize, usize) {
-        let behind = self.streams.values().map(|stream| stream.behind.len()).sum();
-        (self.watchers.len(), behind)
+        let lagging = self.streams.values().map(|stream| stream.lagging.len()).sum();
+        (self.watchers.len(), lagging)
     }
 
-    /// How many streams there are.
+    /// The number of open streams.
     #[must_use]
     pub fn streams(&self) -> usize {
         self.streams.len()
     }
 
-    /// Takes an event. Of the views with one compact revision the first must not be left out: what
-    /// is new in it may be removed in the next.
+    /// Handles an event. The caller must not skip the first view with a new compact revision:
+    /// changes that are new in that view may be removed in the next.
     ///
     /// # Errors
-    /// When the history cannot be read.
+    /// If the history cannot be read.
     pub fn handle(&mut self, event: Event<H>) -> Result<Vec<Action>, H::Error> {
         let mut actions = Vec::new();
         match event {
@@ -121,14 +122,14 @@ impl<H: History> Hub<H> {
         Ok(actions)
     }
 
-    /// Whether [`catch_up`](Self::catch_up) has something to do.
+    /// Whether [`catch_up`](Self::catch_up) has work to do.
     #[must_use]
-    pub fn is_behind(&self) -> bool {
+    pub fn needs_catch_up(&self) -> bool {
         !self.ready.is_empty()
     }
 
-    /// Whether a stream's watchers need not wait. Room is counted before a response, so that one of
-    /// any size can go out.
+    /// Whether a response may be queued for a stream. Room is checked before the response is
+    /// counted, so a response of any size can be sent.
     fn has_room(&self, stream: &Stream) -> bool {
         self.room(stream) > 0
     }
@@ -148,7 +149,8 @@ impl<H: History> Hub<H> {
     fn create(&mut self, stream: StreamId, create: Create, actions: &mut Vec<Action>) {
         let revision = self.revision;
         let Some(entry) = self.streams.get_mut(&stream) else { return };
-        let is_negative = create.start_revision < 0 && !env::planted!("negative-start-taken");
+        let is_negative = create.start_revision < 0;
+        env::planted!("negative-start-taken", is_negative = false);
         let refusal = if is_negative {
             Some(NEGATIVE_START)
         } else if is_empty(&create.range) {
@@ -169,7 +171,7 @@ impl<H: History> Hub<H> {
         let id = self.next_watcher;
         self.next_watcher += 1;
         entry.watchers.insert(watch_id, id);
-        entry.forget_ended(watch_id);
+        entry.take_compacted(watch_id);
         let next = match create.start_revision {
             0 => revision + 1,
             start if start < self.views.newest().compacted() => COMPACTED,
@@ -180,7 +182,7 @@ impl<H: History> Hub<H> {
         if watcher.synced {
             self.index.insert(&watcher.range, id);
         } else {
-            entry.behind.insert(id);
+            entry.lagging.insert(id);
         }
         self.watchers.insert(id, watcher);
         self.send(stream, response::created(revision, watch_id), actions);
@@ -189,16 +191,18 @@ impl<H: History> Hub<H> {
 
     fn cancel(&mut self, stream: StreamId, watch_id: i64, actions: &mut Vec<Action>) {
         let Some(entry) = self.streams.get_mut(&stream) else { return };
-        if watch_id == 0 && env::planted!("watch-id-zero-is-none") {
-            return;
-        }
+        env::planted!("watch-id-zero-is-none", {
+            if watch_id == 0 {
+                return;
+            }
+        });
         match entry.watchers.get(&watch_id).copied() {
             Some(id) => self.remove(id),
-            None if entry.forget_ended(watch_id) => {}
+            None if entry.take_compacted(watch_id) => {}
             None => return,
         }
         self.send(stream, response::canceled(self.revision, watch_id), actions);
-        self.answer_progress_of(stream, actions);
+        self.respond_to_progress(stream, actions);
     }
 
     fn remove(&mut self, id: u64) {
@@ -206,15 +210,13 @@ impl<H: History> Hub<H> {
         self.index.remove(&watcher.range, id);
         if let Some(stream) = self.streams.get_mut(&watcher.stream) {
             stream.watchers.remove(&watcher.watch_id);
-            stream.behind.remove(&id);
+            stream.lagging.remove(&id);
         }
         self.update_ready(watcher.stream);
     }
 
     fn close(&mut self, stream: StreamId) {
-        if env::planted!("closed-stream-watches-on") {
-            return;
-        }
+        env::planted!("closed-stream-watches-on", { return });
         let Some(closed) = self.streams.remove(&stream) else { return };
         self.ready.remove(&stream);
         for id in closed.watchers.into_values() {
@@ -232,24 +234,25 @@ impl<H: History> Hub<H> {
 
     fn progress(&mut self, stream: StreamId, actions: &mut Vec<Action>) {
         if let Some(entry) = self.streams.get_mut(&stream) {
-            entry.progress_wanted = true;
-            self.answer_progress_of(stream, actions);
+            entry.progress_requested = true;
+            self.respond_to_progress(stream, actions);
         }
     }
 
-    /// Answers a progress request once nobody on the stream is behind. As in Go there is no answer
-    /// for a stream without watches, or with one whose first revision is still to come.
-    fn answer_progress_of(&mut self, stream: StreamId, actions: &mut Vec<Action>) {
+    /// Responds to a pending progress request once no watcher on the stream lags. As in Go etcd,
+    /// there is no response if the stream has no watches or one of them starts at a future
+    /// revision.
+    fn respond_to_progress(&mut self, stream: StreamId, actions: &mut Vec<Action>) {
         let Some(entry) = self.streams.get_mut(&stream) else { return };
-        let is_behind = !entry.behind.is_empty() && !env::planted!("progress-before-events");
-        if !entry.progress_wanted || is_behind {
+        let is_lagging = !entry.lagging.is_empty();
+        env::planted!("progress-before-events", is_lagging = false);
+        if !entry.progress_requested || is_lagging {
             return;
         }
-        entry.progress_wanted = false;
+        entry.progress_requested = false;
         let started = |id: &u64| self.watchers[id].next <= self.revision + 1;
         if !entry.watchers.is_empty() && entry.watchers.values().all(started) {
-            let answer = response::progress(self.revision, response::NO_WATCH);
-            self.send(stream, answer, actions);
+            self.send(stream, response::progress(self.revision, response::NO_WATCH), actions);
         }
     }
 
@@ -262,8 +265,8 @@ impl<H: History> Hub<H> {
             }
             for id in entry.watchers.values() {
                 let watcher = self.watchers.get_mut(id).expect("its stream has it");
-                let idle = std::mem::replace(&mut watcher.idle, true)
-                    && !env::planted!("idle-watch-not-told");
+                let idle = std::mem::replace(&mut watcher.idle, true);
+                env::planted!("idle-watch-not-told", idle = false);
                 if watcher.progress_notify && idle && watcher.synced && watcher.next <= revision + 1
                 {
                     due.push((*stream, watcher.watch_id));
@@ -271,7 +274,8 @@ impl<H: History> Hub<H> {
             }
         }
         for (stream, watch_id) in due {
-            // Who does not read has no use for it, and would be given up over what piles up.
+            // A client that is not reading has no use for notifications, and a growing backlog of
+            // them would get its stream dropped.
             if !self.has_room(&self.streams[&stream]) {
                 continue;
             }
@@ -294,7 +298,7 @@ impl<H: History> Hub<H> {
         let ready = self
             .streams
             .get(&stream)
-            .is_some_and(|entry| !entry.behind.is_empty() && self.room(entry) >= room_min);
+            .is_some_and(|entry| !entry.lagging.is_empty() && self.room(entry) >= room_min);
         if ready {
             self.ready.insert(stream);
         } else {

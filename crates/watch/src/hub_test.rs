@@ -1,5 +1,5 @@
-//! The hub against a plain list of changes: what a watcher hears is what it should, whatever its
-//! stream's speed, its start and the compactions in between.
+//! Tests the hub against a plain list of changes: each watcher must receive exactly its events, for
+//! any stream speed, start revision and interleaving of compactions.
 
 use std::convert::Infallible;
 use std::rc::Rc;
@@ -20,13 +20,14 @@ mod batching;
 #[path = "earlier_views_test.rs"]
 mod earlier_views;
 
-/// A history in memory.
+/// An in-memory history.
 #[derive(Clone, Debug)]
 struct List {
     changes: Rc<Vec<Change>>,
     revision: i64,
     compacted: i64,
-    /// What is below may be gone: the compact revision from the second view on that has it.
+    /// Records below this revision may be gone. It reaches the compact revision with the second
+    /// view that has that compact revision.
     removed: i64,
 }
 
@@ -90,14 +91,14 @@ impl List {
         Self { changes: Rc::default(), revision: 1, compacted: 0, removed: 0 }
     }
 
-    /// What a key was at a revision, whatever is compacted.
+    /// The value of a key at a revision, ignoring compaction.
     fn value(&self, key: &[u8], revision: i64) -> Option<Bytes> {
         let before = |change: &&Change| change.key == key && change.revision <= revision;
         let newest = self.changes.iter().rfind(before);
         newest.filter(|change| change.kind == Kind::Put).map(|change| change.kv.clone())
     }
 
-    /// One more transaction of one to three changes of different keys.
+    /// Appends a transaction that changes one to three distinct keys.
     fn write(&mut self, rng: &mut SeededRng) {
         self.revision += 1;
         let keys: BTreeSet<Bytes> = (0..=rng.below(3)).map(|_| key(rng)).collect();
@@ -116,36 +117,36 @@ impl List {
         }
     }
 
-    fn expected(&self, watch: &Heard) -> Vec<(i64, Bytes)> {
+    fn expected(&self, watch: &ClientWatch) -> Vec<(i64, Bytes)> {
         let wanted = |change: &&Change| {
             change.revision >= watch.from
                 && watch.range.contains(&change.key)
-                && !watch.filters.iter().any(|filter| filter.hides(change.kind))
+                && !watch.filters.iter().any(|filter| filter.excludes(change.kind))
         };
         self.changes.iter().filter(wanted).map(|c| (c.revision, c.key.clone())).collect()
     }
 }
 
-/// What a client knows of one of its watches.
+/// The client's state of one watch.
 #[derive(Debug)]
-struct Heard {
+struct ClientWatch {
     range: KeyRange,
     filters: Vec<Filter>,
     prev_kv: bool,
-    /// The first revision that it should hear of.
+    /// The first revision that the watch should receive.
     from: i64,
     events: Vec<(i64, Bytes)>,
-    ended: bool,
+    canceled: bool,
 }
 
-/// Clients: each has one stream, and a queue that it takes from when it likes.
+/// Simulated clients. Each has one stream and a response queue that it drains at its own speed.
 struct Clients {
     hub: Hub<List>,
     list: List,
     queues: BTreeMap<StreamId, Vec<WatchResponse>>,
-    watches: BTreeMap<(StreamId, i64), Heard>,
-    /// Watches of which the answer is still in the queue.
-    asked: BTreeMap<StreamId, Vec<Create>>,
+    watches: BTreeMap<(StreamId, i64), ClientWatch>,
+    /// Create requests whose response is still queued.
+    pending_creates: BTreeMap<StreamId, Vec<Create>>,
 }
 
 const LIMITS: Limits = Limits {
@@ -169,7 +170,7 @@ impl Clients {
             list,
             queues: BTreeMap::new(),
             watches: BTreeMap::new(),
-            asked: BTreeMap::new(),
+            pending_creates: BTreeMap::new(),
         };
         for stream in (0..streams).map(StreamId) {
             clients.queues.insert(stream, Vec::new());
@@ -188,66 +189,73 @@ impl Clients {
 
     fn perform(&mut self, actions: Vec<Action>) {
         for Action::Send(stream, response) in actions {
-            self.queues.get_mut(&stream).expect("it is open").push(response);
+            self.queues.get_mut(&stream).expect("the stream is open").push(response);
         }
     }
 
     fn catch_up_once(&mut self) {
-        if self.hub.is_behind() {
+        if self.hub.needs_catch_up() {
             let actions = self.hub.catch_up().unwrap_or_else(|error| match error {});
             self.perform(actions);
         }
     }
 
-    /// Takes everything that is queued for a stream.
+    /// Drains a stream's queue.
     fn take(&mut self, stream: StreamId) {
-        let taken = std::mem::take(self.queues.get_mut(&stream).expect("it is open"));
+        let taken = std::mem::take(self.queues.get_mut(&stream).expect("the stream is open"));
         let bytes = taken.iter().map(weight).sum();
         for response in taken {
-            self.hear(stream, response);
+            self.receive(stream, response);
         }
         self.event(Event::Drained(stream, bytes));
     }
 
-    fn hear(&mut self, stream: StreamId, response: WatchResponse) {
-        let revision = response.header.as_ref().expect("always").revision;
+    fn receive(&mut self, stream: StreamId, response: WatchResponse) {
+        let revision = response.header.as_ref().expect("a header").revision;
         if response.watch_id == response::NO_WATCH {
-            let told = self.watches.iter().filter(|((of, _), heard)| *of == stream && !heard.ended);
-            for (id, heard) in told {
-                let due = self.list.expected(heard);
+            let active =
+                self.watches.iter().filter(|((of, _), watch)| *of == stream && !watch.canceled);
+            for (id, watch) in active {
+                let due = self.list.expected(watch);
                 let due: Vec<_> = due.into_iter().filter(|(at, _)| *at <= revision).collect();
-                assert_eq!(heard.events, due, "progress at {revision} before {id:?} heard all");
+                assert_eq!(
+                    watch.events, due,
+                    "progress at {revision} before {id:?} received all events"
+                );
             }
             return;
         }
         if response.created {
-            let create = self.asked.get_mut(&stream).expect("it asked").remove(0);
+            let create =
+                self.pending_creates.get_mut(&stream).expect("a create is pending").remove(0);
             let from =
                 if create.start_revision == 0 { revision + 1 } else { create.start_revision };
             let Create { range, filters, prev_kv, .. } = create;
-            let heard = Heard { range, filters, prev_kv, from, events: Vec::new(), ended: false };
-            assert!(self.watches.insert((stream, response.watch_id), heard).is_none());
+            let watch =
+                ClientWatch { range, filters, prev_kv, from, events: Vec::new(), canceled: false };
+            assert!(self.watches.insert((stream, response.watch_id), watch).is_none());
             return;
         }
-        let heard = self.watches.get_mut(&(stream, response.watch_id)).expect("it was created");
-        assert!(!heard.ended, "a response after the end");
+        let watch =
+            self.watches.get_mut(&(stream, response.watch_id)).expect("the watch was created");
+        assert!(!watch.canceled, "a response after cancellation");
         for event in &response.events {
             let event = mvccpb::Event::decode(&event[..]).expect("an event");
             let kv = event.kv.expect("a key");
-            if heard.prev_kv {
-                let told = event.prev_kv.map(|kv| Bytes::from(kv.encode_to_vec()));
-                // Who is behind may come too late for what was before.
-                if told.is_some() || kv.mod_revision > self.list.compacted {
-                    assert_eq!(told, self.list.value(&kv.key, kv.mod_revision - 1));
+            if watch.prev_kv {
+                let prev_kv = event.prev_kv.map(|kv| Bytes::from(kv.encode_to_vec()));
+                // For a lagging watcher the previous value may already be compacted.
+                if prev_kv.is_some() || kv.mod_revision > self.list.compacted {
+                    assert_eq!(prev_kv, self.list.value(&kv.key, kv.mod_revision - 1));
                 }
             }
-            heard.events.push((kv.mod_revision, kv.key));
+            watch.events.push((kv.mod_revision, kv.key));
         }
-        heard.ended = response.canceled;
+        watch.canceled = response.canceled;
         if !response.events.is_empty() && !response.fragment {
-            let mut due = self.list.expected(heard);
+            let mut due = self.list.expected(watch);
             due.retain(|(at, _)| *at <= revision);
-            assert_eq!(heard.events, due, "resuming after header revision {revision} is unsafe");
+            assert_eq!(watch.events, due, "resuming after header revision {revision} is unsafe");
         }
     }
 
@@ -277,7 +285,7 @@ impl Clients {
             progress_notify: false,
             fragment: rng.below(2) == 0,
         };
-        self.asked.entry(stream).or_default().push(create.clone());
+        self.pending_creates.entry(stream).or_default().push(create.clone());
         self.event(Event::Create(stream, create));
     }
 
@@ -300,11 +308,11 @@ impl Clients {
         }
     }
 
-    fn settle(&mut self) {
+    fn drain_all(&mut self) {
         let streams: Vec<StreamId> = self.queues.keys().copied().collect();
         loop {
             streams.iter().for_each(|stream| self.take(*stream));
-            if !self.hub.is_behind() && self.queues.values().all(Vec::is_empty) {
+            if !self.hub.needs_catch_up() && self.queues.values().all(Vec::is_empty) {
                 return;
             }
             self.catch_up_once();
@@ -318,30 +326,30 @@ fn run(seed: u64, compacts: bool) -> usize {
     for _ in 0..200 {
         clients.step(&mut rng, compacts);
     }
-    clients.settle();
+    clients.drain_all();
     let mut cancelled = 0;
-    for (id, heard) in &clients.watches {
-        let expected = clients.list.expected(heard);
-        if heard.ended {
+    for (id, watch) in &clients.watches {
+        let expected = clients.list.expected(watch);
+        if watch.canceled {
             cancelled += 1;
-            assert!(expected.starts_with(&heard.events), "seed {seed}, watch {id:?}: a gap");
+            assert!(expected.starts_with(&watch.events), "seed {seed}, watch {id:?}: a gap");
         } else {
-            assert_eq!(heard.events, expected, "seed {seed}, watch {id:?}");
+            assert_eq!(watch.events, expected, "seed {seed}, watch {id:?}");
         }
     }
-    assert_eq!(clients.hub.counts().1, 0, "seed {seed}: somebody is still behind");
+    assert_eq!(clients.hub.counts().1, 0, "seed {seed}: a watcher still lags");
     cancelled
 }
 
 #[test]
-fn every_watcher_hears_all_that_concerns_it_in_order_and_once() {
+fn every_watcher_receives_its_events_in_order_exactly_once() {
     for seed in 0..100 {
         assert_eq!(run(seed, false), 0, "seed {seed}: a watch was cancelled");
     }
 }
 
 #[test]
-fn a_compaction_cancels_who_is_too_far_behind_and_nobody_misses_anything() {
+fn compaction_cancels_lagging_watchers_without_leaving_gaps() {
     let cancelled: usize = (0..100).map(|seed| run(seed, true)).sum();
     assert!(cancelled > 30, "only {cancelled} cancels");
 }
@@ -364,14 +372,14 @@ fn sent(hub: &mut Hub<List>, event: Event<List>) -> Vec<WatchResponse> {
 }
 
 #[test]
-fn ids_are_the_clients_or_the_next_free_one() {
+fn watch_id_is_the_requested_or_the_next_free_one() {
     let mut hub = Hub::new(List::empty(), LIMITS);
     let stream = StreamId(0);
     sent(&mut hub, Event::Open(stream));
     let mut id = |wanted, range| {
-        let answer = sent(&mut hub, Event::Create(stream, create(range, wanted, 0))).remove(0);
-        assert!(answer.created);
-        (answer.watch_id, answer.cancel_reason)
+        let response = sent(&mut hub, Event::Create(stream, create(range, wanted, 0))).remove(0);
+        assert!(response.created);
+        (response.watch_id, response.cancel_reason)
     };
     assert_eq!(id(1, KeyRange::All).0, 1);
     assert_eq!(id(0, KeyRange::All).0, 0);
@@ -382,11 +390,12 @@ fn ids_are_the_clients_or_the_next_free_one() {
 }
 
 #[test]
-fn a_negative_start_is_refused() {
+fn negative_start_revision_is_rejected() {
     let mut hub = Hub::new(List::empty(), LIMITS);
     sent(&mut hub, Event::Open(StreamId(0)));
-    let answer = sent(&mut hub, Event::Create(StreamId(0), create(KeyRange::All, 0, -1))).remove(0);
-    assert_eq!((answer.canceled, answer.cancel_reason.as_str()), (true, NEGATIVE_START));
+    let response =
+        sent(&mut hub, Event::Create(StreamId(0), create(KeyRange::All, 0, -1))).remove(0);
+    assert_eq!((response.canceled, response.cancel_reason.as_str()), (true, NEGATIVE_START));
 }
 
 #[test]
@@ -397,12 +406,12 @@ fn cancelling_id_0_cancels_that_watch_alone() {
     sent(&mut hub, Event::Create(stream, create(KeyRange::All, 0, 0)));
     sent(&mut hub, Event::Create(stream, create(KeyRange::All, 0, 0)));
     assert!(sent(&mut hub, Event::Cancel(stream, 7)).is_empty());
-    let answer = sent(&mut hub, Event::Cancel(stream, 0)).remove(0);
-    assert_eq!((answer.watch_id, answer.canceled), (0, true));
+    let response = sent(&mut hub, Event::Cancel(stream, 0)).remove(0);
+    assert_eq!((response.watch_id, response.canceled), (0, true));
     assert_eq!(hub.counts(), (1, 0));
 }
 
-/// A hub whose whole history is compacted, and a stream.
+/// A hub with a fully compacted history and one open stream.
 fn compacted_hub() -> (Hub<List>, StreamId) {
     let mut list = List::empty();
     let mut rng = SeededRng::new(1);
@@ -415,38 +424,38 @@ fn compacted_hub() -> (Hub<List>, StreamId) {
 }
 
 #[test]
-fn cancelling_a_watch_that_compaction_ended_is_answered_once() {
+fn cancelling_a_compacted_watch_gets_one_response() {
     let (mut hub, stream) = compacted_hub();
     let id = sent(&mut hub, Event::Create(stream, create(KeyRange::All, 0, 1)))[0].watch_id;
-    let Action::Send(_, ended) =
+    let Action::Send(_, cancel) =
         hub.catch_up().unwrap_or_else(|error| match error {}).pop().unwrap();
-    assert!(ended.canceled && ended.compact_revision > 0, "{ended:?}");
-    let answers = sent(&mut hub, Event::Cancel(stream, id));
-    assert_eq!(answers.len(), 1);
-    assert_eq!((answers[0].canceled, answers[0].compact_revision), (true, 0));
+    assert!(cancel.canceled && cancel.compact_revision > 0, "{cancel:?}");
+    let responses = sent(&mut hub, Event::Cancel(stream, id));
+    assert_eq!(responses.len(), 1);
+    assert_eq!((responses[0].canceled, responses[0].compact_revision), (true, 0));
     assert!(sent(&mut hub, Event::Cancel(stream, id)).is_empty());
     assert!(sent(&mut hub, Event::Cancel(stream, 7)).is_empty());
 }
 
 #[test]
-fn an_idle_watch_is_told_the_revision_and_one_of_the_future_is_not() {
+fn progress_tick_notifies_idle_watches_but_not_future_ones() {
     let mut hub = Hub::new(List::empty(), LIMITS);
     let stream = StreamId(3);
     sent(&mut hub, Event::Open(stream));
     sent(&mut hub, Event::Create(stream, create(KeyRange::All, 0, 0)));
     sent(&mut hub, Event::Create(stream, create(KeyRange::All, 0, 9)));
     assert!(sent(&mut hub, Event::ProgressTick(4)).is_empty(), "another stream's slot");
-    let told = sent(&mut hub, Event::ProgressTick(3));
-    assert_eq!(told.iter().map(|answer| answer.watch_id).collect::<Vec<_>>(), [0]);
+    let responses = sent(&mut hub, Event::ProgressTick(3));
+    assert_eq!(responses.iter().map(|response| response.watch_id).collect::<Vec<_>>(), [0]);
 }
 
 #[test]
-fn idle_watches_of_who_does_not_read_are_told_no_more_than_there_is_room_for() {
+fn progress_notifications_respect_the_stream_limit() {
     let mut clients = idle_readers(1);
     let stream = StreamId(0);
     for _ in 0..100 {
         let create = create(KeyRange::All, 0, 0);
-        clients.asked.entry(stream).or_default().push(create.clone());
+        clients.pending_creates.entry(stream).or_default().push(create.clone());
         clients.event(Event::Create(stream, create));
     }
     clients.take(stream);
@@ -460,18 +469,19 @@ fn idle_watches_of_who_does_not_read_are_told_no_more_than_there_is_room_for() {
 }
 
 #[test]
-fn progress_is_told_when_a_compaction_has_ended_those_behind() {
+fn progress_response_follows_cancellation_of_lagging_watchers() {
     let (mut hub, stream) = compacted_hub();
     sent(&mut hub, Event::Create(stream, create(KeyRange::All, 0, 0)));
     sent(&mut hub, Event::Create(stream, create(KeyRange::All, 0, 1)));
-    assert!(sent(&mut hub, Event::Progress(stream)).is_empty(), "one is behind");
+    assert!(sent(&mut hub, Event::Progress(stream)).is_empty(), "one watcher lags");
     let actions = hub.catch_up().unwrap_or_else(|error| match error {});
-    let told = actions.iter().map(|Action::Send(_, answer)| (answer.watch_id, answer.canceled));
-    assert_eq!(told.collect::<Vec<_>>(), [(1, true), (response::NO_WATCH, false)]);
+    let responses =
+        actions.iter().map(|Action::Send(_, response)| (response.watch_id, response.canceled));
+    assert_eq!(responses.collect::<Vec<_>>(), [(1, true), (response::NO_WATCH, false)]);
 }
 
 #[test]
-fn a_write_and_its_compaction_in_one_view_reach_who_is_up_to_date() {
+fn synced_watcher_receives_writes_compacted_in_the_same_view() {
     let mut rng = SeededRng::new(1);
     let mut list = List::empty();
     // Room for a response per revision, so that the watcher stays synced.
@@ -480,13 +490,16 @@ fn a_write_and_its_compaction_in_one_view_reach_who_is_up_to_date() {
     sent(&mut hub, Event::Create(StreamId(0), create(KeyRange::All, 0, 0)));
     (0..3).for_each(|_| list.write(&mut rng));
     list.compacted = list.revision;
-    let told = sent(&mut hub, Event::View(list.clone()));
-    assert!(told.iter().all(|answer| !answer.canceled && !answer.events.is_empty()));
-    assert_eq!(told.iter().map(|answer| answer.events.len()).sum::<usize>(), list.changes.len());
+    let responses = sent(&mut hub, Event::View(list.clone()));
+    assert!(responses.iter().all(|response| !response.canceled && !response.events.is_empty()));
+    assert_eq!(
+        responses.iter().map(|response| response.events.len()).sum::<usize>(),
+        list.changes.len()
+    );
 }
 
 #[test]
-fn what_a_write_replaced_is_told_though_a_compaction_comes_with_it() {
+fn prev_kv_is_sent_for_a_write_compacted_in_the_same_view() {
     let mut list = List::empty();
     let mut put = |revision, value: &'static str| {
         let kv = mvccpb::KeyValue { value: value.into(), ..mvccpb::KeyValue::default() };
@@ -500,13 +513,13 @@ fn what_a_write_replaced_is_told_though_a_compaction_comes_with_it() {
     sent(&mut hub, Event::Open(StreamId(0)));
     let create = Create { prev_kv: true, ..create(KeyRange::All, 0, 0) };
     sent(&mut hub, Event::Create(StreamId(0), create));
-    let told = sent(&mut hub, Event::View(List { compacted: 3, ..put(3, "new") }));
-    let event = mvccpb::Event::decode(&told[0].events[0][..]).expect("an event");
-    assert_eq!(event.prev_kv.expect("what was before").value, "old");
+    let responses = sent(&mut hub, Event::View(List { compacted: 3, ..put(3, "new") }));
+    let event = mvccpb::Event::decode(&responses[0].events[0][..]).expect("an event");
+    assert_eq!(event.prev_kv.expect("a prev_kv").value, "old");
 }
 
 #[test]
-fn who_is_up_to_date_learns_of_what_another_store_has_compacted() {
+fn synced_watcher_is_cancelled_if_the_replacement_store_is_compacted() {
     for is_compacted in [false, true] {
         let mut rng = SeededRng::new(1);
         let mut clients = idle_readers(1);
@@ -522,30 +535,30 @@ fn who_is_up_to_date_learns_of_what_another_store_has_compacted() {
             clients.list.changes = Rc::new(kept);
         }
         clients.event(Event::Replaced(clients.list.clone()));
-        clients.settle();
-        let (_, heard) = clients.watches.iter().next().expect("there is one");
-        assert_eq!(heard.ended, is_compacted);
-        assert_eq!(heard.events, clients.list.expected(heard));
+        clients.drain_all();
+        let (_, watch) = clients.watches.iter().next().expect("one watch exists");
+        assert_eq!(watch.canceled, is_compacted);
+        assert_eq!(watch.events, clients.list.expected(watch));
     }
 }
 
 #[test]
-fn a_closed_stream_leaves_nothing() {
+fn closing_a_stream_removes_its_watchers() {
     let mut hub = Hub::new(List::empty(), LIMITS);
     for stream in (0..5).map(StreamId) {
         sent(&mut hub, Event::Open(stream));
         sent(&mut hub, Event::Create(stream, create(KeyRange::All, 0, 1)));
         sent(&mut hub, Event::Close(stream));
     }
-    assert_eq!((hub.counts(), hub.streams(), hub.is_behind()), ((0, 0), 0, false));
+    assert_eq!((hub.counts(), hub.streams(), hub.needs_catch_up()), ((0, 0), 0, false));
 }
 
-/// So many streams with a watch of everything each, and nobody who reads.
+/// Opens `streams` streams, each with a watch on all keys and a client that does not read.
 fn idle_readers(streams: u64) -> Clients {
     let mut clients = Clients::new(streams);
     for stream in (0..streams).map(StreamId) {
         let create = create(KeyRange::All, 0, 0);
-        clients.asked.entry(stream).or_default().push(create.clone());
+        clients.pending_creates.entry(stream).or_default().push(create.clone());
         clients.event(Event::Create(stream, create));
         clients.take(stream);
     }
@@ -553,7 +566,7 @@ fn idle_readers(streams: u64) -> Clients {
 }
 
 #[test]
-fn what_is_queued_for_streams_that_nobody_reads_is_bounded_together() {
+fn unread_streams_share_the_total_queue_limit() {
     for (streams, each_max) in [(1, 300), (6, 150), (30, 100)] {
         let mut rng = SeededRng::new(streams);
         let mut clients = idle_readers(streams);
@@ -563,48 +576,48 @@ fn what_is_queued_for_streams_that_nobody_reads_is_bounded_together() {
             clients.catch_up_once();
         }
         for (stream, queue) in &clients.queues {
-            // The last response went out when there was some room left.
+            // The last response was queued while there was still some room.
             let (_, before) = queue.split_last().expect("some were sent");
             let bytes: usize = before.iter().map(weight).sum();
             assert!(bytes < each_max, "{streams} streams, {stream:?}: {bytes} bytes");
         }
-        clients.settle();
-        for heard in clients.watches.values() {
-            assert_eq!(heard.events, clients.list.expected(heard));
+        clients.drain_all();
+        for watch in clients.watches.values() {
+            assert_eq!(watch.events, clients.list.expected(watch));
         }
     }
 }
 
 #[test]
-fn who_is_a_little_behind_is_told_while_others_begin_at_the_start_again_and_again() {
-    const PIECES: usize = 10;
+fn slightly_lagging_watcher_is_not_starved_by_watches_from_revision_1() {
+    const BATCHES: usize = 10;
     let mut clients = Clients::new(2);
     let mut rng = SeededRng::new(7);
     let bytes = |list: &List| list.changes.iter().map(|change| change.kv.len()).sum::<usize>();
-    while bytes(&clients.list) < PIECES * LIMITS.read_bytes_max {
+    while bytes(&clients.list) < BATCHES * LIMITS.read_bytes_max {
         clients.list.write(&mut rng);
     }
     clients.event(Event::View(clients.list.clone()));
     let (near, far) = (StreamId(0), StreamId(1));
     let last = create(KeyRange::All, 0, clients.list.revision);
-    clients.asked.entry(near).or_default().push(last.clone());
+    clients.pending_creates.entry(near).or_default().push(last.clone());
     clients.event(Event::Create(near, last));
     clients.take(near);
     let mut passes = 0;
     while clients.watches[&(near, 0)].events.is_empty() {
         clients.event(Event::Cancel(far, 1));
         clients.event(Event::Create(far, create(KeyRange::Key("quiet".into()), 1, 1)));
-        clients.queues.get_mut(&far).expect("it is open").clear();
+        clients.queues.get_mut(&far).expect("the stream is open").clear();
         clients.event(Event::Drained(far, usize::MAX));
         clients.catch_up_once();
         clients.take(near);
         passes += 1;
-        assert!(passes <= 2 * PIECES, "it is told nothing");
+        assert!(passes <= 2 * BATCHES, "the watcher is starved");
     }
 }
 
 #[test]
-fn watches_of_a_slow_stream_go_on_together() {
+fn watchers_of_a_slow_stream_advance_together() {
     const WATCHES: usize = 50;
     let limits = Limits {
         stream_bytes_max: 40 << 10,
@@ -622,25 +635,25 @@ fn watches_of_a_slow_stream_go_on_together() {
         clients.event(Event::Create(stream, create(KeyRange::All, 0, 2)));
     }
     let mut passes = 0;
-    while clients.hub.is_behind() {
+    while clients.hub.needs_catch_up() {
         clients.catch_up_once();
         passes += 1;
         let positions: BTreeSet<i64> =
             clients.hub.watchers.values().map(|watcher| watcher.next).collect();
         assert_eq!(positions.len(), 1, "pass {passes}: {positions:?}");
-        // Its reader takes what fills a quarter of the room.
+        // The client drains a quarter of the stream's capacity.
         let mut bytes = 0;
-        let queue = clients.queues.get_mut(&stream).expect("it is open");
+        let queue = clients.queues.get_mut(&stream).expect("the stream is open");
         while bytes < 10 << 10 && !queue.is_empty() {
             bytes += weight(&queue.remove(0));
         }
         clients.event(Event::Drained(stream, bytes));
     }
-    assert!(passes > 10, "{passes} passes: it was never short of room");
+    assert!(passes > 10, "{passes} passes: the stream was never full");
 }
 
 #[test]
-fn a_view_with_much_news_is_told_in_pieces_that_end_with_a_revision() {
+fn large_view_is_delivered_in_batches_of_whole_revisions() {
     let mut rng = SeededRng::new(3);
     let mut clients = idle_readers(3);
     (0..10).for_each(|_| clients.list.write(&mut rng));
@@ -650,9 +663,9 @@ fn a_view_with_much_news_is_told_in_pieces_that_end_with_a_revision() {
         for response in queue {
             let last = response.events.last().expect("events");
             let last = mvccpb::Event::decode(&last[..]).expect("an event").kv.expect("a key");
-            let revision = response.header.as_ref().expect("always").revision;
+            let revision = response.header.as_ref().expect("a header").revision;
             assert_eq!(revision, last.mod_revision);
         }
     }
-    clients.settle();
+    clients.drain_all();
 }

@@ -1,4 +1,4 @@
-//! Which watchers a key concerns.
+//! Finds the watchers of a key.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -7,7 +7,7 @@ use types::KeyRange;
 
 use crate::interval::IntervalTree;
 
-/// Watchers by what they watch. Exact keys are looked up, ranges found by an interval tree.
+/// Watchers by key range: a hash map for single keys, an interval tree for ranges.
 #[derive(Debug, Default)]
 pub(crate) struct Index {
     keys: HashMap<Bytes, BTreeSet<u64>>,
@@ -44,7 +44,7 @@ impl Index {
         }
     }
 
-    /// Calls `visit` with each watcher that a change of the key concerns.
+    /// Calls `visit` with each watcher whose range contains `key`.
     pub(crate) fn find(&self, key: &[u8], visit: &mut impl FnMut(u64)) {
         if let Some(watchers) = self.keys.get(key) {
             watchers.iter().copied().for_each(&mut *visit);

@@ -1,31 +1,32 @@
-//! Which range watchers see a key: a treap of ranges, each node knowing the greatest end below it.
+//! An interval tree for range watchers: a treap of ranges in which each node stores the greatest
+//! end in its subtree.
 //!
-//! Knows nothing of watchers beyond their ids. Watchers of one range share a node.
+//! Watchers appear only as ids. Watchers of the same range share a node.
 //!
 //! Invariants: in-order by (start, end); a node's priority is at least its children's; a node's
-//! `reach` is the greatest end in its subtree; a node has at least one id.
+//! `max_end` is the greatest end in its subtree; a node has at least one id.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use env::{Rng, SeededRng};
 
-/// An exclusive end; no end is greater than any.
+/// The exclusive end of a range. `Unbounded` sorts after every key.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum End {
     At(Bytes),
-    Never,
+    Unbounded,
 }
 
 impl End {
     fn from_bound(end: Option<&Bytes>) -> Self {
-        end.map_or(Self::Never, |end| Self::At(end.clone()))
+        end.map_or(Self::Unbounded, |end| Self::At(end.clone()))
     }
 
-    fn is_behind(&self, key: &[u8]) -> bool {
+    fn is_after(&self, key: &[u8]) -> bool {
         match self {
             Self::At(end) => key < &end[..],
-            Self::Never => true,
+            Self::Unbounded => true,
         }
     }
 }
@@ -36,7 +37,7 @@ type Link = Option<Box<Node>>;
 struct Node {
     start: Bytes,
     end: End,
-    reach: End,
+    max_end: End,
     priority: u64,
     ids: BTreeSet<u64>,
     left: Link,
@@ -45,8 +46,8 @@ struct Node {
 
 impl Node {
     fn update(&mut self) {
-        let below = [&self.left, &self.right].into_iter().flatten().map(|child| &child.reach);
-        self.reach = below.fold(&self.end, |reach, end| reach.max(end)).clone();
+        let below = [&self.left, &self.right].into_iter().flatten().map(|child| &child.max_end);
+        self.max_end = below.fold(&self.end, |max_end, end| max_end.max(end)).clone();
     }
 
     fn order(&self, start: &Bytes, end: &End) -> std::cmp::Ordering {
@@ -54,12 +55,12 @@ impl Node {
     }
 }
 
-/// A multimap from ranges `[start, end)` to ids, asked for the ids whose range holds a key.
+/// A multimap from ranges `[start, end)` to ids, queried for the ids whose range contains a key.
 #[derive(Debug)]
 pub(crate) struct IntervalTree {
     root: Link,
-    /// Draws the priorities: the shape does not depend on keys that a client chooses, and a replay
-    /// builds the same tree.
+    /// Generates the priorities. The tree's shape thus does not depend on client-chosen keys, and a
+    /// replay builds the same tree.
     priorities: SeededRng,
 }
 
@@ -70,14 +71,14 @@ impl Default for IntervalTree {
 }
 
 impl IntervalTree {
-    /// Adds an id to a range; no end means "to the last key".
+    /// Adds an id to a range. An `end` of `None` is unbounded.
     pub(crate) fn insert(&mut self, start: &Bytes, end: Option<&Bytes>, id: u64) {
         let priority = self.priorities.next_u64();
         let end = End::from_bound(end);
         self.root = Some(insert(self.root.take(), start, &end, id, priority));
     }
 
-    /// Takes an id from a range; whether it was there.
+    /// Removes an id from a range. Returns whether it was present.
     pub(crate) fn remove(&mut self, start: &Bytes, end: Option<&Bytes>, id: u64) -> bool {
         let end = End::from_bound(end);
         let (root, removed) = remove(self.root.take(), start, &end, id);
@@ -85,7 +86,7 @@ impl IntervalTree {
         removed
     }
 
-    /// Calls `visit` with each id whose range holds the key, in the order of (start, end, id).
+    /// Calls `visit` with each id whose range contains `key`, in (start, end, id) order.
     pub(crate) fn stab(&self, key: &[u8], visit: &mut impl FnMut(u64)) {
         stab(&self.root, key, visit);
     }
@@ -97,7 +98,7 @@ fn insert(link: Link, start: &Bytes, end: &End, id: u64, priority: u64) -> Box<N
         return Box::new(Node {
             start: start.clone(),
             end: end.clone(),
-            reach: end.clone(),
+            max_end: end.clone(),
             priority,
             ids: BTreeSet::from([id]),
             left: None,
@@ -172,7 +173,7 @@ fn remove(link: Link, start: &Bytes, end: &End, id: u64) -> (Link, bool) {
     (Some(node), removed)
 }
 
-/// One tree of two, all of `left` before all of `right`.
+/// Merges two trees. Every range in `left` must sort before every range in `right`.
 fn merge(left: Link, right: Link) -> Link {
     match (left, right) {
         (None, link) | (link, None) => link,
@@ -192,14 +193,14 @@ fn merge(left: Link, right: Link) -> Link {
 
 fn stab(link: &Link, key: &[u8], visit: &mut impl FnMut(u64)) {
     let Some(node) = link else { return };
-    if !node.reach.is_behind(key) {
+    if !node.max_end.is_after(key) {
         return;
     }
     stab(&node.left, key, visit);
     if &node.start[..] > key {
         return;
     }
-    if node.end.is_behind(key) {
+    if node.end.is_after(key) {
         node.ids.iter().copied().for_each(&mut *visit);
     }
     stab(&node.right, key, visit);
@@ -217,24 +218,24 @@ mod tests {
     }
 
     fn expect(naive: &Naive, key: &[u8]) -> BTreeSet<u64> {
-        let holds = |(start, end, _): &&(Bytes, Option<Bytes>, u64)| {
+        let contains = |(start, end, _): &&(Bytes, Option<Bytes>, u64)| {
             &start[..] <= key && end.as_ref().is_none_or(|end| key < &end[..])
         };
-        naive.iter().filter(holds).map(|(_, _, id)| *id).collect()
+        naive.iter().filter(contains).map(|(_, _, id)| *id).collect()
     }
 
     fn check_heap(link: &Link) {
         let Some(node) = link else { return };
         for child in [&node.left, &node.right].into_iter().flatten() {
             assert!(child.priority <= node.priority);
-            assert!(child.reach <= node.reach);
+            assert!(child.max_end <= node.max_end);
         }
         check_heap(&node.left);
         check_heap(&node.right);
     }
 
     #[test]
-    fn it_agrees_with_a_list_of_ranges() {
+    fn tree_matches_a_linear_scan_of_ranges() {
         for seed in 0..50 {
             let mut rng = SeededRng::new(seed);
             let mut tree = IntervalTree::default();

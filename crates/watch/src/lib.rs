@@ -1,14 +1,14 @@
-//! The watch hub: who watches what, and what each has been told.
+//! The watch hub: tracks watchers and delivers their events.
 //!
-//! A state machine: an [`Event`] in, [`Action`]s out. It reads what changed from the views that it
-//! is given ([`History`]), by revision, for those who are up to date as for those who are behind;
-//! there is no queue of events that could overflow. Knows nothing of gRPC, auth, threads or clocks.
+//! A state machine: an [`Event`] in, [`Action`]s out. For synced and lagging watchers alike, it
+//! reads changes by revision from store views ([`History`]), so there is no event queue that could
+//! overflow. It does not depend on gRPC, auth, threads or clocks.
 //!
-//! Invariants: `told <= revision` for every watcher, where `revision` is the hub's own; a synced
-//! watcher has been told everything up to `revision`; all events of one revision go out in one
-//! response (or in fragments that say so); a response with several revisions is bounded in size
-//! ([`Limits::read_bytes_max`]); a position that no view has any more ends in a cancel, never in a
-//! gap.
+//! Invariants: no watcher has been sent events beyond the hub's `revision`; a synced watcher has
+//! been sent all its events through `revision`; all events of one revision go out in one response
+//! (or in marked fragments); a response with several revisions is bounded in size
+//! ([`Limits::read_bytes_max`]); a watcher whose position is in no view any more is cancelled, and
+//! never skips events.
 
 mod batch;
 mod catch_up;

@@ -1,4 +1,4 @@
-//! The store's views as history.
+//! Implements [`History`] for the MVCC store's read views.
 
 use bytes::Bytes;
 use mvcc::{Error, EventKind, Events, ReadView};

@@ -1,17 +1,17 @@
-//! The responses that a stream carries. Headers hold the revision alone.
+//! Constructors and sizes of watch responses. Headers hold only the revision.
 
 use bytes::Bytes;
 use prost::Message;
 use proto::etcdserverpb::ResponseHeader;
 use proto::twin::WatchResponse;
 
-/// The id in answers that concern no single watch.
+/// The watch id in responses that belong to no single watch.
 pub(crate) const NO_WATCH: i64 = -1;
 
-/// What a response holds in memory besides its bytes, or less.
+/// An estimate of a response's memory use beyond its encoded bytes.
 const OVERHEAD_BYTES: usize = 64;
 
-/// The most that a response with events [weighs](weight) besides those events.
+/// The maximum [weight](weight) of a response with events, excluding the events.
 pub(crate) const ENVELOPE_WEIGHT_MAX: usize = OVERHEAD_BYTES + 32;
 
 /// The size of an encoded event in a response, with its tag and length.
@@ -19,7 +19,7 @@ pub(crate) fn event_bytes(event: &[u8]) -> usize {
     1 + prost::length_delimiter_len(event.len()) + event.len()
 }
 
-/// What a response counts for while it is queued, in bytes.
+/// The bytes that a queued response counts against its stream's limit.
 #[must_use]
 pub fn weight(response: &WatchResponse) -> usize {
     response.encoded_len() + OVERHEAD_BYTES
@@ -47,7 +47,8 @@ pub(crate) fn canceled(revision: i64, watch_id: i64) -> WatchResponse {
     WatchResponse { canceled: true, ..response(revision, watch_id) }
 }
 
-/// Its header has no revision, as in etcd: only `compact_revision` tells where to go on.
+/// Cancels a compacted watch. As in etcd, the header has no revision: the client resumes from
+/// `compact_revision`.
 pub(crate) fn compacted(watch_id: i64, compact_revision: i64) -> WatchResponse {
     WatchResponse { canceled: true, compact_revision, ..response(0, watch_id) }
 }

@@ -1,45 +1,47 @@
-//! One client's stream: its watches by id, and how much may still be queued for it.
+//! One client's stream: its watches by id and the bytes queued for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Ids that a stream remembers of watches which compaction ended.
-const ENDED_MAX: usize = 10_000;
+/// The maximum number of compacted watch ids that a stream remembers.
+const COMPACTED_IDS_MAX: usize = 10_000;
 
 /// The watches of a stream.
 #[derive(Debug, Default)]
 pub(crate) struct Stream {
-    /// Watchers by the client's ids.
+    /// The hub's watcher ids by the client's watch ids.
     pub(crate) watchers: BTreeMap<i64, u64>,
-    /// Those that have not been told everything.
-    pub(crate) behind: BTreeSet<u64>,
-    /// The next id that the hub gives.
+    /// The watchers that are not synced.
+    pub(crate) lagging: BTreeSet<u64>,
+    /// The next watch id to assign automatically.
     next_id: i64,
     /// Bytes queued and not drained yet.
     pub(crate) queued: usize,
-    /// Ids of watches that compaction ended: like etcd, their cancellation is still answered, once.
-    ended: BTreeSet<i64>,
-    /// A progress request waits for those behind.
-    pub(crate) progress_wanted: bool,
+    /// Ids of watches cancelled by compaction. As in etcd, a cancel request for one still gets a
+    /// response, once.
+    compacted_ids: BTreeSet<i64>,
+    /// A progress request is waiting for the lagging watchers to catch up.
+    pub(crate) progress_requested: bool,
 }
 
 impl Stream {
-    /// Remembers a watch that compaction ended; of too many, the oldest id is forgotten.
-    pub(crate) fn end(&mut self, watch_id: i64) {
-        self.ended.insert(watch_id);
-        if self.ended.len() > ENDED_MAX {
-            self.ended.pop_first();
+    /// Records a watch cancelled by compaction. Beyond [`COMPACTED_IDS_MAX`], the lowest id is
+    /// dropped.
+    pub(crate) fn record_compacted(&mut self, watch_id: i64) {
+        self.compacted_ids.insert(watch_id);
+        if self.compacted_ids.len() > COMPACTED_IDS_MAX {
+            self.compacted_ids.pop_first();
         }
     }
 
-    /// Whether compaction ended this watch and nobody has cancelled it since.
-    pub(crate) fn forget_ended(&mut self, watch_id: i64) -> bool {
-        self.ended.remove(&watch_id)
+    /// Forgets a watch cancelled by compaction. Returns whether it was still recorded.
+    pub(crate) fn take_compacted(&mut self, watch_id: i64) -> bool {
+        self.compacted_ids.remove(&watch_id)
     }
 
-    /// The id for a watch: the wanted one, or for 0 the next that is free. `None` if it is taken.
-    pub(crate) fn assign_id(&mut self, wanted: i64) -> Option<i64> {
-        if wanted != 0 {
-            return (!self.watchers.contains_key(&wanted)).then_some(wanted);
+    /// Returns `requested`, or the next free id if `requested` is 0. `None` if the id is in use.
+    pub(crate) fn assign_id(&mut self, requested: i64) -> Option<i64> {
+        if requested != 0 {
+            return (!self.watchers.contains_key(&requested)).then_some(requested);
         }
         while self.watchers.contains_key(&self.next_id) {
             self.next_id += 1;

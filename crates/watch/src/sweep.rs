@@ -1,20 +1,23 @@
-//! In which order those that are behind are told: from the one that is furthest back towards the
-//! present, then again from whoever is furthest back by then.
+//! The order in which lagging watchers are served: a sweep runs from the oldest position to the
+//! current revision, then restarts at the oldest position at that time.
 //!
-//! So who is a few revisions behind waits for one sweep through the history at most, however often
-//! others begin at its start. Who needs what is compacted has no time for that and is not part of it.
+//! A watcher that lags by a few revisions thus waits for at most one sweep through the history,
+//! however often other watchers start at the oldest revision. Watchers that need compacted
+//! revisions cannot wait that long and bypass the sweep.
 
-/// Where a sweep stands.
+/// The position of the current sweep.
 #[derive(Debug, Default)]
 pub(crate) struct Sweep {
-    /// The first revision that it has not come to.
+    /// The first revision that the sweep has not reached.
     next: i64,
-    /// The last that it goes to: the newest when it began, so that it ends while there are writes.
+    /// The sweep's last revision: the newest one when it started, so that it finishes under
+    /// continuous writes.
     end: i64,
 }
 
 impl Sweep {
-    /// The revision to go on from, for watchers at these positions; `None` if there are none.
+    /// The revision to continue from, given the positions of the lagging watchers. `None` if there
+    /// are none.
     pub(crate) fn position(
         &mut self,
         watchers: impl Iterator<Item = i64> + Clone,
@@ -27,8 +30,8 @@ impl Sweep {
         ahead.or_else(|| watchers.min())
     }
 
-    /// Everything through a revision was told to those that were at the position or ahead of it.
-    pub(crate) fn told(&mut self, through: i64) {
+    /// Records that the watchers at or after the sweep's position were served through `through`.
+    pub(crate) fn advance(&mut self, through: i64) {
         self.next = through + 1;
     }
 }

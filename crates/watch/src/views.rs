@@ -1,65 +1,67 @@
-//! The newest view of the store, and earlier ones that show what compactions have removed since:
-//! who falls behind while its client reads slower for a moment is told from them.
+//! The newest view of the store, and earlier views that still hold records removed by later
+//! compactions. The earlier views serve watchers whose clients briefly read slowly.
 //!
-//! Knows no watchers, only the first revision that one of them still needs, and no clock: it is told
-//! when time has passed. A view holds back pages of the file and the write buffers of its time, and
-//! here alone it does so while a client is waited for: so there are few, and none stays for long.
+//! This module sees only the oldest revision that a watcher still needs, and ticks instead of a
+//! clock. A view pins database pages and the write buffers of its time. This is the only place
+//! where a view is held while waiting for a client, so few are retained, and only briefly.
 //!
-//! Invariants: each view has all changes from its `from` through its revision; `from` is at most one
-//! above the revision of the view before it, so that together they leave nothing out.
+//! Invariants: each view has all changes from its `from` through its revision; `from` is at most
+//! one above the revision of the preceding view, so together the views have no gap.
 
 use std::collections::VecDeque;
 
 use crate::change::{Changes, History};
 
-/// How many earlier views are kept; of too many the oldest goes.
+/// The maximum number of earlier views. Beyond it, the oldest is dropped.
 const PAST_MAX: usize = 8;
 
-/// A view, and how far back it has everything.
+/// A view and the first revision for which it has all changes.
 #[derive(Debug)]
-struct Shown<H> {
+struct RetainedView<H> {
     view: H,
-    /// Below the compact revision for what was new in the first view that had it.
+    /// May be below the compact revision: the first view with a compact revision still has all
+    /// changes that are new in it.
     from: i64,
 }
 
 /// The newest view and the earlier ones.
 #[derive(Debug)]
 pub(crate) struct Views<H> {
-    newest: Shown<H>,
-    /// Older first.
-    past: VecDeque<Shown<H>>,
-    /// How many of the past were there already at the last tick.
+    newest: RetainedView<H>,
+    /// Earlier views, oldest first.
+    past: VecDeque<RetainedView<H>>,
+    /// The number of views in `past` that were already there at the previous tick.
     aged: usize,
 }
 
 impl<H: History> Views<H> {
-    /// Nothing but one view, with what it has not compacted.
+    /// Starts with a single view, covering its uncompacted revisions.
     pub(crate) fn new(view: H) -> Self {
         let from = view.compacted();
-        Self { newest: Shown { view, from }, past: VecDeque::new(), aged: 0 }
+        Self { newest: RetainedView { view, from }, past: VecDeque::new(), aged: 0 }
     }
 
     pub(crate) const fn newest(&self) -> &H {
         &self.newest.view
     }
 
-    /// The first revision from which on nothing is missing.
+    /// The first revision from which the history is complete.
     pub(crate) fn from(&self) -> i64 {
         self.past.front().unwrap_or(&self.newest).from
     }
 
-    /// The changes from one revision on, cut as by [`History::changes`], through `last` or the end of
-    /// the oldest view that has the first of them; and that view.
+    /// Reads changes starting at `from` from the oldest view that has `from`, and returns that view
+    /// too. The read stops at `last` or at the end of an earlier view, and is truncated as in
+    /// [`History::changes`].
     pub(crate) fn changes(
         &self,
         from: i64,
         last: i64,
         bytes_max: usize,
     ) -> Result<(&H, Changes), H::Error> {
-        let past = self.past.iter().find(|shown| from <= shown.view.revision());
-        let last = past.map_or(last, |shown| shown.view.revision());
-        let Shown { view, from: first } = past.unwrap_or(&self.newest);
+        let past = self.past.iter().find(|retained| from <= retained.view.revision());
+        let last = past.map_or(last, |retained| retained.view.revision());
+        let RetainedView { view, from: first } = past.unwrap_or(&self.newest);
         assert!(*first <= from, "revision {from} is read where {first} is the first");
         let read = if from < view.compacted() {
             view.new_changes(from, last, bytes_max)?
@@ -69,29 +71,29 @@ impl<H: History> Views<H> {
         Ok((view, read))
     }
 
-    /// Goes on with the next view, and keeps the one before if that has more.
+    /// Makes `view` the newest, and retains the previous view if it reaches further back.
     pub(crate) fn advance(&mut self, view: H) {
         let from = view.compacted().min(self.newest.view.revision() + 1);
-        let before = std::mem::replace(&mut self.newest, Shown { view, from });
+        let before = std::mem::replace(&mut self.newest, RetainedView { view, from });
         if before.from < from {
             self.past.push_back(before);
             self.drop_first(self.past.len().saturating_sub(PAST_MAX));
         }
     }
 
-    /// Whether earlier views are kept.
+    /// Whether any earlier view is retained.
     pub(crate) fn has_past(&self) -> bool {
         !self.past.is_empty()
     }
 
-    /// Lets go of the views that are not needed from this revision on.
+    /// Drops the views that are not needed for revisions from `needed` on.
     pub(crate) fn release(&mut self, needed: i64) {
-        let followers = self.past.iter().skip(1).chain([&self.newest]);
-        let unneeded = followers.take_while(|follower| follower.from <= needed).count();
+        let successors = self.past.iter().skip(1).chain([&self.newest]);
+        let unneeded = successors.take_while(|successor| successor.from <= needed).count();
         self.drop_first(unneeded.min(self.past.len()));
     }
 
-    /// Lets go of views that were kept at the last tick already.
+    /// Drops the views that were already retained at the previous tick.
     pub(crate) fn tick(&mut self) {
         self.drop_first(self.aged);
         self.aged = self.past.len();

@@ -1,13 +1,13 @@
-//! One watch.
+//! The state of a single watch.
 
 use types::KeyRange;
 
 use crate::{Create, Filter, Kind, StreamId};
 
-/// The position of a watch that was asked for from a compacted revision: no view has it.
+/// The position of a watch created at a compacted revision. No view contains it.
 pub(crate) const COMPACTED: i64 = i64::MIN;
 
-/// A watch, and how far it has been told.
+/// A watch and its position in the history.
 #[derive(Debug)]
 pub(crate) struct Watcher {
     pub(crate) stream: StreamId,
@@ -16,12 +16,12 @@ pub(crate) struct Watcher {
     filters: Vec<Filter>,
     pub(crate) prev_kv: bool,
     pub(crate) fragment: bool,
-    /// It wants to be told the revision when nothing happens.
+    /// The client requested progress notifications while the watch is idle.
     pub(crate) progress_notify: bool,
-    /// Nothing was sent to it since the last progress tick.
+    /// No event was sent to the watcher since the last progress tick.
     pub(crate) idle: bool,
-    /// The first revision that it has not been told of. While it is synced this may be behind the
-    /// hub's: then nothing in between concerned it.
+    /// The first revision not yet sent. For a synced watcher this may be below the hub's revision,
+    /// in which case no revision in between had events for it.
     pub(crate) next: i64,
     pub(crate) synced: bool,
 }
@@ -42,9 +42,10 @@ impl Watcher {
         }
     }
 
-    /// Whether it wants to hear of a change of a key that it watches.
+    /// Whether a change to a watched key passes the watcher's position and filters.
     pub(crate) fn wants(&self, revision: i64, kind: Kind) -> bool {
-        let is_new = revision >= self.next || env::planted!("watch-hears-the-past");
-        is_new && !self.filters.iter().any(|filter| filter.hides(kind))
+        let is_new = revision >= self.next;
+        env::planted!("watch-hears-the-past", is_new = true);
+        is_new && !self.filters.iter().any(|filter| filter.excludes(kind))
     }
 }

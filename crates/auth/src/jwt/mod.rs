@@ -51,7 +51,7 @@ pub enum VerifyError {
     /// A required claim is absent, or a claim has the wrong type.
     #[error("the claim {0:?} is missing or invalid")]
     Claim(&'static str),
-    /// The time of `exp` has come.
+    /// The time in `exp` has been reached.
     #[error("the token has expired")]
     Expired,
     /// `nbf` or `iat` is in the future.

@@ -1,60 +1,60 @@
-//! An inner node: children, what is known of each, and the keys between them.
+//! Inner nodes of the index: children, their summaries, and the separator keys between them.
 
 use std::sync::Arc;
 
 use super::node::Node;
 use super::summary::Summary;
 
-/// Children of a branch at most.
+/// The maximum number of children of a branch.
 pub(super) const CHILDREN_MAX: usize = 32;
 
-/// A pointer to a node.
+/// A pointer to a node, with the summary of its subtree.
 #[derive(Clone)]
 pub(super) struct Child {
     pub(super) node: Arc<Node>,
     pub(super) summary: Summary,
 }
 
-/// Nodes side by side, each but the first with the separator before it: above all keys on the left,
-/// at or below all on the right.
-pub(super) struct Line<T> {
+/// Adjacent nodes. Each but the first has a separator, which is above all keys to its left and at
+/// or below all keys to its right.
+pub(super) struct Siblings<T> {
     pub(super) first: T,
     pub(super) others: Others<T>,
 }
 
-/// The nodes of a line behind the first.
+/// The siblings after the first, each with its separator.
 pub(super) type Others<T> = Vec<(Box<[u8]>, T)>;
 
-impl<T> Line<T> {
-    /// The first, and what the others become.
+impl<T> Siblings<T> {
+    /// Returns the first node unchanged and the others mapped with `to`.
     pub(super) fn map_others<U>(self, to: impl Fn(T) -> U) -> (T, Others<U>) {
         let others = self.others.into_iter().map(|(separator, node)| (separator, to(node)));
         (self.first, others.collect())
     }
 }
 
-/// See the module.
+/// An inner node.
 ///
-/// Invariants: there is one separator less than children; the keys below child `i` are at or above
-/// separator `i - 1` and below separator `i`.
+/// Invariants: there is one separator fewer than there are children; the keys under child `i` are
+/// at or above separator `i - 1` and below separator `i`.
 #[derive(Clone)]
 pub(super) struct Branch {
-    /// Shared with older copies: separators change only when nodes are split or joined.
+    /// Shared with older copies, since separators change only when nodes are split or joined.
     pub(super) separators: Arc<Separators>,
     pub(super) children: Vec<Child>,
 }
 
 impl Branch {
-    /// A branch of children.
-    pub(super) fn of(line: Line<Child>) -> Self {
-        let Line { first, others } = line;
+    /// Builds a branch with these children.
+    pub(super) fn of(nodes: Siblings<Child>) -> Self {
+        let Siblings { first, others } = nodes;
         let separators = Separators::of(others.iter().map(|(separator, _)| &**separator));
         let others = others.into_iter().map(|(_, child)| child);
         let children = [first].into_iter().chain(others).collect();
         Self { separators: Arc::new(separators), children }
     }
 
-    /// The child below which a key is, if it is anywhere.
+    /// The position of the child whose subtree would contain `key`.
     pub(super) fn child_of(&self, key: &[u8]) -> usize {
         self.separators.at_or_below(key)
     }
@@ -63,8 +63,8 @@ impl Branch {
         self.children.iter().fold(Summary::EMPTY, |summary, child| summary.and(child.summary))
     }
 
-    /// The children that a range of keys may lie below, each with the bounds that are left for it:
-    /// only the first and the last have any.
+    /// The children that overlap a key range, each with the bounds that still apply within it. Only
+    /// the first and the last child have bounds.
     pub(super) fn overlapping<'b>(
         &self,
         bounds: Bounds<'b>,
@@ -80,7 +80,7 @@ impl Branch {
     }
 }
 
-/// A range of keys: from `start` on and below `end`, where there is one.
+/// The key range `[start, end)`. `None` is unbounded.
 #[derive(Clone, Copy)]
 pub(super) struct Bounds<'a> {
     pub(super) start: Option<&'a [u8]>,
@@ -96,7 +96,7 @@ impl Bounds<'_> {
     }
 }
 
-/// The keys between children, in one block.
+/// A branch's separator keys, stored in one allocation.
 pub(super) struct Separators {
     keys: Box<[u8]>,
     /// Where each key ends in `keys`.

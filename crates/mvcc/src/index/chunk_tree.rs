@@ -1,8 +1,8 @@
-//! The full chunks of a long history, oldest first: a tree that grows at its newest end and is cut
-//! off at its oldest.
+//! The full chunks of a long history, oldest first: a tree that grows at its newest end and is
+//! truncated at its oldest.
 //!
-//! Invariants: all chunks lie equally deep; revisions ascend from left to right; a node has between
-//! one and 32 children and never changes.
+//! Invariants: all chunks are at the same depth; revisions ascend from left to right; a node has 1
+//! to 32 children and is immutable.
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ impl ChunkTree {
         Arc::new(Self { oldest_main: trees[0].oldest_main, children: Children::Trees(trees) })
     }
 
-    /// The tree with a chunk that is newer than all in it.
+    /// Returns the tree with `chunk` appended. The chunk must be newer than all others.
     pub(super) fn push(self: &Arc<Self>, chunk: Arc<Chunk>) -> Arc<Self> {
         match self.pushed(chunk) {
             Pushed::Grown(tree) => tree,
@@ -75,7 +75,7 @@ impl ChunkTree {
         }
     }
 
-    /// What is left after a compaction: see [`Chunk::compact`].
+    /// The part of the tree that survives a compaction; see [`Chunk::compact`].
     pub(super) fn compact(self: &Arc<Self>, at: i64) -> Option<Arc<Self>> {
         if self.oldest_main > at {
             return Some(Arc::clone(self));
@@ -109,7 +109,7 @@ impl ChunkTree {
         }
     }
 
-    /// Bytes of the allocations that the tree is.
+    /// The heap memory used by the tree, in bytes.
     pub(super) fn heap_bytes(&self) -> usize {
         let below: usize = match &self.children {
             Children::Chunks(chunks) => chunks.iter().map(|chunk| chunk.heap_bytes() + 8).sum(),
@@ -129,15 +129,15 @@ impl ChunkTree {
     }
 }
 
-/// What became of a node that a chunk was put into.
+/// The result of appending a chunk to a node.
 enum Pushed {
-    /// It took the chunk.
+    /// The node had room. This is its replacement.
     Grown(Arc<ChunkTree>),
-    /// It was full: this one stands beside it.
+    /// The node was full. This is its new right sibling.
     Beside(Arc<ChunkTree>),
 }
 
-/// A copy with an element replaced, or added behind the last.
+/// A copy of `old[..at]` followed by `new`, which replaces the last element or appends one.
 fn with<T>(old: &[Arc<T>], at: usize, new: Arc<T>) -> Vec<Arc<T>> {
     let mut copy = Vec::with_capacity(at + 1);
     copy.extend_from_slice(&old[..at]);

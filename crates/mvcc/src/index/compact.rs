@@ -1,21 +1,20 @@
-//! Compaction of the index: only subtrees that lose something are visited, and a call may end early.
+//! Index compaction. Only subtrees with entries to remove are visited, and a call may stop early.
 //!
-//! What is left is found again by the summaries: a subtree that is done loses nothing any more.
+//! The next call finds the remaining work from the summaries: a finished subtree has nothing left
+//! to remove.
 //!
-//! Nodes that have become small are joined with their neighbours, so that the tree does not stay as
-//! wide as it once was.
+//! Small nodes are joined with their neighbours, so that the tree shrinks again.
 
 use std::sync::Arc;
 
-use super::branch::{Branch, CHILDREN_MAX, Child, Line, Separators};
+use super::branch::{Branch, CHILDREN_MAX, Child, Separators, Siblings};
 use super::leaf::{BYTES_MAX, KEYS_MAX, Leaf, Row};
 use super::leaf_builder::{self, Item};
 use super::node::{Node, replace};
 
-/// Removes what a compaction at a revision removes, from so many leaves at most; returns whether
-/// anything was.
+/// Compacts up to `leaves_max` leaves at revision `at`. Returns whether anything was removed.
 pub(super) fn compact(child: &mut Child, at: i64, leaves_max: &mut usize) -> bool {
-    if child.summary.lost_at > at || *leaves_max == 0 {
+    if child.summary.compactable_at > at || *leaves_max == 0 {
         return false;
     }
     if let Node::Leaf(leaf) = &*child.node {
@@ -35,14 +34,15 @@ pub(super) fn compact(child: &mut Child, at: i64, leaves_max: &mut usize) -> boo
     true
 }
 
-/// A leaf's rows after a compaction.
+/// The rows of a leaf that survive a compaction.
 fn surviving(leaf: &Leaf, at: i64) -> Vec<Item<'_>> {
     let mut items = Vec::new();
     let mut unchanged = 0;
     for slot in 0..leaf.len() {
         let Row { head, history } = leaf.row(slot);
-        let lost_at = history.map_or_else(|| head.lost_at(None), |history| history.lost_at());
-        if lost_at > at {
+        let compactable_at =
+            history.map_or_else(|| head.compactable_at(None), |history| history.compactable_at());
+        if compactable_at > at {
             continue;
         }
         items.push(Item::Rows(leaf, unchanged..slot));
@@ -50,9 +50,11 @@ fn surviving(leaf: &Leaf, at: i64) -> Vec<Item<'_>> {
         if head.revision.main > at {
             let history = history.and_then(|history| history.compact(at)).map(Arc::new);
             items.push(Item::Row { key: leaf.key(slot), head, history });
-        } else if head.is_live()
-            || (head.revision.main == at && !env::planted!("compaction-takes-tombstone"))
-        {
+            continue;
+        }
+        let is_kept = head.is_live() || head.revision.main == at;
+        env::planted!("compaction-takes-tombstone", is_kept = head.is_live());
+        if is_kept {
             items.push(Item::Row { key: leaf.key(slot), head, history: None });
         }
     }
@@ -60,7 +62,7 @@ fn surviving(leaf: &Leaf, at: i64) -> Vec<Item<'_>> {
     items
 }
 
-/// Removes children without keys, and joins small neighbours of which one has changed.
+/// Removes empty children, and joins small neighbours if one of them has changed.
 fn join(branch: &mut Branch, changed: &[bool]) {
     let old = std::mem::take(&mut branch.children);
     let count = old.len();
@@ -86,7 +88,7 @@ fn join(branch: &mut Branch, changed: &[bool]) {
     branch.children = children.into_iter().map(|(_, child, _)| child).collect();
 }
 
-/// Two neighbours in one node, if that is at most half full.
+/// Joins two neighbours, if the result is at most half full.
 fn joined<'s>(left: &Child, right: &Child, separator: impl FnOnce() -> &'s [u8]) -> Option<Child> {
     let summary = left.summary.and(right.summary);
     let node = match (&*left.node, &*right.node) {
@@ -96,7 +98,7 @@ fn joined<'s>(left: &Child, right: &Child, separator: impl FnOnce() -> &'s [u8])
                 return None;
             }
             let rows = |leaf| Item::Rows(leaf, 0..leaf.len());
-            let Line { first, others } = leaf_builder::build(vec![rows(left), rows(right)]);
+            let Siblings { first, others } = leaf_builder::build(vec![rows(left), rows(right)]);
             if !others.is_empty() {
                 return None;
             }

@@ -1,4 +1,4 @@
-//! One revision of a key as the index knows it, and its packed form.
+//! An index entry for one revision of a key, and its packed encoding.
 //!
 //! Invariants: `create <= revision.main`; a tombstone has `create == revision.main` and version 0.
 
@@ -6,12 +6,12 @@ use types::Revision;
 
 use crate::record::put_varint;
 
-/// What happened to a key at a revision.
+/// The type of an entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
-    /// It was written.
+    /// The key was written.
     Put,
-    /// It was deleted.
+    /// The key was deleted.
     Tombstone,
 }
 
@@ -21,7 +21,7 @@ pub(crate) struct Entry {
     pub(crate) revision: Revision,
     /// The main revision at which the key was created.
     pub(crate) create: i64,
-    /// How many times it was written since, this time included.
+    /// The number of puts since the key was created, including this one.
     pub(crate) version: i64,
     pub(crate) kind: Kind,
 }
@@ -37,7 +37,7 @@ impl Entry {
         Self { revision, create: revision.main, version: 0, kind: Kind::Tombstone }
     }
 
-    /// The write that follows this entry.
+    /// The entry of a put that follows this entry.
     pub(crate) const fn rewritten(&self, revision: Revision) -> Self {
         match self.kind {
             Kind::Tombstone => Self::created(revision),
@@ -47,33 +47,35 @@ impl Entry {
         }
     }
 
-    /// Whether the key is there after this entry.
+    /// Whether the key exists after this entry.
     pub(crate) const fn is_live(&self) -> bool {
         matches!(self.kind, Kind::Put)
     }
 
     /// The main revision of the key's last creation or deletion.
-    pub(crate) const fn event(&self) -> i64 {
+    pub(crate) const fn liveness_changed_at(&self) -> i64 {
         match self.kind {
             Kind::Put => self.create,
             Kind::Tombstone => self.revision.main,
         }
     }
 
-    /// The lowest revision at which a compaction removes this entry, given the main revision of the
-    /// one that superseded it: it needs to be the newest no more, or a deletion that is past.
-    pub(crate) fn lost_at(&self, superseded_by: Option<i64>) -> i64 {
+    /// The lowest revision at which a compaction removes this entry, given the main revision that
+    /// superseded it. An entry is removed once it is superseded, or if it is a tombstone below the
+    /// compact revision.
+    pub(crate) fn compactable_at(&self, superseded_by: Option<i64>) -> i64 {
         let by = superseded_by.unwrap_or(i64::MAX);
         match self.kind {
             Kind::Put => by,
-            Kind::Tombstone if env::planted!("compaction-takes-tombstone") => {
-                by.min(self.revision.main)
+            Kind::Tombstone => {
+                let obsolete_at = self.revision.main + 1;
+                env::planted!("compaction-takes-tombstone", obsolete_at = self.revision.main);
+                by.min(obsolete_at)
             }
-            Kind::Tombstone => by.min(self.revision.main + 1),
         }
     }
 
-    /// Packs everything but the main revision, with one bit for the caller.
+    /// Packs everything except the main revision, plus one flag bit for the caller.
     pub(super) fn pack(&self, out: &mut Vec<u8>, bit: bool) {
         let tombstone = self.kind == Kind::Tombstone;
         put_varint(
@@ -84,7 +86,7 @@ impl Entry {
         put_varint(out, self.version as u64);
     }
 
-    /// Unpacks what [`pack`](Self::pack) wrote, off the front.
+    /// Consumes what [`pack`](Self::pack) wrote from the front of `rest`.
     #[inline(always)]
     pub(super) fn unpack(main: i64, rest: &mut &[u8]) -> (Self, bool) {
         let head = unpack_varint(rest);
@@ -96,15 +98,15 @@ impl Entry {
     }
 }
 
-/// Reads a number that the index itself has packed.
+/// Reads a varint that the index itself wrote, so the input is trusted.
 #[inline(always)]
 pub(super) fn unpack_varint(rest: &mut &[u8]) -> u64 {
     // Nearly all numbers here have one byte, and main revisions have few.
     let bytes = *rest;
-    if let [byte, behind @ ..] = bytes
+    if let [byte, tail @ ..] = bytes
         && *byte < 0x80
     {
-        *rest = behind;
+        *rest = tail;
         return u64::from(*byte);
     }
     let mut value = 0;

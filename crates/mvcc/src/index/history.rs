@@ -1,10 +1,10 @@
-//! The superseded revisions of a key: chunks of at most 32, packed, newest first.
+//! The superseded revisions of a key, in packed chunks of at most 32, newest first.
 //!
-//! A write adds to the newest chunk by copying it, and when that is full puts it into a tree of
-//! chunks, so that a write costs the same whether a key has one revision or a million.
+//! A write copies the newest chunk to add to it. A full chunk moves into a tree of chunks, so a
+//! write costs the same whether a key has one revision or a million.
 //!
-//! Invariants: a history is not empty; entries descend by revision; each knows which main revision
-//! superseded it; a chunk never changes.
+//! Invariants: a history is not empty; entries descend by revision; the main revision that
+//! superseded each entry is known; a chunk is immutable.
 
 use std::sync::Arc;
 
@@ -12,33 +12,33 @@ use super::chunk_tree::ChunkTree;
 use super::entry::{Entry, unpack_varint};
 use crate::record::put_varint;
 
-/// Entries in a chunk at most.
+/// The maximum number of entries in a chunk.
 pub(super) const CHUNK_ENTRIES_MAX: u32 = 32;
 
 /// The superseded revisions of a key.
 pub(super) struct History {
     newest: Chunk,
     older: Option<Arc<ChunkTree>>,
-    /// The creation that the oldest entry goes back to.
-    birth: i64,
+    /// The create revision of the oldest entry.
+    first_created: i64,
     /// The lowest revision at which a compaction removes an entry.
-    lost_at: i64,
+    compactable_at: i64,
 }
 
 impl History {
-    /// The history of a key whose first entry was superseded.
+    /// Starts a history with a key's first superseded entry.
     pub(super) fn begin(entry: &Entry, superseded_by: i64) -> Self {
         Self {
             newest: Chunk::of(entry, superseded_by),
             older: None,
-            birth: entry.create,
-            lost_at: entry.lost_at(Some(superseded_by)),
+            first_created: entry.create,
+            compactable_at: entry.compactable_at(Some(superseded_by)),
         }
     }
 
-    /// The history with one more entry.
+    /// Returns the history with one more entry.
     pub(super) fn push(&self, entry: &Entry, superseded_by: i64) -> Self {
-        let Self { newest, older, birth, lost_at } = self;
+        let Self { newest, older, first_created, compactable_at } = self;
         let (newest, older) = if newest.count < CHUNK_ENTRIES_MAX {
             (newest.push(entry, superseded_by), older.clone())
         } else {
@@ -49,7 +49,7 @@ impl History {
             );
             (Chunk::of(entry, superseded_by), Some(older))
         };
-        Self { newest, older, birth: *birth, lost_at: *lost_at }
+        Self { newest, older, first_created: *first_created, compactable_at: *compactable_at }
     }
 
     /// The newest entry with `main <= at`.
@@ -60,7 +60,8 @@ impl History {
         self.older.as_ref()?.find(at)?.newest_at(at)
     }
 
-    /// What is left after a compaction at a revision before the key's present entry.
+    /// The part of the history that survives a compaction at a revision below the key's current
+    /// entry.
     pub(super) fn compact(&self, at: i64) -> Option<Self> {
         let (newest, older) = if self.newest.oldest_main <= at {
             (self.newest.compact(at)?, None)
@@ -70,25 +71,26 @@ impl History {
         };
         let oldest_chunk = older.as_ref().map_or(&newest, |older| older.oldest());
         let (oldest, superseded_by) = oldest_chunk.iter().last().expect("a chunk is not empty");
-        let (birth, lost_at) = (oldest.create, oldest.lost_at(Some(superseded_by)));
-        Some(Self { newest, older, birth, lost_at })
+        let (first_created, compactable_at) =
+            (oldest.create, oldest.compactable_at(Some(superseded_by)));
+        Some(Self { newest, older, first_created, compactable_at })
     }
 
-    pub(super) const fn birth(&self) -> i64 {
-        self.birth
+    pub(super) const fn first_created(&self) -> i64 {
+        self.first_created
     }
 
-    pub(super) const fn lost_at(&self) -> i64 {
-        self.lost_at
+    pub(super) const fn compactable_at(&self) -> i64 {
+        self.compactable_at
     }
 
-    /// Bytes of the allocations that a history is, its own included.
+    /// The heap memory used by the history, including its own allocation, in bytes.
     pub(super) fn heap_bytes(&self) -> usize {
         let older = self.older.as_ref().map_or(0, |older| older.heap_bytes());
         super::ARC_BYTES + size_of::<Self>() + self.newest.bytes.len() + older
     }
 
-    /// All entries, newest first, each with what superseded it.
+    /// All entries, newest first, each with the main revision that superseded it.
     #[cfg(test)]
     pub(super) fn entries(&self) -> Vec<(Entry, i64)> {
         let mut entries: Vec<_> = self.newest.iter().collect();
@@ -99,15 +101,16 @@ impl History {
     }
 }
 
-/// Some consecutive entries.
+/// Consecutive entries of a key.
 ///
-/// Packed as the newest one ([`Entry::pack`]), then for each further one how far its main revision
-/// is below the one before, and itself.
+/// The encoding starts with the newest entry ([`Entry::pack`]). Each further entry is preceded by
+/// the distance of its main revision from that of the entry before it.
 #[derive(Clone)]
 pub(super) struct Chunk {
     newest_main: i64,
     oldest_main: i64,
-    /// What superseded the newest entry; an older one was superseded by the one before it.
+    /// The main revision that superseded the newest entry. Every other entry was superseded by its
+    /// predecessor in the chunk.
     superseded_by: i64,
     count: u32,
     bytes: Box<[u8]>,
@@ -144,8 +147,8 @@ impl Chunk {
         self.iter().map(|(entry, _)| entry).find(|entry| entry.revision.main <= at)
     }
 
-    /// What is left after a compaction: nothing behind the newest entry with `main <= at`, nor that
-    /// one if it is a deletion before `at`.
+    /// The part of the chunk that survives a compaction. Entries older than the newest with `main
+    /// <= at` are removed, and that entry too if it is a tombstone below `at`.
     pub(super) fn compact(&self, at: i64) -> Option<Self> {
         let mut entries = self.iter();
         let mut kept = 0;
@@ -167,13 +170,13 @@ impl Chunk {
         (kept > 0).then_some(Self { oldest_main, count: kept, bytes, ..*self })
     }
 
-    /// The entries, newest first, each with what superseded it.
+    /// The entries, newest first, each with the main revision that superseded it.
     pub(super) fn iter(&self) -> Entries<'_> {
         Entries {
             main: self.newest_main,
             superseded_by: self.superseded_by,
             left: self.count,
-            begun: false,
+            started: false,
             rest: &self.bytes,
         }
     }
@@ -183,14 +186,14 @@ impl Chunk {
     }
 }
 
-/// See [`Chunk::iter`].
+/// The iterator returned by [`Chunk::iter`].
 pub(super) struct Entries<'a> {
-    /// Of the entry given last.
+    /// The main revision of the entry returned last.
     main: i64,
-    /// What superseded the entry that comes next.
+    /// The main revision that superseded the next entry.
     superseded_by: i64,
     left: u32,
-    begun: bool,
+    started: bool,
     rest: &'a [u8],
 }
 
@@ -199,10 +202,10 @@ impl Iterator for Entries<'_> {
 
     fn next(&mut self) -> Option<Self::Item> {
         self.left = self.left.checked_sub(1)?;
-        if self.begun {
+        if self.started {
             self.main -= unpack_varint(&mut self.rest) as i64;
         }
-        self.begun = true;
+        self.started = true;
         let (entry, _) = Entry::unpack(self.main, &mut self.rest);
         let superseded_by = std::mem::replace(&mut self.superseded_by, self.main);
         Some((entry, superseded_by))

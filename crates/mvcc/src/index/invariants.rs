@@ -1,4 +1,4 @@
-//! What must hold in an index, checked by visiting all of it.
+//! Test helpers that walk the whole index to check its invariants.
 
 use super::branch::Child;
 use super::history::CHUNK_ENTRIES_MAX;
@@ -9,14 +9,14 @@ use super::summary::Summary;
 use super::{Entry, Index, branch};
 
 impl Index {
-    /// Panics where an invariant does not hold.
+    /// Panics if an invariant is violated.
     pub(crate) fn check_invariants(&self) {
         let mut keys = Vec::new();
         check(&self.root, Root::Yes, &mut keys);
         assert!(keys.is_sorted_by(|a, b| a < b), "keys do not ascend");
     }
 
-    /// How many nodes there are from the root to a leaf.
+    /// The number of nodes on a path from the root to a leaf.
     pub(crate) fn depth(&self) -> usize {
         check(&self.root, Root::Yes, &mut Vec::new())
     }
@@ -67,7 +67,7 @@ fn check(child: &Child, root: Root, keys: &mut Vec<Vec<u8>>) -> usize {
                 assert!(at + 1 == count || &last[..] < branch.separators.get(at), "separator");
             }
             depths.dedup();
-            assert_eq!(depths.len(), 1, "leaves do not lie equally deep");
+            assert_eq!(depths.len(), 1, "leaves differ in depth");
             depths[0] + 1
         }
     }
@@ -90,15 +90,21 @@ fn check_row(leaf: &Leaf, slot: usize) {
     let entries = history.entries();
     let mut newer = row.head;
     for (entry, superseded_by) in &entries {
-        assert!(entry.revision < newer.revision, "{entry:?} behind {newer:?}");
+        assert!(entry.revision < newer.revision, "{entry:?} is not older than {newer:?}");
         assert!(entry.is_live() || newer.is_live(), "a deletion follows another");
         assert_eq!(*superseded_by, newer.revision.main);
         newer = *entry;
     }
     let (oldest, by) = entries.last().expect("a history is not empty");
-    let whole =
-        Summary { birth: oldest.create, lost_at: oldest.lost_at(Some(*by)), ..Summary::EMPTY };
-    assert_eq!((history.birth(), history.lost_at()), (whole.birth, whole.lost_at));
+    let whole = Summary {
+        first_created: oldest.create,
+        compactable_at: oldest.compactable_at(Some(*by)),
+        ..Summary::EMPTY
+    };
+    assert_eq!(
+        (history.first_created(), history.compactable_at()),
+        (whole.first_created, whole.compactable_at)
+    );
     assert!(entries.len() <= usize::MAX / CHUNK_ENTRIES_MAX as usize);
 }
 

@@ -1,8 +1,8 @@
-//! A key in the index, borrowed from it in the two parts in which it lies there.
+//! A key borrowed from the index, as the prefix and suffix in which it is stored.
 
 use std::ops::Range;
 
-/// See the module.
+/// A key split into its leaf's common prefix and its own suffix.
 #[derive(Clone, Copy)]
 pub(crate) struct Key<'a> {
     pub(super) prefix: &'a [u8],
@@ -19,12 +19,12 @@ impl Key<'_> {
         [self.prefix, self.suffix].concat()
     }
 
-    /// Whether it is this key.
+    /// Whether this key equals `key`.
     pub(crate) fn is(self, key: &[u8]) -> bool {
         key.strip_prefix(self.prefix) == Some(self.suffix)
     }
 
-    /// How many bytes two keys begin with in common.
+    /// The length of the common prefix of two keys.
     pub(super) fn common_prefix_len(self, other: Self) -> usize {
         // Two keys of one leaf have that leaf's prefix in common.
         if std::ptr::eq(self.prefix, other.prefix) {
@@ -34,7 +34,7 @@ impl Key<'_> {
         bytes(self).zip(bytes(other)).take_while(|(mine, its)| mine == its).count()
     }
 
-    /// Writes some of its bytes.
+    /// Appends a range of the key's bytes to `out`.
     pub(super) fn write_range(self, range: Range<usize>, out: &mut Vec<u8>) {
         let split = self.prefix.len();
         let (start, end) = (range.start, range.end);

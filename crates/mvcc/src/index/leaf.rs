@@ -1,14 +1,15 @@
-//! A leaf: some consecutive keys in one block of exactly their size.
+//! A leaf: consecutive keys in one exactly sized block.
 //!
 //! ```text
 //! block   prefix | row 0 | row 1 | ... | offset of row 0 (u32 LE) | offset of row 1 | ...
-//! row     length of suffix | suffix | main revision | present entry, with a bit: has a history
+//! row     length of suffix | suffix | main revision | current entry, with a bit: has a history
 //! ```
-//! Numbers are packed in groups of 7 bits. A key is the prefix with its suffix. Histories stand
-//! beside the block, in the order of their slots, so that copying a leaf touches no other memory
-//! unless keys were overwritten.
+//! Numbers are varints. A key is the prefix followed by its suffix. Histories are stored outside
+//! the block, in slot order, so that copying a leaf touches no other memory unless keys were
+//! overwritten.
 //!
-//! Invariants: keys ascend; the prefix is the longest that all keys have; a leaf never changes.
+//! Invariants: keys ascend; the prefix is the longest common prefix of all keys; a leaf is
+//! immutable.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -18,15 +19,15 @@ use super::entry::{Entry, unpack_varint};
 use super::history::History;
 use super::summary::Summary;
 
-/// Keys in a leaf at most.
+/// The maximum number of keys in a leaf.
 pub(super) const KEYS_MAX: usize = 64;
-/// Bytes of a block at most, unless it has but one key.
+/// The maximum size of a block in bytes, unless it has only one key.
 pub(super) const BYTES_MAX: usize = 4096;
 
-/// Bytes of an offset.
+/// The size of a row offset in bytes.
 pub(super) const OFFSET_BYTES: usize = 4;
 
-/// See the module.
+/// A leaf node. The module documentation shows the layout of `block`.
 #[derive(Clone, Default)]
 pub(super) struct Leaf {
     pub(super) block: Box<[u8]>,
@@ -35,7 +36,7 @@ pub(super) struct Leaf {
     pub(super) histories: Box<[(u32, Arc<History>)]>,
 }
 
-/// What a leaf has of a key.
+/// A key's current entry and history in a leaf.
 #[derive(Clone)]
 pub(super) struct Row<'a> {
     pub(super) head: Entry,
@@ -61,8 +62,7 @@ impl Leaf {
         &self.block[..self.prefix_len as usize]
     }
 
-    /// Where the rows of a slot and those after it begin; of the slot behind the last: where the
-    /// rows end.
+    /// The offset of a slot's row. For `slot == len()`, the end of the rows.
     pub(super) fn offset(&self, slot: usize) -> usize {
         let offsets = self.block.len() - self.len() * OFFSET_BYTES;
         if slot == self.len() {
@@ -73,7 +73,7 @@ impl Leaf {
         u32::from_le_bytes(bytes) as usize
     }
 
-    /// A slot's suffix, and what follows in its row.
+    /// A slot's key suffix, and the rest of the block after it.
     pub(super) fn split_row(&self, slot: usize) -> (&[u8], &[u8]) {
         let mut row = &self.block[self.offset(slot)..];
         let len = unpack_varint(&mut row) as usize;
@@ -89,15 +89,15 @@ impl Leaf {
         Row { head, history: has_history.then(|| self.history(slot)) }
     }
 
-    /// A key's present entry, and whether it has a history.
+    /// A key's current entry, and whether the key has a history.
     fn head(&self, slot: usize) -> (Entry, bool) {
         let (_, mut rest) = self.split_row(slot);
         let main = unpack_varint(&mut rest) as i64;
         Entry::unpack(main, &mut rest)
     }
 
-    /// How many keys of some slots were there at a revision. Looks into a history only if the key
-    /// was created or deleted since, not if it was overwritten.
+    /// The number of keys in `slots` that were live at a revision. Reads a history only if the key
+    /// was created or deleted since then, not if it was merely overwritten.
     pub(super) fn live_at(&self, slots: std::ops::Range<usize>, at: i64) -> i64 {
         let mut rows = &self.block[self.offset(slots.start)..self.offset(slots.end)];
         let mut live = 0;
@@ -106,7 +106,7 @@ impl Leaf {
             rows = &rows[suffix_len..];
             let main = unpack_varint(&mut rows) as i64;
             let (head, has_history) = Entry::unpack(main, &mut rows);
-            let was_live = if head.event() <= at {
+            let was_live = if head.liveness_changed_at() <= at {
                 head.is_live()
             } else {
                 has_history && self.history(slot).newest_at(at).is_some_and(|entry| entry.is_live())
@@ -122,14 +122,14 @@ impl Leaf {
         &self.histories[at.expect("a row with the bit has a history")].1
     }
 
-    /// The histories of some slots.
+    /// The histories of the keys in `slots`.
     pub(super) fn histories_of(&self, slots: &std::ops::Range<usize>) -> &[(u32, Arc<History>)] {
         let before =
             |end: usize| self.histories.partition_point(|(slot, _)| (*slot as usize) < end);
         &self.histories[before(slots.start)..before(slots.end)]
     }
 
-    /// The slot of a key, or where it would be.
+    /// The slot of a key, or the slot at which it would be inserted.
     pub(super) fn search(&self, key: &[u8]) -> Result<usize, usize> {
         let Some(suffix) = key.strip_prefix(self.prefix()) else {
             let before = key < self.prefix();
@@ -147,7 +147,7 @@ impl Leaf {
         Err(low)
     }
 
-    /// The slots of the keys in some bounds.
+    /// The slots of the keys in `[start, end)`.
     pub(super) fn slots(&self, start: Option<&[u8]>, end: Option<&[u8]>) -> std::ops::Range<usize> {
         let place = |key| self.search(key).unwrap_or_else(|place| place);
         start.map_or(0, place)..end.map_or(self.len(), place)
@@ -161,7 +161,7 @@ impl Leaf {
         })
     }
 
-    /// Bytes of the allocations that the leaf is, but its node's own.
+    /// The heap memory used by the leaf, excluding the node's own allocation, in bytes.
     pub(super) fn heap_bytes(&self) -> usize {
         let histories: usize = self.histories.iter().map(|(_, history)| history.heap_bytes()).sum();
         self.block.len() + size_of_val(&*self.histories) + histories

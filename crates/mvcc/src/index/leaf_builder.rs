@@ -1,28 +1,27 @@
-//! New leaves from rows of old ones and changed rows.
+//! Builds new leaves from rows of old leaves and changed rows.
 //!
-//! Rows of a leaf whose prefix stays the same are copied as they lie; only where the prefix changes
-//! are they taken apart.
+//! Rows are copied verbatim if the leaf's prefix stays the same, and re-encoded only if it changes.
 
 use std::ops::Range;
 use std::sync::Arc;
 
 use super::Key;
-use super::branch::Line;
+use super::branch::Siblings;
 use super::entry::Entry;
 use super::history::History;
 use super::leaf::{BYTES_MAX, KEYS_MAX, Leaf, OFFSET_BYTES};
 use crate::record::put_varint;
 
-/// Some rows of a leaf to be.
+/// One or more rows of a leaf being built.
 #[derive(Clone)]
 pub(super) enum Item<'a> {
-    /// Consecutive rows of a leaf, as they are; may be none.
+    /// Consecutive unchanged rows of an existing leaf. The range may be empty.
     Rows(&'a Leaf, Range<usize>),
     /// A new row, or one that replaces an old one.
     Row { key: Key<'a>, head: Entry, history: Option<Arc<History>> },
 }
 
-/// What a new row takes beside its key, about.
+/// The approximate size of a new row without its key, in bytes.
 const ROW_BYTES: usize = 16;
 
 impl<'a> Item<'a> {
@@ -37,12 +36,13 @@ impl<'a> Item<'a> {
         }
     }
 
-    /// What the rows take in a leaf whose prefix has so many bytes, about.
+    /// The approximate size of the rows in a leaf with a prefix of `prefix_len` bytes.
     fn bytes(&self, prefix_len: usize) -> usize {
         match self {
             Self::Rows(leaf, slots) => {
-                let lying = leaf.offset(slots.end) - leaf.offset(slots.start);
-                let with_prefixes = lying + slots.len() * (leaf.prefix_len as usize + OFFSET_BYTES);
+                let stored = leaf.offset(slots.end) - leaf.offset(slots.start);
+                let with_prefixes =
+                    stored + slots.len() * (leaf.prefix_len as usize + OFFSET_BYTES);
                 with_prefixes.saturating_sub(slots.len() * prefix_len)
             }
             Self::Row { key, .. } => (key.len() + ROW_BYTES).saturating_sub(prefix_len),
@@ -64,14 +64,14 @@ impl<'a> Item<'a> {
     }
 }
 
-/// One leaf of the rows, or several if they are too many for one.
-pub(super) fn build(items: Vec<Item<'_>>) -> Line<Leaf> {
+/// Builds one leaf from the rows, or several if they do not fit into one.
+pub(super) fn build(items: Vec<Item<'_>>) -> Siblings<Leaf> {
     let items = without_empty(items);
     let prefix_len = prefix_len(&items);
     let keys: usize = items.iter().map(Item::len).sum();
     let bytes: usize = items.iter().map(|item| item.bytes(prefix_len)).sum();
     if keys <= 1 || keys <= KEYS_MAX && bytes <= BYTES_MAX {
-        return Line { first: leaf_of(&items, prefix_len), others: Vec::new() };
+        return Siblings { first: leaf_of(&items, prefix_len), others: Vec::new() };
     }
     env::mark!("index: a leaf is split");
     let rows = single_rows(items);
@@ -82,10 +82,10 @@ pub(super) fn build(items: Vec<Item<'_>>) -> Line<Leaf> {
         let separator = separator(rows[piece.start - 1].last_key(), rows[piece.start].first_key());
         (separator, leaf(&rows[piece]))
     });
-    Line { first, others: others.collect() }
+    Siblings { first, others: others.collect() }
 }
 
-/// One leaf of the rows, which came from one and are not more than they were.
+/// Builds one leaf from rows that are a subset of a single existing leaf.
 pub(super) fn build_smaller(items: Vec<Item<'_>>) -> Leaf {
     let items = without_empty(items);
     leaf_of(&items, prefix_len(&items))
@@ -96,7 +96,7 @@ fn without_empty(mut items: Vec<Item<'_>>) -> Vec<Item<'_>> {
     items
 }
 
-/// How many bytes all keys begin with in common.
+/// The length of the common prefix of all keys.
 fn prefix_len(items: &[Item<'_>]) -> usize {
     match items {
         [] => 0,
@@ -105,7 +105,7 @@ fn prefix_len(items: &[Item<'_>]) -> usize {
     }
 }
 
-/// Each row by itself.
+/// Splits the items into one item per row.
 fn single_rows(items: Vec<Item<'_>>) -> Vec<Item<'_>> {
     let mut rows = Vec::new();
     for item in items {
@@ -119,7 +119,7 @@ fn single_rows(items: Vec<Item<'_>>) -> Vec<Item<'_>> {
     rows
 }
 
-/// Cuts rows into leaves of about the same size.
+/// Partitions rows into leaves of about equal size.
 fn pieces(rows: &[Item<'_>], prefix_len: usize) -> Vec<Range<usize>> {
     let bytes: usize = rows.iter().map(|row| row.bytes(prefix_len)).sum();
     let leaves = rows.len().div_ceil(KEYS_MAX).max(bytes.div_ceil(BYTES_MAX));
@@ -147,7 +147,7 @@ fn separator(left: Key<'_>, right: Key<'_>) -> Box<[u8]> {
     key.into()
 }
 
-/// The leaf of some rows, all of which begin with so many bytes in common and not with more.
+/// Builds a leaf from rows whose longest common prefix has `prefix_len` bytes.
 fn leaf_of(items: &[Item<'_>], prefix_len: usize) -> Leaf {
     let Some(first) = items.first() else { return Leaf::default() };
     let keys: usize = items.iter().map(Item::len).sum();
@@ -167,7 +167,7 @@ fn leaf_of(items: &[Item<'_>], prefix_len: usize) -> Leaf {
 
 struct Builder {
     prefix_len: usize,
-    /// Prefix and rows.
+    /// The prefix and the rows written so far.
     block: Vec<u8>,
     offsets: Vec<u32>,
     histories: Vec<(u32, Arc<History>)>,
@@ -177,7 +177,7 @@ impl Builder {
     fn push(&mut self, item: &Item<'_>) {
         match item {
             Item::Rows(leaf, slots) if leaf.prefix_len as usize == self.prefix_len => {
-                self.push_as_they_lie(leaf, slots);
+                self.push_verbatim(leaf, slots);
             }
             Item::Rows(leaf, slots) => {
                 self.push_histories(leaf, slots);
@@ -198,7 +198,7 @@ impl Builder {
         }
     }
 
-    fn push_as_they_lie(&mut self, leaf: &Leaf, slots: &Range<usize>) {
+    fn push_verbatim(&mut self, leaf: &Leaf, slots: &Range<usize>) {
         self.push_histories(leaf, slots);
         let (start, end) = (leaf.offset(slots.start), leaf.offset(slots.end));
         let to = self.block.len();
@@ -235,7 +235,7 @@ impl Builder {
     }
 }
 
-/// What follows the suffix in a row, up to the row's end.
+/// The bytes of a row after its key suffix.
 fn rest_of_row<'a>(leaf: &'a Leaf, slot: usize, rest: &'a [u8]) -> &'a [u8] {
     let rest_start = leaf.block.len() - rest.len();
     &leaf.block[rest_start..leaf.offset(slot + 1)]

@@ -1,9 +1,9 @@
-//! Building an index from the records of a file, which come in the order of revisions.
+//! Builds an index from the backend's records, which arrive in revision order.
 //!
-//! Records are collected, sorted by key and put into the tree together, so that a leaf is written
-//! once for many of them.
+//! Records are buffered, sorted by key and inserted together, so that a leaf is written once for
+//! many records.
 //!
-//! Invariant: what is collected is bounded, in number and in bytes.
+//! Invariant: the buffer is bounded in both records and bytes.
 
 use types::Revision;
 
@@ -11,9 +11,9 @@ use super::Index;
 use super::entry::Entry;
 use super::node::Change;
 
-/// Records collected at most.
+/// The number of buffered records that triggers a flush.
 const ROWS_MAX: usize = 1 << 16;
-/// Bytes of keys collected, from which on no more are.
+/// The bytes of buffered keys that trigger a flush.
 const KEY_BYTES_MAX: usize = 8 << 20;
 
 /// Builds an index.
@@ -22,7 +22,7 @@ pub(crate) struct Loader {
     index: Index,
     last: Option<Revision>,
     keys: Vec<u8>,
-    /// Where each record's key lies in `keys`, and its entry.
+    /// For each record, the start and end of its key in `keys`, and its entry.
     rows: Vec<(u32, u32, Entry)>,
 }
 
@@ -32,13 +32,13 @@ impl Loader {
         self.last
     }
 
-    /// Takes the record of a write. What the entry says of creation and version counts for a key's
-    /// first record.
+    /// Adds a put record. The entry's create revision and version are used only for a key's first
+    /// record.
     pub(crate) fn put(&mut self, key: &[u8], entry: Entry) {
         self.push(key, entry);
     }
 
-    /// Takes the record of a deletion.
+    /// Adds a tombstone record.
     pub(crate) fn tombstone(&mut self, key: &[u8], revision: Revision) {
         self.push(key, Entry::tombstone(revision));
     }
@@ -70,7 +70,7 @@ impl Loader {
         self.rows.clear();
     }
 
-    /// The index of all records taken.
+    /// Returns the index of all records added.
     pub(crate) fn finish(mut self) -> Index {
         self.flush();
         self.index

@@ -1,16 +1,16 @@
-//! The key index: which revisions each key has, as a copy-on-write, counted B-tree.
+//! The key index: the revisions of each key, in a copy-on-write, counted B-tree.
 //!
-//! Knows neither values nor files. Whoever clones an [`Index`] has a snapshot: changes of the other
-//! clone copy the path that they touch.
+//! It holds no values and does no I/O. A clone of an [`Index`] is a snapshot: a change to either
+//! clone copies the path that it touches.
 //!
-//! Costs, with n keys: a write O(log n), whatever the number of the key's revisions; a count
-//! O(log n) at the newest revision, and as much more at an older one as there are leaves with
-//! creations or deletions since; a page of a range O(log n + page); a compaction as much as there
-//! are leaves that lose something.
+//! Costs, with n keys: a write is O(log n), regardless of the number of the key's revisions; a
+//! count is O(log n) at the newest revision, and at an older one also visits each leaf with
+//! creations or deletions since; a page of a range is O(log n + page); a compaction is proportional
+//! to the number of leaves with entries to remove.
 //!
-//! Invariants: keys ascend; a key's entries descend by revision, newest first, and no deletion
-//! follows another; a key without entries is not in the index; every child pointer's summary is that
-//! of the subtree below it.
+//! Invariants: keys ascend; a key's entries descend by revision, newest first, and no tombstone
+//! follows another; a key without entries is not in the index; every child pointer's summary is
+//! that of the subtree below it.
 
 mod branch;
 mod chunk_tree;
@@ -36,24 +36,24 @@ use std::sync::Arc;
 
 use types::{KeyRange, Revision};
 
-use branch::{Bounds, Branch, Child, Line, Others};
+use branch::{Bounds, Branch, Child, Others, Siblings};
 pub(crate) use entry::Entry;
 pub(crate) use key::Key;
 pub(crate) use load::Loader;
 use node::{Change, Effect, Node};
 use summary::Summary;
 
-/// What an [`Arc`]'s allocation has beside its content.
+/// The overhead of an [`Arc`] allocation in bytes.
 const ARC_BYTES: usize = 16;
 
-/// In which order keys are visited.
+/// The order in which keys are visited.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Direction {
     Ascending,
     Descending,
 }
 
-/// The index; see the module.
+/// The key index. Cloning takes an O(1) snapshot.
 #[derive(Clone)]
 pub(crate) struct Index {
     root: Child,
@@ -67,7 +67,7 @@ impl Default for Index {
 }
 
 impl Index {
-    /// How many keys are there now.
+    /// The number of live keys.
     pub(crate) const fn live(&self) -> i64 {
         self.root.summary.live
     }
@@ -78,12 +78,12 @@ impl Index {
         row.newest_at(at)
     }
 
-    /// The entry that shows a key at a revision: none if it was not there.
+    /// The visible entry of a key at a revision, or `None` if the key did not exist.
     pub(crate) fn get(&self, key: &[u8], at: i64) -> Option<Entry> {
         self.newest(key, at).filter(Entry::is_live)
     }
 
-    /// How many keys of a range were there at a revision.
+    /// The number of keys in a range that were live at a revision.
     pub(crate) fn count(&self, range: &KeyRange, at: i64) -> i64 {
         match bounds(range) {
             Some(bounds) => walk::count(&self.root, bounds, at),
@@ -91,46 +91,47 @@ impl Index {
         }
     }
 
-    /// Shows the keys of a range that were there at a revision, in order.
+    /// Calls `visitor` with each key of a range that was live at a revision, in order.
     pub(crate) fn visit<'a>(
         &'a self,
         range: &KeyRange,
         at: i64,
         direction: Direction,
-        show: &mut dyn FnMut(Key<'a>, Entry) -> ControlFlow<()>,
+        visitor: &mut dyn FnMut(Key<'a>, Entry) -> ControlFlow<()>,
     ) {
         if let Some(bounds) = bounds(range) {
-            let _ = walk::visit(&self.root, bounds, at, direction, show);
+            let _ = walk::visit(&self.root, bounds, at, direction, visitor);
         } else if let Some((key, row)) = walk::find(&self.root.node, range.start())
             && let Some(entry) = row.newest_at(at).filter(Entry::is_live)
         {
-            let _ = show(key, entry);
+            let _ = visitor(key, entry);
         }
     }
 
-    /// Whether any key at all was there at a revision.
+    /// Whether any key was live at a revision.
     pub(crate) fn has_live(&self, at: i64) -> bool {
         walk::count(&self.root, Bounds::NONE, at) > 0
     }
 
-    /// Whether any entry, a deletion too, has `main <= at`.
+    /// Whether any entry, including tombstones, has `main <= at`.
     pub(crate) fn has_any(&self, at: i64) -> bool {
         walk::has_any(&self.root, at)
     }
 
-    /// Writes a key; returns what it is now.
+    /// Records a put and returns the key's new entry.
     ///
     /// # Panics
-    /// When the revision is not above the key's.
+    /// If the revision is not above the key's latest revision.
     pub(crate) fn put(&mut self, key: &[u8], revision: Revision) -> Entry {
         let change = Change { key, entry: Entry::created(revision) };
         self.apply(&[change]).expect("a change has an outcome")
     }
 
-    /// Deletes keys, which ascend: the first at a revision, each further one at the next sub-revision.
+    /// Deletes keys, given in ascending order: the first at `first`, each further one at the next
+    /// sub-revision.
     ///
     /// # Panics
-    /// When one is not there, or its revision is not above the key's.
+    /// If a key is not live, or its revision is not above the key's latest revision.
     pub(crate) fn delete<K: AsRef<[u8]>>(&mut self, keys: &[K], first: Revision) {
         let revisions = (first.sub..).map(|sub| Revision::new(first.main, sub));
         let changes = keys.iter().zip(revisions);
@@ -142,8 +143,7 @@ impl Index {
         assert!(before - self.live() == keys.len() as i64, "deleted a key that is not there");
     }
 
-    /// Carries out changes, which ascend by key and then by revision; returns what the last one's
-    /// key is now.
+    /// Applies changes sorted by key and then by revision. Returns the new entry of the last key.
     fn apply(&mut self, changes: &[Change<'_>]) -> Option<Entry> {
         let mut effect = Effect::NONE;
         let others = node::apply(&mut self.root.node, changes, &mut effect);
@@ -156,19 +156,19 @@ impl Index {
         effect.last
     }
 
-    /// Makes new roots until one has all nodes below it.
+    /// Adds levels above the root until a single node covers the old root and `others`.
     fn grow(&mut self, mut others: Others<Child>) {
         while !others.is_empty() {
-            let line = node::split(Line { first: self.root.clone(), others });
-            let (first, above) = line.map_others(|branch| Child::of(Node::Branch(branch)));
+            let nodes = node::split(Siblings { first: self.root.clone(), others });
+            let (first, above) = nodes.map_others(|branch| Child::of(Node::Branch(branch)));
             self.root = Child::of(Node::Branch(first));
             others = above;
         }
     }
 
-    /// Removes what a compaction at a revision removes: of each key all entries behind the newest
-    /// with `main <= at`, and that one too if it is a deletion with `main < at`. Rewrites so many
-    /// leaves at most; what is left is removed by further calls.
+    /// Compacts at a revision: for each key, removes all entries older than the newest with `main
+    /// <= at`, and that one too if it is a tombstone with `main < at`. Rewrites at most
+    /// `leaves_max` leaves; further calls remove the rest.
     pub(crate) fn compact(&mut self, at: i64, mut leaves_max: usize) {
         compact::compact(&mut self.root, at, &mut leaves_max);
         loop {
@@ -181,23 +181,23 @@ impl Index {
         }
     }
 
-    /// Whether nothing is left to remove for a compaction at a revision.
+    /// Whether a compaction at `at` has nothing left to remove.
     pub(crate) const fn is_compacted(&self, at: i64) -> bool {
-        self.root.summary.lost_at > at
+        self.root.summary.compactable_at > at
     }
 
-    /// Bytes of all allocations that the index is. Visits everything.
+    /// The heap memory used by the index, in bytes. Visits every node.
     pub(crate) fn heap_bytes(&self) -> usize {
         self.root.node.heap_bytes()
     }
 }
 
-/// A range's bounds; none for a single key.
+/// The bounds of a range, or `None` for a single key.
 fn bounds(range: &KeyRange) -> Option<Bounds<'_>> {
     let bounds = match range {
         KeyRange::Key(_) => return None,
-        // Go takes "all keys" for those from "\0" on, which the empty key is not among. Only the
-        // record that `etcdutl snapshot restore --bump-revision` leaves behind has that key.
+        // In Go etcd "all keys" starts at "\0", which excludes the empty key. Only the record
+        // written by `etcdutl snapshot restore --bump-revision` has that key.
         KeyRange::All => Bounds { start: Some(b"\0"), end: None },
         KeyRange::Range(start, end) if end <= start => {
             Bounds { start: Some(start), end: Some(start) }

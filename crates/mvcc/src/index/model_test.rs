@@ -1,4 +1,4 @@
-//! The index against a plain map of histories, at every revision and over compactions.
+//! Tests the index against a plain map of histories, at every revision and across compactions.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -9,7 +9,7 @@ use types::{KeyRange, Revision};
 
 use super::{Direction, Entry, Index, Loader};
 
-/// The index done naively: every key's entries, oldest first.
+/// A naive index: every key's entries, oldest first.
 #[derive(Clone, Default)]
 struct Model {
     keys: BTreeMap<Vec<u8>, Vec<Entry>>,
@@ -21,11 +21,11 @@ impl Model {
     }
 
     fn range(&self, range: &KeyRange, at: i64) -> Vec<(Vec<u8>, Entry)> {
-        let shown = |(key, entries): (&Vec<u8>, &Vec<Entry>)| {
+        let visible = |(key, entries): (&Vec<u8>, &Vec<Entry>)| {
             let entry = newest(entries, at).filter(Entry::is_live)?;
             Some((key.clone(), entry))
         };
-        self.keys.iter().filter(|(key, _)| range.contains(key)).filter_map(shown).collect()
+        self.keys.iter().filter(|(key, _)| range.contains(key)).filter_map(visible).collect()
     }
 
     fn put(&mut self, key: &[u8], revision: Revision) -> Entry {
@@ -59,7 +59,7 @@ fn newest(entries: &[Entry], at: i64) -> Option<Entry> {
     entries.iter().rev().find(|entry| entry.revision.main <= at).copied()
 }
 
-/// What keys a run uses.
+/// The key space of a run.
 struct Keys {
     prefixes: Vec<Vec<u8>>,
     suffixes: u64,
@@ -79,7 +79,7 @@ impl Keys {
     fn pick(&self, rng: &mut SeededRng) -> Vec<u8> {
         let mut key = self.prefixes[rng.below(self.prefixes.len() as u64) as usize].clone();
         let suffix = rng.below(self.suffixes);
-        // A few keys of another length in between, and ones that end another's prefix.
+        // Mix in a few keys of other lengths, and keys that are prefixes of others.
         match suffix % 7 {
             0 => key.extend_from_slice(&(suffix as u16).to_be_bytes()),
             1 if suffix < 40 => key.truncate(suffix as usize / 7 + 1),
@@ -99,7 +99,7 @@ impl Keys {
     }
 }
 
-/// An index beside its model.
+/// An index and its model.
 struct Run {
     seed: u64,
     rng: SeededRng,
@@ -108,7 +108,7 @@ struct Run {
     model: Model,
     revision: i64,
     compacted: i64,
-    /// Older states with what they have to stay like.
+    /// Earlier snapshots, each with the model that it must keep matching.
     snapshots: Vec<(Index, Model)>,
 }
 
@@ -143,7 +143,7 @@ impl Run {
         }
     }
 
-    /// In slices: what can be seen is the same after each.
+    /// Compacts in slices, checking that no slice changes what readers see.
     fn compact(&mut self) {
         let leaves = [1, 10, 40][self.rng.below(3) as usize];
         while !self.index.is_compacted(self.compacted) {
@@ -169,27 +169,27 @@ impl Run {
                 0 => self.keys.range(&mut self.rng),
                 _ => KeyRange::Key(self.keys.pick(&mut self.rng).into()),
             };
-            let doomed = self.model.range(&range, self.revision);
-            let doomed: Vec<Vec<u8>> = doomed.into_iter().map(|(key, _)| key).collect();
-            if doomed.is_empty() {
+            let to_delete = self.model.range(&range, self.revision);
+            let to_delete: Vec<Vec<u8>> = to_delete.into_iter().map(|(key, _)| key).collect();
+            if to_delete.is_empty() {
                 continue;
             }
-            self.index.delete(&doomed, revision(sub));
-            for key in doomed {
+            self.index.delete(&to_delete, revision(sub));
+            for key in to_delete {
                 self.model.delete(&key, revision(sub));
                 sub += 1;
             }
         }
     }
 
-    /// Asks a few questions of every kind.
+    /// Compares random queries of every kind with the model.
     fn compare(&mut self) {
         let oldest = self.compacted.max(0);
         let at = oldest + self.rng.below((self.revision - oldest + 1) as u64) as i64;
         let at = if self.rng.below(3) == 0 { self.revision } else { at };
         let key = self.keys.pick(&mut self.rng);
         let seed = self.seed;
-        // A deletion that a compaction is to remove may still be there.
+        // A tombstone that the compaction will remove may still be present.
         let newest = self.index.newest(&key, at);
         let newest = newest.filter(|entry| entry.is_live() || entry.revision.main >= oldest);
         assert_eq!(newest, self.model.newest(&key, at), "seed {seed}");
@@ -252,7 +252,7 @@ fn dump(model: &Model) -> Vec<(Vec<u8>, Vec<Entry>)> {
     model.keys.iter().map(|(key, entries)| (key.clone(), newest_first(entries))).collect()
 }
 
-/// The index of a file with the model's records.
+/// Loads an index from the model's records.
 fn load(model: &Model) -> Index {
     let mut records: Vec<(&Vec<u8>, Entry)> = Vec::new();
     for (key, entries) in &model.keys {
@@ -269,7 +269,7 @@ fn load(model: &Model) -> Index {
     loader.finish()
 }
 
-/// How many times as many runs as usual: for long runs by hand.
+/// The multiplier for the number of runs, for long manual runs.
 fn scale() -> u64 {
     std::env::var("OXETCD_TEST_SCALE").ok().and_then(|text| text.parse().ok()).unwrap_or(1)
 }
@@ -323,7 +323,7 @@ fn few_keys_with_long_histories_agree_with_the_model() {
 }
 
 #[test]
-fn a_deletion_at_the_compact_revision_stays_until_the_next() {
+fn tombstone_at_the_compact_revision_survives_until_the_next_compaction() {
     let mut index = Index::default();
     index.put(b"key", Revision::new(2, 0));
     index.delete(&[b"key"], Revision::new(3, 0));
@@ -337,7 +337,7 @@ fn a_deletion_at_the_compact_revision_stays_until_the_next() {
 }
 
 #[test]
-fn versions_and_creations_start_anew_after_a_deletion() {
+fn version_and_create_revision_reset_after_a_delete() {
     let mut index = Index::default();
     index.put(b"key", Revision::new(2, 0));
     index.put(b"key", Revision::new(3, 0));
@@ -351,7 +351,7 @@ fn versions_and_creations_start_anew_after_a_deletion() {
 }
 
 #[test]
-fn a_loaded_key_keeps_what_its_first_record_says() {
+fn loaded_key_takes_create_revision_and_version_from_its_first_record() {
     let mut loader = Loader::default();
     let first = Entry { create: 3, version: 7, ..Entry::created(Revision::new(9, 0)) };
     loader.put(b"key", first);
@@ -366,14 +366,14 @@ fn a_loaded_key_keeps_what_its_first_record_says() {
     index.check_invariants();
 }
 
-/// Design: at most 60 bytes for a key of 20 bytes that was written once.
+/// The memory budget: at most 60 bytes for a 20-byte key that was written once.
 #[test]
 fn a_key_of_20_bytes_costs_at_most_60() {
     let mut rng = SeededRng::new(7);
     let mut index = Index::default();
     let count = 20_000;
     for main in 0..count {
-        // Random keys have hardly a prefix in common: the costliest case.
+        // Random keys share almost no prefix, which is the worst case.
         let mut key = [0; 20];
         rng.fill(&mut key);
         index.put(&key, Revision::new(1_000_000_000 + main, 0));
@@ -398,7 +398,7 @@ fn a_key_with_many_revisions_costs_a_few_bytes_each() {
 }
 
 #[test]
-fn a_compacted_tree_is_not_wider_than_its_keys_need() {
+fn compaction_shrinks_the_tree() {
     let mut index = Index::default();
     for main in 0..20_000_i64 {
         index.put(format!("{main:08}").as_bytes(), Revision::new(main + 2, 0));
@@ -415,7 +415,7 @@ fn a_compacted_tree_is_not_wider_than_its_keys_need() {
 }
 
 #[test]
-fn changes_copy_one_path_and_compactions_only_what_loses_something() {
+fn writes_and_compactions_copy_only_the_affected_path() {
     let mut index = Index::default();
     for main in 0..20_000_i64 {
         index.put(format!("{main:08}").as_bytes(), Revision::new(main + 2, 0));

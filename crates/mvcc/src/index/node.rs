@@ -1,10 +1,10 @@
-//! The tree of nodes, and writing into it.
+//! The nodes of the tree, and how changes are applied to them.
 //!
-//! Invariants: all leaves lie equally deep; no node but the root is without keys.
+//! Invariants: all leaves are at the same depth; only the root may have no keys.
 
 use std::sync::Arc;
 
-use super::branch::{Branch, CHILDREN_MAX, Child, Line, Others};
+use super::branch::{Branch, CHILDREN_MAX, Child, Others, Siblings};
 use super::entry::{Entry, Kind};
 use super::history::History;
 use super::leaf::{Leaf, Row};
@@ -12,27 +12,28 @@ use super::leaf_builder::{self, Item};
 use super::summary::Summary;
 use super::{ARC_BYTES, Key};
 
-/// A node.
+/// A node of the B-tree.
 #[derive(Clone)]
 pub(super) enum Node {
     Leaf(Leaf),
     Branch(Branch),
 }
 
-/// A write of a key, or its deletion.
+/// A put or a delete of a key.
 #[derive(Clone, Copy)]
 pub(super) struct Change<'a> {
     pub(super) key: &'a [u8],
-    /// What the key is if it was not known before; of a known key that is written, only the revision
-    /// counts.
+    /// The entry to store if the key is new. For a put of an existing key, only the revision is
+    /// used.
     pub(super) entry: Entry,
 }
 
-/// What changes did to the keys below a node.
+/// The effect of changes on the keys of a subtree.
 pub(super) struct Effect {
-    /// To be added to the node's summary: the difference in live keys, the rest of the keys written.
+    /// To be merged into the node's summary. `live` is the change in the number of live keys; the
+    /// other fields summarize the keys written.
     pub(super) summary: Summary,
-    /// What the key written last is now.
+    /// The new entry of the last key written.
     pub(super) last: Option<Entry>,
 }
 
@@ -53,7 +54,7 @@ impl Node {
         }
     }
 
-    /// Bytes of the allocations that the subtree is.
+    /// The heap memory used by the subtree, in bytes.
     pub(super) fn heap_bytes(&self) -> usize {
         let below: usize = match self {
             Self::Leaf(leaf) => leaf.heap_bytes(),
@@ -74,7 +75,7 @@ impl Child {
     }
 }
 
-/// Puts a node in the place of another.
+/// Replaces a node, reusing its allocation if it is not shared.
 pub(super) fn replace(node: &mut Arc<Node>, new: Node) {
     match Arc::get_mut(node) {
         Some(old) => *old = new,
@@ -82,16 +83,16 @@ pub(super) fn replace(node: &mut Arc<Node>, new: Node) {
     }
 }
 
-/// Carries out changes, which ascend by key and then by revision. A node that becomes too large is
-/// split: it keeps the leftmost part, and the others are returned.
+/// Applies changes sorted by key and then by revision. A node that grows too large is split: it
+/// keeps the leftmost part, and the new siblings are returned.
 pub(super) fn apply(
     node: &mut Arc<Node>,
     changes: &[Change<'_>],
     effect: &mut Effect,
 ) -> Others<Child> {
     if let Node::Leaf(leaf) = &**node {
-        let line = leaf_builder::build(merge(leaf, changes, effect));
-        let (first, others) = line.map_others(|leaf| Child::of(Node::Leaf(leaf)));
+        let nodes = leaf_builder::build(merge(leaf, changes, effect));
+        let (first, others) = nodes.map_others(|leaf| Child::of(Node::Leaf(leaf)));
         replace(node, Node::Leaf(first));
         return others;
     }
@@ -102,14 +103,14 @@ pub(super) fn apply(
     if new.is_empty() {
         return Vec::new();
     }
-    let line = split(with_new(branch, new));
-    let (first, others) = line.map_others(|branch| Child::of(Node::Branch(branch)));
+    let nodes = split(with_new(branch, new));
+    let (first, others) = nodes.map_others(|branch| Child::of(Node::Branch(branch)));
     *branch = first;
     others
 }
 
-/// Carries out changes below a branch; returns the children that are new, by the position of the one
-/// to the left.
+/// Applies changes to a branch's children. Returns the new children, with the position of the child
+/// that they were split from.
 fn apply_below(
     branch: &mut Branch,
     mut changes: &[Change<'_>],
@@ -118,13 +119,13 @@ fn apply_below(
     let mut new = Vec::new();
     while let Some(change) = changes.first() {
         let at = branch.child_of(change.key);
-        let mine = if changes.len() == 1 || at + 1 == branch.children.len() {
+        let count = if changes.len() == 1 || at + 1 == branch.children.len() {
             changes.len()
         } else {
             let end = branch.separators.get(at);
             changes.partition_point(|change| change.key < end)
         };
-        let (below, rest) = changes.split_at(mine);
+        let (below, rest) = changes.split_at(count);
         changes = rest;
         let child = &mut branch.children[at];
         let mut done = Effect::NONE;
@@ -140,45 +141,45 @@ fn apply_below(
     new
 }
 
-/// The children of a branch with the new ones.
-fn with_new(branch: &mut Branch, new: Vec<(usize, Others<Child>)>) -> Line<Child> {
+/// The children of a branch, with the new ones inserted.
+fn with_new(branch: &mut Branch, new: Vec<(usize, Others<Child>)>) -> Siblings<Child> {
     let separators = Arc::clone(&branch.separators);
     let mut old = std::mem::take(&mut branch.children).into_iter().enumerate();
     let mut new = new.into_iter().peekable();
     let (_, first) = old.next().expect("a branch has children");
     let mut others = Vec::new();
-    let mut new_behind = |at: usize, others: &mut Others<Child>| {
-        if let Some((_, new)) = new.next_if(|(behind, _)| *behind == at) {
+    let mut append_new_after = |at: usize, others: &mut Others<Child>| {
+        if let Some((_, new)) = new.next_if(|(after, _)| *after == at) {
             others.extend(new);
         }
     };
-    new_behind(0, &mut others);
+    append_new_after(0, &mut others);
     for (at, child) in old {
         others.push((separators.get(at - 1).into(), child));
-        new_behind(at, &mut others);
+        append_new_after(at, &mut others);
     }
-    Line { first, others }
+    Siblings { first, others }
 }
 
-/// One branch of the children, or several if they are too many, of about the same size.
-pub(super) fn split(line: Line<Child>) -> Line<Branch> {
-    let Line { first, mut others } = line;
+/// Builds one branch from the children, or several of about equal size if they do not fit into one.
+pub(super) fn split(nodes: Siblings<Child>) -> Siblings<Branch> {
+    let Siblings { first, mut others } = nodes;
     let children = others.len() + 1;
     let each = children.div_ceil(children.div_ceil(CHILDREN_MAX));
     let mut rest = others.split_off(each - 1);
-    let first = Branch::of(Line { first, others });
+    let first = Branch::of(Siblings { first, others });
     let mut siblings = Vec::new();
     while !rest.is_empty() {
         let further = rest.split_off(each.min(rest.len()));
         let mut piece = rest.into_iter();
         let (separator, first) = piece.next().expect("the rest is not empty");
-        siblings.push((separator, Branch::of(Line { first, others: piece.collect() })));
+        siblings.push((separator, Branch::of(Siblings { first, others: piece.collect() })));
         rest = further;
     }
-    Line { first, others: siblings }
+    Siblings { first, others: siblings }
 }
 
-/// A leaf's rows with the changes.
+/// Merges changes into a leaf's rows.
 fn merge<'a>(leaf: &'a Leaf, changes: &[Change<'a>], effect: &mut Effect) -> Vec<Item<'a>> {
     let mut items = Vec::with_capacity(2 * changes.len() + 1);
     let mut slot = 0;
@@ -197,7 +198,7 @@ fn merge<'a>(leaf: &'a Leaf, changes: &[Change<'a>], effect: &mut Effect) -> Vec
     items
 }
 
-/// Carries out changes of one key.
+/// Applies the changes of one key.
 fn change(
     old: Option<Row<'_>>,
     changes: &[Change<'_>],
@@ -216,7 +217,7 @@ fn change(
             Kind::Tombstone => change,
         };
         if !head.is_live() && !next.is_live() {
-            // A second deletion: only a damaged file has it. Go passes over it too.
+            // Consecutive tombstones occur only in a corrupt database. Go etcd skips them too.
             continue;
         }
         let by = next.revision.main;

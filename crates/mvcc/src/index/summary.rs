@@ -1,61 +1,66 @@
-//! What a subtree's parent knows of it, so that it need not be visited.
+//! Subtree summaries, stored in the parent so that subtrees can be skipped.
 //!
-//! Invariant: a write never raises `birth` and `lost_at` nor lowers `event`, so that writes are
-//! taken in without looking at the rest of the subtree.
+//! Invariant: a write never raises `first_created` or `compactable_at` and never lowers
+//! `liveness_changed_at`, so a summary can be updated without visiting the rest of the subtree.
 
 use super::entry::Entry;
 use super::history::History;
 
-/// A summary of some keys.
+/// A summary of a set of keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Summary {
-    /// How many keys are there now.
+    /// The number of live keys.
     pub(super) live: i64,
-    /// The newest creation or deletion: from then on the number of keys did not change.
-    pub(super) event: i64,
-    /// The oldest creation: before it no key was there.
-    pub(super) birth: i64,
+    /// The revision of the newest creation or deletion. The number of keys has not changed since.
+    pub(super) liveness_changed_at: i64,
+    /// The oldest create revision. No key existed before it.
+    pub(super) first_created: i64,
     /// The lowest revision at which a compaction removes anything.
-    pub(super) lost_at: i64,
+    pub(super) compactable_at: i64,
 }
 
 impl Summary {
-    /// Of no keys.
-    pub(super) const EMPTY: Self =
-        Self { live: 0, event: i64::MIN, birth: i64::MAX, lost_at: i64::MAX };
+    /// The summary of no keys.
+    pub(super) const EMPTY: Self = Self {
+        live: 0,
+        liveness_changed_at: i64::MIN,
+        first_created: i64::MAX,
+        compactable_at: i64::MAX,
+    };
 
-    /// Of one key.
+    /// The summary of one key.
     pub(super) fn of(head: &Entry, history: Option<&History>) -> Self {
         Self {
             live: i64::from(head.is_live()),
-            event: head.event(),
-            birth: history.map_or(head.create, History::birth),
-            lost_at: history.map_or_else(|| head.lost_at(None), History::lost_at),
+            liveness_changed_at: head.liveness_changed_at(),
+            first_created: history.map_or(head.create, History::first_created),
+            compactable_at: history
+                .map_or_else(|| head.compactable_at(None), History::compactable_at),
         }
     }
 
-    /// Of the keys of both.
+    /// The summary of the keys of both.
     pub(super) fn and(self, other: Self) -> Self {
         Self {
             live: self.live + other.live,
-            event: self.event.max(other.event),
-            birth: self.birth.min(other.birth),
-            lost_at: self.lost_at.min(other.lost_at),
+            liveness_changed_at: self.liveness_changed_at.max(other.liveness_changed_at),
+            first_created: self.first_created.min(other.first_created),
+            compactable_at: self.compactable_at.min(other.compactable_at),
         }
     }
 
     /// Whether there are no keys, deleted ones included.
     pub(super) const fn is_empty(&self) -> bool {
-        self.event == i64::MIN
+        self.liveness_changed_at == i64::MIN
     }
 
-    /// Whether the keys that are there now are those that were there at a revision.
-    pub(super) const fn is_settled(&self, at: i64) -> bool {
-        self.event <= at
+    /// Whether the keys that are live now are exactly those that were live at `at`.
+    pub(super) const fn has_same_keys_at(&self, at: i64) -> bool {
+        self.liveness_changed_at <= at
     }
 
-    /// Whether surely no key was there at a revision.
-    pub(super) const fn is_unseen(&self, at: i64) -> bool {
-        self.birth > at || self.live == 0 && self.is_settled(at)
+    /// True only if no key was live at `at`. May be false even then.
+    pub(super) const fn has_no_keys_at(&self, at: i64) -> bool {
+        self.first_created > at || self.live == 0 && self.has_same_keys_at(at)
     }
 }

@@ -1,4 +1,4 @@
-//! Reading the tree: one key, counts, and visits in either direction.
+//! Reads of the tree: key lookup, counts, and traversal in either direction.
 
 use std::ops::ControlFlow;
 
@@ -8,7 +8,7 @@ use super::leaf::Row;
 use super::node::Node;
 use super::{Direction, Key};
 
-/// A key's row.
+/// Looks up a key's row.
 pub(super) fn find<'a>(mut node: &'a Node, key: &[u8]) -> Option<(Key<'a>, Row<'a>)> {
     loop {
         match node {
@@ -21,13 +21,13 @@ pub(super) fn find<'a>(mut node: &'a Node, key: &[u8]) -> Option<(Key<'a>, Row<'
     }
 }
 
-/// How many keys were there at a revision. Visits the nodes at the bounds, and those with creations
-/// or deletions after it.
+/// The number of keys that were live at a revision. Visits only the nodes at the bounds and those
+/// with later creations or deletions.
 pub(super) fn count(child: &Child, bounds: Bounds<'_>, at: i64) -> i64 {
-    if child.summary.is_unseen(at) {
+    if child.summary.has_no_keys_at(at) {
         return 0;
     }
-    if bounds.are_none() && child.summary.is_settled(at) {
+    if bounds.are_none() && child.summary.has_same_keys_at(at) {
         return child.summary.live;
     }
     match &*child.node {
@@ -38,24 +38,24 @@ pub(super) fn count(child: &Child, bounds: Bounds<'_>, at: i64) -> i64 {
     }
 }
 
-/// What a visit calls for each key.
+/// The callback of a traversal, called for each key.
 pub(super) type Visit<'a, 'v> = &'v mut dyn FnMut(Key<'a>, Entry) -> ControlFlow<()>;
 
-/// Shows the keys that were there at a revision, in order.
+/// Calls `visitor` with each key that was live at a revision, in order.
 pub(super) fn visit<'a>(
     child: &'a Child,
     bounds: Bounds<'_>,
     at: i64,
     direction: Direction,
-    show: Visit<'a, '_>,
+    visitor: Visit<'a, '_>,
 ) -> ControlFlow<()> {
-    if child.summary.is_unseen(at) {
+    if child.summary.has_no_keys_at(at) {
         return ControlFlow::Continue(());
     }
     match &*child.node {
         Node::Branch(branch) => {
             let mut children = branch.overlapping(bounds);
-            let mut each = |(child, bounds)| visit(child, bounds, at, direction, show);
+            let mut each = |(child, bounds)| visit(child, bounds, at, direction, visitor);
             match direction {
                 Direction::Ascending => children.try_for_each(&mut each),
                 Direction::Descending => children.rev().try_for_each(&mut each),
@@ -64,7 +64,7 @@ pub(super) fn visit<'a>(
         Node::Leaf(leaf) => {
             let mut slots = leaf.slots(bounds.start, bounds.end);
             let mut each = |slot| match leaf.row(slot).newest_at(at) {
-                Some(entry) if entry.is_live() => show(leaf.key(slot), entry),
+                Some(entry) if entry.is_live() => visitor(leaf.key(slot), entry),
                 _ => ControlFlow::Continue(()),
             };
             match direction {
@@ -75,9 +75,9 @@ pub(super) fn visit<'a>(
     }
 }
 
-/// Whether any entry, a deletion too, has `main <= at`.
+/// Whether any entry, including tombstones, has `main <= at`.
 pub(super) fn has_any(child: &Child, at: i64) -> bool {
-    if child.summary.birth > at {
+    if child.summary.first_created > at {
         return false;
     }
     match &*child.node {

@@ -1,4 +1,4 @@
-//! What is found out before a transaction changes anything.
+//! Validation that runs before a transaction changes anything.
 
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{PutRequest, TxnRequest};
@@ -7,7 +7,7 @@ use types::LeaseId;
 use super::{branch, check_range};
 use crate::{Counts, Error, ReadView, Result};
 
-/// Checks the operations that will be carried out, in their order; returns how many of them write.
+/// Checks the operations that will be executed, in order. Returns the number of writes among them.
 pub(super) fn txn(
     view: &ReadView,
     request: &TxnRequest,
@@ -20,7 +20,7 @@ pub(super) fn txn(
 
 struct Check<'a> {
     view: &'a ReadView,
-    /// Which branch each transaction takes, in the order in which they are come to.
+    /// The branch that each transaction takes, in execution order.
     path: std::slice::Iter<'a, bool>,
     is_lease: &'a dyn Fn(LeaseId) -> bool,
     counts: &'a mut Counts,
@@ -52,7 +52,7 @@ impl Check<'_> {
 
     fn put(&mut self, request: &PutRequest) -> Result<()> {
         lease(request, self.is_lease)?;
-        if reads_before(request) {
+        if reads_previous(request) {
             self.counts.ranges += 1;
         }
         let keeps = request.ignore_value || request.ignore_lease;
@@ -63,12 +63,12 @@ impl Check<'_> {
     }
 }
 
-/// Whether a put looks at what is there before it.
-pub(super) const fn reads_before(request: &PutRequest) -> bool {
+/// Whether a put reads the key's previous value.
+pub(super) const fn reads_previous(request: &PutRequest) -> bool {
     request.ignore_value || request.ignore_lease || request.prev_kv
 }
 
-/// A put's lease has to be there.
+/// Checks that a put's lease exists.
 pub(super) fn lease(request: &PutRequest, is_lease: &dyn Fn(LeaseId) -> bool) -> Result<()> {
     let lease = LeaseId(request.lease);
     if lease.is_some() && !is_lease(lease) {

@@ -1,4 +1,4 @@
-//! Compares, and the branches that they choose.
+//! Evaluates compares and chooses the branches of a transaction.
 
 use std::cmp::Ordering;
 use std::ops::ControlFlow;
@@ -14,11 +14,11 @@ use crate::record::Record;
 use crate::view::Found;
 use crate::{Counts, ReadView, Result};
 
-/// How many records a compare of a range has in memory.
+/// The number of records that a range compare holds in memory at once.
 const RECORDS_AT_ONCE: usize = 1000;
 
-/// Which branch each transaction takes: the outermost first, then those in its branch in the order
-/// in which they are come to.
+/// The branch that each transaction takes: the outermost first, then those nested in its branch, in
+/// execution order.
 pub(super) fn path(
     view: &ReadView,
     request: &TxnRequest,
@@ -55,8 +55,8 @@ fn all_hold(view: &ReadView, compares: &[Compare], counts: &mut Counts) -> Resul
     Ok(true)
 }
 
-/// Whether a compare holds for every key that it names. For none it is compared with a pair of
-/// zeros, but no value is equal or unequal to that of a key that is not there.
+/// Whether a compare holds for every key in its range. An empty range is compared as a zero
+/// key-value, except that a value compare on it always fails.
 fn holds(view: &ReadView, compare: &Compare) -> Result<bool> {
     let keys = KeyRange::parse(compare.key.clone(), compare.range_end.clone());
     let mut found: Vec<Found<'_>> = Vec::new();
@@ -82,27 +82,25 @@ fn holds(view: &ReadView, compare: &Compare) -> Result<bool> {
     Ok(holds)
 }
 
-/// Whether the target is one that this version knows.
+/// Whether this version recognizes the compare target.
 fn is_known(compare: &Compare) -> bool {
     CompareTarget::try_from(compare.target).is_ok()
 }
 
-/// Whether the target is found in records only.
+/// Whether the target is stored only in records, not in the index.
 fn needs_record(compare: &Compare) -> bool {
     is_known(compare) && matches!(compare.target(), CompareTarget::Value | CompareTarget::Lease)
 }
 
 fn records_relate(view: &ReadView, compare: &Compare, found: &[Found<'_>]) -> Result<bool> {
-    if env::planted!("compare-of-records-holds") {
-        return Ok(true);
-    }
+    env::planted!("compare-of-records-holds", { return Ok(true) });
     for found in found.chunks(RECORDS_AT_ONCE) {
         for (found, bytes) in found.iter().zip(view.fetch(found)?) {
             let key = RecordKey { revision: found.entry.revision, tombstone: false };
             let record: Record<'_> = view.parse(key, &bytes)?;
             let ordering = match compare.target() {
-                CompareTarget::Value => record.value.cmp(given_value(compare)),
-                _ => record.lease.get().cmp(&given_number(compare)),
+                CompareTarget::Value => record.value.cmp(value_operand(compare)),
+                _ => record.lease.get().cmp(&number_operand(compare)),
             };
             if !relates(compare, ordering) {
                 return Ok(false);
@@ -112,7 +110,7 @@ fn records_relate(view: &ReadView, compare: &Compare, found: &[Found<'_>]) -> Re
     Ok(true)
 }
 
-/// Compares a number that the index has. An unknown target is equal to everything, as in Go.
+/// Compares a field stored in the index. An unknown target equals everything, as in Go etcd.
 fn numbers_relate(compare: &Compare, entry: Option<&Entry>) -> bool {
     if !is_known(compare) {
         return relates(compare, Ordering::Equal);
@@ -123,19 +121,19 @@ fn numbers_relate(compare: &Compare, entry: Option<&Entry>) -> bool {
         CompareTarget::Mod => entry.revision.main,
         CompareTarget::Value | CompareTarget::Lease => 0,
     });
-    relates(compare, number.cmp(&given_number(compare)))
+    relates(compare, number.cmp(&number_operand(compare)))
 }
 
-/// The value given; empty if something else was given.
-fn given_value(compare: &Compare) -> &[u8] {
+/// The compare's value operand, or empty if the operand has another type.
+fn value_operand(compare: &Compare) -> &[u8] {
     match &compare.target_union {
         Some(TargetUnion::Value(value)) => value,
         _ => b"",
     }
 }
 
-/// The number given; 0 if what was given is not the target's.
-fn given_number(compare: &Compare) -> i64 {
+/// The compare's numeric operand, or 0 if the operand does not match the target.
+fn number_operand(compare: &Compare) -> i64 {
     match (compare.target(), &compare.target_union) {
         (CompareTarget::Version, Some(TargetUnion::Version(number)))
         | (CompareTarget::Create, Some(TargetUnion::CreateRevision(number)))
@@ -145,7 +143,8 @@ fn given_number(compare: &Compare) -> i64 {
     }
 }
 
-/// Whether the relation asked for is the one found. An unknown one holds always, as in Go.
+/// Whether `found` satisfies the compare's operator. An unknown operator always holds, as in Go
+/// etcd.
 fn relates(compare: &Compare, found: Ordering) -> bool {
     match CompareResult::try_from(compare.result) {
         Ok(CompareResult::Equal) => found.is_eq(),

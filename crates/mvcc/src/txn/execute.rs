@@ -1,4 +1,4 @@
-//! The operations of a transaction, in order, with their answers.
+//! Executes the operations of a transaction in order and builds their responses.
 
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{
@@ -9,13 +9,13 @@ use proto::twin::{
 };
 use types::{KeyRange, LeaseId};
 
-use super::check::reads_before;
+use super::check::reads_previous;
 use super::{Ranges, branch, header, skipped};
 use crate::record::Record;
 use crate::write::Write;
 use crate::{Counts, Error, ReadView, Result};
 
-/// Carries out a transaction's branches. The caller fills the outermost header.
+/// Executes the chosen branches of a transaction. The caller fills in the outermost header.
 pub(super) fn txn(
     write: &mut Write<'_>,
     request: &TxnRequest,
@@ -26,7 +26,7 @@ pub(super) fn txn(
     Execution { target, path: path.iter(), counts: Counts::default() }.run(request)
 }
 
-/// Carries out the branches of a transaction that only reads.
+/// Executes the chosen branches of a read-only transaction.
 pub(super) fn read_only_txn(
     view: &ReadView,
     request: &TxnRequest,
@@ -36,7 +36,7 @@ pub(super) fn read_only_txn(
     Execution { target, path: path.iter(), counts: Counts::default() }.run(request)
 }
 
-/// What operations are carried out on.
+/// What the operations run against.
 enum Target<'a, 'w> {
     View(&'a ReadView),
     Write(&'a mut Write<'w>, Ranges),
@@ -44,7 +44,7 @@ enum Target<'a, 'w> {
 
 struct Execution<'a, 'w> {
     target: Target<'a, 'w>,
-    /// Which branch each transaction takes, in the order in which they are come to.
+    /// The branch that each transaction takes, in execution order.
     path: std::slice::Iter<'a, bool>,
     counts: Counts,
 }
@@ -55,7 +55,7 @@ impl<'w> Execution<'_, 'w> {
         Ok((response, self.counts))
     }
 
-    /// The header of a nested transaction stays empty, as in Go.
+    /// The header of a nested transaction stays empty, as in Go etcd.
     fn txn(&mut self, request: &TxnRequest) -> Result<TxnResponse> {
         let succeeded = *self.path.next().expect("the path has a branch for each transaction");
         let ops = branch(request, succeeded);
@@ -110,7 +110,7 @@ pub(super) fn put(
     request: &PutRequest,
     counts: &mut Counts,
 ) -> Result<PutResponse> {
-    let before = if reads_before(request) {
+    let before = if reads_previous(request) {
         counts.ranges += 1;
         write.view().get(&request.key, 0)?
     } else {

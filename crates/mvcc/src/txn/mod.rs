@@ -1,11 +1,11 @@
-//! Requests that write, and transactions: compares, checks, then operations in order, with the
-//! answers, errors and revisions of etcd 3.7's package `etcdserver/txn`.
+//! Write requests and transactions: compares, checks, then the operations in order, with the
+//! responses, errors and revisions of etcd 3.7's package `etcdserver/txn`.
 //!
-//! Compares and checks of all nested transactions see the state before the outermost; operations
-//! see what the ones before them changed. What is checked first fails without a trace; see
-//! [`crate::write`] for what fails later.
+//! The compares and checks of all nested transactions see the state before the outermost one; each
+//! operation sees the changes of earlier operations. A failed check changes nothing; see
+//! [`crate::write`] for later failures.
 //!
-//! Knows no lessor: whether a lease is there is asked of the caller.
+//! The crate has no lessor: the caller supplies a function that reports whether a lease exists.
 
 mod check;
 mod compare;
@@ -22,23 +22,23 @@ use types::{KeyRange, LeaseId};
 use crate::write::{Undo, Write};
 use crate::{Applied, Counts, ReadView, Result, Store};
 
-/// What becomes of the ranges in a transaction.
+/// Whether the ranges in a transaction are executed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Ranges {
-    /// They are answered.
+    /// Execute the ranges.
     Execute,
-    /// They are answered by an empty range: nobody waits for the answer. Their revisions are checked
-    /// all the same, so that every member applies the same transactions.
+    /// Return empty results, because no client on this member waits for the response. The revisions
+    /// are still checked, so that every member applies the same transactions.
     Skip,
 }
 
 impl Store {
-    /// Writes a key.
+    /// Executes a put.
     ///
     /// # Errors
-    /// [`Error::LeaseNotFound`](crate::Error::LeaseNotFound) when `is_lease` denies the lease,
-    /// [`Error::KeyNotFound`](crate::Error::KeyNotFound) when a value or lease is to be kept that is
-    /// not there, or when the file cannot be read.
+    /// [`Error::LeaseNotFound`](crate::Error::LeaseNotFound) if `is_lease` rejects the lease,
+    /// [`Error::KeyNotFound`](crate::Error::KeyNotFound) if `ignore_value` or `ignore_lease` is set
+    /// and the key does not exist, or if the backend cannot be read.
     pub fn put(
         &mut self,
         backend: &mut Backend,
@@ -51,13 +51,13 @@ impl Store {
         let mut response = execute::put(&mut write, request, &mut counts)?;
         let (changes, revision) = write.commit();
         response.header = header(revision);
-        Ok(Applied { response, changes, counts: counts.ended() })
+        Ok(Applied { response, changes, counts: counts.close_txn() })
     }
 
-    /// Deletes the keys of a range. Makes a revision only if there was one.
+    /// Deletes the keys of a range. Takes a revision only if it deletes a key.
     ///
     /// # Errors
-    /// When the file cannot be read.
+    /// If the backend cannot be read.
     pub fn delete_range(
         &mut self,
         backend: &mut Backend,
@@ -67,11 +67,11 @@ impl Store {
         let mut write = Write::begin(self, backend, Undo::Needless);
         let response = execute::delete_range(&mut write, request, &mut counts)?;
         let (changes, _) = write.commit();
-        Ok(Applied { response, changes, counts: counts.ended() })
+        Ok(Applied { response, changes, counts: counts.close_txn() })
     }
 
-    /// Deletes single keys in one transaction, in their order, as the revocation of their lease
-    /// does. Keys that are not there are passed over. The response is the store's revision.
+    /// Deletes individual keys in one transaction, in the given order, as a lease revocation does.
+    /// Missing keys are skipped. The response is the store's revision.
     pub fn delete_keys(&mut self, backend: &mut Backend, keys: &[Bytes]) -> Applied<i64> {
         let mut write = Write::begin(self, backend, Undo::Needless);
         for key in keys {
@@ -79,14 +79,14 @@ impl Store {
         }
         let (changes, response) = write.commit();
         let counts = Counts { deletes: keys.len() as u64, ..Counts::default() };
-        Applied { response, changes, counts: counts.ended() }
+        Applied { response, changes, counts: counts.close_txn() }
     }
 
-    /// Carries out a transaction. It takes one revision if it changes anything.
+    /// Executes a transaction. It takes one revision if it changes anything.
     ///
     /// # Errors
-    /// As [`put`](Self::put) and [`ReadView::range`], for the operations of the branches taken;
-    /// nothing is changed then.
+    /// As for [`put`](Self::put) and [`ReadView::range`], for the operations of the branches taken.
+    /// A failed transaction changes nothing.
     pub fn txn(
         &mut self,
         backend: &mut Backend,
@@ -97,36 +97,38 @@ impl Store {
         let mut checked = Counts::default();
         let before = self.view(backend);
         let path = compare::path(&before, request, &mut checked)?;
-        let writes = match check::txn(&before, request, &path, is_lease, &mut checked) {
-            Err(_) if ranges == Ranges::Skip && env::planted!("range-decides-txn") => 2,
-            writes => writes?,
-        };
+        let writes = check::txn(&before, request, &path, is_lease, &mut checked);
+        env::planted!(
+            "range-decides-txn",
+            writes = if ranges == Ranges::Skip { writes.or(Ok(2)) } else { writes }
+        );
+        let writes = writes?;
         drop(before);
-        // With one write nothing but the file can fail behind it.
+        // After a single write, only a backend error is possible.
         let undo = if writes > 1 { Undo::Possible } else { Undo::Needless };
         let mut write = Write::begin(self, backend, undo);
         let (mut response, counts) = execute::txn(&mut write, request, &path, ranges)?;
         let (changes, revision) = write.commit();
         response.header = header(revision);
-        Ok(Applied { response, changes, counts: checked.ended().plus(counts.ended()) })
+        Ok(Applied { response, changes, counts: checked.close_txn().plus(counts.close_txn()) })
     }
 }
 
 impl ReadView {
-    /// Carries out a transaction that only reads.
+    /// Executes a read-only transaction.
     ///
     /// # Errors
-    /// As [`range`](Self::range), for the ranges of the branches taken.
+    /// As for [`range`](Self::range), for the ranges of the branches taken.
     ///
     /// # Panics
-    /// If the transaction can write: the caller has asked [`proto::access::is_read_only`].
+    /// If the transaction can write. The caller must check [`proto::access::is_read_only`].
     pub fn txn(&self, request: &TxnRequest) -> Result<Applied<TxnResponse>> {
         let mut counts = Counts::default();
         let path = compare::path(self, request, &mut counts)?;
         check::txn(self, request, &path, &|_| false, &mut counts)?;
         let (mut response, executed) = execute::read_only_txn(self, request, &path)?;
         response.header = header(self.revision());
-        let counts = counts.plus(executed).ended();
+        let counts = counts.plus(executed).close_txn();
         Ok(Applied { response, changes: Vec::new(), counts })
     }
 }
@@ -136,7 +138,7 @@ fn header(revision: i64) -> Option<ResponseHeader> {
     Some(ResponseHeader { revision, ..ResponseHeader::default() })
 }
 
-/// What is answered to a range that nobody waits for.
+/// The empty response of a skipped range.
 fn skipped(revision: i64) -> RangeResponse {
     RangeResponse { header: header(revision), ..RangeResponse::default() }
 }
@@ -146,7 +148,7 @@ fn branch(request: &TxnRequest, succeeded: bool) -> &[proto::etcdserverpb::Reque
     if succeeded { &request.success } else { &request.failure }
 }
 
-/// A range of a transaction is refused by its revision before anything is carried out.
+/// Checks the revision of a range in a transaction before anything is executed.
 fn check_range(view: &ReadView, request: &RangeRequest) -> Result<()> {
     match request.revision {
         0 => Ok(()),

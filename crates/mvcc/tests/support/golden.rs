@@ -1,4 +1,4 @@
-//! The real etcd's files: `testdata/golden` (its README says what is in each archive).
+//! Access to Go etcd's files in `testdata/golden`. The README there describes each archive.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -14,7 +14,7 @@ fn run(command: &mut Command) -> Vec<u8> {
     output.stdout
 }
 
-/// An archive, unpacked but for its logs of requests; removed with this.
+/// An archive unpacked without its WAL files. The folder is removed on drop.
 pub struct Archive {
     folder: PathBuf,
 }
@@ -35,7 +35,7 @@ impl Archive {
         Self { folder }
     }
 
-    /// A file, by its path below the archive's only folder.
+    /// Reads a file by its path below the archive's top folder.
     pub fn file(&self, path: &str) -> Vec<u8> {
         std::fs::read(self.folder.join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
     }
@@ -58,7 +58,7 @@ impl Drop for Archive {
     }
 }
 
-/// A compressed file beside the archives.
+/// Decompresses a file that lies next to the archives.
 pub fn compressed(name: &str) -> Vec<u8> {
     run(Command::new("gzip").arg("-dc").arg(golden().join(name)))
 }

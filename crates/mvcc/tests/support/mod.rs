@@ -1,4 +1,4 @@
-//! What the tests of this crate share: a store over a real backend on a disk in memory.
+//! Shared test support: a store on a real backend with an in-memory disk.
 #![allow(dead_code)]
 
 pub mod golden;
@@ -10,21 +10,21 @@ use std::sync::Arc;
 
 use backend::{Backend, Committer, Options, Position};
 use bytes::Bytes;
-use mvcc::{Compaction, CompactionOrder, Hashes, ReadView, Restored, Slice, Store};
+use mvcc::{Compaction, Hashes, ReadView, Restored, ScheduledCompaction, Slice, Store};
 use simenv::SimDisk;
 use types::{Index, LeaseId, Term};
 
 pub const PATH: &str = "/data/member/snap/db";
 
-/// A store, its backend and its compactions, driven by hand.
-pub struct Stand {
+/// A store, its backend and its compactions, stepped by the test.
+pub struct Fixture {
     pub disk: SimDisk,
     pub backend: Backend,
     pub committer: Committer,
     pub store: Store,
     pub compactions: VecDeque<Compaction>,
     pub hashes: Hashes,
-    /// The leases that the last restore found keys with.
+    /// The leased keys that the last restore found.
     pub leases: Vec<(Bytes, LeaseId)>,
     applied: u64,
 }
@@ -35,7 +35,7 @@ fn disk() -> SimDisk {
     disk
 }
 
-impl Stand {
+impl Fixture {
     pub fn new() -> Self {
         Self::open(disk())
     }
@@ -52,13 +52,13 @@ impl Stand {
         let applied = backend.last_committed().position().index.get();
         let restored = Store::restore(backend.last_committed()).unwrap();
         let Restored { mut store, leases, compaction } = restored;
-        let compaction = compaction.map(|order| begin(&mut store, order));
+        let compaction = compaction.map(|scheduled| begin(&mut store, scheduled));
         let compactions = compaction.into_iter().collect();
         let hashes = Hashes::default();
         Self { disk, backend, committer, store, compactions, hashes, leases, applied }
     }
 
-    /// Starts anew from what is committed, as another process: views of this one may live on.
+    /// Restarts from the committed state, as a new process would. Existing views stay valid.
     pub fn reopen(&mut self) {
         *self = Self::open(self.disk.killed(self.disk.operations()));
     }
@@ -78,14 +78,14 @@ impl Stand {
     }
 
     pub fn compact(&mut self, revision: i64) -> mvcc::Result<()> {
-        let order = self.store.compact(&mut self.backend, revision)?;
-        self.compactions.push_back(begin(&mut self.store, order));
+        let scheduled = self.store.compact(&mut self.backend, revision)?;
+        self.compactions.push_back(begin(&mut self.store, scheduled));
         Ok(())
     }
 
-    /// Carries out a step of the oldest compaction; whether there was one.
+    /// Runs one step of the oldest compaction. Returns false if there is none.
     pub fn step(&mut self, batch_records: usize) -> bool {
-        // Stands for the ticket that the first step waits for.
+        // Stands in for the committed snapshot that the first step waits for.
         self.commit();
         let Some(compaction) = self.compactions.front_mut() else { return false };
         let step = compaction.step(&mut self.committer, batch_records).unwrap();
@@ -97,20 +97,20 @@ impl Stand {
         true
     }
 
-    /// Carries out all compactions.
+    /// Runs all compactions to completion.
     pub fn finish_compactions(&mut self) {
         while self.step(1000) {}
     }
 
-    /// How many records the file and the buffers have.
+    /// The number of records in the database and the write buffers.
     pub fn record_count(&self) -> usize {
         let (from, to) = (types::Revision::default(), types::Revision::new(i64::MAX, 0));
         self.backend.view().records(from, to).map(Result::unwrap).count()
     }
 }
 
-/// Compacts the index for an order, a leaf at a time.
-fn begin(store: &mut Store, order: CompactionOrder) -> Compaction {
-    while store.compact_index(&order, 1) == Slice::More {}
-    store.begin_compaction(order)
+/// Compacts the index one leaf at a time, then creates the compaction job.
+fn begin(store: &mut Store, scheduled: ScheduledCompaction) -> Compaction {
+    while store.compact_index(&scheduled, 1) == Slice::More {}
+    store.begin_compaction(scheduled)
 }

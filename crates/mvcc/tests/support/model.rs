@@ -1,5 +1,5 @@
-//! The store done naively: every change ever made, every answer found by looking at all of them, the
-//! way Go's code does it.
+//! A naive store: it keeps every change ever made and computes each response from all of them,
+//! following Go etcd's code.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use proto::etcdserverpb::*;
 use proto::mvccpb::KeyValue;
 use types::{KeyRange, LeaseId};
 
-/// A change; a deletion has no pair.
+/// A change. `kv` is `None` for a delete.
 #[derive(Clone, Debug)]
 pub struct Change {
     pub main: i64,
@@ -21,7 +21,7 @@ pub struct Change {
     pub kv: Option<KeyValue>,
 }
 
-/// A refusal.
+/// The client errors of the store, in a comparable form.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Refusal {
     Compacted,
@@ -42,17 +42,17 @@ impl From<mvcc::Error> for Refusal {
     }
 }
 
-/// See the module.
+/// The reference model of the store.
 #[derive(Clone, Debug)]
 pub struct Model {
     pub changes: BTreeMap<Bytes, Vec<Change>>,
     pub revision: i64,
     pub compacted: i64,
-    /// Of the transaction in progress.
+    /// The next sub-revision of the transaction in progress.
     sub: i64,
 }
 
-/// The leases that are there.
+/// Whether a lease exists.
 pub fn is_lease(id: LeaseId) -> bool {
     id.get() == 7 || id.get() == -8
 }
@@ -158,7 +158,7 @@ impl Model {
         self.sub += 1;
     }
 
-    fn end(&mut self) {
+    fn finish_txn(&mut self) {
         self.revision = self.now();
         self.sub = 0;
     }
@@ -199,13 +199,13 @@ impl Model {
     pub fn put(&mut self, request: &PutRequest) -> Result<PutResponse, Refusal> {
         self.check_put(request)?;
         let response = self.put_in_txn(request)?;
-        self.end();
+        self.finish_txn();
         Ok(response)
     }
 
     pub fn delete_range(&mut self, request: &DeleteRangeRequest) -> DeleteRangeResponse {
         let response = self.delete_in_txn(request);
-        self.end();
+        self.finish_txn();
         response
     }
 
@@ -218,7 +218,7 @@ impl Model {
         let result = before.check_txn(request).and_then(|()| self.run(request, &before, ranges));
         match result {
             Ok(mut response) => {
-                self.end();
+                self.finish_txn();
                 response.header = header(self.revision);
                 Ok(response)
             }
@@ -301,7 +301,7 @@ impl Model {
         changes
     }
 
-    /// The changes that are left when all compactions have come to their end.
+    /// The changes that remain once all compactions have finished.
     pub fn surviving(&self) -> Vec<Change> {
         let mut changes = self.history();
         changes.retain(|change| {
@@ -316,19 +316,19 @@ impl Model {
         changes
     }
 
-    /// The hash of the records up to a revision, by its definition (spec/schema.md 2.7) for a store
-    /// whose compactions have come to their end.
+    /// The hash of the records through a revision, computed from its definition
+    /// (`docs/formats/schema.md`) for a store whose compactions have finished.
     pub fn hash(&self, at: i64) -> u32 {
         let history = self.surviving();
-        let shown = |change: &Change| {
+        let is_visible = |change: &Change| {
             let newest = self.changes[&change.key].iter().rev().find(|other| other.main <= at);
             let newest = newest.unwrap();
             change.kv.is_some() && (newest.main, newest.sub) == (change.main, change.sub)
         };
-        let any_shown = history.iter().any(|change| change.main <= at && shown(change));
+        let any_visible = history.iter().any(|change| change.main <= at && is_visible(change));
         let mut hash = crc32c::crc32c(b"key");
         for change in history.iter().filter(|change| change.main <= at) {
-            if change.main <= self.compacted && any_shown && !shown(change) {
+            if change.main <= self.compacted && any_visible && !is_visible(change) {
                 continue;
             }
             if change.main == self.compacted && change.kv.is_none() {

@@ -1,8 +1,8 @@
 //! Sends events to synced and lagging watchers, and moves watchers between the two states.
 //!
 //! Synced watchers get each new view's changes at once. A watcher lags if it started in the past or
-//! its stream had no room; [`Hub::catch_up`] serves it one [`Scan`] at a time. If what it needs is
-//! compacted meanwhile, it is served from earlier [`Views`] for a while.
+//! its stream had no room; [`Hub::catch_up`] serves it one [`Scan`] at a time. If the revisions it
+//! needs are compacted meanwhile, it is served from earlier [`Views`] for a while.
 //!
 //! Invariant: the header of a response with events holds the revision through which its watcher has
 //! been sent everything, so a client may resume after it.
@@ -23,12 +23,12 @@ impl<H: History> Hub<H> {
     /// Sends one batch of history to the lagging watchers whose streams have room.
     ///
     /// # Errors
-    /// When the history cannot be read.
+    /// If the history cannot be read.
     pub fn catch_up(&mut self) -> Result<Vec<Action>, H::Error> {
         let mut actions = Vec::new();
         let streams: Vec<StreamId> = self.ready.iter().copied().collect();
         self.cancel_compacted(&mut actions);
-        let ids = self.ready.iter().flat_map(|stream| &self.streams[stream].behind);
+        let ids = self.ready.iter().flat_map(|stream| &self.streams[stream].lagging);
         let mut lagging: Vec<(i64, u64)> = ids.map(|id| (self.watchers[id].next, *id)).collect();
         lagging.sort_unstable();
         let positions = lagging.iter().map(|(next, _)| *next);
@@ -41,14 +41,14 @@ impl<H: History> Hub<H> {
             let scan = Scan::new(&self.watchers, lagging, rooms);
             let scanned = scan.run(&self.views, (from, self.revision), self.limits)?;
             if urgent.is_none() {
-                self.sweep.told(scanned.batch.through);
+                self.sweep.advance(scanned.batch.through);
             }
             self.deliver_lagging(&scanned, lagging, &mut actions);
             self.release_views();
         }
         for stream in streams {
             self.update_ready(stream);
-            self.answer_progress_of(stream, &mut actions);
+            self.respond_to_progress(stream, &mut actions);
         }
         Ok(actions)
     }
@@ -81,37 +81,39 @@ impl<H: History> Hub<H> {
         Ok(())
     }
 
-    /// Goes on with another store's view. Whoever has not heard of what is new in it is behind: it is
-    /// told as far as the history goes, or that it does not go that far.
+    /// Switches to a view of a replacement store. Synced watchers that have not seen its new
+    /// revisions start to lag: they either catch up from its history or are cancelled as compacted.
     pub(super) fn replace(&mut self, view: H) {
         let (from, newest) = (self.revision + 1, view.revision());
-        let is_fine = |watcher: &Watcher| watcher.next <= newest + 1;
-        assert!(
-            !env::planted!("future-watch-ends-restore") || self.watchers.values().all(is_fine),
-            "a watch begins after revision {newest}"
-        );
+        env::planted!("future-watch-ends-restore", {
+            let has_started = |watcher: &Watcher| watcher.next <= newest + 1;
+            assert!(
+                self.watchers.values().all(has_started),
+                "a watch begins after revision {newest}"
+            );
+        });
         self.views = Views::new(view);
         if newest < from {
             return;
         }
         self.revision = newest;
-        let is_behind = |watcher: &Watcher| watcher.synced && watcher.next <= newest;
-        let behind = self.watchers.iter().filter(|(_, watcher)| is_behind(watcher));
-        let mut behind: Vec<u64> = behind.map(|(id, _)| *id).collect();
-        behind.sort_unstable();
-        for id in behind {
-            self.fall_behind(id, from);
+        let must_catch_up = |watcher: &Watcher| watcher.synced && watcher.next <= newest;
+        let lagging = self.watchers.iter().filter(|(_, watcher)| must_catch_up(watcher));
+        let mut lagging: Vec<u64> = lagging.map(|(id, _)| *id).collect();
+        lagging.sort_unstable();
+        for id in lagging {
+            self.mark_lagging(id, from);
             self.update_ready(self.watchers[&id].stream);
         }
     }
 
-    /// Lets go of earlier views that nobody who is behind needs.
+    /// Drops the earlier views that no lagging watcher needs.
     fn release_views(&mut self) {
         if !self.views.has_past() {
             return;
         }
-        let behind = self.streams.values().flat_map(|stream| &stream.behind);
-        let positions = behind.map(|id| self.watchers[id].next);
+        let lagging = self.streams.values().flat_map(|stream| &stream.lagging);
+        let positions = lagging.map(|id| self.watchers[id].next);
         let needed = positions.filter(|next| *next >= self.views.from()).min();
         self.views.release(needed.unwrap_or(i64::MAX));
     }
@@ -123,9 +125,8 @@ impl<H: History> Hub<H> {
         for id in batch.recipients() {
             if !self.deliver(id, batch, batch.through, actions) {
                 env::mark!("watch: a stream is full");
-                if !env::planted!("slow-watch-loses") {
-                    self.fall_behind(id, from);
-                }
+                env::planted!("slow-watch-loses", { continue });
+                self.mark_lagging(id, from);
             }
         }
     }
@@ -150,7 +151,7 @@ impl<H: History> Hub<H> {
             if watcher.next > self.revision {
                 watcher.synced = true;
                 self.index.insert(&watcher.range, *id);
-                self.streams.get_mut(&stream).expect("it has watchers").behind.remove(id);
+                self.streams.get_mut(&stream).expect("it has watchers").lagging.remove(id);
             }
         }
     }
@@ -171,8 +172,8 @@ impl<H: History> Hub<H> {
         let events: Vec<Bytes> = events.cloned().collect();
         let whole = response::events(through, watcher.watch_id, events);
         if watcher.fragment {
-            for piece in fragment::split(whole, self.limits.fragment_bytes_max) {
-                self.send(stream, piece, actions);
+            for fragment in fragment::split(whole, self.limits.fragment_bytes_max) {
+                self.send(stream, fragment, actions);
             }
         } else {
             self.send(stream, whole, actions);
@@ -180,36 +181,35 @@ impl<H: History> Hub<H> {
         true
     }
 
-    fn fall_behind(&mut self, id: u64, from: i64) {
+    fn mark_lagging(&mut self, id: u64, from: i64) {
         let watcher = self.watchers.get_mut(&id).expect("it is synced");
-        if !env::planted!("watch-goes-back") {
-            watcher.next = watcher.next.max(from);
-        }
+        let next = watcher.next.max(from);
+        env::planted!("watch-goes-back", next = watcher.next);
+        watcher.next = next;
         watcher.synced = false;
         self.index.remove(&watcher.range, id);
         let stream = self.streams.get_mut(&watcher.stream).expect("it has watchers");
-        stream.behind.insert(id);
+        stream.lagging.insert(id);
     }
 
-    /// Ends the watches of those behind whose position is in no view any more.
+    /// Cancels the lagging watchers whose position is no longer in any view.
     fn cancel_compacted(&mut self, actions: &mut Vec<Action>) {
         let (compacted, first) = (self.views.newest().compacted(), self.views.from());
-        let gone: Vec<u64> = self
+        let ids: Vec<u64> = self
             .ready
             .iter()
-            .flat_map(|id| self.streams[id].behind.iter().copied())
+            .flat_map(|id| self.streams[id].lagging.iter().copied())
             .filter(|id| self.watchers[id].next < first)
             .collect();
-        for id in gone {
-            if env::planted!("watch-skips-compacted") {
+        for id in ids {
+            env::planted!("watch-skips-compacted", {
                 self.watchers.get_mut(&id).expect("it is behind").next = compacted;
                 continue;
-            }
+            });
             let (stream, watch_id) = (self.watchers[&id].stream, self.watchers[&id].watch_id);
             self.remove(id);
-            self.streams.get_mut(&stream).expect("it is ready").end(watch_id);
-            let answer = response::compacted(watch_id, compacted);
-            self.send(stream, answer, actions);
+            self.streams.get_mut(&stream).expect("it is ready").record_compacted(watch_id);
+            self.send(stream, response::compacted(watch_id, compacted), actions);
         }
     }
 }
