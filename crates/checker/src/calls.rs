@@ -1,4 +1,4 @@
-//! The calls of a client that works with keys.
+//! Generates random calls for a key-value client.
 
 use bytes::Bytes;
 use env::{Rng as _, SeededRng};
@@ -13,7 +13,7 @@ use types::LeaseId;
 use crate::history::{Call, Outcome, Refusal, Reply};
 use crate::known::Known;
 
-/// Whether a key's last change was at this revision; 0 for a key that is not there.
+/// A comparison that holds if the key's mod revision is `revision` (0 for a missing key).
 #[must_use]
 pub const fn unchanged_since(key: Bytes, revision: i64) -> Compare {
     Compare {
@@ -25,17 +25,17 @@ pub const fn unchanged_since(key: Bytes, revision: i64) -> Compare {
     }
 }
 
-/// Revisions below the newest that reads of the past go back.
+/// Historical reads go back at most this many revisions.
 const PAST_MAX: u64 = 200;
-/// Seconds that a client's lease lives, at least and more.
+/// Lease TTLs in seconds: the minimum and the random spread above it.
 const TTL_MIN: i64 = 2;
 const TTL_SPREAD: u64 = 8;
 
-/// What a range can be sorted by.
+/// All sort targets of a range request.
 const SORTS: [SortTarget; 5] =
     [SortTarget::Key, SortTarget::Version, SortTarget::Create, SortTarget::Mod, SortTarget::Value];
 
-/// Makes the calls of one client.
+/// The call generator of one client.
 #[derive(Debug)]
 pub struct Calls {
     client: u32,
@@ -44,14 +44,15 @@ pub struct Calls {
     made: u64,
     known: Known,
     reads_past_in_txns: bool,
-    /// Leases that were asked for; `None` for a client that has none.
+    /// The number of leases requested so far. `None` if the client uses no leases.
     lent: Option<i64>,
-    /// The lease that it has.
+    /// The client's current lease.
     lease: LeaseId,
 }
 
 impl Calls {
-    /// A client that knows nothing yet: its number, and how many keys and how long values there are.
+    /// Creates a generator for client number `client`, over `keys` keys and with values of up to
+    /// `value_bytes_max` bytes.
     #[must_use]
     pub const fn new(client: u32, keys: u64, value_bytes_max: u64) -> Self {
         Self {
@@ -66,22 +67,22 @@ impl Calls {
         }
     }
 
-    /// Lets some transactions read the past, which may be compacted. Not for etcd 3.5, whose members
-    /// then differ (etcd #18667).
+    /// Lets some transactions read at old, possibly compacted revisions. Not for etcd 3.5, whose
+    /// members then diverge (etcd #18667).
     #[must_use]
     pub const fn reading_past_in_txns(mut self) -> Self {
         self.reads_past_in_txns = true;
         self
     }
 
-    /// Attaches some keys to leases, which are left to end.
+    /// Attaches some keys to leases, which are left to expire.
     #[must_use]
     pub const fn with_leases(mut self) -> Self {
         self.lent = Some(0);
         self
     }
 
-    /// The next call.
+    /// Generates the next call.
     pub fn next(&mut self, rng: &mut SeededRng) -> Call {
         match rng.below(100) {
             0..2 => self.grant(rng),
@@ -100,7 +101,7 @@ impl Calls {
         }
     }
 
-    /// Learns from an answer.
+    /// Updates the client's view of keys and of its lease from the outcome of a call.
     pub fn observe(&mut self, outcome: &Outcome) {
         self.known.observe(outcome);
         match outcome {
@@ -110,17 +111,17 @@ impl Calls {
         }
     }
 
-    /// Asks for a lease; a client without leases puts something.
+    /// A lease grant, or a put if the client uses no leases.
     fn grant(&mut self, rng: &mut SeededRng) -> Call {
         let Some(lent) = &mut self.lent else { return Call::Put(self.put(rng)) };
         *lent += 1;
-        // Ids are told apart from all others by the client and the count.
+        // The client number and the counter make the id unique.
         let id = (i64::from(self.client) + 1) << 32 | 1 << 31 | *lent;
         let ttl = TTL_MIN + rng.below(TTL_SPREAD) as i64;
         Call::Grant(LeaseGrantRequest { ttl, id })
     }
 
-    /// The lease for a put: none for most.
+    /// The lease id for a put. Usually 0.
     fn some_lease(&self, rng: &mut SeededRng) -> i64 {
         if rng.below(4) == 0 { self.lease.get() } else { 0 }
     }
@@ -129,7 +130,7 @@ impl Calls {
         format!("k/{:03}", rng.below(self.keys)).into()
     }
 
-    /// A text that no other call puts.
+    /// A value that is unique across all calls.
     fn value(&mut self, rng: &mut SeededRng) -> Bytes {
         self.made += 1;
         let mut value = format!("{}:{}:", self.client, self.made).into_bytes();
@@ -156,7 +157,7 @@ impl Calls {
         DeleteRangeRequest { key, range_end, prev_kv }
     }
 
-    /// The end of a range of a few keys.
+    /// The `range_end` of a range of four keys that starts at `key`.
     fn a_few_keys_on(&self, key: &Bytes) -> Bytes {
         let number = std::str::from_utf8(&key[2..]).ok().and_then(|text| text.parse::<u64>().ok());
         format!("k/{:03}", number.unwrap_or_default() + 4).into()
@@ -179,7 +180,7 @@ impl Calls {
         range
     }
 
-    /// Leaves out what is older or newer than a revision at which the first key was changed or made.
+    /// Adds revision filters based on the mod or create revision of the range's first key.
     fn filter(&self, range: &mut RangeRequest, rng: &mut SeededRng) {
         let known = self.known.pair(&range.key);
         match rng.below(5) {
@@ -195,7 +196,7 @@ impl Calls {
         }
     }
 
-    /// Changes a key only if it is as the client knows it, else reads it.
+    /// Writes a key if it is unchanged since the client last saw it, and otherwise reads it.
     fn compare_and_swap(&mut self, rng: &mut SeededRng) -> TxnRequest {
         let key = self.key(rng);
         let compare = unchanged_since(key.clone(), self.known.pair(&key).mod_revision);
@@ -203,19 +204,19 @@ impl Calls {
         let get = RangeRequest { key, ..RangeRequest::default() };
         TxnRequest {
             compare: vec![compare],
-            // The revision that the client knows next comes with the range.
+            // The range returns the mod revision for the client's next compare-and-swap.
             success: vec![op(Request::RequestPut(put)), op(Request::RequestRange(get.clone()))],
             failure: vec![op(Request::RequestRange(get))],
         }
     }
 
-    /// One of two changes, as comparisons have it, and another such choice in either branch.
+    /// A conditional write whose branches may each contain another one.
     fn either_of_many(&mut self, rng: &mut SeededRng) -> TxnRequest {
         let number = rng.below(self.keys);
         let mut txn = self.either(rng, number);
         for branch in [&mut txn.success, &mut txn.failure] {
             if rng.below(3) == 0 {
-                // What a transaction puts must not be put again inside.
+                // A nested transaction must not put a key that the outer one puts.
                 let inner = self.either(rng, (number + 1) % self.keys);
                 branch.push(op(Request::RequestTxn(inner)));
             }
@@ -223,8 +224,8 @@ impl Calls {
         txn
     }
 
-    /// Puts a key where comparisons of any keys hold, else deletes it or puts something else. Where
-    /// nothing is read beside, nothing but the comparison asks for a right to read.
+    /// Puts a key if comparisons on random keys hold; otherwise deletes it or puts another value.
+    /// If the branches read nothing, only the comparisons need read permission.
     fn either(&mut self, rng: &mut SeededRng, number: u64) -> TxnRequest {
         let key: Bytes = format!("k/{number:03}").into();
         let compare = (0..=rng.below(2)).map(|_| self.compare(rng)).collect();
@@ -247,7 +248,7 @@ impl Calls {
         TxnRequest { compare, success, failure }
     }
 
-    /// A comparison of one key, or of a few, or of a range without any.
+    /// A comparison on one key, on a few keys, or on an empty range.
     fn compare(&self, rng: &mut SeededRng) -> Compare {
         let last = self.known.last().filter(|_| rng.below(2) == 0).cloned();
         let key = last.unwrap_or_else(|| self.key(rng));
@@ -259,7 +260,7 @@ impl Calls {
         self.known.compare(rng, key, range_end)
     }
 
-    /// Several changes at one revision, some of them in a transaction inside.
+    /// Several changes in one revision, some of them in a nested transaction.
     fn several(&mut self, rng: &mut SeededRng) -> TxnRequest {
         let first = rng.below(self.keys);
         let key = |step: u64| -> Bytes { format!("k/{:03}", (first + step) % self.keys).into() };
@@ -297,7 +298,7 @@ impl Calls {
     }
 }
 
-/// Shows a range in another order than that of keys, with an end that depends on it.
+/// Sets a random sort order, and a limit so that the order affects which keys are returned.
 fn sort(range: &mut RangeRequest, rng: &mut SeededRng) {
     range.set_sort_target(SORTS[rng.below(SORTS.len() as u64) as usize]);
     let descend = rng.below(2) == 0;
@@ -334,7 +335,7 @@ mod tests {
         assert!(values.len() > 50);
     }
 
-    /// Carries a call out on a store alone, and tells the client.
+    /// Executes a call on the model store and passes the outcome to the client.
     fn carry_out(store: &mut Store, calls: &mut Calls, call: &Call) {
         let reply = match call {
             Call::Grant(request) => Ok(Reply::Grant { id: LeaseId(request.id), ttl: request.ttl }),

@@ -1,11 +1,11 @@
-//! All checks, in order.
+//! Runs all checks, in order.
 
 use crate::history::History;
 use crate::report::Report;
 use crate::times::Times;
 use crate::{leases, log, members, order, place, refusals, watches};
 
-/// Checks a history.
+/// Checks a history and reports every violation.
 #[must_use]
 pub fn check(history: &History) -> Report {
     let mut report = Report::default();

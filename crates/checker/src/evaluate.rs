@@ -1,6 +1,6 @@
-//! What a call has to answer, and to change, at a revision of the store.
+//! The model: the expected response and changes of a call at a given revision.
 //!
-//! Knows nothing of time, members or who called.
+//! Independent of time, members and clients.
 
 use crate::history::{Call, Refusal, Reply};
 use crate::store::{Change, Store};
@@ -18,17 +18,18 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use types::KeyRange;
 
-/// What a call comes to. Headers are left out.
+/// The expected result of a call, without headers.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Result {
-    /// The answer, or the refusal.
+    /// The response, or the reason for rejection.
     pub reply: std::result::Result<Reply, Refusal>,
-    /// What it changes, in order; nothing if it is refused.
+    /// The changes in order. Empty if the call is rejected.
     pub changes: Vec<Change>,
 }
 
-/// Carries a call out on the state at a revision. `None` where the history does not say: a revision
-/// before its beginning, or a call whose answer is not the store's.
+/// Executes a call against the state at revision `at`. `None` if the history cannot determine the
+/// result: the call reads before the base revision, or its response does not come from the
+/// key-value store.
 #[must_use]
 pub fn evaluate(call: &Call, store: &Store, at: i64) -> Option<Result> {
     let mut state = State::new(store, at);
@@ -49,8 +50,8 @@ pub fn evaluate(call: &Call, store: &Store, at: i64) -> Option<Result> {
     Some(Result { reply, changes })
 }
 
-/// Whether a transaction may be answered by one member alone, as a serializable range: it only
-/// reads, and every range in it says so.
+/// Whether one member may serve a transaction locally: it is read-only, and all its ranges are
+/// serializable.
 #[must_use]
 pub fn is_serializable(request: &TxnRequest) -> bool {
     let mut operations = request.success.iter().chain(&request.failure);
@@ -62,7 +63,7 @@ pub fn is_serializable(request: &TxnRequest) -> bool {
     })
 }
 
-/// The store at a revision, with what a transaction has changed so far.
+/// The store at a revision, overlaid with the changes of the current transaction.
 struct State<'a> {
     store: &'a Store,
     at: i64,
@@ -143,7 +144,7 @@ impl<'a> State<'a> {
         DeleteRangeResponse { header: None, deleted, prev_kvs }
     }
 
-    /// Comparisons, also of transactions inside, see what was there before the transaction.
+    /// Comparisons, including nested ones, see the state before the transaction.
     fn txn(&mut self, request: &TxnRequest) -> Option<std::result::Result<TxnResponse, Refusal>> {
         let before = State::new(self.store, self.at);
         let succeeded = request.compare.iter().all(|compare| before.holds(compare));
@@ -179,7 +180,7 @@ impl<'a> State<'a> {
     fn holds(&self, compare: &Compare) -> bool {
         let kvs = self.all(&KeyRange::parse(compare.key.clone(), compare.range_end.clone()));
         if kvs.is_empty() {
-            // A value that is not there compares with nothing; the numbers of such a key are zero.
+            // A value comparison on a missing key always fails. Its numeric fields count as zero.
             let target = compare.target();
             return target != CompareTarget::Value && pair_holds(compare, &KeyValue::default());
         }
@@ -216,7 +217,7 @@ fn pair_holds(compare: &Compare, kv: &KeyValue) -> bool {
     }
 }
 
-/// The answer to a range that finds these keys.
+/// Builds the response to a range request from the keys in its range.
 fn shape(request: &RangeRequest, mut kvs: Vec<KeyValue>) -> RangeResponse {
     let count = kvs.len() as i64;
     if request.count_only {
@@ -243,12 +244,12 @@ fn shape(request: &RangeRequest, mut kvs: Vec<KeyValue>) -> RangeResponse {
 
 fn sort(request: &RangeRequest, kvs: &mut [KeyValue]) {
     let (target, order) = (request.sort_target(), request.sort_order());
-    // Keys are in order already; another target without an order means ascending.
+    // Keys are already sorted. Any other target without an order means ascending.
     if target == SortTarget::Key && order != SortOrder::Descend {
         return;
     }
-    // Equal ones stay in the order of keys, whatever the order: so do the few that etcd sorts by
-    // insertion.
+    // Ties stay in key order in both directions, as they do in etcd, which uses insertion sort for
+    // short lists.
     kvs.sort_by(|a, b| {
         let ascending = match target {
             SortTarget::Key => a.key.cmp(&b.key),
@@ -261,8 +262,8 @@ fn sort(request: &RangeRequest, kvs: &mut [KeyValue]) {
     });
 }
 
-/// Whether two answers say the same. Headers are not compared; nor is the lease of a pair without a
-/// value, which is what an answer with keys only consists of: minor versions differ there.
+/// Whether two responses are equivalent. Ignores headers, and the lease of pairs without a value:
+/// minor versions differ on whether a keys-only response includes it.
 #[must_use]
 pub fn same_reply(expected: &Reply, found: &Reply) -> bool {
     match (expected, found) {

@@ -1,9 +1,9 @@
-//! What clients saw of a cluster: every call with its beginning and end, every watch with all that
-//! it received, and what members answered when all was quiet.
+//! What clients observed of a cluster: every call with its start and end time, every watch with all
+//! its responses, and the members' state after quiescence.
 //!
-//! Invariants that who records has to keep: all times come from one monotonic clock; values of puts
-//! are unique in a history, but for puts that keep the value that is there; what is not known to
-//! have failed is [`Outcome::Unknown`].
+//! The recorder must keep these invariants: all times come from one monotonic clock; put values are
+//! unique within a history, except for puts with `ignore_value`; a call that is not known to have
+//! failed is [`Outcome::Unknown`].
 
 use bytes::Bytes;
 use proto::error::Error as Known;
@@ -17,29 +17,29 @@ use std::fmt;
 use std::time::Duration;
 use types::LeaseId;
 
-/// A moment: the time since a history's beginning.
+/// A point in time, measured from the start of the history.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct Time(pub Duration);
 
 impl Time {
-    /// The beginning.
+    /// The start of the history.
     pub const ZERO: Self = Self(Duration::ZERO);
-    /// Later than everything.
+    /// Later than any other time.
     pub const NEVER: Self = Self(Duration::MAX);
 
-    /// The moment in seconds.
+    /// The given number of seconds after the start.
     #[must_use]
     pub const fn seconds(seconds: u64) -> Self {
         Self(Duration::from_secs(seconds))
     }
 
-    /// The moment in milliseconds.
+    /// The given number of milliseconds after the start.
     #[must_use]
     pub const fn millis(millis: u64) -> Self {
         Self(Duration::from_millis(millis))
     }
 
-    /// This much later.
+    /// Adds a duration, saturating at [`NEVER`](Self::NEVER).
     #[must_use]
     pub fn after(self, time: Duration) -> Self {
         Self(self.0.saturating_add(time))
@@ -56,7 +56,7 @@ impl fmt::Display for Time {
     }
 }
 
-/// A member, by a number that the one who records gives it.
+/// A member, identified by a zero-based number that the recorder assigns.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Member(pub u32);
 
@@ -66,38 +66,39 @@ impl fmt::Display for Member {
     }
 }
 
-/// Everything that was seen.
+/// Everything that clients observed.
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    /// What was there before the first call.
+    /// The state before the first call.
     pub base: Base,
-    /// In any order.
+    /// All calls, in any order.
     pub operations: Vec<Operation>,
-    /// In any order.
+    /// All watches, in any order.
     pub watches: Vec<Watch>,
-    /// When members were started again: what they say may go back then.
+    /// Member restarts. A member's revision and term may go backwards at these times.
     pub starts: Vec<(Member, Time)>,
-    /// Answers to `HashKV`.
+    /// `HashKV` responses.
     pub hashes: Vec<Hash>,
-    /// What members held at the end.
+    /// The members' final states.
     pub finals: Vec<Final>,
     /// When the recording ended.
     pub end: Time,
-    /// Watches that were open at the end have everything up to this revision; all of it, without.
+    /// Watches still open at the end must have received everything up to this revision. `None`
+    /// means the last revision.
     pub settled: Option<i64>,
-    /// A lease that nobody keeps alive has to be gone so long after its time to live; `None` asks
-    /// for no end.
+    /// A lease that is not renewed must expire within this time after its TTL. `None` disables the
+    /// check.
     pub lease_grace: Option<Duration>,
 }
 
-/// The state that a history begins with.
+/// The initial state of a history.
 #[derive(Clone, Debug)]
 pub struct Base {
     /// The revision before the history's first.
     pub revision: i64,
-    /// Up to where the history before it is compacted.
+    /// The compact revision at the start.
     pub compact_revision: i64,
-    /// Every key at that revision.
+    /// All keys at `revision`.
     pub kvs: Vec<KeyValue>,
 }
 
@@ -108,22 +109,22 @@ impl Default for Base {
     }
 }
 
-/// A call of a client to a member.
+/// One call from a client to a member.
 #[derive(Clone, Debug)]
 pub struct Operation {
-    /// Who called.
+    /// The number of the calling client.
     pub client: u32,
-    /// Who was called.
+    /// The member that received the call.
     pub member: Member,
-    /// Before the call was sent.
+    /// A time before the request was sent.
     pub begin: Time,
-    /// What was asked for.
+    /// The request.
     pub call: Call,
-    /// What came of it.
+    /// The result as the client saw it.
     pub outcome: Outcome,
 }
 
-/// What is asked for.
+/// A request.
 #[derive(Clone, PartialEq, Debug)]
 #[allow(missing_docs, reason = "named as the calls of the API")]
 pub enum Call {
@@ -138,31 +139,31 @@ pub enum Call {
     TimeToLive(LeaseId),
 }
 
-/// What came of a call.
+/// The result of a call as the client saw it.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Outcome {
-    /// It was answered.
+    /// The call succeeded.
     Done {
-        /// After the answer arrived.
+        /// A time after the response arrived.
         end: Time,
-        /// The answer's header.
+        /// The response header.
         header: Header,
-        /// The answer.
+        /// The response body.
         reply: Reply,
     },
-    /// It was refused, and changed nothing for certain.
+    /// The call was rejected and certainly changed nothing.
     Refused {
-        /// After the refusal arrived.
+        /// A time after the error arrived.
         end: Time,
-        /// Why.
+        /// The kind of error.
         reason: Refusal,
     },
-    /// It may have been carried out at any time after its beginning, or may be yet, or never.
+    /// The call may take effect at any time after it was sent, or never.
     Unknown,
 }
 
 impl Outcome {
-    /// What an error with this message, which came at `end`, means for the call.
+    /// Classifies an error with this message that arrived at `end`.
     #[must_use]
     pub fn of_error(message: &str, end: Time) -> Self {
         let reason = match Known::from_text(message) {
@@ -179,25 +180,26 @@ impl Outcome {
                 | Known::AuthOldRevision
                 | Known::PermissionDenied,
             ) => Refusal::Other(message.to_owned()),
-            // Also without space: what exceeds the quota is carried out, and refused all the same.
+            // Includes NOSPACE: a write that exceeds the quota is applied and still returns the
+            // error.
             _ => return Self::Unknown,
         };
         Self::Refused { end, reason }
     }
 }
 
-/// What every answer says of the member that gives it.
+/// The fields of a response header that are checked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Header {
     /// The member's id in the cluster.
     pub member_id: u64,
-    /// The revision.
+    /// The member's store revision.
     pub revision: i64,
-    /// The term.
+    /// The member's raft term.
     pub raft_term: u64,
 }
 
-/// An answer.
+/// A successful response.
 #[derive(Clone, PartialEq, Debug)]
 #[allow(missing_docs, reason = "named as the calls of the API")]
 pub enum Reply {
@@ -206,79 +208,79 @@ pub enum Reply {
     Delete(DeleteRangeResponse),
     Txn(TxnResponse),
     Compact,
-    /// The granted seconds.
+    /// `ttl` is the granted TTL in seconds.
     Grant {
         id: LeaseId,
         ttl: i64,
     },
     Revoke,
-    /// The seconds; zero or less says that there is no such lease.
+    /// `ttl` is in seconds. Zero or less means that the lease does not exist.
     KeepAlive {
         ttl: i64,
     },
     TimeToLive(LeaseTimeToLiveResponse),
 }
 
-/// Why a call was refused.
+/// The reason why a call was rejected.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Refusal {
     /// The revision is compacted.
     Compacted,
-    /// The revision is not there yet.
+    /// The revision is in the future.
     Future,
-    /// There is no such lease.
+    /// The lease does not exist.
     LeaseNotFound,
-    /// There is such a lease already.
+    /// The lease already exists.
     LeaseExists,
-    /// A put that keeps what is there found nothing.
+    /// A put with `ignore_value` or `ignore_lease` found no key.
     KeyNotFound,
-    /// Anything else that is certain to have changed nothing.
+    /// Any other error that guarantees that nothing changed.
     Other(String),
 }
 
 /// One watch on one stream.
 #[derive(Clone, Debug)]
 pub struct Watch {
-    /// Who watched.
+    /// The number of the watching client.
     pub client: u32,
-    /// Where.
+    /// The member that served the watch.
     pub member: Member,
-    /// Before the request was sent.
+    /// A time before the request was sent.
     pub begin: Time,
-    /// What was asked for.
+    /// The create request.
     pub request: WatchCreateRequest,
-    /// The revision in the header of the answer to the creation, if there was one.
+    /// The header revision of the create response, if one arrived.
     pub created_revision: Option<i64>,
-    /// What came then, in order.
+    /// The later responses, in order.
     pub responses: Vec<WatchAnswer>,
-    /// Whether the stream was still there at the end of the history: then everything has to have
-    /// come.
+    /// Whether the stream was still open at the end of the history. If so, it must have delivered
+    /// every event.
     pub live: bool,
-    /// The watch, by its place in the history, that this one goes on with after a broken stream.
+    /// The index in the history of the watch that this one resumes after a broken stream.
     pub follows: Option<usize>,
 }
 
-/// A response of a watch.
+/// A watch response with its arrival time.
 #[derive(Clone, Debug, Default)]
 pub struct WatchAnswer {
-    /// When it arrived.
+    /// The arrival time.
     pub at: Time,
-    /// The revision in its header.
+    /// The header revision.
     pub revision: i64,
-    /// Its events.
+    /// The events, in the order sent.
     pub events: Vec<Event>,
-    /// More of this response comes with the next one.
+    /// The next response continues this one.
     pub fragment: bool,
-    /// The watch ends with this.
+    /// This response cancels the watch.
     pub canceled: bool,
-    /// With the end: the revision up to which the history is compacted.
+    /// On cancellation: the compact revision.
     pub compact_revision: i64,
-    /// With the end: why.
+    /// On cancellation: the reason.
     pub reason: String,
 }
 
 impl WatchAnswer {
-    /// What a response that arrived at this time says.
+    /// Records a response that arrived at `at`.
     #[must_use]
     pub fn of(at: Time, response: WatchResponse) -> Self {
         Self {
@@ -292,8 +294,8 @@ impl WatchAnswer {
         }
     }
 
-    /// The revision from which a watch misses nothing behind this; `None` where it says nothing of
-    /// that.
+    /// The start revision that resumes the watch after this response without a gap. `None` if the
+    /// response does not determine it.
     #[must_use]
     pub fn next(&self) -> Option<i64> {
         match self.events.last().and_then(|event| event.kv.as_ref()) {
@@ -303,40 +305,40 @@ impl WatchAnswer {
         }
     }
 
-    /// Whether it says that everything up to its revision was sent.
+    /// Whether this is a progress notification: all events up to its revision have been sent.
     #[must_use]
     pub fn is_progress(&self) -> bool {
         self.events.is_empty() && !self.canceled && !self.fragment
     }
 }
 
-/// An answer to `HashKV`.
+/// A `HashKV` response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Hash {
-    /// Who answered.
+    /// The member that computed the hash.
     pub member: Member,
-    /// Which revision was hashed.
+    /// The revision that was hashed.
     pub revision: i64,
-    /// Up to where the history was compacted then.
+    /// The member's compact revision at that time.
     pub compact_revision: i64,
-    /// The hash.
+    /// The hash of the revisions between `compact_revision` and `revision`.
     pub hash: u32,
 }
 
-/// What a member held at the end, when nothing was written any more but by leases.
+/// A member's state at the end, when only lease expiries could still write.
 #[derive(Clone, Debug)]
 pub struct Final {
-    /// The member.
+    /// The member that was read.
     pub member: Member,
-    /// Its revision.
+    /// The member's store revision.
     pub revision: i64,
-    /// All keys.
+    /// All keys at that revision.
     pub kvs: Vec<KeyValue>,
 }
 
 impl Call {
-    /// Whether the answer's place among all others is promised: everything but what says that it
-    /// may be stale, and what the API answers without asking the cluster.
+    /// Whether etcd orders the call linearizably. False for serializable reads and for calls that
+    /// are served without consensus.
     #[must_use]
     pub fn is_linearizable(&self) -> bool {
         match self {
@@ -350,7 +352,7 @@ impl Call {
 }
 
 impl Operation {
-    /// When the answer arrived; never for what was not answered.
+    /// When the response arrived, or [`Time::NEVER`] if the outcome is unknown.
     #[must_use]
     pub const fn end(&self) -> Time {
         match self.outcome {
@@ -359,7 +361,7 @@ impl Operation {
         }
     }
 
-    /// The answer's header, if there was an answer.
+    /// The response header, if the call succeeded.
     #[must_use]
     pub const fn header(&self) -> Option<Header> {
         match self.outcome {
@@ -369,7 +371,7 @@ impl Operation {
     }
 }
 
-/// A key for reports.
+/// Formats a key or value for reports.
 #[must_use]
 pub fn show(bytes: &Bytes) -> String {
     bytes.escape_ascii().to_string().chars().take(60).collect()

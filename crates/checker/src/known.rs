@@ -1,6 +1,6 @@
-//! What a client knows of keys from answers, and comparisons with it.
+//! A client's cache of the keys seen in responses, and comparisons built from it.
 //!
-//! Does not know which keys there are; what it knows may be out of date.
+//! The cache may be incomplete and stale.
 
 use bytes::Bytes;
 use env::{Rng as _, SeededRng};
@@ -23,37 +23,37 @@ const TARGETS: [CompareTarget; 5] = [
 const RESULTS: [CompareResult; 4] =
     [CompareResult::Equal, CompareResult::Greater, CompareResult::Less, CompareResult::NotEqual];
 
-/// See the module.
+/// The newest version of each key that one client has seen.
 #[derive(Debug, Default)]
 pub struct Known {
     pairs: BTreeMap<Bytes, KeyValue>,
-    /// The key that was seen last: it is the least out of date.
+    /// The most recently seen key, which is the least likely to be stale.
     last: Bytes,
     newest: i64,
 }
 
 impl Known {
-    /// Nothing.
+    /// Creates an empty cache.
     pub const fn new() -> Self {
         Self { pairs: BTreeMap::new(), last: Bytes::new(), newest: 0 }
     }
 
-    /// The newest revision.
+    /// The newest revision seen in a header.
     pub const fn newest(&self) -> i64 {
         self.newest
     }
 
-    /// A key as it was seen; all zeros for one that was not.
+    /// The cached pair for a key, or all zeros if there is none.
     pub fn pair(&self, key: &Bytes) -> KeyValue {
         self.pairs.get(key).cloned().unwrap_or_default()
     }
 
-    /// The key that was seen last.
+    /// The most recently seen key.
     pub fn last(&self) -> Option<&Bytes> {
         Some(&self.last).filter(|key| !key.is_empty())
     }
 
-    /// Learns from an answer.
+    /// Updates the cache from the outcome of a call.
     pub fn observe(&mut self, outcome: &Outcome) {
         let Outcome::Done { header, reply, .. } = outcome else { return };
         self.newest = self.newest.max(header.revision);
@@ -75,7 +75,7 @@ impl Known {
     }
 
     fn see(&mut self, reply: &RangeResponse) {
-        // An answer with keys only says nothing of value and lease.
+        // Keys-only responses carry no value or lease.
         for kv in reply.kvs.iter().filter(|kv| !kv.value.is_empty()) {
             let known = self.pairs.entry(kv.key.clone()).or_default();
             if kv.mod_revision >= known.mod_revision {
@@ -85,7 +85,8 @@ impl Known {
         }
     }
 
-    /// Compares any property of keys, in any way, with what the first of them had, or nearly had.
+    /// A comparison with a random target and operator, against the cached value for `key` or a
+    /// value close to it.
     pub fn compare(&self, rng: &mut SeededRng, key: Bytes, range_end: Bytes) -> Compare {
         let kv = self.pair(&key);
         let target = TARGETS[rng.below(TARGETS.len() as u64) as usize];

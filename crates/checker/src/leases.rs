@@ -1,7 +1,7 @@
-//! Leases: what they live through, and what goes with them.
+//! Checks lease lifetimes and TTLs.
 //!
-//! A renewal that was acknowledged gives its lease at least its time to live from the moment at
-//! which it was asked for; whatever happens to the cluster can only add to it.
+//! An acknowledged renewal keeps its lease alive for at least the TTL from the time the request was
+//! sent. Cluster events can only extend that.
 
 use crate::history::{Call, History, Outcome, Refusal, Reply, Time};
 use crate::place::{Cause, Places, show};
@@ -13,13 +13,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use types::LeaseId;
 
-/// Remaining times are told in whole seconds.
+/// Remaining TTLs are reported in whole seconds.
 const ROUNDING: Duration = Duration::from_secs(1);
 
-/// Something that gave a lease time.
+/// An acknowledged grant or keep-alive.
 #[derive(Clone, Copy)]
 struct Renewal {
-    /// The call, by its place in the history.
+    /// The index of the call in the history.
     call: usize,
     begin: Time,
     end: Time,
@@ -28,32 +28,32 @@ struct Renewal {
 }
 
 impl Renewal {
-    /// Until when it keeps the lease alive at least.
+    /// The earliest time at which the lease may expire after this renewal.
     fn until(&self) -> Time {
         self.begin.after(self.ttl)
     }
 }
 
-/// What is known of a lease.
+/// Everything observed about one lease.
 #[derive(Default)]
 struct Life {
-    /// By end.
+    /// Sorted by end time.
     renewals: Vec<Renewal>,
-    /// For each renewal, which one up to there gives time for the longest.
+    /// For each prefix of `renewals`, the index of the renewal with the latest deadline.
     longest: Vec<usize>,
     grants: u32,
     granted: i64,
-    /// Revocations that may have been carried out: beginning and end.
+    /// Start and end times of the revocations that may have been applied.
     revoked: Vec<(Time, Time)>,
-    /// The last time when somebody may have given it time.
+    /// The last time at which a client may have granted or renewed the lease.
     last_try: Time,
-    /// When it was seen to have ended by itself.
+    /// When the lease was first observed to have expired.
     ended: Option<Time>,
 }
 
 impl Life {
-    /// The renewal that makes it certain that the lease lives at a time, for one who asked from
-    /// `begin` on.
+    /// The renewal that guarantees that the lease is alive at `at`, for a call that started at
+    /// `begin`.
     fn alive(&self, begin: Time, at: Time) -> Option<&Renewal> {
         if self.revoked.iter().any(|(asked, _)| *asked < at) {
             return None;
@@ -74,7 +74,7 @@ impl Life {
         }
     }
 
-    /// When it had ended for certain: never, if it may have been granted again.
+    /// The time by which the lease was certainly gone. Never, if it may have been granted again.
     fn dead(&self) -> Time {
         let revoked = self.revoked.iter().map(|(_, end)| *end).min().unwrap_or(Time::NEVER);
         let ended = self.ended.unwrap_or(Time::NEVER);
@@ -152,7 +152,7 @@ fn gather(history: &History) -> BTreeMap<LeaseId, Life> {
             _ => {}
         }
         if matches!(operation.call, Call::Grant(_) | Call::KeepAlive(_)) && !refused {
-            // What is not answered may still be on its way for a while, but not for ever.
+            // A request without a response may stay in flight for a while, but not forever.
             life.last_try = life.last_try.max(if end == Time::NEVER { begin } else { end });
         }
     }
@@ -160,7 +160,7 @@ fn gather(history: &History) -> BTreeMap<LeaseId, Life> {
     lives
 }
 
-/// The lease that a call is about.
+/// The lease that a call refers to.
 fn lease_of(call: &Call) -> Option<LeaseId> {
     let id = match call {
         Call::Grant(request) => LeaseId(request.id),
@@ -180,13 +180,13 @@ fn says_dead(outcome: &Outcome) -> bool {
     }
 }
 
-/// Whether a call was carried out for which the lease has to live.
+/// Whether a call succeeded that requires the lease to be alive.
 fn uses(call: &Call, outcome: &Outcome) -> bool {
     let done = matches!(outcome, Outcome::Done { .. });
     done && matches!(call, Call::KeepAlive(_) | Call::Put(_) | Call::Revoke(_))
 }
 
-/// A lease that ended by itself must not have been given more time than has passed.
+/// Checks that a lease did not expire before its deadline.
 fn check_end(
     history: &History,
     id: LeaseId,
@@ -199,7 +199,7 @@ fn check_end(
         return;
     }
     let early = |renewal: &&Renewal| seen < renewal.until();
-    // A renewal that began later is another fault, or another life.
+    // A later renewal is either a different violation or belongs to a new grant of the id.
     let mut renewals = life.renewals.iter().filter(|renewal| renewal.begin <= seen);
     if let Some(renewal) = renewals.find(early) {
         report.add(Kind::LeaseEndedEarly, || {

@@ -1,21 +1,24 @@
-//! Whether what clients saw of a cluster is what etcd promises.
+//! Checks that what clients observed of a cluster satisfies etcd's guarantees.
 //!
-//! [`check`] takes a [`History`] and gives a [`Report`] with every [`Violation`]. Revisions say in
-//! which order everything happened, so that nothing has to be searched for: each acknowledged write
-//! stands at its revision, each read behind the revision in its header; then every answer is
-//! compared with the state there, and the order of revisions with that of real time. What became of
-//! calls with an unknown outcome is read off the watches. The cost is O(n log n) in operations and
-//! events, times the watches for the events.
+//! [`check`] takes a [`History`] and returns a [`Report`] with every [`Violation`]. Revisions give
+//! the order of all operations, so no search is needed: each acknowledged write is placed at its
+//! revision, and each read after the revision in its header. Every response is then compared with
+//! the state at its position, and the revision order with real-time order. Watch events show
+//! whether calls with an unknown outcome took effect. The cost is O(n log n) in operations and
+//! events, with events counted once per watch.
 //!
-//! Guarantees, as they are numbered in reports: G1 durable, G2 strictly serializable, G3 atomic, G4
-//! stale but never wrong, G5 revisions only rise; W1 ordered, W2 unique, W3 without gap, W4 atomic,
-//! W5 resumable or cancelled openly, W6 bookmarks, W7 only what was asked for and all of it; L1 a
-//! lease's keys go together and not before its time, L2 its time is only ever extended, L3 only a
-//! live lease is renewed.
+//! Reports number the guarantees as follows:
 //!
-//! [`Calls`] makes calls of which there is something to judge.
+//! - Key-value: G1 durable, G2 strictly serializable, G3 atomic, G4 stale but never wrong, G5
+//!   monotonic revisions.
+//! - Watch: W1 ordered, W2 unique, W3 no gaps, W4 atomic, W5 resumable or explicitly cancelled, W6
+//!   bookmarks, W7 exactly the requested events.
+//! - Lease: L1 keys are deleted together and not before the TTL, L2 the deadline is only ever
+//!   extended, L3 only a live lease is renewed.
 //!
-//! Pure: no I/O, no clock, no threads. Knows nothing of servers, connections or faults.
+//! [`Calls`] generates calls that exercise these checks.
+//!
+//! Pure: no I/O, clock or threads. Independent of servers, connections and faults.
 
 mod calls;
 mod check;

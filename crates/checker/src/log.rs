@@ -1,5 +1,5 @@
-//! What happened at each revision, put together from what watches of everything saw and, where none
-//! looked, from acknowledged writes.
+//! Reconstructs the changes of each revision from watches on the whole key space and, where no
+//! watch saw a revision, from acknowledged writes.
 
 use crate::evaluate::evaluate;
 use crate::history::{Call, History, Operation, Watch, show};
@@ -13,11 +13,11 @@ use types::KeyRange;
 /// What one watch saw at a revision.
 struct Observed {
     changes: Vec<Change>,
-    /// Its place in the history.
+    /// The index of the watch in the history.
     watch: usize,
 }
 
-/// Puts the log together.
+/// Builds the model store from a history.
 pub fn build(history: &History, report: &mut Report) -> Store {
     let mut observed: BTreeMap<i64, Observed> = BTreeMap::new();
     for (number, watch) in history.watches.iter().enumerate().filter(|(_, w)| sees_all(w)) {
@@ -50,8 +50,8 @@ pub fn build(history: &History, report: &mut Report) -> Store {
             acknowledged_changes(&store, calls.unwrap_or_default())
         };
         let Some(changes) = seen.or_else(acknowledged) else {
-            // An answer that changed nothing carries the revision it found; if no write is there,
-            // the revision before it may still be the newest.
+            // A call that changed nothing returns the revision it found. Without a write at this
+            // revision, the previous one may still be the newest.
             report.add(Kind::UnseenRevision, || format!("revision {revision} is nobody's"));
             break;
         };
@@ -62,15 +62,15 @@ pub fn build(history: &History, report: &mut Report) -> Store {
     store
 }
 
-/// Whether a watch is sent every change.
+/// Whether a watch receives every change.
 fn sees_all(watch: &Watch) -> bool {
     let request = &watch.request;
     let range = KeyRange::parse(request.key.clone(), request.range_end.clone());
     range == KeyRange::All && request.filters.is_empty()
 }
 
-/// The changes that a watch was sent, by revision. Those that came in fragments may be incomplete
-/// and are left out.
+/// The changes that a watch received, grouped by revision. Fragmented responses may be incomplete
+/// and are skipped.
 fn commits(watch: &Watch) -> Vec<(i64, Vec<Change>)> {
     let mut commits: Vec<(i64, Vec<Change>)> = Vec::new();
     let mut fragment = false;
@@ -82,7 +82,7 @@ fn commits(watch: &Watch) -> Vec<(i64, Vec<Change>)> {
         }
         for (revision, change) in answer.events.iter().filter_map(change) {
             match commits.last_mut().filter(|(last, _)| *last == revision) {
-                // An event that comes twice is the watch's fault, not the log's.
+                // A duplicate event is a violation by the watch, not part of the revision.
                 Some((_, changes)) if changes.contains(&change) => {}
                 Some((_, changes)) => changes.push(change),
                 None => commits.push((revision, vec![change])),
@@ -92,14 +92,14 @@ fn commits(watch: &Watch) -> Vec<(i64, Vec<Change>)> {
     commits
 }
 
-/// The change that an event tells of, and its revision.
+/// The revision and change that an event describes.
 pub fn change(event: &Event) -> Option<(i64, Change)> {
     let kv = event.kv.as_ref()?;
     let now = (event.r#type() == EventType::Put).then(|| kv.clone());
     Some((kv.mod_revision, Change { key: kv.key.clone(), kv: now }))
 }
 
-/// The answered calls that may have written, by the revision in their header.
+/// The successful calls that may have written, by header revision.
 fn writes_by_revision(history: &History) -> BTreeMap<i64, Vec<&Operation>> {
     let mut writes: BTreeMap<i64, Vec<&Operation>> = BTreeMap::new();
     for operation in &history.operations {
@@ -120,7 +120,7 @@ fn acknowledged_changes(store: &Store, calls: &[&Operation]) -> Option<Vec<Chang
     found.map(|result| result.changes).find(|changes| !changes.is_empty())
 }
 
-/// Compares what is derived in an event with the state before it.
+/// Checks the derived fields of events (version, create revision) against the previous state.
 fn check_changes(store: &Store, revision: i64, changes: &[Change], report: &mut Report) {
     for change in changes {
         let before = store.get(&change.key, store.last());
@@ -140,7 +140,7 @@ fn check_changes(store: &Store, revision: i64, changes: &[Change], report: &mut 
     }
 }
 
-/// Changes for reports.
+/// Formats changes for reports.
 pub fn describe(changes: &[Change]) -> String {
     let all: Vec<String> = changes.iter().map(describe_change).collect();
     format!("[{}]", all.join(", "))

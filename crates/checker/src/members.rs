@@ -1,5 +1,5 @@
-//! What each member says by itself: its revision and term never fall while it runs; what members
-//! hold at the end, and their hashes.
+//! Per-member checks: revision and term never decrease while a member runs, final states match the
+//! history, and hashes agree.
 
 use crate::history::{History, Member, Time};
 use crate::place::{Places, same_state, show};
@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum What {
-    /// Of a call, by its place in the history.
+    /// The start of the call with this index in the history.
     Begin(usize),
     End(usize),
     Start,
 }
 
-/// What a member has said since its start.
+/// The highest revision and term that a member has reported since it started.
 #[derive(Clone, Copy, Default)]
 struct Said {
     start: Time,
@@ -24,7 +24,7 @@ struct Said {
     call: usize,
 }
 
-/// Checks that no member goes back.
+/// Checks that no member's revision or term decreases.
 pub fn check_headers(history: &History, report: &mut Report) {
     let mut moments: BTreeMap<Member, Vec<(Time, What)>> = BTreeMap::new();
     for (number, operation) in history.operations.iter().enumerate() {
@@ -55,7 +55,7 @@ fn check_moment(history: &History, report: &mut Report, said: Said, at: Time, wh
     let operation = &history.operations[number];
     let header = operation.header().unwrap_or_default();
     if is_end {
-        // An answer to a call from before the start may be the former process's.
+        // The response to a call sent before the restart may come from the previous process.
         if operation.begin < said.start {
             return said;
         }
@@ -83,7 +83,7 @@ fn check_moment(history: &History, report: &mut Report, said: Said, at: Time, wh
     said
 }
 
-/// Checks what members held at the end: every acknowledged write, and what the history says.
+/// Checks that each member's final state includes every acknowledged write and matches the history.
 pub fn check_finals(history: &History, store: &Store, places: &Places, report: &mut Report) {
     let written = places.calls.iter().flatten().filter(|place| !place.behind);
     let least = written.map(|place| place.revision).max().unwrap_or(store.base());

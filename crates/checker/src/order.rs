@@ -1,22 +1,22 @@
-//! Whether the order of revisions is an order of real time: what was complete before something else
-//! began stands before it.
+//! Checks that revision order respects real time: a call that completed before another started is
+//! ordered before it.
 
 use crate::history::{History, Operation, Outcome, Time};
 use crate::place::{Places, Position, show};
 use crate::report::{Kind, Report};
 use crate::times::Times;
 
-/// The beginning or the end of a call.
+/// The start or end of a call.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Moment {
     at: Time,
-    /// At equal times beginnings come first: such calls count as concurrent.
+    /// At equal times, starts sort first, so such calls count as concurrent.
     is_end: bool,
     call: usize,
 }
 
-/// The newest revision that was complete when each call began: what a linearizable call can't be
-/// behind of.
+/// The newest revision that was acknowledged when each call started. A linearizable call must not
+/// see an older one.
 pub struct Floors {
     by_call: Vec<i64>,
 }
@@ -28,12 +28,12 @@ impl Floors {
     }
 }
 
-/// Checks the order of all calls whose place is promised.
+/// Checks the order of all linearizable calls.
 pub fn check(history: &History, places: &Places, report: &mut Report) -> Floors {
     let mut moments = Vec::new();
     for (call, operation) in history.operations.iter().enumerate() {
         moments.push(Moment { at: operation.begin, is_end: false, call });
-        // A call that is never answered has no end that others could begin after.
+        // A call with an unknown outcome has no end, so no call is ordered after it.
         if operation.outcome != Outcome::Unknown {
             moments.push(Moment { at: operation.end(), is_end: true, call });
         }
@@ -72,7 +72,7 @@ fn out_of_order(history: &History, before: Option<usize>, call: usize, place: Po
     )
 }
 
-/// Checks that nothing was seen before it was asked for.
+/// Checks that no revision was observed before the write that created it was sent.
 pub fn check_future(history: &History, times: &Times, report: &mut Report) {
     for (number, operation) in history.operations.iter().enumerate() {
         let Some(header) = operation.header() else { continue };

@@ -1,5 +1,5 @@
-//! Where each call stands in the order of revisions, whether its answer is right there, and what
-//! made each revision: an acknowledged call, one with an unknown outcome, or a lease that ended.
+//! Places each call in revision order, checks its response against the state there, and finds the
+//! cause of each revision: an acknowledged call, a call with an unknown outcome, or a lease expiry.
 
 use crate::evaluate::{self, evaluate, same_kvs, same_reply};
 use crate::history::{Call, Header, History, Operation, Outcome, Reply};
@@ -12,43 +12,43 @@ use proto::etcdserverpb::{RequestOp, TxnRequest};
 use std::collections::BTreeMap;
 use types::{KeyRange, LeaseId};
 
-/// A place: a write's is its revision, a read's is behind the revision that it saw.
+/// A position in revision order. A write is at its revision, and a read is after the revision it
+/// saw.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Position {
-    /// The revision.
+    /// The revision that the call created or saw.
     pub revision: i64,
-    /// Whether the revision was there before.
+    /// True if the call only saw the revision and did not create it.
     pub behind: bool,
 }
 
-/// What made a revision.
+/// What created a revision.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cause {
-    /// Not known.
+    /// No cause has been found.
     Nobody,
-    /// The call at this place in the history.
+    /// The call with this index in the history.
     Call(usize),
-    /// A lease that ended by itself. Not certain where a call with an unknown outcome may have done
-    /// the same.
+    /// A lease expiry.
     Lease {
-        /// The lease.
+        /// The expired lease.
         id: LeaseId,
-        /// Whether nothing else can be the cause.
+        /// False if a call with an unknown outcome could have made the same changes.
         certain: bool,
     },
 }
 
-/// The result.
+/// The position of every call and the cause of every revision.
 #[derive(Clone, Debug)]
 pub struct Places {
-    /// Of each call; `None` for one that was not carried out, or whose place is not promised.
+    /// Indexed by call. `None` if the call was not executed or has no guaranteed position.
     pub calls: Vec<Option<Position>>,
     base: i64,
     causes: Vec<Cause>,
 }
 
 impl Places {
-    /// What made a revision.
+    /// What created a revision.
     pub fn cause(&self, revision: i64) -> Cause {
         let position = usize::try_from(revision - self.base - 1).ok();
         let cause = position.and_then(|position| self.causes.get(position));
@@ -66,7 +66,7 @@ impl Places {
     }
 }
 
-/// Places everything.
+/// Places all calls and attributes all revisions.
 pub fn place(history: &History, store: &Store, report: &mut Report) -> Places {
     let count = (store.last() - store.base()) as usize;
     let mut placing = Placing {
@@ -117,8 +117,8 @@ impl<'a> Placing<'a> {
         }
     }
 
-    /// A call that may have written stands at its revision if it made it, else behind. Where both
-    /// would do, as for two deletions of one key, the answer decides.
+    /// Places a possible write at its header revision if it created that revision, and otherwise
+    /// after it. If both fit, as for two deletes of one key, the response decides.
     fn place_write(&mut self, number: usize, header: Header, reply: &Reply) {
         let call = &self.history.operations[number].call;
         let revision = header.revision;
@@ -164,7 +164,7 @@ impl<'a> Placing<'a> {
         self.places.set_cause(revision, Cause::Call(number));
     }
 
-    /// Compares an answer with what the state at a revision gives.
+    /// Compares a response with the model's response at revision `at`.
     fn compare(&mut self, number: usize, at: i64, reply: &Reply) {
         let operation = &self.history.operations[number];
         let Some(expected) = evaluate(&operation.call, self.store, at) else { return };
@@ -188,7 +188,7 @@ impl<'a> Placing<'a> {
         }
     }
 
-    /// Finds what made the revisions that no acknowledged call made.
+    /// Attributes the revisions that no acknowledged call created.
     fn claim_the_rest(&mut self) {
         let values = self.calls_by_value();
         let mut others = self.unknown_without_value();
@@ -199,7 +199,8 @@ impl<'a> Placing<'a> {
             let changes = self.store.changes(revision).expect("a revision of the log");
             let writer = changes.iter().find_map(|change| {
                 let kv = change.kv.as_ref()?;
-                // A value that was there already was kept, not put.
+                // An unchanged value comes from `ignore_value`, not from the put that first wrote
+                // it.
                 let before = self.store.get(&change.key, revision - 1);
                 let kept = before.is_some_and(|before| before.value == kv.value);
                 let writer = values.get(&(kv.key.clone(), kv.value.clone())).copied();
@@ -244,7 +245,7 @@ impl<'a> Placing<'a> {
         }
     }
 
-    /// Deletions, and puts that keep the value.
+    /// Attributes a revision without a new value: deletes, and puts with `ignore_value`.
     fn claim_by_effect(&mut self, others: &mut Vec<usize>, revision: i64, changes: &[Change]) {
         let lease = self.ended_lease(revision, changes);
         let found = others.iter().position(|&number| {
@@ -267,14 +268,14 @@ impl<'a> Placing<'a> {
         }
     }
 
-    /// The lease all of whose keys go here, in order.
+    /// The lease whose keys are exactly the ones that this revision deletes, in order.
     fn ended_lease(&self, revision: i64, changes: &[Change]) -> Option<LeaseId> {
         let id = self.lease_of(revision, changes)?;
         let keys = self.store.attached(id, revision - 1).map(|kv| &kv.key);
         keys.eq(changes.iter().map(|change| &change.key)).then_some(id)
     }
 
-    /// The lease of the deleted keys, if it is one.
+    /// The lease of the deleted keys, if they all have the same one.
     fn lease_of(&self, revision: i64, changes: &[Change]) -> Option<LeaseId> {
         let lease = |change: &Change| {
             let before = self.store.get(&change.key, revision - 1)?;
@@ -301,7 +302,7 @@ impl<'a> Placing<'a> {
         }
     }
 
-    /// The calls by the pairs that they put.
+    /// Maps each key-value pair to the call that puts it.
     fn calls_by_value(&self) -> BTreeMap<(Bytes, Bytes), usize> {
         let mut values = BTreeMap::new();
         for (number, operation) in self.history.operations.iter().enumerate() {
@@ -312,7 +313,7 @@ impl<'a> Placing<'a> {
         values
     }
 
-    /// Calls with an unknown outcome that may do something in which no value of theirs appears.
+    /// The calls with an unknown outcome whose effect may not include a unique value.
     fn unknown_without_value(&self) -> Vec<usize> {
         let operations = self.history.operations.iter().enumerate();
         let mut found: Vec<usize> = operations
@@ -324,7 +325,7 @@ impl<'a> Placing<'a> {
             )
             .map(|(number, _)| number)
             .collect();
-        // The earliest first: what was sent first was carried out first, mostly.
+        // Earliest first, because calls are usually applied in the order sent.
         found.sort_by_key(|&number| self.history.operations[number].begin);
         found
     }
@@ -342,7 +343,7 @@ fn touches(call: &Call, key: &Bytes) -> bool {
     }
 }
 
-/// Every pair that a call may put.
+/// Visits every pair that a call may put.
 fn pairs(call: &Call, each: &mut impl FnMut(&Bytes, &Bytes)) {
     match call {
         Call::Put(request) if !request.ignore_value => each(&request.key, &request.value),
@@ -361,7 +362,7 @@ fn txn_pairs(request: &TxnRequest, each: &mut impl FnMut(&Bytes, &Bytes)) {
     }
 }
 
-/// A call for reports.
+/// Formats a call for reports.
 pub fn show(number: usize, operation: &Operation) -> String {
     let Operation { client, member, begin, call, .. } = operation;
     let call: String = format!("{call:?}").chars().take(400).collect();
@@ -371,7 +372,7 @@ pub fn show(number: usize, operation: &Operation) -> String {
     format!("call {number} (client {client} to {member}, {begin} to {end}{at}) {call}")
 }
 
-/// An answer for reports.
+/// Formats a response for reports.
 fn brief(reply: &Reply) -> String {
     if let Reply::Range(range) = reply {
         let kvs: Vec<String> = range.kvs.iter().map(crate::log::describe_kv).collect();
@@ -381,7 +382,7 @@ fn brief(reply: &Reply) -> String {
     format!("{reply:?}").chars().take(700).collect()
 }
 
-/// Whether a final state is the store's.
+/// Whether `kvs` equals the whole store at revision `at`.
 pub fn same_state(store: &Store, at: i64, kvs: &[proto::mvccpb::KeyValue]) -> bool {
     let expected: Vec<_> = store.range(&KeyRange::All, at).cloned().collect();
     same_kvs(&expected, kvs)

@@ -1,4 +1,4 @@
-//! Whether what was refused had to be, and what had to be refused was.
+//! Checks that revision errors were justified, and that reads of compacted revisions were rejected.
 
 use crate::history::{Call, History, Operation, Outcome, Refusal, Time};
 use crate::order::Floors;
@@ -7,23 +7,23 @@ use crate::report::{Kind, Report};
 use proto::etcdserverpb::TxnRequest;
 use proto::etcdserverpb::request_op::Request;
 
-/// A compaction: when it was asked for, when it was acknowledged.
+/// A compaction, with the times at which it was sent and acknowledged.
 struct Compaction {
     begin: Time,
     end: Time,
     revision: i64,
 }
 
-/// The compactions of a history, by what can be asked of them in a binary search.
+/// The compactions of a history, indexed for binary search by time.
 pub struct Compactions {
-    /// By beginning; with the highest revision asked for so far.
+    /// Sorted by start time, with the highest revision requested so far.
     asked: Vec<(Time, i64)>,
-    /// By end; with the highest revision acknowledged so far.
+    /// Sorted by end time, with the highest revision acknowledged so far.
     done: Vec<(Time, i64)>,
 }
 
 impl Compactions {
-    /// All compactions of a history.
+    /// Collects the compactions of a history.
     pub fn new(history: &History) -> Self {
         let base = Compaction {
             begin: Time::ZERO,
@@ -48,7 +48,7 @@ impl Compactions {
         newest(&self.asked, at)
     }
 
-    /// The revision that had been compacted for certain at this time.
+    /// The highest revision that was certainly compacted at this time.
     pub fn certain(&self, at: Time) -> i64 {
         newest(&self.done, at)
     }
@@ -69,13 +69,13 @@ fn newest(list: &[(Time, i64)], at: Time) -> i64 {
     list[..before].last().map_or(0, |(_, revision)| *revision)
 }
 
-/// Checks refusals because of revisions, and reads that should have been refused.
+/// Checks compacted-revision and future-revision errors, and reads that should have been rejected.
 pub fn check(history: &History, compactions: &Compactions, floors: &Floors, report: &mut Report) {
     for (number, operation) in history.operations.iter().enumerate() {
         let Some((lowest, highest)) = revisions(&operation.call) else { continue };
         match &operation.outcome {
             Outcome::Refused { end, reason: Refusal::Compacted } => {
-                // A compaction to the compacted revision itself is refused, a read at it is not.
+                // Compacting at the compact revision is rejected, but reading at it is allowed.
                 let is_compaction = matches!(operation.call, Call::Compact(_));
                 let limit = compactions.possible(*end) + i64::from(is_compaction);
                 if lowest >= limit {
@@ -90,7 +90,7 @@ pub fn check(history: &History, compactions: &Compactions, floors: &Floors, repo
             }
             Outcome::Done { .. } => {
                 let compacted = compactions.certain(operation.begin);
-                // Of a transaction only the branch that is taken counts.
+                // Transactions are skipped, because only the branch taken counts.
                 let reads = matches!(operation.call, Call::Range(_));
                 if reads && operation.call.is_linearizable() && lowest < compacted {
                     report.add(Kind::ReadBehindCompaction, || {
@@ -110,7 +110,7 @@ fn refused(report: &mut Report, number: usize, operation: &Operation, why: &str)
     });
 }
 
-/// The lowest and the highest revision that a call names.
+/// The lowest and highest revision that a call refers to.
 fn revisions(call: &Call) -> Option<(i64, i64)> {
     let mut named = Vec::new();
     match call {

@@ -1,81 +1,82 @@
-//! What a check found.
+//! Violations and counters produced by a check.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Violations of one kind that are described; the others are counted.
+/// How many violations of each kind get a description. The rest are only counted.
 const DESCRIBED_MAX: usize = 5;
 
-/// What is wrong.
+/// A kind of violation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub enum Kind {
     /// Two observers saw different changes at one revision.
     SplitRevision,
-    /// Nothing that was seen says what happened at a revision that was.
+    /// A revision exists, but no watch or acknowledged write shows its changes.
     UnseenRevision,
-    /// A change that nobody asked for.
+    /// A change that no client requested.
     UnclaimedRevision,
     /// An acknowledged write is not at its revision.
     LostWrite,
-    /// One write stands at two revisions.
+    /// One write appears at two revisions.
     AppliedTwice,
-    /// A write that was refused stands in the history.
+    /// A rejected write appears in the history.
     RefusedButApplied,
-    /// An answer that is not what the state at its revision gives.
+    /// A response differs from the state at its revision.
     WrongReply,
-    /// An answer that can't come after one that was complete before: a stale read, or a write behind
-    /// its acknowledgement.
+    /// A call is ordered before one that completed before it started: a stale read, or a write
+    /// applied after its acknowledgement.
     OutOfOrder,
-    /// Something was seen before the write that made it was sent.
+    /// A revision was observed before the write that created it was sent.
     FromTheFuture,
-    /// A member's revision or term fell while it ran.
+    /// A member's revision or term decreased while it ran.
     WentBack,
-    /// A refusal without a reason for it.
+    /// A call was rejected without justification.
     WrongRefusal,
-    /// A read of what had been compacted.
+    /// A read of a compacted revision succeeded.
     ReadBehindCompaction,
-    /// A member holds something else than the history at the end.
+    /// A member's final state differs from the history.
     FinalDiffers,
-    /// Members give different hashes of the same thing.
+    /// Members return different hashes for the same revisions.
     HashesDiffer,
-    /// A watch left out an event.
+    /// A watch skipped an event.
     WatchGap,
     /// A watch sent an event twice.
     WatchDuplicate,
     /// A watch sent an older event after a newer one.
     WatchDisorder,
-    /// A watch sent an event that never was.
+    /// A watch sent an event that never happened.
     WatchPhantom,
     /// An event with a wrong key, value, version, revision or lease.
     WatchWrongEvent,
-    /// An event with a wrong previous pair.
+    /// An event with a wrong `prev_kv`.
     WatchWrongPrevious,
-    /// An event that was not asked for: outside of the range, filtered, or before the start.
+    /// An event that the watch did not request: outside the range, filtered out, or before the
+    /// start revision.
     WatchUnasked,
-    /// The events of one revision came in two responses.
+    /// The events of one revision arrived in two responses.
     WatchSplit,
-    /// Progress was announced ahead of events, or went back.
+    /// A progress notification was ahead of the events or went backwards.
     WatchProgress,
-    /// A watch was cancelled without a reason for it.
+    /// A watch was cancelled without justification.
     WatchWrongCancel,
-    /// A watch that was open at the end never sent an event.
+    /// A watch that was still open at the end is missing an event.
     WatchBehind,
-    /// A lease ended before its time.
+    /// A lease expired before its TTL.
     LeaseEndedEarly,
-    /// Not all of a lease's keys went with it, or not in order.
+    /// A lease's keys were not all deleted together, or not in order.
     LeasePartial,
-    /// A live lease was said not to be there.
+    /// A live lease was reported as not found.
     LeaseLost,
-    /// A lease that had ended was renewed or used.
+    /// An expired or revoked lease was renewed or used.
     LeaseDeadUsed,
-    /// A lease's time was shorter than granted, or was shortened.
+    /// A lease's TTL was less than granted, or was shortened.
     LeaseTtl,
-    /// A lease that nobody kept alive did not end.
+    /// A lease that was not renewed never expired.
     LeaseNeverEnded,
 }
 
 impl Kind {
-    /// The guarantee that is broken.
+    /// The label of the violated guarantee, as listed in the crate documentation.
     #[must_use]
     pub const fn guarantee(self) -> &'static str {
         match self {
@@ -103,12 +104,12 @@ impl Kind {
     }
 }
 
-/// One thing that is wrong.
+/// One violation of a guarantee.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Violation {
-    /// What.
+    /// Which check failed.
     pub kind: Kind,
-    /// Where, and what it should have been.
+    /// Where it happened, and what was expected.
     pub detail: String,
 }
 
@@ -121,29 +122,29 @@ impl fmt::Display for Violation {
 /// How much was checked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Counts {
-    /// Calls.
+    /// All calls.
     pub operations: u64,
-    /// Calls whose answer was compared with the state.
+    /// Calls whose response was compared with the model.
     pub answers: u64,
-    /// Calls that were refused.
+    /// Rejected calls.
     pub refused: u64,
     /// Calls with an unknown outcome.
     pub unknown: u64,
-    /// Of those, the ones that were found to have been carried out.
+    /// Calls with an unknown outcome that turned out to be applied.
     pub unknown_applied: u64,
-    /// Revisions of the history.
+    /// Revisions in the history.
     pub revisions: u64,
-    /// Revisions made by leases that ended by themselves.
+    /// Revisions created by lease expiry.
     pub expiries: u64,
-    /// Events of watches.
+    /// Watch events.
     pub events: u64,
-    /// Announcements of progress.
+    /// Progress notifications.
     pub bookmarks: u64,
-    /// Watches, those that go on with another one included.
+    /// Watches, including resumed ones.
     pub watches: u64,
-    /// Renewals of leases.
+    /// Successful lease keep-alives.
     pub renewals: u64,
-    /// Answers to `HashKV`.
+    /// `HashKV` responses.
     pub hashes: u64,
 }
 
@@ -195,19 +196,19 @@ impl fmt::Display for Counts {
     }
 }
 
-/// What a check found.
+/// The result of checking a history.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
     /// How much was checked.
     pub counts: Counts,
-    /// How often each kind was found.
+    /// The number of violations of each kind.
     pub found: BTreeMap<Kind, u64>,
-    /// The first of each kind.
+    /// The first few violations of each kind.
     pub violations: Vec<Violation>,
 }
 
 impl Report {
-    /// Whether nothing is wrong.
+    /// Whether no violation was found.
     #[must_use]
     pub fn is_clean(&self) -> bool {
         self.found.is_empty()

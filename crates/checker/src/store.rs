@@ -1,6 +1,7 @@
-//! The key space at every revision, built change by change.
+//! The model's multi-version key space, built one revision at a time.
 //!
-//! Invariants: `base <= last`; every revision in between is there; a change is never altered.
+//! Invariants: `base <= last`; every revision in between is present; a stored change is never
+//! modified.
 
 use bytes::Bytes;
 use proto::mvccpb::KeyValue;
@@ -8,12 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use types::{KeyRange, LeaseId};
 
-/// One change of one key.
+/// A put or delete of one key.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Change {
-    /// The key.
+    /// The changed key.
     pub key: Bytes,
-    /// What it is now; `None` after a deletion.
+    /// The new pair, or `None` for a delete.
     pub kv: Option<KeyValue>,
 }
 
@@ -23,7 +24,7 @@ struct Version {
     kv: Option<KeyValue>,
 }
 
-/// See the module.
+/// Every version of every key since the base revision.
 #[derive(Clone, Debug)]
 pub struct Store {
     base: i64,
@@ -35,7 +36,7 @@ pub struct Store {
 }
 
 impl Store {
-    /// A store that begins with these keys at this revision.
+    /// Creates a store that holds `kvs` at revision `base`.
     #[must_use]
     pub fn new(base: i64, kvs: &[KeyValue]) -> Self {
         let (keys, commits, attached) = (BTreeMap::new(), Vec::new(), BTreeMap::new());
@@ -63,7 +64,7 @@ impl Store {
         versions.push(Version { revision, kv: change.kv.clone() });
     }
 
-    /// The revision that it began with.
+    /// The initial revision.
     #[must_use]
     pub const fn base(&self) -> i64 {
         self.base
@@ -75,7 +76,7 @@ impl Store {
         self.base + self.commits.len() as i64
     }
 
-    /// What changed at a revision; `None` where it is not known.
+    /// The changes of a revision, or `None` if it is outside the history.
     #[must_use]
     pub fn changes(&self, revision: i64) -> Option<&[Change]> {
         let position = usize::try_from(revision.checked_sub(self.base)?.checked_sub(1)?).ok()?;

@@ -1,11 +1,11 @@
-//! When each revision can have come into being.
+//! Time bounds on the creation of each revision.
 
 use crate::history::{History, Time};
 use crate::place::{Cause, Places};
 use crate::store::Store;
 
-/// For each revision the time before which it can't have been there, and the time at which it was
-/// there for certain.
+/// For each revision, the earliest time at which it can have existed and the time by which it
+/// certainly did.
 #[derive(Clone, Debug)]
 pub struct Times {
     base: i64,
@@ -14,8 +14,8 @@ pub struct Times {
 }
 
 impl Times {
-    /// Derives the times: a revision is not older than the call that made it, nor than those before
-    /// it; it is there once an answer shows it, or a later one.
+    /// Derives the bounds. A revision is no older than the call that created it or than earlier
+    /// revisions. It exists once a response shows it or a later one.
     pub fn new(history: &History, store: &Store, places: &Places) -> Self {
         let count = (store.last() - store.base()) as usize;
         let mut times = Self {
@@ -57,12 +57,12 @@ impl Times {
         }
     }
 
-    /// The revision can't have been there before.
+    /// The earliest time at which the revision can have existed.
     pub fn birth(&self, revision: i64) -> Time {
         self.position(revision).map_or(Time::ZERO, |position| self.births[position])
     }
 
-    /// The revision was there at this time.
+    /// The time by which the revision certainly existed.
     pub fn seen(&self, revision: i64) -> Time {
         self.position(revision).map_or(Time::NEVER, |position| self.seen[position])
     }

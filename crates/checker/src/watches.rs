@@ -1,4 +1,4 @@
-//! What each watch was sent, event by event, beside what the log says that it should have been.
+//! Compares each watch's events, one by one, with those that the model store expects.
 
 use crate::history::{History, Time, Watch, WatchAnswer, show};
 use crate::log::{describe_change, describe_kv};
@@ -10,7 +10,7 @@ use proto::mvccpb::Event;
 use std::collections::BTreeSet;
 use types::KeyRange;
 
-/// A place in the log: a revision and a change in it.
+/// The position of an event: its revision and its index within that revision.
 type Place = (i64, usize);
 
 /// Checks all watches.
@@ -29,7 +29,7 @@ pub fn check(history: &History, store: &Store, compactions: &Compactions, report
     }
 }
 
-/// Where a watch ended.
+/// The position at which a watch stopped.
 struct End {
     next: Place,
     canceled: bool,
@@ -43,15 +43,15 @@ struct Reader<'a> {
     report: &'a mut Report,
     range: KeyRange,
     start: i64,
-    /// Everything before was sent, or reported as left out.
+    /// All earlier events were received or reported as missing.
     next: Place,
-    /// What was left out and may still come, out of order.
+    /// Skipped events, which may still arrive out of order.
     left_out: BTreeSet<Place>,
-    /// The revision of the last event of a response that was complete.
+    /// The revision of the last event in a non-fragment response.
     complete: Option<i64>,
     bookmark: i64,
     canceled: bool,
-    /// When the response arrived that is read.
+    /// The arrival time of the current response.
     now: Time,
 }
 
@@ -64,7 +64,7 @@ impl<'a> Reader<'a> {
         report: &'a mut Report,
     ) -> Self {
         let request = &watch.request;
-        // Without a start a watch begins behind the revision that its creation was answered with.
+        // Without a start revision, a watch starts after the revision of its create response.
         let from_now = watch.created_revision.map_or(i64::MAX, |revision| revision + 1);
         let start = if request.start_revision > 0 { request.start_revision } else { from_now };
         Self {
@@ -99,7 +99,7 @@ impl<'a> Reader<'a> {
         self.report.add(kind, || format!("{name}: {detail}"));
     }
 
-    /// A watch that goes on with another one must not leave out anything between them.
+    /// Checks that no event is missing between a watch and the one it resumes.
     fn check_join(&mut self, before: &End) {
         if before.canceled || self.start == i64::MAX {
             return;
@@ -198,7 +198,7 @@ impl<'a> Reader<'a> {
             self.add(Kind::WatchWrongEvent, &detail);
         }
         let before = self.store.get(&change.key, revision - 1);
-        // What was before may have been compacted since.
+        // The previous version may have been compacted since.
         let good = match (&event.prev_kv, before, self.watch.request.prev_kv) {
             (Some(sent), before, true) => Some(sent) == before,
             (Some(_), _, false) => false,
@@ -232,7 +232,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A watch ends openly: what it needs next is compacted, or a reason is given.
+    /// Checks that a cancellation is explicit: the next revision is compacted, or a reason is
+    /// given.
     fn check_cancel(&mut self, answer: &WatchAnswer) {
         let compacted = answer.compact_revision;
         if compacted == 0 {
@@ -256,7 +257,7 @@ impl<'a> Reader<'a> {
         self.range.contains(&change.key) && !self.watch.request.filters.contains(&(filter as i32))
     }
 
-    /// What is to be sent from one place on up to another one.
+    /// The events in `from..to` that the watch must deliver.
     fn wanted(&self, from: Place, to: Place) -> impl Iterator<Item = Place> {
         let last = to.0.min(self.store.last());
         let revisions = from.0.max(self.store.base() + 1)..=last;

@@ -1,5 +1,5 @@
-//! Long histories of many clients at once: without fault they are clean, and one wrong answer in
-//! them is found. `CHECKER_CALLS` sets their length.
+//! Long histories with many concurrent clients: correct ones pass, and a single wrong response is
+//! detected. `CHECKER_CALLS` sets their length.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod support;
@@ -9,7 +9,7 @@ use proto::etcdserverpb::PutResponse;
 use std::time::{Duration, Instant};
 use support::{Tape, all};
 
-/// Numbers that only depend on the seed.
+/// A deterministic random number generator.
 struct Random(u64);
 
 impl Random {
@@ -20,7 +20,7 @@ impl Random {
     }
 }
 
-/// Calls that take effect one after the other and overlap in time.
+/// A history of calls that take effect sequentially but overlap in time.
 fn history(seed: u64, calls: u64) -> Tape {
     let mut random = Random(seed);
     let mut tape = Tape::new();
@@ -35,7 +35,7 @@ fn history(seed: u64, calls: u64) -> Tape {
             }
             5 => tape.delete(&key),
             6 => {
-                // Its answer is lost.
+                // The response is lost.
                 tape.apply_put(&key, &value, 0);
                 tape.record(0, Tape::put_call(&key, &value), Outcome::Unknown)
             }
@@ -53,11 +53,11 @@ fn history(seed: u64, calls: u64) -> Tape {
     for member in 0..3 {
         tape.watch(member, all());
     }
-    // Headers of one member may be overtaken by others of its own here: they are not one process's.
+    // A member's headers may be out of order here, because no real process produced them.
     tape
 }
 
-/// Whether the members' own order is all that is complained of: these histories have none.
+/// The kinds of violation found, except per-member ordering, which these histories do not keep.
 fn faults(tape: &Tape) -> Vec<Kind> {
     let report = tape.check();
     report.found.keys().copied().filter(|kind| *kind != Kind::WentBack).collect()
@@ -93,7 +93,7 @@ fn any_wrong_answer_is_found() {
         let is_put = matches!(tape.history.operations[call].call, Call::Put(_));
         let Outcome::Done { reply, .. } = tape.outcome(call) else { unreachable!() };
         match reply {
-            // Something that nobody asked for.
+            // A `prev_kv` that was not requested.
             Reply::Put(reply) => {
                 let kv = proto::mvccpb::KeyValue { version: 1, ..Default::default() };
                 *reply = PutResponse { prev_kv: Some(kv), ..PutResponse::default() };
@@ -103,7 +103,7 @@ fn any_wrong_answer_is_found() {
             _ => unreachable!(),
         }
         assert_ne!(faults(&tape), [], "seed {seed}");
-        // The right answer with the header of another revision.
+        // The correct response with the header of another revision.
         let mut tape = history(seed, 300);
         let Outcome::Done { header: moved, .. } = tape.outcome(call) else { unreachable!() };
         moved.revision += if moved.revision > 50 { -50 } else { 50 };

@@ -1,4 +1,4 @@
-//! Leases: each kind of fault is found, and nothing else.
+//! Lease checks: each kind of violation is detected, with no false positives.
 
 mod support;
 
@@ -41,7 +41,7 @@ fn a_lease_that_ends_by_itself() {
 #[test]
 fn a_lease_that_ends_early() {
     let mut tape = leased();
-    // After the time of the grant, before that of the renewal.
+    // Past the grant's deadline, but before the renewal's.
     tape.wait(4000);
     end(&mut tape);
     tape.assert_found(&[Kind::LeaseEndedEarly]);
@@ -54,7 +54,7 @@ fn a_lease_that_is_revoked() {
     tape.done(0, Call::Revoke(LeaseId(7)), tape.revision, Reply::Revoke);
     tape.watch(0, all());
     assert_eq!(tape.assert_clean().expiries, 0);
-    // One that may have been revoked is not early either.
+    // A revocation with an unknown outcome also rules out early expiry.
     let mut tape = leased();
     tape.record(0, Call::Revoke(LeaseId(7)), Outcome::Unknown);
     end(&mut tape);
@@ -103,7 +103,7 @@ fn a_lease_that_is_said_to_be_lost() {
         tape.wait(4000);
         say(&mut tape);
         tape.assert_found(&[Kind::LeaseLost]);
-        // Later it may be so.
+        // After the deadline, not found is a valid response.
         let mut tape = leased();
         tape.wait(6000);
         say(&mut tape);

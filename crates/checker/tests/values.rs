@@ -1,4 +1,4 @@
-//! Keys and values: each kind of fault in a history is found, and nothing else.
+//! Key-value checks: each kind of violation is detected, with no false positives.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod support;
@@ -35,7 +35,7 @@ fn without_watches_acknowledged_writes_are_the_history() {
 #[test]
 fn a_lost_write() {
     let mut tape = some();
-    // Acknowledged, but the cluster went on without it.
+    // Acknowledged, but the cluster continued without it.
     let lost = tape.put("a", "lost");
     tape.revision -= 1;
     let mut real = some();
@@ -63,14 +63,14 @@ fn a_stale_read() {
     let mut tape = some();
     let old = tape.check();
     assert!(old.is_clean());
-    // Right for revision 3, but 4 was acknowledged before the read began.
+    // Correct for revision 3, but revision 4 was acknowledged before the read started.
     let value = Tape::found(some_at("a", 3));
     tape.done(1, Tape::read_call("a", 0, false), 3, value);
     tape.watch(0, all());
     tape.assert_found(&[Kind::OutOfOrder]);
 }
 
-/// The pair of a key in [`some`] at a revision.
+/// The pair of a key in [`sample`] at a revision.
 fn some_at(key: &str, revision: i64) -> Option<proto::mvccpb::KeyValue> {
     let mut tape = some();
     let watch = tape.watch(0, all());
@@ -120,7 +120,7 @@ fn a_write_that_stands_behind_its_acknowledgement() {
     let mut tape = Tape::new();
     let first = tape.put("a", "a1");
     let second = tape.put("b", "b1");
-    // They were sent one after the other, but the revisions are the other way round.
+    // The writes were sent sequentially, but their revisions are in the opposite order.
     let operations = &mut tape.history.operations;
     let begin = operations[first].begin;
     operations[first].begin = operations[second].begin;
@@ -142,7 +142,7 @@ fn two_deletions_of_one_key() {
     tape.delete("b");
     tape.watch(0, all());
     tape.assert_clean();
-    // Both say that it was there.
+    // Both deletes report that the key existed.
     let twice = tape.history.operations[5].outcome.clone();
     let Outcome::Done { reply, .. } = twice else { panic!() };
     if let Outcome::Done { reply: second, .. } = tape.outcome(6) {
@@ -159,7 +159,7 @@ fn a_read_of_what_is_written_later() {
     tape.put("a", "later");
     let mut seen = tape.clone();
     let read = seen.read("a");
-    // The serializable read was answered before the write was sent.
+    // The serializable read returned before the write was sent.
     let operation = &mut seen.history.operations[read];
     operation.begin = begin;
     operation.call = Tape::read_call("a", 0, true);
@@ -209,7 +209,7 @@ fn a_revision_that_nobody_saw() {
 #[test]
 fn unknown_outcomes() {
     let mut tape = some();
-    // One that was carried out, and later than the client gave up; one that never was.
+    // Some are applied after the client gave up, and others never.
     tape.record(0, Tape::put_call("c", "c1"), Outcome::Unknown);
     tape.record(0, Tape::put_call("d", "d1"), Outcome::Unknown);
     tape.record(0, Tape::delete_call("a"), Outcome::Unknown);
@@ -242,7 +242,7 @@ fn a_write_that_was_carried_out_twice() {
     tape.apply_put("c", "c1", 0);
     tape.watch(0, all());
     tape.assert_found(&[Kind::AppliedTwice]);
-    // At once: as if somebody had put it again and kept the value, but nobody did.
+    // An immediate repeat looks like a put with `ignore_value`, but no client sent one.
     let mut tape = some();
     tape.put("c", "c1");
     tape.apply_put("c", "c1", 0);
@@ -301,10 +301,10 @@ fn transactions() {
     tape.done(0, Call::Txn(txn("a4", "b4")), 7, txn_reply(false, 0));
     tape.watch(0, all());
     tape.assert_clean();
-    // It says that it compared equal when it did not.
+    // The response reports success although the comparison is false.
     tape.done(0, Call::Txn(txn("a5", "b5")), 7, txn_reply(true, 2));
     tape.assert_found(&[Kind::WrongReply]);
-    // Half of it.
+    // Only half of the transaction is applied.
     let mut half = some();
     half.apply_put("a", "a3", 0);
     half.record(0, Call::Txn(txn("a3", "b3")), Outcome::Unknown);
@@ -319,7 +319,7 @@ fn a_member_that_goes_back() {
     tape.read("a");
     tape.done(0, Tape::read_call("a", 0, true), 3, Tape::found(some_at("a", 3)));
     tape.assert_found(&[Kind::WentBack]);
-    // After a start it may.
+    // After a restart the revision may decrease.
     let mut started = some();
     started.read("a");
     started.history.starts.push((Member(0), started.now));
@@ -385,7 +385,7 @@ fn final_states_and_hashes() {
 #[test]
 fn calls_at_one_moment_are_concurrent() {
     let mut tape = some();
-    // Ends when the next one begins, and stands behind it.
+    // The write ends exactly when the read starts, and is ordered after it.
     let first = tape.put("a", "a3");
     let second = tape.read("a");
     let at = Time::seconds(5);

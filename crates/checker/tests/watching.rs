@@ -1,4 +1,4 @@
-//! Watches: each kind of fault is found, and nothing else.
+//! Watch checks: each kind of violation is detected, with no false positives.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod support;
@@ -8,7 +8,7 @@ use proto::etcdserverpb::WatchCreateRequest;
 use proto::etcdserverpb::watch_create_request::FilterType;
 use support::{Tape, all, some};
 
-/// [`some`] with a watch of everything, whose answers a test changes.
+/// [`sample`] with a watch on all keys whose responses `alter` modifies.
 fn spoiled(spoil: impl FnOnce(&mut Vec<WatchAnswer>)) -> Tape {
     let mut tape = some();
     tape.watch(0, all());
@@ -30,7 +30,7 @@ fn watches_of_all_kinds() {
     let puts = vec![FilterType::Noput as i32];
     let watch = tape.watch(1, WatchCreateRequest { filters: puts, ..all() });
     watch.responses.retain(|answer| answer.revision == 5);
-    // From now on, and silent.
+    // Starts at the current revision and receives nothing.
     tape.watch(2, WatchCreateRequest { start_revision: 0, ..all() }).responses.clear();
     let counts = tape.assert_clean();
     assert_eq!((counts.watches, counts.events), (5, 5 + 3 + 2 + 1));
@@ -39,7 +39,7 @@ fn watches_of_all_kinds() {
 #[test]
 fn a_gap() {
     spoiled(|answers| drop(answers.remove(2))).assert_found(&[Kind::WatchGap]);
-    // Of a key only.
+    // A watch on a single key.
     let mut tape = some();
     tape.watch(0, all());
     drop(tape.watch(0, of_key("b")).responses.remove(1));
@@ -137,7 +137,7 @@ fn a_wrong_previous_pair() {
     tape.watch(0, all());
     assert!(previous(&mut tape).is_some());
     tape.assert_found(&[Kind::WatchWrongPrevious]);
-    // It may be gone where it is compacted.
+    // `prev_kv` may be missing if it was compacted.
     let mut tape = some();
     tape.compact(4);
     previous(&mut tape);
@@ -154,7 +154,7 @@ fn what_was_not_asked_for() {
     tape.watch(0, all());
     tape.watch(1, all()).request.filters = vec![FilterType::Nodelete as i32];
     tape.assert_found(&[Kind::WatchUnasked]);
-    // A watch of the future has to stay silent until then.
+    // A watch from a future revision must send nothing before it.
     let mut tape = some();
     tape.watch(0, all());
     let watch = tape.watch(1, all());
@@ -171,14 +171,14 @@ fn progress() {
     let good = bookmark(&tape, 6);
     let mut tape = spoiled(|answers| answers.push(good));
     assert_eq!(tape.assert_clean().bookmarks, 1);
-    // Ahead of the events.
+    // A notification ahead of the events.
     let ahead = bookmark(&tape, 4);
     spoiled(|answers| answers.insert(2, ahead)).assert_found(&[Kind::WatchProgress]);
-    // Back.
+    // A notification that goes backwards.
     let back = bookmark(&tape, 5);
     tape.history.watches[1].responses.push(back.clone());
     tape.assert_found(&[Kind::WatchProgress]);
-    // An event behind its bookmark.
+    // An event that arrives after the notification that covers it.
     let event = |answers: &mut Vec<WatchAnswer>| {
         let last = answers.pop().unwrap();
         answers.extend([WatchAnswer { revision: 6, ..back }, last]);
@@ -206,11 +206,11 @@ fn an_end_because_of_compaction() {
         tape
     };
     with_end(5, 2, 5).assert_clean();
-    // Nobody has compacted so far.
+    // No client has compacted that far.
     with_end(4, 2, 5).assert_found(&[Kind::WatchWrongCancel]);
-    // What comes next is not compacted.
+    // The watch's next revision is not compacted.
     with_end(4, 3, 4).assert_found(&[Kind::WatchWrongCancel]);
-    // Without a word.
+    // No reason is given.
     with_end(5, 5, 0).assert_found(&[Kind::WatchWrongCancel]);
 }
 
@@ -218,7 +218,7 @@ fn an_end_because_of_compaction() {
 fn a_watch_that_never_gets_the_last_event() {
     let mut tape = spoiled(|answers| drop(answers.pop()));
     tape.assert_found(&[Kind::WatchBehind]);
-    // A broken stream may lack it.
+    // A broken stream may miss the event.
     tape.history.watches[1].live = false;
     tape.assert_clean();
 }

@@ -1,4 +1,4 @@
-//! One connection to a member, with every service on it.
+//! A gRPC connection to one member, with a client for each service.
 
 use anyhow::{Context, Result};
 use client::grpc::etcdserverpb::cluster_client::ClusterClient;
@@ -13,7 +13,7 @@ use proto::etcdserverpb::{
 use std::time::Duration;
 use tonic::Status;
 
-/// A connection.
+/// The service clients that share one connection.
 #[derive(Clone, Debug)]
 #[allow(missing_docs, reason = "named as the services of the API")]
 pub struct Api {
@@ -28,7 +28,7 @@ impl Api {
     /// Connects to `host:port`.
     ///
     /// # Errors
-    /// If nobody answers in time.
+    /// If the connection fails or times out.
     pub async fn connect(endpoint: &str, dial_timeout: Duration) -> Result<Self> {
         let options = Options { dial_timeout, ..Options::default() };
         let channel = tokio::time::timeout(dial_timeout, connect(endpoint, &options)).await;
@@ -43,10 +43,10 @@ impl Api {
         })
     }
 
-    /// Everything that this member alone has, now.
+    /// Reads all keys from this member with a serializable range.
     ///
     /// # Errors
-    /// What it answers.
+    /// The status that the member returns.
     pub async fn all(&self) -> Result<RangeResponse, Status> {
         let all = RangeRequest {
             key: vec![0].into(),
@@ -57,18 +57,18 @@ impl Api {
         Ok(self.kv.clone().range(all).await?.into_inner())
     }
 
-    /// `HashKV`.
+    /// Calls `HashKV`.
     ///
     /// # Errors
-    /// What the member answers.
+    /// The status that the member returns.
     pub async fn hash_kv(&self, revision: i64) -> Result<HashKvResponse, Status> {
         Ok(self.maintenance.clone().hash_kv(HashKvRequest { revision }).await?.into_inner())
     }
 
-    /// `Status`.
+    /// Calls `Status`.
     ///
     /// # Errors
-    /// What the member answers.
+    /// The status that the member returns.
     pub async fn status(&self) -> Result<StatusResponse, Status> {
         Ok(self.maintenance.clone().status(StatusRequest {}).await?.into_inner())
     }

@@ -8,31 +8,31 @@ use proto::etcdserverpb::{CompactionRequest, PutRequest};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// Revisions that are kept below what is recorded.
+/// A compaction stays at most this many revisions below the recorded revision.
 const KEPT_MAX: u64 = 300;
 
-/// How long members may take to compact.
+/// How long to wait for a member to apply a compaction.
 const FOLLOW_MAX: Duration = Duration::from_secs(5);
 
 const DIAL_MAX: Duration = Duration::from_millis(500);
 
-/// Where a history is compacted.
+/// The revisions at which the workload compacts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Where {
     /// At any revision.
     Anywhere,
-    /// At revisions of puts: an etcd before 3.5.16 loses a deletion at whose revision it compacts,
-    /// though watches may begin there.
+    /// Only at revisions of puts. etcd before 3.5.16 loses a delete event at the compact revision,
+    /// although watches may start there.
     AtPuts,
 }
 
-/// Compacts until the load ends.
+/// Compacts until the workload stops.
 pub async fn run(mut session: Session, pause: Duration, place: Where) {
     let (mut compacted, mut put) = (0, 0);
     for round in 0_u64.. {
         let shared = session.shared.clone();
         shared.pause(pause).await;
-        // What is recorded need not be read again.
+        // Recorded revisions never need to be read again, so they can be compacted.
         let recorded = shared.recorded.load(Ordering::Acquire);
         let revision = match place {
             Where::Anywhere => recorded - session.rng.below(KEPT_MAX) as i64,
@@ -60,7 +60,7 @@ pub async fn run(mut session: Session, pause: Duration, place: Where) {
     }
 }
 
-/// Puts a key of its own; the revision.
+/// Puts the compactor's own key. Returns the revision.
 async fn put_once(session: &mut Session, round: u64) -> Option<i64> {
     let value = format!("compactor:{round}").into();
     let put = PutRequest { key: "compactor".into(), value, ..PutRequest::default() };
@@ -70,8 +70,8 @@ async fn put_once(session: &mut Session, round: u64) -> Option<i64> {
     }
 }
 
-/// Asks every member for its hash of the newest revision that all of them may have, once all have
-/// compacted. Members that don't answer are left out.
+/// Fetches each member's hash at the newest revision seen, once that member has compacted.
+/// Unresponsive members are skipped.
 async fn compare(session: &mut Session, compacted: i64) {
     let revision = session.shared.newest.load(Ordering::Relaxed);
     let members = session.shared.members();
@@ -87,7 +87,7 @@ async fn compare(session: &mut Session, compacted: i64) {
     });
 }
 
-/// A member's hash at a revision, once it has compacted.
+/// A member's hash at `revision`, once it has compacted up to `compacted`.
 pub async fn hash(member: Member, endpoint: &str, revision: i64, compacted: i64) -> Option<Hash> {
     let start = Instant::now();
     let api = Api::connect(endpoint, DIAL_MAX).await.ok()?;

@@ -1,4 +1,4 @@
-//! The end of a load: everything that was written arrives everywhere.
+//! Finishes a workload: waits until every write has reached every member and watch.
 
 use crate::api::Api;
 use crate::load::{Load, Recording};
@@ -11,18 +11,18 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// How long members may take to agree.
+/// How long members may take to converge.
 const AGREE_MAX: Duration = Duration::from_secs(60);
 
 const DIAL_MAX: Duration = Duration::from_secs(2);
 
-/// A lease that nobody keeps alive may outlive its time by so much: elections extend leases.
+/// How long a lease that is not renewed may outlive its TTL. Elections extend leases.
 const LEASE_GRACE: Duration = Duration::from_secs(60);
 
-/// How long short leases may last once nothing disturbs the cluster any more.
+/// How long short leases may take to expire once faults have stopped.
 const EXPIRED_MAX: Duration = Duration::from_secs(30);
 
-/// See [`Load::finish`].
+/// Implements [`Load::finish`].
 pub async fn finish(mut load: Load) -> Result<Recording> {
     load.shared.end();
     while let Some(ended) = load.clients.join_next().await {
@@ -31,7 +31,7 @@ pub async fn finish(mut load: Load) -> Result<Recording> {
     let shared = load.shared;
     let last = last_write(&shared, load.plan.seed).await?;
     expire(&shared, load.plan.lease_ttl).await?;
-    // Leases may end meanwhile: what members hold is asked for until they agree.
+    // Leases may still expire, so members are polled until they converge.
     let finals = agree(&shared, last).await?;
     let newest = finals.iter().map(|found| found.revision).max().unwrap_or(last);
     shared.target.store(newest, Ordering::Release);
@@ -60,7 +60,7 @@ pub async fn finish(mut load: Load) -> Result<Recording> {
     Ok(Recording { history, failures, compared, kept_lost })
 }
 
-/// A write behind all others; its revision.
+/// Makes a final write after all others. Returns its revision.
 async fn last_write(shared: &Shared, seed: u64) -> Result<i64> {
     let start = Instant::now();
     for number in 0_u32.. {
@@ -92,8 +92,8 @@ async fn last_write(shared: &Shared, seed: u64) -> Result<i64> {
     bail!("no member takes a write at the end")
 }
 
-/// Waits until all leases that are as short as these have ended. Before that they may be there by
-/// right, however long ago they were due: each new leader gives them their full time again.
+/// Waits until all leases with a TTL of at most `ttl_max` have expired. Until then they may
+/// legitimately exist long past their deadline, because each new leader resets their TTL.
 async fn expire(shared: &Shared, ttl_max: i64) -> Result<()> {
     let of_grant = |operation: &Operation| match &operation.call {
         Call::Grant(grant) if grant.ttl <= ttl_max => Some(grant.id),
@@ -116,7 +116,7 @@ async fn expire(shared: &Shared, ttl_max: i64) -> Result<()> {
     }
 }
 
-/// What each member holds, once all are at one revision.
+/// Waits until all members are at the same revision, and returns their states.
 async fn agree(shared: &Shared, at_least: i64) -> Result<Vec<Final>> {
     let start = Instant::now();
     loop {

@@ -5,10 +5,10 @@ use checker::Calls;
 use env::Rng as _;
 use std::time::Duration;
 
-/// Of so many calls one is followed by a change of member.
+/// On average, a client switches members after this many calls.
 const CALLS_PER_MEMBER: u64 = 100;
 
-/// Sends calls until the load ends.
+/// Sends calls until the workload stops.
 pub async fn run(mut session: Session, mut calls: Calls, pause: Duration) {
     loop {
         let call = calls.next(&mut session.rng);

@@ -1,5 +1,5 @@
-//! Clients that live with leases: some keep one alive for as long as the load lasts, some let theirs
-//! end, some revoke them.
+//! Lease clients: some keep one lease alive for the whole workload, and others let their leases
+//! expire or revoke them.
 
 use crate::session::Session;
 use bytes::Bytes;
@@ -9,24 +9,24 @@ use proto::etcdserverpb::{LeaseGrantRequest, PutRequest};
 use std::time::Duration;
 use types::LeaseId;
 
-/// Keys of one lease.
+/// Keys attached to each lease.
 const KEYS: u64 = 2;
 
-/// What becomes of a client's leases.
+/// What a client does with its leases.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Habit {
-    /// Kept alive as long as the load lasts.
+    /// Keeps them alive until the workload stops.
     Keep,
-    /// Kept alive for a while, then revoked or forgotten.
+    /// Renews each for a while, then revokes it or lets it expire.
     Change,
 }
 
-/// A client.
+/// A client that holds one lease at a time.
 pub struct Lender {
     session: Session,
     habit: Habit,
     ttl: i64,
-    /// Leases so far.
+    /// The number of leases requested so far.
     lent: u64,
 }
 
@@ -35,15 +35,15 @@ impl Lender {
         Self { session, habit, ttl, lent: 0 }
     }
 
-    /// Lives with one lease after the other until the load ends.
+    /// Uses one lease after another until the workload stops.
     pub async fn run(mut self) {
         while self.lease().await.is_some() {}
     }
 
-    /// `None` when the load has ended.
+    /// Runs one lease from grant to expiry or revocation. `None` once the workload has stopped.
     async fn lease(&mut self) -> Option<()> {
         self.lent += 1;
-        // Ids are told apart from all others by the client and the count.
+        // The client number and the counter make the id unique.
         let id = (i64::from(self.session.client) + 1) << 32 | self.lent as i64;
         let grant = Call::Grant(LeaseGrantRequest { ttl: self.ttl, id });
         let granted = self.session.call(grant).await?;
@@ -60,7 +60,7 @@ impl Lender {
         };
         for _ in 0..renewals {
             self.session.shared.clone().pause(self.renewal_pause()).await;
-            // Granted by one member, renewed by any.
+            // Any member can renew a lease that another one granted.
             self.session.wander();
             let renewed = self.session.call(Call::KeepAlive(LeaseId(id))).await?;
             if let Outcome::Done { reply: Reply::KeepAlive { ttl: ..=0 }, .. } = renewed {
@@ -87,7 +87,7 @@ impl Lender {
         Duration::from_secs(self.ttl.unsigned_abs()) / 4
     }
 
-    /// Lets the lease end, and looks whether it has.
+    /// Stops renewing the lease, waits, and queries whether it has expired.
     async fn forget(&mut self, id: i64) -> Option<()> {
         let ttl = Duration::from_secs(self.ttl.unsigned_abs());
         let wait = ttl.mul_f64(0.5 + self.session.rng.below(16) as f64 / 10.0);

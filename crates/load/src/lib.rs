@@ -1,15 +1,15 @@
-//! Clients that keep a cluster busy and record all that they see, for [`checker`] to judge.
+//! A workload: clients that keep a cluster busy and record what they observe for [`checker`].
 //!
-//! [`Load::start`] starts them: some write and read keys, some live with leases, some watch on every
-//! member, one compacts and compares hashes. What they do follows from a seed, when they do it from
-//! the cluster. [`Load::finish`] waits until all is quiet and gives the [`Recording`]. [`Api`] is the
-//! connection that they use.
+//! [`Load::start`] starts key-value clients, lease clients, watches on every member, and a client
+//! that compacts and compares hashes. A seed determines what they do; the timing depends on the
+//! cluster. [`Load::finish`] waits for quiescence and returns the [`Recording`]. [`Api`] is the
+//! connection that the clients use.
 //!
-//! For tests only. Knows nothing of processes or faults: members are addresses, and the test says
-//! when one was started again ([`Load::restarted`]).
+//! For tests only. Independent of processes and faults: members are addresses, and the test reports
+//! restarts ([`Load::restarted`]).
 //!
-//! Invariants: no call is sent twice; an outcome that is not certain is recorded as unknown; every
-//! value that is put is unique in its recording.
+//! Invariants: no call is sent twice; an uncertain outcome is recorded as unknown; every value put
+//! is unique within its recording.
 
 mod api;
 mod compactor;

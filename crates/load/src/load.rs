@@ -1,4 +1,4 @@
-//! A load: its plan, its start, and what it gives.
+//! A workload's configuration, its handle while it runs, and its result.
 
 use crate::api::Api;
 use crate::compactor::Where;
@@ -19,37 +19,37 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// What a load is.
+/// The configuration of a workload.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// What the clients do follows from it.
+    /// Seeds the clients' random choices.
     pub seed: u64,
-    /// The members, `host:port`, each with the number of its place here.
+    /// The members' `host:port` addresses. The index is the member's number.
     pub endpoints: Vec<String>,
-    /// Clients that write and read keys.
+    /// The number of key-value clients.
     pub clients: u32,
-    /// Clients with leases.
+    /// The number of lease clients.
     pub lenders: u32,
-    /// Seconds that leases live which are to end.
+    /// TTL in seconds of the leases that are revoked or left to expire.
     pub lease_ttl: i64,
-    /// Seconds that leases live which are kept alive.
+    /// TTL in seconds of the leases that are kept alive.
     pub kept_ttl: i64,
-    /// Keys.
+    /// The number of distinct keys.
     pub keys: u64,
-    /// The longest value.
+    /// Maximum value length.
     pub value_bytes_max: u64,
-    /// Between two calls of a client.
+    /// The pause between two calls of a client.
     pub pause: Duration,
-    /// How long a client waits for an answer.
+    /// How long a client waits for a response.
     pub call_max: Duration,
-    /// Between two compactions; none without.
+    /// The interval between compactions. `None` disables them.
     pub compaction: Option<Duration>,
-    /// Where the history is compacted.
+    /// The revisions at which to compact.
     pub compacted: Where,
 }
 
 impl Plan {
-    /// A moderate load.
+    /// A moderate workload.
     #[must_use]
     pub const fn new(seed: u64, endpoints: Vec<String>) -> Self {
         Self {
@@ -69,7 +69,7 @@ impl Plan {
     }
 }
 
-/// A running load.
+/// A running workload.
 #[derive(Debug)]
 pub struct Load {
     pub(crate) shared: Arc<Shared>,
@@ -80,22 +80,22 @@ pub struct Load {
     numbered: u32,
 }
 
-/// What a load gives.
+/// The result of a workload.
 #[derive(Debug)]
 pub struct Recording {
-    /// What was seen.
+    /// Everything that the clients observed.
     pub history: History,
-    /// The errors that a cluster without faults does not give.
+    /// The errors that a fault-free cluster does not return.
     pub failures: Vec<Failure>,
-    /// Compactions after which every member gave its hash.
+    /// Compactions after which every member returned its hash.
     pub compared: u64,
-    /// Leases that were to be kept alive and ended nevertheless, be it that no renewal got through
-    /// in time.
+    /// Leases that expired although they were being kept alive, possibly because no renewal got
+    /// through in time.
     pub kept_lost: u64,
 }
 
 impl Load {
-    /// Starts the clients on the runtime that this is called on. The cluster is taken to be empty.
+    /// Starts the clients on the current tokio runtime. The cluster must be empty.
     #[must_use]
     pub fn start(plan: Plan) -> Self {
         let shared = Arc::new(Shared::new(plan.endpoints.clone()));
@@ -131,19 +131,19 @@ impl Load {
         Session::new(Arc::clone(&self.shared), client, rng, self.plan.call_max)
     }
 
-    /// The number of the next client, and its own random numbers.
+    /// Allocates the next client's number and random generator.
     fn number(&mut self) -> (u32, SeededRng) {
         self.numbered += 1;
         (self.numbered, SeededRng::new(self.rng.next_u64()))
     }
 
-    /// The watch from which the history is known.
+    /// Starts the watch from which the checker reconstructs the history.
     fn watch_everything(&mut self) {
         let request = WatchCreateRequest { start_revision: 2, ..everything() };
         self.watch(Place::Any, request, None);
     }
 
-    /// Watches of several kinds on a member.
+    /// Starts several kinds of watch on a member.
     fn watch_on(&mut self, member: Member) {
         let place = Place::Member(member);
         let now = self.shared.newest.load(Ordering::Relaxed) + 1;
@@ -189,26 +189,26 @@ impl Load {
         self.watchers.spawn(watcher.run());
     }
 
-    /// Says that a member's process is about to be started again: what it says may go back.
+    /// Records that a member is about to restart, after which its revision and term may decrease.
     pub fn restarted(&self, member: Member) {
         let at = self.shared.now();
         self.shared.record(|record| record.starts.push((member, at)));
     }
 
-    /// Adds a member that serves, and watches on it.
+    /// Adds a member that is serving, and starts watches on it.
     pub fn add_member(&mut self, endpoint: String) -> Member {
         let member = self.shared.add_member(endpoint);
         self.watch_on(member);
         member
     }
 
-    /// Leaves a member for good.
+    /// Stops using a member permanently.
     pub fn remove_member(&self, member: Member) {
         self.shared.remove_member(member);
     }
 
-    /// Sends a call of the test's own to a member and records it. Values that it puts have to be
-    /// unlike all others. `None` if the member can't be reached.
+    /// Sends a call on behalf of the test and records it. The values it puts must be unique. `None`
+    /// if the member is unreachable.
     pub async fn call(&self, member: Member, call: Call, limit: Duration) -> Option<Outcome> {
         let endpoint = self.shared.endpoint(member);
         let api = Api::connect(&endpoint, limit.min(DIAL_MAX)).await.ok()?;
@@ -216,35 +216,35 @@ impl Load {
         Some(caller.call(&api, call, limit).await.0)
     }
 
-    /// The newest revision that was seen so far.
+    /// The newest revision seen so far.
     #[must_use]
     pub fn revision(&self) -> i64 {
         self.shared.newest.load(Ordering::Relaxed)
     }
 
-    /// After how many compactions every member gave its hash so far.
+    /// The number of compactions so far after which every member returned its hash.
     #[must_use]
     pub fn compared(&self) -> u64 {
         self.shared.record(|record| record.compared)
     }
 
-    /// The time on the load's clock.
+    /// The time since the workload started.
     #[must_use]
     pub fn now(&self) -> Time {
         self.shared.now()
     }
 
-    /// Calls that were answered so far.
+    /// The number of successful calls so far.
     #[must_use]
     pub fn answered(&self) -> u64 {
         self.shared.answered.load(Ordering::Relaxed)
     }
 
-    /// Ends the load, waits until every watch has everything, and asks every member what it holds.
+    /// Stops the clients, waits until every watch has caught up, and reads every member's state.
     ///
     /// # Errors
-    /// If a member does not answer or is not up to date in time. All members that were not removed
-    /// have to be up.
+    /// If a member does not respond or does not catch up in time. All members that were not removed
+    /// must be up.
     pub async fn finish(self) -> Result<Recording> {
         finish::finish(self).await
     }

@@ -1,4 +1,4 @@
-//! Sends a call and says what came of it.
+//! Sends a call over gRPC and converts the response for the checker.
 
 use crate::api::Api;
 use checker::{Call, Header, Member, Outcome, Refusal, Reply, Time};
@@ -9,22 +9,22 @@ use proto::etcdserverpb::{
 use tonic::{Code, Status};
 use types::LeaseId;
 
-/// An error that a client got and that a cluster without faults does not give.
+/// An error that a client received and that a fault-free cluster does not return.
 #[derive(Clone, Debug)]
 pub struct Failure {
-    /// Who gave it.
+    /// The member that was called.
     pub member: Member,
     /// When the call was sent.
     pub begin: Time,
     /// When the error arrived.
     pub end: Time,
-    /// The status.
+    /// The gRPC status code.
     pub code: Code,
-    /// Its text.
+    /// The gRPC status message.
     pub message: String,
 }
 
-/// Sends a call; what it was answered, or the error.
+/// Sends a call and returns its response or error.
 pub async fn send(api: &Api, call: &Call) -> Result<(Header, Reply), Status> {
     Ok(match call {
         Call::Range(request) => {
@@ -69,7 +69,7 @@ pub async fn send(api: &Api, call: &Call) -> Result<(Header, Reply), Status> {
     })
 }
 
-/// One renewal, on a stream of its own.
+/// Sends one keep-alive on a new stream.
 async fn keep_alive(api: &Api, id: LeaseId) -> Result<LeaseKeepAliveResponse, Status> {
     let (sender, receiver) = tokio::sync::mpsc::channel(1);
     let request = LeaseKeepAliveRequest { id: id.get() };
@@ -87,7 +87,7 @@ fn header(header: Option<&ResponseHeader>) -> Result<Header, Status> {
     Ok(Header { member_id, revision, raft_term })
 }
 
-/// Whether an error is an answer that any cluster may give to these calls.
+/// Whether the outcome is a rejection that a fault-free cluster may also return.
 pub const fn is_plain_refusal(outcome: &Outcome) -> bool {
     matches!(outcome, Outcome::Refused { reason, .. } if !matches!(reason, Refusal::Other(_)))
 }

@@ -1,4 +1,4 @@
-//! A client's way to the members: one connection at a time, to another member when one fails.
+//! A client's session: one connection at a time, with failover to another member.
 
 use crate::api::Api;
 use crate::send::{Failure, is_plain_refusal, send};
@@ -10,13 +10,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tonic::{Code, Status};
 
-/// How long a connection may take.
+/// How long to wait for a connection.
 pub const DIAL_MAX: Duration = Duration::from_secs(1);
 
-/// Between tries to find a member that answers.
+/// The delay before trying to connect to the next member.
 const TRY_PAUSE: Duration = Duration::from_millis(30);
 
-/// One client.
+/// The connection state of one client.
 #[derive(Debug)]
 pub struct Session {
     pub shared: Arc<Shared>,
@@ -24,7 +24,7 @@ pub struct Session {
     pub rng: SeededRng,
     call_max: Duration,
     open: Option<(Member, Api)>,
-    /// Counts tries, so that each goes to the next member.
+    /// Selects the member, modulo the member count. Incremented on each failure.
     turn: usize,
 }
 
@@ -33,8 +33,8 @@ impl Session {
         Self { shared, client, rng, call_max, open: None, turn: client as usize }
     }
 
-    /// Sends a call to the member that the client is connected to, and records what comes of it.
-    /// `None` when the load has ended.
+    /// Sends a call to the connected member and records the outcome. `None` once the workload has
+    /// stopped.
     pub async fn call(&mut self, call: Call) -> Option<Outcome> {
         let (member, api) = self.connected().await?;
         let caller = Caller { shared: &self.shared, client: self.client, member };
@@ -45,13 +45,13 @@ impl Session {
         Some(outcome)
     }
 
-    /// Goes to another member with the next call.
+    /// Sends the next call to the next member.
     pub fn leave(&mut self) {
         self.open = None;
         self.turn += 1;
     }
 
-    /// Goes to any member with the next call.
+    /// Sends the next call to a random member.
     pub fn wander(&mut self) {
         self.open = None;
         self.turn = self.rng.below(1 << 20) as usize;
@@ -81,7 +81,7 @@ impl Session {
     }
 }
 
-/// Who calls whom.
+/// The client and the member under which a call is recorded.
 #[derive(Clone, Copy, Debug)]
 pub struct Caller<'a> {
     pub shared: &'a Shared,
@@ -90,7 +90,7 @@ pub struct Caller<'a> {
 }
 
 impl Caller<'_> {
-    /// Sends a call and records what comes of it; whether to stay with this connection.
+    /// Sends a call and records the outcome. Also returns whether to keep using the connection.
     pub async fn call(self, api: &Api, call: Call, limit: Duration) -> (Outcome, bool) {
         let Self { shared, client, member } = self;
         let begin = shared.now();

@@ -1,4 +1,4 @@
-//! What all clients of a load share: the clock, the members, the end, and the record.
+//! State shared by all clients of a workload.
 
 use crate::send::Failure;
 use checker::{Hash, Member, Operation, Time, Watch};
@@ -6,26 +6,27 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
-/// See the module.
+/// The clock, the member list, the stop flag and the record.
 #[derive(Debug)]
 pub struct Shared {
     start: Instant,
     ended: AtomicBool,
     endpoints: RwLock<Vec<String>>,
-    /// Members that are gone for good.
+    /// Members that were removed permanently.
     removed: RwLock<Vec<Member>>,
-    /// What has been watched without a gap: only what is below may be compacted.
+    /// The revision up to which the history was watched without a gap. Compactions must not go past
+    /// it.
     pub recorded: AtomicI64,
-    /// The newest revision that anybody saw.
+    /// The newest revision that any client has seen.
     pub newest: AtomicI64,
-    /// Calls that were answered.
+    /// The number of successful calls.
     pub answered: AtomicU64,
-    /// Watches of this revision and beyond are complete; 0 while more is written.
+    /// A watch is complete once it reaches this revision. 0 while clients are still writing.
     pub target: AtomicI64,
     record: Mutex<Record>,
 }
 
-/// What was seen.
+/// Everything that the clients have observed so far.
 #[derive(Debug, Default)]
 pub struct Record {
     pub operations: Vec<Operation>,
@@ -33,11 +34,11 @@ pub struct Record {
     pub hashes: Vec<Hash>,
     pub starts: Vec<(Member, Time)>,
     pub failures: Vec<Failure>,
-    /// Compactions after which every member gave its hash.
+    /// Compactions after which every member returned its hash.
     pub compared: u64,
-    /// Leases that were to be kept alive and ended nevertheless.
+    /// Leases that expired although they were being kept alive.
     pub kept_lost: u64,
-    /// What could not be recorded.
+    /// Descriptions of what could not be recorded.
     pub broken: Vec<String>,
 }
 
@@ -56,17 +57,17 @@ impl Shared {
         }
     }
 
-    /// The time since the beginning.
+    /// The time since the workload started.
     pub fn now(&self) -> Time {
         Time(self.start.elapsed())
     }
 
-    /// Ends the load; watches go on.
+    /// Stops the clients. Watches continue.
     pub fn end(&self) {
         self.ended.store(true, Ordering::Release);
     }
 
-    /// Whether the load has ended.
+    /// Whether the clients must stop.
     pub fn has_ended(&self) -> bool {
         self.ended.load(Ordering::Acquire)
     }
@@ -78,17 +79,17 @@ impl Shared {
         Member(endpoints.len() as u32 - 1)
     }
 
-    /// Takes a member out for good.
+    /// Removes a member permanently.
     pub fn remove_member(&self, member: Member) {
         self.removed.write().unwrap_or_else(PoisonError::into_inner).push(member);
     }
 
-    /// Whether a member was taken out.
+    /// Whether a member was removed.
     pub fn is_removed(&self, member: Member) -> bool {
         self.removed.read().unwrap_or_else(PoisonError::into_inner).contains(&member)
     }
 
-    /// The members that are there, with their addresses.
+    /// The current members and their addresses.
     pub fn members(&self) -> Vec<(Member, String)> {
         let endpoints = self.endpoints.read().unwrap_or_else(PoisonError::into_inner).clone();
         let numbered = endpoints.into_iter().enumerate();
@@ -102,17 +103,17 @@ impl Shared {
         endpoints[member.0 as usize].clone()
     }
 
-    /// Notes that a revision was seen.
+    /// Raises `newest` to `revision`.
     pub fn see(&self, revision: i64) {
         self.newest.fetch_max(revision, Ordering::Relaxed);
     }
 
-    /// Adds to the record.
+    /// Runs `add` with the record locked.
     pub fn record<T>(&self, add: impl FnOnce(&mut Record) -> T) -> T {
         add(&mut self.record.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Waits, unless the load ends before.
+    /// Sleeps for `time`, or until the workload stops.
     pub async fn pause(&self, time: Duration) {
         let until = Instant::now() + time;
         while !self.has_ended() {

@@ -1,5 +1,4 @@
-//! Watches: opened again from where they were when their stream breaks, until everything that was
-//! written has come.
+//! Watch clients, which resume after a broken stream until they have received every event.
 
 use crate::api::Api;
 use crate::shared::Shared;
@@ -15,24 +14,25 @@ use tonic::Streaming;
 
 const DIAL_MAX: Duration = Duration::from_secs(1);
 
-/// How long the answer to a creation may take before another stream is tried.
+/// How long to wait for the create response before trying another stream.
 const CREATE_MAX: Duration = Duration::from_secs(5);
 
-/// Between questions how far a watch is.
+/// The interval between progress requests.
 const PROGRESS_PAUSE: Duration = Duration::from_millis(700);
 
 const TRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// Who watches.
+/// The members that a watcher connects to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Place {
-    /// On this member only.
+    /// Only this member.
     Member(Member),
-    /// On any member: when one fails, on the next. What it has seen may be compacted.
+    /// Any member, with failover to the next. Revisions that this watcher has seen may be
+    /// compacted.
     Any,
 }
 
-/// A watch that outlives its streams.
+/// A watch that resumes across streams.
 pub struct Watcher {
     shared: Arc<Shared>,
     client: u32,
@@ -40,24 +40,24 @@ pub struct Watcher {
     request: WatchCreateRequest,
     rng: SeededRng,
     turn: usize,
-    /// The watches so far, each going on with the one before.
+    /// One record per stream. Each resumes the previous one.
     watches: Vec<Watch>,
-    /// Everything before was received.
+    /// All earlier revisions have been received.
     next: i64,
-    /// The stream is closed and opened again after so long.
+    /// Closes and reopens the stream at this interval.
     reopen: Option<Duration>,
-    /// When waiting for the last events ends.
+    /// How long to wait for the last events.
     deadline: Duration,
 }
 
-/// Why reading a stream ended.
+/// Why reading a stream stopped.
 #[derive(PartialEq, Eq)]
 enum End {
-    /// Everything has come, or never will.
+    /// All events have arrived, or the wait for them timed out.
     Finished,
-    /// It broke, or was closed.
+    /// The stream broke or was closed.
     Broken,
-    /// The member ended the watch.
+    /// The member cancelled the watch.
     Canceled { compact_revision: i64 },
 }
 
@@ -84,14 +84,14 @@ impl Watcher {
         }
     }
 
-    /// Closes and opens the stream every so often.
+    /// Closes and reopens the stream at the given interval.
     #[must_use]
     pub const fn reopened_every(mut self, time: Duration) -> Self {
         self.reopen = Some(time);
         self
     }
 
-    /// Watches until everything up to the end of the load has come, then hands in the record.
+    /// Watches until the workload's last revision has arrived, then submits the records.
     pub async fn run(mut self) {
         let mut target_since: Option<Instant> = None;
         loop {
@@ -140,7 +140,7 @@ impl Watcher {
         Api::connect(&endpoint, DIAL_MAX).await.ok().map(|api| (member, api))
     }
 
-    /// Reads one stream to its end.
+    /// Opens one stream and reads it until it stops.
     async fn read(&mut self, member: Member, api: &Api, since: &mut Option<Instant>) -> End {
         let request = WatchCreateRequest { start_revision: self.next, ..self.request.clone() };
         let begin = self.shared.now();
@@ -169,7 +169,7 @@ impl Watcher {
         }
         loop {
             if self.is_complete() {
-                // It was there to the end, and everything came.
+                // The stream stayed open to the end and delivered everything.
                 self.current().live = true;
                 return End::Finished;
             }
@@ -179,7 +179,7 @@ impl Watcher {
             if self.shared.target.load(Ordering::Acquire) > 0 {
                 let waiting = since.get_or_insert_with(Instant::now);
                 if waiting.elapsed() > self.deadline {
-                    // It is there, and silent: what is missing will be found.
+                    // The stream is open but silent. The checker reports what is missing.
                     self.current().live = true;
                     return End::Finished;
                 }
@@ -204,7 +204,7 @@ impl Watcher {
         self.watches.last_mut().expect("a stream that is read has a record")
     }
 
-    /// Records a response. `Finished` means that the stream goes on.
+    /// Records a response. Here `Finished` means that the stream continues.
     fn take(&mut self, response: WatchResponse) -> End {
         let at = self.shared.now();
         let revision = response.header.as_ref().map_or(0, |header| header.revision);
@@ -240,7 +240,7 @@ impl Watcher {
     }
 }
 
-/// Opens a stream with one watch, and waits for the answer to its creation.
+/// Opens a stream with one watch, and waits for the create response.
 async fn open(
     api: &Api,
     request: WatchCreateRequest,
@@ -250,7 +250,7 @@ async fn open(
     requests.try_send(WatchRequest { request_union: Some(create) }).ok()?;
     let stream = tokio_stream::wrappers::ReceiverStream::new(receiver);
     let mut request = tonic::Request::new(stream);
-    // A member that lost its leader ends the stream instead of keeping it open and silent.
+    // A member without a leader then closes the stream instead of leaving it open and silent.
     request.metadata_mut().insert("hasleader", "true".parse().expect("it is text"));
     let mut client = api.watch.clone();
     let creation = async {
@@ -263,6 +263,6 @@ async fn open(
 
 async fn ask_progress(requests: &Sender<WatchRequest>) {
     let union = RequestUnion::ProgressRequest(WatchProgressRequest {});
-    // A stream that has broken is seen by its reader.
+    // The reader notices a broken stream.
     let _ = requests.send(WatchRequest { request_union: Some(union) }).await;
 }

@@ -1,47 +1,47 @@
-//! What the program is asked for.
+//! Command-line parsing.
 
 use std::num::NonZero;
 use std::str::FromStr;
 
 use sim::Part;
 
-/// How the program is to be called.
+/// The usage text.
 pub const USAGE: &str = "usage: sim --seed N [--page FILE] [--minimize [RUNS]] [--plant BUG]
            [--time SECONDS] [--strikes NUMBER,...] [--without NAME,...]
        sim --seed FIRST --seeds COUNT [--jobs COUNT] [--plant BUG]
        sim --hunt BUG|all [--seconds EACH] [--seed FIRST] [--jobs COUNT]";
 
-/// With how many runs a failure is made shorter, if nothing else is said.
+/// Default limit on the number of runs of `--minimize`.
 const RUNS_MAX: u32 = 300;
-/// For how many seconds each bug is hunted.
+/// Default search time per planted bug.
 const HUNT_SECONDS: u64 = 90;
 
-/// See the module.
+/// The parsed command line.
 pub struct Arguments {
-    /// The first seed, and what of it is to run.
+    /// The first seed, and the subset of its faults and clients to run.
     pub part: Part,
-    /// How many seeds.
+    /// The number of seeds.
     pub seeds: u64,
-    /// How many at a time.
+    /// The number of seeds to run in parallel.
     pub jobs: usize,
-    /// Whether a failure is to be made shorter, and with how many runs at most.
+    /// If set, minimize a failure using at most this many runs.
     pub minimize: Option<u32>,
-    /// Where a page of the run goes.
+    /// The path of the HTML timeline to write.
     pub page: Option<String>,
-    /// The bug to run with.
+    /// The planted bug to enable.
     pub plant: Option<String>,
-    /// The bugs to look for.
+    /// The planted bug to search for, or `all`.
     pub hunt: Option<String>,
-    /// How long each is looked for.
+    /// Search time per planted bug.
     #[cfg_attr(not(feature = "planted-bugs"), allow(dead_code))]
     pub seconds: u64,
 }
 
 impl Arguments {
-    /// Reads them.
+    /// Parses the arguments.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// A message that describes the invalid argument.
     pub fn read(arguments: impl Iterator<Item = String>) -> Result<Self, String> {
         let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
         let (mut seed, mut seeds, mut jobs, mut seconds) = (None, None, cores, HUNT_SECONDS);
@@ -87,7 +87,7 @@ fn number<N: FromStr>(name: &str, value: &str) -> Result<N, String> {
     value.parse().map_err(|_| format!("{name} {value}: not a number for it"))
 }
 
-/// Of nothing nobody learns anything.
+/// Parses a positive number. A run of zero items would test nothing.
 fn count<N: FromStr + Default + PartialEq>(name: &str, value: &str) -> Result<N, String> {
     let count = number(name, value)?;
     if count == N::default() { Err(format!("{name} {value}: at least 1")) } else { Ok(count) }

@@ -1,4 +1,4 @@
-//! The other end of the network: what members get.
+//! The receiving side of the network: delivers messages, snapshots and peer requests to members.
 
 use env::{Disk, Monotonic};
 use node::Node;
@@ -13,43 +13,43 @@ use types::{Index, MemberId};
 use crate::kernel::Owner;
 use crate::sim::Sim;
 
-/// How many bytes of a database are written at a time.
+/// The chunk size, in bytes, in which a received database is written.
 const PIECE: usize = 64 << 10;
 
-/// Within this time the sender of a snapshot learns that the receiver's process has ended.
+/// A snapshot's sender learns within this time that the receiving process has exited.
 const RESET_MAX: Duration = Duration::from_secs(1);
 
-/// A snapshot whose bytes have come.
+/// A snapshot whose bytes have arrived.
 struct Transfer {
     from: Owner,
     receiver: Owner,
     to: MemberId,
-    /// When the receiver's disk is done with them.
+    /// When the receiver's disk finishes storing them.
     done: Monotonic,
-    /// Its message, if they are a database then.
+    /// The snapshot message, if the database was stored completely.
     message: Option<Box<Message>>,
 }
 
 impl Sim {
-    /// A member, if it runs.
+    /// The member's node, if it is running.
     pub(crate) fn node(&self, number: usize) -> Option<Node> {
         Some(self.machines[number].running()?.node())
     }
 
-    /// Tells a process something of what it sent.
+    /// Notifies a process of the delivery status of something it sent.
     pub(crate) fn report(&self, owner: Owner, incoming: Incoming) {
         if let Some(node) = self.node_of(owner) {
             node.receive(incoming);
         }
     }
 
-    /// The member in a process, if that runs.
+    /// The node of a process, if that process is still running.
     fn node_of(&self, owner: Owner) -> Option<Node> {
         let Owner::Process(number, process) = owner else { return None };
         self.node(number).filter(|_| self.machines[number].process == process)
     }
 
-    /// A message arrives.
+    /// Delivers a raft message.
     pub(crate) fn deliver(&self, from: Owner, to: usize, message: Message) {
         self.kernel.count([10 + to as u64, message.index, message.term]);
         let id = MemberId(message.to);
@@ -65,7 +65,7 @@ impl Sim {
         }
     }
 
-    /// A snapshot's database arrives, or the first bytes of it.
+    /// Delivers a snapshot's database, truncated to `kept` bytes.
     pub(crate) fn deliver_snapshot(
         &mut self,
         from: Owner,
@@ -77,8 +77,9 @@ impl Sim {
         let machine = &mut self.machines[to];
         let (id, is_whole) = (MemberId(message.to), kept == content.len());
         let index = message.snapshot.as_ref().map_or(0, |snapshot| snapshot.metadata.index);
-        // The disk shows at once what a job will have done. One that receives the same index would find
-        // the other's file before that has its name, and a crash would leave what never was.
+        // The simulated disk shows a job's effects immediately, so transfers of one index are
+        // serialized. Otherwise the second would see the first one's file before its rename, and a
+        // crash could leave an impossible state.
         machine.receiving.retain(|_, done| *done > self.kernel.now());
         let begin = machine.receiving.get(&index).copied().unwrap_or(self.kernel.now());
         let arrived = machine.running().is_some() && {
@@ -102,7 +103,8 @@ impl Sim {
         self.store_snapshot(Transfer { from, receiver, to: id, done, message });
     }
 
-    /// Lets the sender of a snapshot wait for the receiver's disk, as long as that process lives.
+    /// Makes a snapshot's sender wait for the receiver's disk, as long as the receiving process is
+    /// alive.
     fn store_snapshot(&self, transfer: Transfer) {
         let (now, lives) = (self.kernel.now(), self.node_of(transfer.receiver).is_some());
         if lives && now < transfer.done {
@@ -117,7 +119,7 @@ impl Sim {
         self.kernel.after(self.wire.latency(), move |sim| sim.report(from, sent));
     }
 
-    /// A question arrives.
+    /// Delivers a peer request and sends the response back.
     pub(crate) fn asked(
         &self,
         from: usize,
@@ -138,7 +140,7 @@ impl Sim {
             let wait = wire.latency();
             wire.kernel.after(wait, move |sim| {
                 if !sim.wire.is_cut(to, from) {
-                    // Whoever asked may have given up.
+                    // The requester may have timed out.
                     let _ = sender.send(answer);
                 }
             });
@@ -147,7 +149,7 @@ impl Sim {
     }
 }
 
-/// Writes what came; whether that is a database now.
+/// Stores the received bytes. Returns whether the database file is complete.
 fn receive(snapshots: &Snapshots, index: Index, content: &[u8], is_whole: bool) -> bool {
     let Ok(mut writer) = snapshots.receive(index) else { return false };
     let is_written = content.chunks(PIECE).all(|piece| writer.write(piece).is_ok());

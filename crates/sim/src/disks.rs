@@ -1,6 +1,6 @@
-//! What goes wrong with disks: they take their time, they cannot be read, they fail, and they are full.
+//! Disk faults: slow syncs, read errors, write errors and full disks.
 //!
-//! Invariant: nothing that was synced is taken away.
+//! Invariant: synced data is never lost.
 
 use std::io::ErrorKind;
 use std::sync::atomic::Ordering;
@@ -11,14 +11,15 @@ use simenv::{Fault, Operation};
 
 use crate::sim::Sim;
 
-/// Room that is left on a disk that is nearly full, at most.
+/// Maximum free space on a nearly full disk, in bytes.
 const ROOM_MAX: u64 = 200_000;
-/// A disk cannot be read for so long at most: often less than its member tries to, and sometimes more.
+/// Maximum duration of read errors. They often stop before the member gives up retrying, but not
+/// always.
 const UNREAD_MAX_MILLIS: u64 = 8000;
-/// A disk is full for so long at most.
+/// Maximum time for which a disk stays full.
 const FULL_MAX_MILLIS: u64 = 10_000;
 
-/// Lets syncs take long for a while, some of them.
+/// Makes some syncs slow for a while.
 pub(crate) fn slow(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     sim.struck.slow_disks += 1;
     let longest = [20, 500, 5000, 60_000][rng.below(4) as usize];
@@ -33,7 +34,7 @@ pub(crate) fn slow(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     sim.kernel.after(Duration::from_millis(rng.below(10_000)), move |_| disk.clear_fault());
 }
 
-/// Reads fail for a while, some of them: the member's own, not those of who looks at it.
+/// Makes some of the member's reads fail for a while. Reads by the oracles are exempt.
 fn unreadable(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     sim.struck.read_errors += 1;
     let name = sim.machines[number].name();
@@ -51,7 +52,7 @@ fn unreadable(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     sim.kernel.after(time, move |_| disk.clear_fault());
 }
 
-/// Lets a disk fail in one way or another.
+/// Injects a random kind of disk failure.
 pub(crate) fn fail(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     match rng.below(6) {
         0 => unreadable(sim, number, rng),
@@ -61,7 +62,7 @@ pub(crate) fn fail(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     }
 }
 
-/// One change or sync fails, and the next ones go well again.
+/// Fails a single change or sync. Later ones succeed.
 fn fail_once(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     let changes = rng.below(40);
     let (kind, count) = if rng.below(2) == 0 {
@@ -76,7 +77,7 @@ fn fail_once(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     sim.machines[number].disk.fail_after(changes, kind);
 }
 
-/// Nothing more has room for a while, also not what the next start writes.
+/// Limits the disk's capacity for a while, including across restarts.
 fn full(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     sim.struck.full_disks += 1;
     let disk = &sim.machines[number].disk;
@@ -87,7 +88,7 @@ fn full(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     sim.kernel.after(time, move |sim| sim.machines[number].disk.set_capacity(u64::MAX));
 }
 
-/// A write ends in the middle.
+/// Fails one write halfway through.
 fn half(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     sim.struck.half_writes += 1;
     let mut left = rng.below(40);

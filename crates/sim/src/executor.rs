@@ -1,6 +1,6 @@
-//! Runs tasks on the simulation's one thread, each when its turn is chosen.
+//! A single-threaded executor in which the simulation chooses the task to poll.
 //!
-//! Knows no time: what waits is woken.
+//! It has no timers: a waiting task runs again only when woken.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -10,10 +10,10 @@ use std::task::{Context, Wake, Waker};
 
 use crate::kernel::Owner;
 
-/// A task. All run on one thread.
+/// A task. It need not be `Send`, because all tasks run on one thread.
 pub type Local = Pin<Box<dyn Future<Output = ()>>>;
 
-/// A task's number.
+/// Identifies a task. Ids increase in spawn order.
 pub type TaskId = u64;
 
 /// The tasks that were woken and not polled since.
@@ -30,7 +30,7 @@ impl Woken {
     }
 }
 
-/// Whether a task is in the list of those that were woken.
+/// A task's waker, which adds the task to the woken list at most once.
 struct Flag {
     id: TaskId,
     is_listed: AtomicBool,
@@ -56,7 +56,7 @@ struct Running {
     waker: Waker,
 }
 
-/// All tasks.
+/// Owns all tasks of a simulation.
 pub struct Executor {
     woken: Woken,
     tasks: BTreeMap<TaskId, Running>,
@@ -65,7 +65,7 @@ pub struct Executor {
 }
 
 impl Executor {
-    /// No tasks yet.
+    /// Creates an executor without tasks.
     #[must_use]
     pub const fn new(woken: Woken) -> Self {
         Self { woken, tasks: BTreeMap::new(), next: 0, ready: Vec::new() }
@@ -83,17 +83,17 @@ impl Executor {
         id
     }
 
-    /// The tasks that want to be polled, with their owners.
+    /// The tasks that are ready to be polled, with their owners.
     pub fn ready(&mut self) -> impl Iterator<Item = (TaskId, Owner)> {
         self.woken.take_into(&mut self.ready);
         let tasks = &self.tasks;
         self.ready.retain(|id| tasks.contains_key(id));
-        // In which order a channel wakes those who wait for it may be chance that is not ours.
+        // A channel may wake its waiters in a random order that the seed does not control.
         self.ready.sort_unstable();
         self.ready.iter().map(|id| (*id, tasks[id].owner))
     }
 
-    /// Polls a task; whether it has ended.
+    /// Polls a task. Returns whether it has finished.
     pub fn poll(&mut self, id: TaskId) -> bool {
         self.ready.retain(|ready| *ready != id);
         let Some(running) = self.tasks.get_mut(&id) else { return true };
@@ -106,7 +106,7 @@ impl Executor {
         is_over
     }
 
-    /// Ends all tasks of an owner.
+    /// Drops all tasks of an owner.
     pub fn end(&mut self, owner: Owner) {
         self.tasks.retain(|_, running| running.owner != owner);
     }

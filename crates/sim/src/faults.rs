@@ -1,7 +1,6 @@
-//! What goes wrong by a seed, and when: a schedule that is made before the run, so that it can be made
-//! shorter.
+//! A seed's fault schedule. It is generated before the run, so that it can be minimized.
 //!
-//! Knows nothing of how a fault is carried out: see `strike`.
+//! The `nemesis` module injects the faults.
 
 use std::time::Duration;
 
@@ -9,10 +8,10 @@ use env::{Rng as _, SeededRng};
 
 use crate::network::Weather;
 
-/// Kinds of faults, each with its weight; 0 for never.
+/// The relative weight of each kind of fault (0 disables it), and related settings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Faults {
-    /// Between two of them, at most.
+    /// Maximum interval between two faults.
     pub pause: Duration,
     /// A process is killed.
     pub kill: u64,
@@ -20,93 +19,93 @@ pub struct Faults {
     pub power: u64,
     /// All machines lose power.
     pub power_all: u64,
-    /// A process is told to stop.
+    /// A process is shut down gracefully.
     pub stop: u64,
-    /// A process is killed while it opens its files.
+    /// A process is killed during start-up.
     pub kill_in_start: u64,
-    /// A process does not get to run.
+    /// A process, or one of its threads, is paused.
     pub stall: u64,
-    /// Members don't reach each other.
+    /// The network is partitioned.
     pub cut: u64,
-    /// The network is bad for a while.
+    /// The network drops, duplicates, reorders and delays messages for a while.
     pub weather: u64,
-    /// A disk takes its time.
+    /// A disk has slow syncs.
     pub slow: u64,
-    /// A disk fails.
+    /// A disk returns errors.
     pub error: u64,
-    /// A member defragments its file, or leadership moves.
+    /// A member is defragmented, or leadership is transferred.
     pub upkeep: u64,
-    /// Something happens to whoever leads.
+    /// The current leader is killed or muted.
     pub leader: u64,
-    /// The members change.
+    /// The membership changes.
     pub members: u64,
-    /// The cluster goes down to an older version, or up again.
+    /// The cluster is downgraded or upgraded.
     pub level: u64,
     /// The wall clock jumps.
     pub jump: u64,
-    /// A member loses its data, once in a run, and comes back under its old id.
+    /// A member loses its data, at most once per run, and restarts with its old id.
     pub wipe: u64,
-    /// A file of one member is damaged, always of the same one.
+    /// A file is corrupted, always on the same member.
     pub injure: u64,
-    /// Snapshots break off on their way, in millionths.
+    /// Probability that a snapshot transfer is interrupted, in parts per million.
     pub interrupt: u64,
-    /// Clocks run at other speeds.
+    /// Whether clocks drift.
     pub drift: bool,
-    /// The wall clock jumps at starts.
+    /// Whether wall clocks get a random offset at each start.
     pub wall: bool,
-    /// Answers to clients are lost, in millionths.
+    /// Probability that a response to a client is lost, in parts per million.
     pub loss: u64,
 }
 
-/// What went wrong.
+/// Counters of injected faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Struck {
-    /// Times at which all machines lost power.
+    /// Power cuts of all machines at once.
     pub power_all: u64,
-    /// Pauses of processes.
+    /// Process and thread pauses.
     pub stalls: u64,
-    /// Cuts of links, one-way ones and whole partitions each as one.
+    /// Partitions. A one-way cut and a full partition each count as one.
     pub cuts: u64,
-    /// Spells of bad weather.
+    /// Periods of message loss, duplication, reordering and delay.
     pub weathers: u64,
     /// Disks that were made slow for a while.
     pub slow_disks: u64,
-    /// Disks of which a change was made to fail.
+    /// Disks on which one change was made to fail.
     pub disk_errors: u64,
-    /// Disks that had no room for a change, or for a while.
+    /// Disks that were full for one change or for a while.
     pub full_disks: u64,
-    /// Disks that did half of a write.
+    /// Disks on which a write was made to fail halfway.
     pub half_writes: u64,
     /// Disks whose reads were made to fail for a while.
     pub read_errors: u64,
-    /// Defragmentations asked for.
+    /// Requested defragmentations.
     pub defragmentations: u64,
-    /// Moves of leadership asked for.
+    /// Requested leadership transfers.
     pub moves: u64,
-    /// Leaders that were ended one after the other.
+    /// Leaders killed in quick succession.
     pub falls: u64,
-    /// Leaders whom nobody heard while answers were still on their way to them.
+    /// Leaders whose outgoing links were cut while responses to them were in flight.
     pub unheard: u64,
-    /// Changes of members asked for.
+    /// Requested membership changes.
     pub changes: u64,
-    /// Downgrades asked for.
+    /// Requested downgrades.
     pub downgrades: u64,
     /// Restarts of a member at another version.
     pub levels: u64,
     /// Jumps of a wall clock while its process ran.
     pub jumps: u64,
-    /// Starts of members whose clocks run too fast or too slowly.
+    /// Member starts with a drifting clock.
     pub drifts: u64,
-    /// Healings of a majority, while the others stayed broken.
+    /// Times that a majority was restored while the other members stayed broken.
     pub majorities: u64,
     /// Members that lost their data.
     pub wipes: u64,
-    /// Files that were damaged.
+    /// Corrupted files.
     pub injuries: u64,
 }
 
 impl Faults {
-    /// Nothing goes wrong.
+    /// No faults.
     pub const NONE: Self = Self {
         pause: Duration::from_secs(3600),
         kill: 0,
@@ -132,7 +131,7 @@ impl Faults {
         loss: 0,
     };
 
-    /// What goes wrong by a seed: any kinds, and the rest not at all.
+    /// Random weights. Each seed enables only a subset of the kinds.
     #[must_use]
     pub fn of(rng: &mut SeededRng) -> Self {
         let mut weight = |most: u64| if rng.below(3) == 0 { 0 } else { rng.below(most) };
@@ -162,12 +161,12 @@ impl Faults {
         }
     }
 
-    /// The network as it is between two spells.
+    /// The network faults that apply outside the periods of bad network.
     pub(crate) const fn fair_weather(&self) -> Weather {
         Weather { interrupt: self.interrupt, ..Weather::FAIR }
     }
 
-    /// Chooses one by weight.
+    /// Chooses a kind of fault by weight.
     fn choose(&self, rng: &mut SeededRng) -> Option<Kind> {
         let all = [
             (self.kill, Kind::Kill),
@@ -199,23 +198,23 @@ impl Faults {
     }
 }
 
-/// One thing that goes wrong.
+/// One entry of a fault schedule.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Strike {
-    /// When.
+    /// The time since the start of the run.
     pub at: Duration,
-    /// Who is started before, if it is down: a bit for each machine.
+    /// Bit mask of the machines to start first, if they are down.
     pub starts: u64,
-    /// What goes wrong, if anything does.
+    /// The fault to inject, if any.
     pub kind: Option<Kind>,
-    /// With which machine.
+    /// The target machine.
     pub number: usize,
-    /// What else is chance about it follows from this.
+    /// Seeds the fault's remaining random choices.
     pub seed: u64,
 }
 
 impl Faults {
-    /// All that goes wrong in so long a time with so many machines.
+    /// Generates the schedule for `machines` machines and a run of length `time`.
     #[must_use]
     pub fn strikes(&self, machines: usize, time: Duration, rng: &mut SeededRng) -> Vec<Strike> {
         let mut strikes = Vec::new();

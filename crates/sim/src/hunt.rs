@@ -1,6 +1,6 @@
-//! Hunts for planted bugs: seeds and crash images are run with a bug until something is wrong.
+//! Searches for planted bugs: runs seeds and crash images with one bug enabled until a check fails.
 //!
-//! Invariant: one hunt goes on at a time, since a bug is planted in the whole process.
+//! Invariant: only one search runs at a time, because a bug is planted process-wide.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
@@ -13,28 +13,29 @@ use crate::plan::Plan;
 use crate::run::run;
 use crate::trace::Lines;
 
-/// Before so many seeds come the images of a life of each story, which take less than one of them.
+/// One round of crash images, covering every workload, precedes this many seeds. It takes less time
+/// than one seed.
 const SEEDS_PER_LIFE: u64 = 8;
-/// Images by chance of each moment.
+/// Random crash images per crash point.
 const BY_CHANCE: u64 = 2;
-/// Moments of a life that are looked at in one go.
+/// Crash points examined per recording.
 const MOMENTS: usize = 40;
 
-/// How a hunt went.
+/// The result of searching for one bug.
 #[derive(Clone, Debug)]
 pub struct Hunt {
-    /// The bug.
+    /// The name of the bug.
     pub name: &'static str,
-    /// What gave it away: by what, and what was wrong.
+    /// The seed or image round that detected the bug, and the violation.
     pub found: Option<(String, String)>,
-    /// How long it took.
+    /// The real time that the search took.
     pub took: Duration,
-    /// How many seeds and lives were tried.
+    /// The number of seeds and image rounds tried.
     pub tries: u64,
 }
 
-/// Plants a bug, and looks for something wrong for as long as this, with so many threads. Tries are
-/// counted from `first` on.
+/// Plants a bug and searches for a violation for at most `limit`, on `jobs` threads. Attempts are
+/// numbered from `first`.
 #[must_use]
 pub fn hunt(name: &'static str, first: u64, most: Duration, jobs: usize) -> Hunt {
     env::planted::plant(Some(name));
@@ -61,12 +62,12 @@ pub fn hunt(name: &'static str, first: u64, most: Duration, jobs: usize) -> Hunt
     env::planted::plant(None);
     let found = found.into_inner().unwrap_or_else(PoisonError::into_inner);
     let (tries, took) = (next.into_inner() - first, start.elapsed());
-    // What goes wrong without the bug, too, has not found it.
+    // A failure that also occurs without the bug does not count.
     let found = found.filter(|(number, _)| attempt(*number).is_none()).map(|(_, what)| what);
     Hunt { name, found, took, tries }
 }
 
-/// One seed, or some images of each story.
+/// Runs one seed, or some crash images of each workload.
 fn attempt(number: u64) -> Option<(String, String)> {
     let (round, rest) = (number / (SEEDS_PER_LIFE + 1), number % (SEEDS_PER_LIFE + 1));
     if rest == 0 {

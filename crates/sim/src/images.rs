@@ -1,9 +1,8 @@
-//! Crash images: the life of one member is recorded on its disk, and whatever a power cut could have
-//! left at each moment of it is recovered.
+//! Crash images: records one member's disk operations during a workload, then recovers from what a
+//! power cut could leave at each point.
 //!
-//! Invariant: a recovered member has everything that was acknowledged before the moment, or, where
-//! others hold that too, everything that its own disk had promised; and nothing that it was not asked
-//! for.
+//! Invariant: a recovered member has every write acknowledged before the crash or, if other members
+//! hold those too, everything it had persisted. It has nothing that no client requested.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -30,29 +29,29 @@ use crate::sim::Sim;
 use crate::tasks::SimTasks;
 use crate::trace::Lines;
 
-/// How long a part of a story may take, and a recovery.
+/// The time limit for one step of a workload, and for a recovery.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// What happens in a life.
+/// The workload that runs while the disk is recorded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Story {
-    /// A member starts for the first time, and a little is written.
+    /// A member bootstraps and takes a few writes.
     FirstStart,
-    /// So much is written that the log goes through several segments, with snapshots.
+    /// Enough writes to fill several WAL segments and trigger snapshots.
     Segments,
-    /// What was written is compacted, and the file defragmented.
+    /// Writes, followed by a compaction and a defragmentation.
     Defragmentation,
-    /// The member is one of three and so far behind that it gets a snapshot.
+    /// The member is one of three and lags far enough to receive a snapshot.
     Snapshot,
 }
 
 impl Story {
-    /// All of them.
+    /// All workloads.
     pub const ALL: [Self; 4] =
         [Self::FirstStart, Self::Segments, Self::Defragmentation, Self::Snapshot];
 }
 
-/// A recorded life.
+/// The recorded disk history of one member.
 pub struct Life {
     story: Story,
     disk: SimDisk,
@@ -61,20 +60,20 @@ pub struct Life {
     laggard: Option<Laggard>,
 }
 
-/// Who hears nothing any more from some time on, so that whatever is acknowledged later is with the
-/// recorded member, or lost, when these two are all that is left.
+/// A member that is partitioned off at some point. When only it and the recorded member remain,
+/// every later acknowledged write must come from the recorded member.
 struct Laggard {
     number: usize,
     disk: SimDisk,
-    /// The newest revision that was acknowledged by then.
+    /// The newest revision acknowledged before the partition.
     revision: i64,
 }
 
 impl Life {
-    /// Records a life.
+    /// Runs a workload and records it.
     ///
     /// # Panics
-    /// When something goes wrong in it, which has nothing to do with crashes.
+    /// If the workload itself fails, before any crash is simulated.
     #[must_use]
     pub fn of(story: Story, seed: u64) -> Self {
         let plan = plan(story, seed);
@@ -90,22 +89,22 @@ impl Life {
         Self { story, disk, options, oracles: sim.oracles, laggard }
     }
 
-    /// A power cut at each moment.
+    /// Iterates over a power cut at each crash point.
     #[must_use]
     pub fn crashes(&self) -> Crashes {
         self.disk.crashes()
     }
 
-    /// How many moments there are.
+    /// The number of crash points.
     #[must_use]
     pub fn moments(&self) -> usize {
         self.disk.operations() + 1
     }
 
-    /// Starts the member on what was left by a power cut.
+    /// Starts the member from a crash image and checks its state.
     ///
     /// # Errors
-    /// When something is lost, or wrong.
+    /// If data is lost or wrong.
     pub fn recover(&self, crash: &Crash, image: SimDisk, seed: u64) -> Result<(), String> {
         let acknowledged = crash.mark().unwrap_or_default() as i64;
         let mut sim = Sim::new(seed, self.options.clone(), Lines::Last(0));
@@ -125,8 +124,8 @@ impl Life {
         heard(&sim)
     }
 
-    /// Starts one of several members. Alone it is told of nothing that is committed: it has to have
-    /// what its disk had promised.
+    /// Starts one member of a larger cluster in isolation. It cannot learn what is committed, so it
+    /// must have what it had persisted.
     fn keeps_promises(&self, sim: &mut Sim, promised: &SimDisk) -> Result<(), String> {
         sim.start(0, 0, 0);
         let runs = |sim: &mut Sim| sim.machines[0].running().is_some();
@@ -153,7 +152,7 @@ impl Life {
         Ok(())
     }
 
-    /// Waits until so many members run, one leads, and they hold all that was acknowledged.
+    /// Waits until `members` members run, one is leader, and all have every acknowledged write.
     fn holds_all(&self, sim: &mut Sim, members: usize, acknowledged: i64) -> Result<(), String> {
         sim.start(0, 0, 0);
         let is_there = |sim: &mut Sim| {
@@ -167,7 +166,7 @@ impl Life {
         let nodes = nodes(sim);
         if is_there {
             sim.oracles.at_rest(&nodes);
-            // The others are not in this story any more.
+            // The other members take no further part.
             let left = sim.machines.iter_mut().filter(|machine| machine.running().is_none());
             left.for_each(|machine| machine.standing = Standing::Spare);
             leftovers::are_gone(sim, i64::MIN);
@@ -183,13 +182,13 @@ impl Life {
     }
 }
 
-/// The members that run.
+/// The running members.
 fn nodes(sim: &Sim) -> Vec<(usize, Node)> {
     let node = |machine: &Machine| Some((machine.number, machine.running()?.node()));
     sim.machines.iter().filter_map(node).collect()
 }
 
-/// What the oracles say.
+/// Returns the oracles' first violation as an error.
 fn heard(sim: &Sim) -> Result<(), String> {
     sim.oracles.spoken().first().map_or(Ok(()), |wrong| Err(wrong.clone()))
 }
@@ -251,13 +250,13 @@ fn tell(story: Story, sim: &mut Sim, record: &Arc<Record>) -> Option<Laggard> {
             put(sim, record, 15);
         }
     }
-    // What is written beside is written too.
+    // Let background writes finish, so that they are recorded too.
     let end = sim.kernel.now() + Duration::from_secs(1);
     sim.run_until(end, |_| false);
     laggard
 }
 
-/// Puts so many values, one after the other.
+/// Puts `count` values sequentially.
 pub(crate) fn put(sim: &mut Sim, record: &Arc<Record>, count: u64) {
     let mut rng = sim.kernel.rng();
     let puts = (0..count).map(|number| {
@@ -270,7 +269,7 @@ pub(crate) fn put(sim: &mut Sim, record: &Arc<Record>, count: u64) {
     until_done(sim, async move { writer.put_all(puts).await });
 }
 
-/// Has the first member do something.
+/// Runs a call on the first member and waits for it to succeed.
 fn serve<F: Future<Output = bool> + Send + 'static>(
     sim: &mut Sim,
     call: impl FnOnce(Arc<api::Server>) -> F,
@@ -295,18 +294,18 @@ fn wait(sim: &mut Sim, what: &str, met: impl FnMut(&mut Sim) -> bool) {
     assert!(sim.run_until(end, met), "{what}: {:?}", sim.oracles.spoken());
 }
 
-/// A moment with so many images or fewer has all of them looked at.
+/// A crash point with at most this many images is tested exhaustively.
 const ALL_MAX: u128 = 64;
 
-/// The images of a life, each once for what was acknowledged.
+/// Selects crash images, each once per acknowledged revision.
 #[derive(Default)]
 pub struct Images {
     seen: BTreeSet<(Option<u64>, u64)>,
 }
 
 impl Images {
-    /// Those of a moment that are new: of all there are, if they are few; else of nothing, everything,
-    /// and some by chance.
+    /// The images of a crash point that were not returned before. Candidates are all images if
+    /// there are few, and otherwise the two extremes and `samples` random ones.
     pub fn of(&mut self, crash: &Crash, by_chance: u64, seed: u64) -> Vec<SimDisk> {
         let choices = crash.choices();
         let mut images: Vec<SimDisk> = if choices <= ALL_MAX {

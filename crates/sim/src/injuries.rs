@@ -1,8 +1,8 @@
-//! Damaged files: the disks of a cluster at some moment, of which one member's are injured over and
-//! over again, each time in another place.
+//! File corruption: takes a cluster's disks at one point in time and repeatedly corrupts one
+//! member's files, each time in a different place.
 //!
-//! Invariant: whatever is damaged of one member, nothing that was acknowledged is lost, no member holds
-//! anything else than the others, and a member that is alone has either everything or does not start.
+//! Invariant: whatever is corrupted on one member, no acknowledged write is lost, no member
+//! diverges from the others, and a single-member cluster either has all data or refuses to start.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -26,31 +26,30 @@ use crate::trace::Lines;
 use crate::{Faults, Story};
 
 const SECTOR: u64 = 512;
-/// How long it may take until all is as it was.
+/// The time limit for the cluster to recover.
 const PATIENCE: Duration = Duration::from_secs(200);
-/// A member that has ended is started again so soon.
+/// The interval at which exited members are restarted.
 const REST: Duration = Duration::from_millis(500);
-/// How long a member is late that is started after the others.
+/// The delay of a member that starts after the others.
 const LATE: Duration = Duration::from_secs(6);
-/// How often a member looks through its files, and how long that may take: the log's segments rest
-/// between each other.
+/// The scrub interval, and the time limit for a scrub, which pauses between WAL segments.
 const SCRUB_INTERVAL: Duration = Duration::from_secs(1);
 const SCRUB_MAX: Duration = Duration::from_secs(40);
-/// How long a member runs with an injury that it need not notice.
+/// How long a member runs with a corruption that it need not detect.
 const RUNS_ON: Duration = Duration::from_secs(3);
 
-/// What is done to a file.
+/// The way in which a sector is corrupted.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Wound {
-    /// One bit is another.
+    /// One bit is flipped.
     Flip,
-    /// A sector has what it had before the last write, or before one of the earlier ones.
+    /// The sector reverts to one of its earlier contents.
     Stale,
-    /// A sector is empty.
+    /// The sector is zeroed.
     Empty,
 }
 
-/// Which file.
+/// The kind of file that is corrupted.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[allow(missing_docs)]
 pub enum Organ {
@@ -60,22 +59,23 @@ pub enum Organ {
     Checksums,
 }
 
-/// What came of an injury.
+/// How the cluster handled a corruption.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Course {
-    /// Nothing stood there that is in use.
+    /// The sector held no live data.
     Unnoticed,
-    /// It was noticed, and nothing of it is needed any more: an older snapshot, or a released segment.
+    /// The corruption was detected in a file that is no longer needed: an old snapshot or a
+    /// released WAL segment.
     SetAside,
-    /// The member got single entries of another one's log.
+    /// The member fetched individual log entries from a peer.
     Mended,
-    /// The member got a copy of another one's database.
+    /// The member fetched a copy of a peer's database.
     Healed,
-    /// The member, which was alone, did not start, and said where the damage is.
+    /// The only member refused to start and reported the location of the corruption.
     Refused,
 }
 
-/// Where a file is damaged.
+/// One corrupted sector of a file.
 #[derive(Clone)]
 struct Injury {
     organ: Organ,
@@ -83,27 +83,27 @@ struct Injury {
     file: PathBuf,
     sector: u64,
     bytes: Vec<u8>,
-    /// What was there.
+    /// The sector's original contents.
     before: Vec<u8>,
 }
 
-/// The disks of a cluster, and what was acknowledged.
+/// A cluster's disks and its acknowledged writes.
 pub struct Ward {
     options: Vec<Options>,
     disks: Vec<SimDisk>,
-    /// Who was killed while catching up; nobody else is injured then.
+    /// The member that was killed while catching up. If set, only this member is corrupted.
     laggard: Option<usize>,
     end: Monotonic,
     oracles: Oracles,
 }
 
 impl Ward {
-    /// Lets a cluster of one or three live for a while. At the end the third of three hears nothing any
-    /// more, so that the last writes are with the other two; in one cluster of three it is then killed
-    /// while it catches up by a snapshot.
+    /// Runs a cluster of one or three members for a while. Towards the end, one of the three is
+    /// partitioned off, so that only the other two have the last writes. In a third of these
+    /// clusters it is then killed while catching up from a snapshot.
     ///
     /// # Panics
-    /// When something goes wrong, which has nothing to do with injuries.
+    /// If the run itself fails, before any file is corrupted.
     #[must_use]
     pub fn of(seed: u64) -> Self {
         let (is_alone, catches_up) = (seed % 4 == 3, seed % 4 == 2);
@@ -112,7 +112,7 @@ impl Ward {
         let mut options = plan.options();
         options.iter_mut().for_each(|options| options.scrub_interval = SCRUB_INTERVAL);
         if seed % 8 == 2 {
-            // At this version a member cannot start without the file of its snapshot.
+            // At this version a member cannot start without its snapshot file.
             let level = MaxClusterVersion::At(proto::version::V3_5);
             options.iter_mut().for_each(|options| options.settings.max_cluster_version = level);
         }
@@ -142,10 +142,10 @@ impl Ward {
         Self { options, disks, laggard, end: sim.kernel.now(), oracles: sim.oracles }
     }
 
-    /// Injures one member, has all of them go on, and says what came of it.
+    /// Corrupts one member, restarts the cluster and reports the outcome.
     ///
     /// # Errors
-    /// When something is lost, or wrong.
+    /// If data is lost or wrong.
     pub fn treat(&self, seed: u64) -> Result<(Organ, Wound, Course), String> {
         let mut rng = SeededRng::new(seed);
         let rng = &mut SeededRng::new(rng.next_u64());
@@ -186,7 +186,7 @@ impl Ward {
                 self.agree(sim)?;
                 return self.running(sim, number, injury);
             }
-            // One of the others comes later: what that one holds is missing for a while.
+            // One peer starts late, so its data is unavailable for a while.
             1 => {
                 hurt(sim);
                 begin(sim, Some((number + 1 + rng.below(2) as usize) % 3));
@@ -203,7 +203,7 @@ impl Ward {
         }
     }
 
-    /// Injures a member that runs: it has to notice by itself, and not only when it starts again.
+    /// Corrupts a running member, which must detect the corruption without a restart.
     fn running(&self, sim: &mut Sim, number: usize, injury: &Injury) -> Result<Course, String> {
         let (now, failures) = (sim.kernel.now(), sim.ends.failures);
         let (disk, paths) = (&sim.machines[number].disk, &self.options[number].paths);
@@ -212,7 +212,7 @@ impl Ward {
         injury.inflict(disk);
         let end = now + if is_in_use { SCRUB_MAX } else { RUNS_ON };
         let is_noticed = sim.run_until(end, |sim| sim.ends.failures > failures);
-        // What was written over since, or left behind by a later state, is nobody's damage any more.
+        // A sector that was since overwritten or superseded no longer counts as corrupt.
         let disk = &sim.machines[number].disk;
         let is_left =
             || injury.is_on(disk) && injury.is_in_use(&disk.crash_at(sim.kernel.now()), paths);
@@ -226,7 +226,7 @@ impl Ward {
         Ok(course(sim).unwrap_or(left))
     }
 
-    /// What nobody has said anything of must not have changed what the files say.
+    /// Checks that an undetected corruption did not change the files' logical contents.
     fn unnoticed(&self, now: &SimDisk, number: usize, injury: &Injury) -> Result<Course, String> {
         if injury.is_aside(now) {
             return Ok(Course::SetAside);
@@ -238,8 +238,8 @@ impl Ward {
         Ok(Course::Unnoticed)
     }
 
-    /// A member that is alone has everything, or says what is damaged, and has everything when that is
-    /// whole again.
+    /// Checks that a single member either has all data, or reports the corruption and has all data
+    /// once the sector is restored.
     fn alone(&self, sim: &mut Sim, injury: &Injury) -> Result<Course, String> {
         sim.start(0, 0, 0);
         let end = sim.kernel.now() + PATIENCE;
@@ -259,7 +259,7 @@ impl Ward {
         self.agree(sim).map(|()| Course::Refused)
     }
 
-    /// Waits until all members run and hold the same, with all that was acknowledged.
+    /// Waits until all members run and have the same state, with every acknowledged write.
     fn agree(&self, sim: &mut Sim) -> Result<(), String> {
         let end = sim.kernel.now() + PATIENCE;
         let met = sim.run_until(end, |sim| self.holds_all(sim).is_some());
@@ -286,7 +286,7 @@ impl Ward {
     }
 }
 
-/// Lets a member catch up that was cut off; what a kill at some moment of that leaves of its disk.
+/// Lets a partitioned member catch up. Returns its disk after a kill at a random point of that.
 fn catching_up(sim: &mut Sim, number: usize, rng: &mut SeededRng) -> SimDisk {
     let disk = sim.machines[number].disk.clone();
     let (first, newest) = (disk.operations(), sim.oracles.ledger.newest());
@@ -299,12 +299,12 @@ fn catching_up(sim: &mut Sim, number: usize, rng: &mut SeededRng) -> SimDisk {
     disk.killed(first + rng.below((disk.operations() - first + 1) as u64) as usize)
 }
 
-/// How often a place for an injury is looked for.
+/// The number of attempts to find a sector to corrupt.
 const ATTEMPTS: u64 = 50;
 
 impl Injury {
-    /// Chooses a file of a member, and a place in it where something stands. What stood there earlier
-    /// is known to another disk.
+    /// Chooses one of a member's files and a written sector in it. `history` supplies the sector's
+    /// earlier contents.
     fn of(
         (now, history): (&SimDisk, &SimDisk),
         paths: &Paths,
@@ -340,59 +340,60 @@ impl Injury {
         disk.damage(&self.file, self.sector * SECTOR, &self.bytes);
     }
 
-    /// The same to a file that was written on.
+    /// The same corruption, with `before` reread from a file that has since been written to.
     fn of_now(&self, disk: &SimDisk) -> Self {
         let mut before = self.there(disk);
         before.truncate(self.bytes.len());
         Self { before, ..self.clone() }
     }
 
-    /// Whether it is on a disk, and was not written over.
+    /// Whether the corrupt bytes are still on `disk`.
     fn is_on(&self, disk: &SimDisk) -> bool {
         self.there(disk).starts_with(&self.bytes)
     }
 
-    /// What a disk has from its place on.
+    /// The file's contents from the corrupted sector onwards.
     fn there(&self, disk: &SimDisk) -> Vec<u8> {
         let mut content = disk.content(&self.file).unwrap_or_default();
         content.split_off(content.len().min((self.sector * SECTOR) as usize))
     }
 
-    /// Whether the file has another name now, by which nobody reads it.
+    /// Whether the file was renamed to `.broken` and so is no longer read.
     fn is_aside(&self, disk: &SimDisk) -> bool {
         let name = format!("{}.broken", self.file.display());
         disk.exists(Path::new(&name)).unwrap_or(false)
     }
 
-    /// Whether files would say something else with it than without.
+    /// Whether the corruption changes the files' logical contents.
     fn is_in_use(&self, crash: &Crash, paths: &Paths) -> bool {
         let [whole, injured] = [(); 2].map(|()| crash.everything());
         whole.damage(&self.file, self.sector * SECTOR, &self.before);
         self.inflict(&injured);
         match self.organ {
-            // Of the newest transaction, the log has everything, too.
+            // A meta page. The WAL also has everything in the newest transaction.
             Organ::Database if self.sector < META_SECTORS => false,
-            // One whose place a received one takes at the start need not be read any more.
+            // A database that a received snapshot replaces at start-up need not be readable.
             Organ::Database => {
                 rows(&whole, paths) != rows(&injured, paths)
                     && !Promises::of(&whole, paths).is_some_and(|promises| promises.is_installing)
             }
-            // What no sync had promised may be taken for a write that was cut short.
+            // Unsynced data may be treated as a torn write.
             Organ::Log => {
                 let promises = Promises::of(&crash.nothing(), paths);
                 promises.is_none_or(|promises| !promises.are_kept_by(&injured, paths))
             }
-            // Snapshots are needed at a start, and other members have them. Checksums are in memory
-            // while a member runs, and have a copy of what counts.
+            // Snapshots are needed only at start-up, and peers have them. Checksums are in memory
+            // while a member runs, and their file has a copy of its essential part.
             Organ::Snapshot | Organ::Checksums => false,
         }
     }
 }
 
-/// Injures a member's files as they are now; says how.
+/// Corrupts one of a member's current files and returns a description.
 ///
-/// Of the database and its checksums only the one is injured that was injured first, but for a copy of
-/// the checksums' head: what guards nothing any more cannot be asked to.
+/// Of the database and its checksum file, only the one that was hit first is ever corrupted,
+/// because corrupt checksums cannot protect the database. One copy of the checksum file's header is
+/// exempt from this rule.
 pub(crate) fn injure(
     disk: &SimDisk,
     paths: &Paths,
@@ -413,8 +414,8 @@ pub(crate) fn injure(
     Some(format!("{wound:?} of sector {sector} of {}", file.display()))
 }
 
-/// A sector of a file in which something stands, as it is and as it becomes; `None` if it would stay
-/// what it is.
+/// Chooses a written sector. Returns its number and its contents before and after the corruption,
+/// or `None` if they would be equal.
 fn wounded(
     (now, history): (&SimDisk, &SimDisk),
     file: &Path,
@@ -442,7 +443,7 @@ fn wounded(
     (after != before).then_some((sector, before, after))
 }
 
-/// How a member was helped, if it was.
+/// How peers repaired the member, if they did.
 fn course(sim: &Sim) -> Option<Course> {
     let fates = sim.wire.fates();
     match (fates.copies, fates.entries) {
@@ -452,10 +453,10 @@ fn course(sim: &Sim) -> Option<Course> {
     }
 }
 
-/// Two pages of 4096 bytes.
+/// The two meta pages, of 4096 bytes each.
 const META_SECTORS: u64 = 16;
 
-/// All rows of a database; `None` if it cannot be read.
+/// All rows of a database, or `None` if it is unreadable.
 fn rows(disk: &SimDisk, paths: &Paths) -> Option<Vec<(Vec<u8>, Vec<u8>)>> {
     let state = backend::open_read_only(disk, &paths.database()).ok()?;
     let mut all = Vec::new();
@@ -471,7 +472,7 @@ fn rows(disk: &SimDisk, paths: &Paths) -> Option<Vec<(Vec<u8>, Vec<u8>)>> {
     Some(all)
 }
 
-/// Starts all members, one of them later, and again whoever has ended.
+/// Starts all members, `late` after a delay, and keeps restarting those that exit.
 fn begin(sim: &mut Sim, late: Option<usize>) {
     let Some(late) = late else { return tend(sim) };
     let others = (0..sim.machines.len()).filter(|number| *number != late);

@@ -1,8 +1,10 @@
-//! What everything in a simulation shares: the time, chance, what is to be done when, and the trace.
+//! The state that all parts of a simulation share: the clock, the random generator, the event queue
+//! and the trace.
 //!
-//! Knows no members. Deeds are done by who holds the simulation, never from within a call here.
+//! Independent of members. Scheduled actions are run by the simulation loop, never from within a
+//! call to the kernel.
 //!
-//! Invariant: what is to be done at one time is done in the order in which it was asked for.
+//! Invariant: actions due at the same time run in the order in which they were scheduled.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
@@ -16,23 +18,23 @@ use crate::executor::Woken;
 use crate::sim::Sim;
 use crate::trace::{Lines, Trace};
 
-/// Something to be done with the simulation.
+/// A scheduled action.
 pub type Deed = Box<dyn FnOnce(&mut Sim) + Send>;
 
-/// Whose something is.
+/// The owner of a task or blocking job.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Owner {
-    /// A process of a member: which one, and its how manieth.
+    /// A member's process: the machine number and the process number on that machine.
     Process(usize, u64),
-    /// Nobody's that could end: clients, and what breaks things.
+    /// Clients and fault injection, which no crash affects.
     Outside,
 }
 
-/// See the module. Clones share it.
+/// A handle to the shared simulation state. Clones refer to the same state.
 #[derive(Clone)]
 pub struct Kernel {
     state: Arc<Mutex<State>>,
-    /// Apart from the rest, since things that wake others may be dropped at any time.
+    /// Outside the lock, because a value that wakes a task may be dropped at any time.
     pub(crate) woken: Woken,
 }
 
@@ -67,14 +69,14 @@ impl PartialOrd for Planned {
 }
 
 impl Ord for Planned {
-    /// The earliest is the greatest: it is on top of the heap.
+    /// Reversed, so that the earliest action is at the top of the max-heap.
     fn cmp(&self, other: &Self) -> Ordering {
         (other.at, other.number).cmp(&(self.at, self.number))
     }
 }
 
 impl Kernel {
-    /// A simulation's beginning.
+    /// Creates a kernel at time zero.
     #[must_use]
     pub fn new(seed: u64, lines: Lines) -> Self {
         let state = State {
@@ -93,7 +95,7 @@ impl Kernel {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The time.
+    /// The current virtual time.
     #[must_use]
     pub fn now(&self) -> Monotonic {
         self.state().now
@@ -103,7 +105,7 @@ impl Kernel {
         self.state().now = now;
     }
 
-    /// Does something at a time.
+    /// Schedules an action at a time.
     pub fn at(&self, at: Monotonic, deed: impl FnOnce(&mut Sim) + Send + 'static) {
         let mut state = self.state();
         state.planned += 1;
@@ -111,12 +113,12 @@ impl Kernel {
         state.deeds.push(planned);
     }
 
-    /// Does something after a while.
+    /// Schedules an action after a delay.
     pub fn after(&self, wait: Duration, deed: impl FnOnce(&mut Sim) + Send + 'static) {
         self.at(self.now() + wait, deed);
     }
 
-    /// What is due.
+    /// Removes and returns the next action, if it is due.
     pub(crate) fn due(&self) -> Option<Deed> {
         let mut state = self.state();
         let now = state.now;
@@ -124,12 +126,12 @@ impl Kernel {
         is_due.then(|| state.deeds.pop()).flatten().map(|planned| planned.deed)
     }
 
-    /// When the next deed is due.
+    /// When the next action is due.
     pub(crate) fn next(&self) -> Option<Monotonic> {
         self.state().deeds.peek().map(|planned| planned.at)
     }
 
-    /// Nothing more is to be done.
+    /// Drops all scheduled actions, new tasks and blocking jobs.
     pub(crate) fn forget_plans(&self) {
         let mut state = self.state();
         let plans = (
@@ -137,7 +139,7 @@ impl Kernel {
             std::mem::take(&mut state.begun),
             std::mem::take(&mut state.work),
         );
-        // What is dropped may look at the time.
+        // Unlock first, because destructors may read the clock.
         drop(state);
         drop(plans);
     }
@@ -159,21 +161,21 @@ impl Kernel {
     }
 }
 
-/// Chance.
+/// Randomness.
 impl Kernel {
-    /// A number in `0..bound`.
+    /// A random number in `0..bound`.
     #[must_use]
     pub fn below(&self, bound: u64) -> u64 {
         self.state().rng.below(bound)
     }
 
-    /// Whether something of this many in a million happens.
+    /// True with the given probability, in parts per million.
     #[must_use]
     pub fn happens(&self, millionths: u64) -> bool {
         millionths > 0 && self.below(1_000_000) < millionths
     }
 
-    /// A time up to another, often a short one.
+    /// A random duration below `limit`, biased towards short ones.
     #[must_use]
     pub fn time_up_to(&self, most: Duration) -> Duration {
         let mut state = self.state();
@@ -182,7 +184,7 @@ impl Kernel {
         Duration::from_nanos(state.rng.below((most >> (4 * scale)).max(1)))
     }
 
-    /// A source of chance of its own.
+    /// Creates an independent generator, seeded from this one.
     #[must_use]
     pub fn rng(&self) -> SeededRng {
         SeededRng::new(self.state().rng.next_u64())
@@ -191,19 +193,19 @@ impl Kernel {
 
 /// The trace.
 impl Kernel {
-    /// Notes a line.
+    /// Adds a line to the trace.
     pub fn note(&self, who: &str, what: Arguments<'_>) {
         let mut state = self.state();
         let now = state.now;
         state.trace.line(now, who, what);
     }
 
-    /// Notes numbers without a line.
+    /// Mixes numbers into the trace hash without adding a line.
     pub fn count(&self, numbers: [u64; 3]) {
         self.state().trace.count(numbers);
     }
 
-    /// The hash over the trace.
+    /// The hash of the trace so far.
     #[must_use]
     pub fn hash(&self) -> u64 {
         self.state().trace.hash()

@@ -1,4 +1,4 @@
-//! What goes wrong with whoever leads: where old terms, late answers and lost leaders meet.
+//! Faults aimed at the current leader, which combine stale terms, late responses and leader loss.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -10,18 +10,19 @@ use proto::etcdserverpb::RangeRequest;
 use crate::clients::login::{ROOT, log_in};
 use crate::sim::{End, Sim};
 
-/// So many leaders fall one after the other, each within this time after the one before.
+/// The maximum number of leaders killed in succession, and the maximum interval between kills.
 const FALLS: u64 = 4;
 const FALL_MAX: Duration = Duration::from_millis(3000);
-/// For how long the answers to a leader come later and later, and how much, for each second in seconds.
+/// The maximum time for which the delay of messages to the leader grows, and its maximum growth in
+/// seconds per second.
 const LATE_MAX: Duration = Duration::from_secs(4);
 const GROWTH_MAX: u64 = 4;
-/// For how long a leader is not heard, at most.
+/// The maximum time for which a leader is muted.
 const UNHEARD_MAX: Duration = Duration::from_secs(15);
-/// How often it is read from meanwhile.
+/// The interval between reads from the muted leader.
 const READ_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Makes something go wrong with who leads, and perhaps with those who follow.
+/// Injects a fault into the current leader, and possibly its successors.
 pub(crate) fn strike(sim: &mut Sim, rng: &mut SeededRng) {
     if rng.below(2) == 0 { fall(sim, 1 + rng.below(FALLS), rng) } else { speak_to_nobody(sim, rng) }
 }
@@ -31,8 +32,7 @@ fn leader(sim: &Sim) -> Option<usize> {
     Some(all.iter().find(|served| served.node.raft().is_leader)?.number)
 }
 
-/// Leaders are killed one after the other, soon enough for what they have appended to be with some of
-/// the others alone.
+/// Kills successive leaders, quickly enough that their last entries reach only some followers.
 fn fall(sim: &mut Sim, count: u64, rng: &mut SeededRng) {
     let mut wait = Duration::ZERO;
     for _ in 0..count {
@@ -51,7 +51,7 @@ fn fall(sim: &mut Sim, count: u64, rng: &mut SeededRng) {
     }
 }
 
-/// Nobody hears a leader any more, while it still hears what the others answered before.
+/// Cuts the leader's outgoing links while it still receives delayed responses.
 fn speak_to_nobody(sim: &mut Sim, rng: &mut SeededRng) {
     let Some(number) = leader(sim) else { return };
     sim.struck.unheard += 1;
@@ -82,7 +82,7 @@ fn speak_to_nobody(sim: &mut Sim, rng: &mut SeededRng) {
     });
 }
 
-/// Who is heard by nobody lets nobody log in.
+/// Logs in beforehand, because a muted leader cannot authenticate clients.
 fn log_in_at(sim: &mut Sim, number: usize, caller: Arc<OnceLock<Caller>>) {
     let Some(served) = sim.servers.get(number) else { return };
     sim.spawn(Box::pin(async move {
@@ -91,8 +91,8 @@ fn log_in_at(sim: &mut Sim, number: usize, caller: Arc<OnceLock<Caller>>) {
     }));
 }
 
-/// Reads from a member that may believe that it leads: what it answers has to be as new as what anybody
-/// was told before.
+/// Reads from a member that may still consider itself leader. The response must include every write
+/// acknowledged before.
 fn read(sim: &mut Sim, number: usize, caller: Option<&Caller>) {
     let (Some(served), Some(caller)) = (sim.servers.get(number), caller.cloned()) else { return };
     let (kernel, newest) = (sim.kernel.clone(), sim.oracles.ledger.newest());

@@ -1,5 +1,5 @@
-//! Compactions come to their end, also those that the end of a process has cut off: nothing stays of
-//! what they were to remove.
+//! Checks that compactions complete, even when a crash interrupts them: no compacted record
+//! remains.
 
 use std::time::Duration;
 
@@ -11,14 +11,14 @@ use crate::members::Standing;
 use crate::servers::Served;
 use crate::sim::{End, Sim};
 
-/// How long a compaction goes on at most until its member is killed.
+/// The maximum time between requesting a compaction and killing a member.
 const CUT_OFF_MICROS: u64 = 30_000;
-/// How often it is looked whether one is done, and how long is waited before: one that removes a record
-/// at a time takes its time.
+/// The number of polls for completion, and their interval. A compaction with a batch size of one is
+/// slow.
 const LOOKS: u32 = 400;
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
 
-/// Compacts everything there is, kills a member meanwhile, and waits until all are done.
+/// Compacts at the current revision, kills a member meanwhile, and waits until all members finish.
 pub(crate) fn cut_off(sim: &mut Sim, rng: &mut SeededRng) -> Option<()> {
     let all = sim.servers.all();
     let asked = &all[rng.below(all.len() as u64) as usize].node;
@@ -35,12 +35,12 @@ fn order(sim: &mut Sim, asked: Node, revision: i64) {
     let compaction = Some(CompactionRequest { revision, physical: false });
     let request = InternalRaftRequest { compaction, ..InternalRaftRequest::default() };
     sim.spawn(Box::pin(async move {
-        // It may end before, or somebody has ordered more.
+        // The member may be killed first, or a later compaction may supersede this one.
         let _ = asked.propose_as_root(request).await;
     }));
 }
 
-/// Waits until every member runs, has compacted up to a revision, and has nothing left of that.
+/// Waits until every member runs, has compacted up to `revision`, and has no compacted record left.
 pub(crate) fn are_gone(sim: &mut Sim, revision: i64) -> Option<()> {
     for _ in 0..LOOKS {
         let all = sim.servers.all();
@@ -67,7 +67,7 @@ pub(crate) fn are_gone(sim: &mut Sim, revision: i64) -> Option<()> {
     None
 }
 
-/// One that cannot be read may be damaged, and ends soon.
+/// An unreadable member may be corrupted, in which case it exits soon.
 fn is_clean(node: &Node) -> bool {
     matches!(node.view().read.leftover(), Ok(None))
 }

@@ -1,7 +1,7 @@
-//! Members go down to older versions of etcd and up again, one after the other, as `downgrade` and
-//! `--max-cluster-version` have it.
+//! Rolling downgrades and upgrades, using `downgrade` and `--max-cluster-version`.
 //!
-//! Invariant: a member steps down only when it knows that the cluster has.
+//! Invariant: a member restarts at a lower version only once it knows that the cluster version was
+//! lowered.
 
 use api::Service as _;
 use env::{Rng as _, SeededRng};
@@ -14,7 +14,7 @@ use crate::clients::login::{ROOT, log_in};
 use crate::machine::Machine;
 use crate::sim::{End, Sim};
 
-/// The next thing that somebody does who brings the cluster down or up.
+/// Takes an operator's next step in downgrading or upgrading the cluster.
 pub(crate) fn change(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     let Some(cluster) = sim.newest_cluster() else { return };
     let Some(version) = cluster.version().filter(|version| *version > version::MIN_CLUSTER) else {
@@ -39,7 +39,7 @@ fn level(machine: &Machine, cluster: Version) -> Version {
     machine.options.settings.max_cluster_version.level(Some(cluster))
 }
 
-/// Asks for a downgrade.
+/// Requests a downgrade.
 fn ask(sim: &mut Sim, number: usize, target: Version) {
     let Some(served) = sim.servers.get(number) else { return };
     sim.struck.downgrades += 1;
@@ -57,7 +57,7 @@ fn ask(sim: &mut Sim, number: usize, target: Version) {
 fn step_down(sim: &mut Sim, number: usize, target: Version) {
     let machine = &sim.machines[number];
     let Some(view) = machine.running().map(|running| running.node().view()) else { return };
-    // Before that the version may be the one from which the cluster had gone up.
+    // Before that index, the version may be the one from before an earlier upgrade.
     let knows = Some(view.index) >= sim.downgrade_known;
     if knows && view.cluster.version() == Some(target) && level(machine, target) != target {
         restart_at(sim, number, target);
@@ -72,11 +72,12 @@ fn restart_at(sim: &mut Sim, number: usize, to: Version) {
     sim.end(number, End::Killed);
 }
 
-/// A member was killed before its database knew of the downgrade: it has to be started at the former
-/// version again. Whether that was it.
+/// Detects a member that was killed before its database recorded the downgrade, and resets it to
+/// start at the previous version. Returns whether that explains the failure.
 pub(crate) fn was_hasty(sim: &mut Sim, number: usize, reason: &str) -> bool {
     let machine = &mut sim.machines[number];
-    // The entries that end it may be applied in one go with those of the downgrade.
+    // The entries that make the member exit may be applied in one batch with those of the
+    // downgrade.
     let index = machine.running().map(|_| machine.opened_at);
     let comes_later = index.is_some() && index < sim.downgrade_known;
     let is_it = reason.contains("invalid downgrade")

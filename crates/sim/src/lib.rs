@@ -1,15 +1,15 @@
-//! A simulator: clusters of one to seven members with their clients, on one thread, in virtual time,
-//! all by a seed.
+//! A deterministic simulator: clusters of one to seven members and their clients, on one thread, in
+//! virtual time, driven by a seed.
 //!
-//! Members are those of [`node`], each turn of each of their cores taken when chance says so
-//! ([`node::by_hand`]), on disks and clocks of [`simenv`] and with a network of values between them.
-//! [`run`] lets things go wrong for a while, heals all, and demands that everything comes to rest;
-//! meanwhile the oracles look on, and [`checker`] judges what clients saw. [`Life`] records what one
-//! member does to its disk, to start it from whatever a power cut could have left.
+//! Members are real [`node`] instances whose threads are stepped in random order
+//! ([`node::by_hand`]). They use the disks and clocks of [`simenv`] and an in-memory network.
+//! [`run`] injects faults for a while, stops them, and requires the cluster to converge. Oracles
+//! check invariants throughout, and [`checker`] checks what clients observed. [`Recording`] records
+//! one member's disk operations, to restart it from every state that a power cut could leave.
 //!
 //! For tests only.
 //!
-//! Invariant: a seed gives the same trace each time.
+//! Invariant: a seed always produces the same trace.
 
 mod clients;
 mod delivery;

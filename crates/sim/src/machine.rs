@@ -1,4 +1,4 @@
-//! A member's machine: its disk, and the process that runs on it, if one does.
+//! A member's machine: its disk and, if there is one, its process.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -19,68 +19,68 @@ use crate::network::Wire;
 use crate::streams::Streams;
 use crate::tasks::SimTasks;
 
-/// What came of a start.
+/// The slot that receives the result of a start-up.
 type Outcome = Arc<Mutex<Option<Result<ByHand, node::Error>>>>;
 
-/// How far a process is.
+/// The lifecycle stage of a process.
 pub(crate) enum Stage {
-    /// There is none.
+    /// No process exists.
     Down,
-    /// It opens its files.
+    /// The process is opening its files.
     Starting(TaskId, Outcome),
-    /// It has opened them, which takes until the disk is done.
+    /// Start-up has finished, but its simulated disk time has not yet elapsed.
     Opened(Box<ByHand>),
-    /// It runs.
+    /// The process is running.
     Up(Box<ByHand>),
 }
 
-/// See the module.
+/// One simulated host, which outlives the processes that run on it.
 pub struct Machine {
     pub(crate) number: usize,
     pub(crate) options: Options,
     pub(crate) disk: SimDisk,
     pub(crate) latency: Latency,
-    /// Errors of the disk before the process began.
+    /// The disk's error count when the process started.
     errors_before: u64,
-    /// What it is to the cluster.
+    /// Whether the machine is a spare, a member or removed.
     pub(crate) standing: Standing,
-    /// The member that runs here, once it has run.
+    /// The member's id, once it has run.
     pub(crate) id: Option<MemberId>,
-    /// Its files have been opened once.
+    /// Whether start-up has ever completed.
     pub(crate) has_run: bool,
-    /// What its database had applied when they were last opened.
+    /// The applied index after the last start-up.
     pub(crate) opened_at: Index,
-    /// It has applied more than its cluster was founded with.
+    /// Whether the member has applied entries beyond the bootstrap configuration.
     pub(crate) has_begun: bool,
-    /// The number of the process, or of the last one.
+    /// The number of the current or most recent process.
     pub(crate) process: u64,
     pub(crate) stage: Stage,
-    /// What serves streams in the process.
+    /// The runtime for the process's API streams.
     pub(crate) streams: Streams,
     /// The process's metrics.
     pub(crate) registry: Registry,
     pub(crate) clocks: Clocks,
     pub(crate) clock: SimClock,
-    /// Until when each part is at its last turn.
+    /// The time at which each thread finishes its current step.
     pub(crate) free_at: [Monotonic; Part::ALL.len()],
-    /// Until when the start is at its last reads and writes.
+    /// The time at which the start-up task's current I/O finishes.
     pub(crate) disk_until: Monotonic,
-    /// Which of its database and its checksums was injured.
+    /// Which of the database and its checksum file was corrupted.
     pub(crate) injured: Option<Organ>,
-    /// When its files were closed, and what was applied then, if the last process was stopped.
+    /// After a graceful shutdown: when the files were closed, and the applied index then.
     pub(crate) closed: Option<(Monotonic, Index)>,
-    /// Until when the disk cannot be read well.
+    /// Read errors are injected until this time.
     pub(crate) unread_until: Monotonic,
-    /// Until when the disk is busy with what was asked of it so far.
+    /// The time at which the disk finishes all I/O submitted so far.
     pub(crate) busy_until: Monotonic,
-    /// Until when the process is storing the databases of snapshots, by their indexes.
+    /// By snapshot index, the time at which the received database is stored.
     pub(crate) receiving: BTreeMap<u64, Monotonic>,
-    /// Until when the process does not get to run.
+    /// The process is paused until this time.
     pub(crate) paused_until: Monotonic,
 }
 
 impl Machine {
-    /// A machine with an empty disk.
+    /// Creates a machine with an empty disk.
     #[must_use]
     pub fn new(number: usize, options: Options) -> Self {
         let disk = Self::empty_disk(&options);
@@ -112,7 +112,7 @@ impl Machine {
         }
     }
 
-    /// A disk on which nothing is but where the data is to go.
+    /// A disk that contains only the parent of the data directory.
     pub(crate) fn empty_disk(options: &Options) -> SimDisk {
         let disk = SimDisk::new();
         disk.put_dir(options.paths.data.parent().unwrap_or(&options.paths.data));
@@ -123,7 +123,7 @@ impl Machine {
         Owner::Process(self.number, self.process)
     }
 
-    /// The name in traces.
+    /// The machine's name in traces.
     #[must_use]
     pub fn name(&self) -> String {
         format!("m{}", self.number + 1)
@@ -134,12 +134,12 @@ impl Machine {
         counts.errors + counts.halves + counts.full
     }
 
-    /// Whether the disk has failed the process.
+    /// Whether the disk has returned an error to the current process.
     pub(crate) fn has_failed_disk(&self) -> bool {
         self.errors() > self.errors_before
     }
 
-    /// The process, if it runs.
+    /// The process, if it is running.
     #[must_use]
     pub fn running(&self) -> Option<&ByHand> {
         match &self.stage {
@@ -154,14 +154,14 @@ impl Machine {
         matches!(self.stage, Stage::Down)
     }
 
-    /// Whether a task of the process may go on, or (`None`) work beside its tasks.
+    /// Whether the process may run this task or, for `None`, a blocking job.
     pub(crate) fn lets_run(&self, now: Monotonic, task: Option<TaskId>) -> bool {
         if self.paused_until > now {
             return false;
         }
         match &self.stage {
             Stage::Up(_) => true,
-            // What it begins while it opens its files waits until it has.
+            // Tasks spawned during start-up wait until it has finished.
             Stage::Starting(starting, _) => {
                 task.is_none_or(|task| task == *starting) && self.disk_until <= now
             }
@@ -169,7 +169,7 @@ impl Machine {
         }
     }
 
-    /// Begins a process; the task that opens its files.
+    /// Creates a process and returns its start-up task.
     pub(crate) fn begin(
         &mut self,
         kernel: &Kernel,
@@ -205,7 +205,7 @@ impl Machine {
         (task, outcome)
     }
 
-    /// From when on a part has something to do.
+    /// The time from which a thread has work to do.
     pub(crate) fn due(&self, part: Part) -> Option<Monotonic> {
         let Stage::Up(by_hand) = &self.stage else { return None };
         let due = by_hand.due(part)?;
@@ -213,28 +213,28 @@ impl Machine {
         Some(due.max(self.free_at[part as usize]).max(self.paused_until))
     }
 
-    /// Whether a part has something to do now.
+    /// Whether a thread has work to do now.
     pub(crate) fn is_due(&self, part: Part, now: Monotonic) -> bool {
-        // Who is busy or paused need not be asked.
+        // Skips the query if the thread is busy or paused.
         self.free_at[part as usize].max(self.paused_until) <= now
             && self.due(part).is_some_and(|due| due <= now)
     }
 
-    /// One of the process's metrics that has no labels.
+    /// The value of one of the process's unlabelled metrics.
     pub(crate) fn metric(&self, name: &str) -> Option<f64> {
         let text = self.registry.render();
         let value = |line: &str| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok();
         text.lines().find_map(value)
     }
 
-    /// Lets the process run again, all parts of it.
+    /// Unpauses the process and all its threads.
     pub(crate) const fn resume(&mut self) {
         self.paused_until = Monotonic(0);
         self.free_at = [Monotonic(0); Part::ALL.len()];
     }
 
-    /// Nothing keeps the process from running any more, nor its start or its end: a disk that was slow
-    /// has done what they asked of it.
+    /// Clears disk faults and pauses. A start-up or shutdown that waits for a slow disk completes
+    /// now.
     pub(crate) fn mend(&mut self, now: Monotonic) {
         self.disk.clear_fault();
         self.disk.set_capacity(u64::MAX);
@@ -243,7 +243,7 @@ impl Machine {
         self.closed = self.closed.map(|(done, applied)| (done.min(now), applied));
     }
 
-    /// Ends the process.
+    /// Kills the process.
     pub(crate) fn stop(&mut self) {
         self.resume();
         self.streams = Streams::new();
@@ -259,7 +259,7 @@ impl Machine {
         }
     }
 
-    /// Puts a disk in the place of this one.
+    /// Replaces the machine's disk.
     pub(crate) fn set_disk(&mut self, disk: SimDisk, now: Monotonic) {
         disk.begin_at(now);
         disk.set_latency(self.latency);
@@ -267,7 +267,7 @@ impl Machine {
         self.busy_until = now;
     }
 
-    /// How long a turn that writes nothing takes.
+    /// A random duration for a step that does no I/O.
     pub(crate) fn turn_takes(kernel: &Kernel) -> Duration {
         const USUALLY_MAX: u64 = 30_000;
         const RARELY_MAX: u64 = 20_000_000;

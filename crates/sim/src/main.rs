@@ -1,5 +1,5 @@
-//! `sim`: runs seeds. One prints its trace; of several the sums are printed, and the traces' ends of
-//! those that went wrong. With planted bugs compiled in, it hunts for them.
+//! The `sim` command. For one seed it prints the trace. For several it prints a summary and the
+//! last trace lines of each failure. With planted bugs compiled in, it can search for them.
 
 mod arguments;
 
@@ -35,7 +35,7 @@ fn main() -> ExitCode {
     ExitCode::from(u8::from(!is_well))
 }
 
-/// Whether there are the bugs that were named, and this build has them.
+/// Checks that the named bugs exist and that this build includes them.
 fn are_known(arguments: &Arguments) -> Result<(), String> {
     let hunted = arguments.hunt.iter().filter(|name| *name != "all");
     for name in arguments.plant.iter().chain(hunted) {
@@ -50,13 +50,13 @@ fn are_known(arguments: &Arguments) -> Result<(), String> {
     Ok(())
 }
 
-/// Sees that the page can be written, before the run that it is to show.
+/// Checks that the page is writable before the run starts.
 fn make_page(arguments: &Arguments) -> Result<(), String> {
     let Some(path) = &arguments.page else { return Ok(()) };
     std::fs::write(path, "").map_err(|error| format!("{path} cannot be written: {error}"))
 }
 
-/// Whether nothing went wrong.
+/// Returns whether all seeds passed.
 fn run_seeds(arguments: &Arguments) -> bool {
     let Arguments { seeds, jobs, .. } = *arguments;
     let seed = arguments.part.seed;
@@ -91,7 +91,7 @@ fn run_seeds(arguments: &Arguments) -> bool {
 }
 
 fn minimize(part: &Part, runs: u32) -> Option<Minimized> {
-    // Each attempt may panic: the last one will tell how.
+    // Any attempt may panic. Only the final run prints its panic.
     std::panic::set_hook(Box::new(|_| {}));
     let least = sim::minimize(part.clone(), runs);
     let _ = std::panic::take_hook();
@@ -101,7 +101,7 @@ fn minimize(part: &Part, runs: u32) -> Option<Minimized> {
     least
 }
 
-/// What runs a part of a seed again.
+/// The command line that reproduces a scenario.
 fn command(part: &Part, planted: Option<&str>) -> String {
     let run = "cargo run --profile=simulator -p sim";
     match planted {
@@ -110,10 +110,10 @@ fn command(part: &Part, planted: Option<&str>) -> String {
     }
 }
 
-/// Whether all bugs of a name were found.
+/// Returns whether the named bug, or every bug for `all`, was found.
 #[cfg(feature = "planted-bugs")]
 fn hunt(name: &str, arguments: &Arguments) -> bool {
-    // Panics are found, and need not be shown.
+    // Panics count as detections and need not be printed.
     std::panic::set_hook(Box::new(|_| {}));
     let most = std::time::Duration::from_secs(arguments.seconds);
     let mut missed = 0;

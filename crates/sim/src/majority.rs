@@ -1,6 +1,6 @@
-//! A majority is healed alone: it has to serve while the rest stays broken.
+//! Restores only a majority, which must then serve while the other members stay broken.
 //!
-//! Invariant: who stays broken are fewer than half.
+//! Invariant: fewer than half of the members stay broken.
 
 use std::time::Duration;
 
@@ -10,10 +10,11 @@ use crate::network::Weather;
 use crate::sim::{End, Sim};
 use crate::strike::tend;
 
-/// Longer than a majority takes to serve.
+/// Longer than a majority needs to start serving.
 const PAUSE: Duration = Duration::from_secs(3600);
 
-/// Heals a majority; whether that could be.
+/// Restores a majority. Returns false if the cluster cannot spare the members that would stay
+/// broken.
 pub(crate) fn heal(sim: &mut Sim) -> bool {
     let mut rng = sim.kernel.rng();
     let Some(broken) = choose(sim, &mut rng) else { return false };
@@ -37,7 +38,7 @@ pub(crate) fn heal(sim: &mut Sim) -> bool {
     true
 }
 
-/// Who is to stay broken: those whose files are lost or damaged, and others by chance.
+/// Chooses the members that stay broken: those with wiped or corrupted files, plus random others.
 fn choose(sim: &Sim, rng: &mut SeededRng) -> Option<Vec<usize>> {
     let members = sim.machines.len();
     let most = members.saturating_sub(1) / 2;
@@ -52,13 +53,13 @@ fn choose(sim: &Sim, rng: &mut SeededRng) -> Option<Vec<usize>> {
     (broken.len() <= most).then_some(broken)
 }
 
-/// Nobody reaches it, its clients neither.
+/// Makes a member unreachable for both peers and clients.
 fn leave_broken(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     let (members, kind) = (sim.machines.len(), rng.below(4));
     match kind {
         0 => sim.end(number, End::Killed),
         1 => sim.pause(number, PAUSE),
-        // It hears nobody, and may be heard.
+        // The member receives nothing but can still send.
         2 => (0..members).for_each(|other| sim.wire.cut(other, number)),
         _ => {
             for other in 0..members {
@@ -70,7 +71,7 @@ fn leave_broken(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     sim.servers.leave(number);
 }
 
-/// Lets clients reach again who was left broken and runs still.
+/// Makes the broken members that are still running reachable for clients again.
 pub(crate) fn reach_all(sim: &mut Sim) {
     for number in std::mem::take(&mut sim.broken) {
         let machine = &sim.machines[number];

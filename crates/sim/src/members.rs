@@ -1,4 +1,4 @@
-//! Changes of members: which machine is a member, which is a spare one, and which was removed.
+//! Membership changes, and tracking of which machines are members, spares or removed.
 //!
 //! Invariant: a machine whose member was removed never runs again, unless it never ran.
 
@@ -13,44 +13,44 @@ use crate::network::url;
 use crate::servers::Served;
 use crate::sim::{End, Sim};
 
-/// How long a member that was removed runs on.
+/// How long a removed member keeps running.
 const REMOVAL_DELAY: Duration = Duration::from_secs(2);
-/// How soon after it is added a learner is asked to be promoted, in haste.
+/// The delay between adding a learner and a premature request to promote it.
 const HASTE: Duration = Duration::from_millis(200);
 
-/// What a machine is to the cluster.
+/// A machine's relation to the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Standing {
-    /// It has not been a member yet.
+    /// Not yet a member.
     Spare,
-    /// It is a member.
+    /// A current member.
     Member,
-    /// It was one.
+    /// A former member.
     Removed,
 }
 
 impl Sim {
-    /// The newest view of the cluster that anybody has.
+    /// The membership as seen by the running member with the highest applied index.
     pub(crate) fn newest_cluster(&self) -> Option<Cluster> {
         let running = self.machines.iter().filter_map(|machine| machine.running());
         let views = running.map(|running| running.node().view());
         Some(views.max_by_key(|view| view.index)?.cluster.clone())
     }
 
-    /// The last index that anybody has applied.
+    /// The highest applied index of any running member.
     pub(crate) fn newest_index(&self) -> Option<Index> {
         let running = self.machines.iter().filter_map(|machine| machine.running());
         running.map(|running| running.node().view().index).max()
     }
 
-    /// The machines of all who vote, also of one that is gone for good.
+    /// The machines of all voters, including one that is permanently down.
     pub(crate) fn voters(&self) -> Vec<usize> {
         let cluster = self.newest_cluster();
         let voters = cluster.iter().flat_map(Cluster::members).filter(|one| !one.is_learner);
         voters.filter_map(|one| crate::network::number_of(one.peer_urls.first()?)).collect()
     }
 
-    /// Learns who is a member.
+    /// Updates each machine's role from the current membership.
     pub(crate) fn follow_members(&mut self) {
         let Some(cluster) = self.newest_cluster() else { return };
         let initial: Vec<String> = cluster
@@ -69,12 +69,13 @@ impl Sim {
                     machine.options.cluster_state = ClusterState::Existing;
                     machine.options.initial_cluster = initial.join(",");
                 }
-                // It was removed, or nobody is left who knows that it was added, before it ever ran.
+                // Before the member ever ran, it was removed, or no running member knows that it
+                // was added.
                 Standing::Member if !machine.has_run && joins && !is_member => {
                     machine.standing = Standing::Spare;
                     self.empty(number);
                 }
-                // Until it has a log of its own it has to be told who the others are now.
+                // Until the member has a WAL, its initial cluster must list the current members.
                 Standing::Member if !machine.has_run => {
                     let told = &mut machine.options.initial_cluster;
                     *told = if joins { initial.join(",") } else { std::mem::take(told) };
@@ -91,7 +92,7 @@ impl Sim {
     }
 }
 
-/// Asks for a change of members: one more, one less, or a vote for a learner.
+/// Requests a membership change: an add, an update, a removal or a promotion.
 pub(crate) fn change(sim: &mut Sim, rng: &mut SeededRng) {
     let all = sim.servers.all();
     let Some(asked) = all.get(rng.below(all.len().max(1) as u64) as usize).cloned() else { return };
@@ -108,7 +109,7 @@ pub(crate) fn change(sim: &mut Sim, rng: &mut SeededRng) {
             let peer_urls = peer_urls.iter().map(|at| moved(sim, at, rng)).collect();
             ask(sim, asked, Change::Update { id: *id, peer_urls });
         }
-        // A cluster of two or less would soon be none.
+        // Keep at least three members, because a smaller cluster would soon lose its quorum.
         (7, ..) if members.len() > 3 => {
             let chosen = members[rng.below(members.len() as u64) as usize].id;
             ask(sim, asked, Change::Remove(chosen));
@@ -117,8 +118,8 @@ pub(crate) fn change(sim: &mut Sim, rng: &mut SeededRng) {
     }
 }
 
-/// Another URL of the same machine, or the same again: that is a change, too. Who has not run yet has to
-/// be told the one that it was added with.
+/// Another URL of the same machine, or the same URL, which also counts as an update. A member that
+/// has not run yet keeps the URL that it was added with.
 fn moved(sim: &Sim, at: &str, rng: &mut SeededRng) -> String {
     let number = crate::network::number_of(at);
     match number.filter(|number| sim.machines[*number].has_run && rng.below(2) == 0) {
@@ -127,7 +128,7 @@ fn moved(sim: &Sim, at: &str, rng: &mut SeededRng) -> String {
     }
 }
 
-/// Adds a member; a learner may be asked to be promoted at once, when it has nothing yet.
+/// Adds a member. For a learner, may also request its promotion before it has any data.
 fn add(sim: &mut Sim, asked: Served, spare: usize, is_learner: bool, is_hasty: bool) {
     let at = url(spare);
     let urls: Vec<Url> = at.parse().into_iter().collect();
@@ -168,14 +169,14 @@ fn ask(sim: &mut Sim, asked: Served, change: Change) {
     }));
 }
 
-/// A learner of which something else was changed is a voter now.
+/// An update left a learner as a voter, which is valid only if a promotion was requested.
 fn became_voter(sim: &mut Sim, id: MemberId) {
     if !sim.promoting.contains(&id) {
         sim.oracles.speak(format!("{id} is a voter, and nobody asked for it"));
     }
 }
 
-/// A learner was promoted, which it may be only if it has what the leader has.
+/// Checks a promotion, which is allowed only if the learner has caught up with the leader.
 fn promoted(sim: &mut Sim, id: MemberId) {
     let at = sim.newest_cluster().and_then(|cluster| {
         let member = cluster.members().find(|member| member.id == id)?;

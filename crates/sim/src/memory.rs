@@ -1,18 +1,18 @@
-//! What a run holds in memory: everything is bounded, so there is a ceiling for all of it, and all of it
-//! is freed.
+//! Memory checks. Every queue is bounded, so a run's peak memory has a ceiling, and all of it must
+//! be freed.
 //!
-//! Counts what the thread asks its allocator for, which is the whole run: its members, their disks,
-//! its clients and what the oracles remember.
+//! Counts the thread's allocations, which cover the whole run: members, disks, clients and the
+//! oracles' state.
 
 use crate::run::Outcome;
 
-/// Three times what the largest of 300 seeds held.
+/// The ceiling in bytes: three times the highest peak of 300 seeds.
 pub const HELD_MAX: u64 = 2 << 30;
 
-/// How much may be left of a run besides its trace: what else it tells of itself.
+/// Bytes that may remain allocated besides the trace, for the rest of the outcome.
 const LEFT_MAX: i64 = 256 << 10;
 
-/// Does a run; it is wrong if it held too much, or left something behind that nobody holds any more.
+/// Executes a run, and adds a violation if it exceeds the ceiling or leaks memory.
 pub fn bounded(run: impl FnOnce() -> Outcome) -> Outcome {
     let mut outcome = Outcome::default();
     let memory = allocation_counter::measure(|| outcome = run());
@@ -28,7 +28,7 @@ pub fn bounded(run: impl FnOnce() -> Outcome) -> Outcome {
     outcome
 }
 
-/// What the lines of a trace hold.
+/// The heap size of the trace lines, in bytes.
 #[allow(clippy::ptr_arg, reason = "its capacity counts")]
 fn kept(lines: &Vec<String>) -> i64 {
     let text: usize = lines.iter().map(String::capacity).sum();

@@ -1,5 +1,5 @@
-//! Makes a run that goes wrong shorter: fewer faults, fewer clients, less time, as long as the same
-//! goes wrong.
+//! Minimizes a failing run: removes faults, clients and time as long as the same kind of violation
+//! occurs.
 
 use std::time::Duration;
 
@@ -7,19 +7,19 @@ use crate::part::Part;
 use crate::run::{Outcome, run_with};
 use crate::trace::Lines;
 
-/// What is left of a run.
+/// A minimized failure.
 #[derive(Clone, Debug)]
 pub struct Minimized {
-    /// The part of it.
+    /// The smallest failing scenario found.
     pub part: Part,
-    /// How it ends.
+    /// The outcome of that scenario.
     pub outcome: Outcome,
-    /// How many runs it took to find.
+    /// The number of runs that the search took.
     pub runs: u32,
 }
 
-/// Looks for the shortest part of a run that goes wrong as this one does, with so many runs at most;
-/// `None` when nothing goes wrong.
+/// Searches, with at most `runs_max` runs, for the smallest scenario that fails in the same way.
+/// `None` if the scenario passes.
 #[must_use]
 pub fn minimize(part: Part, runs_max: u32) -> Option<Minimized> {
     let outcome = run_part(&part);
@@ -35,11 +35,11 @@ fn run_part(part: &Part) -> Outcome {
     run_with(&plan, &strikes, Lines::Last(0))
 }
 
-/// So many words say what kind of thing is wrong; those behind them, which.
+/// The first words of a violation identify its kind. The rest identify the instance.
 const WORDS: usize = 5;
 
-/// What goes wrong, without members, numbers, digests, and what was asked or answered: these are others
-/// in a shorter run.
+/// The kind of a violation: its message without members, numbers, digests, requests and responses,
+/// which all differ in a shorter run.
 #[must_use]
 pub fn kind_of(wrong: &str) -> String {
     let words = wrong.split_whitespace().take_while(|word| !word.starts_with("detail:"));
@@ -47,7 +47,7 @@ pub fn kind_of(wrong: &str) -> String {
     words.filter(is_told).take(WORDS).collect::<Vec<_>>().join(" ")
 }
 
-/// A run is not made shorter by less than this, but for the end itself.
+/// The smallest step of the binary search over the run's length.
 const TIME_STEP_MIN: Duration = Duration::from_secs(1);
 
 struct Search {
@@ -57,7 +57,7 @@ struct Search {
 }
 
 impl Search {
-    /// Tries a part; whether it is the best from now on.
+    /// Runs a candidate. Returns whether it became the new best.
     fn attempt(&mut self, part: Part) -> bool {
         if self.best.runs >= self.runs_max {
             return false;
@@ -71,7 +71,8 @@ impl Search {
         is_same
     }
 
-    /// Nothing has to go wrong after the end, and clients need not go on for long before it.
+    /// Shortens the run. Faults after the failure are irrelevant, and clients need not run long
+    /// before it.
     fn less_time(&mut self) -> bool {
         let before = self.best.part.time;
         let (_, strikes) = self.best.part.plan();
@@ -79,7 +80,7 @@ impl Search {
         for time in [self.best.outcome.time, last + Duration::from_secs(5), last] {
             self.end_at(time);
         }
-        // What clients saw is judged at the end: when it happened does not show.
+        // The client history is checked only at the end, so the time of its violation is unknown.
         let mut step = self.best.part.time / 2;
         while step >= TIME_STEP_MIN {
             self.end_at(self.best.part.time - step);
@@ -92,13 +93,13 @@ impl Search {
         let time = Duration::from_millis(time.as_millis() as u64 + 1);
         if time < self.best.part.time {
             let mut part = Part { time, ..self.best.part.clone() };
-            // Numbers of what comes later say nothing any more.
+            // Drop the indices of faults past the new end.
             part.strikes.truncate(part.plan().1.len());
             self.attempt(part);
         }
     }
 
-    /// Leaves out strikes, first many at a time.
+    /// Removes faults from the schedule, in chunks of decreasing size.
     fn fewer_strikes(&mut self) -> bool {
         let mut is_shorter = false;
         let mut count = self.best.part.strikes.len().div_ceil(2);

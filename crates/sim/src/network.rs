@@ -1,7 +1,7 @@
-//! The network between the members: messages and snapshots are handed over as values, late, twice, in
-//! another order, or never.
+//! The network between members. Messages and snapshots are passed as values and may be delayed,
+//! duplicated, reordered or lost.
 //!
-//! Knows nothing of what messages mean. Delivering is the simulation's: see `delivery.rs`.
+//! Independent of the meaning of messages. `delivery.rs` hands them to the members.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
@@ -17,36 +17,36 @@ use types::MemberId;
 
 use crate::kernel::{Kernel, Owner};
 
-/// How long the way from one member to another takes at least, and usually at most.
+/// The minimum and the usual maximum of the one-way latency.
 const LATENCY_MIN: Duration = Duration::from_micros(100);
 const LATENCY_MAX: Duration = Duration::from_millis(2);
-/// The endpoints at which copies and entries are asked for.
+/// The peer endpoints for database copies, log entries and the member list.
 const COPIES: &str = "/members/copies";
 const ENTRIES: &str = "/members/entries/";
 const MEMBERS: &str = "/members";
-/// How many nanoseconds a byte of a database takes on its way.
+/// Transfer time per byte of a database, in nanoseconds.
 const BYTE_NANOS: u64 = 10;
 
-/// How bad the network is; chances in millionths.
+/// Network fault probabilities, in parts per million.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Weather {
     /// A message is lost.
     pub drop: u64,
-    /// It comes twice. Never a proposal on its way to the leader: nothing would tell it from two
-    /// proposals, and no transport of ours sends a message twice.
+    /// A message is duplicated. Never applies to a forwarded proposal: the copy would be
+    /// indistinguishable from a second proposal, and no oxetcd transport sends a message twice.
     pub duplicate: u64,
-    /// It does not wait for those before it.
+    /// A message may overtake earlier ones.
     pub reorder: u64,
-    /// It takes much longer.
+    /// A message is delayed.
     pub delay: u64,
-    /// How much at most.
+    /// The maximum extra delay.
     pub delay_max: Duration,
-    /// A snapshot's way ends in the middle.
+    /// A snapshot transfer is interrupted.
     pub interrupt: u64,
 }
 
 impl Weather {
-    /// All is well.
+    /// No faults.
     pub const FAIR: Self = Self {
         drop: 0,
         duplicate: 0,
@@ -57,43 +57,43 @@ impl Weather {
     };
 }
 
-/// What happened to messages.
+/// Counters of network traffic and of its faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Fates {
-    /// Sent.
+    /// Messages sent.
     pub sent: u64,
-    /// Lost by bad luck.
+    /// Messages dropped at random.
     pub dropped: u64,
-    /// Sent over a link that is cut.
+    /// Messages sent over a cut link.
     pub cut: u64,
-    /// Came twice.
+    /// Messages delivered twice.
     pub duplicated: u64,
-    /// Did not wait for those before.
+    /// Messages allowed to overtake earlier ones.
     pub reordered: u64,
-    /// Took longer.
+    /// Messages given an extra delay.
     pub delayed: u64,
     /// Snapshots sent.
     pub snapshots: u64,
-    /// Snapshots whose way ended in the middle.
+    /// Interrupted snapshot transfers.
     pub interrupted: u64,
-    /// Copies asked for by members whose files were damaged.
+    /// Database copies requested by members with corrupted files.
     pub copies: u64,
-    /// Entries asked for by such members.
+    /// Requests for log entries by members with corrupted files.
     pub entries: u64,
 }
 
-/// The network.
+/// The simulated network that connects all members.
 pub struct Wire {
     pub(crate) kernel: Kernel,
     state: Mutex<State>,
 }
 
-/// One member to whom messages come later and later.
+/// A steadily growing delay on the messages to one member.
 #[derive(Clone, Copy, Debug)]
 struct Late {
     number: usize,
     since: Monotonic,
-    /// How much later, for each second since then in seconds.
+    /// Seconds of extra delay per second elapsed after `since`.
     growth: u32,
 }
 
@@ -101,14 +101,14 @@ struct Late {
 struct State {
     weather: Weather,
     late: Option<Late>,
-    /// Who cannot send to whom.
+    /// The cut links, as (sender, receiver).
     cuts: BTreeSet<(usize, usize)>,
-    /// When all connections were last opened anew.
+    /// When all connections were last reopened.
     opened: Monotonic,
-    /// When the last message of each link arrives.
+    /// The arrival time of the last message on each link.
     last: BTreeMap<(usize, usize), Monotonic>,
     up: BTreeSet<usize>,
-    /// Where members are, by whom they have sent something: connections tell.
+    /// Per receiving machine, the sender locations learned from incoming connections.
     learned: BTreeMap<(usize, MemberId), usize>,
     /// Per machine, the last process that a peer listed with its client URLs.
     reported_as_started: BTreeMap<usize, Owner>,
@@ -121,19 +121,19 @@ pub fn url(number: usize) -> String {
     format!("http://10.0.0.{}:2380", number + 1)
 }
 
-/// Another one, for who has run.
+/// An alternative peer URL, for updating a member that has run.
 pub(crate) fn other_url(number: usize) -> String {
     format!("http://10.0.0.{}:2382", number + 1)
 }
 
-/// Whose peer URL it is.
+/// The machine that a peer URL points to.
 pub(crate) fn number_of(url: &str) -> Option<usize> {
     let host = url.strip_prefix("http://10.0.0.")?.split(':').next()?;
     host.parse::<usize>().ok()?.checked_sub(1)
 }
 
 impl Wire {
-    /// A network on which all is well.
+    /// Creates a network without faults.
     #[must_use]
     pub fn new(kernel: Kernel) -> Arc<Self> {
         Arc::new(Self { kernel, state: Mutex::default() })
@@ -143,43 +143,43 @@ impl Wire {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What happened so far.
+    /// The counters so far.
     #[must_use]
     pub fn fates(&self) -> Fates {
         self.state().fates
     }
 
-    /// Makes it as bad as this.
+    /// Sets the fault probabilities.
     pub fn set_weather(&self, weather: Weather) {
         self.state().weather = weather;
     }
 
-    /// Lets everything that is sent to a member come later and later: with each second by so many.
+    /// Delays all messages to a member by `growth` more seconds for each second that passes.
     pub(crate) fn fall_behind(&self, number: usize, growth: u32) {
         let since = self.kernel.now();
         self.state().late = Some(Late { number, since, growth });
     }
 
-    /// Cuts the way from one member to another.
+    /// Cuts the link from one member to another, in that direction only.
     pub fn cut(&self, from: usize, to: usize) {
         self.state().cuts.insert((from, to));
     }
 
-    /// Mends all ways.
+    /// Restores all cut links and removes the growing delay.
     pub fn mend(&self) {
         let mut state = self.state();
         state.cuts.clear();
         state.late = None;
     }
 
-    /// Opens all connections anew: what is late is lost with the old ones.
+    /// Reopens all connections. Delayed messages are lost with the old ones.
     pub fn reconnect(&self) {
         let mut state = self.state();
         state.last.clear();
         state.opened = self.kernel.now();
     }
 
-    /// Whether the connection over which something was sent was there until now.
+    /// Whether the connection that carries a message sent at `sent` has stayed open.
     fn carries(&self, sent: Monotonic) -> bool {
         let opened = self.state().opened;
         sent >= opened || self.kernel.now().since(opened) <= LATENCY_MAX
@@ -194,7 +194,7 @@ impl Wire {
         }
     }
 
-    /// A member hears from another one.
+    /// Records that machine `number` received a message from member `id` on machine `from`.
     pub(crate) fn learn(&self, number: usize, id: MemberId, from: usize) {
         self.state().learned.insert((number, id), from);
     }
@@ -203,7 +203,7 @@ impl Wire {
         self.state().cuts.contains(&(from, to))
     }
 
-    /// A member's end, for one of its processes.
+    /// The network endpoint for one process of a member.
     #[must_use]
     pub fn end(self: &Arc<Self>, owner: Owner, tasks: Arc<dyn Tasks>) -> Arc<dyn Network> {
         Arc::new(End { wire: Arc::clone(self), owner, tasks })
@@ -227,7 +227,7 @@ impl Wire {
         }
     }
 
-    /// When a message arrives, or both of its copies; never, if it is lost.
+    /// A message's arrival times: none if it is lost, two if it is duplicated.
     fn arrivals(&self, (from, to): (usize, usize), message: &Message) -> Vec<Monotonic> {
         let kernel = &self.kernel;
         let latency = self.latency();
@@ -313,11 +313,11 @@ impl Network for End {
     }
 }
 
-/// The other members as one of a member's processes reaches them.
+/// One process's links to its peers.
 struct Links {
     wire: Arc<Wire>,
     owner: Owner,
-    /// Where the others are; nowhere for those that were removed.
+    /// The machine of each peer, or `None` for a removed peer.
     known: Mutex<BTreeMap<MemberId, Option<usize>>>,
 }
 

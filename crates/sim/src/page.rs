@@ -1,11 +1,11 @@
-//! A run as a page: a time line for each member and for the network, and the trace, to be read in a
-//! browser. The page is one file and asks for nothing else.
+//! Renders a run as a self-contained HTML page: a timeline for each member and for the network, and
+//! a searchable trace.
 
 use std::fmt::Write as _;
 
 use crate::run::Outcome;
 
-/// How wide the time lines are, and how high each is.
+/// In pixels: the timeline width, the row height and the width of the name column.
 const WIDTH: f64 = 1400.0;
 const ROW: usize = 26;
 const NAMES: f64 = 70.0;
@@ -13,7 +13,7 @@ const NAMES: f64 = 70.0;
 const STYLE: &str = include_str!("page.css");
 const SCRIPT: &str = include_str!("page.js");
 
-/// What a member is doing; the name of its colour in the style.
+/// A member's state on the timeline. Each has a CSS class.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
     Down,
@@ -34,7 +34,7 @@ impl State {
         }
     }
 
-    /// What a member is doing from a line of its on, if the line says so.
+    /// The state that a trace line puts its member in, if any.
     fn from_line(what: &str) -> Option<Self> {
         let begins = |with: &[&str]| with.iter().any(|with| what.starts_with(with));
         if begins(&["starts"]) {
@@ -75,7 +75,7 @@ impl<'a> Line<'a> {
     }
 }
 
-/// The page of a run whose whole trace was kept.
+/// Renders a run. The outcome must include the whole trace.
 #[must_use]
 pub fn page(outcome: &Outcome) -> String {
     let lines: Vec<Line<'_>> = outcome.lines.iter().filter_map(|line| Line::parse(line)).collect();
@@ -123,7 +123,7 @@ fn escaped(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
-/// How long something takes, in seconds, as the trace writes it.
+/// Parses a duration as the trace prints it, and returns seconds.
 fn seconds(text: &str) -> Option<f64> {
     let unit = text.find(|letter: char| letter.is_alphabetic())?;
     let number: f64 = text[..unit].parse().ok()?;

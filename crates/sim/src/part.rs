@@ -1,7 +1,7 @@
-//! A part of a seed's run: some of what goes wrong in it, some of its clients, less time. It can be
-//! said on a command line, and read from there.
+//! A scenario: a subset of a seed's faults and clients, and a possibly shorter duration. It
+//! converts to and from command-line arguments.
 //!
-//! Invariant: what is printed stands for the same run, to the last step.
+//! Invariant: the printed arguments reproduce the same run, step for step.
 
 use std::fmt;
 use std::time::Duration;
@@ -9,24 +9,24 @@ use std::time::Duration;
 use crate::faults::Strike;
 use crate::plan::Plan;
 
-/// See the module.
+/// A seed, and the parts of its plan that are kept.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Part {
-    /// Whose part.
+    /// The seed of the full plan.
     pub seed: u64,
-    /// Which of the seed's strikes are left, by their numbers.
+    /// Indices of the kept entries of the seed's fault schedule (`--strikes`).
     pub strikes: Vec<usize>,
-    /// How long things go wrong: in whole milliseconds, which is how it is written.
+    /// The length of the fault phase, in whole milliseconds so that it prints exactly.
     pub time: Duration,
-    /// Who is left out, by their names in [`Part::OTHERS`].
+    /// The omitted parts of the plan, by their names in [`Scenario::OMISSIONS`].
     pub without: Vec<&'static str>,
 }
 
-/// A name of what can be left out, and how.
+/// The name of an optional part of a plan, and the function that removes it.
 type Other = (&'static str, fn(&mut Plan));
 
 impl Part {
-    /// What can be left out, beside strikes and time.
+    /// What can be omitted, besides faults and time.
     pub const OTHERS: [Other; 8] = [
         ("other-writers", |plan| plan.crowd.writers = plan.crowd.writers.min(1)),
         ("writers", |plan| plan.crowd.writers = 0),
@@ -40,7 +40,7 @@ impl Part {
         ("spares", |plan| plan.spares = 0),
     ];
 
-    /// All of a seed's run.
+    /// The seed's full run.
     #[must_use]
     pub fn all(seed: u64) -> Self {
         let plan = Plan::of(seed);
@@ -48,11 +48,11 @@ impl Part {
         Self { seed, strikes, time: plan.time, without: Vec::new() }
     }
 
-    /// The plan, and what goes wrong.
+    /// The reduced plan and its fault schedule.
     #[must_use]
     pub fn plan(&self) -> (Plan, Vec<Strike>) {
         let mut plan = Plan::of(self.seed);
-        // They follow from the whole plan.
+        // The schedule is derived from the full plan.
         let strikes = plan.strikes();
         let strikes = self.strikes.iter().filter_map(|number| strikes.get(*number).copied());
         let strikes = strikes.filter(|strike| strike.at < self.time).collect();
@@ -65,7 +65,7 @@ impl Part {
         (plan, strikes)
     }
 
-    /// Takes an argument of a command line; `None` if it is not one of these, or has another value.
+    /// Applies one command-line option. `None` if the option is unknown or its value is invalid.
     #[must_use]
     pub fn with(mut self, name: &str, value: &str) -> Option<Self> {
         let mut names = value.split(',').filter(|name| !name.is_empty());
@@ -89,11 +89,11 @@ impl Part {
     }
 }
 
-/// As arguments of the program.
+/// Formats the scenario as command-line arguments.
 impl fmt::Display for Part {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let strikes: Vec<String> = self.strikes.iter().map(usize::to_string).collect();
-        // A list with nothing in it is an argument, too.
+        // An empty list must still be a word on the command line.
         let strikes = if strikes.is_empty() { ",".to_owned() } else { strikes.join(",") };
         write!(f, "--seed {} --time {}", self.seed, self.time.as_secs_f64())?;
         write!(f, " --strikes {strikes}")?;

@@ -1,4 +1,4 @@
-//! What a seed stands for: how many members, with which flags, which clients, and what goes wrong.
+//! Derives a run's configuration from its seed: cluster size, flags, clients and faults.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,47 +13,47 @@ use crate::clients::Crowd;
 use crate::faults::{Faults, Strike};
 use crate::network::url;
 
-/// `--heartbeat-interval`, and how many of it are an election timeout.
+/// `--heartbeat-interval`, and the election timeout in ticks.
 pub const TICK: Duration = Duration::from_millis(100);
 const ELECTION_TICKS: u32 = 10;
-/// An election timeout.
+/// The election timeout.
 pub const ELECTION: Duration = Duration::from_secs(1);
 
-/// Keys that writers share: a few, so that they meet, or enough for an index of many leaves. Their numbers
-/// have three digits, also a few keys on.
+/// The number of keys that writers share: few, to cause conflicts, or enough for an index with many
+/// leaves. Key numbers, including range ends, must fit in three digits.
 const KEYS: u64 = 20;
 const MANY_KEYS: u64 = 990;
-/// `--quota-backend-bytes` where there is room for everything.
+/// A `--quota-backend-bytes` that no run reaches.
 const QUOTA: u64 = 2 << 30;
-/// A quota that a run comes to and its living keys do not: for all but the writers' keys, and for each
-/// of these.
+/// A quota that a run's history reaches but its live keys do not: a base, plus an amount per writer
+/// key.
 const SMALL_QUOTA: u64 = 112 << 10;
 const SMALL_QUOTA_OF_KEY: u64 = 512;
-/// About what a record takes of the database.
+/// The approximate size of a record in the database.
 const RECORD_BYTES: u64 = 128;
-/// One in so many limits is small.
+/// Each limit is made small in one of this many seeds.
 const SMALL: u64 = 3;
 
-/// See the module.
+/// The configuration of one run.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// What everything follows from.
+    /// The seed from which all other fields are derived.
     pub seed: u64,
-    /// How many members there are.
+    /// The number of initial members.
     pub members: usize,
-    /// How many machines there are for members to come.
+    /// The number of machines for members that are added later.
     pub spares: usize,
-    /// How long things go wrong.
+    /// The length of the fault phase.
     pub time: Duration,
-    /// The clients.
+    /// The kinds and numbers of clients.
     pub crowd: Crowd,
-    /// What goes wrong.
+    /// The fault weights.
     pub faults: Faults,
     /// The members' flags.
     pub flags: Flags,
 }
 
-/// The flags that all members of a cluster have.
+/// The flags that all members of a cluster share.
 #[derive(Clone, Copy, Debug)]
 #[allow(missing_docs, reason = "named as the flags")]
 pub struct Flags {
@@ -72,16 +72,16 @@ pub struct Flags {
     pub auth_token_ttl: Duration,
     /// `--quota-backend-bytes`.
     pub quota: u64,
-    /// What no flag sets.
+    /// Internal limits that have no flag.
     pub limits: Limits,
 }
 
 impl Plan {
-    /// What a seed stands for.
+    /// Derives the plan of a seed.
     #[must_use]
     pub fn of(seed: u64) -> Self {
         let mut rng = SeededRng::new(seed);
-        // The first numbers of neighbouring seeds are to have nothing to do with each other.
+        // Reseed, so that the first values of adjacent seeds are uncorrelated.
         let rng = &mut SeededRng::new(rng.next_u64());
         let members = [1, 3, 3, 3, 3, 5, 5, 2, 4, 7][rng.below(10) as usize];
         let mut crowd = Crowd {
@@ -98,9 +98,9 @@ impl Plan {
         };
         let mut flags = Flags::of(rng);
         let mut faults = Faults::of(rng);
-        // A leader whose clock goes faster ends leases sooner than their time by another clock.
+        // A leader with a fast clock expires leases early by the checker's clock.
         faults.drift &= crowd.lenders == 0;
-        // Who was injured, and who lost all, would be too many at once.
+        // A corrupted member and a wiped one would be too many failures at once.
         let is_steady = members >= 3 && faults.members == 0 && faults.wipe == 0;
         faults.injure = if is_steady { 6 } else { 0 };
         let spares = if faults.members > 0 { rng.below(4) as usize } else { 0 };
@@ -111,14 +111,14 @@ impl Plan {
         Self { seed, members, spares, time: Duration::from_secs(120), crowd, faults, flags }
     }
 
-    /// When what goes wrong.
+    /// The seed's fault schedule.
     #[must_use]
     pub fn strikes(&self) -> Vec<Strike> {
         let mut rng = SeededRng::new(!self.seed);
         self.faults.strikes(self.members + self.spares, self.time, &mut rng)
     }
 
-    /// The options of all members, and of those to come.
+    /// The options of all initial members and spares.
     #[must_use]
     pub fn options(&self) -> Vec<Options> {
         let urls = (0..self.members).map(|number| format!("m{}={}", number + 1, url(number)));
@@ -129,12 +129,12 @@ impl Plan {
 }
 
 impl Flags {
-    /// Whether a run may come to the quota.
+    /// Whether a run may reach the quota.
     pub(crate) const fn has_small_quota(&self) -> bool {
         self.quota < QUOTA
     }
 
-    /// For how long these flags let the compaction rest that makes room in a full database.
+    /// The total time that a compaction of a full database sleeps between batches with these flags.
     pub(crate) fn rests_for_room(&self) -> Duration {
         let records = if self.has_small_quota() { self.quota / RECORD_BYTES } else { 0 };
         self.compaction_sleep * (records / self.compaction_batch as u64) as u32
@@ -169,8 +169,8 @@ impl Flags {
     }
 }
 
-/// Limits that a run comes to, here and there. What a follower may hold has room for an append at least,
-/// else nothing would ever get through.
+/// Makes some limits small enough for a run to reach. A follower's limits must fit at least one
+/// append, or replication would stall.
 fn small_by_chance(rng: &mut SeededRng) -> Limits {
     let all = Limits::default();
     let mut one_of = |small: u64, usual: u64| if rng.below(SMALL) == 0 { small } else { usual };
@@ -192,7 +192,7 @@ fn small_by_chance(rng: &mut SeededRng) -> Limits {
         inflight_appends: one_of(2, all.inflight_appends as u64) as usize,
         inflight_bytes: one_of(2 * append_bytes, all.inflight_bytes),
         unstored_bytes: one_of(2 * append_bytes, all.unstored_bytes),
-        // What a run comes to while a disk is slow.
+        // A run reaches this limit while a disk is slow.
         buffer_bytes: 4 << 20,
         compacted_leaves: one_of(1, all.compacted_leaves as u64) as usize,
         lease_checkpoint_interval: Duration::from_secs(one_of(1, 300)),

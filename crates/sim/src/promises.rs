@@ -1,6 +1,6 @@
-//! What a member's files hold that others count on: its log, its votes, and how far its state is.
+//! The persisted state that a member's peers rely on: its log, its vote and its applied index.
 //!
-//! Knows nothing of what was acknowledged: of several members, that may be with the others.
+//! Independent of acknowledged writes, which in a multi-member cluster may be on other members.
 
 use env::Disk as _;
 use node::data_dir::Paths;
@@ -8,20 +8,20 @@ use proto::walpb;
 use simenv::SimDisk;
 use types::Index;
 
-/// See the module.
+/// The raft and applied state read from a member's files.
 pub(crate) struct Promises {
-    /// Where the log begins.
+    /// The snapshot record at which the log starts.
     from: walpb::Snapshot,
-    /// What follows there.
+    /// The WAL contents after that snapshot.
     log: wal::Contents,
-    /// What the state in the files was made of.
+    /// The applied index of the state in the files.
     pub(crate) state: Index,
-    /// That state is of a received database, which has not taken the place of the member's own yet.
+    /// That state is in a received database, which has not yet replaced the member's own.
     pub(crate) is_installing: bool,
 }
 
 impl Promises {
-    /// Those of the files on a disk; `None` while there is no log that can be read.
+    /// Reads the state from a disk. `None` if there is no readable WAL.
     pub(crate) fn of(disk: &SimDisk, paths: &Paths) -> Option<Self> {
         let snapshots = wal::valid_snapshot_entries(disk, &paths.wal).ok()?;
         let from = snapshots.into_iter().max_by_key(|snapshot| snapshot.index).unwrap_or_default();
@@ -34,7 +34,7 @@ impl Promises {
         Some(Self { from, log, state, is_installing })
     }
 
-    /// Whether the log on another disk has all of them.
+    /// Whether the WAL on another disk still has the vote and all entries.
     pub(crate) fn are_kept_by(&self, disk: &SimDisk, paths: &Paths) -> bool {
         let Ok(found) = wal::read_only(disk, &paths.wal, &self.from) else { return false };
         let (then, now) = (&self.log.hard_state, &found.hard_state);

@@ -1,4 +1,4 @@
-//! What the clients of a simulation saw, and what they share.
+//! The state that a simulation's clients share, and what they observed.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,50 +11,51 @@ use crate::clients::{Disarmings, Tally};
 use crate::kernel::Kernel;
 use crate::servers::Servers;
 
-/// See the module.
+/// The clients' shared handles, progress and observations.
 pub struct Record {
-    /// Time and chance.
+    /// The clock and random generator.
     pub kernel: Kernel,
     /// The clients' runtime.
     pub tasks: Arc<dyn Tasks>,
-    /// The members.
+    /// The members that clients can reach.
     pub servers: Arc<Servers>,
     ended: AtomicBool,
-    /// How many clients that write have not ended.
+    /// The number of writing clients that are still running.
     pub writing: AtomicU64,
-    /// How many watches have not ended.
+    /// The number of watchers that are still running.
     pub watching: AtomicU64,
-    /// What has been watched without a gap: only what is below may be compacted.
+    /// The revision up to which the history was watched without a gap. Compactions must not go past
+    /// it.
     pub recorded: AtomicI64,
-    /// Watches up to here are complete; 0 while more is written.
+    /// A watch is complete once it reaches this revision. 0 while clients are still writing.
     pub target: AtomicI64,
-    /// An answer is lost, in millionths.
+    /// Probability that a response is lost, in parts per million.
     pub loss: AtomicU64,
     disarmings: Mutex<Disarmings>,
     seen: Mutex<Seen>,
 }
 
-/// What was seen.
+/// The clients' observations and counters.
 #[derive(Default)]
 pub struct Seen {
-    /// Calls.
+    /// All finished calls.
     pub operations: Vec<Operation>,
-    /// Watches.
+    /// The watches of all finished watchers.
     pub watches: Vec<Watch>,
-    /// Calls that were answered.
+    /// Successful calls.
     pub answered: u64,
-    /// Answers that were lost.
+    /// Lost responses.
     pub lost: u64,
-    /// Logins.
+    /// Login attempts.
     pub logins: u64,
-    /// Changes of users, roles and authentication that were asked for.
+    /// Requested changes to users, roles and the auth setting.
     pub auth_changes: u64,
-    /// What else clients did.
+    /// Coverage counters for other client activity.
     pub tally: Tally,
 }
 
 impl Record {
-    /// Nothing was seen yet.
+    /// Creates an empty record.
     #[must_use]
     pub fn new(kernel: &Kernel, tasks: Arc<dyn Tasks>, servers: Arc<Servers>) -> Arc<Self> {
         Arc::new(Self {
@@ -72,34 +73,34 @@ impl Record {
         })
     }
 
-    /// What was seen so far.
+    /// Locks and returns the observations so far.
     pub fn seen(&self) -> MutexGuard<'_, Seen> {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Who was asked to take the alarm NOSPACE back.
+    /// Locks and returns the state of the requests to disarm the NOSPACE alarm.
     pub fn disarmings(&self) -> MutexGuard<'_, Disarmings> {
         self.disarmings.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The time.
+    /// The current virtual time, in the checker's format.
     #[must_use]
     pub fn now(&self) -> Time {
         Time(self.kernel.now().since(Monotonic(0)))
     }
 
-    /// Ends the clients; watches go on.
+    /// Stops the clients. Watches continue.
     pub fn end(&self) {
         self.ended.store(true, Ordering::Relaxed);
     }
 
-    /// Whether clients are to end.
+    /// Whether the clients must stop.
     #[must_use]
     pub fn has_ended(&self) -> bool {
         self.ended.load(Ordering::Relaxed)
     }
 
-    /// Resolves after a while.
+    /// Resolves after `time` of virtual time.
     #[must_use]
     pub fn sleep(&self, time: Duration) -> Task {
         self.tasks.sleep(time)

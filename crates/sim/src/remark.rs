@@ -1,9 +1,9 @@
-//! Remarks of tests: what ran is to be seen also when all is well.
+//! Lets tests report what they ran, even when they pass.
 
 use std::io::Write as _;
 
-/// Writes a line past the test runner.
+/// Writes a line to stderr, bypassing the test runner's output capture.
 pub fn remark(what: &str) {
-    // A test that cannot tell what it did has done it nevertheless.
+    // A failure to print must not fail the test.
     let _ = writeln!(std::io::stderr(), "\nran: {what}");
 }

@@ -1,5 +1,5 @@
-//! A whole run of a seed: things go wrong for a while, then all is healed, and everything has to
-//! come to rest.
+//! A complete run of one seed: inject faults for a while, stop them, and require the cluster to
+//! converge.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -30,54 +30,54 @@ use crate::strike;
 use crate::tasks::SimTasks;
 use crate::trace::Lines;
 
-/// How long members may take to open their files, once all is healed.
+/// How long members may take to start once faults have stopped.
 const START_MAX: Duration = Duration::from_secs(90);
-/// How long disks may take for what was asked of them before, and how busy they are as they should
-/// be.
+/// How long disks may take to finish queued I/O, and the backlog that counts as normal.
 const DISKS_MAX: Duration = Duration::from_secs(600);
 const DISK_BUSY_MAX: Duration = Duration::from_secs(1);
-/// Within so many election timeouts something new is committed, once all members run.
+/// Once all members run, a new entry must commit within this time.
 const COMMIT_MAX: Duration = ELECTION.saturating_mul(10);
-/// Without pre-votes who cannot win an election ends those of the others each time that it is the first:
-/// how many there are is chance.
+/// Without pre-vote, a member that cannot win disrupts every election in which it times out first,
+/// so the number of elections is random.
 const COMMIT_BY_CHANCE_MAX: Duration = ELECTION.saturating_mul(40);
-/// How long clients may take to end, members to agree, and watches to come to their end.
+/// How long clients may take to stop, members to converge, and watches to catch up.
 const REST_MAX: Duration = Duration::from_secs(40);
-/// How long leases live on that nobody keeps alive: their time, and what a new leader adds to it.
+/// How long leases that are not renewed may live: their TTL plus a new leader's extension.
 const LEASES_MAX: Duration = Duration::from_secs(30);
-/// Who makes room first waits in vain for a member that is broken.
+/// Extra time for the operator client, which first times out on a broken member when it frees
+/// space.
 const ROOM_MAX: Duration = Duration::from_secs(20);
-/// Once all streams are closed members have no watches soon: how often it is looked, and how long is
-/// waited before.
+/// After all streams close, members must soon have no watchers. These are the number of polls and
+/// their interval.
 const LEFT_LOOKS: u32 = 20;
 const LEFT_PAUSE: Duration = Duration::from_millis(100);
-/// How many watches a member has.
+/// The metric for a member's watcher count.
 const WATCHES: &str = "etcd_debugging_mvcc_watcher_total";
-/// A lease that nobody keeps alive may outlive its time by so much, while nobody leads; and by so much
-/// with each leader: they begin with the whole time of each lease, and more.
+/// How long a lease that is not renewed may outlive its TTL: a base for leaderless periods, plus an
+/// amount per leader, since each new leader resets and extends every TTL.
 const LEASE_GRACE: Duration = Duration::from_secs(120);
 const LEASE_GRACE_OF_LEADER: Duration = Duration::from_secs(12);
 
-/// What came of a run.
+/// The result of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Outcome {
-    /// The seed.
+    /// The seed that was run.
     pub seed: u64,
-    /// The hash over the trace.
+    /// The hash of the trace.
     pub hash: u64,
-    /// What was not as it has to be.
+    /// The violations found. Empty if the run passed.
     pub wrong: Vec<String>,
     /// The last lines of the trace.
     pub lines: Vec<String>,
-    /// How long it was, in virtual time.
+    /// The length of the run, in virtual time.
     pub time: Duration,
-    /// How many bytes of memory it held at most.
+    /// Peak memory use, in bytes.
     pub held: u64,
-    /// What was counted.
+    /// Coverage counters.
     pub counts: Counts,
 }
 
-/// What is counted of runs.
+/// The coverage counters of a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[allow(missing_docs, reason = "each is told where it is counted")]
 pub struct Counts {
@@ -101,14 +101,14 @@ pub fn run(plan: &Plan, lines: Lines) -> Outcome {
     run_with(plan, &plan.strikes(), lines)
 }
 
-/// Runs a seed with another schedule than its own.
+/// Runs a plan with the given fault schedule instead of its own.
 #[must_use]
 pub fn run_with(plan: &Plan, strikes: &[Strike], lines: Lines) -> Outcome {
     memory::bounded(|| run_through(plan, strikes, lines))
 }
 
 fn run_through(plan: &Plan, strikes: &[Strike], lines: Lines) -> Outcome {
-    // What this thread did before is not this run's.
+    // Discard coverage marks from this thread's earlier runs.
     let _ = env::marks::take();
     let mut sim = Sim::new(plan.seed, plan.options(), lines);
     let tasks = SimTasks::outside(&sim.kernel);
@@ -149,7 +149,7 @@ fn run_through(plan: &Plan, strikes: &[Strike], lines: Lines) -> Outcome {
     }
 }
 
-/// The run itself; what clients saw, unless something was found before its end.
+/// Runs all phases. Returns the client history, or `None` if a violation stopped the run early.
 fn live(sim: &mut Sim, record: &Arc<Record>, plan: &Plan, strikes: &[Strike]) -> Option<History> {
     let mut rng = sim.kernel.rng();
     for machine in &mut sim.machines[plan.members..] {
@@ -168,12 +168,12 @@ fn live(sim: &mut Sim, record: &Arc<Record>, plan: &Plan, strikes: &[Strike]) ->
     strike::heal(sim);
     record.loss.store(0, Ordering::Relaxed);
     within(sim, START_MAX, "all members run", all_run)?;
-    // A sync that was to take a minute takes it still.
+    // A slow sync that has already started still takes its full time, up to a minute.
     within(sim, DISKS_MAX, "a quorum's disks are done", |sim| quorum_is_done(sim))?;
     let all_are_done = |sim: &mut Sim| !members(sim).any(|machine| is_busy(sim, machine));
     if plan.flags.has_small_quota() {
         commit_soon(sim, record, Probe::Delete, commit_max(plan), all_run)?;
-        // A single member without room keeps all from writing, and room is made by its disk.
+        // One member over quota blocks all writes, and freeing its space needs its disk.
         within(sim, DISKS_MAX, "all disks are done", all_are_done)?;
     }
     commit_soon(sim, record, Probe::Put, commit_max(plan) + plan.flags.rests_for_room(), all_run)?;
@@ -183,7 +183,7 @@ fn live(sim: &mut Sim, record: &Arc<Record>, plan: &Plan, strikes: &[Strike]) ->
     within(sim, REST_MAX, "all clients end", move |_| idle.writing.load(Ordering::Relaxed) == 0)?;
     let leases = |machine: &Machine| Some(machine.running()?.node().view().leases.len());
     let most = members(sim).filter_map(leases).max().unwrap_or_default();
-    // A new leader ends those that it finds at three quarters of the rate.
+    // A new leader expires the leases that it inherits at three quarters of the rate limit.
     let rate = (3 * plan.flags.limits.lease_revokes_per_second / 4).max(1);
     let leases_max = LEASES_MAX + Duration::from_secs(most as u64) / rate as u32;
     within(sim, leases_max, "all leases end", |sim| {
@@ -201,7 +201,7 @@ fn live(sim: &mut Sim, record: &Arc<Record>, plan: &Plan, strikes: &[Strike]) ->
     Some(history)
 }
 
-/// A majority serves, while the others are still broken.
+/// Checks that a majority serves while the other members are still broken.
 fn majority_serves(sim: &mut Sim, record: &Arc<Record>, plan: &Plan) -> Option<()> {
     let all = 0..sim.machines.len();
     let healed: Vec<usize> = all.filter(|number| !sim.broken.contains(number)).collect();
@@ -217,7 +217,7 @@ fn majority_serves(sim: &mut Sim, record: &Arc<Record>, plan: &Plan) -> Option<(
     commit_soon(sim, record, Probe::Put, time, |_| true)
 }
 
-/// Whether all members run, and nobody waits for a change of them.
+/// Whether all members run and no membership change is pending.
 fn all_run(sim: &mut Sim) -> bool {
     sim.follow_members();
     sim.changing == 0 && members(sim).all(|machine| machine.running().is_some())
@@ -227,7 +227,7 @@ const fn commit_max(plan: &Plan) -> Duration {
     if plan.flags.pre_vote { COMMIT_MAX } else { COMMIT_BY_CHANCE_MAX }
 }
 
-/// Waits until all members hold the same.
+/// Waits until all members have the same state.
 fn agree(sim: &mut Sim) -> Option<Vec<Final>> {
     let mut finals = Vec::new();
     within(sim, REST_MAX, "all members agree", |sim| {
@@ -239,13 +239,13 @@ fn agree(sim: &mut Sim) -> Option<Vec<Final>> {
     Some(finals)
 }
 
-/// Waits until all watches have what all members hold.
+/// Waits until all watches have reached `newest` and the members have released them.
 fn watches_end(sim: &mut Sim, record: &Arc<Record>, newest: i64) -> Option<()> {
     record.target.store(newest, Ordering::Relaxed);
     let idle = Arc::clone(record);
     let all_ended = move |_: &mut Sim| idle.watching.load(Ordering::Relaxed) == 0;
     within(sim, REST_MAX, "all watches have everything", all_ended)?;
-    // It is looked at seldom enough: all metrics are written out for it.
+    // Poll rarely, because each poll renders all metrics.
     for _ in 0..LEFT_LOOKS {
         let end = sim.kernel.now() + LEFT_PAUSE;
         sim.run_until(end, |_| false);
@@ -258,8 +258,8 @@ fn watches_end(sim: &mut Sim, record: &Arc<Record>, newest: i64) -> Option<()> {
     None
 }
 
-/// Leaves out what came about when it had been looked at what members hold: the end of a lease, or
-/// what a client had no answer to.
+/// Drops the events that happened after the final states were read: lease expiries, and calls with
+/// an unknown outcome.
 fn end_at(watch: &mut Watch, agreed_at: Time, settled: i64) {
     let is_early = |event: &Event| event.kv.as_ref().is_none_or(|kv| kv.mod_revision <= settled);
     watch.responses.retain_mut(|response| {
@@ -275,13 +275,13 @@ fn members(sim: &Sim) -> impl Iterator<Item = &Machine> {
     sim.machines.iter().filter(|machine| machine.standing == Standing::Member)
 }
 
-/// Whether a member's disk is far from done with what was asked of it.
+/// Whether a member's disk has a long I/O backlog.
 fn is_busy(sim: &Sim, machine: &Machine) -> bool {
     machine.busy_until > sim.kernel.now() + DISK_BUSY_MAX
 }
 
-/// Whether those who can store something soon are enough to commit it. Learners are of no help there,
-/// and a voter that is gone for good counts as one that cannot.
+/// Whether the voters without an I/O backlog form a quorum. Learners do not count, and a voter that
+/// is permanently down counts as busy.
 fn quorum_is_done(sim: &Sim) -> bool {
     let voters = sim.voters();
     let is_done = |number: &&usize| {
@@ -291,7 +291,7 @@ fn quorum_is_done(sim: &Sim) -> bool {
     2 * voters.iter().filter(is_done).count() > voters.len()
 }
 
-/// Waits for something that has to come true.
+/// Waits for a condition, and reports a violation if it does not hold in time.
 fn within(
     sim: &mut Sim,
     time: Duration,
@@ -307,7 +307,7 @@ fn within(
     None
 }
 
-/// Says what did not come true in time, unless something else is wrong.
+/// Reports a timeout, unless there is already another violation.
 fn report_late(sim: &mut Sim, time: Duration, what: &str) {
     if !sim.oracles.has_spoken() {
         let states = sim.machines.iter().map(|machine| {
@@ -320,8 +320,8 @@ fn report_late(sim: &mut Sim, time: Duration, what: &str) {
     }
 }
 
-/// A write goes through soon, now that all run who are to. An entry from before may bring another one
-/// yet, who has a vote before it runs: then time begins anew.
+/// Checks that a write commits within `time` now that all expected members run. An earlier entry
+/// may still add a voter that is not yet running, which restarts the timer.
 fn commit_soon(
     sim: &mut Sim,
     record: &Arc<Record>,
@@ -350,7 +350,7 @@ fn commit_soon(
     }
 }
 
-/// What all members hold, once they are at one revision.
+/// The members' states, if all are at the same revision.
 fn agreed(sim: &mut Sim) -> Option<Vec<Final>> {
     let running = |machine: &Machine| Some((machine.number, machine.running()?.node()));
     let nodes: Option<Vec<(usize, Node)>> = members(sim).map(running).collect();

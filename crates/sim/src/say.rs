@@ -1,12 +1,12 @@
-//! What the program says.
+//! Writes to standard output.
 
 use std::fmt::Arguments;
 use std::io::Write as _;
 
-/// The exit code of who writes to what nobody reads any more: that of SIGPIPE, as a shell says it.
+/// The exit code that a shell reports for SIGPIPE.
 const BROKEN_PIPE: i32 = 141;
 
-/// Writes a line to standard output; ends the process if nobody reads it.
+/// Writes a line to standard output. Exits the process if the write fails, as on a closed pipe.
 pub fn say(words: Arguments<'_>) {
     if writeln!(std::io::stdout().lock(), "{words}").is_err() {
         std::process::exit(BROKEN_PIPE);

@@ -1,4 +1,4 @@
-//! The members as clients reach them.
+//! The API servers that clients can reach.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,22 +10,22 @@ use tokio::runtime::Handle;
 
 use crate::machine::Machine;
 
-/// What one member serves.
+/// A handle to one running member.
 #[derive(Clone)]
 pub struct Served {
-    /// Which member.
+    /// The machine number.
     pub number: usize,
-    /// Its how manieth process.
+    /// The process number on that machine.
     pub process: u64,
-    /// Its API.
+    /// The member's API server.
     pub server: Arc<Server>,
-    /// Itself.
+    /// The member's node.
     pub node: Node,
-    /// Where the API's own tasks are begun.
+    /// The runtime on which the API spawns its stream tasks.
     pub streams: Handle,
 }
 
-/// See the module.
+/// The reachable members, by machine number.
 #[derive(Default)]
 pub struct Servers(Mutex<BTreeMap<usize, Served>>);
 
@@ -50,24 +50,24 @@ impl Servers {
     }
 
     pub(crate) fn leave(&self, number: usize) {
-        // Dropped when the lock is free again: it may be the last to know the member.
+        // Drop after unlocking, because this may be the last reference to the member.
         let gone = self.lock().remove(&number);
         drop(gone);
     }
 
-    /// A member, if it runs.
+    /// A member, if it is running.
     #[must_use]
     pub fn get(&self, number: usize) -> Option<Served> {
         self.lock().get(&number).cloned()
     }
 
-    /// The members that run.
+    /// All running members.
     #[must_use]
     pub fn all(&self) -> Vec<Served> {
         self.lock().values().cloned().collect()
     }
 
-    /// Whether this process runs.
+    /// Whether the handle's process is still running.
     #[must_use]
     pub fn is_there(&self, served: &Served) -> bool {
         self.lock().get(&served.number).is_some_and(|now| now.process == served.process)

@@ -1,7 +1,7 @@
-//! The simulation: members, the network, and what happens next.
+//! The simulation loop over members, tasks and the network.
 //!
-//! Invariants: one thing happens at a time, and which one of all that could is chance by the seed;
-//! time goes on only when nothing is left to be done.
+//! Invariants: one step runs at a time, chosen by the seed from all runnable ones; time advances
+//! only when nothing is runnable.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError};
@@ -25,20 +25,20 @@ use crate::servers::Servers;
 use crate::strike;
 use crate::trace::Lines;
 
-/// What a disk has done is told to a member that is paused when it runs again: how often that is looked
-/// at, since a pause may end early.
+/// I/O completions for a paused member wait until it resumes. They poll at this interval, because a
+/// pause may be cut short.
 const PAUSE_LOOK: Duration = Duration::from_millis(5);
 
-/// How soon a member that is to stop is looked at.
+/// The interval at which a member that is shutting down is polled.
 const STOP_PAUSE: Duration = Duration::from_millis(2);
 
-/// A run that has done so much and is not over never will be.
+/// A run that takes this many steps is considered stuck.
 const STEPS_MAX: u64 = 5_000_000;
 
-/// How often disks forget what is over.
+/// The interval at which disks discard their finished history.
 const FORGET_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Something that could happen now.
+/// A step that is runnable now.
 #[derive(Clone, Copy, Debug)]
 enum Choice {
     Task(TaskId),
@@ -48,66 +48,66 @@ enum Choice {
     Streams(usize),
 }
 
-/// How a process ends.
+/// How a process is terminated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum End {
-    /// By itself, the machine living on.
+    /// The process is killed, and the machine stays up.
     Killed,
-    /// With its machine.
+    /// The machine loses power.
     PowerCut,
 }
 
-/// What happened to processes.
+/// Counters of process exits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Ends {
-    /// Killed while they ran.
+    /// Kills of a running process.
     pub kills: u64,
-    /// Ended by a power cut while they ran.
+    /// Power cuts of a running process.
     pub power_cuts: u64,
-    /// Ended, either way, while they opened their files.
+    /// Kills and power cuts during start-up.
     pub in_start: u64,
-    /// Ended by themselves, since their disk failed.
+    /// Exits on a fatal error, such as a disk failure.
     pub failures: u64,
-    /// Ended by themselves, since they were told to.
+    /// Graceful shutdowns.
     pub stops: u64,
 }
 
-/// See the module.
+/// The whole state of one simulation.
 pub struct Sim {
-    /// Time, chance and the trace.
+    /// The clock, random generator, event queue and trace.
     pub kernel: Kernel,
-    /// The network.
+    /// The network between members.
     pub wire: Arc<Wire>,
-    /// The members.
+    /// The machines of all members and spares.
     pub machines: Vec<Machine>,
-    /// What clients reach of them.
+    /// The members that clients can reach.
     pub servers: Arc<Servers>,
-    /// What has to be so.
+    /// The invariant checkers.
     pub oracles: Oracles,
-    /// What happened to processes.
+    /// Counters of process exits.
     pub ends: Ends,
-    /// What the simulation has done.
+    /// The number of steps so far.
     pub steps: u64,
-    /// When members were started.
+    /// The machine and time of every start.
     pub starts: Vec<(usize, Monotonic)>,
-    /// What went wrong.
+    /// Counters of injected faults.
     pub struck: Struck,
-    /// The disks keep all of their history, with notes of what was acknowledged.
+    /// Whether disks keep their whole history, with marks for acknowledged revisions.
     pub is_recording: bool,
-    /// Nothing is broken any more.
+    /// Whether fault injection has stopped.
     pub is_healed: bool,
-    /// Whose data was lost.
+    /// The member whose data was wiped.
     pub wiped: Option<usize>,
-    /// A power cut leaves the notes of how far a log was durable: where damage may come, too, the newest
-    /// one lost with the end of the log would look like a write that was cut short (`wal::MARKS`).
+    /// Whether a power cut preserves the WAL's durable offsets (`wal::MARKS`). With corruption
+    /// enabled, losing the newest one with the WAL's tail would look like a torn write.
     pub(crate) keeps_marks: bool,
-    /// While the cluster goes down to an older version: an index at which that was known.
+    /// During a downgrade: an applied index at which the downgrade was known.
     pub(crate) downgrade_known: Option<Index>,
-    /// Who is left broken while the others are healed.
+    /// The members that stay broken while a majority is restored.
     pub(crate) broken: Vec<usize>,
-    /// Who was asked to become a voter.
+    /// The learners whose promotion was requested.
     pub(crate) promoting: BTreeSet<MemberId>,
-    /// How many changes of members somebody waits for.
+    /// The number of membership changes in flight.
     pub(crate) changing: usize,
     executor: Executor,
     work: Vec<(Owner, Work)>,
@@ -115,7 +115,7 @@ pub struct Sim {
     _plans: Plans,
 }
 
-/// What was to be done, which holds the kernel that holds it: ended with the simulation.
+/// Clears the kernel's queues on drop: their entries hold the kernel, forming a cycle.
 struct Plans(Kernel);
 
 impl Drop for Plans {
@@ -125,7 +125,7 @@ impl Drop for Plans {
 }
 
 impl Sim {
-    /// Machines that run nothing yet.
+    /// Creates a simulation with all machines down.
     #[must_use]
     pub fn new(seed: u64, options: Vec<Options>, lines: Lines) -> Self {
         let kernel = Kernel::new(seed, lines);
@@ -158,8 +158,8 @@ impl Sim {
         sim
     }
 
-    /// Runs until a condition is met, or a time has come; whether it was met. Ends early when
-    /// something is not as it has to be.
+    /// Runs until `met` holds, time reaches `end`, or a violation is found. Returns whether `met`
+    /// held.
     pub fn run_until(&mut self, end: Monotonic, mut met: impl FnMut(&mut Self) -> bool) -> bool {
         loop {
             if met(self) {
@@ -181,7 +181,7 @@ impl Sim {
         }
     }
 
-    /// Does one of the things that could be done now; `false` when there is none.
+    /// Runs one runnable step. Returns `false` if there is none.
     fn step(&mut self) -> bool {
         if let Some(deed) = self.kernel.due() {
             deed(self);
@@ -247,7 +247,7 @@ impl Sim {
         }
     }
 
-    /// When something can be done next.
+    /// The next time at which a step becomes runnable.
     fn next(&self) -> Option<Monotonic> {
         let now = self.kernel.now();
         let of_machine = |machine: &Machine| match &machine.stage {
@@ -397,7 +397,7 @@ impl Sim {
                 node.view().read.revision()
             ),
         );
-        // Another member's database, which may be older, takes the place of one that cannot be read.
+        // An unreadable database is replaced by a peer's, which may be older.
         let is_own = |(done, _): &(Monotonic, Index)| *done >= machine.unread_until;
         let closed = machine.closed.take().filter(is_own).map(|(_, applied)| applied);
         self.oracles.started(&self.kernel, number, &node, closed);
@@ -407,7 +407,7 @@ impl Sim {
         self.look_after(number);
     }
 
-    /// Sees whether a process has ended itself.
+    /// Handles a process that has hit a fatal error.
     fn look_after(&mut self, number: usize) {
         let Stage::Up(by_hand) = &self.machines[number].stage else { return };
         if let Some(reason) = by_hand.node().failure() {
@@ -415,13 +415,13 @@ impl Sim {
         }
     }
 
-    /// A process has ended itself, which it may only when its disk has failed or its data is lost.
+    /// Handles a fatal error, which is a violation unless an injected fault explains it.
     fn failed(&mut self, number: usize, reason: &str) {
         let name = self.machines[number].name();
         self.kernel.note(&name, format_args!("{reason}"));
         let is_hasty = levels::was_hasty(self, number, reason);
         let machine = &self.machines[number];
-        // The members that it was told of may be others by now.
+        // A joining member's initial cluster may be out of date by now.
         let joins = machine.options.cluster_state == ClusterState::Existing && !machine.has_run;
         let is_removed = machine.standing == Standing::Removed;
         let is_wiped = self.wiped == Some(number) || self.oracles.injured == Some(number);
@@ -436,10 +436,10 @@ impl Sim {
     }
 }
 
-/// What is done to members.
+/// Process control.
 impl Sim {
-    /// Starts a member that is down; its clocks go faster by some millionths, and its wall clock is
-    /// so many nanoseconds off.
+    /// Starts a member that is down, with `drift` ppm of clock drift and a wall clock offset of
+    /// `wall_off` nanoseconds.
     pub fn start(&mut self, number: usize, drift: i64, wall_off: i64) {
         let machine = &mut self.machines[number];
         let is_closing = machine.closed.is_some_and(|(done, _)| done > self.kernel.now());
@@ -453,7 +453,7 @@ impl Sim {
         machine.stage = Stage::Starting(id, outcome);
     }
 
-    /// Ends a member's process, if there is one.
+    /// Kills a member's process, or cuts its machine's power.
     pub fn end(&mut self, number: usize, how: End) {
         let now = self.kernel.now();
         let machine = &self.machines[number];
@@ -462,7 +462,7 @@ impl Sim {
             return;
         }
         self.kernel.note(&machine.name(), format_args!("{how:?}"));
-        // A power cut may come before the files are closed.
+        // A power cut may interrupt a graceful shutdown.
         if machine.closed.is_some_and(|(done, _)| done > now) {
             self.machines[number].closed = None;
         }
@@ -487,7 +487,7 @@ impl Sim {
         self.machines[number].set_disk(disk, now);
     }
 
-    /// Tells a member's process to stop, which it does as soon as nothing is being written.
+    /// Shuts a member down gracefully, as soon as it has no write in flight.
     pub(crate) fn stop(&mut self, number: usize) {
         let owner = self.machines[number].owner();
         let Some(node) = self.node(number) else { return };
@@ -514,7 +514,7 @@ impl Sim {
         let stopped = by_hand.stop();
         let done = machine.disk.time().max(now);
         let disk = machine.disk.killed_at(done);
-        // Who was injured may have lost the newest transaction of its database, which its log has.
+        // A corrupted member may lose its database's newest transaction, which its WAL has.
         let is_injured = self.oracles.injured == Some(number);
         let kept = if is_injured { Index(0) } else { applied };
         machine.closed = stopped.is_ok().then_some((done, kept));
@@ -529,7 +529,7 @@ impl Sim {
         self.machines[number].set_disk(disk, now);
     }
 
-    /// Ends a member's process and forgets all that is on its disk.
+    /// Kills a member's process and erases its disk.
     pub(crate) fn empty(&mut self, number: usize) {
         self.end(number, End::Killed);
         let disk = Machine::empty_disk(&self.machines[number].options);
@@ -546,7 +546,7 @@ impl Sim {
         self.work.retain(|(of, _)| *of != owner);
     }
 
-    /// Keeps a member's process from running for a while.
+    /// Pauses a member's process.
     pub fn pause(&mut self, number: usize, time: Duration) {
         let machine = &mut self.machines[number];
         if machine.running().is_some() {
@@ -555,7 +555,7 @@ impl Sim {
         }
     }
 
-    /// Keeps one part of a member's process from running for a while.
+    /// Pauses one thread of a member's process.
     pub(crate) fn pause_part(&mut self, number: usize, part: Part, time: Duration) {
         let machine = &mut self.machines[number];
         if machine.running().is_some() {
@@ -566,7 +566,7 @@ impl Sim {
         }
     }
 
-    /// Lets something go on beside all members.
+    /// Spawns a task that belongs to no member.
     pub fn spawn(&mut self, task: env::Task) {
         self.kernel.begin(Owner::Outside, task);
     }
@@ -579,7 +579,7 @@ impl Sim {
         sim.kernel.after(FORGET_INTERVAL, Self::forget);
     }
 
-    /// A put was acknowledged: it is promised from now on.
+    /// Records an acknowledged put, which must survive from now on.
     pub(crate) fn acknowledged(&mut self, revision: i64, key: Bytes, value: Bytes) {
         self.oracles.ledger.put(revision, key, value);
         if self.is_recording {

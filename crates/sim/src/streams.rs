@@ -1,23 +1,21 @@
-//! What a member's process runs beside its own tasks: those that the API gives to tokio, for its
-//! streams.
+//! The tokio runtime for the stream tasks that a member's API spawns.
 //!
-//! Their runtime has neither time nor I/O, and does something only when it is told to: when that is is
-//! the simulation's to choose.
+//! The runtime has no timers or I/O, and runs only when the simulation chooses to drive it.
 
 use tokio::runtime::{Builder, Handle, Runtime, RuntimeMetrics};
 use tokio::task::yield_now;
 
-/// So many tasks are polled before the runtime looks at who runs it.
+/// The number of task polls before the runtime returns to the future that drives it.
 const POLLS_MAX: u32 = 100_000;
 
-/// See the module.
+/// One process's manually driven tokio runtime.
 pub struct Streams {
     runtime: Runtime,
     metrics: RuntimeMetrics,
 }
 
 impl Streams {
-    /// A runtime without tasks.
+    /// Creates a runtime without tasks.
     #[must_use]
     pub fn new() -> Self {
         let runtime = Builder::new_current_thread().event_interval(POLLS_MAX).build();
@@ -25,22 +23,23 @@ impl Streams {
         Self { metrics: runtime.metrics(), runtime }
     }
 
-    /// Where the API's tasks are begun. When the process has ended they end at once.
+    /// The handle for spawning API tasks. After the process exits, they are cancelled immediately.
     #[must_use]
     pub fn handle(&self) -> Handle {
         self.runtime.handle().clone()
     }
 
-    /// Whether a task has something to do.
+    /// Whether any task is ready to run.
     #[must_use]
     pub fn are_woken(&self) -> bool {
         self.metrics.global_queue_depth() > 0
     }
 
-    /// Lets all tasks go on that have something to do.
+    /// Runs all ready tasks.
     pub fn go_on(&self) {
         self.runtime.block_on(async {
-            // All that were woken are polled behind the first; what gave way to others, behind the next.
+            // The first yield polls all woken tasks. The second polls those that yielded
+            // themselves.
             yield_now().await;
             yield_now().await;
         });

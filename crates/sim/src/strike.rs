@@ -1,7 +1,7 @@
-//! Carries out what goes wrong, and heals it.
+//! The nemesis: injects the scheduled faults, and later clears them.
 //!
-//! Invariant: nothing that was synced is taken away, but for all of one member's, so that after healing
-//! every other member goes on from what it has.
+//! Invariant: synced data is never lost, except on one member, so that after the faults stop every
+//! other member continues from its own files.
 
 use std::time::Duration;
 
@@ -22,12 +22,12 @@ use crate::members::{self, Standing};
 use crate::network::Weather;
 use crate::sim::{End, Sim};
 
-/// How often it is looked who is to be started, once all is healed.
+/// The interval at which down members are restarted once faults have stopped.
 const TEND_INTERVAL: Duration = Duration::from_millis(500);
 
 const HOUR_NANOS: u64 = 3_600_000_000_000;
 
-/// Lets things go wrong from now on, until [`heal`].
+/// Schedules the faults. They are injected until [`stop_faults`].
 pub fn begin(sim: &mut Sim, faults: Faults, strikes: &[Strike]) {
     sim.keeps_marks = faults.injure > 0;
     sim.wire.set_weather(faults.fair_weather());
@@ -48,12 +48,12 @@ fn carry_out(sim: &mut Sim, faults: Faults, strike: Strike) {
         }
     }
     if let Some(kind) = strike.kind {
-        // A schedule may be run with fewer machines than it was made for.
+        // A schedule may run with fewer machines than it was generated for.
         make(sim, kind, strike.number % sim.machines.len(), faults, &mut rng);
     }
 }
 
-/// Starts a member with clocks as they may be.
+/// Starts a member, with random clock drift and offset if these are enabled.
 pub fn start(sim: &mut Sim, number: usize, faults: Faults, rng: &mut SeededRng) {
     let drift = if faults.drift { rng.below(200_001) as i64 - 100_000 } else { 0 };
     sim.struck.drifts += u64::from(drift != 0 && sim.machines[number].is_down());
@@ -110,7 +110,7 @@ fn make(sim: &mut Sim, kind: Kind, number: usize, faults: Faults, rng: &mut Seed
         Kind::Upkeep => move_leader(sim, number),
         Kind::Leader => leaders::strike(sim, rng),
         Kind::Members => members::change(sim, rng),
-        // Members to come would have to be told at which version to begin.
+        // Skipped with membership changes, because new members would need a starting version.
         Kind::Level if faults.members == 0 => levels::change(sim, number, rng),
         Kind::Level => {}
         Kind::Stop => sim.stop(number),
@@ -121,7 +121,7 @@ fn make(sim: &mut Sim, kind: Kind, number: usize, faults: Faults, rng: &mut Seed
     }
 }
 
-/// Deletes all of a member's data. The others are a majority without it.
+/// Deletes all of a member's data. The others form a majority without it.
 fn wipe(sim: &mut Sim, number: usize) {
     if sim.machines.len() >= 3 && sim.machines[number].has_run && sim.wiped.is_none() {
         sim.struck.wipes += 1;
@@ -143,7 +143,7 @@ pub(crate) fn undo_wiped_start(sim: &mut Sim, number: usize) {
     sim.empty(number);
 }
 
-/// Damages a file of a member, of the same one each time. The others are a majority without it.
+/// Corrupts a file, always on the same member. The others form a majority without it.
 fn injure(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     if !sim.machines.iter().all(|machine| machine.has_begun) {
         return;
@@ -154,12 +154,12 @@ fn injure(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     if let Some(what) = injuries::injure(disk, paths, &mut machine.injured, rng) {
         sim.struck.injuries += 1;
         sim.kernel.note(&machine.name(), format_args!("is injured: {what}"));
-        // It may have lost the newest transaction of its database, which is in its log still.
+        // The database may have lost its newest transaction, which is still in the WAL.
         machine.closed = machine.closed.map(|(done, _)| (done, Index(0)));
     }
 }
 
-/// Lets a wall clock jump by up to an hour.
+/// Makes a wall clock jump by up to an hour.
 fn jump(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     let machine = &sim.machines[number];
     if machine.running().is_none() {
@@ -184,7 +184,7 @@ fn defragment(sim: &mut Sim, number: usize) {
     }));
 }
 
-/// Moves leadership to a member.
+/// Transfers leadership to a member.
 fn move_leader(sim: &mut Sim, number: usize) {
     let all = sim.servers.all();
     let leader = all.iter().find(|served| served.node.raft().is_leader);
@@ -194,7 +194,7 @@ fn move_leader(sim: &mut Sim, number: usize) {
     let request = MoveLeaderRequest { target_id: target.node.ids().1.get() };
     sim.kernel.note(&format!("m{}", number + 1), format_args!("is to lead"));
     sim.spawn(Box::pin(async move {
-        // Whether it goes well is chance.
+        // The transfer may fail.
         let caller = log_in(&leader.server, ROOT).await;
         let _ = leader.server.move_leader(&caller, request).await;
     }));
@@ -235,7 +235,7 @@ fn cut(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
         }
         kind => {
             let side = rng.next_u64();
-            // One may be left that reaches both sides.
+            // One member may remain connected to both sides.
             let bridge = (kind == 3).then_some(number);
             let what = format_args!("is in two, {:b}, bridge {bridge:?}", side % (1 << members));
             sim.kernel.note("network", what);
@@ -249,7 +249,7 @@ fn cut(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
         }
     }
     sim.kernel.after(Duration::from_millis(rng.below(20_000)), |sim| {
-        // What is cut while the rest is healed stays so.
+        // Links that stay cut while a majority is restored must not be restored here.
         if !sim.is_healed {
             sim.kernel.note("network", format_args!("is whole"));
             sim.wire.mend();
@@ -257,7 +257,8 @@ fn cut(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     });
 }
 
-/// Mends everything and starts whoever is down, but for who lost its data: nobody can give it back.
+/// Clears all faults and starts every member that is down, except a wiped one, whose data cannot be
+/// restored.
 pub fn heal(sim: &mut Sim) {
     sim.kernel.note("all", format_args!("is healed"));
     sim.is_healed = true;
@@ -270,7 +271,7 @@ pub fn heal(sim: &mut Sim) {
         sim.machines[number].standing = Standing::Removed;
     }
     if let Some(number) = sim.oracles.injured {
-        // What is damaged of its log shows at the start.
+        // Restart it, because WAL corruption is detected at start-up.
         sim.end(number, End::Killed);
     }
     let now = sim.kernel.now();
@@ -278,7 +279,7 @@ pub fn heal(sim: &mut Sim) {
     tend(sim);
 }
 
-/// Starts whoever is a member, down and not left broken, again and again.
+/// Periodically starts every member that is down and not deliberately left broken.
 pub(crate) fn tend(sim: &mut Sim) {
     sim.follow_members();
     for number in 0..sim.machines.len() {

@@ -1,4 +1,4 @@
-//! Many seeds, and what comes of them together.
+//! Runs many seeds and aggregates their results.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,34 +13,35 @@ use crate::plan::Plan;
 use crate::run::{Counts, Outcome, run};
 use crate::trace::Lines;
 
-/// How much of the trace is kept of a seed that went wrong.
+/// The number of trace lines kept for a failed seed.
 const LINES: usize = 60;
 
-/// What came of some seeds.
+/// The aggregated results of a range of seeds.
 #[derive(Clone, Debug, Default)]
 pub struct Sum {
-    /// How many.
+    /// The number of seeds run.
     pub seeds: u64,
-    /// Virtual time.
+    /// Total virtual time.
     pub time: Duration,
-    /// Real time.
+    /// Elapsed real time.
     pub took: Duration,
-    /// Of the clusters that began with three members: virtual time, and that of the threads that ran them.
+    /// For clusters with three initial members: total virtual time, and total real time of the
+    /// threads that ran them.
     pub of_three: (Duration, Duration),
-    /// How many bytes of memory the largest held.
+    /// The highest peak memory use of any seed, in bytes.
     pub held: u64,
-    /// A hash over all their traces, in whatever order they ended.
+    /// A hash of all traces, independent of their completion order.
     pub hash: u64,
-    /// What was counted, by name.
+    /// The summed counters, by name.
     pub counts: BTreeMap<&'static str, u64>,
-    /// In how many seeds each mark was reached.
+    /// For each coverage mark, the number of seeds that reached it.
     pub marks: BTreeMap<&'static str, u64>,
-    /// Those that went wrong.
+    /// The outcomes of the failed seeds.
     pub wrong: Vec<Outcome>,
 }
 
 impl Sum {
-    /// Runs seeds, so many at a time.
+    /// Runs the seeds on `jobs` threads.
     #[must_use]
     pub fn of(seeds: Range<u64>, jobs: usize) -> Self {
         let (start, next) = (Instant::now(), AtomicU64::new(seeds.start));
@@ -88,7 +89,7 @@ impl Sum {
         }
     }
 
-    /// A count by its name.
+    /// The counter with this name, or 0.
     #[must_use]
     pub fn count(&self, name: &str) -> u64 {
         self.counts.get(name).copied().unwrap_or_default()
@@ -136,13 +137,13 @@ impl fmt::Display for Outcome {
 }
 
 impl Counts {
-    /// How often each mark was reached, in a build that counts that.
+    /// How often each coverage mark was reached. Empty unless the build counts marks.
     pub fn marks(&self) -> impl Iterator<Item = (&'static str, u64)> {
         let all = MARKS.into_iter().zip(self.marks);
         all.filter(|_| env::marks::ARE_COUNTED)
     }
 
-    /// All counts with their names.
+    /// All counters with their names.
     #[must_use]
     pub const fn named(&self) -> [(&'static str, u64); 65] {
         let Self { ends, struck, fates, compared, checked, tally, .. } = self;

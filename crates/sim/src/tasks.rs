@@ -1,5 +1,4 @@
-//! What a simulated process takes from its runtime: tasks, work beside them, and waiting by its own
-//! clock.
+//! The runtime of a simulated process: tasks, blocking jobs, and timers on the process's own clock.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -12,7 +11,7 @@ use simenv::Clocks;
 
 use crate::kernel::{Kernel, Owner};
 
-/// See the module.
+/// Implements [`Tasks`] on the simulation kernel.
 pub struct SimTasks {
     kernel: Kernel,
     owner: Owner,
@@ -20,13 +19,13 @@ pub struct SimTasks {
 }
 
 impl SimTasks {
-    /// The runtime of an owner with these clocks.
+    /// Creates the runtime of `owner`, with timers that follow `clocks`.
     #[must_use]
     pub const fn new(kernel: Kernel, owner: Owner, clocks: Clocks) -> Self {
         Self { kernel, owner, clocks }
     }
 
-    /// The runtime of what is outside of all members.
+    /// The runtime for tasks that belong to no member.
     #[must_use]
     pub fn outside(kernel: &Kernel) -> Arc<dyn Tasks> {
         Arc::new(Self::new(kernel.clone(), Owner::Outside, Clocks::true_time()))
@@ -62,7 +61,7 @@ impl Future for Sleep {
         if self.kernel.now() >= self.until {
             return Poll::Ready(());
         }
-        // A sleep stays in one task, whose waker stays the same.
+        // Schedule only once: a sleep stays in one task, whose waker never changes.
         if !self.is_planned {
             self.is_planned = true;
             let waker = context.waker().clone();

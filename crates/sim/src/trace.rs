@@ -1,4 +1,4 @@
-//! What happened, line by line, and a hash over all of it.
+//! The trace: a line for each event, and a hash of all of them.
 //!
 //! Invariant: the hash is the same whether or not lines are kept.
 
@@ -7,16 +7,16 @@ use std::fmt::Write as _;
 
 use env::Monotonic;
 
-/// What becomes of the lines.
+/// What to do with trace lines.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Lines {
-    /// They are printed.
+    /// Print each line.
     Printed,
-    /// So many of the last are kept.
+    /// Keep the last n lines.
     Last(usize),
 }
 
-/// See the module.
+/// The running hash and the retained lines.
 #[derive(Debug)]
 pub struct Trace {
     hash: u64,
@@ -26,13 +26,13 @@ pub struct Trace {
 }
 
 impl Trace {
-    /// An empty trace.
+    /// Creates an empty trace.
     #[must_use]
     pub const fn new(lines: Lines) -> Self {
         Self { hash: 0, lines, last: VecDeque::new(), text: String::new() }
     }
 
-    /// Adds numbers that are in no line.
+    /// Mixes numbers into the hash without adding a line.
     pub const fn count(&mut self, numbers: [u64; 3]) {
         let mut at = 0;
         while at < numbers.len() {
@@ -62,26 +62,26 @@ impl Trace {
         }
     }
 
-    /// The hash over everything so far.
+    /// The hash of everything so far.
     #[must_use]
     pub const fn hash(&self) -> u64 {
         self.hash
     }
 
-    /// The last lines.
+    /// The retained lines, oldest first.
     pub fn last(&self) -> impl Iterator<Item = &str> {
         self.last.iter().map(String::as_str)
     }
 }
 
-/// Adds a number to a hash.
+/// Mixes a number into a hash.
 #[must_use]
 pub const fn mix(hash: u64, number: u64) -> u64 {
     let mixed = (hash.rotate_left(5) ^ number).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     mixed ^ (mixed >> 29)
 }
 
-/// Adds bytes to a hash.
+/// Mixes bytes into a hash.
 #[must_use]
 pub fn mix_bytes(hash: u64, bytes: &[u8]) -> u64 {
     let (words, rest) = bytes.as_chunks::<8>();

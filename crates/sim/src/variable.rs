@@ -1,9 +1,9 @@
-//! Numbers that tests take from the environment.
+//! Numeric test parameters from environment variables.
 
-/// A variable's number; another one when there is no such variable.
+/// The variable's value, or `default` if it is unset.
 ///
 /// # Panics
-/// When it has no number: whoever asks for a long run must not get a short one.
+/// If the value is not a number, so that a typo cannot turn a long run into a short one.
 #[must_use]
 pub fn number(variable: &str, without: u64) -> u64 {
     let Some(text) = std::env::var_os(variable) else { return without };
@@ -11,10 +11,10 @@ pub fn number(variable: &str, without: u64) -> u64 {
     number.unwrap_or_else(|| panic!("{variable}={text:?} is not a number"))
 }
 
-/// As [`number`], of things to do.
+/// Like [`number`], for a count of things to run.
 ///
 /// # Panics
-/// When it has no number, or 0: a run of nothing would find nothing wrong.
+/// If the value is not a number, or is 0: an empty run would pass without testing anything.
 #[must_use]
 pub fn count(variable: &str, without: u64) -> u64 {
     let count = number(variable, without);

@@ -1,10 +1,10 @@
-//! What cannot be understood is refused, and not taken for something else.
+//! Invalid arguments and environment variables are rejected, not misinterpreted.
 
 use std::process::Command;
 
 #[test]
 fn a_number_that_is_none_ends_a_test_with_its_name() {
-    // Set for a process of its own: that of the test has other tests.
+    // The variable is set in a child process, because this one runs other tests too.
     if std::env::var_os("OXETCD_ASKED").is_some() {
         let number = sim::number("OXETCD_ASKED", 1);
         println!("it is taken for {number}");

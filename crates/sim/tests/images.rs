@@ -1,5 +1,4 @@
-//! Whatever a power cut leaves of a member's files, at whatever moment, the member goes on from it
-//! with everything that was acknowledged.
+//! A member recovers every acknowledged write from any crash image, at any crash point.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -7,24 +6,25 @@ use std::path::Path;
 use sim::{Images, Life, Story};
 use simenv::{Crash, SimDisk};
 
-/// How many different images a debug build recovers for each story; `OXETCD_IMAGES` for another number.
+/// Distinct images per workload in a debug build. `OXETCD_IMAGES` overrides it.
 const IMAGES: u64 = 60;
-/// Images by chance of each moment.
+/// Random images per crash point.
 const BY_CHANCE: u64 = 3;
-/// New images of a moment, about.
+/// The approximate number of new images per crash point.
 const EACH: usize = 8;
-/// Of a life so many images are wanted at least: its first moment is that of every other.
+/// The minimum number of images to take from a recording, because all recordings share their first
+/// crash point.
 const FEWEST: usize = 4 * EACH;
-/// A story fails whose lives leave less than a new disk each, but for so many.
+/// A workload fails if its recordings yield less than one new image each, beyond this allowance.
 const LIVES_SPARE: u64 = 20;
-/// The life that comes first; the next has the next seed.
+/// The seed of the first recording. Later ones count up from it.
 const FIRST_LIFE: u64 = 7;
 
 #[test]
 fn every_image_of_a_life_is_recovered() {
     let wanted = Story::ALL.len() * sim::count("OXETCD_IMAGES", IMAGES) as usize;
     let mut tellings = Story::ALL.map(Telling::of);
-    // Lives begin alike, and a disk may be left at several moments: each disk counts once.
+    // Recordings start alike, and several crash points may give the same image. Count each once.
     let mut disks = BTreeSet::<u64>::new();
     while disks.len() < wanted {
         let more = (wanted - disks.len()).div_ceil(Story::ALL.len());
@@ -49,13 +49,13 @@ fn every_image_of_a_life_is_recovered() {
     ));
 }
 
-/// What was recovered of the lives of a story.
+/// The images recovered so far for one workload.
 struct Telling {
     story: Story,
     lives: u64,
     moments: usize,
     recoveries: usize,
-    /// Their digests.
+    /// The digests of the images.
     disks: BTreeSet<u64>,
 }
 
@@ -64,7 +64,7 @@ impl Telling {
         Self { story, lives: 0, moments: 0, recoveries: 0, disks: BTreeSet::new() }
     }
 
-    /// Goes through further lives until they have left so many new disks.
+    /// Runs further recordings until they have produced `more` new images.
     fn go_on(&mut self, more: usize) {
         let (wanted, lives_max) = (self.disks.len() + more, self.lives + more as u64 + LIVES_SPARE);
         while self.disks.len() < wanted {
@@ -75,7 +75,7 @@ impl Telling {
         }
     }
 
-    /// Recovers the images of as many moments of a life as are wanted, spread over all of it.
+    /// Recovers about `wanted` images, from crash points spread over the whole recording.
     fn recover(&mut self, life: &Life, wanted: usize) {
         let (story, step) = (self.story, (life.moments() * EACH / wanted.max(FEWEST)).max(1));
         let mut images = Images::default();
@@ -102,12 +102,13 @@ fn a_member_that_lost_something_is_noticed() {
         let life = Life::of(story, FIRST_LIFE);
         let is_owed = |crash: &Crash| crash.mark().is_some();
         let crashes: Vec<Crash> = life.crashes().filter(is_owed).collect();
-        // Late enough that, of several members, this one is needed for what is acknowledged.
+        // Late enough that, in a multi-member cluster, the acknowledged writes depend on this
+        // member.
         for late in [crashes.len() * 3 / 4, crashes.len() - 1] {
             let empty = SimDisk::new();
             empty.put_dir(Path::new("/m1"));
-            // What is owed by now may be there before it is acknowledged, but not before the one before
-            // it is.
+            // A write may be on disk before it is acknowledged, but not before the previous write
+            // is.
             let before = |mark: Option<u64>| crashes.iter().rev().find(|crash| crash.mark() < mark);
             let older = before(crashes[late].mark()).and_then(|crash| before(crash.mark()));
             for lost in [Some(empty), older.map(Crash::everything)].into_iter().flatten() {

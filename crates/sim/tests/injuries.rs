@@ -1,5 +1,5 @@
-//! Bit flips and stale sectors in the files of one member: nothing acknowledged is lost, no answer is
-//! wrong, and the member gets its data back.
+//! Bit flips and stale sectors in one member's files: no acknowledged write is lost, no response is
+//! wrong, and the member recovers its data.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use sim::{Course, Organ, Ward, Wound, count, number};
 
-/// How many files a debug build injures; `OXETCD_INJURIES` for another number.
+/// Corruptions in a debug build. `OXETCD_INJURIES` overrides it.
 const INJURIES: u64 = 80;
-/// How many of them are of the same disks.
+/// Corruptions per disk fixture.
 const OF_A_WARD: u64 = 20;
 
 type Counts = BTreeMap<(Organ, Wound), BTreeMap<Course, u64>>;
@@ -62,7 +62,7 @@ fn damaged_files_are_noticed_and_healed() {
     let of = |courses: &[Course]| courses.iter().filter_map(|course| all.get(course)).sum::<u64>();
     let repaired = of(&[Course::Mended, Course::Healed]);
     let noticed = repaired + of(&[Course::SetAside, Course::Refused]);
-    // What had to be noticed or repaired, and was not, is among what went wrong.
+    // A corruption that should have been detected or repaired, but was not, counts as a failure.
     let rate = |count: u64, of: u64| 100.0 * count as f64 / (of + wrong.len() as u64).max(1) as f64;
     sim::remark(&format!(
         "{noticed} were noticed: {:.2} % of all; {repaired} were repaired by others: {:.2} % of those \

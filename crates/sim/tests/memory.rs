@@ -1,4 +1,4 @@
-//! A run that holds too much memory is wrong, whatever else it did.
+//! A run that uses too much memory fails, regardless of its other results.
 
 use std::hint::black_box;
 
@@ -8,7 +8,7 @@ use sim::{HELD_MAX, Outcome, bounded};
 fn what_a_run_holds_at_once_has_a_ceiling() {
     let hold = |bytes: u64| {
         let outcome = bounded(|| {
-            // Asked for, and never touched: it costs nothing.
+            // Allocated but never touched, so it uses no physical memory.
             let held = black_box(Vec::<u8>::with_capacity(bytes as usize));
             Outcome { seed: held.capacity() as u64, ..Outcome::default() }
         });
@@ -17,7 +17,7 @@ fn what_a_run_holds_at_once_has_a_ceiling() {
     };
     assert!(hold(HELD_MAX / 2).is_empty());
     assert_eq!(hold(HELD_MAX + 1).len(), 1);
-    // What is given back does not count.
+    // Freed memory does not count.
     for _ in 0..4 {
         assert!(hold(HELD_MAX / 2).is_empty());
     }

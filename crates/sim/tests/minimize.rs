@@ -1,4 +1,4 @@
-//! A run that goes wrong is made shorter, and what is printed of it goes wrong in the same way.
+//! A failing run is minimized, and the printed scenario fails in the same way.
 
 use sim::{Part, kind_of};
 
@@ -57,14 +57,14 @@ mod planted {
 
     /// A bug that shows only with faults.
     const BUG: &str = "ack-before-sync";
-    /// Where a failure is looked for. The first goes wrong early, so that its runs are short.
+    /// The seeds to search for a failure. The first fails early, so its runs are short.
     const SEEDS: std::ops::Range<u64> = 10..110;
-    /// How many runs making it shorter may take.
+    /// The limit on runs per minimization.
     const RUNS_MAX: u32 = 60;
-    /// Some failures need nearly all that comes before them: so many are tried.
+    /// Some failures depend on nearly all earlier faults, so several are tried.
     const FAILURES_MAX: usize = 3;
 
-    /// How many faults a run has as a whole, and how many are left of them.
+    /// The number of faults before and after minimization.
     fn faults(least: &Minimized) -> (usize, usize) {
         (Part::all(least.part.seed).strikes.len(), least.part.strikes.len())
     }

@@ -1,10 +1,10 @@
-//! The page of a run shows what its trace says.
+//! The HTML page of a run reflects its trace.
 
 use std::time::Duration;
 
 use sim::{Outcome, page};
 
-/// How wide the time lines are.
+/// The timeline width in pixels.
 const WIDTH: f64 = 1400.0;
 
 #[test]

@@ -1,14 +1,14 @@
-//! Planted bugs are found: a quick set of them, each within a few runs.
+//! The simulator finds a quick subset of the planted bugs, each within a few runs.
 
 use std::time::Duration;
 
-/// Bugs that few seeds or images give away; `OXETCD_BUGS` for others, or for `all`.
+/// Bugs that few seeds or images expose. `OXETCD_BUGS` selects others, or `all`.
 const QUICK: &str = "ack-before-sync,auth-off-after-restore,closed-stream-watches-on,\
     compare-needs-no-right,compare-of-records-holds,defrag-keeps-old-index,index-ahead-of-entry,\
     lease-needs-no-right,log-repair-missing,progress-before-events,range-decides-txn,\
     read-before-first-commit,slow-watch-loses,watch-hears-the-past,watch-id-zero-is-none,\
     watch-skips-compacted";
-/// How long each may be hunted.
+/// The search time limit per bug.
 const TIME_MAX: Duration = Duration::from_secs(90);
 
 #[test]
@@ -16,7 +16,7 @@ fn planted_bugs_are_found() {
     let wanted = std::env::var("OXETCD_BUGS").unwrap_or_else(|_| QUICK.to_owned());
     let is_wanted = |name: &str| wanted == "all" || wanted.split(',').any(|one| one == name);
     let jobs = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    // What is found by a panic need not be shown.
+    // Panics count as detections and need not be printed.
     std::panic::set_hook(Box::new(|_| {}));
     let bugs = env::planted::BUGS.iter().filter(|bug| is_wanted(bug.name));
     let hunts: Vec<sim::Hunt> = bugs.map(|bug| sim::hunt(bug.name, 0, TIME_MAX, jobs)).collect();

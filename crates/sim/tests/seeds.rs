@@ -1,13 +1,13 @@
-//! Seeds go through: whatever goes wrong, nothing acknowledged is lost, no answer is wrong, and after
-//! healing everything comes to rest.
+//! Seeds pass: under any faults no acknowledged write is lost and no response is wrong, and the
+//! cluster converges once the faults stop.
 
 use sim::{Lines, Plan, Sum, count, number, run};
 
-/// How many seeds a debug build runs; `OXETCD_SEEDS` for another number.
+/// Seeds in a debug build. `OXETCD_SEEDS` overrides it.
 const SEEDS: u64 = 4;
-/// From so many on each kind of fault has to be there, and everything else that is counted.
+/// With at least this many seeds, every kind of fault and every other counter must be non-zero.
 const MANY: u64 = 100;
-/// Where they begin; `OXETCD_SEED` for elsewhere.
+/// The first seed. `OXETCD_SEED` overrides it.
 const FIRST: u64 = 9;
 
 #[test]
@@ -39,7 +39,7 @@ fn crashes(sum: &Sum) -> u64 {
     crashes.iter().map(|name| sum.count(name)).sum()
 }
 
-/// A run that did little would prove little.
+/// Checks a minimum of activity, since a run that did little proves little.
 fn did_enough(sum: &Sum) {
     let floors = [
         ("operations checked", 1000),
@@ -57,8 +57,8 @@ fn did_enough(sum: &Sum) {
     assert!(sum.time.as_secs() >= 110 * sum.seeds, "{:?}", sum.time);
 }
 
-/// Of many seeds each kind of fault has to be there, and as much of everything as the long runs had
-/// when the floors were last raised, but for a third at most.
+/// Over many seeds, every kind of fault must occur. The floors are at least two thirds of what long
+/// runs measure.
 fn did_everything(sum: &Sum) {
     for (name, count) in &sum.counts {
         assert!(*count > 0, "{name}: none in {} seeds", sum.seeds);
@@ -66,7 +66,7 @@ fn did_everything(sum: &Sum) {
     for (name, seeds) in &sum.marks {
         assert!(*seeds > 0, "{name}: not reached in {} seeds", sum.seeds);
     }
-    // In thousandths of one for each seed.
+    // In thousandths per seed.
     let floors = [
         ("operations checked", 2_100_000),
         ("watch events checked", 1_600_000),
@@ -121,21 +121,21 @@ fn a_seed_gives_the_same_trace_each_time() {
     }
 }
 
-/// Nothing of a run stays with its thread, and nothing comes from the run beside it.
+/// A run leaves no thread-local state behind and is unaffected by concurrent runs.
 #[test]
 fn a_seed_gives_the_same_trace_whatever_ran_before_and_beside_it() {
     let (in_turn, at_once) = (Sum::of(20..24, 1), Sum::of(20..24, 4));
     assert_eq!((in_turn.hash, in_turn.counts), (at_once.hash, at_once.counts));
 }
 
-/// Its only member restarts so often that no token lasts until the database is full.
+/// The only member restarts so often that no token lasts until the database is full.
 #[test]
 fn who_makes_room_compacts_again_when_its_token_was_refused() {
     let outcome = run(&Plan::of(40_003_211), Lines::Last(0));
     assert_eq!(outcome.wrong, Vec::<String>::new());
 }
 
-/// A member loses power while a snapshot waits for a sync of its disk that was to take a minute.
+/// A member loses power while a received snapshot waits for a one-minute sync.
 #[test]
 fn the_sender_of_a_snapshot_does_not_wait_for_the_disk_of_a_process_that_has_ended() {
     let outcome = run(&Plan::of(48_000_297), Lines::Last(0));

@@ -1,4 +1,4 @@
-//! Time that stands still until a test moves it.
+//! A simulated clock that advances only when a test moves it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,39 +6,39 @@ use std::time::Duration;
 
 use env::{Clock, Monotonic, WallTime};
 
-/// Where the wall clock stands when the monotonic one is at zero: 2026-01-01.
+/// Wall time at monotonic time zero, in Unix nanoseconds: 2026-01-01.
 pub(crate) const WALL_START: u64 = 1_767_225_600_000_000_000;
 
-/// The clocks of a machine. Clones share them.
+/// A machine's monotonic and wall clocks. Clones share the same state.
 #[derive(Clone, Debug)]
 pub struct SimClock(Arc<Hands>);
 
 #[derive(Debug)]
 struct Hands {
     monotonic: AtomicU64,
-    /// The wall clock less the monotonic one.
+    /// Wall time minus monotonic time, in nanoseconds.
     wall_ahead: AtomicU64,
 }
 
 impl SimClock {
-    /// Clocks at their beginning.
+    /// Creates a clock at monotonic time zero and wall time 2026-01-01.
     #[must_use]
     pub fn new() -> Self {
         let (monotonic, wall_ahead) = (AtomicU64::new(0), AtomicU64::new(WALL_START));
         Self(Arc::new(Hands { monotonic, wall_ahead }))
     }
 
-    /// Moves both clocks on to a point; never back.
+    /// Advances both clocks to `now`. Never moves them backwards.
     pub fn advance_to(&self, now: Monotonic) {
         self.0.monotonic.fetch_max(now.0, Ordering::Relaxed);
     }
 
-    /// Moves both clocks on.
+    /// Advances both clocks by a duration.
     pub fn advance(&self, by: Duration) {
         self.advance_to(self.now() + by);
     }
 
-    /// Sets the wall clock alone.
+    /// Sets the wall clock without changing the monotonic clock.
     pub fn set_wall(&self, wall: WallTime) {
         self.0.wall_ahead.store(wall.0.wrapping_sub(self.now().0), Ordering::Relaxed);
     }

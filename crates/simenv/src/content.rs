@@ -1,20 +1,21 @@
-//! A file's bytes: only blocks that were written take memory, and copies share them.
+//! Sparse, copy-on-write file contents: only written blocks take memory, and clones share them.
 
 use std::collections::BTreeMap;
 use std::hash::Hasher;
 use std::sync::Arc;
 
-/// What a disk writes whole or not at all.
+/// The unit of atomic disk writes, in bytes.
 pub const SECTOR: u64 = 512;
 
 const BLOCK: usize = 4096;
 
-/// See the module. Invariant: no block lies wholly behind `len`, and bytes behind `len` are zero.
+/// The bytes of one file. Invariant: no block lies entirely past `len`, and bytes past `len` are
+/// zero.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub(crate) struct Content {
     len: u64,
     blocks: BTreeMap<u64, Arc<[u8; BLOCK]>>,
-    /// Space up to here was asked for.
+    /// Space is preallocated up to this offset.
     reserved: u64,
 }
 
@@ -34,7 +35,7 @@ impl Content {
         self.len
     }
 
-    /// How much of a disk it takes.
+    /// Disk space used, in bytes.
     pub(crate) fn used(&self) -> u64 {
         self.reserved.max((self.blocks.len() * BLOCK) as u64)
     }
@@ -50,7 +51,7 @@ impl Content {
         self.len = len;
     }
 
-    /// Makes it at least so long, and its space its own.
+    /// Extends the file to at least `len` bytes and preallocates that space.
     pub(crate) fn reserve(&mut self, len: u64) {
         self.len = self.len.max(len);
         self.reserved = self.reserved.max(len);
@@ -71,7 +72,7 @@ impl Content {
         }
     }
 
-    /// Fills as much of the buffer as there is; returns how much that was.
+    /// Reads until the buffer is full or the file ends. Returns the number of bytes read.
     pub(crate) fn read(&self, offset: u64, buffer: &mut [u8]) -> usize {
         let there = self.len.saturating_sub(offset).min(buffer.len() as u64) as usize;
         let mut done = 0;
@@ -89,7 +90,7 @@ impl Content {
         there
     }
 
-    /// Adds the bytes to a digest: the same whether zeros were written or are none.
+    /// Feeds the contents to a hasher. Written zeros and holes hash the same.
     pub(crate) fn digest(&self, digest: &mut impl Hasher) {
         digest.write_u64(self.len);
         for (index, block) in &self.blocks {
@@ -100,7 +101,7 @@ impl Content {
         }
     }
 
-    /// The bytes up to the end of the last block that is not all zeros, or of the first.
+    /// The bytes up to the end of the last non-zero block, or of the first block if all are zero.
     pub(crate) fn written(&self) -> Vec<u8> {
         let last = self.blocks.iter().rfind(|(_, block)| ***block != [0; BLOCK]);
         let end = last.map_or(1, |(index, _)| index + 1) * BLOCK as u64;
@@ -116,7 +117,7 @@ impl Content {
     }
 }
 
-/// How many sectors a range touches.
+/// The number of sectors that a byte range touches.
 pub(crate) const fn sectors(offset: u64, len: usize) -> u64 {
     if len == 0 {
         return 0;

@@ -1,9 +1,9 @@
-//! What a power cut may leave.
+//! The disk images that a power cut can leave.
 //!
-//! Certain is what was synced. Of each later write there may be all, nothing, its first or last
-//! sectors, any sectors, or only the length that it gave the file; of other changes of a file, each
-//! or not. Of a directory's names the changes up to some point are there: file systems keep a
-//! journal of them. Files and directories are independent of each other.
+//! Synced data always survives. Of each unsynced write, what survives is all of it, none of it, its
+//! first or last sectors, an arbitrary subset of its sectors, or only the file length it set. Every
+//! other file change survives or not, independently. A prefix of each directory's changes survives,
+//! because file systems journal them. Files and directories are independent of each other.
 
 use env::Rng;
 
@@ -12,70 +12,70 @@ use crate::disk::SimDisk;
 use crate::history::{Durability, Pending, Settled, What};
 use crate::tree::{Change, Id, Tree};
 
-/// A power cut at some moment.
+/// The state of a disk at a power cut, from which crash images are built.
 #[derive(Clone, Debug)]
 pub struct Crash(pub(crate) Settled);
 
-/// What is left of a write.
+/// The part of an unsynced write that survives.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Left {
     Nothing,
     All,
-    /// So many sectors at its beginning.
+    /// The first n sectors.
     First(u64),
-    /// All but so many sectors at its beginning.
+    /// All but the first n sectors.
     Behind(u64),
-    /// Each with even chances.
+    /// Each sector with probability one half.
     Some,
-    /// The file is as long as the write made it, and zero there.
+    /// The file has the length that the write gave it, but the new bytes are zero.
     Length,
 }
 
-/// Who decides what is left.
+/// Decides which unsynced changes survive.
 trait Fate {
-    /// How many of a directory's pending changes are there.
+    /// How many of a directory's pending changes survive.
     fn names(&mut self, count: u64) -> u64;
-    /// Whether a change of a length or of space is there.
+    /// Whether a length change or a preallocation survives.
     fn kept(&mut self) -> bool;
-    /// What is left of a write.
+    /// Which part of a write survives.
     fn write(&mut self, sectors: u64, extends: bool) -> Left;
-    /// Whether a sector is there, of a write that left [`Left::Some`].
+    /// Whether the next sector of a [`Survival::RandomSectors`] write survives.
     fn sector(&mut self) -> bool;
-    /// Which of some writes of one and the same sector is the last that is there, 0 for none; `None` if
-    /// that is to be decided for each of them. What the ones before it left does not show.
+    /// For consecutive overwrites of one sector, the 1-based number of the last that survives, or 0
+    /// for none. It hides the earlier ones. `None` decides each write separately.
     fn version(&mut self, _count: u64) -> Option<u64> {
         None
     }
 }
 
 impl Crash {
-    /// The last note before it.
+    /// The last value passed to [`SimDisk::mark`] before the crash.
     #[must_use]
     pub const fn mark(&self) -> Option<u64> {
         self.0.mark
     }
 
-    /// Nothing that was not synced is there.
+    /// The image in which no unsynced change survives.
     #[must_use]
     pub fn nothing(&self) -> SimDisk {
         self.left(&mut Always(false))
     }
 
-    /// Everything is there.
+    /// The image in which every change survives.
     #[must_use]
     pub fn everything(&self) -> SimDisk {
         self.left(&mut Always(true))
     }
 
-    /// Something is there, by chance.
+    /// A random image.
     #[must_use]
     pub fn sampled(&self, rng: &mut dyn Rng) -> SimDisk {
-        // Even chances for each change would hardly ever leave nearly all, or nearly nothing.
+        // A fixed probability of one half would almost never keep nearly all or nearly none.
         let keep_percent = [10, 50, 90][rng.below(3) as usize];
         self.left(&mut Chance { rng, keep_percent })
     }
 
-    /// How many images there are if a write leaves a row of its sectors: see [`nth`](Self::nth).
+    /// The number of images that [`nth`](Self::nth) enumerates.
     #[must_use]
     pub fn choices(&self) -> u128 {
         let mut counting = Count(1);
@@ -83,12 +83,12 @@ impl Crash {
         counting.0
     }
 
-    /// One of all images, by its number below [`choices`](Self::choices). A write leaves all,
-    /// nothing, its first or its last sectors, or only its length. Of a sector that was written again
-    /// and again there is the newest version, the one before it, or none.
+    /// The image with the given number, below [`choices`](Self::choices). Of each write, all,
+    /// nothing, the first sectors, the last sectors or only the length survives. Of a repeatedly
+    /// overwritten sector, the newest version, the previous one or none survives.
     ///
     /// # Panics
-    /// When there is none of that number.
+    /// If `number` is out of range.
     #[must_use]
     pub fn nth(&self, number: u128) -> SimDisk {
         assert!(number < self.choices(), "there is no image {number}");
@@ -150,7 +150,7 @@ fn leave_changes(tree: &mut Tree, file: Id, mut pending: &[Pending], fate: &mut 
     }
 }
 
-/// How many changes at the beginning are writes of the same bytes of one sector, none of them durable.
+/// The number of leading changes that are non-durable writes to the same bytes of one sector.
 fn versions(pending: &[Pending]) -> usize {
     let place = |pending: &Pending| match &pending.what {
         What::Change(Change::Write { offset, bytes, extends: false })
@@ -172,7 +172,7 @@ fn leave_write(
     fate: &mut dyn Fate,
 ) {
     let Some(content) = tree.file_mut(file) else { return };
-    // Where the sector of a number begins, in the bytes.
+    // Offset in `bytes` at which the write's nth sector starts.
     let start = |sector: u64| {
         let at = (offset / SECTOR + sector) * SECTOR;
         (at.saturating_sub(offset) as usize).min(bytes.len())
@@ -251,7 +251,7 @@ impl Fate for Chance<'_> {
     }
 }
 
-/// How many ways there are to leave a write of so many sectors.
+/// The number of enumerated outcomes of a write that touches `sectors` sectors.
 const fn ways(sectors: u64, extends: bool) -> u64 {
     if sectors == 0 {
         return 1;
@@ -259,7 +259,7 @@ const fn ways(sectors: u64, extends: bool) -> u64 {
     2 + 2 * (sectors - 1) + extends as u64
 }
 
-/// How many versions of a sector are counted, none included.
+/// Maximum number of enumerated versions of an overwritten sector, including "none".
 const VERSIONS_MAX: u64 = 3;
 
 struct Count(u128);
@@ -296,7 +296,7 @@ impl Fate for Count {
     }
 }
 
-/// A number in the mixed base that [`Count`] multiplies out.
+/// An image number, decoded in the mixed radix whose product [`Count`] computes.
 struct Digits(u128);
 
 impl Digits {

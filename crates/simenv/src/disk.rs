@@ -1,4 +1,4 @@
-//! The disk.
+//! The simulated disk and its [`Disk`] implementation.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io::{self, ErrorKind};
@@ -15,25 +15,25 @@ use crate::history::{Deed, Entry, Settled};
 use crate::state::State;
 use crate::tree::{Change, Id, Kind, Naming, Tree};
 
-/// A disk in memory. Clones share it.
+/// An in-memory disk. Clones share the same state.
 ///
-/// It remembers every change, so that it can be asked what a power cut at any moment would have
-/// left ([`crash`](Self::crash)), and fails as it is told to ([`set_fault`](Self::set_fault)).
+/// It logs every change, so it can compute what a power cut at any point would leave
+/// ([`crash`](Self::crash)), and it injects faults on request ([`set_fault`](Self::set_fault)).
 ///
-/// It has a clock of its own: each operation begins where the one before has ended. A simulator
-/// sets it to the time at which a job begins ([`begin_at`](Self::begin_at)), runs the job to its
-/// end, and reads when that is ([`time`](Self::time)).
+/// It has its own clock: each operation starts when the previous one finishes. A simulator sets the
+/// start time of a job ([`begin_at`](Self::begin_at)), runs the job to completion, and reads the
+/// finish time ([`time`](Self::time)).
 #[derive(Clone)]
 pub struct SimDisk(pub(crate) Arc<Mutex<State>>);
 
 impl SimDisk {
-    /// A disk with nothing but `/`.
+    /// Creates a disk that contains only `/`.
     #[must_use]
     pub fn new() -> Self {
         Self::of(Tree::new())
     }
 
-    /// A disk at rest: all of it is durable.
+    /// Creates a disk on which all of `tree` is durable.
     pub(crate) fn of(tree: Tree) -> Self {
         let ids = tree.last_id();
         Self::with(tree.clone(), Settled::new(tree), ids)
@@ -47,19 +47,19 @@ impl SimDisk {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// How many changes and syncs there were since the beginning, notes included.
+    /// The number of logged changes, syncs and marks.
     #[must_use]
     pub fn operations(&self) -> usize {
         self.state().log.len()
     }
 
-    /// What was asked of the disk, and what went wrong.
+    /// Operation and fault counters.
     #[must_use]
     pub fn counts(&self) -> Counts {
         self.state().counts
     }
 
-    /// Where and how long the writes were.
+    /// The offset and length of every logged write.
     #[must_use]
     pub fn writes(&self) -> Vec<(u64, usize)> {
         let write = |entry: &Entry| match &entry.deed {
@@ -69,18 +69,18 @@ impl SimDisk {
         self.state().log.iter().filter_map(write).collect()
     }
 
-    /// Notes a number among the operations; the last one before a crash is [`Crash::mark`].
+    /// Adds a marker to the operation log. [`Crash::mark`] returns the last one before a crash.
     pub fn mark(&self, number: u64) {
         self.state().note(Deed::Mark(number));
     }
 
-    /// Every file.
+    /// The paths of all files.
     #[must_use]
     pub fn files(&self) -> Vec<PathBuf> {
         self.state().live.files()
     }
 
-    /// The bytes of a file.
+    /// The bytes of a file, or `None` if it does not exist.
     #[must_use]
     pub fn content(&self, path: &Path) -> Option<Vec<u8>> {
         let state = self.state();
@@ -88,15 +88,15 @@ impl SimDisk {
         state.live.file(id).ok().map(Content::to_vec)
     }
 
-    /// [`content`](Self::content) without most of the zeros at its end, which for a segment of a log may
-    /// be 64 MB; in whole sectors, as far as the file has them.
+    /// Like [`content`](Self::content), but without most trailing zeros, of which a WAL segment can
+    /// have 64 MB. Ends on a sector boundary or at the end of the file.
     #[must_use]
     pub fn written(&self, path: &Path) -> Option<Vec<u8>> {
         let state = self.state();
         state.live.find(path).and_then(|id| state.live.file(id)).ok().map(Content::written)
     }
 
-    /// A number that disks with the same files have, and others hardly ever.
+    /// A hash of all file paths and contents.
     #[must_use]
     pub fn digest(&self) -> u64 {
         let (state, mut digest) = (self.state(), DefaultHasher::new());
@@ -108,7 +108,7 @@ impl SimDisk {
         digest.finish()
     }
 
-    /// Two disks have the same names and bytes.
+    /// Whether two disks have the same file paths and contents.
     #[must_use]
     pub fn is_like(&self, other: &Self) -> bool {
         let all = |disk: &Self| {
@@ -119,9 +119,9 @@ impl SimDisk {
     }
 }
 
-/// Before a test.
+/// Test setup.
 impl SimDisk {
-    /// Puts a durable directory there, with its parents.
+    /// Creates a durable directory and its parents.
     pub fn put_dir(&self, path: &Path) {
         let mut state = self.state();
         let mut at = PathBuf::new();
@@ -131,7 +131,7 @@ impl SimDisk {
         }
     }
 
-    /// Puts a durable file there, in the place of one that is there; makes its directories too.
+    /// Creates or replaces a durable file, and creates its parent directories.
     pub fn put_file(&self, path: &Path, bytes: &[u8]) {
         self.put_dir(path.parent().unwrap_or(Path::new("/")));
         let mut state = self.state();
@@ -145,7 +145,7 @@ impl SimDisk {
         }
     }
 
-    /// Overwrites bytes as no program would: the disk itself has changed them.
+    /// Overwrites bytes without logging an operation, to simulate media corruption.
     pub fn damage(&self, path: &Path, offset: u64, bytes: &[u8]) {
         let mut state = self.state();
         let Ok(id) = state.live.find(path) else { return };
@@ -157,7 +157,7 @@ impl SimDisk {
         }
     }
 
-    /// What a sector of a file has held before, the present not counted, oldest first, each once.
+    /// The distinct earlier contents of a sector, oldest first, excluding the current one.
     #[must_use]
     pub fn earlier(&self, path: &Path, sector: u64) -> Vec<Vec<u8>> {
         let state = self.state();
@@ -184,9 +184,9 @@ impl SimDisk {
     }
 }
 
-/// What goes wrong.
+/// Fault injection.
 impl SimDisk {
-    /// Asks `decider` before each operation.
+    /// Installs a hook that is called before each operation and may return a fault to inject.
     pub fn set_fault(
         &self,
         decider: impl FnMut(Operation, &Path) -> Option<Fault> + Send + 'static,
@@ -194,69 +194,70 @@ impl SimDisk {
         self.state().decider = Some(Box::new(decider));
     }
 
-    /// Nothing goes wrong any more.
+    /// Removes the fault hook and any pending [`fail_after`](Self::fail_after).
     pub fn clear_fault(&self) {
         let mut state = self.state();
         state.decider = None;
         state.fails_after = None;
     }
 
-    /// Decides what is there of writes over which a sync has failed, when a program drops what the
-    /// system remembers of a file ([`env::File::forget_cached`]).
+    /// Seeds the choice of which writes survive a failed sync when the program drops the file's
+    /// page cache ([`env::File::forget_cached`]).
     pub fn set_seed(&self, seed: u64) {
         self.state().rng = SeededRng::new(seed);
     }
 
-    /// Lets one change or sync fail, after so many that go well.
+    /// Fails one change or sync after `changes` successful ones.
     pub fn fail_after(&self, changes: u64, kind: ErrorKind) {
         self.state().fails_after = Some((changes, kind));
     }
 
-    /// Whether that is still to come.
+    /// Whether the failure set by [`fail_after`](Self::fail_after) has yet to happen.
     #[must_use]
     pub fn fails(&self) -> bool {
         self.state().fails_after.is_some()
     }
 
-    /// How many bytes all files may take.
+    /// Limits the total space of all files.
     pub fn set_capacity(&self, bytes: u64) {
         self.state().capacity = bytes;
     }
 
-    /// How many bytes all files take.
+    /// The total space used by all files, in bytes.
     #[must_use]
     pub fn used(&self) -> u64 {
         self.state().live.used()
     }
 
-    /// How long a file may become.
+    /// Limits the length of each file.
     pub fn set_len_max(&self, bytes: u64) {
         self.state().len_max = bytes;
     }
 }
 
-/// Time.
+/// Simulated time.
 impl SimDisk {
-    /// How long operations take.
+    /// Sets the duration of operations.
     pub fn set_latency(&self, latency: Latency) {
         self.state().latency = latency;
     }
 
-    /// The next operation begins then.
+    /// Sets the start time of the next operation.
     pub fn begin_at(&self, time: Monotonic) {
         self.state().time = time;
     }
 
-    /// When the last operation ended.
+    /// The time at which the last operation finished.
     #[must_use]
     pub fn time(&self) -> Monotonic {
         self.state().time
     }
 
-    /// Forgets how what is over at a time came about: nothing before it will be asked for any more.
+    /// Discards the log entries that had finished by `time`. Crashes before that time can no longer
+    /// be computed.
     pub fn forget_before(&self, time: Monotonic) {
         let mut state = self.state();
-        // Of jobs that ran beside each other a later entry may be the earlier one.
+        // With concurrent jobs, the log is not sorted by finish time.
         let over = state.log.iter().position(|entry| entry.ended > time);
         let over = over.unwrap_or(state.log.len());
         let State { log, settled, .. } = &mut *state;
@@ -266,12 +267,12 @@ impl SimDisk {
     }
 }
 
-/// What is left.
+/// Crashes and process kills.
 impl SimDisk {
-    /// A power cut behind the first operations.
+    /// A power cut after the first `operations` operations.
     ///
     /// # Panics
-    /// When there were not so many.
+    /// If fewer operations are logged.
     #[must_use]
     pub fn crash(&self, operations: usize) -> Crash {
         let state = self.state();
@@ -280,14 +281,14 @@ impl SimDisk {
         Crash(settled)
     }
 
-    /// A power cut behind each operation in turn, from before the first on.
+    /// Iterates over a power cut before the first operation and after each one.
     #[must_use]
     pub fn crashes(&self) -> Crashes {
         let state = self.state();
         Crashes { settled: state.settled.clone(), log: state.log.clone(), next: 0 }
     }
 
-    /// A power cut at a time.
+    /// A power cut at `time`.
     #[must_use]
     pub fn crash_at(&self, time: Monotonic) -> Crash {
         let state = self.state();
@@ -296,18 +297,19 @@ impl SimDisk {
         Crash(settled)
     }
 
-    /// The disk after the end of a process behind the first operations, the machine living on: what
-    /// it had asked for is done, and what was not synced may still be lost.
+    /// The disk after the process is killed following the first `operations` operations. The
+    /// machine stays up, so all changes are visible, but a later power cut can still lose the
+    /// unsynced ones.
     ///
     /// # Panics
-    /// When there were not so many.
+    /// If fewer operations are logged.
     #[must_use]
     pub fn killed(&self, operations: usize) -> Self {
         let Crash(settled) = self.crash(operations);
         self.go_on(settled)
     }
 
-    /// As [`killed`](Self::killed), at a time.
+    /// Like [`killed`](Self::killed), at a point in time.
     #[must_use]
     pub fn killed_at(&self, time: Monotonic) -> Self {
         let Crash(settled) = self.crash_at(time);
@@ -329,7 +331,7 @@ impl SimDisk {
     }
 }
 
-/// See [`SimDisk::crashes`].
+/// The iterator returned by [`SimDisk::crashes`].
 pub struct Crashes {
     settled: Settled,
     log: Vec<Entry>,

@@ -1,4 +1,4 @@
-//! How a process's clocks go beside the true time.
+//! Clock drift: conversion between a process's local time and the simulation's true time.
 
 use std::time::Duration;
 
@@ -12,18 +12,18 @@ const MILLION: u128 = 1_000_000;
 #[derive(Clone, Copy, Debug)]
 pub struct Clocks {
     start: Monotonic,
-    /// How much faster than the true time, in millionths; below 0 slower.
+    /// Drift in parts per million. Positive is faster than true time.
     drift: i64,
 }
 
 impl Clocks {
-    /// Clocks that tell the true time.
+    /// Clocks without offset or drift.
     #[must_use]
     pub const fn true_time() -> Self {
         Self { start: Monotonic(0), drift: 0 }
     }
 
-    /// The clocks of a process that starts now.
+    /// The clocks of a process that starts at true time `start` and drifts by `drift` ppm.
     #[must_use]
     pub const fn new(start: Monotonic, drift: i64) -> Self {
         Self { start, drift }
@@ -33,12 +33,12 @@ impl Clocks {
         (MILLION as i64 + self.drift).max(1) as u128
     }
 
-    /// Most clocks do not drift, and simulations ask for the time all the time.
+    /// Fast path: most clocks do not drift, and simulations read the time very often.
     const fn is_true(self) -> bool {
         self.drift == 0
     }
 
-    /// What the process takes for the time.
+    /// Converts true time to the process's local time.
     #[must_use]
     pub fn local(self, now: Monotonic) -> Monotonic {
         let passed = now.0.saturating_sub(self.start.0);
@@ -48,7 +48,7 @@ impl Clocks {
         Monotonic((u128::from(passed) * self.rate() / MILLION) as u64)
     }
 
-    /// When the process takes it to be that time.
+    /// The true time at which the process's clock reaches `local`.
     #[must_use]
     pub fn when(self, local: Monotonic) -> Monotonic {
         let passed = if self.is_true() {
@@ -60,18 +60,18 @@ impl Clocks {
         Monotonic(self.start.0.saturating_add(passed))
     }
 
-    /// When the process takes a while to have passed.
+    /// The true time at which the process's clock has advanced by `wait` from `now`.
     #[must_use]
     pub fn after(self, now: Monotonic, wait: Duration) -> Monotonic {
         self.when(self.local(now) + wait)
     }
 
-    /// Brings a clock to the time.
+    /// Advances `clock` to the local time that corresponds to `now`.
     pub fn set(self, clock: &SimClock, now: Monotonic) {
         clock.advance_to(self.local(now));
     }
 
-    /// A clock for the process, its wall clock so much off.
+    /// Creates the process's clock, with the wall clock offset by `wall_off` nanoseconds.
     #[must_use]
     pub fn clock(self, now: Monotonic, wall_off: i64) -> SimClock {
         let clock = SimClock::new();

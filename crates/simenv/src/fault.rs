@@ -1,29 +1,29 @@
-//! What can go wrong with an operation, and who decides that it does.
+//! Disk operations, injectable faults, latencies and counters.
 
 use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 
-/// What is asked of the disk.
+/// A kind of disk operation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Operation {
-    /// A file that is there is opened.
+    /// Opening an existing file.
     Open,
-    /// A file or directory is made.
+    /// Creating a file or directory.
     Create,
-    /// Bytes are read.
+    /// Reading from a file.
     Read,
-    /// Bytes are written.
+    /// Writing to a file.
     Write,
-    /// A length is set, or space reserved.
+    /// Setting a file's length or preallocating space.
     Resize,
-    /// A file is synced.
+    /// Syncing a file.
     Sync,
-    /// A name is changed.
+    /// Renaming a file or directory.
     Rename,
-    /// A name is removed.
+    /// Removing a file or directory.
     Remove,
-    /// A directory is synced.
+    /// Syncing a directory.
     SyncDir,
 }
 
@@ -41,41 +41,41 @@ impl Operation {
         Self::SyncDir,
     ];
 
-    /// Whether it leaves the disk as it is.
+    /// Whether the operation leaves the disk unchanged.
     #[must_use]
     pub const fn only_looks(self) -> bool {
         matches!(self, Self::Open | Self::Read)
     }
 }
 
-/// What happens to an operation.
+/// A fault injected into one operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fault {
-    /// It gives an error and has done nothing. After a failed sync of a file nothing is known of the
-    /// writes before it, and a later sync that goes well says nothing of them: the system takes them
-    /// for written. They go on being read, until the system is told to forget them.
+    /// The operation fails and has no effect. After a failed file sync, the earlier writes may or
+    /// may not be durable, and a later successful sync does not change that, because the kernel
+    /// considers them written. Reads keep returning them until the page cache is dropped.
     Error(ErrorKind),
-    /// A write gives an error, and its first half is done. Other operations: as
+    /// A write stores its first half and then fails. For other operations, the same as
     /// [`Error`](Self::Error).
     Half(ErrorKind),
-    /// It takes so much longer.
+    /// The operation takes this much longer.
     Slow(Duration),
-    /// It is told to be done, and nothing is: a sync that made nothing durable, a write that never
-    /// arrived.
+    /// The operation reports success but has no effect: a sync that persists nothing, or a lost
+    /// write.
     Lie,
 }
 
-/// Asked before every operation.
+/// Called before every operation to choose a fault.
 pub(crate) type Decider = Box<dyn FnMut(Operation, &Path) -> Option<Fault> + Send>;
 
-/// How long operations take.
+/// The simulated duration of disk operations.
 #[derive(Clone, Copy, Debug)]
 pub struct Latency {
-    /// Each operation.
+    /// Base cost of every operation except syncs.
     pub operation: Duration,
-    /// A sync.
+    /// Cost of a file or directory sync.
     pub sync: Duration,
-    /// A byte read or written, in nanoseconds.
+    /// Cost per byte read or written, in nanoseconds.
     pub byte_nanos: u64,
 }
 
@@ -95,25 +95,25 @@ impl Latency {
     }
 }
 
-/// What was done and what went wrong.
+/// Counters of operations and injected faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Counts {
     /// Operations by kind, in the order of [`Operation::ALL`].
     operations: [u64; Operation::ALL.len()],
-    /// Faults by kind: errors, half writes, slow ones, lies.
+    /// Injected errors.
     pub errors: u64,
-    /// Writes that were half done.
+    /// Injected partial writes.
     pub halves: u64,
-    /// Operations that took longer.
+    /// Injected delays.
     pub slow: u64,
-    /// Operations that were told to be done and were not.
+    /// Operations that reported success without effect.
     pub lies: u64,
-    /// Writes refused for want of room.
+    /// Writes and resizes rejected for lack of space.
     pub full: u64,
 }
 
 impl Counts {
-    /// How often an operation was asked for.
+    /// How many operations of this kind were attempted.
     #[must_use]
     pub fn of(&self, operation: Operation) -> u64 {
         self.operations[operation as usize]

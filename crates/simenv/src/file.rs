@@ -1,4 +1,4 @@
-//! An open file of the disk.
+//! An open file on the simulated disk.
 
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use crate::tree::{Change, Id};
 
 pub(crate) struct SimFile {
     pub(crate) disk: SimDisk,
-    /// As it was opened, to be shown to who decides about faults.
+    /// The path at the time of opening, which is passed to the fault hook.
     pub(crate) path: PathBuf,
     pub(crate) id: Id,
     pub(crate) handle: u64,

@@ -1,7 +1,7 @@
-//! What was done to a disk in its order, and what of it is durable.
+//! The disk's ordered operation log, and which of its changes are durable.
 //!
-//! Invariant: [`Settled::pending`] holds, for each file and directory, its changes since the last
-//! that can no longer be lost, in order.
+//! Invariant: for each file and directory, [`CrashState::pending`] holds, in order, the changes
+//! after the last one that can no longer be lost.
 
 use std::collections::BTreeMap;
 
@@ -9,24 +9,24 @@ use env::Monotonic;
 
 use crate::tree::{Change, Id, Naming, Tree};
 
-/// Something that was done.
+/// A logged disk event.
 #[derive(Clone, Debug)]
 pub(crate) enum Deed {
     Change(Id, Change),
     Name(Id, Naming),
-    /// A file's, or a directory's names.
+    /// A sync of a file, or of a directory's entries.
     Sync(Id),
-    /// A file's, and it gave an error: what was not synced before may be there or not, whatever a
-    /// later sync says.
+    /// A failed file sync. The preceding unsynced changes may or may not be durable, regardless of
+    /// later syncs.
     FailedSync(Id),
-    /// What is remembered of a file was dropped, so that it is seen as it is on the disk: of the
-    /// changes in doubt those are there.
+    /// The file's page cache was dropped, so reads see what is on disk. The flags say which of the
+    /// doubtful changes survived.
     Forget(Id, Vec<bool>),
-    /// A note of the test's own.
+    /// A marker set by the test.
     Mark(u64),
 }
 
-/// When, too.
+/// An event with its start and finish times.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
     pub(crate) deed: Deed,
@@ -34,8 +34,8 @@ pub(crate) struct Entry {
     pub(crate) ended: Monotonic,
 }
 
-/// A change that a power cut may undo, unless it is `durable` and only waits for one before it that
-/// is not.
+/// A change that a power cut may undo. A durable change stays pending only while an earlier one is
+/// not durable.
 #[derive(Clone, Debug)]
 pub(crate) struct Pending {
     pub(crate) what: What,
@@ -46,7 +46,7 @@ pub(crate) struct Pending {
 pub(crate) enum Durability {
     /// A sync would make it durable.
     Unsynced,
-    /// A sync failed over it: it stays uncertain.
+    /// Covered by a failed sync. Later syncs do not make it durable.
     Doubtful,
     /// Synced.
     Durable,
@@ -58,7 +58,7 @@ pub(crate) enum What {
     Name(Naming),
 }
 
-/// What of the deeds so far a power cut would leave for certain, and what it might.
+/// What a power cut would certainly leave (`durable`) and what it might leave (`pending`).
 #[derive(Clone, Debug)]
 pub(crate) struct Settled {
     pub(crate) durable: Tree,
@@ -71,7 +71,7 @@ impl Settled {
         Self { durable, pending: BTreeMap::new(), mark: None }
     }
 
-    /// Takes the next deed.
+    /// Applies the next event of the log.
     pub(crate) fn follow(&mut self, deed: &Deed) {
         match deed {
             Deed::Change(id, change) => self.add(*id, What::Change(change.clone())),
@@ -94,14 +94,14 @@ impl Settled {
         }
     }
 
-    /// How many changes of a file are in doubt.
+    /// The number of the file's changes that are covered by a failed sync.
     pub(crate) fn doubts(&self, id: Id) -> usize {
         let pending = self.pending.get(&id).into_iter().flatten();
         pending.filter(|pending| pending.state == Durability::Doubtful).count()
     }
 
-    /// Ends the doubts about a file. The changes in doubt and those made durable since are before
-    /// all others.
+    /// Decides which of a file's doubtful changes survived. Doubtful changes, and those made
+    /// durable since, precede all other pending changes.
     fn decide(&mut self, id: Id, there: &[bool]) {
         let pending = self.pending.remove(&id).unwrap_or_default();
         let mut there = there.iter();
@@ -124,8 +124,8 @@ impl Settled {
         }
     }
 
-    /// As [`follow`](Self::follow), for a deed that was under way when the power went: a change may
-    /// be there, a sync has not promised anything.
+    /// Like [`apply`](Self::apply), for an event in progress at the power cut: a change may
+    /// survive, but a sync guarantees nothing.
     pub(crate) fn follow_unfinished(&mut self, deed: &Deed) {
         if !matches!(deed, Deed::Sync(_) | Deed::FailedSync(_)) {
             self.follow(deed);

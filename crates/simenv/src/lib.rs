@@ -1,12 +1,14 @@
-//! What [`env`] is, simulated: a disk and clocks that do what a test says.
+//! Simulated implementations of [`env`]: a disk and clocks that tests control.
 //!
-//! [`SimDisk`] keeps its files in memory, remembers every change with its time, and knows what a
-//! power cut may leave of them: [`Crash`]. It fails, lies and is slow when it is told to. [`SimClock`]
-//! stands still until it is moved, and [`Clocks`] tell how far, for who has fast or slow ones.
+//! [`SimDisk`] keeps its files in memory, logs every change with its time, and computes what a
+//! power cut may leave of them ([`Crash`]). On request it injects errors, delays and operations
+//! that silently have no effect. [`SimClock`] advances only when moved, and [`Clocks`] converts
+//! between true time and the drifting time of a process.
 //!
-//! For tests only. Knows nothing of what is stored.
+//! For tests only. Independent of any file format.
 //!
-//! Invariants: what was synced is in every image of a later crash; the same calls give the same disk.
+//! Invariants: synced data is in every image of a later crash; the same calls produce the same
+//! disk.
 
 mod clock;
 mod content;

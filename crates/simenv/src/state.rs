@@ -1,4 +1,4 @@
-//! What the disk is made of, and how an operation goes.
+//! The disk's internal state and the execution of operations.
 
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
@@ -11,36 +11,36 @@ use crate::history::{Deed, Entry, Settled, What};
 use crate::tree::{Change, Id, Kind, Naming, Tree};
 
 pub(crate) struct State {
-    /// As processes see it.
+    /// The file tree as processes see it.
     pub(crate) live: Tree,
-    /// What came of the deeds before `log`.
+    /// The result of the events that precede `log`.
     pub(crate) settled: Settled,
     pub(crate) log: Vec<Entry>,
-    /// The highest id that was given.
+    /// The highest id allocated so far.
     pub(crate) ids: Id,
     pub(crate) handles: u64,
     locks: Vec<(Id, u64, Lock)>,
     pub(crate) time: Monotonic,
     pub(crate) latency: Latency,
     pub(crate) decider: Option<Decider>,
-    /// The change that fails, counted from the next one on.
+    /// How many more changes succeed before one fails, and with which error.
     pub(crate) fails_after: Option<(u64, ErrorKind)>,
     pub(crate) capacity: u64,
     pub(crate) len_max: u64,
     pub(crate) counts: Counts,
-    /// Files of which a sync has failed.
+    /// Files with a failed sync.
     pub(crate) doubted: BTreeSet<Id>,
-    /// Decides what of them is there.
+    /// Chooses which writes survive a failed sync.
     pub(crate) rng: SeededRng,
 }
 
-/// What an operation may do, after all that can go wrong was asked.
+/// How an operation proceeds after fault injection.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Verdict {
     Go,
-    /// Half of it, then the error.
+    /// Write the first half, then return the error.
     Half(ErrorKind),
-    /// It is skipped.
+    /// Report success without doing anything.
     Lie,
 }
 
@@ -65,7 +65,7 @@ impl State {
         }
     }
 
-    /// Follows what had begun by a time; what had not ended promises nothing.
+    /// Applies the events that had started by `time`. Unfinished ones guarantee nothing.
     pub(crate) fn follow_to(&self, time: Monotonic, settled: &mut Settled) {
         for entry in &self.log {
             if entry.ended <= time {
@@ -76,7 +76,8 @@ impl State {
         }
     }
 
-    /// Gives something durable a name; `None` where a file is in the way of a directory.
+    /// Creates a durable file or directory unless the path exists. `None` if the parent is not a
+    /// directory.
     pub(crate) fn put(&mut self, path: &Path, kind: Kind) -> Option<Id> {
         if let Ok(id) = self.live.find(path) {
             return Some(id);
@@ -98,12 +99,12 @@ impl State {
         self.log.push(Entry { deed, began: self.time, ended: self.time });
     }
 
-    /// An operation that changes nothing.
+    /// Runs an operation that changes nothing.
     pub(crate) fn look(&mut self, operation: Operation, path: &Path) -> io::Result<()> {
         self.ask(operation, path, 0).map(drop)
     }
 
-    /// Asks whether an operation goes well, and lets its time pass.
+    /// Counts an operation, consults fault injection and advances the clock by the latency.
     fn ask(&mut self, operation: Operation, path: &Path, bytes: usize) -> io::Result<Verdict> {
         self.counts.add(operation);
         let fault = self.fault(operation, path);
@@ -138,7 +139,7 @@ impl State {
         self.decider.as_mut().and_then(|decider| decider(operation, path))
     }
 
-    /// Does something that began at a time and has just ended.
+    /// Applies and logs an event that started at `began` and finishes now.
     fn do_it(&mut self, began: Monotonic, deed: Deed) {
         match &deed {
             Deed::Change(id, change) => self.live.change(*id, change),
@@ -148,7 +149,7 @@ impl State {
         self.log.push(Entry { deed, began, ended: self.time });
     }
 
-    /// Asks, and unless that gives an error does it.
+    /// Runs an operation, subject to fault injection.
     fn run(&mut self, operation: Operation, path: &Path, deed: Deed) -> io::Result<()> {
         let began = self.time;
         if self.ask(operation, path, 0)? != Verdict::Lie {
@@ -168,7 +169,7 @@ impl State {
     }
 }
 
-/// What a file does to the disk.
+/// File operations.
 impl State {
     pub(crate) fn read(
         &mut self,
@@ -237,7 +238,7 @@ impl State {
                 self.do_it(began, Deed::Sync(id));
                 Ok(())
             }
-            // A file system keeps changed names in memory until its journal has them.
+            // A file system keeps directory changes in memory until they reach its journal.
             Err(error) if operation == Operation::SyncDir => Err(error),
             Err(error) => {
                 self.do_it(began, Deed::FailedSync(id));
@@ -247,7 +248,7 @@ impl State {
         }
     }
 
-    /// Drops what is remembered of a file beyond what is on the disk or still to be written there.
+    /// Drops a file's page cache, keeping only what is on disk or still due to be written.
     pub(crate) fn forget(&mut self, id: Id) {
         if !self.doubted.remove(&id) {
             return;
@@ -271,7 +272,7 @@ impl State {
     pub(crate) fn try_lock(&mut self, id: Id, handle: u64, lock: Lock) -> bool {
         let others = |(of, holder, held): &(Id, u64, Lock)| {
             let both_share = (*held, lock) == (Lock::FlockShared, Lock::FlockShared);
-            // The two kinds of lock know nothing of each other.
+            // `flock` locks and OFD locks do not conflict with each other.
             let same_kind = (*held == Lock::OfdExclusive) == (lock == Lock::OfdExclusive);
             *of == id && *holder != handle && same_kind && !both_share
         };

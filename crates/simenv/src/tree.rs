@@ -1,4 +1,4 @@
-//! Files and directories as they are at one moment, and the changes that lead to the next.
+//! A snapshot of all files and directories, and the changes that can be applied to it.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::content::Content;
 
-/// A file or directory, whatever its name.
+/// Identifies a file or directory independently of its name, like an inode number.
 pub(crate) type Id = u64;
 
 /// The directory `/`.
@@ -19,27 +19,27 @@ pub(crate) enum Node {
     Dir(Arc<BTreeMap<String, Id>>),
 }
 
-/// What a new name stands for.
+/// The type of a new directory entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
     File,
     Dir,
 }
 
-/// A change of a file.
+/// A change to a file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Change {
     Write {
         offset: u64,
         bytes: Arc<[u8]>,
-        /// The file was shorter.
+        /// The write makes the file longer.
         extends: bool,
     },
     SetLen(u64),
     Reserve(u64),
 }
 
-/// A change of a directory.
+/// A change to a directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Naming {
     Create(String, Id, Kind),
@@ -57,19 +57,20 @@ impl Change {
     }
 }
 
-/// All of them. Nodes without a name stay until [`Tree::forget_unnamed`]: they may be open.
+/// All files and directories. Unlinked nodes stay until [`Tree::forget_unnamed`], because they may
+/// be open.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Tree {
     nodes: BTreeMap<Id, Node>,
 }
 
 impl Tree {
-    /// An empty `/`.
+    /// Creates a tree with an empty `/`.
     pub(crate) fn new() -> Self {
         Self { nodes: BTreeMap::from([(ROOT, Node::Dir(Arc::default()))]) }
     }
 
-    /// Makes a node that has no name yet; one that is there stays as it is.
+    /// Creates an unlinked node, unless the id exists.
     pub(crate) fn make(&mut self, id: Id, kind: Kind) {
         self.nodes.entry(id).or_insert_with(|| match kind {
             Kind::File => Node::File(Arc::default()),
@@ -83,8 +84,8 @@ impl Tree {
         }
     }
 
-    /// Changes names. A name that is not there any more because its own making was lost takes what
-    /// was to become of it along.
+    /// Applies a directory change. Renaming or removing an entry whose creation was lost has no
+    /// effect.
     pub(crate) fn name(&mut self, dir: Id, naming: &Naming) {
         if let Naming::Create(_, id, kind) = naming {
             self.make(*id, *kind);
@@ -144,7 +145,7 @@ impl Tree {
         Ok(id)
     }
 
-    /// The directory that a path lies in, and the name there.
+    /// Splits a path into its parent directory and its file name.
     pub(crate) fn place(&self, path: &Path) -> io::Result<(Id, String)> {
         let name = path.file_name().ok_or(ErrorKind::InvalidFilename)?;
         let name = name.to_str().ok_or(ErrorKind::InvalidFilename)?;
@@ -153,7 +154,7 @@ impl Tree {
         Ok((parent, name.to_owned()))
     }
 
-    /// Every file by its path.
+    /// The paths of all files.
     pub(crate) fn files(&self) -> Vec<PathBuf> {
         let mut files = Vec::new();
         self.collect(ROOT, Path::new("/"), &mut files);
@@ -172,12 +173,12 @@ impl Tree {
         }
     }
 
-    /// The highest id.
+    /// The highest id in use.
     pub(crate) fn last_id(&self) -> Id {
         self.nodes.last_key_value().map_or(ROOT, |(id, _)| *id)
     }
 
-    /// What all files take of the disk.
+    /// Disk space used by all files, in bytes.
     pub(crate) fn used(&self) -> u64 {
         let used = |node: &Node| match node {
             Node::File(content) => content.used(),
@@ -186,7 +187,7 @@ impl Tree {
         self.nodes.values().map(used).sum()
     }
 
-    /// Drops what has no name.
+    /// Removes the nodes that are unreachable from the root.
     pub(crate) fn forget_unnamed(&mut self) {
         let mut named = vec![ROOT];
         let mut at = 0;

@@ -1,4 +1,4 @@
-//! What the disk keeps, loses and refuses.
+//! Durability, crash images and fault injection of the simulated disk.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use std::collections::BTreeSet;
@@ -18,7 +18,7 @@ fn create(disk: &SimDisk, name: &str) -> Arc<dyn File> {
     disk.open(Path::new(name), OpenMode::Create).unwrap()
 }
 
-/// A disk with a synced file of two sectors `a`.
+/// A disk with one synced file: two sectors filled with `a`.
 fn with_file() -> (SimDisk, Arc<dyn File>) {
     let disk = SimDisk::new();
     let file = create(&disk, "/f");
@@ -32,7 +32,7 @@ fn now(disk: &SimDisk) -> simenv::Crash {
     disk.crash(disk.operations())
 }
 
-/// Every image there is.
+/// The contents of `/f` in every enumerated crash image.
 fn images(disk: &SimDisk) -> Vec<Option<Vec<u8>>> {
     let crash = now(disk);
     (0..crash.choices()).map(|number| crash.nth(number).content(Path::new("/f"))).collect()
@@ -187,7 +187,7 @@ fn the_end_of_a_process_loses_nothing_that_was_asked_for() {
     let after = disk.killed_at(then);
     let bytes = after.content(Path::new("/f")).unwrap();
     assert_eq!(bytes[..3], *b"1aa");
-    // The machine may still lose it.
+    // A power cut can still lose the write.
     assert_eq!(now(&after).nothing().content(Path::new("/f")).unwrap()[0], b'a');
     let file = after.open(Path::new("/f"), OpenMode::Write).unwrap();
     file.sync_data().unwrap();
@@ -320,7 +320,7 @@ fn files_open_as_on_any_disk() {
     let across = disk.rename(missing, Path::new("/f"));
     assert_eq!(across.unwrap_err().kind(), ErrorKind::CrossesDevices);
     disk.remove_file(missing).unwrap();
-    // An open file lives on without its name.
+    // An open file stays usable after it is unlinked.
     file.write_at(b"more", 0).unwrap();
     assert_eq!(file.len().unwrap(), 4);
 }

@@ -1,5 +1,4 @@
-//! Histories made by hand: a cluster that keeps every promise, one call after another, whose record
-//! a test then spoils.
+//! Builds histories of a correct cluster, one call at a time, which tests then corrupt.
 #![allow(dead_code, reason = "each test program uses a part of this")]
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
@@ -18,17 +17,17 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use types::LeaseId;
 
-/// How long a call takes.
+/// The duration of every call.
 const CALL: Duration = Duration::from_millis(10);
 
-/// A recorder beside a store without faults.
+/// Records calls against a correct in-memory store.
 #[derive(Clone, Debug, Default)]
 pub struct Tape {
     pub history: History,
     pub now: Time,
     pub revision: i64,
     keys: BTreeMap<Vec<u8>, KeyValue>,
-    /// Every event with the pair before it.
+    /// Every event so far, with its `prev_kv`.
     events: Vec<Event>,
 }
 
@@ -42,19 +41,19 @@ impl Tape {
         Self { revision: 1, ..Self::default() }
     }
 
-    /// Lets time pass.
+    /// Advances the clock.
     pub fn wait(&mut self, millis: u64) {
         self.now = self.now.after(Duration::from_millis(millis));
     }
 
-    /// Records a call that was answered at a revision, and gives its place.
+    /// Records a call that succeeded at `revision`. Returns its index.
     pub fn done(&mut self, member: u32, call: Call, revision: i64, reply: Reply) -> usize {
         let header = Header { member_id: u64::from(member) + 1, revision, raft_term: 2 };
         let end = self.now.after(CALL);
         self.record(member, call, Outcome::Done { end, header, reply })
     }
 
-    /// Records a call, and gives its place.
+    /// Records a call. Returns its index.
     pub fn record(&mut self, member: u32, call: Call, outcome: Outcome) -> usize {
         let begin = self.now;
         let member = Member(member);
@@ -68,7 +67,7 @@ impl Tape {
         self.record(0, call, Outcome::Refused { end, reason })
     }
 
-    /// Changes a key, with no call recorded.
+    /// Puts a key without recording a call.
     pub fn apply_put(&mut self, key: &str, value: &str, lease: i64) -> Option<KeyValue> {
         self.revision += 1;
         let before = self.keys.get(key.as_bytes()).cloned();
@@ -86,7 +85,7 @@ impl Tape {
         before
     }
 
-    /// Deletes keys at one revision, with no call recorded.
+    /// Deletes keys in one revision without recording a call.
     pub fn apply_delete(&mut self, keys: &[&str]) {
         self.revision += 1;
         for key in keys {
@@ -145,7 +144,7 @@ impl Tape {
         Reply::Range(RangeResponse { count: kvs.len() as i64, kvs, ..RangeResponse::default() })
     }
 
-    /// A linearizable read that is right.
+    /// Records a correct linearizable read.
     pub fn read(&mut self, key: &str) -> usize {
         let reply = Self::found(self.keys.get(key.as_bytes()).cloned());
         self.done(0, Self::read_call(key, 0, false), self.revision, reply)
@@ -172,7 +171,7 @@ impl Tape {
         self.done(0, call, self.revision, Reply::TimeToLive(reply))
     }
 
-    /// The events so far that a watch is sent, one revision each.
+    /// The responses that a watch would have received so far, one per revision.
     pub fn answers(&self, request: &WatchCreateRequest) -> Vec<WatchAnswer> {
         let mut answers: Vec<WatchAnswer> = Vec::new();
         for event in &self.events {
@@ -200,7 +199,7 @@ impl Tape {
         answers
     }
 
-    /// Records a watch that got everything up to now.
+    /// Records a watch that has received all events so far.
     pub fn watch(&mut self, member: u32, request: WatchCreateRequest) -> &mut Watch {
         let responses = self.answers(&request);
         self.history.watches.push(Watch {
@@ -226,14 +225,14 @@ impl Tape {
         check(&history)
     }
 
-    /// Fails unless nothing is wrong; gives what was looked at.
+    /// Asserts that there is no violation. Returns the counters.
     pub fn assert_clean(&self) -> Counts {
         let report = self.check();
         assert!(report.is_clean(), "{report}");
         report.counts
     }
 
-    /// Fails unless exactly these kinds of violations are found.
+    /// Asserts that exactly these kinds of violation are found.
     pub fn assert_found(&self, kinds: &[Kind]) {
         let report = self.check();
         let found: Vec<Kind> = report.found.keys().copied().collect();
@@ -242,7 +241,7 @@ impl Tape {
     }
 }
 
-/// A few writes of two keys, all answered: revisions 2 to 6.
+/// Five acknowledged writes to two keys, at revisions 2 to 6.
 pub fn some() -> Tape {
     let mut tape = Tape::new();
     tape.put("a", "a1");

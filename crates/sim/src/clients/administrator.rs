@@ -1,7 +1,7 @@
-//! The client that looks after users and roles, and turns authentication on and off.
+//! The client that manages users and roles, and enables and disables authentication.
 //!
-//! What the other clients may do stays the same: everything, once they have logged in. But for guests:
-//! what these may do changes all the time.
+//! Regular clients keep full access once logged in. Only the guests' permissions change, and they
+//! do so continually.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use proto::etcdserverpb::InternalRaftRequest;
 use crate::clients::login::{APP, GUEST, PASSWORD, ROOT};
 use crate::clients::session::Session;
 
-/// Between two changes, at most.
+/// Maximum pause between two changes.
 const PAUSE: Duration = Duration::from_secs(6);
 
 pub(super) async fn run(mut session: Session) {
@@ -30,7 +30,7 @@ pub(super) async fn run(mut session: Session) {
     }
     while !session.record.has_ended() {
         for request in change(&mut session) {
-            // Whether it comes at the right time is chance.
+            // The request may fail, depending on timing.
             session.propose(request).await;
         }
         session.wander();
@@ -38,7 +38,7 @@ pub(super) async fn run(mut session: Session) {
     }
 }
 
-/// What makes the users that may do everything.
+/// The requests that create the users with full access.
 fn beginning(session: &mut Session) -> Vec<InternalRaftRequest> {
     vec![
         user(session, ROOT),
@@ -79,14 +79,15 @@ fn change(session: &mut Session) -> Vec<InternalRaftRequest> {
     vec![request]
 }
 
-/// What makes a guest who may do something, whatever of it is there.
+/// The requests that create the guest user and role and grant permissions. Some of these may
+/// already exist.
 fn welcome(session: &mut Session) -> Vec<InternalRaftRequest> {
     let (one, other) = (some_permission(session), some_permission(session));
     vec![user(session, GUEST), role(GUEST), grant(GUEST, GUEST), one, other]
 }
 
-/// Keys that guests may read or write, or both: some that all work with, or some of the leases that
-/// are offered to them.
+/// Grants guests read access, write access or both, to some of the shared keys or of the guest
+/// leases' keys.
 fn some_permission(session: &mut Session) -> InternalRaftRequest {
     let space = if session.rng.below(2) == 0 { "k" } else { "g" };
     let key = format!("{space}/{:03}", session.rng.below(20));
@@ -96,7 +97,7 @@ fn some_permission(session: &mut Session) -> InternalRaftRequest {
     permission(GUEST, kind, key.as_bytes(), end.as_bytes())
 }
 
-/// Takes from guests the user, the role, or one from the other.
+/// Deletes the guest user or role, or revokes the role from the user.
 fn taken_away(session: &mut Session) -> InternalRaftRequest {
     let (name, role) = (GUEST.to_owned(), GUEST.to_owned());
     let nothing = InternalRaftRequest::default();

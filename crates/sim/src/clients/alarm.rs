@@ -1,9 +1,9 @@
-//! What the alarm NOSPACE makes of calls: what could make the database larger is refused, everything
-//! else goes on.
+//! Checks calls against the NOSPACE alarm: those that could grow the database are rejected, and all
+//! others proceed.
 //!
-//! Knows of an alarm only what cannot be otherwise. It is taken back by one entry, which comes at any
-//! time after somebody asked for it, or never: a member that is under the alarm is certain to stay so
-//! for as long as nobody has asked.
+//! Assumes that an alarm is active only when that is certain. One log entry disarms it, and that
+//! entry may apply at any time after the request, or never. So a member under the alarm certainly
+//! stays under it only until a disarm request is sent.
 
 use checker::{Call, Header, Reply};
 use proto::error::{Error as Known, Status};
@@ -13,18 +13,18 @@ use types::Index;
 
 use crate::servers::Served;
 
-/// Who was asked to take an alarm back.
+/// Tracks the requests to disarm the alarm.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Disarmings {
-    /// How often somebody was.
+    /// The number of requests sent.
     asked: u64,
-    /// How many of these have no answer that says that it was done.
+    /// The number of requests without a success response.
     open: u64,
-    /// A state in which all others are.
+    /// An applied index that includes all successful requests.
     done_at: Index,
 }
 
-/// A member under the alarm, as of the disarmings by then.
+/// Evidence that a member was under the alarm, with the disarm requests at that time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Alarmed(Disarmings);
 
@@ -34,13 +34,13 @@ impl Disarmings {
         self.open += 1;
     }
 
-    /// The member that was asked has applied it, and is here now.
+    /// Records that a request succeeded on a member that is now at index `at`.
     pub(super) fn end(&mut self, at: Index) {
         self.open -= 1;
         self.done_at = self.done_at.max(at);
     }
 
-    /// Whether a member is under the alarm for certain until somebody is asked to take it back.
+    /// `Some` if the member is certainly under the alarm until the next disarm request.
     pub(super) fn alarmed(self, served: &Served) -> Option<Alarmed> {
         let view = served.node.view();
         let is_alarmed = self.open == 0 && view.index >= self.done_at;
@@ -49,21 +49,21 @@ impl Disarmings {
 }
 
 impl Alarmed {
-    /// Whether nobody has been asked since.
+    /// Whether no disarm request has been sent since.
     pub(super) fn is_still(self, now: Disarmings) -> bool {
         self.0.asked == now.asked
     }
 }
 
-/// What is wrong with what came of a call at a member; `is_alarmed` if that was under the alarm for
-/// certain all the time.
+/// Describes the violation in a call's result, if any. `is_alarmed` means that the member was
+/// certainly under the alarm for the whole call.
 pub(super) fn wrong(
     call: &Call,
     came: &Result<(Header, Reply), Status>,
     is_alarmed: bool,
 ) -> Option<&'static str> {
     match came {
-        // Before 3.6 what is nested costs nothing.
+        // Before 3.6, nested transactions do not count against the quota.
         Ok(_) if is_alarmed && grows(call, false) => Some("allowed under NOSPACE"),
         Err(status) if is_refusal(&status.message) && !grows(call, true) => {
             Some("refused for NOSPACE, and needs none")
@@ -72,12 +72,12 @@ pub(super) fn wrong(
     }
 }
 
-/// Whether there was no room, or the alarm said so.
+/// Whether the error is NOSPACE, from the quota or from the alarm.
 pub(super) fn is_refusal(refusal: &str) -> bool {
     Known::from_text(refusal) == Some(Known::NoSpace)
 }
 
-/// Whether a call could make the database larger, with or without the transactions inside of another.
+/// Whether a call could grow the database, optionally counting nested transactions.
 fn grows(call: &Call, with_nested: bool) -> bool {
     match call {
         Call::Put(_) | Call::Grant(_) => true,

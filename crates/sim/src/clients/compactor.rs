@@ -1,6 +1,6 @@
-//! Clients that compact: as an API server of Kubernetes does it, and anywhere.
+//! Clients that compact, either as a Kubernetes API server does or at random revisions.
 //!
-//! Invariant: what the watch of everything has not seen yet is never compacted.
+//! Invariant: revisions that the watch on all keys has not yet seen are never compacted.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -17,12 +17,12 @@ use proto::etcdserverpb::{
 
 use crate::clients::session::Session;
 
-/// The key whose version counts the rounds of all API servers.
+/// The key whose version counts the compaction rounds of all API servers.
 const ROUNDS_KEY: &str = "compact_rev_key";
-/// Revisions that are kept below what was seen, at most.
+/// A compaction stays at most this many revisions below the recorded revision.
 const KEPT_MAX: u64 = 100;
 
-/// Compacts at any revision, asking nobody.
+/// Compacts at random revisions, without coordination.
 pub(super) async fn anywhere(mut session: Session, pause: Duration) {
     let mut compacted = 0;
     while !session.record.has_ended() {
@@ -39,16 +39,16 @@ pub(super) async fn anywhere(mut session: Session, pause: Duration) {
     }
 }
 
-/// What an API server knows of the last round that it saw.
+/// The last compaction round that an API server saw.
 #[derive(Clone, Copy, Default)]
 struct Round {
     number: i64,
-    /// The newest revision then; 0 before the first round.
+    /// The newest revision at that time, or 0 before the first round.
     revision: i64,
 }
 
-/// Compacts in rounds, as several API servers do together: who counts a round up may compact, at the
-/// revision that was the newest in the round before it.
+/// Compacts in rounds, as multiple API servers do: the one that increments the round counter
+/// compacts at the newest revision of the previous round.
 pub(super) async fn in_rounds(mut session: Session, pause: Duration) {
     let mut last = Round::default();
     for attempt in 0_u64.. {
@@ -77,7 +77,8 @@ async fn compact(session: &mut Session, revision: i64) -> Option<Outcome> {
     session.call(Call::Compact(CompactionRequest { revision, physical })).await
 }
 
-/// Counts the rounds up if nobody has since the last one, else asks how many there were.
+/// A transaction that increments the round counter if it is unchanged since `last`, and otherwise
+/// reads it.
 fn count_up(last: Round, value: &str) -> TxnRequest {
     let key = Bytes::from_static(ROUNDS_KEY.as_bytes());
     let value = Bytes::copy_from_slice(value.as_bytes());
@@ -98,7 +99,7 @@ fn count_up(last: Round, value: &str) -> TxnRequest {
     }
 }
 
-/// How many rounds there were, as who was too late is told.
+/// The round counter from the response to a failed increment.
 fn found(reply: &TxnResponse) -> i64 {
     let response = reply.responses.first().and_then(|first| first.response.as_ref());
     match response {

@@ -1,5 +1,5 @@
-//! A client that does what an API server does: objects changed by compare-and-swap on their
-//! revision, lists in pages at one revision, and deletes of what it read.
+//! A client that behaves like a Kubernetes API server: compare-and-swap updates and deletes on the
+//! mod revision, and paginated lists at one revision.
 
 use std::time::Duration;
 
@@ -11,11 +11,11 @@ use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, RequestO
 
 use crate::clients::session::Session;
 
-/// Objects.
+/// The number of distinct objects.
 const OBJECTS: u64 = 12;
-/// Objects of a page.
+/// Objects per page of a list.
 const PAGE: i64 = 4;
-/// Between two things that it does, at most.
+/// Maximum pause between two operations.
 const PAUSE: Duration = Duration::from_millis(200);
 
 pub(super) async fn run(mut session: Session) {
@@ -32,7 +32,7 @@ pub(super) async fn run(mut session: Session) {
     }
 }
 
-/// Reads an object and writes it, or deletes it, if it is still what was read.
+/// Reads an object, then updates or deletes it if it is unchanged.
 async fn change(session: &mut Session, made: &mut u64) -> Option<()> {
     let key = Bytes::from(format!("registry/pods/{:02}", session.rng.below(OBJECTS)));
     let serializable = session.rng.below(3) == 0;
@@ -59,7 +59,7 @@ async fn change(session: &mut Session, made: &mut u64) -> Option<()> {
     session.call(Call::Txn(txn)).await.map(drop)
 }
 
-/// Lists all objects in pages, all at the revision of the first.
+/// Lists all objects in pages, at the revision of the first page.
 async fn list(session: &mut Session) -> Option<()> {
     let mut key = Bytes::from_static(b"registry/");
     let mut revision = 0;

@@ -1,10 +1,10 @@
-//! A client that lives with leases: some it keeps alive, some it revokes, some it forgets.
+//! A lease client: it renews its leases for a while, then revokes them or lets them expire.
 //!
-//! Besides the keys of its own that a lease has there are those that go from lease to lease: the end of
-//! one that had them once leaves them alone.
+//! Besides each lease's own keys, there are shared keys that move between leases. The expiry of a
+//! lease must not delete a key that has moved away.
 //!
-//! Invariant: a lease is revoked only while it has a key that nobody else touches. Else its revocation
-//! may change nothing, and where it stands among the changes of others could not be told.
+//! Invariant: a lease is revoked only while it has a key that no other client touches. Otherwise
+//! the revocation might change nothing, and the checker could not order it among other writes.
 
 use std::time::Duration;
 
@@ -17,23 +17,23 @@ use types::LeaseId;
 
 use crate::clients::session::Session;
 
-/// Keys of one lease.
+/// The number of each lease's own keys.
 const KEYS: u64 = 2;
-/// Keys that go from lease to lease.
+/// The number of keys that move between leases.
 const SHARED_KEYS: u64 = 2;
-/// Seconds that leases live, at least and more.
+/// Lease TTLs in seconds: the minimum and the random spread above it.
 const TTL_MIN: i64 = 2;
 const TTL_SPREAD: u64 = 8;
-/// Renewals that come late come within this time.
+/// Late renewals fall in a window of this length around the deadline.
 const LATE: Duration = Duration::from_millis(400);
-/// How often a lease is renewed at most.
+/// Maximum number of renewals per lease.
 const RENEWALS_MAX: u64 = 12;
 
-/// A lease that was granted.
+/// A granted lease.
 struct Lease {
     id: i64,
     ttl: Duration,
-    /// It has a key of its own for certain.
+    /// Whether the lease certainly has a key of its own.
     has_own: bool,
 }
 
@@ -47,9 +47,9 @@ pub(super) async fn run(mut session: Session) {
     }
 }
 
-/// The life of a lease; `None` when clients are to end.
+/// Runs one lease from grant to expiry or revocation. `None` once clients must stop.
 async fn lease(session: &mut Session, lent: i64) -> Option<()> {
-    // Ids are told apart from all others by the client and the count.
+    // The client number and the counter make the id unique.
     let id = (i64::from(session.client) + 1) << 32 | lent;
     let ttl = TTL_MIN + session.rng.below(TTL_SPREAD) as i64;
     let granted = session.call(Call::Grant(LeaseGrantRequest { ttl, id })).await?;
@@ -77,18 +77,18 @@ async fn lease(session: &mut Session, lent: i64) -> Option<()> {
     Some(())
 }
 
-/// Renews a lease for a while, and works with its keys; whether it may be there still.
+/// Renews a lease for a while and writes its keys. Returns whether the lease may still exist.
 async fn keep(session: &mut Session, lease: &mut Lease) -> Option<bool> {
     let id = LeaseId(lease.id);
     for _ in 0..session.rng.below(RENEWALS_MAX) {
         if session.rng.below(4) == 0 {
-            // Its end is on its way, or soon will be.
+            // Renew when the expiry is in flight or about to be.
             session.record.sleep(lease.ttl - LATE / 4).await;
             session.pause(LATE).await;
         } else {
             session.pause(lease.ttl / 2).await;
         }
-        // Granted by one member, renewed by any.
+        // Any member can renew a lease that another one granted.
         session.wander();
         let renewed = session.call(Call::KeepAlive(id)).await?;
         if let Outcome::Done { reply: Reply::KeepAlive { ttl: ..=0 }, .. } = renewed {
@@ -120,7 +120,7 @@ async fn attach(session: &mut Session, lease: &mut Lease, key: u64) -> Option<()
     Some(())
 }
 
-/// Gives a key that others attach to their leases, too, to this one, or to none.
+/// Attaches a shared key to this lease, or detaches it from any lease.
 async fn share(session: &mut Session, lease: &Lease) -> Option<()> {
     let key = Bytes::from(format!("l/shared/{}", session.rng.below(SHARED_KEYS)));
     let put = PutRequest {
@@ -156,7 +156,7 @@ async fn share(session: &mut Session, lease: &Lease) -> Option<()> {
     Some(())
 }
 
-/// What was there before a put or a deletion.
+/// The previous pair that a put or delete returned.
 fn before(outcome: &Outcome) -> Option<&KeyValue> {
     match outcome {
         Outcome::Done { reply: Reply::Put(put), .. } => put.prev_kv.as_ref(),
@@ -165,7 +165,7 @@ fn before(outcome: &Outcome) -> Option<&KeyValue> {
     }
 }
 
-/// A text that no other call puts.
+/// A value that is unique across all calls.
 fn value(session: &mut Session) -> Bytes {
     format!("{}:{:x}", session.client, session.rng.next_u64()).into()
 }

@@ -1,4 +1,4 @@
-//! Clients: what they ask for follows from the seed.
+//! Simulated clients, whose requests are determined by the seed.
 
 mod administrator;
 mod alarm;
@@ -34,39 +34,39 @@ pub use tally::Tally;
 pub use watcher::Place;
 pub use writer::{Probe, Writer};
 
-/// The longest value.
+/// Maximum value length.
 const VALUE_BYTES_MAX: u64 = 300;
 
-/// Those that may do only what the administrator lets them.
+/// The number of guest clients, which have only the permissions that the administrator grants.
 const GUESTS: u32 = 2;
 
-/// How many clients there are of each kind, and how busy they are.
+/// The number of clients of each kind, and their request rates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Crowd {
-    /// Those that read and write keys.
+    /// Clients that read and write keys.
     pub writers: u32,
-    /// How many keys these share.
+    /// The number of keys that the writers share.
     pub keys: u64,
-    /// Those that live with leases.
+    /// Clients that grant, renew and revoke leases.
     pub lenders: u32,
-    /// Those that do what an API server of Kubernetes does.
+    /// Clients that behave like a Kubernetes API server.
     pub kubernetes: u32,
-    /// Those that watch, beside the one that sees all.
+    /// Watchers, in addition to the one that watches all keys.
     pub watchers: u32,
-    /// Those that compact in rounds, as API servers do.
+    /// Clients that compact in rounds, as API servers do.
     pub compactors: u32,
-    /// Whether there is one that compacts at any revision, beside them.
+    /// Whether an additional client compacts at random revisions.
     pub compacts_anywhere: bool,
-    /// Whether there is one that changes users and roles, and turns authentication on and off; with
-    /// guests, who may do only what it lets them.
+    /// Whether a client changes users and roles and toggles authentication. Also enables the guest
+    /// clients.
     pub administrator: bool,
-    /// The pause of a writer between two calls, at most.
+    /// Maximum pause of a writer between two calls.
     pub pause: Duration,
-    /// Between two compactions.
+    /// The mean pause between two compactions.
     pub compaction: Duration,
 }
 
-/// Lets all clients begin.
+/// Starts all clients.
 pub fn begin(sim: &mut Sim, record: &Arc<Record>, crowd: Crowd) {
     let mut rng = sim.kernel.rng();
     let mut number = 0;
@@ -75,7 +75,8 @@ pub fn begin(sim: &mut Sim, record: &Arc<Record>, crowd: Crowd) {
         let own = SeededRng::new(rng.next_u64());
         Session::new(Arc::clone(record), number, own)
     };
-    // A leader whose clock goes faster ends leases sooner, which is left out where there are lenders.
+    // A leader with a fast clock expires leases early, and drift is disabled only in plans with
+    // lease clients.
     let has_leases = crowd.lenders > 0;
     for _ in 0..crowd.writers {
         let session = session(&mut rng);
@@ -126,7 +127,7 @@ pub fn begin(sim: &mut Sim, record: &Arc<Record>, crowd: Crowd) {
     run(sim, record, operator::run(operator));
 }
 
-/// Lets a client watch something somewhere.
+/// Starts a watcher with a random request and target.
 fn watch(sim: &mut Sim, session: Session, rng: &mut SeededRng) {
     let members = sim.machines.len() as u64;
     let place = match rng.below(3) {
@@ -137,7 +138,7 @@ fn watch(sim: &mut Sim, session: Session, rng: &mut SeededRng) {
     sim.spawn(Box::pin(watcher::run(session, place, request)));
 }
 
-/// Runs a client, and counts it for as long as it runs.
+/// Spawns a client, and counts it in `writing` while it runs.
 fn run(sim: &mut Sim, record: &Arc<Record>, client: impl Future<Output = ()> + Send + 'static) {
     record.writing.fetch_add(1, Ordering::Relaxed);
     let record = Arc::clone(record);

@@ -1,6 +1,7 @@
-//! Which keys a call reads and writes, by etcd's rules of who may do what.
+//! The keys that a call reads and writes, according to etcd's permission rules.
 //!
-//! Walks through requests by itself: with the walk that members use it would overlook what they do.
+//! Traverses requests independently of the server's code, so that it does not share the server's
+//! omissions.
 
 use bytes::Bytes;
 use checker::Call;
@@ -8,21 +9,21 @@ use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, TxnRequest};
 use types::{KeyRange, LeaseId};
 
-/// See the module.
+/// The permissions that a call requires.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Needs {
-    /// Keys that have to be readable.
+    /// Keys that must be readable.
     pub(super) read: Vec<KeyRange>,
-    /// Keys that have to be writable.
+    /// Keys that must be writable.
     pub(super) written: Vec<KeyRange>,
-    /// Leases all of whose keys have to be readable.
+    /// Leases whose keys must all be readable.
     pub(super) shown: Vec<LeaseId>,
-    /// Leases all of whose keys have to be writable.
+    /// Leases whose keys must all be writable.
     pub(super) used: Vec<LeaseId>,
 }
 
 impl Needs {
-    /// Of a call; `None` for one that is about neither keys nor the keys of a lease.
+    /// The requirements of a call. `None` if it involves neither keys nor a lease's keys.
     pub(super) fn of(call: &Call) -> Option<Self> {
         let mut needs = Self::default();
         match call {
@@ -37,7 +38,7 @@ impl Needs {
         Some(needs)
     }
 
-    /// Whether it depends on the keys that a lease has.
+    /// Whether the requirements depend on the keys attached to a lease.
     pub(super) const fn names_lease(&self) -> bool {
         !self.shown.is_empty() || !self.used.is_empty()
     }
@@ -46,7 +47,7 @@ impl Needs {
         self.read.push(KeyRange::parse(key.clone(), range_end.clone()));
     }
 
-    /// To keep the value or the lease that is there shows nothing of it.
+    /// `ignore_value` and `ignore_lease` reveal nothing, so they need no read permission.
     fn put(&mut self, put: &PutRequest) {
         self.written.push(KeyRange::Key(put.key.clone()));
         if put.prev_kv {

@@ -1,8 +1,8 @@
-//! Leases that are offered to guests: one client grants them and attaches keys, guests attach more,
-//! renew and end them, and ask for their keys, whether they may do so with all of these or not.
+//! Leases for guests. One client grants them and attaches keys. Guests attach more keys, renew and
+//! revoke the leases, and list their keys, with or without permission for all of those keys.
 //!
-//! Invariant: a key is attached to one lease for good, and no lease is granted twice. So what a lease
-//! has only grows until the lease ends, on which judging who might do what relies.
+//! Invariant: a key never moves to another lease, and no lease is granted twice. A lease's key set
+//! therefore only grows until the lease is gone, which the permission check relies on.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -16,26 +16,26 @@ use types::LeaseId;
 
 use crate::clients::session::Session;
 
-/// Keys are spread over so many places, on which rights depend.
+/// The number of key prefixes. Permissions differ by prefix.
 const PLACES: u64 = 20;
-/// Ids of these leases lie above.
+/// The ids of these leases are above this value.
 const IDS: i64 = 1 << 60;
-/// How many of the newest leases guests turn to.
+/// Guests choose among this many of the newest leases.
 const NEWEST: usize = 3;
-/// Seconds that a lease lives, at least and more.
+/// Lease TTLs in seconds: the minimum and the random spread above it.
 const TTL_MIN: i64 = 4;
 const TTL_SPREAD: u64 = 6;
-/// Between two offers, at most.
+/// Maximum pause between two grants.
 const OFFER_PAUSE: Duration = Duration::from_secs(2);
-/// Between two calls of a guest, at most.
+/// Maximum pause between two calls of a guest.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// The leases that were offered so far: each has had a key.
+/// The leases offered to guests so far. Each has had a key.
 #[derive(Clone, Default)]
 pub(super) struct Offers(Arc<Mutex<Vec<LeaseId>>>);
 
 impl Offers {
-    /// Offers one lease after the other.
+    /// Keeps granting leases and offering them to guests.
     pub(super) async fn make(self, mut session: Session) {
         for number in 1.. {
             if self.offer(&mut session, number).await.is_none() {
@@ -45,7 +45,7 @@ impl Offers {
         }
     }
 
-    /// Grants a lease, and offers it once it has a key; `None` when clients are to end.
+    /// Grants a lease, and offers it once it has a key. `None` once clients must stop.
     async fn offer(&self, session: &mut Session, number: i64) -> Option<()> {
         let id = LeaseId(IDS + number);
         let ttl = TTL_MIN + session.rng.below(TTL_SPREAD) as i64;
@@ -61,7 +61,7 @@ impl Offers {
         Some(())
     }
 
-    /// Turns to leases that were offered.
+    /// Runs a guest that uses the offered leases.
     pub(super) async fn take(self, mut session: Session) {
         loop {
             session.pause(PAUSE).await;
@@ -83,7 +83,7 @@ impl Offers {
     }
 }
 
-/// Something that needs rights to all keys of a lease.
+/// A random call that needs permission for all keys of the lease.
 fn use_of(session: &mut Session, lease: LeaseId) -> Call {
     match session.rng.below(10) {
         0..3 => Call::Put(attached(session, lease)),
@@ -94,7 +94,7 @@ fn use_of(session: &mut Session, lease: LeaseId) -> Call {
     }
 }
 
-/// A put of a key that no other call names.
+/// A put that attaches a unique key to the lease.
 fn attached(session: &mut Session, lease: LeaseId) -> PutRequest {
     let (place, unique) = (session.rng.below(PLACES), session.rng.next_u64());
     PutRequest {
@@ -105,7 +105,7 @@ fn attached(session: &mut Session, lease: LeaseId) -> PutRequest {
     }
 }
 
-/// The same in a transaction, or in one in there.
+/// The same put inside a transaction, or inside a nested one.
 fn attached_inside(session: &mut Session, lease: LeaseId) -> TxnRequest {
     let put = Request::RequestPut(attached(session, lease));
     let txn = |request| TxnRequest {

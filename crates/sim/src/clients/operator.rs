@@ -1,5 +1,5 @@
-//! The client that makes room when the database is full, as etcd's guide says: it compacts,
-//! defragments each member, and takes the alarm back.
+//! The client that frees space when the database is full. As etcd's maintenance guide prescribes,
+//! it compacts, defragments each member and disarms the alarm.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::clients::login::{ROOT, is_wanted, log_in};
 use crate::clients::session::Session;
 use crate::servers::Served;
 
-/// Between two looks, at most.
+/// Maximum pause between two checks for the alarm.
 const PAUSE: Duration = Duration::from_millis(800);
 
 pub(super) async fn run(mut session: Session) {
@@ -30,11 +30,12 @@ pub(super) async fn run(mut session: Session) {
             let request = CompactionRequest { revision, physical: true };
             match session.call(Call::Compact(request)).await {
                 None => return,
-                // Another member may answer. A compaction that is only slow makes room as it goes.
+                // Retry on another member. A compaction that is merely slow frees space as it
+                // proceeds.
                 Some(Outcome::Unknown) if served.node.view().read.compact_revision() < revision => {
                     continue;
                 }
-                // It has logged in anew.
+                // The session has logged in again, so retry.
                 Some(Outcome::Refused { reason: Refusal::Other(why), .. }) if is_wanted(&why) => {
                     continue;
                 }
@@ -51,8 +52,8 @@ pub(super) async fn run(mut session: Session) {
 async fn defragment(session: &Session, served: &Served) {
     let (server, node) = (std::sync::Arc::clone(&served.server), served.node.clone());
     let defragmented = async move {
-        // A learner refuses the call, as etcd's does, and would raise the alarm for ever: its operator
-        // has the file rewritten by other means.
+        // A learner rejects the call, as in etcd, and would raise the alarm forever. An operator
+        // would defragment its file by other means.
         if node.is_learner() {
             return node.defragment().await.map_err(|status| status.to_string());
         }
@@ -60,7 +61,7 @@ async fn defragment(session: &Session, served: &Served) {
         let done = server.defragment(&caller, DefragmentRequest {}).await;
         done.map(drop).map_err(|status| status.to_string())
     };
-    // Who is down, or too slow, raises the alarm again.
+    // A member that is down or too slow raises the alarm again.
     let came = match session.serve(served, defragmented).await {
         Some(Ok(())) => format!("{} bytes", served.node.sizes().size()),
         Some(Err(reason)) => reason,
@@ -70,7 +71,7 @@ async fn defragment(session: &Session, served: &Served) {
     session.record.kernel.note(&who, format_args!("is defragmented for room: {came}"));
 }
 
-/// Takes back what each member has raised, unless the one that is asked does not answer.
+/// Disarms every member's alarm. Stops at the first request that does not succeed.
 async fn disarm(session: &Session, served: &Served) {
     for alarm in served.node.view().alarms.of_kind(AlarmType::Nospace.into()) {
         let request = AlarmRequest {

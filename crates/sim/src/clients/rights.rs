@@ -1,10 +1,10 @@
-//! What a user may do with keys, worked out from the roles and permissions that a member lists, to be
-//! held against what the member lets it do.
+//! A model of authorization: computes a user's access from the roles and permissions that a member
+//! lists, to compare with what the member allows.
 //!
-//! Users and roles change while a call is on its way. So a call is judged only where the member knew the
-//! same of them before and after it; what it answered in between has to follow from that. The keys of a
-//! lease change, too, but only grow, where it matters (see [`offers`](crate::clients::offers)): who was
-//! let might have done it before, who was denied may not do it after.
+//! Users and roles change while a call is in flight, so a call is checked only if the member's auth
+//! state was the same before and after it. A lease's keys change too, but for the relevant leases
+//! they only grow (see [`guest_leases`](crate::clients::guest_leases)). So an allowed call must
+//! have been permitted before it ran, and a denied call must be forbidden afterwards.
 
 use apply::View;
 use bytes::Bytes;
@@ -16,28 +16,28 @@ use types::{KeyRange, LeaseId};
 use crate::clients::login::ROOT;
 use crate::clients::needs::Needs;
 
-/// What a member knew at a moment.
+/// The model's decision for one call, from a member's state at one point in time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Rights {
-    /// How often users and roles had been changed.
+    /// The auth revision.
     revision: u64,
-    /// Whether anybody was asked who he is.
+    /// Whether authentication was enabled.
     is_asked: bool,
-    /// Whether the user might do what it asks for.
+    /// Whether the user was permitted to make the call.
     may: bool,
-    /// Whether that depends on leases.
+    /// Whether the decision depends on leases.
     names_lease: bool,
-    /// Whether all of these had keys.
+    /// Whether all of those leases had keys.
     knows_leases: bool,
 }
 
 impl Rights {
-    /// Whether a user may do a call; `None` for one that is not about keys.
+    /// Decides whether a user may make a call. `None` for a call that involves no keys.
     pub(super) fn of_call(view: &View, user: &str, call: &Call) -> Option<Self> {
         Needs::of(call).map(|needs| Self::of(view, user, &needs))
     }
 
-    /// Whether a user may know that there are these keys.
+    /// Decides whether a user may read these keys.
     pub(super) fn of_shown(view: &View, user: &str, keys: &[Bytes]) -> Self {
         let read = keys.iter().cloned().map(KeyRange::Key).collect();
         Self::of(view, user, &Needs { read, ..Needs::default() })
@@ -66,8 +66,8 @@ impl Rights {
         }
     }
 
-    /// Whether it was right that a member denied a call, or carried it out, between these two moments;
-    /// `None` where that cannot be told.
+    /// Whether the member was right to deny or execute a call between the two decisions. `None` if
+    /// that is undecidable.
     pub(super) fn judge(
         before: Option<Self>,
         after: Option<Self>,
@@ -79,34 +79,34 @@ impl Rights {
         can_be_told.then_some(decisive.may != is_denied)
     }
 
-    /// Whether users and roles were the same at another moment.
+    /// Whether both decisions were made with the same users, roles and auth setting.
     pub(super) fn is_of_same_users(self, other: Self) -> bool {
         (self.revision, self.is_asked) == (other.revision, other.is_asked)
     }
 
-    /// Whether the user might do what it asked for.
+    /// Whether the user was permitted to make the call.
     pub(super) const fn may(self) -> bool {
         self.may
     }
 
-    /// Whether it mattered who asked.
+    /// Whether authentication was enabled.
     pub(super) const fn is_asked(self) -> bool {
         self.is_asked
     }
 
-    /// Whether it mattered which keys a lease has.
+    /// Whether the decision depended on a lease's keys.
     pub(super) const fn names_lease(self) -> bool {
         self.names_lease
     }
 }
 
-/// The keys that leases have.
+/// The keys attached to the leases.
 fn keys<'a>(view: &'a View, leases: &'a [LeaseId]) -> impl Iterator<Item = KeyRange> + 'a {
     let keys = leases.iter().flat_map(|lease| view.leases.keys(*lease));
     keys.map(|key| KeyRange::Key(Bytes::copy_from_slice(key)))
 }
 
-/// Keys from one on up to another, or to the last there is.
+/// A half-open key range. An end of `None` is unbounded.
 type Span = (Bytes, Option<Bytes>);
 
 fn span(range: KeyRange) -> Span {
@@ -121,7 +121,7 @@ fn span(range: KeyRange) -> Span {
     }
 }
 
-/// Whether permissions reach from a range's first key to its last without a gap.
+/// Whether the permissions cover the whole range without a gap.
 fn covers(granted: &[Permission], kind: Type, range: &KeyRange) -> bool {
     let is_of_kind = |one: &&Permission| [kind, Type::Readwrite].contains(&one.perm_type());
     let spans = granted.iter().filter(is_of_kind);

@@ -1,4 +1,4 @@
-//! Asks a member's API, and says what came of it in the words of the checker.
+//! Calls a member's API and converts the result to the checker's types.
 
 use api::{Caller, Server, Service as _};
 use bytes::Bytes;
@@ -10,7 +10,7 @@ use proto::etcdserverpb::{
 };
 use types::LeaseId;
 
-/// Asks; the answer, or the error.
+/// Sends a call and returns its response or error.
 pub(super) async fn send(
     server: &Server,
     caller: &Caller,
@@ -64,7 +64,7 @@ pub(super) async fn send(
     })
 }
 
-/// A reply as clients decode it.
+/// Encodes a response and decodes it as a client would.
 pub(super) fn plain<T: Message + Name + Default>(twin: &impl Message) -> Result<T, Status> {
     proto::decode(Bytes::from(twin.encode_to_vec()))
         .map_err(|error| Status::new(Code::Internal, format!("no reply: {error}")))

@@ -1,4 +1,4 @@
-//! A client's way to the members: one at a time, another when one fails.
+//! A client's session: uses one member at a time, with failover to another.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -22,25 +22,25 @@ use crate::record::Record;
 use crate::servers::Served;
 use crate::sim::Sim;
 
-/// How long a client waits for an answer.
+/// How long a client waits for a response.
 const CALL_MAX: Duration = Duration::from_secs(8);
-/// Between tries to find a member that runs.
+/// The delay between attempts to find a running member.
 const TRY_PAUSE: Duration = Duration::from_millis(50);
-/// How long the way to a member takes at most.
+/// Maximum one-way latency between a client and a member.
 const WAY_MAX: u64 = 1_000_000;
 
-/// What a member made of a call.
+/// A member's response to a call, or its error.
 type Sent = Result<(Header, Reply), Status>;
 
-/// One client.
+/// The state of one client.
 pub(super) struct Session {
     pub(super) record: Arc<Record>,
     pub(super) client: u32,
     pub(super) rng: SeededRng,
-    /// Counts tries, so that each goes to the next member.
+    /// Selects the member, modulo the member count. Incremented after each unknown outcome.
     turn: usize,
     call_max: Duration,
-    /// Who it is, where that is asked.
+    /// The user to log in as when auth is enabled.
     user: &'static str,
     caller: Caller,
 }
@@ -51,31 +51,31 @@ impl Session {
         Self { record, client, rng, turn, call_max: CALL_MAX, user: APP, caller }
     }
 
-    /// Logs in as this user, where that is asked.
+    /// Sets the user to log in as.
     pub(super) const fn for_user(mut self, user: &'static str) -> Self {
         self.user = user;
         self
     }
 
-    /// Waits for so long for an answer.
+    /// Sets the call timeout.
     pub(super) const fn giving_up_after(mut self, time: Duration) -> Self {
         self.call_max = time;
         self
     }
 
-    /// Goes to any member with the next call.
+    /// Sends the next call to a random member.
     pub(super) fn wander(&mut self) {
         self.turn = self.rng.below(1 << 20) as usize;
     }
 
-    /// Waits for at most so long.
+    /// Sleeps for a random time below `limit`.
     pub(super) async fn pause(&mut self, most: Duration) {
         let most = u64::try_from(most.as_nanos()).unwrap_or(u64::MAX);
         let time = Duration::from_nanos(self.rng.below(most.max(1)));
         self.record.sleep(time).await;
     }
 
-    /// The member that this client is at, once one runs; `None` when clients are to end.
+    /// The client's current member, waiting until one runs. `None` once clients must stop.
     pub(super) async fn member(&mut self) -> Option<Served> {
         loop {
             if self.record.has_ended() {
@@ -89,7 +89,7 @@ impl Session {
         }
     }
 
-    /// Asks, and records what comes of it. `None` when clients are to end.
+    /// Sends a call, checks it and records the outcome. `None` once clients must stop.
     pub(super) async fn call(&mut self, call: Call) -> Option<Outcome> {
         let served = self.member().await?;
         let begin = self.record.now();
@@ -103,7 +103,7 @@ impl Session {
         if is_denied || is_carried_out(sent.as_ref()) {
             self.judge(&served, &call, rights, is_denied);
         }
-        // Who is denied something need not be a stranger.
+        // A denied guest usually has a valid token already, so it rarely logs in again.
         if login::is_wanted(refusal) && !(is_denied && self.is_guest() && self.rng.below(8) > 0) {
             self.log_in(&served).await;
         }
@@ -121,8 +121,8 @@ impl Session {
         let outcome = match sent {
             _ if is_lost => Outcome::Unknown,
             Some(Ok((header, reply))) => Outcome::Done { end, header, reply },
-            // What exceeds the quota is carried out, and refused all the same; under the alarm it is
-            // only refused.
+            // A write that exceeds the quota is applied and still returns the error. Under the
+            // alarm it is rejected without being applied.
             Some(Err(Status { message, .. })) if is_alarmed && alarm::is_refusal(&message) => {
                 Outcome::Refused { end, reason: Refusal::Other(message.into_owned()) }
             }
@@ -144,17 +144,17 @@ impl Session {
         Some(outcome)
     }
 
-    /// Whether it may not do everything with keys.
+    /// Whether this client has restricted permissions.
     pub(super) fn is_guest(&self) -> bool {
         self.user == GUEST
     }
 
-    /// Whether this client may do something, as a member knows it now.
+    /// This client's access for a call, according to the member's current state.
     pub(super) fn rights(&self, served: &Served, call: &Call) -> Option<Rights> {
         Rights::of_call(&served.node.view(), self.user, call)
     }
 
-    /// Holds what a member did with a call against what this client might do before, and may now.
+    /// Compares the member's decision on a call with this client's access before and after it.
     pub(super) fn judge(
         &self,
         served: &Served,
@@ -179,8 +179,8 @@ impl Session {
         }
     }
 
-    /// Whether this client may read the keys of a lease that a member has named, which need not be
-    /// those that this member knew of.
+    /// Checks that this client may read the lease keys in a response. They can differ from the keys
+    /// that this member had applied.
     fn judge_shown(&self, served: &Served, keys: &[Bytes], before: Option<Rights>) {
         let now = Rights::of_shown(&served.node.view(), self.user, keys);
         if before.is_some_and(|before| before.is_of_same_users(now)) && !now.may() {
@@ -193,7 +193,7 @@ impl Session {
         self.record.kernel.after(Duration::ZERO, move |sim| sim.oracles.speak(what));
     }
 
-    /// Holds what came of a call against the alarm NOSPACE.
+    /// Checks a call's result against the NOSPACE alarm.
     fn hold_to_alarm(&self, served: &Served, call: &Call, sent: Option<&Sent>, is_alarmed: bool) {
         self.count(|tally| tally.calls_under_alarm += u64::from(is_alarmed));
         if let Some(wrong) = sent.and_then(|sent| alarm::wrong(call, sent, is_alarmed)) {
@@ -201,23 +201,24 @@ impl Session {
         }
     }
 
-    /// Counts something that it did.
+    /// Updates the coverage counters.
     pub(super) fn count(&self, add: impl FnOnce(&mut Tally)) {
         add(&mut self.record.seen().tally);
     }
 
-    /// Has the member's process carry a call out; `None` when that ends before, or takes too long.
+    /// Executes a call in the member's process. `None` if the process exits first or the call times
+    /// out.
     async fn send(&self, served: &Served, call: Call) -> Option<Sent> {
         let (server, caller) = (Arc::clone(&served.server), self.caller.clone());
         self.serve(served, async move { Box::pin(send(&server, &caller, call)).await }).await
     }
 
-    /// Who it is to the member that it logged in to.
+    /// The credentials from the last login.
     pub(super) fn caller(&self) -> Caller {
         self.caller.clone()
     }
 
-    /// Logs in, where that is asked.
+    /// Logs in, if auth is enabled.
     pub(super) async fn log_in(&mut self, served: &Served) {
         self.record.seen().logins += 1;
         let (server, user) = (Arc::clone(&served.server), self.user);
@@ -225,8 +226,8 @@ impl Session {
         self.caller = caller.unwrap_or_default();
     }
 
-    /// Proposes something as root at the member that this client is at; `None` unless it was carried
-    /// out, or had been before.
+    /// Proposes a request as root on the current member. `None` unless it was applied, now or
+    /// earlier.
     pub(super) async fn propose(&mut self, request: InternalRaftRequest) -> Option<()> {
         let served = self.member().await?;
         self.record.seen().auth_changes += 1;
@@ -241,7 +242,8 @@ impl Session {
         done.then_some(())
     }
 
-    /// Has the member's process do something; `None` when that ends before, or takes too long.
+    /// Runs a future in the member's process. `None` if the process exits first or the future times
+    /// out.
     pub(super) async fn serve<T: Send + 'static>(
         &self,
         served: &Served,
@@ -249,7 +251,7 @@ impl Session {
     ) -> Option<T> {
         let (sender, receiver) = oneshot::channel();
         let serving = async move {
-            // Whoever asked may have given up.
+            // The client may have timed out.
             let _ = sender.send(work.await);
         };
         let process = Owner::Process(served.number, served.process);
@@ -258,7 +260,7 @@ impl Session {
         received.ok()?.ok()
     }
 
-    /// Enters what is promised from now on, be the answer lost or not.
+    /// Adds an acknowledged put to the ledger, even if its response is then lost.
     fn acknowledge(&self, call: &Call, revision: i64, reply: &Reply) {
         if let (Call::Put(put), Reply::Put(_)) = (call, reply)
             && !put.ignore_value
@@ -297,7 +299,7 @@ impl Session {
     }
 }
 
-/// Whether a call did what it asked for: some say that a lease is gone without an error.
+/// Whether a call took effect. Some lease calls report a missing lease without an error.
 const fn is_carried_out(sent: Option<&Result<(Header, Reply), Status>>) -> bool {
     match sent {
         Some(Ok((_, Reply::KeepAlive { ttl }))) => *ttl > 0,

@@ -1,7 +1,7 @@
-//! A stream of watches as a client has it: through the API.
+//! The client side of a watch stream, through the API.
 //!
-//! A learner serves no watches; what its hub would send is to be right nevertheless, and is asked of
-//! the hub itself.
+//! A learner does not serve watches, but its watch hub must still be correct, so it is used
+//! directly.
 
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use watch::{Create, Filter};
 use crate::clients::send::plain;
 use crate::servers::Served;
 
-/// See the module.
+/// A watch stream to one member.
 pub(super) enum Stream {
     Served(Through),
     OfLearner(WatchRequests, WatchStream),
@@ -31,12 +31,12 @@ pub(super) enum Stream {
 pub(super) struct Through {
     requests: Requests<WatchRequest>,
     replies: Replies<twin::WatchResponse>,
-    /// Resolves when the member ends the stream, whatever is watched.
+    /// Resolves when the member aborts the whole stream.
     cut: Pin<Box<dyn Future<Output = Status> + Send>>,
 }
 
 impl Stream {
-    /// Opens a stream; the member's refusal, if it refuses.
+    /// Opens a stream, or returns the member's error.
     pub(super) async fn open(served: &Served, caller: Caller) -> Result<Self, Status> {
         if served.node.is_learner() {
             let (requests, responses) = served.node.open_watch();
@@ -49,7 +49,7 @@ impl Stream {
         Ok(Self::Served(Through { requests, replies, cut }))
     }
 
-    /// Whether it is one through the API, which asks who watches.
+    /// Whether the stream goes through the API, which checks permissions.
     pub(super) const fn is_served(&self) -> bool {
         matches!(self, Self::Served(_))
     }
@@ -81,7 +81,7 @@ impl Stream {
         }
     }
 
-    /// The next response, or why there is none any more.
+    /// The next response, or the status with which the stream closed.
     pub(super) async fn next(&mut self) -> Result<WatchResponse, Status> {
         let response = match self {
             Self::Served(Through { replies, cut, .. }) => tokio::select! {
@@ -99,12 +99,12 @@ impl Stream {
 
 impl Through {
     async fn ask(&mut self, union: RequestUnion) {
-        // That a stream has ended is seen by who reads it.
+        // The reader notices a closed stream.
         let _ = self.requests.send(WatchRequest { request_union: Some(union) }).await;
     }
 }
 
-/// Does something where the member's process keeps the API's own tasks.
+/// Polls a future in the context of the member's tokio runtime, on which the API spawns its tasks.
 async fn within<T>(served: &Served, work: impl Future<Output = T>) -> T {
     let mut work = pin!(work);
     std::future::poll_fn(|context| {
@@ -114,7 +114,7 @@ async fn within<T>(served: &Served, work: impl Future<Output = T>) -> T {
     .await
 }
 
-/// The wish as the hub takes it.
+/// Converts a create request to the hub's type.
 fn create(request: &WatchCreateRequest) -> Create {
     let filter = |filter: &i32| match FilterType::try_from(*filter) {
         Ok(FilterType::Noput) => Some(Filter::NoPut),

@@ -1,31 +1,31 @@
-//! What clients did that has to be there in many runs: a run without it would prove less.
+//! Coverage counters for client activity. Across many runs each must be non-zero, or the runs would
+//! prove less.
 
-/// See the module.
+/// Counts of noteworthy client events in one run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Tally {
-    /// Keys that went from one lease to another.
+    /// Keys moved from one lease to another.
     pub keys_moved: u64,
-    /// Keys of a lease that were put without one, or deleted.
+    /// Leased keys that were deleted, or put without a lease.
     pub keys_freed: u64,
-    /// Rounds of compaction that a compactor counted up, and so might compact.
+    /// Compaction rounds in which a compactor incremented the counter and so could compact.
     pub rounds_won: u64,
-    /// Rounds that another one had counted up before.
+    /// Compaction rounds in which another compactor was first.
     pub rounds_lost: u64,
-    /// Streams of watches that a member refused: it had no leader, and one was asked for.
+    /// Watch streams rejected because they required a leader and the member had none.
     pub streams_refused: u64,
-    /// Those that it ended, since it had been without a leader for too long.
+    /// Watch streams aborted because the member had no leader for too long.
     pub streams_cut: u64,
-    /// Watches that were refused to who had not logged in, or might not watch this.
+    /// Watches rejected because the client was not logged in or lacked permission.
     pub watches_denied: u64,
-    /// Alarms NOSPACE that were taken back, once there was room again.
+    /// NOSPACE alarms disarmed after space was freed.
     pub alarms_taken_back: u64,
-    /// Calls to members that were under the alarm NOSPACE for certain.
+    /// Calls to members that were certainly under the NOSPACE alarm.
     pub calls_under_alarm: u64,
-    /// Calls and watches that a user was denied.
+    /// Calls and watches that failed with "permission denied".
     pub calls_denied: u64,
-    /// Calls and watches of which it could be told whether their user might do that, and who was asked
-    /// who he is.
+    /// Calls and watches, with auth enabled, whose authorization the model could check.
     pub rights_judged: u64,
-    /// Those of guests that depended on the keys of a lease.
+    /// The checked calls that came from guests and depended on a lease's keys.
     pub leases_judged: u64,
 }

@@ -1,5 +1,4 @@
-//! Watches: opened again from where they were when their stream breaks, until everything that was
-//! written has come.
+//! Watch clients, which resume after a broken stream until they have received every event.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -16,55 +15,55 @@ use crate::clients::session::Session;
 use crate::clients::stream::Stream;
 use crate::servers::Served;
 
-/// Between questions how far a watch is.
+/// The interval between progress requests.
 const PROGRESS_PAUSE: Duration = Duration::from_millis(900);
-/// Between tries to find the member.
+/// The delay between attempts to reach the member.
 const TRY_PAUSE: Duration = Duration::from_millis(100);
-/// The same of who may have to wait until he is let in.
+/// The retry delay for a guest, which may have to wait until it is granted permission.
 const GUEST_PAUSE: Duration = Duration::from_secs(2);
-/// A stream of this many is closed and opened again.
+/// Before each read, the stream is reopened with a probability of one in this many.
 const REOPENED: u64 = 40;
 
-/// One stream in so many has a second watch of the same, so that one takes the other's room.
+/// One in this many streams has a second, identical watch, so that the two compete for its buffer.
 const TWINS: u64 = 3;
 
-/// Watches from later on begin up to here.
+/// Upper bound on the start revision of watches that start in the future.
 const FUTURE_MAX: u64 = 1500;
 
-/// Who watches.
+/// The members that a watcher connects to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Place {
-    /// On this member only.
+    /// Only this member.
     Member(usize),
-    /// On any member: when one fails, on the next. What it has seen may be compacted.
+    /// Any member, with failover. Revisions that this watcher has seen may be compacted.
     Any,
 }
 
-/// Why reading a stream ended.
+/// Why reading a stream stopped.
 #[derive(PartialEq, Eq)]
 enum End {
-    /// Everything has come.
+    /// All events have arrived.
     Finished,
-    /// It broke, or was closed.
+    /// The stream broke or was closed.
     Broken,
-    /// The member ended the watch.
+    /// The member cancelled the watch.
     Canceled { compact_revision: i64 },
 }
 
-/// What came of a stream within a while.
+/// The result of reading a stream with a timeout.
 enum Heard {
     Response(WatchResponse),
     Nothing,
-    /// Nothing more comes.
+    /// The stream is closed.
     Ended,
 }
 
-/// A watch that is asked for before the real one, on its stream.
+/// A throwaway watch that is created on the stream before the real one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Trial {
-    /// From a revision that never was.
+    /// Has a negative start revision.
     Negative,
-    /// The stream's first one, which is ended at once.
+    /// The stream's first watch, which is cancelled immediately.
     First,
 }
 
@@ -76,7 +75,7 @@ fn trial(rng: &mut SeededRng) -> Option<Trial> {
     }
 }
 
-/// A watch of every change.
+/// A request to watch every change.
 pub(super) fn everything() -> WatchCreateRequest {
     WatchCreateRequest {
         key: Bytes::from_static(b"\0"),
@@ -86,7 +85,7 @@ pub(super) fn everything() -> WatchCreateRequest {
     }
 }
 
-/// A watch of anything.
+/// A random watch request.
 pub(super) fn something(rng: &mut SeededRng) -> WatchCreateRequest {
     let (key, range_end) = match rng.below(4) {
         0 => ("\0", "\0"),
@@ -104,7 +103,7 @@ pub(super) fn something(rng: &mut SeededRng) -> WatchCreateRequest {
         range_end: Bytes::from_static(range_end.as_bytes()),
         start_revision: match rng.below(6) {
             0 | 1 => 0,
-            // It may be long until then, or for ever.
+            // The cluster may reach this revision late or never.
             2 => 2 + rng.below(FUTURE_MAX) as i64,
             _ => 2,
         },
@@ -130,7 +129,7 @@ async fn begin_trial(trial: Option<Trial>, stream: &mut Stream) {
     }
 }
 
-/// The call that needs the same rights as a watch.
+/// A range call that needs the same permissions as the watch.
 fn reading(request: &WatchCreateRequest) -> Call {
     let (key, range_end) = (request.key.clone(), request.range_end.clone());
     Call::Range(RangeRequest { key, range_end, ..RangeRequest::default() })
@@ -141,13 +140,13 @@ struct Watcher {
     place: Place,
     request: WatchCreateRequest,
     watches: Vec<Watch>,
-    /// The second watches of streams; the last may go on.
+    /// The second watch of each stream that had one. The last may still be active.
     twins: Vec<Watch>,
-    /// The id of the watch on the stream that is read.
+    /// The id of the main watch on the current stream.
     watch_id: i64,
-    /// Everything before was received.
+    /// All earlier revisions have been received.
     next: i64,
-    /// The same of the stream's second watch, if it has one that goes on.
+    /// Like `next`, for the stream's second watch while that is active.
     twin_next: Option<i64>,
 }
 
@@ -175,7 +174,7 @@ impl Watcher {
     async fn watch(&mut self) {
         while !self.is_complete() {
             let Some(served) = self.member() else {
-                // At the end all members run: this one is none any more.
+                // At the end all members run, so this one has been removed.
                 if self.is_over() {
                     return;
                 }
@@ -184,7 +183,7 @@ impl Watcher {
             };
             match self.read(&served).await {
                 End::Finished => return,
-                // Nothing says that a guest may ever see the rest.
+                // A guest may never regain permission to see the remaining events.
                 End::Broken if self.session.is_guest() && self.is_over() => return,
                 End::Broken => {
                     self.session.wander();
@@ -208,7 +207,7 @@ impl Watcher {
         }
     }
 
-    /// Whether nothing more is written.
+    /// Whether clients have stopped writing.
     fn is_over(&self) -> bool {
         self.session.record.target.load(Ordering::Relaxed) > 0
     }
@@ -217,13 +216,13 @@ impl Watcher {
         self.is_all(self.next)
     }
 
-    /// Whether nothing comes from a revision on.
+    /// Whether a watch at revision `next` has received all events of the run.
     fn is_all(&self, next: i64) -> bool {
         let target = self.session.record.target.load(Ordering::Relaxed);
         target > 0 && next > target
     }
 
-    /// Reads one stream to its end.
+    /// Opens one stream and reads it until it stops.
     async fn read(&mut self, served: &Served) -> End {
         let request = WatchCreateRequest { start_revision: self.next, ..self.request.clone() };
         let begin = self.session.record.now();
@@ -239,7 +238,7 @@ impl Watcher {
         begin_trial(trial, &mut stream).await;
         let shown = served.node.view().read.revision();
         stream.create(&request).await;
-        // How far it is has to be told behind what it is still to be told.
+        // The progress notification must come after the events that are still pending.
         if self.session.rng.below(4) == 0 {
             stream.progress().await;
         }
@@ -285,8 +284,8 @@ impl Watcher {
         self.read_on(served, &mut stream).await
     }
 
-    /// A client may know of everything that its member shows when it wants to hear what comes from then
-    /// on.
+    /// Checks that a watch is not created below a revision that the member had already exposed,
+    /// which the client may have seen.
     fn judge_created(&self, created: Option<i64>, shown: i64) {
         if created.is_none_or(|created| created < shown) {
             let what = format!("a watch is created at {created:?} behind an answer of {shown}");
@@ -294,11 +293,12 @@ impl Watcher {
         }
     }
 
-    /// The answers come in the order of the requests. `None` when they do not come.
+    /// Checks that the throwaway watch is cancelled. Responses arrive in request order. `None` if
+    /// they do not arrive.
     async fn end_trial(&mut self, trial: Option<Trial>, stream: &mut Stream) -> Option<()> {
         let Some(trial) = trial else { return Some(()) };
         let Heard::Response(mut answer) = self.hear(stream).await else { return None };
-        // Who may not watch is told so at once.
+        // A client without permission gets the cancellation immediately.
         if trial == Trial::First && !answer.canceled {
             let Heard::Response(next) = self.hear(stream).await else { return None };
             answer = next;
@@ -313,7 +313,7 @@ impl Watcher {
     async fn read_on(&mut self, served: &Served, stream: &mut Stream) -> End {
         loop {
             if self.is_complete() && self.twin_next.is_none_or(|next| self.is_all(next)) {
-                // They were there to the end, and everything came.
+                // The watches stayed open to the end and delivered everything.
                 let twin = self.twins.last_mut().filter(|_| self.twin_next.is_some());
                 self.watches.last_mut().into_iter().chain(twin).for_each(|watch| watch.live = true);
                 return End::Finished;
@@ -334,7 +334,7 @@ impl Watcher {
         }
     }
 
-    /// What comes next, if something comes soon.
+    /// Reads the next response, with a timeout.
     async fn hear(&mut self, stream: &mut Stream) -> Heard {
         let wait = PROGRESS_PAUSE + Duration::from_millis(self.session.rng.below(50));
         match env::timeout(&*self.session.record.tasks, wait, stream.next()).await {
@@ -348,17 +348,17 @@ impl Watcher {
         }
     }
 
-    /// Whether it is for the second watch; what is for none is for the whole stream.
+    /// Whether a response is for the second watch. A negative id addresses the whole stream.
     fn is_of_twin(&self, response: &WatchResponse) -> bool {
         response.watch_id != self.watch_id && response.watch_id >= 0
     }
 
-    /// Records a response of the second watch, which may end without the stream.
+    /// Records a response of the second watch, which can be cancelled while the stream continues.
     fn take_twin(&mut self, response: WatchResponse) {
         let Some(twin) = self.twins.last_mut() else { return };
         if response.created {
             twin.created_revision = response.header.as_ref().map(|header| header.revision);
-            // Without a start it begins behind that.
+            // Without a start revision, the watch starts after the created revision.
             let begin = twin.created_revision.map_or(0, |revision| revision + 1);
             self.twin_next = self.twin_next.map(|next| if next == 0 { begin } else { next });
         }
@@ -372,7 +372,7 @@ impl Watcher {
         }
     }
 
-    /// Records a response. `Finished` means that the stream goes on.
+    /// Records a response. Here `Finished` means that the stream continues.
     fn take(&mut self, response: WatchResponse) -> End {
         let record = &self.session.record;
         let at = record.now();
@@ -386,7 +386,7 @@ impl Watcher {
         let answer = WatchAnswer::of(at, response);
         if let Some(next) = answer.next() {
             self.next = self.next.max(next);
-            // What is told to none of them is told to both, if both were there by then.
+            // A stream-wide notification applies to both watches, if both had been created.
             let has_twin = self.twins.last().is_some_and(|twin| twin.created_revision.is_some());
             let is_of_all = answer_id < 0 && has_twin;
             self.twin_next =

@@ -1,4 +1,4 @@
-//! A client that wants writes to be done, and tries until they are.
+//! A client that retries its writes until they are acknowledged.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,37 +10,37 @@ use proto::etcdserverpb::{DeleteRangeRequest, PutRequest};
 use crate::clients::session::Session;
 use crate::record::Record;
 
-/// The client's number.
+/// This client's number in the history and the trace.
 const NUMBER: u32 = 1000;
-/// How long one member may take before another is asked.
+/// How long to wait for one member before trying another.
 const TRY_MAX: Duration = Duration::from_secs(2);
 
-/// Between two tries, at most: a member that has no room says so at once.
+/// Maximum pause between attempts. A member over quota fails immediately.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// A write that shows that the cluster serves.
+/// A write that shows that the cluster is available.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Probe {
-    /// It needs room in the database.
+    /// Needs space in the database.
     Put,
-    /// It needs none.
+    /// Needs no space.
     Delete,
 }
 
-/// See the module.
+/// A session that retries writes.
 pub struct Writer(Session);
 
 impl Writer {
-    /// A client that has done nothing yet.
+    /// Creates the client.
     #[must_use]
     pub fn new(record: &Arc<Record>) -> Self {
         Self(Session::new(Arc::clone(record), NUMBER, SeededRng::new(1)).giving_up_after(TRY_MAX))
     }
 
-    /// Writes something until a member acknowledges it.
+    /// Retries the probe until a member acknowledges it.
     pub async fn write_once(mut self, probe: Probe) {
         for attempt in 0.. {
-            // Another one may have put something before.
+            // The time keeps the value unique among earlier probes.
             let begun = self.0.record.now().0;
             let value = format!("attempt {attempt} at {begun:?}").into();
             let key = "probe".into();
@@ -55,7 +55,7 @@ impl Writer {
         }
     }
 
-    /// Puts all of these, each until it is acknowledged.
+    /// Sends the puts in order, retrying each until it is acknowledged.
     pub async fn put_all(mut self, puts: Vec<PutRequest>) {
         for put in puts {
             while !matches!(

@@ -1,13 +1,13 @@
-//! Nobody takes sound files for damaged.
+//! Checks that no member mistakes intact files for corrupt ones.
 //!
-//! A member that does is healed by the others, and no other oracle hears of it. Alone, or among Go's
-//! members, it would not start.
+//! Peers would repair such a member, so no other oracle would notice. Alone, or among Go etcd
+//! members, it would fail to start.
 
 use env::Monotonic;
 
 use crate::sim::Sim;
 
-/// A member asks another for entries or for a copy of its database.
+/// Called when a member requests log entries or a database copy from a peer.
 pub(crate) fn asks_for_data(sim: &mut Sim, number: usize) {
     let machine = &sim.machines[number];
     let was_unreadable = machine.unread_until != Monotonic(0);

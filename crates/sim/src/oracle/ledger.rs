@@ -1,4 +1,5 @@
-//! Every acknowledged write is there for ever: with whoever has got to its revision.
+//! Checks durability: every member that has reached the revision of an acknowledged write has that
+//! write.
 
 use std::collections::BTreeMap;
 
@@ -16,19 +17,19 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// A write was acknowledged at a revision.
+    /// Records that a write was acknowledged at `revision`.
     pub fn acknowledged(&mut self, revision: i64) {
         self.newest = self.newest.max(revision);
     }
 
-    /// A put was.
+    /// Records an acknowledged put.
     pub fn put(&mut self, revision: i64, key: Bytes, value: Bytes) {
         self.acknowledged(revision);
         self.puts.insert(revision, (key, value));
     }
 
-    /// The ledger when this was the newest revision in it; what was written later is known, and not
-    /// promised.
+    /// The ledger at the time when `revision` was the newest acknowledged one. Later puts are still
+    /// known, but need not have survived.
     #[must_use]
     pub fn as_of(&self, revision: i64) -> Self {
         Self { puts: self.puts.clone(), newest: revision }

@@ -1,4 +1,5 @@
-//! What has to be so, whatever happens. Each oracle looks on and speaks when something is not.
+//! Oracles: each observes the members and reports violations of an invariant that must hold under
+//! any fault.
 
 pub(crate) mod healing;
 mod ledger;
@@ -16,7 +17,7 @@ use crate::kernel::Kernel;
 
 pub use ledger::Ledger;
 
-/// What was compared.
+/// Counters of the oracles' comparisons.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Compared {
     /// States of two members at one applied index.
@@ -25,13 +26,13 @@ pub struct Compared {
     pub revisions: u64,
     /// Whole key spaces.
     pub hashes: u64,
-    /// Acknowledged writes looked up in what a member has.
+    /// Acknowledged writes looked up in a member's store.
     pub writes: u64,
     /// Terms with a leader.
     pub terms: u64,
 }
 
-/// All oracles.
+/// All oracles, and the violations that they have reported.
 #[derive(Default)]
 pub struct Oracles {
     spoken: Vec<String>,
@@ -39,40 +40,40 @@ pub struct Oracles {
     states: states::States,
     /// The acknowledged writes.
     pub ledger: Ledger,
-    /// What was compared so far.
+    /// Counters of the comparisons so far.
     pub compared: Compared,
     is_reading: Arc<AtomicBool>,
-    /// Whose files may be damaged.
+    /// The member whose files may be corrupted.
     pub injured: Option<usize>,
 }
 
 impl Oracles {
-    /// Whether it is an oracle that reads what members have, and not the member: to be asked by what
-    /// makes disks fail.
+    /// A flag that is set while an oracle, not the member itself, reads a member's data. Disk fault
+    /// injection consults it.
     #[must_use]
     pub fn is_reading(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.is_reading)
     }
 
-    /// Whether something is not as it has to be.
+    /// Whether any violation was reported.
     #[must_use]
     pub fn has_spoken(&self) -> bool {
         !self.spoken.is_empty()
     }
 
-    /// What is not.
+    /// The violations reported so far.
     #[must_use]
     pub fn spoken(&self) -> &[String] {
         &self.spoken
     }
 
-    /// Says that something is not.
+    /// Reports a violation.
     pub fn speak(&mut self, what: String) {
         self.spoken.push(what);
     }
 
-    /// Oracles for another life from where this one was when a revision was the newest that was
-    /// acknowledged.
+    /// Oracles for a new simulation that resumes from the time when `revision` was the newest
+    /// acknowledged one.
     #[must_use]
     pub fn as_of(&self, revision: i64) -> Self {
         Self { states: self.states.known(), ledger: self.ledger.as_of(revision), ..Self::default() }
@@ -84,8 +85,8 @@ impl Oracles {
         }
     }
 
-    /// A look at what a member has may be the first to meet damage: as for any other reader, the member
-    /// ends then, and that is well.
+    /// An oracle may be the first to read injected corruption. As with any other reader, the member
+    /// then exits, which is not a violation.
     fn hear_of(&mut self, number: usize, node: &Node, said: Result<(), String>) {
         let is_damaged = || node.view().read.committed().is_damaged();
         match said {
@@ -94,14 +95,14 @@ impl Oracles {
         }
     }
 
-    /// Raft took a turn.
+    /// Called after a step of the raft thread.
     pub(crate) fn raft(&mut self, kernel: &Kernel, number: usize, node: &Node) {
         let said = self.raft.look(kernel, number, node.raft());
         self.compared.terms = self.raft.terms();
         self.hear(said);
     }
 
-    /// Something may have been applied.
+    /// Called when a member may have applied entries.
     pub(crate) fn applied(&mut self, kernel: &Kernel, number: usize, node: &Node) {
         self.is_reading.store(true, Ordering::Relaxed);
         let said = self.states.look(kernel, number, &node.view(), &mut self.compared);
@@ -109,7 +110,8 @@ impl Oracles {
         self.hear_of(number, node, said);
     }
 
-    /// A member has loaded its state; it was stopped when this was applied, if it was stopped.
+    /// Called when a member has loaded its state. `stopped_at` is its applied index at the
+    /// preceding graceful shutdown, if any.
     pub(crate) fn started(
         &mut self,
         kernel: &Kernel,
@@ -129,13 +131,13 @@ impl Oracles {
         self.applied(kernel, number, node);
     }
 
-    /// A process has ended.
+    /// Called when a process has exited.
     pub(crate) fn ended(&mut self, _: &Kernel, number: usize) {
         self.raft.forget(number);
         self.states.leave(number);
     }
 
-    /// All members are at rest: what they hold is compared as a whole.
+    /// Compares the members' complete states once the cluster is quiescent.
     pub fn at_rest(&mut self, nodes: &[(usize, Node)]) {
         for (number, node) in nodes {
             let view = node.view();
@@ -154,7 +156,7 @@ impl Oracles {
         }
     }
 
-    /// What clients saw.
+    /// Checks the client history.
     pub fn history(&mut self, history: &History) -> Report {
         let report = checker::check(history);
         for violation in &report.violations {

@@ -1,5 +1,5 @@
-//! One leader in a term, which has all that was committed before it; terms and commit indexes that only
-//! rise while a process runs.
+//! Raft safety: each term has at most one leader, a leader has all previously committed entries,
+//! and terms and commit indexes never decrease while a process runs.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::kernel::Kernel;
 #[derive(Default)]
 pub(crate) struct Raft {
     leaders: BTreeMap<Term, usize>,
-    /// What was known to be committed to anybody in a term.
+    /// The highest commit index that any member reported in each term.
     committed: BTreeMap<Term, Index>,
     last: BTreeMap<usize, Status>,
 }
@@ -42,7 +42,8 @@ impl Raft {
         if now.is_leader { self.leads(number, now) } else { Ok(()) }
     }
 
-    /// Somebody leads: nobody else in this term, and nobody who lacks what an earlier term committed.
+    /// Checks that a leader is the only one in its term and has everything committed in earlier
+    /// terms.
     fn leads(&mut self, number: usize, now: Status) -> Result<(), String> {
         let name = format!("m{}", number + 1);
         let leader = *self.leaders.entry(now.term).or_insert(number);

@@ -1,5 +1,5 @@
-//! Members that have applied the same have the same state: at each index at which two of them let
-//! readers see one, at each revision, and as a whole at rest.
+//! State machine safety: members that applied the same entries have the same state. Compared at
+//! each index that two members publish, at each revision, and in full at quiescence.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::kernel::Kernel;
 use crate::oracle::Compared;
 use crate::trace::{mix, mix_bytes};
 
-/// What the first member to get somewhere had there.
+/// The digest of the first member to reach an index or revision.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct First {
     member: usize,
@@ -26,12 +26,12 @@ pub(crate) struct States {
     by_index: BTreeMap<u64, First>,
     by_revision: BTreeMap<i64, First>,
     whole: BTreeMap<(i64, i64), First>,
-    /// The index and revision up to which each running member was looked at.
+    /// The index and revision up to which each running member has been checked.
     seen: BTreeMap<usize, (u64, i64)>,
 }
 
 impl States {
-    /// What is known of the history, for another life.
+    /// A copy with only the per-revision digests, for a new simulation of the same history.
     pub(crate) fn known(&self) -> Self {
         Self { by_revision: self.by_revision.clone(), ..Self::default() }
     }
@@ -69,7 +69,7 @@ impl States {
         self.changes(number, &view.read, revision, compared)
     }
 
-    /// The changes of each revision.
+    /// Compares the changes of each revision after `seen`.
     fn changes(
         &mut self,
         number: usize,
@@ -140,7 +140,7 @@ fn agree(what: &str, at: i64, first: First, number: usize, digest: u64) -> Resul
     Err(format!("m{one} and m{other} differ at {what} {at}: {:x}, {digest:x}", first.digest))
 }
 
-/// A digest of what is replicated beside the keys' contents, which have their own.
+/// A digest of all replicated state except the key-value contents, which are compared separately.
 fn digest(view: &View) -> u64 {
     let mut hash = mix(view.index.get(), view.term.get());
     hash = mix(hash, view.read.revision() as u64);
@@ -153,7 +153,7 @@ fn digest(view: &View) -> u64 {
     members(leases(users(hash, &view.auth), &view.leases), &view.cluster)
 }
 
-/// Users with their roles, and roles with what they may.
+/// Mixes in the users with their roles, and the roles with their permissions.
 fn users(hash: u64, auth: &AuthView) -> u64 {
     let mut hash = mix(hash, auth.revision() << 1 | u64::from(auth.is_enabled()));
     for user in auth.user_list() {
@@ -171,7 +171,7 @@ fn users(hash: u64, auth: &AuthView) -> u64 {
     hash
 }
 
-/// Leases with their keys.
+/// Mixes in the leases with their keys.
 fn leases(hash: u64, leases: &LeaseView) -> u64 {
     leases.iter().fold(hash, |hash, lease| {
         let hash = mix(hash, lease.id.get() as u64);
@@ -180,14 +180,14 @@ fn leases(hash: u64, leases: &LeaseView) -> u64 {
     })
 }
 
-/// The members and the cluster's version.
+/// Mixes in the members and the cluster version.
 fn members(hash: u64, cluster: &Cluster) -> u64 {
     let mut hash = hash;
     for member in cluster.members() {
         hash = mix(hash, member.id.get() << 1 | u64::from(member.is_learner));
         hash = member.peer_urls.iter().fold(hash, |hash, url| mix_bytes(hash, url.as_bytes()));
-        // The name that a founder has before it says it itself is not stored everywhere: snapshots'
-        // documents leave it out.
+        // Until an initial member publishes its attributes, its name is not stored everywhere:
+        // snapshot data omits it.
         let is_published = !member.attributes.client_urls.is_empty();
         hash = mix(hash, u64::from(is_published) * member.attributes.name.len() as u64);
     }
