@@ -1,10 +1,10 @@
-//! Clusters of real servers on this machine: each member with a program of its own, which may be
-//! another one at its next start.
+//! Clusters of server processes on this machine. Each member has its own executable, which can
+//! change between starts.
 //!
-//! Knows nothing of what clients do; a member's place in the membership is the test's to change.
+//! This module sends no client requests; the test itself changes the membership.
 //!
-//! Invariants: members are called m1, m2, ... and keep name, addresses and folder over restarts; a
-//! member's log is one file over all its starts.
+//! Invariants: members are named m1, m2, ... and keep their name, addresses and directory across
+//! restarts; a member logs to one file across all its starts.
 
 mod member;
 
@@ -19,46 +19,46 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Where members live.
+/// The network that members run in.
 #[derive(Clone, Debug)]
 pub enum Network {
     /// On ports of 127.0.0.1.
     Loopback,
-    /// Each in a network namespace. The thread that uses the cluster has to have entered the
-    /// network ([`Namespaces::enter`]).
+    /// One network namespace per member. The thread that uses the cluster must have called
+    /// [`Namespaces::enter`].
     Namespaces(Arc<Namespaces>),
 }
 
-/// What a cluster begins with.
+/// The initial configuration of a cluster.
 #[derive(Clone, Debug)]
 pub struct ClusterOptions {
-    /// The `etcd` of each member.
+    /// The `etcd` executable of each member.
     pub programs: Vec<PathBuf>,
-    /// More flags of every member.
+    /// Extra flags for every member.
     pub arguments: Vec<String>,
-    /// Where members live.
+    /// The network that members run in.
     pub network: Network,
 }
 
-/// A cluster. Its servers are killed, and its folder removed, when this goes.
+/// A cluster. Dropping it kills its servers and removes its directory.
 #[derive(Debug)]
 pub struct Cluster {
     members: Vec<Member>,
     options: ClusterOptions,
-    /// Members that ever were, which gives the next name.
-    named: usize,
+    /// The number of members ever created, which determines the next name.
+    created: usize,
     folder: Folder,
 }
 
 impl Cluster {
-    /// A cluster none of whose members runs yet.
+    /// Creates a cluster without starting any member.
     ///
     /// # Errors
-    /// As the system says.
+    /// If a directory or an address cannot be allocated.
     pub fn new(options: &ClusterOptions) -> Result<Self> {
         let folder = Folder::new("cluster")?;
         let options = options.clone();
-        let mut cluster = Self { members: Vec::new(), options, named: 0, folder };
+        let mut cluster = Self { members: Vec::new(), options, created: 0, folder };
         for program in cluster.options.programs.clone() {
             let member = cluster.make_member(program)?;
             cluster.members.push(member);
@@ -70,20 +70,20 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// A cluster that serves.
+    /// Creates a cluster and waits until all members are ready.
     ///
     /// # Errors
-    /// If a member can't be started or does not serve in time; shows the end of its log.
+    /// If a member fails to start or is not ready in time; includes the tail of its log.
     pub fn started(options: &ClusterOptions) -> Result<Self> {
         let mut cluster = Self::new(options)?;
         cluster.start()?;
         Ok(cluster)
     }
 
-    /// Starts every member that does not run, and waits until all serve.
+    /// Starts every stopped member and waits until all members are ready.
     ///
     /// # Errors
-    /// If a member can't be started or does not serve in time; shows the end of its log.
+    /// If a member fails to start or is not ready in time; includes the tail of its log.
     pub fn start(&mut self) -> Result<()> {
         for member in &mut self.members {
             if !member.is_running() {
@@ -93,11 +93,11 @@ impl Cluster {
         self.members.iter_mut().try_for_each(Member::wait_ready)
     }
 
-    /// Makes a member that joins when it is started, and gives its position. Its peer URL has to be
-    /// a member of the cluster by then.
+    /// Creates a member that joins the cluster when started, and returns its position. Its peer URL
+    /// must have been added to the membership by then.
     ///
     /// # Errors
-    /// As the system says.
+    /// If a directory or an address cannot be allocated.
     pub fn add(&mut self, program: PathBuf) -> Result<usize> {
         let mut member = self.make_member(program)?;
         member.options.arguments.push("--initial-cluster-state=existing".to_owned());
@@ -108,40 +108,40 @@ impl Cluster {
         Ok(last)
     }
 
-    /// Ends a member for good, with SIGKILL if it still runs. The positions behind it move up.
+    /// Removes a member, killing it if it is still running. Later members move up one position.
     ///
     /// # Errors
-    /// As the system says.
+    /// If the process cannot be killed.
     pub fn remove(&mut self, position: usize) -> Result<()> {
         let member = self.members.remove(position);
-        drop(member.end()?);
+        drop(member.into_stopped()?);
         Ok(())
     }
 
-    /// All members.
+    /// All members, in order of creation.
     #[must_use]
     pub fn members(&self) -> &[Member] {
         &self.members
     }
 
-    /// One of them, to start or end it.
+    /// The member at `position`, to start or stop it.
     pub fn member(&mut self, position: usize) -> &mut Member {
         &mut self.members[position]
     }
 
-    /// Where clients reach the members.
+    /// The client address of each member.
     #[must_use]
     pub fn endpoints(&self) -> Vec<String> {
         self.members.iter().map(Member::endpoint).collect()
     }
 
-    /// For the test's own files.
+    /// A directory for the test's own files.
     #[must_use]
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }
 
-    /// What `--initial-cluster` of a member that joins now has to be.
+    /// The `--initial-cluster` value for a member that joins now.
     #[must_use]
     pub fn initial_cluster(&self) -> String {
         let pair = |member: &Member| format!("{}={}", member.options.name, member.peer_url());
@@ -149,10 +149,10 @@ impl Cluster {
     }
 
     fn make_member(&mut self, program: PathBuf) -> Result<Member> {
-        self.named += 1;
-        let name = format!("m{}", self.named);
+        self.created += 1;
+        let name = format!("m{}", self.created);
         let folder = self.folder.path().join(&name);
-        std::fs::create_dir(&folder).with_context(|| format!("make {}", folder.display()))?;
+        std::fs::create_dir(&folder).with_context(|| format!("create {}", folder.display()))?;
         let options = ServerOptions {
             program,
             data_dir: folder.join("data"),
@@ -163,7 +163,7 @@ impl Cluster {
         };
         let (address, ports) = match &self.options.network {
             Network::Loopback => on_loopback()?,
-            Network::Namespaces(network) => (network.address(self.named - 1)?, Vec::new()),
+            Network::Namespaces(network) => (network.address(self.created - 1)?, Vec::new()),
         };
         Ok(Member::new(options, address, ports))
     }

@@ -1,4 +1,4 @@
-//! Folders for tests, under the workspace's `target`.
+//! Temporary directories for tests, under the workspace's `target`.
 
 use anyhow::{Context, Result};
 use std::path::{Path, PathBuf};
@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 static NEXT: AtomicU32 = AtomicU32::new(0);
 
-/// The workspace's folder.
+/// The workspace's root directory.
 #[must_use]
 pub fn workspace_folder() -> PathBuf {
     let crate_folder = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -14,23 +14,24 @@ pub fn workspace_folder() -> PathBuf {
     workspace.to_owned()
 }
 
-/// The workspace's own `target`, wherever cargo builds: what is installed there serves every build.
+/// The workspace's own `target`, regardless of cargo's target directory, so that all builds share
+/// the tools installed there.
 #[must_use]
 pub fn target_folder() -> PathBuf {
     workspace_folder().join("target")
 }
 
-/// A new folder that goes away with its value, unless the test fails.
+/// A temporary directory. It is removed on drop, unless the test is panicking.
 #[derive(Debug)]
 pub struct Folder {
     path: PathBuf,
 }
 
 impl Folder {
-    /// Makes a folder whose name begins with `name`.
+    /// Creates a directory whose name starts with `name`.
     ///
     /// # Errors
-    /// As the system says.
+    /// If the directory cannot be created.
     pub fn new(name: &str) -> Result<Self> {
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let path =
@@ -38,11 +39,11 @@ impl Folder {
         if path.exists() {
             std::fs::remove_dir_all(&path).context("remove a folder of an earlier process")?;
         }
-        std::fs::create_dir_all(&path).with_context(|| format!("make {}", path.display()))?;
+        std::fs::create_dir_all(&path).with_context(|| format!("create {}", path.display()))?;
         Ok(Self { path })
     }
 
-    /// Where it is.
+    /// The directory's absolute path.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path

@@ -1,42 +1,42 @@
-//! Just enough of an HTTP client to ask a server how it is.
+//! A minimal HTTP client for health checks and metrics.
 
 use anyhow::{Context, Result};
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// An answer.
+/// An HTTP response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HttpReply {
     /// The status code.
     pub status: u16,
-    /// Its bytes as text, chunk sizes of a chunked body included.
+    /// The raw body as text, including the chunk sizes of a chunked body.
     pub body: String,
 }
 
-/// Asks for a path on 127.0.0.1.
+/// Sends a GET request to a port on 127.0.0.1.
 ///
 /// # Errors
-/// If nobody answers in 5 s.
+/// If the request fails or times out after 5 s.
 pub fn http_get(port: u16, path: &str) -> Result<HttpReply> {
     http_get_at(SocketAddr::from((Ipv4Addr::LOCALHOST, port)), path)
 }
 
-/// Asks for a path anywhere.
+/// Sends a GET request to any address.
 ///
 /// # Errors
-/// If nobody answers in 5 s.
+/// If the request fails or times out after 5 s.
 pub fn http_get_at(address: SocketAddr, path: &str) -> Result<HttpReply> {
-    let mut stream = TcpStream::connect_timeout(&address, PATIENCE).context("connect")?;
-    stream.set_read_timeout(Some(PATIENCE)).context("set a timeout")?;
+    let mut stream = TcpStream::connect_timeout(&address, TIMEOUT).context("connect")?;
+    stream.set_read_timeout(Some(TIMEOUT)).context("set a timeout")?;
     let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).context("ask")?;
+    stream.write_all(request.as_bytes()).context("send the request")?;
     let mut reply = Vec::new();
-    stream.read_to_end(&mut reply).context("read the answer")?;
+    stream.read_to_end(&mut reply).context("read the response")?;
     let reply = String::from_utf8_lossy(&reply);
-    let (head, body) = reply.split_once("\r\n\r\n").context("an answer without an end of head")?;
+    let (head, body) = reply.split_once("\r\n\r\n").context("the response head is incomplete")?;
     let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
-    Ok(HttpReply { status: status.context("an answer without a status")?, body: body.to_owned() })
+    Ok(HttpReply { status: status.context("the response has no status")?, body: body.to_owned() })
 }

@@ -1,15 +1,15 @@
-//! Real servers for tests: the reference etcd and ours, side by side.
+//! Runs real server processes for tests: Go etcd (the reference) and oxetcd.
 //!
-//! [`reference()`] finds or installs the real etcd 3.5.16; [`ours`] builds our own programs.
-//! [`Server`] runs either on loopback ports that nobody else has ([`Port`]), in a [`Folder`] that
-//! goes away; [`Cluster`] runs several of either, on loopback or in [`Namespaces`] with cuts and
-//! delays between them. [`run`] runs a program to its end. [`Masks`] makes outputs of two servers comparable,
-//! and [`Sequence`] is a long list of `etcdctl` commands to compare them with.
+//! [`reference()`] finds or installs Go etcd 3.5.16, and [`oxetcd()`] builds oxetcd's executables.
+//! [`Server`] runs either one on reserved loopback ports ([`Port`]) in a temporary [`Folder`].
+//! [`Cluster`] runs several, on loopback or in [`Namespaces`] with partitions and delays between
+//! them. [`run`] runs a command to completion. [`Masks`] makes the output of two servers
+//! comparable, and [`Sequence`] is a script of `etcdctl` commands to compare them with.
 //!
-//! For tests only. Without a reference, tests fail; they never pass by leaving something out.
+//! For tests only. Without a reference, tests fail rather than skip their checks.
 //!
-//! Invariants: servers listen on 127.0.0.1 or in namespaces of the test's own only; whatever was
-//! started ends with its value.
+//! Invariants: servers listen only on 127.0.0.1 or in the test's own namespaces; every process is
+//! killed when the value that owns it is dropped.
 
 mod cluster;
 mod folder;
@@ -18,7 +18,7 @@ mod install;
 mod log_line;
 mod mask;
 mod network;
-mod ours;
+mod oxetcd;
 pub mod pki;
 mod port;
 mod process;
@@ -32,8 +32,8 @@ pub use folder::{Folder, target_folder, workspace_folder};
 pub use http::{HttpReply, http_get, http_get_at};
 pub use log_line::{LogLine, read_log};
 pub use mask::{Mask, Masks};
-pub use network::{Cuts, Namespaces, Proxies, Proxy, Route, Weather};
-pub use ours::{ours, ours_on_faulty_disk, ours_with_fail_points};
+pub use network::{Cuts, LinkDelay, Namespaces, Proxies, Proxy, Route};
+pub use oxetcd::{oxetcd, oxetcd_on_faulty_disk, oxetcd_with_fail_points};
 pub use port::Port;
 pub use process::{Finished, Run, run};
 pub use reference::{Reference, older_reference, reference};

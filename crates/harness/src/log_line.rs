@@ -1,4 +1,4 @@
-//! What servers log: one JSON object per line, as zap writes it.
+//! Parses server logs: one JSON object per line, in zap's format.
 
 use serde_json::Value;
 use std::path::Path;
@@ -6,17 +6,17 @@ use std::path::Path;
 /// A line of a server's log.
 #[derive(Clone, PartialEq, Debug)]
 pub struct LogLine {
-    /// `debug`, `info`, `warn`, `error`, `dpanic`, `panic` or `fatal`; for what is no such line,
-    /// such as the trace of a crash, `none`.
+    /// `debug`, `info`, `warn`, `error`, `dpanic`, `panic` or `fatal`; `none` for unstructured
+    /// output such as a stack trace.
     pub level: String,
-    /// What happened.
+    /// The `msg` field, or the whole line if it is unstructured.
     pub message: String,
-    /// All of it.
+    /// The whole JSON object; null for unstructured output.
     pub fields: Value,
 }
 
 impl LogLine {
-    /// Reads a line.
+    /// Parses a line. Text that is not a zap log line gets the level `none`.
     #[must_use]
     pub fn parse(line: &str) -> Self {
         let plain =
@@ -31,14 +31,14 @@ impl LogLine {
         }
     }
 
-    /// Whether it is a warning or worse.
+    /// Whether the line is non-empty and its level is neither `debug` nor `info`.
     #[must_use]
-    pub fn is_fault(&self) -> bool {
+    pub fn is_warning_or_worse(&self) -> bool {
         !["debug", "info"].contains(&self.level.as_str()) && !self.message.trim().is_empty()
     }
 }
 
-/// Reads a file of such lines. One that is not there has none.
+/// Parses a log file. A missing file has no lines.
 #[must_use]
 pub fn read_log(path: &Path) -> Vec<LogLine> {
     let bytes = std::fs::read(path).unwrap_or_default();
@@ -50,12 +50,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_are_read() {
+    fn json_and_plain_lines_are_parsed() {
         let line = LogLine::parse(r#"{"level":"warn","ts":"2026","msg":"slow","took":"1s"}"#);
         assert_eq!((line.level.as_str(), line.message.as_str()), ("warn", "slow"));
-        assert!(line.is_fault() && line.fields["took"] == "1s");
-        assert!(!LogLine::parse(r#"{"level":"info","msg":"ready"}"#).is_fault());
+        assert!(line.is_warning_or_worse() && line.fields["took"] == "1s");
+        assert!(!LogLine::parse(r#"{"level":"info","msg":"ready"}"#).is_warning_or_worse());
         let trace = LogLine::parse("goroutine 1 [running]:");
-        assert_eq!((trace.level.as_str(), trace.is_fault()), ("none", true));
+        assert_eq!((trace.level.as_str(), trace.is_warning_or_worse()), ("none", true));
     }
 }

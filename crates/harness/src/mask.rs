@@ -1,32 +1,32 @@
-//! Makes the outputs of two servers comparable: what each chooses for itself is replaced by a name
-//! that says what it was.
+//! Makes the output of two servers comparable by replacing server-specific values with
+//! placeholders.
 //!
-//! Invariants: ids keep their identity (the n-th id to appear in a run is `<id n>` wherever it
-//! appears, in hexadecimal or decimal), so that outputs still have to refer to the same things.
+//! Invariant: ids keep their identity. The n-th id of a run becomes `<id n>` wherever it appears,
+//! in hexadecimal or decimal, so both outputs must still refer to the same objects.
 
 use std::collections::BTreeMap;
 
-/// What is masked in one output only, because it is comparable elsewhere.
+/// An optional mask, for values that are comparable in the output of other commands.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Mask {
-    /// Hashes of contents that include what a server chose.
+    /// Hashes of data that includes server-specific values.
     Hash,
-    /// Remaining times to live.
+    /// Remaining lease TTLs.
     Ttl,
-    /// Leases of keys in a reply without values: 3.7 leaves them out.
+    /// The leases of keys in a keys-only response, which 3.7 omits.
     Lease,
-    /// Positions in the log, sizes and versions in the comma-separated lines of `endpoint status`.
+    /// Raft indexes, sizes and versions in the comma-separated lines of `endpoint status`.
     Status,
-    /// The order of members: it follows their ids, and those the time of their addition.
+    /// The order of members. They are sorted by id, which depends on when they were added.
     Members,
     /// The order of lines: the client logs from several threads.
     Unordered,
-    /// All but the first line of standard error: a crash of the client itself.
+    /// All but the first line of standard error, for commands that crash the client.
     Crash,
 }
 
 impl Mask {
-    /// The mask with this name.
+    /// Looks up a mask by the name that sequences use.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         match name {
@@ -42,8 +42,8 @@ impl Mask {
     }
 }
 
-/// Columns of tables, fields of JSON objects and of the `fields` format that are always masked:
-/// times, sizes, versions, positions in the log.
+/// Table columns, JSON fields and `fields`-format fields that are always masked: times, sizes,
+/// versions and raft indexes.
 const ALWAYS: [&str; 13] = [
     "TOOK",
     "VERSION",
@@ -60,8 +60,8 @@ const ALWAYS: [&str; 13] = [
     "TS",
 ];
 
-/// The counterpart of [`ALWAYS`] for the masks that are asked for.
-fn asked_for(mask: Mask) -> &'static [&'static str] {
+/// The counterpart of [`ALWAYS`] for an optional mask.
+fn fields_of(mask: Mask) -> &'static [&'static str] {
     match mask {
         Mask::Hash => &["HASH", "TOTAL KEYS", "TOTALKEY", "KEYS"],
         Mask::Ttl => &["TTL"],
@@ -70,39 +70,39 @@ fn asked_for(mask: Mask) -> &'static [&'static str] {
     }
 }
 
-/// The masks of one run, with the ids that it has seen.
+/// The masking state of one run, including the ids seen so far.
 #[derive(Clone, Debug, Default)]
 pub struct Masks {
     ids: BTreeMap<u64, usize>,
-    /// Texts that differ between runs, with what stands for them.
+    /// Strings that differ between runs, with their placeholders.
     texts: Vec<(String, String)>,
 }
 
 impl Masks {
-    /// Replaces a text, such as a folder's path, wherever it appears.
+    /// Registers a string, such as a directory path, to be replaced wherever it appears.
     pub fn replace(&mut self, text: &str, by: &str) {
         self.texts.push((text.to_owned(), by.to_owned()));
     }
 
-    /// The text with everything masked.
-    pub fn apply(&mut self, text: &str, asked: &[Mask]) -> String {
+    /// Applies the default masks and the `requested` ones to `text`.
+    pub fn apply(&mut self, text: &str, requested: &[Mask]) -> String {
         let mut text = text.to_owned();
         for (from, to) in &self.texts {
             text = text.replace(from, to);
         }
         let mut names = ALWAYS.to_vec();
-        names.extend(asked.iter().flat_map(|mask| asked_for(*mask)));
+        names.extend(requested.iter().flat_map(|mask| fields_of(*mask)));
         let text = mask_table(&text, &names);
-        let text = mask_fields(&text, &names, asked.contains(&Mask::Lease));
-        let text = mask_phrases(&text, asked);
-        let text = mask_lists(&text, asked);
+        let text = mask_fields(&text, &names, requested.contains(&Mask::Lease));
+        let text = mask_phrases(&text, requested);
+        let text = mask_lists(&text, requested);
         let text = mask_times(&text);
         let text = self.mask_encoded_ids(&text);
         let text = self.mask_ids(&text);
-        mask_order(&text, asked)
+        mask_order(&text, requested)
     }
 
-    /// Replaces texts in base64 that hold ids, such as the keys of locks, by what they say.
+    /// Decodes and masks base64 strings that contain ids, such as lock keys.
     fn mask_encoded_ids(&mut self, text: &str) -> String {
         let quoted = text.split('"').enumerate().map(|(position, piece)| {
             let inside = position % 2 == 1 && piece.len() >= 16;
@@ -139,16 +139,16 @@ impl Masks {
     }
 }
 
-/// Masks pieces of comma-separated lines: of `endpoint status`, `endpoint hashkv` and
-/// `snapshot status` in the format `simple`.
-fn mask_lists(text: &str, asked: &[Mask]) -> String {
+/// Masks columns in the comma-separated `simple` output of `endpoint status`, `endpoint hashkv` and
+/// `snapshot status`.
+fn mask_lists(text: &str, requested: &[Mask]) -> String {
     let mut lines: Vec<String> = text.split('\n').map(str::to_owned).collect();
     for line in &mut lines {
         let mut pieces: Vec<&str> = line.split(", ").collect();
         let hidden: &[usize] = match pieces.len() {
-            9.. if asked.contains(&Mask::Status) => &[2, 3, 7, 8],
-            4 if asked.contains(&Mask::Hash) => &[0, 2, 3],
-            2 if asked.contains(&Mask::Hash) => &[1],
+            9.. if requested.contains(&Mask::Status) => &[2, 3, 7, 8],
+            4 if requested.contains(&Mask::Hash) => &[0, 2, 3],
+            2 if requested.contains(&Mask::Hash) => &[1],
             _ => continue,
         };
         for position in hidden {
@@ -159,19 +159,19 @@ fn mask_lists(text: &str, asked: &[Mask]) -> String {
     lines.join("\n")
 }
 
-/// Puts members, or lines, into an order of their text.
-fn mask_order(text: &str, asked: &[Mask]) -> String {
+/// Sorts members or lines lexicographically.
+fn mask_order(text: &str, requested: &[Mask]) -> String {
     let mut text = text.to_owned();
-    if asked.contains(&Mask::Members) {
+    if requested.contains(&Mask::Members) {
         text = text.split('\n').map(sort_members).collect::<Vec<_>>().join("\n");
     }
-    if asked.contains(&Mask::Members) || asked.contains(&Mask::Unordered) {
+    if requested.contains(&Mask::Members) || requested.contains(&Mask::Unordered) {
         text = sorted(&text, "\n");
     }
     text
 }
 
-/// Sorts the members in a line of JSON, or of the advice that `member add` gives.
+/// Sorts the members in a JSON line, or in the environment variables that `member add` prints.
 fn sort_members(line: &str) -> String {
     if let Some(list) = line.strip_prefix("ETCD_INITIAL_CLUSTER=\"") {
         return format!("ETCD_INITIAL_CLUSTER=\"{}\"", sorted(list.trim_end_matches('"'), ","));
@@ -215,7 +215,7 @@ fn mask_times(text: &str) -> String {
     out
 }
 
-/// The text in alternating pieces of ASCII letters and digits, and of everything else.
+/// Splits text into alternating runs of ASCII alphanumerics (`true`) and other characters.
 fn words(text: &str) -> Vec<(&str, bool)> {
     let mut pieces = Vec::new();
     let mut rest = text;
@@ -231,7 +231,7 @@ fn words(text: &str) -> Vec<(&str, bool)> {
 
 fn id(word: &str) -> Option<u64> {
     let lower_hex = |c: char| c.is_ascii_digit() || ('a'..='f').contains(&c);
-    // Decimals are looked at first: sixteen digits are hardly ever all decimal by chance.
+    // Try decimal first: sixteen random hexadecimal digits are rarely all decimal.
     if word.len() >= 16 && word.bytes().all(|byte| byte.is_ascii_digit()) {
         return word.parse().ok();
     }
@@ -241,7 +241,7 @@ fn id(word: &str) -> Option<u64> {
         .flatten()
 }
 
-/// Text that is encoded in base64; `None` for what is not, or is not printable.
+/// Decodes base64; `None` if the input is invalid or does not decode to printable text.
 fn base64(text: &str) -> Option<String> {
     let digits = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let (mut bits, mut count) = (0_u32, 0);
@@ -259,7 +259,7 @@ fn base64(text: &str) -> Option<String> {
     (!text.contains(char::is_control)).then_some(text)
 }
 
-/// Masks columns of tables and makes widths comparable.
+/// Masks table columns and normalizes their widths.
 fn mask_table(text: &str, names: &[&str]) -> String {
     let mut masked: Vec<bool> = Vec::new();
     let mut in_table = false;
@@ -286,7 +286,8 @@ fn mask_table(text: &str, names: &[&str]) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// Masks values behind names: `"name":value` of JSON, `"Name" : value` of the `fields` format.
+/// Masks the values of named fields: `"name":value` in JSON, `"Name" : value` in the `fields`
+/// format.
 fn mask_fields(text: &str, names: &[&str], drop_lease: bool) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
@@ -299,11 +300,11 @@ fn mask_fields(text: &str, names: &[&str], drop_lease: bool) -> String {
             continue;
         };
         let upper = name.to_ascii_uppercase();
-        // A key's version is a number and stays; a server's is a text.
+        // A key's version is a number and is kept; a server's version is a string.
         let counts = upper == "VERSION" && !value.starts_with('"');
         let head = &after[..after.len() - value.len()];
         if upper == "LEASE" && drop_lease && head.ends_with("\":") {
-            // JSON: a missing field and a masked one have to look the same.
+            // In JSON, a missing field and a masked field must look the same.
             let length = value_length(value);
             out.truncate(out.trim_end_matches(',').len());
             rest = &value[length..];
@@ -320,14 +321,14 @@ fn mask_fields(text: &str, names: &[&str], drop_lease: bool) -> String {
     out
 }
 
-/// The name and everything behind the colon, where a text starts with a quoted name and a colon.
+/// If `text` starts with a quoted name and a colon, returns the name and the text after the colon.
 fn field(text: &str) -> Option<(&str, &str)> {
     let (name, rest) = text.strip_prefix('"')?.split_once('"')?;
     let rest = rest.strip_prefix(':').or_else(|| rest.strip_prefix(" : "))?;
     Some((name, rest))
 }
 
-/// How long a quoted text, a number or a word is.
+/// The length of the quoted string, number or word at the start of `text`.
 fn value_length(text: &str) -> usize {
     match text.strip_prefix('"') {
         Some(quoted) => quoted.find('"').map_or(text.len(), |end| end + 2),
@@ -335,11 +336,11 @@ fn value_length(text: &str) -> usize {
     }
 }
 
-/// Masks what stands behind certain words in sentences.
-fn mask_phrases(text: &str, asked: &[Mask]) -> String {
+/// Masks the values that follow certain phrases, such as `took = `.
+fn mask_phrases(text: &str, requested: &[Mask]) -> String {
     let mut phrases = vec![("took = ", [':', '\n'])];
     phrases.push(("Took ", ['.', '\n']));
-    if asked.contains(&Mask::Ttl) {
+    if requested.contains(&Mask::Ttl) {
         phrases.push(("remaining(", [')', '\n']));
     }
     let mut text = text.to_owned();

@@ -1,9 +1,9 @@
-//! What is masked, and what is not.
+//! Tests of output masking.
 
 use super::*;
 
-fn masked(text: &str, asked: &[Mask]) -> String {
-    Masks::default().apply(text, asked)
+fn masked(text: &str, requested: &[Mask]) -> String {
+    Masks::default().apply(text, requested)
 }
 
 #[test]
@@ -17,13 +17,13 @@ fn ids_keep_their_identity() {
 }
 
 #[test]
-fn keys_of_locks_are_seen_through_base64() {
+fn ids_in_base64_lock_keys_are_masked() {
     let text = "{\"key\":\"bDEvM2ZiM2EyMGI3NjBlMzIxNg==\",\"lease\":4590190615329649174}";
     assert_eq!(masked(text, &[]), "{\"key\":\"base64(l1/<id 1>)\",\"lease\":<id 1>}");
 }
 
 #[test]
-fn tables_lose_their_widths() {
+fn table_widths_are_normalized() {
     let text =
         "+----+------------+\n|    ENDPOINT     |   TOOK    |\n+-+-+\n| a |  2ms |\n+--+--+\nx";
     assert_eq!(masked(text, &[]), "+\n| ENDPOINT | TOOK |\n+\n| a | <masked> |\n+\nx");
@@ -49,7 +49,7 @@ fn fields_are_masked_by_name() {
 }
 
 #[test]
-fn sentences_and_lists() {
+fn phrases_and_comma_separated_lines_are_masked() {
     assert_eq!(masked("took = 1.2ms\n", &[]), "took = <masked>\n");
     assert_eq!(
         masked("lease x granted with TTL(60s), remaining(59s)", &[Mask::Ttl]),
@@ -64,7 +64,7 @@ fn sentences_and_lists() {
 }
 
 #[test]
-fn members_and_lines_have_no_order() {
+fn members_and_lines_are_sorted() {
     let masked = |text: &str| masked(text, &[Mask::Members]);
     assert_eq!(masked("b, started\na, unstarted"), "a, unstarted\nb, started");
     let text = "{\"members\":[{\"ID\":2},{\"ID\":1}],\"x\":[{\"b\":1},{\"a\":1}]}";

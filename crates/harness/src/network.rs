@@ -1,12 +1,13 @@
-//! Networks of a test's own, with faults: namespaces joined by a hub, cuts between two members, and
-//! proxies that delay what passes through them.
+//! Private networks with fault injection: namespaces joined by a hub, cuts between members, and
+//! proxies that delay traffic.
 //!
-//! [`Namespaces`] makes the network and cuts it; [`Proxy`] is one address behind which another one
-//! is found, later. Needs root, `ip` and `nft`, the latter of which is installed from Debian's
-//! packages under `target/tools` where the machine has none.
+//! [`Namespaces`] creates and partitions the network; a [`Proxy`] forwards connections with a
+//! delay. Needs root, `ip` and `nft`. A missing tool is installed from Debian's packages under
+//! `target/tools`.
 //!
-//! Invariant: nothing here changes the machine's own network; every namespace is named after the
-//! process that made it, and removed by it or by the next one that makes some.
+//! Invariant: the machine's own network is never changed. Every namespace is named after the
+//! process that created it, and is removed by that process or by the next one that creates
+//! namespaces.
 
 mod cuts;
 mod namespaces;
@@ -15,4 +16,4 @@ mod tool;
 
 pub use cuts::Cuts;
 pub use namespaces::{Namespaces, Proxies};
-pub use proxy::{Proxy, Route, Weather};
+pub use proxy::{LinkDelay, Proxy, Route};

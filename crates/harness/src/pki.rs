@@ -58,7 +58,7 @@ pub enum Usage {
     Unrestricted,
 }
 
-/// What a certificate says.
+/// The contents of a certificate.
 #[derive(Clone, Debug)]
 pub struct Profile {
     /// Empty for a subject without a common name.
@@ -184,7 +184,7 @@ impl Ca {
     /// A P-256 root with the common name `name`, valid for ten years.
     ///
     /// # Errors
-    /// As all functions here: if a key cannot be generated or a file cannot be written.
+    /// If a key cannot be generated or a file cannot be written, like all functions in this module.
     pub fn new(folder: &Path, name: &str) -> Result<Self> {
         Self::with(folder, name, &Profile::new(name).valid_days(-1, 3650))
     }

@@ -1,32 +1,32 @@
-//! Loopback ports that no other test has.
+//! Reserves loopback ports across test processes.
 
 use crate::folder::target_folder;
 use anyhow::{Context, Result, bail};
 use std::fs::File;
 use std::net::{Ipv4Addr, TcpListener};
 
-/// Below the range from which the system takes ports for outgoing connections.
+/// The range is below the kernel's ephemeral ports.
 const FIRST: u16 = 21_000;
 const LAST: u16 = 31_999;
 
-/// A port on 127.0.0.1 that is nobody's else as long as this lives. Nothing listens on it yet.
+/// A port on 127.0.0.1, reserved until this value is dropped. Nothing listens on it yet.
 #[derive(Debug)]
 pub struct Port {
     number: u16,
-    /// Locked: other processes' tests pass this port by.
+    /// The file lock that makes other test processes skip this port.
     _lock: File,
 }
 
 impl Port {
-    /// Takes a free port.
+    /// Reserves a free port.
     ///
     /// # Errors
-    /// If there is none, or the lock files can't be made.
+    /// If no port is free or a lock file cannot be created.
     pub fn take() -> Result<Self> {
         let folder = target_folder().join("tmp").join("ports");
         std::fs::create_dir_all(&folder).context("make the folder of port locks")?;
         let count = LAST - FIRST + 1;
-        // Different processes begin at different places, so that they seldom meet.
+        // Each process starts at a different offset, to reduce contention.
         let start = (std::process::id() % u32::from(count)) as u16;
         for step in 0..count {
             let number = FIRST + (start + step) % count;
@@ -38,7 +38,7 @@ impl Port {
         bail!("no free port between {FIRST} and {LAST}")
     }
 
-    /// Its number.
+    /// The port number, from 21000 to 31999.
     #[must_use]
     pub const fn number(&self) -> u16 {
         self.number
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_port_is_taken_once() {
+    fn reserved_ports_are_distinct() {
         let ports: Vec<Port> = (0..20).map(|_| Port::take().unwrap()).collect();
         let mut numbers: Vec<u16> = ports.iter().map(Port::number).collect();
         numbers.sort_unstable();

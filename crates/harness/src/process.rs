@@ -1,4 +1,4 @@
-//! Programs that run to their end, with a deadline.
+//! Runs a command to completion, with a deadline.
 
 use anyhow::{Context, Result, bail};
 use std::io::{Read, Write};
@@ -6,25 +6,25 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// A program to run.
+/// A command to run.
 #[derive(Debug)]
 pub struct Run {
-    /// The program with its arguments, environment and folder; its streams are set by [`run`].
+    /// The executable, arguments, environment and working directory; [`run`] sets the streams.
     pub command: Command,
-    /// What it reads from standard input.
+    /// The bytes written to standard input.
     pub stdin: Vec<u8>,
-    /// When it is killed.
+    /// The time after which the process is killed.
     pub deadline: Duration,
 }
 
-/// What a program left.
+/// The output and exit code of a command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Finished {
-    /// All of its standard output.
+    /// The complete standard output.
     pub stdout: Vec<u8>,
-    /// All of its standard error.
+    /// The complete standard error.
     pub stderr: Vec<u8>,
-    /// Its exit code; 128 + n when signal n ended it, as a shell says it.
+    /// The exit code; 128 + n after signal n, as in a shell.
     pub code: i32,
 }
 
@@ -42,42 +42,42 @@ impl Finished {
     }
 }
 
-/// Runs a program to its end.
+/// Runs a command to completion.
 ///
 /// # Errors
-/// If it can't be started, or is not done at the deadline.
+/// If the command cannot be started or has not exited by the deadline.
 pub fn run(run: Run) -> Result<Finished> {
     let Run { mut command, stdin, deadline } = run;
     let shown = format!("{command:?}");
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().with_context(|| format!("start {shown}"))?;
     let mut input = child.stdin.take().context("standard input is piped")?;
-    // A program that ends without reading closes the pipe; what it then says is what counts.
+    // A process that exits without reading closes the pipe, so a write error is ignored.
     let writer = std::thread::spawn(move || drop(input.write_all(&stdin)));
     let stdout = read_all(child.stdout.take().context("standard output is piped")?);
     let stderr = read_all(child.stderr.take().context("standard error is piped")?);
-    let ended = wait(&mut child, deadline)?;
-    if ended.is_none() {
+    let exited = wait(&mut child, deadline)?;
+    if exited.is_none() {
         child.kill().context("kill a program at its deadline")?;
         child.wait().context("wait for a killed program")?;
     }
     let stdout = stdout.join().unwrap_or_default();
     let stderr = stderr.join().unwrap_or_default();
     let _ = writer.join();
-    match ended {
+    match exited {
         Some(status) => Ok(Finished { stdout, stderr, code: code(status) }),
         None => bail!(
-            "{shown}: not done after {deadline:?}; it said: {}{}",
+            "{shown}: timed out after {deadline:?}; output: {}{}",
             String::from_utf8_lossy(&stdout),
             String::from_utf8_lossy(&stderr)
         ),
     }
 }
 
-/// Waits for the end of a program; `None` at the deadline.
+/// Waits for a process to exit; `None` if the deadline passes first.
 ///
 /// # Errors
-/// As the system says.
+/// If the process's status cannot be read.
 pub fn wait(child: &mut Child, deadline: Duration) -> Result<Option<ExitStatus>> {
     let start = Instant::now();
     let mut pause = Duration::from_micros(500);
@@ -93,7 +93,7 @@ pub fn wait(child: &mut Child, deadline: Duration) -> Result<Option<ExitStatus>>
     }
 }
 
-/// The exit code as a shell would say it.
+/// The exit code as a shell reports it.
 pub fn code(status: ExitStatus) -> i32 {
     use std::os::unix::process::ExitStatusExt;
     status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or_default())
@@ -102,7 +102,7 @@ pub fn code(status: ExitStatus) -> i32 {
 fn read_all(mut from: impl Read + Send + 'static) -> JoinHandle<Vec<u8>> {
     std::thread::spawn(move || {
         let mut bytes = Vec::new();
-        // What was read before an error is still worth showing.
+        // Output read before an error is still useful.
         let _ = from.read_to_end(&mut bytes);
         bytes
     })
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn output_and_code_are_kept() {
+    fn output_and_exit_code_are_captured() {
         let long = Duration::from_secs(10);
         let done = shell("cat; echo err >&2; exit 3", b"in", long).unwrap();
         assert_eq!((done.out().as_str(), done.err().as_str(), done.code), ("in", "err\n", 3));

@@ -1,14 +1,14 @@
-//! Protobuf messages shown without their descriptions: field numbers and values.
+//! Formats protobuf messages without their descriptors, as field numbers and values.
 //!
-//! Bytes that read as a message are shown as one; the same bytes are always shown the same way,
-//! which is all that a comparison needs.
+//! Bytes that parse as a message are shown as one. Equal bytes always give equal text, which is all
+//! that a comparison needs.
 
 use std::fmt::Write as _;
 
-/// Deeper bytes are shown as text.
+/// Bytes nested deeper than this are shown as a string.
 const DEPTH_MAX: usize = 12;
 
-/// A message as text: `1:{1:5 2:"x"} 3:7`. `None` if the bytes are no message.
+/// Formats a message as `1:{1:5 2:"x"} 3:7`. `None` if the bytes are not a valid message.
 pub fn show(bytes: &[u8]) -> Option<String> {
     show_at(bytes, 0)
 }
@@ -79,7 +79,7 @@ mod tests {
     use super::show;
 
     #[test]
-    fn messages_are_shown() {
+    fn messages_are_formatted_by_field_number() {
         assert_eq!(show(b"\x08\x96\x01").as_deref(), Some("1:150"));
         assert_eq!(show(b"\x12\x02\x08\x05\x1a\x01\xff").as_deref(), Some("2:{1:5} 3:\"\\xff\""));
         assert_eq!(show(b"\x12\x03a b").as_deref(), Some("2:\"a b\""));

@@ -1,18 +1,19 @@
-//! A long list of `etcdctl` commands, one per line, and what each of them did.
+//! A script of `etcdctl` commands, one per line, and the outcome of each.
 //!
-//! A line is words as a shell takes them (`"..."` with `\n`, `\t`, `\"`, `\\`, `\xNN`; `'...'` as
-//! it stands; `$NAME`), with these additions:
+//! A line is split into words as in a shell (`"..."` with `\n`, `\t`, `\"`, `\\`, `\xNN`; `'...'`
+//! verbatim; `$NAME`), with these additions:
 //!
-//! - `NAME=value` words in front are variables of the command;
-//! - `< "text"` at the end is what it reads from standard input;
-//! - `[...]` in front says how to treat it: `save=NAME` keeps the first id in its output as `$NAME`;
-//!   `mask=a,b` asks for masks; `lines=N` waits for N lines of output and then interrupts it, for
-//!   commands that don't end; `after=N` waits for N lines before the commands behind `|` run;
-//! - `a | b | c` runs b and c while a runs; they may have a `[lines=N]` of their own;
-//! - `!restart` ends the server with SIGTERM and starts it again, with the flags behind it; `!kill`
-//!   with SIGKILL.
+//! - leading `NAME=value` words set the command's environment;
+//! - a trailing `< "text"` is its standard input;
+//! - a leading `[...]` holds settings: `save=NAME` saves the first id in the output as `$NAME`;
+//!   `mask=a,b` adds masks; `lines=N` waits for N lines of output and then interrupts the command,
+//!   for commands that do not exit; `after=N` waits for N lines before the commands after `|` run;
+//! - `a | b | c` runs b and c while a is running; each may have its own `[lines=N]`;
+//! - `!restart` stops the server with SIGTERM and restarts it with the flags that follow; `!kill`
+//!   restarts it after SIGKILL.
 //!
-//! `#` begins a comment line. `$TMP` is a folder of the run's own, `$ENDPOINT` the server.
+//! `#` starts a comment line. `$TMP` is the run's temporary directory, `$ENDPOINT` the server's
+//! address.
 
 mod line;
 mod runner;
@@ -27,17 +28,17 @@ use line::{Action, Line};
 use runner::Runner;
 use std::path::Path;
 
-/// A list of commands.
+/// A parsed script.
 #[derive(Clone, Debug)]
 pub struct Sequence {
     lines: Vec<Line>,
 }
 
 impl Sequence {
-    /// Reads a list.
+    /// Parses a script.
     ///
     /// # Errors
-    /// Names the line that can't be read.
+    /// If a line is malformed; the error names the line.
     pub fn parse(text: &str) -> Result<Self> {
         let mut lines = Vec::new();
         for (position, text) in text.lines().enumerate() {
@@ -52,17 +53,17 @@ impl Sequence {
         Ok(Self { lines })
     }
 
-    /// How many `etcdctl` commands are in it.
+    /// The number of `etcdctl` commands, including concurrent ones.
     #[must_use]
     pub fn command_count(&self) -> usize {
         self.lines.iter().map(Line::command_count).sum()
     }
 
-    /// Runs all commands of `etcdctl` against a server that is started for it on these ports.
+    /// Starts a server on the given ports and runs all commands against it.
     ///
     /// # Errors
-    /// If the server does not start, or a command can't be run at all; that a command fails is an
-    /// outcome.
+    /// If the server does not start or a command cannot be run at all. A command that fails is an
+    /// ordinary outcome.
     pub fn run(
         &self,
         server: &Path,
@@ -99,15 +100,15 @@ impl Sequence {
     }
 }
 
-/// Ends a server and starts it again on its data.
+/// Stops the server and starts it again on the same data directory.
 fn restart<T>(
     server: &mut Option<Server>,
     options: &ServerOptions,
     client: &Port,
     peer: &Port,
-    end: impl FnOnce(Server) -> Result<T>,
+    stop: impl FnOnce(Server) -> Result<T>,
 ) -> Result<Vec<Outcome>> {
-    end(server.take().context("the server runs")?)?;
+    stop(server.take().context("the server runs")?)?;
     *server = Some(Server::start(options, client, peer)?);
     Ok(Vec::new())
 }
@@ -117,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_are_counted_with_those_that_run_beside() {
+    fn command_count_includes_concurrent_commands() {
         let text = "# x\n\nput a 1\n!restart\n[lines=2] watch a | put a 2 | del a\n";
         let sequence = Sequence::parse(text).unwrap();
         assert_eq!(sequence.command_count(), 4);

@@ -1,4 +1,4 @@
-//! A server as a process: started, asked whether it is ready, ended by its process id.
+//! A server process: starts it, probes its readiness, and signals it by process id.
 
 use crate::http::http_get_at;
 use crate::port::Port;
@@ -11,46 +11,45 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// How long a server may take to serve.
+/// How long a server may take to become ready.
 const READY_MAX: Duration = Duration::from_secs(30);
 
-/// How long a server may take to end after SIGTERM.
-const END_MAX: Duration = Duration::from_secs(30);
+/// How long a server may take to exit after SIGTERM.
+const EXIT_MAX: Duration = Duration::from_secs(30);
 
-/// What a server needs.
+/// The configuration of a server process.
 #[derive(Clone, Debug)]
 pub struct ServerOptions {
-    /// The `etcd` program.
+    /// The `etcd` executable.
     pub program: PathBuf,
-    /// The member's name.
+    /// The value of `--name`.
     pub name: String,
-    /// Made if it is not there.
+    /// The value of `--data-dir`; the server creates it if it is missing.
     pub data_dir: PathBuf,
-    /// Added to what it writes, standard output and error together.
+    /// The file that standard output and standard error are appended to.
     pub log: PathBuf,
-    /// More flags.
+    /// Extra flags, passed after the generated ones.
     pub arguments: Vec<String>,
-    /// More variables.
+    /// Extra environment variables.
     pub variables: Vec<(String, String)>,
 }
 
 /// Where a member listens, and how it finds its cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Address {
-    /// For clients.
+    /// The address of the client listener.
     pub client: SocketAddr,
-    /// For peers.
+    /// The address of the peer listener.
     pub peer: SocketAddr,
-    /// What it tells its peers to call it by: another address than `peer` where something stands
-    /// between them.
+    /// The advertised peer address. Differs from `peer` if a proxy is in between.
     pub advertised_peer: SocketAddr,
     /// The value of `--initial-cluster`.
     pub initial_cluster: String,
-    /// The network namespace that it lives in, by name.
+    /// The name of the network namespace to run in.
     pub namespace: Option<String>,
 }
 
-/// A running server. Killed when this goes.
+/// A running server. Killed on drop.
 #[derive(Debug)]
 pub struct Server {
     child: Child,
@@ -60,28 +59,28 @@ pub struct Server {
     log: PathBuf,
 }
 
-/// How a server ended.
+/// How a server exited.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Exit {
-    /// Its exit code; 128 + n when signal n ended it.
+    /// The exit code; 128 + n after signal n.
     pub code: i32,
 }
 
 impl Server {
-    /// Starts a server on two ports and waits until it serves.
+    /// Starts a single-member server on two ports and waits until it is ready.
     ///
     /// # Errors
-    /// If it can't be started, ends, or does not serve in 30 s; shows the end of its log.
+    /// If it fails to start, exits, or is not ready within 30 s; includes the tail of its log.
     pub fn start(options: &ServerOptions, client: &Port, peer: &Port) -> Result<Self> {
         let mut server = Self::spawn(options, client, peer)?;
         server.wait_ready()?;
         Ok(server)
     }
 
-    /// Starts a server and does not wait.
+    /// Starts a single-member server without waiting for it.
     ///
     /// # Errors
-    /// If it can't be started.
+    /// If the process cannot be spawned.
     pub fn spawn(options: &ServerOptions, client: &Port, peer: &Port) -> Result<Self> {
         let at = |port: &Port| SocketAddr::from((Ipv4Addr::LOCALHOST, port.number()));
         let address = Address {
@@ -94,15 +93,15 @@ impl Server {
         Self::spawn_at(options, &address)
     }
 
-    /// Starts a member of a cluster and does not wait.
+    /// Starts a cluster member without waiting for it.
     ///
     /// # Errors
-    /// If it can't be started.
+    /// If the process cannot be spawned.
     pub fn spawn_at(options: &ServerOptions, address: &Address) -> Result<Self> {
         let log = File::options().create(true).append(true).open(&options.log);
         let log = log.with_context(|| format!("open {}", options.log.display()))?;
         let mut command = match &address.namespace {
-            // It becomes the server: the process id is the server's.
+            // `nsenter` execs the server, so the child's process id is the server's.
             Some(namespace) => {
                 let mut command = Command::new("nsenter");
                 command.arg(format!("--net=/run/netns/{namespace}")).arg(&options.program);
@@ -129,46 +128,46 @@ impl Server {
         Ok(Self { child, probe, client: address.client, log: options.log.clone() })
     }
 
-    /// Waits until the server serves: `/readyz` is 200, or, where there is none, `/health`.
+    /// Waits until `/readyz` returns 200, or `/health` on versions without `/readyz`.
     ///
     /// # Errors
-    /// If it ends, or does not serve in 30 s; shows the end of its log.
+    /// If the server exits or is not ready within 30 s; includes the tail of its log.
     pub fn wait_ready(&mut self) -> Result<()> {
         let start = Instant::now();
         while !self.is_ready()? {
             if start.elapsed() > READY_MAX {
-                bail!("the server does not serve after {READY_MAX:?}; {}", self.log_end());
+                bail!("the server is not ready after {READY_MAX:?}; {}", self.log_tail());
             }
             std::thread::sleep(Duration::from_millis(10));
         }
         Ok(())
     }
 
-    /// Whether the server serves now.
+    /// Probes readiness once.
     ///
     /// # Errors
-    /// If it has ended; shows the end of its log.
+    /// If the server has exited; includes the tail of its log.
     pub fn is_ready(&mut self) -> Result<bool> {
         if let Some(status) = self.child.try_wait().context("wait for a server")? {
-            bail!("the server ended with {}; {}", process::code(status), self.log_end());
+            bail!("the server exited with {}; {}", process::code(status), self.log_tail());
         }
         let good = |path| http_get_at(self.probe, path).is_ok_and(|r| r.status == 200);
         Ok(good("/readyz") || good("/health"))
     }
 
-    /// Its process id.
+    /// The server's process id.
     #[must_use]
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
-    /// Where clients reach it, `127.0.0.1:<port>` unless it has a network of its own.
+    /// The client address: `127.0.0.1:<port>` unless the server has its own network namespace.
     #[must_use]
     pub fn endpoint(&self) -> String {
         self.client.to_string()
     }
 
-    /// What it has written so far.
+    /// The contents of the log file so far.
     #[must_use]
     pub fn log(&self) -> String {
         std::fs::read(&self.log)
@@ -176,51 +175,53 @@ impl Server {
             .unwrap_or_default()
     }
 
-    /// Sends SIGTERM and waits for the end.
+    /// Sends SIGTERM and waits for the process to exit.
     ///
     /// # Errors
-    /// If it is not done in 30 s.
+    /// If it has not exited within 30 s.
     pub fn terminate(mut self) -> Result<Exit> {
         self.signal(Signal::TERM)?;
-        match process::wait(&mut self.child, END_MAX)? {
+        match process::wait(&mut self.child, EXIT_MAX)? {
             Some(status) => Ok(Exit { code: process::code(status) }),
-            None => bail!("the server lives {END_MAX:?} after SIGTERM; {}", self.log_end()),
+            None => {
+                bail!("the server is still running {EXIT_MAX:?} after SIGTERM; {}", self.log_tail())
+            }
         }
     }
 
-    /// Sends SIGKILL and waits for the end.
+    /// Sends SIGKILL and waits for the process to exit.
     ///
     /// # Errors
-    /// As the system says.
+    /// If killing or waiting fails.
     pub fn kill(mut self) -> Result<()> {
         self.child.kill().context("kill a server")?;
         self.child.wait().context("wait for a killed server")?;
         Ok(())
     }
 
-    /// Sends any signal, such as SIGSTOP and SIGCONT.
+    /// Sends any signal, such as SIGSTOP or SIGCONT.
     ///
     /// # Errors
-    /// As the system says.
+    /// If the signal cannot be sent.
     pub fn signal(&self, signal: Signal) -> Result<()> {
         let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw);
         kill_process(pid.context("a process id is positive")?, signal).context("send a signal")
     }
 
-    /// Waits for the end of a server that ends by itself; `None` at the deadline.
+    /// Waits for the server to exit on its own; `None` if the deadline passes first.
     ///
     /// # Errors
-    /// As the system says.
+    /// If the process's status cannot be read.
     pub fn wait(&mut self, deadline: Duration) -> Result<Option<Exit>> {
-        let ended = process::wait(&mut self.child, deadline)?;
-        Ok(ended.map(|status| Exit { code: process::code(status) }))
+        let exited = process::wait(&mut self.child, deadline)?;
+        Ok(exited.map(|status| Exit { code: process::code(status) }))
     }
 
-    fn log_end(&self) -> String {
+    fn log_tail(&self) -> String {
         let log = self.log();
         let lines: Vec<&str> = log.lines().collect();
         let last = &lines[lines.len().saturating_sub(20)..];
-        format!("the end of its log:\n{}", last.join("\n"))
+        format!("the tail of its log:\n{}", last.join("\n"))
     }
 }
 
@@ -235,7 +236,7 @@ fn metrics_address(arguments: &[String]) -> Option<SocketAddr> {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // Already ended is as good.
+        // The process may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

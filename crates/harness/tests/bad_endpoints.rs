@@ -1,18 +1,19 @@
-//! Bad requests to the small HTTP endpoints, on the listeners of clients, metrics and peers: the
-//! answers are those of the real etcd 3.5.16, and nobody else waits for them.
+//! Bad requests to the small HTTP endpoints on the client, metrics and peer listeners. Responses
+//! match those of Go etcd 3.5.16, and other clients are not delayed.
 //!
-//! | class | tried by |
+//! | class | test |
 //! |---|---|
-//! | methods, odd paths and escapes, `exclude`, `serializable`, `verbose`, single checks | `answers_are_the_same` |
-//! | what is no HTTP, HTTP/1.0, pipelines, bodies and chunks that are none, long heads and paths | `answers_are_the_same` |
-//! | what is no request, right behind a body that nobody reads | `garbage_behind_an_unread_body_leaves_its_answer_whole` |
-//! | debug pages and the log level's | `debug_pages_are_not_there_unasked` |
-//! | half-open connections by the thousand, readers that do not read, or a byte at a time | `slow_readers_delay_nobody` |
-//! | client versions, methods and user agents that are made up | `metrics_do_not_grow_with_what_clients_say` |
-//! | no quorum | `a_member_without_a_quorum_answers` |
+//! | methods, odd paths and escapes, `exclude`, `serializable`, `verbose`, single checks | `responses_match_go_etcd` |
+//! | non-HTTP input, HTTP/1.0, pipelining, invalid bodies and chunks, long headers and paths | `responses_match_go_etcd` |
+//! | garbage right after an unread body | `garbage_after_an_unread_body_does_not_corrupt_the_response` |
+//! | debug pages and the log level endpoint | `debug_pages_are_disabled_by_default` |
+//! | thousands of half-open connections, clients that read nothing or one byte at a time | `slow_readers_do_not_delay_other_clients` |
+//! | invented client versions, methods and user agents | `client_supplied_labels_do_not_grow_the_metrics` |
+//! | no quorum | `health_endpoints_respond_without_a_quorum` |
 //!
-//! What is answered otherwise by intent is in `testdata/endpoints-otherwise.txt` with the reason; a
-//! line there that does not differ any more is a failure. `OXETCD_SLOW=5000` makes more slow ones.
+//! Deliberate differences are listed with their reasons in `testdata/endpoint-differences.txt`. A
+//! listed case that no longer differs fails the test. `OXETCD_SLOW=5000` raises the number of slow
+//! connections.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 #[path = "support/bad_endpoints/mod.rs"]
@@ -33,10 +34,10 @@ use harness::{Cluster, ClusterOptions, Network, Port};
 use raw::Raw;
 use support::{Member, count, in_parallel, reference_is_under_test, runtime, server_under_test};
 
-/// How long an answer may take beside slow readers.
-const PROMPT: Duration = Duration::from_secs(5);
+/// How long a response may take while slow readers are connected.
+const RESPONSE_MAX: Duration = Duration::from_secs(5);
 
-/// A member with a listener for metrics.
+/// A member with a metrics listener.
 struct Served {
     member: Member,
     metrics: Port,
@@ -59,77 +60,77 @@ impl Served {
     }
 }
 
-/// The cases that are known to be answered otherwise.
-fn otherwise() -> BTreeSet<&'static str> {
-    let text = include_str!("../testdata/endpoints-otherwise.txt");
+/// The cases whose responses are known to differ.
+fn known_differences() -> BTreeSet<&'static str> {
+    let text = include_str!("../testdata/endpoint-differences.txt");
     let lines = text.lines().filter(|line| !line.starts_with('#') && !line.is_empty());
     lines.map(|line| line.split_once('\t').expect("`case<tab>reason`").0).collect()
 }
 
-/// How often the real one is asked what has several answers: its peer listener at times falls
-/// silent between requests that were sent at once.
-const REAL_ASKED_MAX: usize = 4;
+/// How often a pipelined case is sent to Go etcd, whose peer listener sometimes stalls between
+/// pipelined requests.
+const GO_ATTEMPTS_MAX: usize = 4;
 
 #[test]
-fn answers_are_the_same() {
-    let real = harness::reference().unwrap().program("etcd");
-    let real = Served::started("bad-endpoints", real, &[]);
+fn responses_match_go_etcd() {
+    let go = harness::reference().unwrap().program("etcd");
+    let go = Served::started("bad-endpoints", go, &[]);
     let tested = Served::started("bad-endpoints", server_under_test(), &[]);
     let pid = tested.member.server().pid();
-    let (listed, all) = (otherwise(), cases::all());
-    let ask = |case: &Case| {
+    let (listed, all) = (known_differences(), cases::all());
+    let exchange = |case: &Case| {
         let at = |served: &Served| send(served.port(case.listener), case);
-        let (mut expected, found) = (at(&real), at(&tested));
-        for _ in 1..REAL_ASKED_MAX {
+        let (mut expected, found) = (at(&go), at(&tested));
+        for _ in 1..GO_ATTEMPTS_MAX {
             if expected == found || case.replies == 1 {
                 break;
             }
-            expected = at(&real);
+            expected = at(&go);
         }
         (expected, found)
     };
-    let pairs = in_parallel(&all, bad_endpoints::WIDTH, ask);
-    let (mut different, mut idle) = (Vec::new(), Vec::new());
+    let pairs = in_parallel(&all, bad_endpoints::WIDTH, exchange);
+    let (mut different, mut stale) = (Vec::new(), Vec::new());
     for (case, (expected, found)) in all.iter().zip(pairs) {
         let is_listed = listed.contains(case.name.as_str());
         if expected != found && !is_listed {
             let text = format!("{}\n    expected {expected}\n    found    {found}", case.name);
             different.push(text);
         } else if expected == found && is_listed && !reference_is_under_test() {
-            idle.push(case.name.clone());
+            stale.push(case.name.clone());
         }
     }
-    println!("{} requests compared, {} otherwise as listed", all.len(), listed.len());
+    println!("{} requests compared, {} differ as listed", all.len(), listed.len());
     assert!(different.is_empty(), "{} differ:\n{}", different.len(), different.join("\n"));
-    assert!(idle.is_empty(), "listed, but equal:\n{}", idle.join("\n"));
+    assert!(stale.is_empty(), "listed, but equal:\n{}", stale.join("\n"));
     assert_eq!(tested.member.server().pid(), pid);
     assert_eq!(get(tested.member.client_port(), "/readyz").status, 200);
 }
 
-/// hyper begins its refusal of the garbage inside the answer, if a body that nobody reads is kept until
-/// that answer is made.
+/// If an unread body is kept until the response is built, hyper starts its rejection of the garbage
+/// in the middle of that response.
 #[test]
-fn garbage_behind_an_unread_body_leaves_its_answer_whole() {
+fn garbage_after_an_unread_body_does_not_corrupt_the_response() {
     let served = Served::started("bad-endpoints-garbage", server_under_test(), &[]);
     let head = "POST /none HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n";
     for listener in [Listener::Clients, Listener::Metrics, Listener::Peers] {
         for chunks in 0..3 {
             let request = format!("{head}{}0\r\n\r\n\0\r\n", "3\r\nabc\r\n".repeat(chunks));
             let mut stream = connect(served.port(listener), request.as_bytes());
-            stream.set_read_timeout(Some(PROMPT)).unwrap();
-            let answer = std::io::read_to_string(&mut stream).unwrap();
-            let (first, rest) = answer.split_once("\r\n\r\n").unwrap_or_default();
+            stream.set_read_timeout(Some(RESPONSE_MAX)).unwrap();
+            let response = std::io::read_to_string(&mut stream).unwrap();
+            let (first, rest) = response.split_once("\r\n\r\n").unwrap_or_default();
             assert!(
                 first.starts_with("HTTP/1.1 404") && rest.starts_with("404 page not found\n"),
-                "{listener:?}, {chunks} chunks: {answer:?}"
+                "{listener:?}, {chunks} chunks: {response:?}"
             );
         }
     }
 }
 
 #[test]
-fn debug_pages_are_not_there_unasked() {
-    // The real etcd opens its profiles to everybody at this log level.
+fn debug_pages_are_disabled_by_default() {
+    // At this log level, Go etcd exposes its profiles to all clients.
     let served =
         Served::started("bad-endpoints-debug", server_under_test(), &["--log-level=debug"]);
     let pages = [
@@ -153,7 +154,7 @@ fn debug_pages_are_not_there_unasked() {
     assert!(send(served.member.client_port(), &case).starts_with("404"));
 }
 
-/// How much memory a process has in RAM, in bytes.
+/// The resident memory of a process, in bytes.
 fn resident(pid: u32) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
@@ -171,9 +172,10 @@ fn connect(port: u16, first: &[u8]) -> TcpStream {
 }
 
 #[test]
-fn slow_readers_delay_nobody() {
-    /// Who asks for 50 pages and reads none: making them is work that others feel.
-    const DEAF: usize = 4;
+fn slow_readers_do_not_delay_other_clients() {
+    /// Clients that request 50 pages and read none. Rendering the pages competes with other
+    /// clients.
+    const NON_READERS: usize = 4;
     let slow = usize::try_from(count("OXETCD_SLOW", 400)).unwrap();
     let served = Served::started("bad-endpoints-slow", server_under_test(), &[]);
     let pid = served.member.server().pid();
@@ -183,39 +185,40 @@ fn slow_readers_delay_nobody() {
     let starts: [&[u8]; 4] =
         [b"", b"GET /met", b"GET /metrics HTTP/1.1\r\nHost: a\r\nA: ", b"PRI * "];
     let ports: Vec<u16> = listeners.iter().map(|listener| served.port(*listener)).collect();
-    let halves: Vec<TcpStream> =
+    let half_open: Vec<TcpStream> =
         (0..slow).map(|number| connect(ports[number % 3], starts[number % starts.len()])).collect();
     let page = b"GET /metrics HTTP/1.1\r\nHost: a\r\n\r\n";
-    let deaf: Vec<TcpStream> =
-        (0..DEAF).map(|number| connect(ports[number % 2], &page.repeat(50))).collect();
-    let mut drop_by_drop = connect(ports[0], page);
+    let non_readers: Vec<TcpStream> =
+        (0..NON_READERS).map(|number| connect(ports[number % 2], &page.repeat(50))).collect();
+    let mut bytewise = connect(ports[0], page);
     let begin = Instant::now();
     while begin.elapsed() < Duration::from_secs(2) {
         let mut byte = [0];
-        drop_by_drop.read_exact(&mut byte).unwrap();
+        bytewise.read_exact(&mut byte).unwrap();
         for listener in [Listener::Clients, Listener::Metrics] {
             for path in ["/health", "/readyz", "/metrics"] {
                 let start = Instant::now();
-                assert_eq!(get_within(served.port(listener), path, PROMPT).status, 200);
-                assert!(start.elapsed() < PROMPT, "{path} took {:?}", start.elapsed());
+                assert_eq!(get_within(served.port(listener), path, RESPONSE_MAX).status, 200);
+                assert!(start.elapsed() < RESPONSE_MAX, "{path} took {:?}", start.elapsed());
             }
         }
-        assert_eq!(get_within(served.port(Listener::Peers), "/version", PROMPT).status, 200);
+        assert_eq!(get_within(served.port(Listener::Peers), "/version", RESPONSE_MAX).status, 200);
     }
     let grown = resident(pid).saturating_sub(memory);
-    let allowed = (32 << 20) + (slow as u64) * (64 << 10) + (deaf.len() as u64) * (512 << 10);
-    println!("{slow} half-open, {} deaf readers: {} KiB more", deaf.len(), grown >> 10);
+    let allowed =
+        (32 << 20) + (slow as u64) * (64 << 10) + (non_readers.len() as u64) * (512 << 10);
+    println!("{slow} half-open, {} non-readers: {} KiB more", non_readers.len(), grown >> 10);
     assert!(grown < allowed || reference_is_under_test(), "{grown} bytes more than {memory}");
 
-    // Who never finishes a head, or begins none, is sent away.
+    // The server closes connections that never start or never finish their request head.
     for number in (0..slow).filter(|_| !reference_is_under_test()) {
-        let mut half = &halves[number];
+        let mut half = &half_open[number];
         half.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
         let end = half.read(&mut [0; 1024]);
         let is_timeout = end.as_ref().is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
         assert!(!is_timeout, "{:?} is waited for", starts[number % starts.len()]);
     }
-    drop((deaf, drop_by_drop, halves));
+    drop((non_readers, bytewise, half_open));
     let end = Instant::now() + Duration::from_secs(30);
     while descriptors(pid) > before + 8 {
         assert!(Instant::now() < end, "{} descriptors, {before} before", descriptors(pid));
@@ -225,12 +228,13 @@ fn slow_readers_delay_nobody() {
 }
 
 #[test]
-fn metrics_do_not_grow_with_what_clients_say() {
+fn client_supplied_labels_do_not_grow_the_metrics() {
     const CALLS: usize = 1500;
-    /// What the page may grow by, in bytes: up to 2048 short values of a label are kept apart.
+    /// The allowed growth of the page in bytes. Up to 2048 distinct short values of a label are
+    /// kept.
     const GROWN_MAX: usize = 128 << 10;
     if reference_is_under_test() {
-        // It keeps every client version apart.
+        // Go etcd keeps a series for every client version.
         return;
     }
     let served =
@@ -272,7 +276,7 @@ fn metrics_do_not_grow_with_what_clients_say() {
 }
 
 #[test]
-fn a_member_without_a_quorum_answers() {
+fn health_endpoints_respond_without_a_quorum() {
     let metrics = Port::take().unwrap();
     let options = ClusterOptions {
         programs: vec![server_under_test(); 3],
@@ -292,28 +296,32 @@ fn a_member_without_a_quorum_answers() {
         assert!(begin.elapsed() < Duration::from_secs(30), "a member alone keeps its leader");
     }
     for port in [client, metrics.number()] {
-        let answer = |path: &str| get_within(port, path, Duration::from_secs(30));
+        let response = |path: &str| get_within(port, path, Duration::from_secs(30));
         let begin = Instant::now();
         for path in ["/livez", "/livez/serializable_read", "/health?serializable=true", "/metrics"]
         {
-            assert_eq!(answer(path).status, 200, "{path}");
+            assert_eq!(response(path).status, 200, "{path}");
         }
-        assert_eq!(answer("/livez?verbose").body, "[+]serializable_read ok\nok\n");
-        let health = answer("/health");
+        assert_eq!(response("/livez?verbose").body, "[+]serializable_read ok\nok\n");
+        let health = response("/health");
         assert_eq!(health.status, 503);
         assert_eq!(health.body, "{\"health\":\"false\",\"reason\":\"RAFT NO LEADER\"}\n");
-        assert!(answer("/metrics").body.contains("\netcd_server_has_leader 0\n"));
-        assert!(begin.elapsed() < PROMPT, "these do not wait for a quorum: {:?}", begin.elapsed());
+        assert!(response("/metrics").body.contains("\netcd_server_has_leader 0\n"));
+        assert!(
+            begin.elapsed() < RESPONSE_MAX,
+            "these do not wait for a quorum: {:?}",
+            begin.elapsed()
+        );
 
-        let readyz = answer("/readyz");
+        let readyz = response("/readyz");
         assert_eq!(readyz.status, 503);
         let failed = "[-]linearizable_read failed: ";
         assert!(readyz.body.contains(failed), "{}", readyz.body);
-        assert_eq!(answer("/readyz?exclude=linearizable_read").body, "ok\n");
-        assert_eq!(answer("/readyz/data_corruption").status, 200);
+        assert_eq!(response("/readyz?exclude=linearizable_read").body, "ok\n");
+        assert_eq!(response("/readyz/data_corruption").status, 200);
     }
     assert_eq!(get(client, "/version").status, 200);
-    // With a second member all is well again.
+    // A second member restores the quorum.
     cluster.member(1).start().unwrap();
     let begin = Instant::now();
     while get(client, "/readyz").status != 200 {

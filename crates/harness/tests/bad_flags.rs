@@ -1,19 +1,18 @@
-//! Bad flags and variables on the command line: the exit code and the error are those of the real
-//! etcd 3.5.16.
+//! Bad flags and environment variables. The exit code and the error match those of Go etcd 3.5.16.
 //!
-//! | class | tried by |
+//! | class | test |
 //! |---|---|
-//! | every integer, duration, truth value, URL and choice: below and above its range, negative, empty, no such value, in other notations; as flag and as variable | `values_of_every_flag` |
-//! | Go's flag syntax; flags twice; rules between flags; duplicated URLs; unix, IPv6 and host names to listen on; variables that are unknown, shadowed, empty | `command_lines` |
-//! | names and URLs of `--initial-cluster`, advertised URLs that do not match, addresses that are taken, values at the ends of their type that are accepted | `starts` |
+//! | every integer, duration, boolean, URL and enum: out of range, negative, empty, invalid, in other notations; as flag and as variable | `flag_values_are_handled_like_go_etcd` |
+//! | Go's flag syntax; repeated flags; rules between flags; duplicate URLs; unix, IPv6 and host name listeners; unknown, shadowed and empty variables | `command_lines_are_handled_like_go_etcd` |
+//! | names and URLs in `--initial-cluster`, mismatched advertised URLs, addresses in use, accepted values at the limits of their type | `startup_outcomes_match_go_etcd` |
 //!
-//! Most are refused, or get as far as a data directory that is a file, which is looked at right
-//! after the flags. A flag that 3.5.16 does not have is compared with one of the same type that it
-//! has. What is answered otherwise since 3.5 is in `testdata/flags-changed-since-3.5.txt`, what
-//! differs because of us in `testdata/flags-of-our-own.txt`, each with the reason; a line there that
-//! does not differ any more is a failure.
+//! Most lines are rejected, or fail on a data directory that is a regular file, which is checked
+//! right after the flags. A flag that 3.5.16 lacks is compared with one of the same type that it
+//! has. Changes since 3.5 are listed in `testdata/flags-changed-since-3.5.txt`, and oxetcd's own
+//! differences in `testdata/flag-differences.txt`, each with its reason. A listed line that no
+//! longer differs fails the test.
 //!
-//! CI runs a fixed part of the first class; `OXETCD_FLAG_STRIDE=1` runs all of it.
+//! CI runs a fixed subset of the first class; `OXETCD_FLAG_STRIDE=1` runs all of it.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 #[path = "support/bad_flags/mod.rs"]
@@ -23,7 +22,7 @@ mod support;
 use bad_flags::{Line, Lists, compare, lines, starts, values};
 
 #[test]
-fn values_of_every_flag() {
+fn flag_values_are_handled_like_go_etcd() {
     let stride = usize::try_from(support::count("OXETCD_FLAG_STRIDE", 5)).unwrap();
     let lines: Vec<Line> = values::lines().into_iter().step_by(stride).collect();
     assert!(lines.len() >= 500, "{}", lines.len());
@@ -31,11 +30,11 @@ fn values_of_every_flag() {
 }
 
 #[test]
-fn command_lines() {
+fn command_lines_are_handled_like_go_etcd() {
     compare("lines", lines::lines(), Lists::read());
 }
 
 #[test]
-fn starts() {
+fn startup_outcomes_match_go_etcd() {
     starts::compare(Lists::read());
 }

@@ -1,29 +1,29 @@
-//! Bad input to the listeners and on the command line: etcd's error, or a clean refusal, and the
-//! same process serves afterwards.
+//! Bad input to the gRPC API. The server returns etcd's error or rejects the input cleanly, and the
+//! same process keeps serving.
 //!
-//! What a client may send, and where it is tried (`messages`, `wire` and `streams` are in
-//! `support/bad_input`, the floods in `bad_streams.rs`):
+//! The table shows where each class of input is tested. `messages`, `wire` and `streams` are in
+//! `support/bad_input`; the tests that are named are in `bad_streams.rs`.
 //!
-//! | class | tried by |
+//! | class | tested by |
 //! |---|---|
-//! | no key; inverted range; zero byte as key or end; zero bytes, no text, 1.5 MiB in keys | `messages::ranges`, `writes`, `transactions`, `streams::watch_cases` |
-//! | revision, limit, TTL, lease at the ends of their type | `messages::ranges`, `writes`, `transactions`, `leases` |
-//! | watch id 0, twice, -1; any revision and filter | `streams::watch_cases`, `a_watch_from_before_the_beginning_is_refused` |
+//! | no key; inverted range; zero byte as key or range end; zero bytes, non-UTF-8 and 1.5 MiB in keys | `messages::ranges`, `writes`, `transactions`, `streams::watch_cases` |
+//! | revision, limit, TTL and lease at the limits of their type | `messages::ranges`, `writes`, `transactions`, `leases` |
+//! | watch id 0, duplicate or -1; any revision and filter | `streams::watch_cases`, `a_watch_with_a_negative_start_revision_is_canceled` |
 //! | unknown sort, filter, compare, alarm | `messages::ranges`, `transactions`, `cluster`, `streams::watch_cases` |
-//! | nothing chosen where one of several is due | `messages::transactions`, `streams::watch_cases` |
-//! | value or lease both kept and given | `messages::writes` |
-//! | transactions: 128 operations, 2 to 5000 levels, both branches, a key twice, compare of a range | `messages::transactions` |
+//! | an unset oneof | `messages::transactions`, `streams::watch_cases` |
+//! | a value or lease that is both ignored and given | `messages::writes` |
+//! | transactions: 128 operations, 2 to 5000 levels, both branches, duplicate keys, range compares | `messages::transactions` |
 //! | unknown fields, huge numbers and lengths | `wire::messages` |
 //! | compressed messages and bombs | `wire::frames` |
 //! | content types, paths | `wire::paths` |
 //! | tokens, long and binary metadata, `hasleader`, client version | `wire::headers` |
-//! | deadlines of zero, below it, and malformed | `wire::headers` |
-//! | half-closed streams | `streams_whose_sender_has_no_more_to_say`, `wire::frames` |
-//! | watches that come by the thousand, that come and go, progress without end | `a_flood_of_watches_on_a_stream`, `a_storm_of_watches_that_come_and_go`, `a_flood_of_progress_requests_and_of_creates_without_a_reader` |
-//! | renewals without end, snapshots that nobody reads, logins without end | `a_flood_of_renewals_without_a_reader`, `snapshots_that_nobody_reads`, `a_flood_of_logins` |
+//! | zero, negative and malformed deadlines | `wire::headers` |
+//! | half-closed streams | `half_closed_streams_behave_like_go_etcd`, `wire::frames` |
+//! | thousands of watches, watch churn, endless progress requests | `a_flood_of_watches_uses_bounded_memory`, `watch_churn_uses_bounded_memory`, `unread_watch_responses_use_bounded_memory` |
+//! | endless keep-alives, unread snapshots, endless logins | `unread_keep_alive_responses_use_bounded_memory`, `unread_snapshots_use_bounded_memory`, `a_flood_of_logins_does_not_block_authenticated_clients` |
 //!
-//! Answers are those of the real etcd 3.5.16, which gets the same; where it dies or later versions
-//! answer otherwise, the case names what is right.
+//! Responses must match those of Go etcd 3.5.16 to the same input. If that crashes, or later
+//! versions respond differently, the case lists the correct responses.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 #[path = "support/bad_input/mod.rs"]
@@ -35,10 +35,10 @@ use bad_input::raw::send;
 use bad_input::wire;
 use support::{Member, reference_is_under_test, runtime, server_under_test};
 
-/// How often the reference is asked again where its answer is another.
+/// How often a case is resent to the reference if its response differs.
 const REFERENCE_TRIES: usize = 5;
 
-/// The member puts and gets, and its process is the one that was started.
+/// Asserts that the member's original process still serves a put and a get.
 async fn assert_serves(member: &Member, pid: u32, after: &str) {
     let api = member.api().await;
     let put = api.put(b"alive", after.as_bytes()).await;
@@ -49,36 +49,37 @@ async fn assert_serves(member: &Member, pid: u32, after: &str) {
     assert_eq!(member.server().pid(), pid);
 }
 
-fn fits(answer: &str, expected: &[String]) -> bool {
+fn fits(response: &str, expected: &[String]) -> bool {
     expected.iter().any(|expected| match expected.strip_suffix('*') {
-        Some(start) => answer.starts_with(start),
-        None => answer == expected,
+        Some(start) => response.starts_with(start),
+        None => response == expected,
     })
 }
 
-/// Sends every case to the server under test, and to the reference where it knows best.
+/// Sends every case to the server under test, and to the reference if that defines the expected
+/// response.
 async fn compare(cases: Vec<Case>) {
     let program = harness::reference().unwrap().program("etcd");
-    let real = Member::started("bad-input-real", program, &[]);
+    let go = Member::started("bad-input-real", program, &[]);
     let tested = Member::started("bad-input", server_under_test(), &[]);
     let pid = tested.server().pid();
     let (mut different, mut compared) = (Vec::new(), 0);
     for case in &cases {
         let tries = if matches!(case.expect, Expect::Same) { REFERENCE_TRIES } else { 0 };
         let mut expected: Vec<String> = match &case.expect {
-            Expect::Deadly(_) if reference_is_under_test() => continue,
-            Expect::Only(answers) | Expect::Deadly(answers) => {
-                answers.iter().map(|&answer| answer.to_owned()).collect()
+            Expect::BreaksGo(_) if reference_is_under_test() => continue,
+            Expect::Only(responses) | Expect::BreaksGo(responses) => {
+                responses.iter().map(|&response| response.to_owned()).collect()
             }
-            Expect::Same => vec![send(&real.endpoint(), &case.raw).await],
+            Expect::Same => vec![send(&go.endpoint(), &case.raw).await],
         };
         let found = send(&tested.endpoint(), &case.raw).await;
         compared += 1;
-        // It has more than one answer where it resets the stream behind its answer: what is read of
-        // that is then chance.
+        // The reference is nondeterministic when it resets the stream after responding: how much of
+        // the response is read depends on timing.
         for _ in 0..tries {
             if !fits(&found, &expected) {
-                expected.push(send(&real.endpoint(), &case.raw).await);
+                expected.push(send(&go.endpoint(), &case.raw).await);
             }
         }
         if !fits(&found, &expected) {
@@ -91,11 +92,11 @@ async fn compare(cases: Vec<Case>) {
 }
 
 #[test]
-fn messages_out_of_range() {
+fn out_of_range_messages_get_the_expected_response() {
     runtime().block_on(compare(messages::cases()));
 }
 
 #[test]
-fn broken_frames_headers_and_paths() {
+fn malformed_frames_headers_and_paths_get_the_expected_response() {
     runtime().block_on(compare(wire::cases()));
 }

@@ -1,7 +1,7 @@
-//! Streams that no client should make: answered as the real etcd does, and bounded where their
-//! sender does not care; others are served meanwhile and afterwards, by the same process.
+//! Misbehaving streams. Responses match Go etcd's, memory stays bounded if the client does not
+//! read, and the same process serves other clients during and after each test.
 //!
-//! `OXETCD_FLOOD` sets how many messages a flood has (100000 for the full run).
+//! `OXETCD_FLOOD` sets the number of messages in a flood (100000 for the full run).
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 #[path = "support/bad_input/streams.rs"]
@@ -13,23 +13,23 @@ use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, SnapshotRequest, WatchCreateRequest,
 };
 use std::time::Duration;
-use streams::{Watches, cancel, create, in_words, on_key, progress, renewals, watch_cases};
+use streams::{Watches, cancel, create, describe, on_key, progress, renewals, watch_cases};
 use support::{Api, Member, count, runtime, server_under_test};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// A client that behaves is answered within this time, whatever others do.
-const ANSWER_MAX: Duration = Duration::from_secs(30);
+/// A well-behaved client gets its response within this time, whatever other clients do.
+const RESPONSE_MAX: Duration = Duration::from_secs(30);
 
-/// What a flood may make a server hold on to, in KiB.
+/// The memory that a server may retain after a flood, in KiB.
 const MEMORY_MAX: u64 = 192 << 10;
 
-/// How many messages a flood has.
+/// The number of messages in a flood.
 fn flood() -> u64 {
     count("OXETCD_FLOOD", 5_000)
 }
 
-/// The same for the reference and for the server under test, which are to answer the same.
+/// Runs `test` against the reference and the server under test, and asserts equal results.
 fn both(test: impl AsyncFn(&Member) -> Vec<String>) {
     let reference = harness::reference().unwrap().program("etcd");
     let runtime = runtime();
@@ -45,67 +45,69 @@ fn both(test: impl AsyncFn(&Member) -> Vec<String>) {
 }
 
 #[test]
-fn watches_with_any_id_range_and_revision() {
+fn unusual_watch_ids_ranges_and_revisions_behave_like_go_etcd() {
     both(async |member| {
         let api = member.api().await;
         let mut watches = Watches::open(&api).await;
-        let mut answers = Vec::new();
+        let mut results = Vec::new();
         for (name, request) in watch_cases() {
-            for response in watches.answers(request).await {
-                answers.push(format!("{name}: {}", in_words(&response)));
+            for response in watches.responses_to(request).await {
+                results.push(format!("{name}: {}", describe(&response)));
             }
         }
-        // All of them stand, and none gets what is not its own.
+        // All watches are still active, and each gets only its own events.
         api.put(b"id", b"v").await.unwrap();
-        let events = watches.answers(cancel(999)).await;
-        let mut events: Vec<String> = events.iter().map(in_words).collect();
-        // Watches of one key are told in any order.
+        let events = watches.responses_to(cancel(999)).await;
+        let mut events: Vec<String> = events.iter().map(describe).collect();
+        // Watches on the same key are notified in any order.
         events.sort_unstable();
-        answers.extend(events);
-        answers
+        results.extend(events);
+        results
     });
 }
 
-/// The real etcd before 3.5.22 takes such a watch for one of all that ever was.
+/// Before 3.5.22, Go etcd treats such a watch as one from the start of history.
 #[test]
-fn a_watch_from_before_the_beginning_is_refused() {
+fn a_watch_with_a_negative_start_revision_is_canceled() {
     let member = Member::started("streams-negative", server_under_test(), &[]);
     runtime().block_on(async {
         let mut watches = Watches::open(&member.api().await).await;
         for start_revision in [-1, i64::MIN] {
             let request = WatchCreateRequest { start_revision, ..on_key("a") };
-            let answers = watches.answers(create(request)).await;
+            let results = watches.responses_to(create(request)).await;
             assert!(
-                answers.iter().all(|answer| answer.canceled && !answer.cancel_reason.is_empty())
+                results
+                    .iter()
+                    .all(|response| response.canceled && !response.cancel_reason.is_empty())
             );
-            assert_eq!(answers.len(), 1);
+            assert_eq!(results.len(), 1);
         }
     });
 }
 
 #[test]
-fn streams_whose_sender_has_no_more_to_say() {
+fn half_closed_streams_behave_like_go_etcd() {
     both(async |member| {
         let api = member.api().await;
-        let mut answers = Vec::new();
+        let mut results = Vec::new();
         let mut watches = Watches::open(&api).await;
         assert!(watches.send(create(on_key("key"))).await);
-        answers.push(in_words(&watches.next().await.unwrap()));
+        results.push(describe(&watches.next().await.unwrap()));
         let mut responses = watches.half_close();
         api.put(b"key", b"v").await.unwrap();
-        let event = timeout(ANSWER_MAX, responses.message()).await.unwrap().unwrap().unwrap();
-        answers.push(in_words(&event));
+        let event = timeout(RESPONSE_MAX, responses.message()).await.unwrap().unwrap().unwrap();
+        results.push(describe(&event));
         let granted = LeaseGrantRequest { ttl: 1000, id: 77 };
         api.lease.clone().lease_grant(granted).await.unwrap();
-        for answer in renewals(&api, &[77, 0, -1, i64::MIN, i64::MAX, 77]).await.unwrap() {
-            answers.push(format!("lease {}: {}", answer.id, answer.ttl));
+        for response in renewals(&api, &[77, 0, -1, i64::MIN, i64::MAX, 77]).await.unwrap() {
+            results.push(format!("lease {}: {}", response.id, response.ttl));
         }
-        answers.push(format!("{:?}", renewals(&api, &[]).await.map_err(|status| status.code())));
-        answers
+        results.push(format!("{:?}", renewals(&api, &[]).await.map_err(|status| status.code())));
+        results
     });
 }
 
-/// A server under a flood, and a client that behaves.
+/// A server under a flood, with its memory usage beforehand.
 struct Flooded {
     member: Member,
     before: u64,
@@ -125,11 +127,11 @@ impl Flooded {
             let kvs = api.all_at(0).await.unwrap().kvs;
             assert!(kvs.iter().any(|kv| kv.key == "behaves" && kv.value == "well"));
         };
-        timeout(ANSWER_MAX, serve).await.expect("others are served");
+        timeout(RESPONSE_MAX, serve).await.expect("others are served");
     }
 
-    /// The flood is over, and all that it took is given back or bounded.
-    async fn assert_over(&self, what: &str) {
+    /// Asserts that the server still serves and that its memory growth is bounded.
+    async fn assert_recovered(&self, what: &str) {
         self.assert_serves().await;
         let after = memory(self.member.server().pid());
         println!("{what}: {} KiB before, {after} KiB after", self.before);
@@ -145,7 +147,7 @@ fn memory(pid: u32) -> u64 {
 }
 
 #[test]
-fn a_flood_of_watches_on_a_stream() {
+fn a_flood_of_watches_uses_bounded_memory() {
     let flooded = Flooded::start("flood-watches");
     runtime().block_on(async {
         let mut watches = Watches::open(&flooded.member.api().await).await;
@@ -160,12 +162,12 @@ fn a_flood_of_watches_on_a_stream() {
             assert_eq!(watches.next().await.unwrap().events.len(), 1);
         }
         drop(watches);
-        flooded.assert_over("watches").await;
+        flooded.assert_recovered("watches").await;
     });
 }
 
 #[test]
-fn a_storm_of_watches_that_come_and_go() {
+fn watch_churn_uses_bounded_memory() {
     let flooded = Flooded::start("flood-storm");
     runtime().block_on(async {
         let mut watches = Watches::open(&flooded.member.api().await).await;
@@ -178,13 +180,13 @@ fn a_storm_of_watches_that_come_and_go() {
             assert!(created.created && canceled.canceled && canceled.watch_id == watch_id);
         }
         drop(watches);
-        flooded.assert_over("storm").await;
+        flooded.assert_recovered("storm").await;
     });
 }
 
-/// Nobody reads what is asked for: the stream may end, and nothing else does.
+/// The client reads no responses. The server may close that stream, but nothing else is affected.
 #[test]
-fn a_flood_of_progress_requests_and_of_creates_without_a_reader() {
+fn unread_watch_responses_use_bounded_memory() {
     let flooded = Flooded::start("flood-progress");
     runtime().block_on(async {
         for request in [
@@ -201,16 +203,16 @@ fn a_flood_of_progress_requests_and_of_creates_without_a_reader() {
                     }
                 }
             };
-            // A server that takes no more is as good as one that ends the stream.
+            // Applying backpressure is as acceptable as closing the stream.
             let _ = timeout(Duration::from_secs(3), sending).await;
             flooded.assert_serves().await;
         }
-        flooded.assert_over("progress").await;
+        flooded.assert_recovered("progress").await;
     });
 }
 
 #[test]
-fn a_flood_of_renewals_without_a_reader() {
+fn unread_keep_alive_responses_use_bounded_memory() {
     let flooded = Flooded::start("flood-renewals");
     runtime().block_on(async {
         let api = flooded.member.api().await;
@@ -221,15 +223,15 @@ fn a_flood_of_renewals_without_a_reader() {
         let unread = api.lease.clone().lease_keep_alive(stream).await.unwrap();
         flooded.assert_serves().await;
         let ids = vec![77; flood() as usize];
-        let answers = renewals(&flooded.member.api().await, &ids).await.unwrap();
-        assert!(answers.len() == ids.len() && answers.iter().all(|answer| answer.ttl == 1000));
+        let results = renewals(&flooded.member.api().await, &ids).await.unwrap();
+        assert!(results.len() == ids.len() && results.iter().all(|response| response.ttl == 1000));
         drop(unread);
-        flooded.assert_over("renewals").await;
+        flooded.assert_recovered("renewals").await;
     });
 }
 
 #[test]
-fn snapshots_that_nobody_reads() {
+fn unread_snapshots_use_bounded_memory() {
     let flooded = Flooded::start("flood-snapshots");
     runtime().block_on(async {
         let api = flooded.member.api().await;
@@ -245,8 +247,8 @@ fn snapshots_that_nobody_reads() {
         for number in 0..16 {
             api.put(format!("big {number}").as_bytes(), &vec![b'w'; 1 << 20]).await.unwrap();
         }
-        flooded.assert_over("snapshots").await;
-        // The one that is read at last is whole.
+        flooded.assert_recovered("snapshots").await;
+        // A snapshot that is finally read is complete.
         let mut last = unread.pop().unwrap().into_inner();
         let mut received = 0;
         while let Some(part) = last.message().await.unwrap() {
@@ -256,10 +258,10 @@ fn snapshots_that_nobody_reads() {
     });
 }
 
-/// Wrong passwords cost a core each: so many wait, the others are refused, and whoever has a token
-/// is served.
+/// Each password check occupies a core, so a bounded number wait and the rest are rejected. Clients
+/// with a token are still served.
 #[test]
-fn a_flood_of_logins() {
+fn a_flood_of_logins_does_not_block_authenticated_clients() {
     let flooded = Flooded::start("flood-logins");
     runtime().block_on(async {
         let api = flooded.member.api().await;
@@ -275,7 +277,7 @@ fn a_flood_of_logins() {
             password: password.to_owned(),
         };
         let token = auth.authenticate(login("right")).await.unwrap().into_inner().token;
-        let friend = Api::connect(&flooded.member.endpoint(), Some(token)).await;
+        let authenticated = Api::connect(&flooded.member.endpoint(), Some(token)).await;
         let mut logins = JoinSet::new();
         for _ in 0..2000 {
             let (mut auth, login) = (api.auth.clone(), login("wrong"));
@@ -283,20 +285,20 @@ fn a_flood_of_logins() {
         }
         let serve = async {
             for number in 0..20 {
-                friend.put(format!("key {number}").as_bytes(), b"v").await.unwrap();
+                authenticated.put(format!("key {number}").as_bytes(), b"v").await.unwrap();
             }
         };
-        timeout(ANSWER_MAX, serve).await.expect("whoever has a token is served");
+        timeout(RESPONSE_MAX, serve).await.expect("a client with a token is served");
         let mut refused = 0;
         while refused < 900 {
-            let status = timeout(ANSWER_MAX, logins.join_next()).await.unwrap().unwrap().unwrap();
+            let status = timeout(RESPONSE_MAX, logins.join_next()).await.unwrap().unwrap().unwrap();
             let wrong = "etcdserver: authentication failed, invalid user ID or password";
             let texts = [wrong, "etcdserver: too many requests"];
             assert!(texts.contains(&status.message()), "{status:?}");
             refused += 1;
         }
         logins.shutdown().await;
-        let again = timeout(ANSWER_MAX, auth.authenticate(login("right"))).await;
+        let again = timeout(RESPONSE_MAX, auth.authenticate(login("right"))).await;
         assert!(again.unwrap().is_ok(), "a login is possible again");
         let after = memory(flooded.member.server().pid());
         assert!(after < flooded.before + MEMORY_MAX);

@@ -1,27 +1,27 @@
-//! Clusters of ours, and of ours together with the real etcd: what every cluster does every day.
+//! Routine operations on oxetcd clusters and on mixed clusters with Go etcd.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod support;
 
-use harness::{Cluster, ClusterOptions, Network, Port, ours, reference};
+use harness::{Cluster, ClusterOptions, Network, Port, oxetcd, reference};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 use support::{Api, runtime};
 
-/// How long something may be tried, while a leader is elected or connections are young.
-const TRIES_MAX: Duration = Duration::from_secs(30);
+/// How long to retry during an election or while peer connections are new.
+const RETRY_MAX: Duration = Duration::from_secs(30);
 
-fn our_etcd() -> PathBuf {
-    ours().unwrap().join("etcd")
+fn oxetcd_server() -> PathBuf {
+    oxetcd().unwrap().join("etcd")
 }
 
 fn go_etcd() -> PathBuf {
     reference().unwrap().program("etcd")
 }
 
-/// A cluster that serves. Snapshots come early, and hold few entries back.
+/// Starts a cluster that takes snapshots early and keeps few catch-up entries.
 fn started(programs: &[PathBuf]) -> Cluster {
     let arguments = ["--snapshot-count=50", "--experimental-snapshot-catchup-entries=10"];
     let options = ClusterOptions {
@@ -32,8 +32,8 @@ fn started(programs: &[PathBuf]) -> Cluster {
     Cluster::started(&options).unwrap()
 }
 
-/// What `etcdctl` says: its standard output, or its error.
-fn ask(endpoints: &str, arguments: &[&str]) -> Result<String, String> {
+/// Runs `etcdctl` once, and returns its standard output or its error.
+fn try_etcdctl(endpoints: &str, arguments: &[&str]) -> Result<String, String> {
     let mut command = Command::new(reference().unwrap().program("etcdctl"));
     command.arg(format!("--endpoints={endpoints}")).args(arguments);
     let output = command.output().unwrap();
@@ -43,13 +43,13 @@ fn ask(endpoints: &str, arguments: &[&str]) -> Result<String, String> {
     }
 }
 
-/// What `etcdctl` says once it does well.
+/// Retries `etcdctl` until it succeeds, and returns its output.
 fn etcdctl(endpoints: &str, arguments: &[&str]) -> String {
     let start = Instant::now();
     loop {
-        match ask(endpoints, arguments) {
-            Ok(said) => return said,
-            Err(error) => assert!(start.elapsed() < TRIES_MAX, "{arguments:?}: {error}"),
+        match try_etcdctl(endpoints, arguments) {
+            Ok(output) => return output,
+            Err(error) => assert!(start.elapsed() < RETRY_MAX, "{arguments:?}: {error}"),
         }
     }
 }
@@ -57,7 +57,7 @@ fn etcdctl(endpoints: &str, arguments: &[&str]) -> String {
 fn until(what: &str, condition: impl Fn() -> bool) {
     let start = Instant::now();
     while !condition() {
-        assert!(start.elapsed() < TRIES_MAX, "{what} does not come true");
+        assert!(start.elapsed() < RETRY_MAX, "timed out waiting until {what}");
         std::thread::sleep(Duration::from_millis(50));
     }
 }
@@ -81,8 +81,8 @@ fn leader(endpoints: &[String]) -> usize {
     ids.iter().position(|id| *id == leaders[0]).unwrap()
 }
 
-/// All members have the same history, and the same members.
-fn check_alike(endpoints: &[String]) {
+/// Asserts that all members have the same history and the same member list.
+fn assert_members_agree(endpoints: &[String]) {
     let same = |field: &str| {
         let all = status(endpoints, field);
         all.iter().all(|one| *one == all[0])
@@ -97,14 +97,14 @@ fn check_alike(endpoints: &[String]) {
     let members = || endpoints.iter().map(|endpoint| etcdctl(endpoint, &["member", "list"]));
     let lists: BTreeSet<String> = members().collect();
     assert!(lists.len() == 1, "the members differ: {lists:#?}");
-    // Who has no name has not started, or was forgotten.
+    // A member without a name has not started, or its attributes were lost.
     assert!(
         !lists.iter().any(|list| list.contains("unstarted") || list.contains(", ,")),
         "{lists:?}"
     );
 }
 
-/// Puts keys, the first as soon as that goes, by way of one endpoint.
+/// Puts `count` keys through one endpoint, retrying the first until it succeeds.
 fn put_many(endpoint: &str, prefix: &str, count: usize) {
     etcdctl(endpoint, &["put", &format!("{prefix}0"), "value"]);
     runtime().block_on(async {
@@ -123,7 +123,7 @@ fn id_of(endpoints: &str, name: &str) -> String {
     line.split(',').next().unwrap().to_owned()
 }
 
-/// Adds a learner of a program. Gives its position and its name.
+/// Adds a learner that runs `program`, and returns its position and name.
 fn add_learner(cluster: &mut Cluster, program: PathBuf) -> (usize, String) {
     let endpoints = cluster.endpoints();
     let joining = cluster.add(program).unwrap();
@@ -134,27 +134,27 @@ fn add_learner(cluster: &mut Cluster, program: PathBuf) -> (usize, String) {
     (joining, name)
 }
 
-/// Adds a learner of a program, makes it a voter by way of a follower, and removes it.
-fn come_and_go(cluster: &mut Cluster, program: PathBuf) {
+/// Adds a learner that runs `program`, promotes it through a follower, and removes it.
+fn add_and_remove_member(cluster: &mut Cluster, program: PathBuf) {
     let endpoints = cluster.endpoints();
     let (joining, name) = add_learner(cluster, program);
     let learner = cluster.endpoints()[joining].clone();
-    let refused = ask(&learner, &["put", "a", "b"]).unwrap_err();
+    let refused = try_etcdctl(&learner, &["put", "a", "b"]).unwrap_err();
     assert!(refused.contains("rpc not supported for learner"), "{refused}");
     let id = id_of(&endpoints[0], &name);
     let follower = (leader(&endpoints) + 1) % endpoints.len();
     etcdctl(&endpoints[follower], &["member", "promote", &id]);
     etcdctl(&learner, &["put", "promoted", &name]);
-    check_alike(&cluster.endpoints());
+    assert_members_agree(&cluster.endpoints());
     etcdctl(&endpoints[0], &["member", "remove", &id]);
-    // It learns that it is none any more, and ends by itself.
-    let exit = cluster.member(joining).wait_end(TRIES_MAX).unwrap();
+    // The member learns of its removal and exits.
+    let exit = cluster.member(joining).wait_exit(RETRY_MAX).unwrap();
     assert_eq!(exit.code, 0);
     cluster.remove(joining).unwrap();
 }
 
-/// Stops a member, writes so much that it can only follow by a snapshot, and starts it. Whether it
-/// got one: for half a minute after a snapshot its sender keeps all entries.
+/// Stops a member, writes enough that it needs a snapshot, and restarts it. Returns whether it got
+/// one: a leader keeps all entries for 30 s after sending a snapshot.
 fn fall_behind(cluster: &mut Cluster, position: usize, round: usize) -> bool {
     cluster.member(position).terminate().unwrap();
     let mut others = cluster.members().iter().filter(|member| member.is_running());
@@ -169,35 +169,36 @@ fn fall_behind(cluster: &mut Cluster, position: usize, round: usize) -> bool {
     let last = format!("behind{round}-129");
     let endpoint = cluster.endpoints()[position].clone();
     assert_eq!(etcdctl(&endpoint, &["get", "--print-value-only", &last]), "value\n");
-    check_alike(&cluster.endpoints());
+    assert_members_agree(&cluster.endpoints());
     snapshots(cluster) > before
 }
 
 fn grant(endpoint: &str, ttl: &str) -> String {
-    let said = etcdctl(endpoint, &["lease", "grant", ttl]);
-    said.split_whitespace().nth(1).unwrap().to_owned()
+    let output = etcdctl(endpoint, &["lease", "grant", ttl]);
+    output.split_whitespace().nth(1).unwrap().to_owned()
 }
 
-/// Leases granted on one member live on by way of every other, and end.
+/// Checks that a lease granted on one member can be renewed through every member, revoked, and
+/// expires.
 fn lease_through_all(endpoints: &[String]) {
     let lease = grant(&endpoints[0], "60");
     etcdctl(&endpoints[1], &["put", "leased", "1", &format!("--lease={lease}")]);
     for endpoint in endpoints {
         let kept = etcdctl(endpoint, &["lease", "keep-alive", "--once", &lease]);
         assert!(kept.contains("keepalived with TTL(60)"), "{kept}");
-        let said = etcdctl(endpoint, &["lease", "timetolive", "--keys", &lease]);
-        assert!(said.contains("granted with TTL(60s)") && said.contains("leased"), "{said}");
+        let output = etcdctl(endpoint, &["lease", "timetolive", "--keys", &lease]);
+        assert!(output.contains("granted with TTL(60s)") && output.contains("leased"), "{output}");
     }
     etcdctl(&endpoints[2], &["lease", "revoke", &lease]);
     assert_eq!(etcdctl(&endpoints[0], &["get", "leased"]), "");
     let short = grant(&endpoints[1], "2");
     etcdctl(&endpoints[2], &["put", "short", "1", &format!("--lease={short}")]);
-    until("the lease ends", || etcdctl(&endpoints[0], &["get", "short"]).is_empty());
+    until("the lease expires", || etcdctl(&endpoints[0], &["get", "short"]).is_empty());
 }
 
 #[test]
-fn three_of_ours() {
-    let mut cluster = started(&vec![our_etcd(); 3]);
+fn three_oxetcd_members_fail_over_catch_up_and_reconfigure() {
+    let mut cluster = started(&vec![oxetcd_server(); 3]);
     let endpoints = cluster.endpoints();
     put_many(&endpoints[0], "a", 10);
     lease_through_all(&endpoints);
@@ -206,14 +207,14 @@ fn three_of_ours() {
     let rest = [(first + 1) % 3, (first + 2) % 3].map(|at| endpoints[at].clone());
     put_many(&rest[0], "b", 10);
     cluster.start().unwrap();
-    check_alike(&endpoints);
-    let behind = (leader(&endpoints) + 1) % 3;
-    assert!(fall_behind(&mut cluster, behind, 0));
-    come_and_go(&mut cluster, our_etcd());
-    check_alike(&endpoints);
+    assert_members_agree(&endpoints);
+    let lagging = (leader(&endpoints) + 1) % 3;
+    assert!(fall_behind(&mut cluster, lagging, 0));
+    add_and_remove_member(&mut cluster, oxetcd_server());
+    assert_members_agree(&endpoints);
 }
 
-/// One or two of ours, the rest Go's.
+/// Runs a cluster with one or two oxetcd members and Go etcd for the rest.
 fn mixed(programs: &[PathBuf]) {
     let mut cluster = started(programs);
     let endpoints = cluster.endpoints();
@@ -224,31 +225,31 @@ fn mixed(programs: &[PathBuf]) {
         put_many(&endpoints[to], &format!("on{to}-"), 3);
         put_many(&endpoints[(to + 1) % 3], &format!("through{to}-"), 3);
         lease_through_all(&endpoints);
-        // Ours to Go's, and the other way round.
+        // A snapshot from oxetcd to Go etcd, or the reverse.
         let other = (0..3).find(|at| programs[*at] != programs[to]).unwrap();
         assert!(fall_behind(&mut cluster, other, to));
         let revision = status(&endpoints, "/Status/header/revision")[to].clone();
         etcdctl(&endpoints[to], &["compact", "--physical", &revision]);
-        check_alike(&endpoints);
+        assert_members_agree(&endpoints);
     }
-    come_and_go(&mut cluster, our_etcd());
-    come_and_go(&mut cluster, go_etcd());
-    // Each takes the other's place on its data, and goes back.
+    add_and_remove_member(&mut cluster, oxetcd_server());
+    add_and_remove_member(&mut cluster, go_etcd());
+    // Swap each member's implementation on the same data directory, and back.
     for position in 0..3 {
-        for program in [go_etcd(), our_etcd()] {
+        for program in [go_etcd(), oxetcd_server()] {
             cluster.member(position).terminate().unwrap();
             cluster.member(position).options.program = program;
             cluster.member(position).start().unwrap();
             put_many(&endpoints[(position + 1) % 3], &format!("swap{position}-"), 3);
-            check_alike(&endpoints);
+            assert_members_agree(&endpoints);
         }
     }
 }
 
-/// The rows of its database do not tell what became of them.
+/// The member rows in Go etcd's database do not reflect later changes, such as a promotion.
 #[test]
-fn who_gets_a_snapshot_from_go_knows_the_members_as_they_are() {
-    let mut cluster = started(&[go_etcd(), go_etcd(), our_etcd()]);
+fn a_snapshot_from_go_etcd_yields_the_current_membership() {
+    let mut cluster = started(&[go_etcd(), go_etcd(), oxetcd_server()]);
     let endpoints = cluster.endpoints();
     let go = status(&endpoints, "/Status/header/member_id")[0].parse::<u64>().unwrap();
     etcdctl(&endpoints.join(","), &["move-leader", &format!("{go:x}")]);
@@ -258,31 +259,31 @@ fn who_gets_a_snapshot_from_go_knows_the_members_as_they_are() {
     assert!(fall_behind(&mut cluster, 2, 0));
 }
 
-/// A host name that only it knows yet, a firewall, a mistyped port: the streams that it opens bring it
-/// all that it needs.
+/// This happens with a host name that the others cannot resolve yet, a firewall or a mistyped port.
+/// The streams that the new member dials deliver everything it needs.
 #[test]
 fn a_member_that_the_others_cannot_reach_joins() {
-    for first in [our_etcd(), go_etcd()] {
+    for first in [oxetcd_server(), go_etcd()] {
         let mut cluster = started(&[first]);
-        let joining = cluster.add(our_etcd()).unwrap();
-        let nobody = Port::take().unwrap();
-        cluster.member(joining).address.advertised_peer.set_port(nobody.number());
+        let joining = cluster.add(oxetcd_server()).unwrap();
+        let unreachable = Port::take().unwrap();
+        cluster.member(joining).address.advertised_peer.set_port(unreachable.number());
         cluster.member(joining).address.initial_cluster = cluster.initial_cluster();
         let endpoints = cluster.endpoints();
-        let peer = format!("--peer-urls={}", nobody.url());
+        let peer = format!("--peer-urls={}", unreachable.url());
         etcdctl(&endpoints[0], &["member", "add", "m2", &peer]);
         cluster.start().unwrap();
         etcdctl(&endpoints[joining], &["put", "through", "it"]);
-        check_alike(&endpoints);
+        assert_members_agree(&endpoints);
     }
 }
 
 #[test]
-fn one_of_ours_with_two_of_go() {
-    mixed(&[our_etcd(), go_etcd(), go_etcd()]);
+fn one_oxetcd_member_interoperates_with_two_go_members() {
+    mixed(&[oxetcd_server(), go_etcd(), go_etcd()]);
 }
 
 #[test]
-fn two_of_ours_with_one_of_go() {
-    mixed(&[our_etcd(), our_etcd(), go_etcd()]);
+fn two_oxetcd_members_interoperate_with_one_go_member() {
+    mixed(&[oxetcd_server(), oxetcd_server(), go_etcd()]);
 }

@@ -1,17 +1,17 @@
-//! Clusters in network namespaces whose links are cut, lossy one way, flapping or slow, whose
-//! members are killed and paused, and whose disks stall, under load: clients see no violation of
-//! what is promised, and are served again soon after each fault.
+//! Clusters in network namespaces under load, with partitions, one-way loss, flapping and slow
+//! links, killed and paused members, and stalled disks. Clients must see no consistency violation,
+//! and be served again soon after each fault.
 //!
-//! CI makes eight faults on three members. The full run is
+//! CI injects eight faults into three members. The full run is
 //!
 //! `OXETCD_FAULTS=500 cargo test --release -p harness --test cluster_faults -- --nocapture`
 //!
-//! It makes so many on clusters of three and five members in turn, of each kind its share, with ten
-//! pauses of a minute among them, and asks for a million checked operations; fewer faults ask for
-//! fewer of each. Slow disks are made by a fail point, so the test builds an optimised `etcd` that
-//! has them into `target/failpoints`; where `OXETCD_BIN` names a folder, the `etcd` in it has to be
-//! one (`cargo build --release -p etcd --features failpoints`). `OXETCD_SEED` sets the first seed.
-//! Needs root.
+//! It alternates between clusters of three and five members, injects each kind of fault according
+//! to its weight, includes ten one-minute pauses, and requires a million checked operations; these
+//! numbers scale down with the fault count. Slow disks use a fail point, so the test builds a
+//! release `etcd` with fail points into `target/failpoints`. If `OXETCD_BIN` is set, its `etcd`
+//! must be such a build (`cargo build --release -p etcd --features failpoints`). `OXETCD_SEED` sets
+//! the first seed. Needs root.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 #[path = "support/clusters/mod.rs"]
@@ -20,11 +20,11 @@ mod clusters;
 mod faults;
 mod support;
 
-use faults::course::Course;
-use faults::draw::Draw;
-use faults::stage::{Back, Stage};
-use faults::total::Total;
-use harness::{Namespaces, ours_with_fail_points};
+use faults::generator::Generator;
+use faults::nemesis::{Nemesis, Recovery};
+use faults::schedule::Schedule;
+use faults::summary::Summary;
+use harness::{Namespaces, oxetcd_with_fail_points};
 use load::Plan;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -32,124 +32,133 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use support::{count, reference_is_under_test, runtime, server_under_test};
 
-/// Faults, or two at once, on one cluster; then another one is made, and what was seen is checked.
+/// Faults, or pairs of faults, per cluster. After that the history is checked and a new cluster is
+/// started.
 const FAULTS_PER_ROUND: u64 = 25;
 
-/// Clients of a cluster that write and read keys at once.
+/// Concurrent key-value clients per cluster.
 const CLIENTS: u32 = 40;
 
-/// Clusters side by side in a full run: most of a fault's time is waiting.
+/// Concurrent clusters in a full run, since a fault mostly consists of waiting.
 const LANES: u64 = 2;
 
-/// Service is back so soon behind 99 of 100 faults.
-const BACK_MAX: Duration = Duration::from_secs(3);
+/// The limit for the 99th percentile of the recovery time.
+const RECOVERY_MAX: Duration = Duration::from_secs(3);
 
-/// A full run's faults, and what it has at least.
+/// The number of faults in a full run, and that run's minimum counts.
 const FULL: u64 = 500;
 const OPERATIONS_MIN: u64 = 1_000_000;
 const LONG_PAUSES: u64 = 10;
 
-/// One cluster, and some faults one after the other.
-fn round(program: &Path, members: usize, seed: u64, course: &mut Course, total: &Mutex<Total>) {
+/// Starts one cluster and injects a series of faults.
+fn round(
+    program: &Path,
+    members: usize,
+    seed: u64,
+    schedule: &mut Schedule,
+    summary: &Mutex<Summary>,
+) {
     let network = Arc::new(Namespaces::proxied(members).unwrap());
-    // On a thread of its own, which stays in the network.
-    let shown = std::thread::scope(|scope| {
+    // Use a separate thread, since it stays in the network namespace.
+    let result = std::thread::scope(|scope| {
         let thread = scope.spawn(|| {
             network.enter().unwrap();
             runtime().block_on(async {
                 let plan = |endpoints| Plan {
                     clients: CLIENTS,
                     pause: Duration::from_millis(2),
-                    // Who waits for a member that is cut off does nothing else.
+                    // A client that waits for a partitioned member generates no load.
                     call_max: Duration::from_secs(2),
                     ..Plan::new(seed, endpoints)
                 };
-                let mut stage = Stage::start(Arc::clone(&network), program, members, plan);
-                let mut draw = Draw::new(seed, members);
+                let mut nemesis = Nemesis::start(Arc::clone(&network), program, members, plan);
+                let mut generator = Generator::new(seed, members);
                 for _ in 0..FAULTS_PER_ROUND {
-                    if course.is_done() {
+                    if schedule.is_done() {
                         break;
                     }
-                    tokio::time::sleep(draw.millis(100, 500)).await;
-                    let injections = course.next(&mut draw, stage.leader().await);
-                    let back = stage.inject(&injections).await;
-                    println!("{back:.2?} behind {injections:?} of {members} members, seed {seed}");
-                    total.lock().unwrap().add(&injections, back);
+                    tokio::time::sleep(generator.millis(100, 500)).await;
+                    let injections = schedule.next(&mut generator, nemesis.leader().await);
+                    let recovery = nemesis.inject(&injections).await;
+                    println!(
+                        "{recovery:.2?} after {injections:?} of {members} members, seed {seed}"
+                    );
+                    summary.lock().unwrap().add(&injections, recovery);
                 }
-                let stalls = stage.stalls;
-                (stage.scene.finish().await, stalls)
+                let stalls = nemesis.stalls;
+                (nemesis.scenario.finish().await, stalls)
             })
         });
         thread.join()
     });
-    // Locked, so that the other lanes hear of a panic.
-    let mut total = total.lock().unwrap();
-    let (shown, stalls) = shown.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-    assert!(shown.report.is_clean(), "seed {seed}, {members} members: {}", shown.report);
-    total.counts += shown.report.counts;
-    total.compared += shown.compared;
-    total.stalls += stalls;
-    println!("seed {seed}, {members} members: {}", shown.report);
-    total.print();
+    // Lock first, so that a panic poisons the mutex and stops the other lanes.
+    let mut summary = summary.lock().unwrap();
+    let (result, stalls) = result.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+    assert!(result.report.is_clean(), "seed {seed}, {members} members: {}", result.report);
+    summary.counts += result.report.counts;
+    summary.compared += result.compared;
+    summary.stalls += stalls;
+    println!("seed {seed}, {members} members: {}", result.report);
+    summary.print();
 }
 
-/// A part of a full run: one round after the other, three and five members in turn.
-fn lane(program: &Path, first_seed: u64, course: &mut Course, total: &Mutex<Total>) {
+/// Runs rounds in sequence, alternating between three and five members.
+fn lane(program: &Path, first_seed: u64, schedule: &mut Schedule, summary: &Mutex<Summary>) {
     for number in 0.. {
         let seed = first_seed + number * LANES;
         let members = if (first_seed + number).is_multiple_of(2) { 5 } else { 3 };
-        round(program, members, seed, course, total);
-        if course.is_done() || total.is_poisoned() {
+        round(program, members, seed, schedule, summary);
+        if schedule.is_done() || summary.is_poisoned() {
             return;
         }
     }
 }
 
-/// A full run, or a part of one of that many faults.
+/// The full run, scaled to `faults` faults.
 fn run(faults: u64, first_seed: u64) {
-    let ours = !reference_is_under_test();
-    let program = if ours { ours_with_fail_points().unwrap() } else { server_under_test() };
+    let is_oxetcd = !reference_is_under_test();
+    let program = if is_oxetcd { oxetcd_with_fail_points().unwrap() } else { server_under_test() };
     let long_pauses = LONG_PAUSES * faults / FULL;
-    let mut courses: Vec<Course> = (0..LANES)
+    let mut schedules: Vec<Schedule> = (0..LANES)
         .map(|lane| {
             let share = |of: u64| of * (lane + 1) / LANES - of * lane / LANES;
-            Course::drawn(first_seed + lane, share(faults), share(long_pauses), ours)
+            Schedule::drawn(first_seed + lane, share(faults), share(long_pauses), is_oxetcd)
         })
         .collect();
-    let total = Mutex::new(Total::new());
+    let summary = Mutex::new(Summary::new());
     std::thread::scope(|scope| {
-        for (seed, course) in (first_seed..).zip(&mut courses) {
-            let (program, total) = (&program, &total);
-            scope.spawn(move || lane(program, seed, course, total));
+        for (seed, schedule) in (first_seed..).zip(&mut schedules) {
+            let (program, summary) = (&program, &summary);
+            scope.spawn(move || lane(program, seed, schedule, summary));
         }
     });
-    let total = total.into_inner().unwrap();
+    let summary = summary.into_inner().unwrap();
     println!("all of it:");
-    total.print();
-    assert!(total.injected() >= faults);
-    let mut floors = BTreeMap::new();
-    for (name, least) in courses.iter().flat_map(Course::floors) {
-        *floors.entry(name).or_insert(0) += least;
+    summary.print();
+    assert!(summary.injected() >= faults);
+    let mut minimums = BTreeMap::new();
+    for (name, least) in schedules.iter().flat_map(Schedule::minimums) {
+        *minimums.entry(name).or_insert(0) += least;
     }
-    for (name, least) in floors {
-        assert!(total.count(name) >= least, "{name}: {} of {least}", total.count(name));
-        assert!(!name.ends_with("disk") || total.stalls >= least, "{name}: no sync was held up");
+    for (name, least) in minimums {
+        assert!(summary.count(name) >= least, "{name}: {} of {least}", summary.count(name));
+        assert!(!name.ends_with("disk") || summary.stalls >= least, "{name}: no sync was held up");
     }
     let least = OPERATIONS_MIN * faults / FULL;
-    assert!(total.counts.checked() >= least, "{} of {least}", total.counts.checked());
-    let back = total.back(Back::all, 0.99);
-    assert!(back <= BACK_MAX, "service is back after {back:?}");
+    assert!(summary.counts.checked() >= least, "{} of {least}", summary.counts.checked());
+    let recovery = summary.recovery(Recovery::all, 0.99);
+    assert!(recovery <= RECOVERY_MAX, "service is back after {recovery:?}");
 }
 
 #[test]
-fn clusters_keep_their_promises_under_faults() {
+fn clusters_stay_consistent_and_recover_under_faults() {
     let (faults, first_seed) = (count("OXETCD_FAULTS", 0), count("OXETCD_SEED", 1));
     if faults > 0 {
         return run(faults, first_seed);
     }
-    let (mut course, total) = (Course::few(), Mutex::new(Total::new()));
-    round(&server_under_test(), 3, first_seed, &mut course, &total);
-    assert!(course.is_done());
-    let counts = total.into_inner().unwrap().counts;
+    let (mut schedule, summary) = (Schedule::fixed(), Mutex::new(Summary::new()));
+    round(&server_under_test(), 3, first_seed, &mut schedule, &summary);
+    assert!(schedule.is_done());
+    let counts = summary.into_inner().unwrap().counts;
     assert!(counts.checked() > 1_000, "{counts}");
 }

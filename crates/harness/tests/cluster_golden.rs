@@ -1,7 +1,7 @@
-//! Data directories that whole clusters of real etcds left: opened together by the server under
-//! test, they are that cluster again; and those of 3.5 are, member by member, given back to 3.5.
+//! Data directories of whole Go etcd clusters. The server under test opens them as the same
+//! cluster; those written by 3.5 are then handed back to 3.5, member by member.
 //!
-//! In networks of their own, since the directories name the ports. Needs root.
+//! The directories contain fixed ports, so each test uses a private network. Needs root.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 #[path = "support/golden/mod.rs"]
@@ -19,17 +19,17 @@ use support::{Api, reference_is_under_test, runtime, server_under_test};
 
 const MEMBERS: u16 = 3;
 
-/// How long a removed member may take to notice.
+/// How long a removed member may take to exit.
 const REMOVED_MAX: Duration = Duration::from_secs(30);
 
 /// The archives of one cluster.
 #[derive(Clone, Copy, Debug)]
 struct Family {
-    /// Below `testdata/golden`, up to the member's name.
+    /// The path prefix under `testdata/golden`, before the member's name.
     path: &'static str,
     made_by: &'static str,
     token: &'static str,
-    /// Members listen from this port on: the directories name it.
+    /// The base of the members' ports, which are stored in the directories.
     first_port: u16,
     snapshot_count: u32,
 }
@@ -55,7 +55,7 @@ struct Opened {
     cluster: Cluster,
     expected: Unpacked,
     _folder: Folder,
-    /// Goes last: members live in it.
+    /// Dropped last, since the members run in it.
     _network: Namespaces,
 }
 
@@ -73,14 +73,15 @@ impl Family {
         SocketAddr::from((Ipv4Addr::LOCALHOST, self.first_port + member * 10))
     }
 
-    /// Where peers reached a member: a logging proxy stood there when the archive was made.
+    /// A member's advertised peer address, where a logging proxy listened when the archive was
+    /// made.
     fn peer(self, member: u16) -> SocketAddr {
         SocketAddr::from((Ipv4Addr::LOCALHOST, self.first_port + member * 10 + 2))
     }
 
-    /// The members' directories with servers on them that are not started yet.
+    /// Unpacks the directories and configures a stopped member on each.
     fn open(self, members: u16) -> Opened {
-        // Both may have to be made, which takes the machine's own network.
+        // Both may need downloads, so resolve them before leaving the machine's network.
         let (program, _) = (server_under_test(), reference().unwrap());
         let network = Namespaces::new(1).unwrap();
         network.enter().unwrap();
@@ -121,7 +122,7 @@ impl Opened {
         }
     }
 
-    /// Writes a key through a member, and expects it from now on.
+    /// Writes a key through a member and adds it to `expected`.
     async fn write(&self, member: usize, expected: &mut Contents, key: &str) {
         let api = connect(&self.cluster.members()[member].endpoint()).await;
         let revision = api.put(key.as_bytes(), b"written").await.unwrap().header.unwrap().revision;
@@ -135,8 +136,9 @@ impl Opened {
     }
 }
 
-/// The server under test opens the cluster; members of 3.5 then go back to 3.5, one by one.
-fn there_and_back(family: Family, mut expected: Contents, mut opened: Opened) {
+/// Opens the cluster with the server under test. A 3.5 cluster is then handed back to 3.5, member
+/// by member.
+fn open_and_hand_back(family: Family, mut expected: Contents, mut opened: Opened) {
     let (runtime, what) = (runtime(), family.path);
     opened.cluster.start().unwrap();
     runtime.block_on(async {
@@ -149,8 +151,8 @@ fn there_and_back(family: Family, mut expected: Contents, mut opened: Opened) {
     if family.made_by == "3.5" {
         for member in 0..usize::from(MEMBERS) {
             opened.cluster.member(member).terminate().unwrap();
-            let real = reference().unwrap().program("etcd");
-            opened.cluster.member(member).options.program = real;
+            let go = reference().unwrap().program("etcd");
+            opened.cluster.member(member).options.program = go;
             opened.cluster.member(member).start().unwrap();
             runtime.block_on(async {
                 opened.write(member, &mut expected, &format!("given-back-{member}")).await;
@@ -167,10 +169,10 @@ fn cluster3(family: Family) {
     let opened = family.open(MEMBERS);
     let expected = opened.expected.expected();
     assert!(expected.keys.len() >= 8 && expected.users.len() == 3 && expected.members.len() == 3);
-    there_and_back(family, expected, opened);
+    open_and_hand_back(family, expected, opened);
 }
 
-/// These archives hold less of what the cluster answered, and a fourth member that was removed.
+/// These archives have fewer recorded responses, and a fourth member that was removed.
 fn traffic(family: Family) {
     if reference_is_under_test() && family.made_by != "3.5" {
         return println!("{}: not run, the reference opens no such directory", family.path);
@@ -186,7 +188,7 @@ fn traffic(family: Family) {
     for member in 0..usize::from(MEMBERS) {
         opened.cluster.member(member).wait_ready().unwrap();
     }
-    // What else is there is what the first one says; the others have to say the same.
+    // Take the remaining contents from the first member; the others must agree with it.
     let expected = runtime().block_on(async {
         let api = Api::connect(&opened.cluster.members()[0].endpoint(), None).await;
         let revision = all["header"]["revision"].as_i64().unwrap();
@@ -199,34 +201,34 @@ fn traffic(family: Family) {
         assert_eq!(found_ids, named);
         found
     });
-    // The removed member ends by itself, and harms nobody.
+    // The removed member exits on its own and does not disturb the others.
     let removed = usize::from(MEMBERS);
     opened.cluster.member(removed).spawn().unwrap();
-    let exit = opened.cluster.member(removed).wait_end(REMOVED_MAX).unwrap();
+    let exit = opened.cluster.member(removed).wait_exit(REMOVED_MAX).unwrap();
     assert_eq!(exit.code, 0, "{:?}", opened.cluster.members()[removed].log().last());
     opened.cluster.remove(removed).unwrap();
     for member in 0..usize::from(MEMBERS) {
         opened.cluster.member(member).terminate().unwrap();
     }
-    there_and_back(family, expected, opened);
+    open_and_hand_back(family, expected, opened);
 }
 
 #[test]
-fn a_cluster_of_3_5() {
+fn opens_a_3_5_cluster() {
     cluster3(CLUSTER3);
 }
 
 #[test]
-fn a_cluster_of_3_7() {
+fn opens_a_3_7_cluster() {
     cluster3(CLUSTER3.of_3_7("v3.7.1/cluster3"));
 }
 
 #[test]
-fn a_cluster_of_3_5_that_removed_a_member() {
+fn opens_a_3_5_cluster_with_a_removed_member() {
     traffic(TRAFFIC);
 }
 
 #[test]
-fn a_cluster_of_3_7_that_removed_a_member() {
+fn opens_a_3_7_cluster_with_a_removed_member() {
     traffic(TRAFFIC.of_3_7("v3.7.1/traffic"));
 }

@@ -1,4 +1,4 @@
-//! The harness's own clusters and networks, shown with the real etcd.
+//! Tests the harness's own clusters and networks, using Go etcd.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use harness::{Cluster, ClusterOptions, Namespaces, Network, reference};
@@ -16,10 +16,10 @@ fn three(network: Network) -> ClusterOptions {
     }
 }
 
-/// How long a command may be tried, while a leader is elected or connections are young.
-const TRIES_MAX: Duration = Duration::from_secs(30);
+/// How long to retry a command during an election or while peer connections are new.
+const RETRY_MAX: Duration = Duration::from_secs(30);
 
-/// `etcdctl` on some endpoints until it does well; its output.
+/// Retries `etcdctl` until it succeeds, and returns its output.
 fn etcdctl(endpoints: &str, arguments: &[&str]) -> String {
     let start = Instant::now();
     loop {
@@ -29,13 +29,13 @@ fn etcdctl(endpoints: &str, arguments: &[&str]) -> String {
         if output.status.success() {
             return String::from_utf8_lossy(&output.stdout).into_owned();
         }
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert!(start.elapsed() < TRIES_MAX, "{arguments:?}: {said}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(start.elapsed() < RETRY_MAX, "{arguments:?}: {stderr}");
     }
 }
 
 #[test]
-fn members_end_and_come_back() {
+fn members_stop_restart_and_join() {
     let mut cluster = Cluster::started(&three(Network::Loopback)).unwrap();
     let endpoints = cluster.endpoints();
     etcdctl(&endpoints[0], &["put", "a", "1"]);
@@ -56,10 +56,13 @@ fn members_end_and_come_back() {
     assert_eq!(etcdctl(&cluster.endpoints()[3], &["get", "a"]), "a\n2\n");
     let lines = cluster.members()[1].log();
     assert!(lines.iter().any(|line| line.message.contains("ready to serve client requests")));
-    assert!(lines.iter().any(harness::LogLine::is_fault), "peers that ended were warned of");
+    assert!(
+        lines.iter().any(harness::LogLine::is_warning_or_worse),
+        "stopped peers cause warnings"
+    );
 }
 
-/// Whether something listens at an address.
+/// Whether a TCP connection to `address` succeeds.
 fn connects(address: SocketAddr) -> bool {
     match TcpStream::connect_timeout(&address, Duration::from_millis(300)) {
         Ok(_) => true,
@@ -70,7 +73,7 @@ fn connects(address: SocketAddr) -> bool {
     }
 }
 
-/// From a member's namespace to another member's peer port.
+/// Whether one member's namespace can connect to another member's peer port.
 fn reaches(cluster: &Cluster, from: usize, to: usize) -> bool {
     let namespace = cluster.members()[from].address.namespace.clone().unwrap();
     let address = cluster.members()[to].address.peer;
@@ -81,7 +84,7 @@ fn reaches(cluster: &Cluster, from: usize, to: usize) -> bool {
 }
 
 #[test]
-fn links_are_cut_and_healed() {
+fn links_are_cut_and_restored() {
     let program = reference().unwrap().program("etcd");
     let network = Arc::new(Namespaces::new(3).unwrap());
     network.enter().unwrap();
@@ -92,13 +95,13 @@ fn links_are_cut_and_healed() {
     etcdctl(&all, &["put", "a", "1"]);
     network.cuts().set(&[(0, 1)]).unwrap();
     assert!(!reaches(&cluster, 0, 1), "what 0 sends is lost");
-    assert!(!reaches(&cluster, 1, 0), "and so are its answers");
+    assert!(!reaches(&cluster, 1, 0), "and so are its responses");
     assert!(reaches(&cluster, 1, 2) && reaches(&cluster, 2, 0));
     network.cuts().separate(&[2], &[0, 1]).unwrap();
     assert!(reaches(&cluster, 0, 1) && !reaches(&cluster, 1, 2) && !reaches(&cluster, 2, 0));
     assert!(connects(cluster.members()[2].address.client), "clients are not cut off");
     etcdctl(&cluster.endpoints()[0], &["put", "a", "2"]);
-    network.cuts().heal().unwrap();
+    network.cuts().clear().unwrap();
     assert!(reaches(&cluster, 1, 2) && reaches(&cluster, 2, 0));
     assert_eq!(etcdctl(&cluster.endpoints()[2], &["get", "a"]), "a\n2\n");
 }
@@ -122,26 +125,26 @@ fn links_are_delayed() {
     for from in 0..3 {
         for to in 0..3 {
             let delay = Duration::from_millis(100);
-            proxies.weather(from, to).set(delay, Duration::from_millis(20));
+            proxies.link_delay(from, to).set(delay, Duration::from_millis(20));
         }
     }
     let slow = (0..3).map(|_| time()).min().unwrap();
-    // To a follower and back.
+    // A put takes a round trip to a follower.
     assert!(slow >= fast + Duration::from_millis(150), "{slow:?} with delay, {fast:?} without");
-    proxies.calm();
+    proxies.clear_delays();
     network.cuts().separate(&[0], &[1, 2]).unwrap();
-    // The two that are left elect a leader if they have to.
+    // The remaining two elect a leader if necessary.
     let rest = cluster.endpoints()[1..].join(",");
     etcdctl(&rest, &["put", "a", "2"]);
-    network.cuts().heal().unwrap();
+    network.cuts().clear().unwrap();
     assert_eq!(etcdctl(&cluster.endpoints()[0], &["get", "a"]), "a\n2\n");
 }
 
 #[test]
-fn a_network_is_the_tests_own() {
+fn a_network_is_isolated_from_the_machine() {
     let network = Namespaces::new(1).unwrap();
     network.enter().unwrap();
-    // The machine's ports are free here.
+    // Ports that are in use on the machine are free here.
     let taken = TcpListener::bind("127.0.0.1:2379");
     assert!(taken.is_ok(), "{taken:?}");
 }

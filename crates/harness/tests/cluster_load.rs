@@ -1,4 +1,4 @@
-//! Clients on a real cluster that nothing disturbs: what they record is without fault.
+//! Load on a real cluster without faults. The recorded history must have no violation or error.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod support;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use support::{count, runtime, server_under_test};
 
 #[test]
-fn an_undisturbed_cluster_keeps_its_promises() {
+fn a_cluster_without_faults_has_a_clean_history() {
     let seconds = count("OXETCD_LOAD_SECONDS", 5);
     let options = ClusterOptions {
         programs: vec![server_under_test(); 3],

@@ -1,13 +1,13 @@
-//! Clusters of the server under test and the real etcd together: everything that a cluster does, on
-//! either side, under load.
+//! Mixed clusters of the server under test and Go etcd. Every cluster operation runs on both sides,
+//! under load.
 //!
-//! `OXETCD_MIXED=all` runs every mixture with a leader of either side, `OXETCD_MIXED=older` those with
-//! etcd 3.5.1 only, which are part of all; CI runs one of them.
+//! `OXETCD_MIXED=all` runs every mixture with the leader on each side. `OXETCD_MIXED=older` runs
+//! only the mixtures with etcd 3.5.1, which `all` includes. CI runs a single mixture.
 //!
-//! The warnings and errors that the real etcd logs must be among those that it logs beside etcd
-//! 3.6.14 in the same script, over all mixtures, which `testdata/warnings-beside-3.6.txt` lists. With
-//! `OXETCD_BESIDE`, the path of an `etcd` program, that one takes the place of the server under test
-//! and the list is written anew.
+//! Go etcd may log only the warnings and errors that it also logs with etcd 3.6.14 as its peer, in
+//! the same script over all mixtures. `testdata/warnings-beside-3.6.txt` lists them. If
+//! `OXETCD_BESIDE` is the path of an `etcd` executable, it replaces the server under test and the
+//! list is regenerated.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 #[path = "support/clusters/mod.rs"]
@@ -16,35 +16,42 @@ mod clusters;
 mod mixed;
 mod support;
 
-use mixed::script::{Mixture, Side, play};
+use mixed::script::{Mixture, Side, run_script};
 use mixed::warnings::Warnings;
 use std::path::PathBuf;
 use support::server_under_test;
 
-/// What stands in for the server under test while the list is made.
-fn beside() -> Option<PathBuf> {
+/// The executable that replaces the server under test while the list is regenerated.
+fn substitute() -> Option<PathBuf> {
     std::env::var_os("OXETCD_BESIDE").map(PathBuf::from)
 }
 
 fn run(mixtures: &[Mixture]) -> Warnings {
-    let tested = beside().unwrap_or_else(server_under_test);
+    let tested = substitute().unwrap_or_else(server_under_test);
     let mut found = Warnings::default();
     for mixture in mixtures {
-        found.add(play(mixture, &tested));
-        if beside().is_some() {
+        found.add(run_script(mixture, &tested));
+        if substitute().is_some() {
             found.write();
         }
     }
     found
 }
 
-fn mixture(tested: usize, real: usize, leader: Side) -> Mixture {
-    Mixture { tested, real, leader, older: false, short: false, judged: beside().is_none() }
+fn mixture(tested: usize, go: usize, leader: Side) -> Mixture {
+    Mixture {
+        tested,
+        go,
+        leader,
+        older: false,
+        short: false,
+        checks_history: substitute().is_none(),
+    }
 }
 
 #[test]
-fn mixed_clusters_work_as_one() {
-    if beside().is_some() {
+fn mixed_clusters_stay_consistent_without_new_warnings() {
+    if substitute().is_some() {
         drop(run(&all()));
         return;
     }
@@ -60,16 +67,16 @@ fn mixed_clusters_work_as_one() {
 }
 
 fn all() -> Vec<Mixture> {
-    let of = |(tested, real)| [Side::Tested, Side::Real].map(|side| mixture(tested, real, side));
+    let of = |(tested, go)| [Side::Tested, Side::Go].map(|side| mixture(tested, go, side));
     [(1, 2), (2, 1), (3, 2), (2, 3)].into_iter().flat_map(of).collect()
 }
 
-/// An older one's log is its own: it warns of things that were mended since.
+/// The log of 3.5.1 is not checked: it warns of problems that later versions fixed.
 fn run_older() {
-    for (tested, real, leader) in
-        [(2, 1, Side::Tested), (1, 2, Side::Real), (3, 2, Side::Tested), (3, 2, Side::Real)]
+    for (tested, go, leader) in
+        [(2, 1, Side::Tested), (1, 2, Side::Go), (3, 2, Side::Tested), (3, 2, Side::Go)]
     {
-        let older = Mixture { older: true, ..mixture(tested, real, leader) };
-        play(&older, &server_under_test());
+        let older = Mixture { older: true, ..mixture(tested, go, leader) };
+        run_script(&older, &server_under_test());
     }
 }

@@ -1,19 +1,18 @@
-//! Under a steady load, all members of a cluster of the real etcd are replaced in place by the
-//! server under test, one after the other, and then put back: nothing acknowledged is lost, no watch
-//! has a gap, no lease ends early, and clients get errors only from a member that is down or during
-//! an election.
+//! Under steady load, every member of a Go etcd cluster is replaced in place by the server under
+//! test, one at a time, and then swapped back. No acknowledged write is lost, no watch has a gap,
+//! no lease expires early, and clients get errors only from a stopped member or during an election.
 //!
-//! `OXETCD_SWAP_CYCLES` sets how many cycles run (20 for the full run: every second one ends members
-//! by SIGTERM, the others by SIGKILL). The full run is done twice with the same seed, first with the
-//! real etcd in both places: what that shows too is printed, not counted; and elections that nothing
-//! was done for, during which errors are excused, may be no more than there, a few aside.
+//! `OXETCD_SWAP_CYCLES` sets the number of cycles (20 for the full run, alternating between SIGTERM
+//! and SIGKILL). The full run starts with a control run that has the same seed and uses only Go
+//! etcd. Problems that the control run also shows are printed but tolerated. Spontaneous elections
+//! excuse errors, so their number may exceed the control run's by only a few.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 #[path = "support/clusters/mod.rs"]
 mod clusters;
 mod support;
 
-use clusters::{End, Scene, Shown, kinds};
+use clusters::{RunResult, Scenario, StopMode, kinds};
 use harness::{ClusterOptions, Network, reference};
 use load::Plan;
 use std::collections::BTreeMap;
@@ -23,33 +22,34 @@ use support::{count, runtime, server_under_test};
 
 const MEMBERS: usize = 3;
 
-/// So many elections that nothing was done for may be due to the machine: one for a hundred swaps or
-/// so on a busy one.
-const OTHER_ELECTIONS_MORE_MAX: usize = 2;
+/// Extra spontaneous elections that are blamed on the machine. A busy one causes about one per
+/// hundred swaps.
+const EXTRA_ELECTIONS_MAX: usize = 2;
 
-/// Swaps all members to `other` and back, again and again; how many of them led then.
-fn run(seed: u64, other: &PathBuf, ends: &[[End; 2]]) -> (Shown, u64) {
-    let real = reference().unwrap().program("etcd");
+/// Swaps all members to `other` and back, once per cycle. Also returns how many swaps hit the
+/// leader.
+fn run(seed: u64, other: &PathBuf, modes: &[[StopMode; 2]]) -> (RunResult, u64) {
+    let go = reference().unwrap().program("etcd");
     let options = ClusterOptions {
-        programs: vec![real.clone(); MEMBERS],
-        // Low enough for snapshots to be made on the way.
+        programs: vec![go.clone(); MEMBERS],
+        // Low enough that snapshots are taken during the run.
         arguments: vec!["--snapshot-count=2000".to_owned()],
         network: Network::Loopback,
     };
     runtime().block_on(async {
-        let mut scene = Scene::start(&options, |endpoints| Plan::new(seed, endpoints));
+        let mut scenario = Scenario::start(&options, |endpoints| Plan::new(seed, endpoints));
         let mut leaders = 0;
         tokio::time::sleep(Duration::from_secs(1)).await;
-        for (cycle, [there, back]) in ends.iter().enumerate() {
-            for (program, end) in [(other, there), (&real, back)] {
+        for (cycle, [there, back]) in modes.iter().enumerate() {
+            for (program, mode) in [(other, there), (&go, back)] {
                 for step in 0..MEMBERS {
                     let position = (cycle + step) % MEMBERS;
-                    leaders += u64::from(scene.restart(position, *end, Some(program)).await);
+                    leaders += u64::from(scenario.restart(position, *mode, Some(program)).await);
                 }
             }
         }
-        scene.wait_for_comparisons(1).await;
-        (scene.finish().await, leaders)
+        scenario.wait_for_comparisons(1).await;
+        (scenario.finish().await, leaders)
     })
 }
 
@@ -58,35 +58,35 @@ fn members_are_swapped_under_load_and_put_back() {
     let cycles = count("OXETCD_SWAP_CYCLES", 1);
     let seed = count("OXETCD_SEED", 1);
     let full = cycles > 1;
-    let ends: Vec<[End; 2]> = (0..cycles)
+    let modes: Vec<[StopMode; 2]> = (0..cycles)
         .map(|cycle| match (full, cycle % 2) {
-            (false, _) => [End::Terminate, End::Kill],
-            (true, 0) => [End::Terminate; 2],
-            (true, _) => [End::Kill; 2],
+            (false, _) => [StopMode::Terminate, StopMode::Kill],
+            (true, 0) => [StopMode::Terminate; 2],
+            (true, _) => [StopMode::Kill; 2],
         })
         .collect();
     let control = full.then(|| {
-        let (shown, leaders) = run(seed, &reference().unwrap().program("etcd"), &ends);
-        shown.print(&format!("control with the real etcd only, {leaders} swaps of the leader"));
-        shown
+        let (result, leaders) = run(seed, &reference().unwrap().program("etcd"), &modes);
+        result.print(&format!("control with Go etcd only, {leaders} swaps of the leader"));
+        result
     });
-    let (shown, leaders) = run(seed, &server_under_test(), &ends);
+    let (result, leaders) = run(seed, &server_under_test(), &modes);
     let swaps = cycles * 2 * MEMBERS as u64;
-    shown.print(&format!("{swaps} swaps, {leaders} of them of the leader"));
+    result.print(&format!("{swaps} swaps, {leaders} of them of the leader"));
     if let Some(control) = &control {
-        let allowed = control.other_elections + OTHER_ELECTIONS_MORE_MAX;
-        let elections = shown.other_elections;
-        assert!(elections <= allowed, "{elections} elections without a cause, {allowed} allowed");
+        let allowed = control.spontaneous_elections + EXTRA_ELECTIONS_MAX;
+        let elections = result.spontaneous_elections;
+        assert!(elections <= allowed, "{elections} spontaneous elections, {allowed} allowed");
     }
     let allowed = control.as_ref().map_or(BTreeMap::new(), |control| kinds(&control.unexcused));
     let control_found = control.map_or(BTreeMap::new(), |control| control.report.found);
-    let found = shown.report.found.keys();
+    let found = result.report.found.keys();
     let new: Vec<_> = found.filter(|kind| !control_found.contains_key(kind)).collect();
-    assert!(new.is_empty(), "{new:?}: {}", shown.report);
-    let stray = kinds(&shown.unexcused);
+    assert!(new.is_empty(), "{new:?}: {}", result.report);
+    let stray = kinds(&result.unexcused);
     let stray: Vec<_> = stray.keys().filter(|kind| !allowed.contains_key(*kind)).collect();
-    assert!(stray.is_empty(), "{stray:?}: {:#?}", shown.unexcused);
-    assert_eq!(shown.kept_lost, 0, "a lease that was kept alive ended");
-    assert!(shown.compared > 0 && leaders > 0);
-    assert!(shown.report.counts.answers > 500 * cycles, "{}", shown.report.counts);
+    assert!(stray.is_empty(), "{stray:?}: {:#?}", result.unexcused);
+    assert_eq!(result.kept_lost, 0, "a lease that was kept alive expired");
+    assert!(result.compared > 0 && leaders > 0);
+    assert!(result.report.counts.answers > 500 * cycles, "{}", result.report.counts);
 }

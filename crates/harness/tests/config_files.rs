@@ -1,5 +1,5 @@
-//! Configuration files: a server starts as its file says, and what is wrong with a file is refused
-//! as by the real etcd 3.5.16.
+//! Configuration files. A server starts with its file's settings, and rejects an invalid file as Go
+//! etcd 3.5.16 does.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod support;
@@ -12,10 +12,10 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use support::server_under_test;
 
-/// How long a server may take to serve.
+/// How long a server may take to become ready.
 const READY_MAX: Duration = Duration::from_secs(30);
 
-/// How long a program may take to refuse its file.
+/// How long a server may take to reject its file.
 const REFUSED_MAX: Duration = Duration::from_secs(30);
 
 /// Files that are refused with Go's message. Go's other refusals name its own struct fields.
@@ -44,21 +44,21 @@ const BAD_VALUES: [&str; 12] = [
     "socket-options: {reuse-port: x}",
 ];
 
-/// The exit code and what is said of why.
+/// Runs a server that fails to start, and returns its exit code and error message.
 fn refusal(program: &Path, folder: &Path, arguments: &[&str]) -> (i32, String) {
     let mut command = Command::new(program);
     command.args(arguments).current_dir(folder);
-    let ended = harness::run(Run { command, stdin: Vec::new(), deadline: REFUSED_MAX }).unwrap();
-    let log = ended.err();
+    let finished = harness::run(Run { command, stdin: Vec::new(), deadline: REFUSED_MAX }).unwrap();
+    let log = finished.err();
     let mut lines = log.lines().filter(|line| line.starts_with('{')).map(LogLine::parse);
     let last = lines.rfind(|line| line.message == "failed to verify flags");
-    let said = last.map(|line| line.fields["error"].as_str().unwrap().to_owned());
+    let message = last.map(|line| line.fields["error"].as_str().unwrap().to_owned());
     let first = || log.lines().next().unwrap_or_default().to_owned();
-    (ended.code, said.unwrap_or_else(first))
+    (finished.code, message.unwrap_or_else(first))
 }
 
 #[test]
-fn what_is_wrong_with_a_file_is_said_as_etcd_says_it() {
+fn invalid_files_are_rejected_like_go_etcd() {
     let folder = Folder::new("config-refused").unwrap();
     let programs = [server_under_test(), reference().unwrap().program("etcd")];
     let file = folder.path().join("f.yml");
@@ -70,11 +70,11 @@ fn what_is_wrong_with_a_file_is_said_as_etcd_says_it() {
     cases.push((Some("heartbeat-interval: 0"), &["--config-file=f.yml", "--name=x", "--nope"]));
     for (content, arguments) in cases {
         std::fs::write(&file, content.unwrap_or_default()).unwrap();
-        let [ours, real] =
+        let [oxetcd, go] =
             programs.each_ref().map(|program| refusal(program, folder.path(), arguments));
-        let go_message = ours.1.split("; got \"").next().unwrap();
-        assert_eq!((ours.0, go_message), (real.0, &*real.1), "{content:?} {arguments:?}");
-        assert!(ours.0 > 0, "{content:?} {arguments:?}");
+        let go_message = oxetcd.1.split("; got \"").next().unwrap();
+        assert_eq!((oxetcd.0, go_message), (go.0, &*go.1), "{content:?} {arguments:?}");
+        assert!(oxetcd.0 > 0, "{content:?} {arguments:?}");
     }
     for content in BAD_VALUES {
         std::fs::write(&file, content).unwrap();
@@ -89,13 +89,14 @@ struct Running(Child);
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may have exited already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
 }
 
-/// Starts a program in a folder with a file that `how` names; what its log says once it serves.
+/// Starts a server with a configuration file, which `how` passes to it. Returns its log and
+/// `/debug/vars` once it is ready.
 fn serves(program: &PathBuf, how: impl Fn(&mut Command)) -> (String, String) {
     let folder = Folder::new("config-serves").unwrap();
     let (client, peer) = (Port::take().unwrap(), Port::take().unwrap());
@@ -122,20 +123,20 @@ fn serves(program: &PathBuf, how: impl Fn(&mut Command)) -> (String, String) {
     (std::fs::read_to_string(folder.path().join("log")).unwrap(), variables(port))
 }
 
-/// What `/debug/vars` tells, asked so that it comes in one piece.
+/// Fetches `/debug/vars` with HTTP/1.0, so that the body is not chunked.
 fn variables(port: u16) -> String {
     let mut connection = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
     connection.set_read_timeout(Some(READY_MAX)).unwrap();
     connection.write_all(b"GET /debug/vars HTTP/1.0\r\n\r\n").unwrap();
-    let mut answer = String::new();
-    connection.read_to_string(&mut answer).unwrap();
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap();
+    let mut response = String::new();
+    connection.read_to_string(&mut response).unwrap();
+    let (head, body) = response.split_once("\r\n\r\n").unwrap();
     assert!(head.contains(" 200 OK\r\n"), "{head}");
     body.to_owned()
 }
 
 #[test]
-fn a_member_starts_as_its_file_says() {
+fn a_member_starts_with_the_settings_of_its_file() {
     for program in [server_under_test(), reference().unwrap().program("etcd")] {
         let by_flag = |command: &mut Command| _ = command.args(["--config-file=f.yml", "--name=x"]);
         let by_variable = |command: &mut Command| {
@@ -143,7 +144,7 @@ fn a_member_starts_as_its_file_says() {
         };
         for how in [&by_flag as &dyn Fn(&mut Command), &by_variable] {
             let (log, variables) = serves(&program, how);
-            // What tools wait for of raft, too.
+            // These include the raft log lines that tools wait for.
             for line in [
                 "loaded server configuration, other configuration command line flags",
                 " became leader at term 2",

@@ -1,10 +1,11 @@
-//! A disk that fails under the server: the process ends at once with the reason, nothing that was
-//! acknowledged is lost, nothing that is not stored was acknowledged, and the same directory serves
-//! again on a disk that works.
+//! Disk failures under a running server. The process exits at once with the cause, no acknowledged
+//! write is lost, no unpersisted write is acknowledged, and the same directory serves again on a
+//! working disk.
 //!
-//! The server is ours over a disk that fails on order (`crates/etcd/examples/etcd-on-faulty-disk`).
-//! What it leaves is opened by our real program and compared with what clients were told: the load
-//! and the checks are those of `kill_rounds`.
+//! The server is oxetcd on a disk that fails on command
+//! (`crates/etcd/examples/etcd-on-faulty-disk`). The regular server then opens the directory, which
+//! is compared with the responses that clients got. The load and the checks are those of
+//! `kill_rounds`.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 #[path = "support/kill/mod.rs"]
@@ -13,7 +14,7 @@ mod kill;
 mod small_disk;
 mod support;
 
-use harness::{LogLine, ours_on_faulty_disk, read_log};
+use harness::{LogLine, oxetcd_on_faulty_disk, read_log};
 use kill::ledger::Ledger;
 use kill::load;
 use kill::model::Model;
@@ -25,41 +26,41 @@ use std::time::Duration;
 use support::{Api, Member, runtime, server_under_test};
 use tokio::time::timeout;
 
-/// A server whose disk has failed is gone within this time.
-const END_MAX: Duration = Duration::from_secs(20);
+/// A server exits within this time after its disk fails.
+const EXIT_MAX: Duration = Duration::from_secs(20);
 
-/// Within this time a write is acknowledged.
-const ANSWER_MAX: Duration = Duration::from_secs(60);
+/// A write is acknowledged within this time.
+const RESPONSE_MAX: Duration = Duration::from_secs(60);
 
 /// Writes before the fault.
 const WRITES: u64 = 40;
 
 const EIO: &str = "Input/output error";
-/// The log says it in its own words.
+/// The WAL reports a full disk with its own message.
 const FULL: [&str; 2] = ["No space left on device", "no space left on device"];
 
-/// A member on a disk that fails on order.
+/// A member on a disk that fails on command.
 fn member(name: &str, flags: &[&str]) -> Member {
-    let mut member = Member::new(name, ours_on_faulty_disk().unwrap(), flags);
+    let mut member = Member::new(name, oxetcd_on_faulty_disk().unwrap(), flags);
     let control = member.folder().join("fault").display().to_string();
     member.options.variables.push(("OXETCD_FAULT".to_owned(), control));
     member
 }
 
-/// Orders the fault; see `etcd-on-faulty-disk`.
-fn order(member: &Member, order: &str) {
+/// Arms a fault; `etcd-on-faulty-disk` documents the syntax.
+fn arm_fault(member: &Member, fault: &str) {
     let written = member.folder().join("fault.tmp");
-    std::fs::write(&written, order).unwrap();
+    std::fs::write(&written, fault).unwrap();
     std::fs::rename(written, member.folder().join("fault")).unwrap();
 }
 
-/// From now on the disk works.
-fn heal(member: &mut Member) {
+/// Makes the next start use the regular server, whose disk works.
+fn use_working_disk(member: &mut Member) {
     member.options.program = server_under_test();
 }
 
-/// The one reason that the server has given for its end.
-fn reason(member: &Member) -> String {
+/// The error of the only fatal line in the server's log.
+fn fatal_error(member: &Member) -> String {
     let log = read_log(&member.options.log);
     let fatal: Vec<&LogLine> = log.iter().filter(|line| line.level == "fatal").collect();
     assert!(log.iter().all(|line| !line.message.contains("panicked")), "{log:?}");
@@ -67,17 +68,18 @@ fn reason(member: &Member) -> String {
     fatal[0].fields["error"].as_str().unwrap().to_owned()
 }
 
-/// The reason names the file and what is wrong with the disk.
-fn assert_says(member: &Member, fault: &str, file: &str) {
-    let reason = reason(member);
-    let wrong: &[&str] = if fault.contains("ENOSPC") { &FULL } else { &[EIO] };
-    let names_all = reason.contains(file) && wrong.iter().any(|wrong| reason.contains(wrong));
-    assert!(names_all, "{fault}: the reason is {reason:?}");
+/// Asserts that the fatal error names the file and the disk error.
+fn assert_error_names(member: &Member, fault: &str, file: &str) {
+    let fatal_error = fatal_error(member);
+    let causes: &[&str] = if fault.contains("ENOSPC") { &FULL } else { &[EIO] };
+    let names_all =
+        fatal_error.contains(file) && causes.iter().any(|cause| fatal_error.contains(cause));
+    assert!(names_all, "{fault}: the reason is {fatal_error:?}");
 }
 
-/// Under load, the order comes; then the server ends with a reason that names `file`, and what it
-/// leaves is what clients know.
-fn ends_and_loses_nothing(fault: &str, file: &str) {
+/// Injects `fault` under load. Asserts that the server exits with an error that names `file`, and
+/// that its data matches what clients saw.
+fn assert_exits_without_data_loss(fault: &str, file: &str) {
     let name = format!("fault-{}", fault.replace(' ', "-"));
     let mut member = member(&name, &["--snapshot-count=25", "--log-level=warn"]);
     member.start();
@@ -87,19 +89,19 @@ fn ends_and_loses_nothing(fault: &str, file: &str) {
         let tasks = load::start(&member.api().await, &ledger, 1);
         let mut progress = ledger.progress.subscribe();
         let enough = progress.wait_for(|now| now.writes >= WRITES);
-        timeout(ANSWER_MAX, enough).await.expect("the writes go on").unwrap();
+        timeout(RESPONSE_MAX, enough).await.expect("the writes go on").unwrap();
         tasks
     });
-    order(&member, fault);
-    assert_eq!(member.wait(END_MAX), 1, "{fault}");
-    assert_says(&member, fault, file);
+    arm_fault(&member, fault);
+    assert_eq!(member.wait(EXIT_MAX), 1, "{fault}");
+    assert_error_names(&member, fault, file);
     ledger.progress.send_modify(|progress| progress.killed = true);
     runtime.block_on(async {
-        while let Some(ended) = timeout(ANSWER_MAX, tasks.join_next()).await.unwrap() {
-            ended.unwrap();
+        while let Some(joined) = timeout(RESPONSE_MAX, tasks.join_next()).await.unwrap() {
+            joined.unwrap();
         }
     });
-    heal(&mut member);
+    use_working_disk(&mut member);
     member.start();
     let verified = runtime
         .block_on(async { verify(&member.api().await, &ledger, &mut Model::default()).await });
@@ -109,53 +111,53 @@ fn ends_and_loses_nothing(fault: &str, file: &str) {
 }
 
 #[test]
-fn a_log_that_cannot_be_written() {
-    ends_and_loses_nothing("wal write EIO 3", ".wal");
-    ends_and_loses_nothing("wal write ENOSPC 3", ".wal");
+fn wal_write_failure_exits_without_data_loss() {
+    assert_exits_without_data_loss("wal write EIO 3", ".wal");
+    assert_exits_without_data_loss("wal write ENOSPC 3", ".wal");
 }
 
 #[test]
-fn a_log_that_cannot_be_synced() {
-    ends_and_loses_nothing("wal sync EIO 3", ".wal");
-    ends_and_loses_nothing("wal sync LOST 3", ".wal");
-    ends_and_loses_nothing("wal sync ENOSPC 3", ".wal");
+fn wal_sync_failure_exits_without_data_loss() {
+    assert_exits_without_data_loss("wal sync EIO 3", ".wal");
+    assert_exits_without_data_loss("wal sync LOST 3", ".wal");
+    assert_exits_without_data_loss("wal sync ENOSPC 3", ".wal");
 }
 
 #[test]
-fn a_database_that_cannot_be_written() {
-    ends_and_loses_nothing("db write EIO 2", "snap/db");
-    ends_and_loses_nothing("db write ENOSPC 2", "snap/db");
+fn database_write_failure_exits_without_data_loss() {
+    assert_exits_without_data_loss("db write EIO 2", "snap/db");
+    assert_exits_without_data_loss("db write ENOSPC 2", "snap/db");
 }
 
 #[test]
-fn a_database_that_cannot_be_synced() {
-    ends_and_loses_nothing("db sync EIO 2", "snap/db");
-    ends_and_loses_nothing("db sync LOST 1", "snap/db");
-    ends_and_loses_nothing("db sync LOST 2", "snap/db");
-    ends_and_loses_nothing("db sync ENOSPC 2", "snap/db");
+fn database_sync_failure_exits_without_data_loss() {
+    assert_exits_without_data_loss("db sync EIO 2", "snap/db");
+    assert_exits_without_data_loss("db sync LOST 1", "snap/db");
+    assert_exits_without_data_loss("db sync LOST 2", "snap/db");
+    assert_exits_without_data_loss("db sync ENOSPC 2", "snap/db");
 }
 
 #[test]
-fn a_snapshot_that_cannot_be_stored() {
-    ends_and_loses_nothing("snap write EIO 1", ".snap");
-    ends_and_loses_nothing("snap write ENOSPC 1", ".snap");
-    ends_and_loses_nothing("snap sync LOST 1", ".snap");
-    ends_and_loses_nothing("snap rename EIO 1", ".snap");
+fn snapshot_save_failure_exits_without_data_loss() {
+    assert_exits_without_data_loss("snap write EIO 1", ".snap");
+    assert_exits_without_data_loss("snap write ENOSPC 1", ".snap");
+    assert_exits_without_data_loss("snap sync LOST 1", ".snap");
+    assert_exits_without_data_loss("snap rename EIO 1", ".snap");
 }
 
-/// A database can only be put in the other's place, and be named there for good.
+/// Renaming the new database into place is only durable after the directory is synced.
 #[test]
-fn a_defragmentation_whose_rename_is_not_stored() {
-    ends_and_loses_nothing("snap sync_dir EIO 1", "snap");
+fn defrag_dir_sync_failure_exits_without_data_loss() {
+    assert_exits_without_data_loss("snap sync_dir EIO 1", "snap");
 }
 
-/// The disk fills while the log needs its next segment.
+/// The disk is full when the WAL needs its next segment.
 #[test]
-fn no_room_for_the_next_segment_of_the_log() {
+fn wal_segment_allocation_failure_exits_without_data_loss() {
     let fault = "wal resize ENOSPC 3";
     let mut member = member("fault-segment", &["--log-level=warn"]);
     // The first two truncate and allocate the segment that a new WAL begins with.
-    order(&member, fault);
+    arm_fault(&member, fault);
     member.start();
     let value = vec![b'v'; 1 << 20];
     let (mut acknowledged, runtime) = (0u32, runtime());
@@ -165,22 +167,22 @@ fn no_room_for_the_next_segment_of_the_log() {
             acknowledged += 1;
         }
     });
-    assert_eq!(member.wait(END_MAX), 1);
-    assert_says(&member, fault, "wal/");
+    assert_eq!(member.wait(EXIT_MAX), 1);
+    assert_error_names(&member, fault, "wal/");
     assert!(acknowledged > 50, "a segment has 64 MiB: {acknowledged}");
-    heal(&mut member);
+    use_working_disk(&mut member);
     member.start();
     runtime.block_on(async {
         let kvs = member.api().await.all_at(0).await.unwrap().kvs;
-        let whole = kvs.iter().filter(|kv| kv.value == value).count();
-        assert!(whole >= acknowledged as usize, "{whole} of {acknowledged} are there");
+        let intact = kvs.iter().filter(|kv| kv.value == value).count();
+        assert!(intact >= acknowledged as usize, "{intact} of {acknowledged} are present");
     });
 }
 
-/// A real file system that is full under the database: the reason, and all that was acknowledged
-/// when there is room again.
+/// Uses a real file system. The server exits with the cause, and serves all acknowledged writes
+/// once there is space again.
 #[test]
-fn a_full_disk_under_the_database() {
+fn full_database_disk_exits_without_data_loss() {
     let mut member = Member::new("full", server_under_test(), &["--log-level=warn"]);
     let disk = SmallDisk::mount(&member.options.data_dir, 4);
     let script = member.folder().join("etcd");
@@ -196,27 +198,27 @@ fn a_full_disk_under_the_database() {
             acknowledged += 1;
         }
     });
-    assert_eq!(member.wait(END_MAX), 1);
-    assert_says(&member, "ENOSPC", "snap/db");
-    // It is still full: the same reason again, and nothing more.
+    assert_eq!(member.wait(EXIT_MAX), 1);
+    assert_error_names(&member, "ENOSPC", "snap/db");
+    // The disk is still full, so the restart fails with the same error.
     std::fs::remove_file(&member.options.log).unwrap();
-    assert_eq!(member.start_and_fail(END_MAX), 1);
-    assert_says(&member, "ENOSPC", "snap/db");
+    assert_eq!(member.start_and_fail(EXIT_MAX), 1);
+    assert_error_names(&member, "ENOSPC", "snap/db");
     disk.resize(100);
     member.start();
     runtime.block_on(async {
         let api = member.api().await;
         let kvs = api.all_at(0).await.unwrap().kvs;
-        let whole = kvs.iter().filter(|kv| kv.value == value.as_slice()).count();
-        assert!(whole >= acknowledged as usize, "{whole} of {acknowledged} are there");
+        let intact = kvs.iter().filter(|kv| kv.value == value.as_slice()).count();
+        assert!(intact >= acknowledged as usize, "{intact} of {acknowledged} are present");
         api.put(b"more", &value).await.unwrap();
     });
     member.kill();
 }
 
-/// Nothing was acknowledged yet, and the next start makes a new member of what is there.
+/// Nothing was acknowledged yet, so the next start bootstraps the member from what is left.
 #[test]
-fn a_disk_that_fails_while_a_member_is_made() {
+fn bootstrap_succeeds_after_an_earlier_disk_failure() {
     for (fault, file) in [
         ("wal resize ENOSPC 1", "wal"),
         ("wal write EIO 1", "wal"),
@@ -226,18 +228,18 @@ fn a_disk_that_fails_while_a_member_is_made() {
         ("db sync EIO 1", "snap/db"),
     ] {
         let mut member = member("fault-first", &["--log-level=warn"]);
-        order(&member, fault);
-        assert_eq!(member.start_and_fail(END_MAX), 1, "{fault}");
-        assert_says(&member, fault, file);
-        heal(&mut member);
+        arm_fault(&member, fault);
+        assert_eq!(member.start_and_fail(EXIT_MAX), 1, "{fault}");
+        assert_error_names(&member, fault, file);
+        use_working_disk(&mut member);
         member.start();
         runtime().block_on(async { member.api().await.put(b"a", b"b").await.unwrap() });
     }
 }
 
-/// A disk that cannot be read is not a disk without data.
+/// A read error must not be mistaken for missing data.
 #[test]
-fn a_disk_that_cannot_be_read() {
+fn read_errors_are_retried_or_fatal() {
     let mut member = member("fault-read", &["--log-level=warn"]);
     member.start();
     let runtime = runtime();
@@ -248,40 +250,41 @@ fn a_disk_that_cannot_be_read() {
         }
     });
     assert_eq!(member.terminate(), 128 + 15);
-    // While the server starts.
+    // During startup.
     for (fault, file) in
         [("wal read DEAD 1", "wal"), ("db read DEAD 1", "snap/db"), ("db read DEAD 40", "snap/db")]
     {
-        order(&member, fault);
-        assert_eq!(member.start_and_fail(END_MAX), 1, "{fault}");
-        assert_says(&member, fault, file);
+        arm_fault(&member, fault);
+        assert_eq!(member.start_and_fail(EXIT_MAX), 1, "{fault}");
+        assert_error_names(&member, fault, file);
         std::fs::remove_file(&member.options.log).unwrap();
         std::fs::remove_file(member.folder().join("fault")).unwrap();
     }
-    // What can be read at a second attempt is read.
+    // A read that succeeds on retry does not stop the start.
     for fault in ["wal read EIO 1", "db read EIO 1", "db read EIO 40"] {
-        order(&member, fault);
+        arm_fault(&member, fault);
         member.start();
         let kvs = runtime.block_on(async { member.api().await.all_at(0).await.unwrap().kvs });
         assert_eq!(kvs.len(), 300, "{fault}");
         assert_eq!(member.terminate(), 128 + 15);
         std::fs::remove_file(member.folder().join("fault")).unwrap();
     }
-    // While it serves: what was read at the start is not kept.
+    // While serving: data read during startup is not cached.
     member.start();
-    order(&member, "db read EIO 1");
+    arm_fault(&member, "db read EIO 1");
     runtime.block_on(async { member.api().await.all_at(0).await.unwrap_err() });
-    assert_eq!(member.wait(END_MAX), 1);
-    assert_says(&member, "db read EIO 1", "snap/db");
-    heal(&mut member);
+    assert_eq!(member.wait(EXIT_MAX), 1);
+    assert_error_names(&member, "db read EIO 1", "snap/db");
+    use_working_disk(&mut member);
     member.start();
     let kvs = runtime.block_on(async { member.api().await.all_at(0).await.unwrap().kvs });
     assert_eq!(kvs.len(), 300);
 }
 
-/// The copy is beside the database: who asked for it is told, and the server goes on.
+/// Defragmentation writes a separate copy, so the caller gets the error and the server keeps
+/// running.
 #[test]
-fn a_defragmentation_without_room() {
+fn defrag_copy_failure_returns_an_error_and_keeps_serving() {
     for fault in ["copy write ENOSPC 1", "copy write EIO 2", "copy sync EIO 1", "copy rename EIO 1"]
     {
         let mut member = member("fault-copy", &["--log-level=warn"]);
@@ -289,7 +292,7 @@ fn a_defragmentation_without_room() {
         runtime().block_on(async {
             let api = member.api().await;
             api.put(b"before", b"1").await.unwrap();
-            order(&member, fault);
+            arm_fault(&member, fault);
             let refused = defragment(&api).await.unwrap_err();
             let names_all = FULL.iter().chain([&EIO]).any(|why| refused.message().contains(why));
             assert!(names_all, "{fault}: {refused:?}");
@@ -297,7 +300,7 @@ fn a_defragmentation_without_room() {
             assert_eq!(leftovers(&member), 0, "{fault}");
         });
         member.kill();
-        heal(&mut member);
+        use_working_disk(&mut member);
         member.start();
         runtime().block_on(async {
             let api = member.api().await;
@@ -312,7 +315,7 @@ async fn defragment(api: &Api) -> Result<(), tonic::Status> {
     api.maintenance.clone().defragment(DefragmentRequest {}).await.map(|_| ())
 }
 
-/// Copies of the database that nobody removed.
+/// The number of temporary database copies left on disk.
 fn leftovers(member: &Member) -> usize {
     let names = std::fs::read_dir(member.options.data_dir.join("member/snap")).unwrap();
     let is_copy = |name: std::ffi::OsString| name.to_string_lossy().starts_with("db.tmp.");

@@ -1,5 +1,5 @@
-//! Every error that a single member can answer with, provoked on the server under test and on the
-//! real etcd 3.5.16: the code and the text are those of the table, on both.
+//! Triggers every error that a single member can return, on the server under test and on Go etcd
+//! 3.5.16. On both, the code and message must match `proto`'s error table.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 #[path = "support/errors/mod.rs"]
@@ -10,48 +10,48 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use errors::{Answer, Since};
-use proto::error::Error as Known;
+use errors::{CallResult, Since};
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{LeaseGrantRequest, MemberAddRequest, StatusRequest};
 use support::{Member, reference_is_under_test, runtime, server_under_test};
 use tonic::Code;
 
-/// Errors that no call to a single member brings about for certain, and why.
-const NOT_HERE: &[(Known, &str)] = &[
-    (Known::RangeStreamAdapter, "of the gRPC proxy"),
-    (Known::RangeStreamProxy, "of the gRPC proxy"),
-    (Known::ClientClosing, "of the gRPC proxy"),
-    (Known::NotPrimaryLessor, "leadership lost in the middle of a call"),
-    (Known::WatchCanceled, "answers that pile up"),
-    (Known::MemberExist, "two members whose ids are one"),
-    (Known::ClusterIdMismatch, "of the peers' listener"),
-    (Known::TooManyRequests, "5000 entries that wait to be applied"),
-    (Known::AuthOldRevision, "users changed in the middle of a call"),
-    (Known::NoLeader, "no leader"),
-    (Known::NotLeader, "another leader"),
-    (Known::LeaderChanged, "another leader"),
-    (Known::NotCapable, "a cluster of etcd 2"),
-    (Known::Stopped, "the end in the middle of a call"),
-    (Known::Timeout, "a disk that hangs"),
-    (Known::TimeoutDueToLeaderFail, "another leader"),
-    (Known::TimeoutDueToConnectionLost, "another leader"),
-    (Known::TimeoutWaitAppliedIndex, "a disk that hangs"),
-    (Known::TimeoutLeaderTransfer, "a member that does not take over"),
-    (Known::Unhealthy, "a member that is away"),
-    (Known::NotSupportedForLearner, "a learner"),
-    (Known::NoInflightDowngrade, "kept from the caller since 3.6"),
-    (Known::UnknownMethod, "no request of any client"),
-    (Known::ClusterVersionUnavailable, "a cluster that is just being founded"),
-    (Known::Canceled, "hidden by the client's own words"),
-    (Known::DeadlineExceeded, "hidden by the client's own words"),
-    (Known::ContextCanceled, "a client that gives up hears nothing"),
-    (Known::ContextDeadlineExceeded, "the client's own deadline"),
+/// Errors that no call to a single member triggers reliably, and why.
+const NOT_TRIGGERED: &[(EtcdError, &str)] = &[
+    (EtcdError::RangeStreamAdapter, "gRPC proxy only"),
+    (EtcdError::RangeStreamProxy, "gRPC proxy only"),
+    (EtcdError::ClientClosing, "gRPC proxy only"),
+    (EtcdError::NotPrimaryLessor, "leadership lost in the middle of a call"),
+    (EtcdError::WatchCanceled, "responses that pile up"),
+    (EtcdError::MemberExist, "two members with the same id"),
+    (EtcdError::ClusterIdMismatch, "peer listener only"),
+    (EtcdError::TooManyRequests, "5000 entries that wait to be applied"),
+    (EtcdError::AuthOldRevision, "users changed in the middle of a call"),
+    (EtcdError::NoLeader, "no leader"),
+    (EtcdError::NotLeader, "another leader"),
+    (EtcdError::LeaderChanged, "another leader"),
+    (EtcdError::NotCapable, "a cluster of etcd 2"),
+    (EtcdError::Stopped, "a shutdown during a call"),
+    (EtcdError::Timeout, "a disk that hangs"),
+    (EtcdError::TimeoutDueToLeaderFail, "another leader"),
+    (EtcdError::TimeoutDueToConnectionLost, "another leader"),
+    (EtcdError::TimeoutWaitAppliedIndex, "a disk that hangs"),
+    (EtcdError::TimeoutLeaderTransfer, "a member that does not take over"),
+    (EtcdError::Unhealthy, "a member that is down"),
+    (EtcdError::NotSupportedForLearner, "a learner"),
+    (EtcdError::NoInflightDowngrade, "kept from the caller since 3.6"),
+    (EtcdError::UnknownMethod, "no request of any client"),
+    (EtcdError::ClusterVersionUnavailable, "a cluster that is still bootstrapping"),
+    (EtcdError::Canceled, "replaced by the client's own message"),
+    (EtcdError::DeadlineExceeded, "replaced by the client's own message"),
+    (EtcdError::ContextCanceled, "a client that cancels gets no response"),
+    (EtcdError::ContextDeadlineExceeded, "the client's own deadline"),
 ];
 
-fn fault(answer: &Answer) -> Option<String> {
-    let expected = (answer.code, answer.known.text().to_owned());
-    (answer.found.as_ref() != Some(&expected))
-        .then(|| format!("{}: expected {expected:?}, found {:?}", answer.call, answer.found))
+fn mismatch(result: &CallResult) -> Option<String> {
+    let expected = (result.code, result.error.text().to_owned());
+    (result.found.as_ref() != Some(&expected))
+        .then(|| format!("{}: expected {expected:?}, found {:?}", result.call, result.found))
 }
 
 #[test]
@@ -60,29 +60,30 @@ fn every_error_has_its_code_and_text() {
         let arguments = ["--max-request-bytes=100000"];
         let tested = Member::started("errors", server_under_test(), &arguments);
         let program = harness::reference().unwrap().program("etcd");
-        let real = Member::started("errors-real", program, &arguments);
-        let (ours, theirs) = (tested.endpoint(), real.endpoint());
-        let (found, expected) = tokio::join!(errors::provoke(&ours), errors::provoke(&theirs));
+        let go = Member::started("errors-real", program, &arguments);
+        let (endpoint, go_endpoint) = (tested.endpoint(), go.endpoint());
+        let (found, expected) =
+            tokio::join!(errors::trigger_all(&endpoint), errors::trigger_all(&go_endpoint));
 
-        let of_real = expected.iter().filter(|answer| answer.since == Since::Always);
-        let wrong: Vec<String> = of_real.filter_map(fault).collect();
-        assert!(wrong.is_empty(), "the real etcd answers otherwise:\n{}", wrong.join("\n"));
-        let is_real = reference_is_under_test();
-        let of_tested = found.iter().filter(|answer| !is_real || answer.since == Since::Always);
-        let wrong: Vec<String> = of_tested.filter_map(fault).collect();
+        let of_go = expected.iter().filter(|result| result.since == Since::Always);
+        let wrong: Vec<String> = of_go.filter_map(mismatch).collect();
+        assert!(wrong.is_empty(), "Go etcd responds differently:\n{}", wrong.join("\n"));
+        let is_go = reference_is_under_test();
+        let of_tested = found.iter().filter(|result| !is_go || result.since == Since::Always);
+        let wrong: Vec<String> = of_tested.filter_map(mismatch).collect();
         assert!(wrong.is_empty(), "{} differ:\n{}", wrong.len(), wrong.join("\n"));
 
-        let provoked: BTreeSet<&str> = found.iter().map(|answer| answer.known.text()).collect();
-        let not_here = |known| NOT_HERE.iter().any(|(other, _)| *other == known);
-        for known in Known::ALL.iter().filter(|_| !is_real) {
-            let is_provoked = provoked.contains(known.text());
-            assert!(is_provoked != not_here(*known), "{known}: provoked {is_provoked}");
+        let triggered: BTreeSet<&str> = found.iter().map(|result| result.error.text()).collect();
+        let is_exempt = |error| NOT_TRIGGERED.iter().any(|(other, _)| *other == error);
+        for error in EtcdError::ALL.iter().filter(|_| !is_go) {
+            let is_triggered = triggered.contains(error.text());
+            assert!(is_triggered != is_exempt(*error), "{error}: triggered {is_triggered}");
         }
-        println!("{} errors, {} calls compared", provoked.len(), found.len());
+        println!("{} errors, {} calls compared", triggered.len(), found.len());
     });
 }
 
-/// What a put, and a lease, are answered by a member whose leader went with its majority.
+/// The errors for a put and a lease grant on a member that has lost its quorum and its leader.
 async fn without_a_leader(program: PathBuf) -> [(Code, String); 2] {
     let member = Member::started("leaderless", program, &[]);
     let api = member.api().await;
@@ -101,19 +102,19 @@ async fn without_a_leader(program: PathBuf) -> [(Code, String); 2] {
     let grant = LeaseGrantRequest { ttl: 60, ..LeaseGrantRequest::default() };
     let grant = async { api.lease.clone().lease_grant(grant).await.map(drop) };
     let (put, grant) = tokio::join!(put, grant);
-    [put, grant].map(|answer| {
-        let status = answer.unwrap_err();
+    [put, grant].map(|result| {
+        let status = result.unwrap_err();
         (status.code(), status.message().to_owned())
     })
 }
 
 #[test]
-fn a_write_without_a_leader_ends_with_the_bare_deadline() {
+fn a_write_without_a_leader_fails_with_deadline_exceeded() {
     runtime().block_on(async {
-        let real = harness::reference().unwrap().program("etcd");
-        let (ours, theirs) =
-            tokio::join!(without_a_leader(server_under_test()), without_a_leader(real));
-        assert_eq!(ours, theirs);
-        assert_eq!(ours[0], (Code::DeadlineExceeded, "context deadline exceeded".to_owned()));
+        let go = harness::reference().unwrap().program("etcd");
+        let (found, expected) =
+            tokio::join!(without_a_leader(server_under_test()), without_a_leader(go));
+        assert_eq!(found, expected);
+        assert_eq!(found[0], (Code::DeadlineExceeded, "context deadline exceeded".to_owned()));
     });
 }

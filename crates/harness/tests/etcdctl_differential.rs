@@ -1,38 +1,37 @@
-//! The same long sequence of the real `etcdctl`'s commands against the real etcd and against ours,
-//! on the same ports, one after the other: outputs and exit codes are equal after masking what a
-//! server chooses for itself.
+//! Runs the same long sequence of Go `etcdctl` commands against Go etcd and then against oxetcd, on
+//! the same ports. Output and exit codes must be equal after masking server-specific values.
 //!
-//! Where 3.7 answers otherwise than 3.5.16, `testdata/changed-since-3.5.txt` names the command and
-//! why, and `testdata/answers-since-3.5.txt` has the answers (`OXETCD_DIFF_ANSWERS` names a file to
-//! write them to). To see what a real 3.7.1 answers let `OXETCD_BIN` name its folder. It gives these,
-//! and puts other spaces into the text of alarms.
+//! Where 3.7 differs from 3.5.16, `testdata/changed-since-3.5.txt` lists the command and the
+//! reason, and `testdata/outputs-since-3.5.txt` has the expected output (`OXETCD_DIFF_ANSWERS`
+//! names a file to write it to). To check against Go etcd 3.7.1, point `OXETCD_BIN` at its
+//! directory. It gives the same output, except for the spacing in alarm texts.
 //!
-//! With `OXETCD_DIFF_SELF=1` the reference is compared with itself, which shows that the masks hide
-//! all that differs from run to run.
+//! `OXETCD_DIFF_SELF=1` compares the reference with itself, which shows that the masks hide
+//! everything that varies between runs.
 
-use harness::{Outcome, Port, Sequence, ours, reference};
+use harness::{Outcome, Port, Sequence, oxetcd, reference};
 use std::path::Path;
 
 const SEQUENCE: &str = include_str!("../testdata/etcdctl-sequence.txt");
 
-/// Commands that 3.7 answers otherwise than 3.5.16, each with where that was changed.
+/// Commands whose output differs between 3.5.16 and 3.7, each with the source of the change.
 const CHANGED: &str = include_str!("../testdata/changed-since-3.5.txt");
 
-/// What ours answers to them, one by one, as etcd 3.7.1 does.
-const ANSWERS: &str = include_str!("../testdata/answers-since-3.5.txt");
+/// oxetcd's output for those commands, which matches etcd 3.7.1.
+const OUTPUTS: &str = include_str!("../testdata/outputs-since-3.5.txt");
 
-/// Differences shown before the test gives up.
+/// The maximum number of differences to print.
 const SHOWN_MAX: usize = 40;
 
 #[test]
-fn etcdctl_finds_no_difference() {
+fn etcdctl_output_matches_go_etcd() {
     let sequence = Sequence::parse(SEQUENCE).unwrap_or_else(|error| panic!("{error:#}"));
     let reference = reference().unwrap();
     let etcdctl = reference.program("etcdctl");
     let other = if std::env::var_os("OXETCD_DIFF_SELF").is_some() {
         reference.program("etcd")
     } else {
-        ours().unwrap().join("etcd")
+        oxetcd().unwrap().join("etcd")
     };
     let (client, peer) = (Port::take().unwrap(), Port::take().unwrap());
     let run = |server: &Path| {
@@ -56,18 +55,18 @@ fn etcdctl_finds_no_difference() {
         println!("expected: {}found: {}", show(expected), show(found));
     }
     println!(
-        "{} commands compared, {} different, {} otherwise since 3.5 as listed",
+        "{} commands compared, {} different, {} changed since 3.5 as listed",
         expected.len(),
         different.len(),
         listed.len()
     );
     let ports = [(client.number(), "<client port>"), (peer.number(), "<peer port>")];
-    let answers: String = listed.iter().map(|(_, found)| show(found)).collect();
-    let answers = ports
+    let outputs: String = listed.iter().map(|(_, found)| show(found)).collect();
+    let outputs = ports
         .iter()
-        .fold(answers, |text, (port, name)| text.replace(&format!(":{port}"), &format!(":{name}")));
+        .fold(outputs, |text, (port, name)| text.replace(&format!(":{port}"), &format!(":{name}")));
     if let Some(file) = std::env::var_os("OXETCD_DIFF_ANSWERS") {
-        std::fs::write(file, &answers).unwrap();
+        std::fs::write(file, &outputs).unwrap();
     }
     assert!(expected.len() >= 250 && expected.len() == found.len());
     assert!(different.is_empty());
@@ -78,7 +77,7 @@ fn etcdctl_finds_no_difference() {
         let differs = listed.iter().any(|(expected, _)| expected.text == command);
         assert!(differs, "{command:?} is listed as changed, but equal");
     }
-    assert_eq!(answers, ANSWERS);
+    assert_eq!(outputs, OUTPUTS);
 }
 
 fn show(outcome: &Outcome) -> String {

@@ -1,5 +1,5 @@
-//! First starts: where one fails, the log ends with the words of the real etcd and with its reason;
-//! a host name that is not known yet ends none; and a member says what it published.
+//! First starts. A failed start logs Go etcd's message and cause last, an unresolvable host name
+//! does not fail the start, and a member logs the attributes that it published.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod support;
@@ -14,28 +14,28 @@ use harness::{
 };
 use support::server_under_test;
 
-/// How long a start may take to fail, or a line to come.
+/// How long a start may take to fail, or a log line to appear.
 const DEADLINE: Duration = Duration::from_secs(40);
 
-/// First starts of a member named `b`, beside a member named `a` that runs: what they are told of
-/// the cluster, and whether it is there already.
+/// Failing first starts of member `b` while member `a` is running: a description,
+/// `--initial-cluster` and `--initial-cluster-state`.
 const STARTS: &[(&str, &str, &str)] = &[
     ("one member too many is named", "a=$A,b=$B", "existing"),
     ("one member too few is named", "b=$B,a=$A,c=$C,d=http://127.0.0.1:1", "existing"),
     ("it is not named itself", "a=$A,x=$B", "existing"),
-    ("nobody is at the URL of the other", "b=$B,a=$C", "existing"),
+    ("the other member's URL is unreachable", "b=$B,a=$C", "existing"),
     ("no other is named", "b=$B", "existing"),
-    ("a URL stands there twice", "a=$B,b=$B", "existing"),
+    ("a duplicate URL", "a=$B,b=$B", "existing"),
     ("it is named with another URL", "b=$C", "new"),
-    ("a founder is not named itself", "x=$B", "new"),
-    ("a URL of founders stands there twice", "b=$B,x=$B", "new"),
+    ("an initial member does not list itself", "x=$B", "new"),
+    ("a duplicate URL among initial members", "b=$B,x=$B", "new"),
 ];
 
-/// What was added to the cluster has another URL than the member that comes.
+/// The member was added to the cluster with a different peer URL than it starts with.
 const ADDED: (&str, &str, &str) = ("it comes with another URL", "a=$A,b=$B", "existing");
 
-/// The ports that the starts of both programs use, one after the other.
-struct Place {
+/// The directory and ports that both servers use, one after the other.
+struct Fixture {
     folder: Folder,
     a: [Port; 2],
     b: [Port; 2],
@@ -46,7 +46,7 @@ fn port() -> Port {
     Port::take().unwrap()
 }
 
-impl Place {
+impl Fixture {
     fn new() -> Self {
         let folder = Folder::new("first-start").unwrap();
         Self { folder, a: [port(), port()], b: [port(), port()], free: port() }
@@ -78,7 +78,7 @@ impl Place {
         }
     }
 
-    /// The lines with which the log of a start ends that fails.
+    /// Runs a start that must fail, and returns its structured log lines.
     fn fails(
         &self,
         program: &Path,
@@ -94,7 +94,7 @@ impl Place {
         read_log(&options.log).into_iter().filter(|line| line.level != "none").collect()
     }
 
-    /// The last lines of all starts that fail, by what is wrong with them.
+    /// The last two log lines of each failing start, by description.
     fn last_lines(&self, program: &Path, tag: &str) -> Vec<(&'static str, [LogLine; 2])> {
         let running = self.options(program, "a", &format!("{tag}-a"));
         let running = Server::start(&running, &self.a[0], &self.a[1]).unwrap();
@@ -117,8 +117,8 @@ impl Place {
     }
 }
 
-/// The words of a line in their order in the alphabet: Go shows the members of a cluster in any
-/// order. The identity of the member that was added is of chance.
+/// The words of a line's error, sorted because Go lists members in any order. The added member's id
+/// is random, so it is masked.
 fn words(line: &LogLine) -> Vec<String> {
     let error = line.fields["error"].as_str().unwrap();
     let separators = [' ', '[', ']', '{', '}', '(', ')', ','];
@@ -131,42 +131,42 @@ fn words(line: &LogLine) -> Vec<String> {
 }
 
 #[test]
-fn the_log_ends_with_the_words_of_the_real_etcd() {
-    let place = Place::new();
-    let real = place.last_lines(&reference().unwrap().program("etcd"), "real");
-    let ours = place.last_lines(&server_under_test(), "ours");
-    assert_eq!((real.len(), ours.len()), (STARTS.len() + 1, STARTS.len() + 1));
-    for ((what, [_, real]), (_, [before, ours])) in real.iter().zip(&ours) {
-        assert_eq!(real.message, "discovery failed", "{what}");
-        assert_eq!((&ours.level, &ours.message), (&real.level, &real.message), "{what}");
-        assert_eq!(words(ours), words(real), "{what}: {ours:?}");
-        // The line before has the same reason; its words changed after 3.5.
+fn a_failed_bootstrap_logs_the_same_error_as_go_etcd() {
+    let fixture = Fixture::new();
+    let go = fixture.last_lines(&reference().unwrap().program("etcd"), "go");
+    let oxetcd = fixture.last_lines(&server_under_test(), "oxetcd");
+    assert_eq!((go.len(), oxetcd.len()), (STARTS.len() + 1, STARTS.len() + 1));
+    for ((what, [_, go]), (_, [before, oxetcd])) in go.iter().zip(&oxetcd) {
+        assert_eq!(go.message, "discovery failed", "{what}");
+        assert_eq!((&oxetcd.level, &oxetcd.message), (&go.level, &go.message), "{what}");
+        assert_eq!(words(oxetcd), words(go), "{what}: {oxetcd:?}");
+        // The previous line has the same error; its message changed after 3.5.
         assert_eq!((&*before.level, &*before.message), ("error", "bootstrap failed"), "{what}");
-        assert_eq!(before.fields["error"], ours.fields["error"], "{what}");
+        assert_eq!(before.fields["error"], oxetcd.fields["error"], "{what}");
     }
 }
 
 #[test]
-fn a_member_says_what_it_published_as_the_real_etcd_does() {
-    let place = Place::new();
+fn published_attributes_are_logged_like_go_etcd() {
+    let fixture = Fixture::new();
     let published = |program: &Path, folder: &str| {
-        let options = place.options(program, "a", folder);
-        Server::start(&options, &place.a[0], &place.a[1]).unwrap().terminate().unwrap();
+        let options = fixture.options(program, "a", folder);
+        Server::start(&options, &fixture.a[0], &fixture.a[1]).unwrap().terminate().unwrap();
         let mut lines = read_log(&options.log).into_iter();
         let line = lines.rfind(|line| line.message.starts_with("published local member"));
         let LogLine { message, fields, .. } = line.expect("it published itself");
         let names = ["local-member-id", "local-member-attributes", "cluster-id", "publish-timeout"];
         (message, names.map(|name| fields[name].as_str().unwrap().to_owned()))
     };
-    let real = published(&reference().unwrap().program("etcd"), "real");
-    assert_eq!(published(&server_under_test(), "ours"), real);
+    let go = published(&reference().unwrap().program("etcd"), "go");
+    assert_eq!(published(&server_under_test(), "oxetcd"), go);
 }
 
 #[test]
-fn a_host_name_that_is_not_known_yet_does_not_end_the_start() {
-    let place = Place::new();
-    let member = place.options(&server_under_test(), "b", "unknown");
-    let address = place.address("b=http://nobody.invalid:1");
+fn an_unresolvable_host_name_is_retried_during_startup() {
+    let fixture = Fixture::new();
+    let member = fixture.options(&server_under_test(), "b", "unknown");
+    let address = fixture.address("b=http://nobody.invalid:1");
     let mut server = Server::spawn_at(&member, &address).unwrap();
     let warned = || {
         let lines = read_log(&member.log).into_iter();

@@ -1,18 +1,19 @@
-//! Directories that are no plain ones, that others own, that are of another version or of another
-//! member: served as the real etcd serves them, or refused with the reason and left as they are.
+//! Data directories with an unusual layout, owner or version, or with another member's files. The
+//! server either serves them as Go etcd does, or refuses them with a reason and leaves them
+//! unchanged.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
-#[path = "support/damage/mod.rs"]
-mod damage;
+#[path = "support/corruption/mod.rs"]
+mod corruption;
 #[path = "support/golden/mod.rs"]
 mod golden;
 mod support;
 
-use damage::cases::{cut, flip, overwrite};
-use damage::opened::{Opened, open};
-use damage::pages::{PAGE, Pages};
-use damage::segment;
-use damage::template::{DATABASE, End, SEGMENT, Template, copy};
+use corruption::cases::{flip, overwrite, truncate};
+use corruption::opened::{Opened, open};
+use corruption::pages::{PAGE, Pages};
+use corruption::segment;
+use corruption::template::{DATABASE, SEGMENT, StopMode, Template, copy};
 use golden::archive::{Archive, Unpacked};
 use harness::read_log;
 use std::fs;
@@ -21,10 +22,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use support::{Member, Start, script, server_under_test};
 
-/// A server serves or ends within this time.
-const DECIDED_MAX: Duration = Duration::from_secs(30);
+/// How long a server may take to become ready or to exit.
+const START_MAX: Duration = Duration::from_secs(30);
 
-/// A change of a directory, and what the refusal says; `None` if it is served whole.
+/// A description, a change to the directory, and part of the expected error; `None` if all data
+/// must be served.
 type Case = (&'static str, fn(&Path), Option<&'static str>);
 
 fn try_cases(template: &Template, cases: &[Case]) {
@@ -33,7 +35,7 @@ fn try_cases(template: &Template, cases: &[Case]) {
         change(&member.options.data_dir);
         let opened = open(&mut member, &template.expected);
         match (refusal, &opened) {
-            (None, Opened::Whole) => {}
+            (None, Opened::Intact) => {}
             (Some(part), Opened::Refused(reason)) => {
                 let data = member.options.data_dir.display().to_string();
                 assert!(reason.contains(part), "{what}: {reason}");
@@ -44,7 +46,7 @@ fn try_cases(template: &Template, cases: &[Case]) {
     }
 }
 
-/// Moves something beside the directory, and leaves a link in its place.
+/// Moves an entry out of the data directory and leaves a symbolic link in its place.
 fn link_outside(data: &Path, name: &str) {
     let inside = if name.is_empty() { data.to_owned() } else { data.join(name) };
     let outside = data.with_file_name(format!("outside-{}", name.replace('/', "-")));
@@ -133,12 +135,12 @@ const SHAPES: [Case; 13] = [
 
 #[test]
 fn links_are_followed() {
-    try_cases(&Template::new("3.7", End::Terminated), &LINKS);
+    try_cases(&Template::new("3.7", StopMode::Terminated), &LINKS);
 }
 
 #[test]
-fn other_things_in_the_place_of_files_and_folders() {
-    try_cases(&Template::new("3.7", End::Terminated), &SHAPES);
+fn unexpected_layouts_are_served_or_refused_with_a_reason() {
+    try_cases(&Template::new("3.7", StopMode::Terminated), &SHAPES);
 }
 
 fn rename_segment(data: &Path, name: &str) {
@@ -163,7 +165,7 @@ const NAMES: [Case; 5] = [
         Some("there is no log in"),
     ),
     (
-        "a segment behind one that is missing",
+        "a segment after a missing one",
         |data| {
             let name = "member/wal/0000000000000002-00000000000000ff.wal";
             fs::copy(data.join(SEGMENT), data.join(name)).unwrap();
@@ -173,13 +175,13 @@ const NAMES: [Case; 5] = [
 ];
 
 #[test]
-fn names_of_segments() {
-    try_cases(&Template::new("3.7", End::Terminated), &NAMES);
+fn misnamed_wal_segments_are_served_or_refused_with_a_reason() {
+    try_cases(&Template::new("3.7", StopMode::Terminated), &NAMES);
 }
 
-/// A log of three segments that the real etcd made.
+/// Uses a three-segment WAL written by Go etcd.
 #[test]
-fn a_log_of_several_segments() {
+fn a_missing_or_corrupt_middle_segment_is_refused() {
     let archive = Archive { path: "segments-sigkill", made_by: "3.5" };
     let folder = harness::Folder::new("damaged-segments").unwrap();
     let unpacked: Unpacked = archive.unpack(folder.path());
@@ -197,7 +199,7 @@ fn a_log_of_several_segments() {
     let last = *end.last().unwrap();
     let cases: [(&str, usize, Change, &str); 4] = [
         ("the middle one is missing", 1, Box::new(|file| fs::remove_file(file).unwrap()), "behind"),
-        ("the middle one is empty", 1, Box::new(|file| cut(file, 0)), "crc"),
+        ("the middle one is empty", 1, Box::new(|file| truncate(file, 0)), "crc"),
         ("the middle one's head", 1, Box::new(|file| flip(file, 11, 1)), "crc"),
         (
             "the end of the middle one is gone",
@@ -211,8 +213,8 @@ fn a_log_of_several_segments() {
         copy(&unpacked.data_dir(), &member.options.data_dir);
         let wal = member.options.data_dir.join("member/wal");
         change(&wal.join(&names[number]));
-        let Start::Ended(code) = member.start_within(DECIDED_MAX) else {
-            panic!("{what}: the server does not end");
+        let Start::Exited(code) = member.start_within(START_MAX) else {
+            panic!("{what}: the server does not exit");
         };
         let log = read_log(&member.options.log);
         let fatal: Vec<_> = log.iter().filter(|line| line.level == "fatal").collect();
@@ -222,7 +224,7 @@ fn a_log_of_several_segments() {
     }
 }
 
-/// A member whose program runs as root without any of its privileges.
+/// Makes the member run as root without any capabilities.
 fn without_privileges(member: &mut Member) {
     let drop = "setpriv --bounding-set=-all --inh-caps=-all --ambient-caps=-all";
     let program = member.options.program.display();
@@ -236,8 +238,8 @@ fn set_mode(path: &Path, mode: u32) {
 }
 
 #[test]
-fn directories_that_may_not_be_written() {
-    let template = Template::new("3.7", End::Terminated);
+fn unwritable_directories_are_refused() {
+    let template = Template::new("3.7", StopMode::Terminated);
     let of_others = |path: PathBuf| std::os::unix::fs::chown(path, Some(65534), None).unwrap();
     type Change<'a> = Box<dyn Fn(&Path) + 'a>;
     let cases: [(&str, Change<'_>); 5] = [
@@ -265,14 +267,14 @@ fn directories_that_may_not_be_written() {
     }
 }
 
-/// A warning that names the directory, as the real etcd gives it.
+/// The warning names the directory, as in Go etcd.
 #[test]
-fn directories_that_others_may_enter() {
-    let template = Template::new("3.7", End::Terminated);
+fn loose_directory_permissions_cause_a_warning() {
+    let template = Template::new("3.7", StopMode::Terminated);
     for mode in [0o700, 0o755, 0o777] {
         let mut member = template.member(server_under_test());
         set_mode(&member.options.data_dir, mode);
-        assert_eq!(open(&mut member, &template.expected), Opened::Whole);
+        assert_eq!(open(&mut member, &template.expected), Opened::Intact);
         let data = member.options.data_dir.display().to_string();
         let warned = read_log(&member.options.log)
             .iter()
@@ -283,7 +285,7 @@ fn directories_that_others_may_enter() {
     }
 }
 
-/// Writes over a text wherever it stands in the database's pages, and removes their checksums.
+/// Replaces every occurrence of `from` in the database's pages, and removes the page checksums.
 fn replace_in_database(data: &Path, from: &[u8], to: &[u8]) {
     assert_eq!(from.len(), to.len());
     let path = data.join(DATABASE);
@@ -299,21 +301,21 @@ fn replace_in_database(data: &Path, from: &[u8], to: &[u8]) {
 }
 
 #[test]
-fn databases_of_other_versions() {
-    let template = Template::new("3.7", End::Terminated);
+fn only_supported_storage_versions_are_opened() {
+    let template = Template::new("3.7", StopMode::Terminated);
     let stored = b"storageVersion3.7.0";
     for (version, refusal) in [
         (&b"storageVersion3.8.0"[..], Some("version \"3.8.0\" is not supported")),
         (b"storageVersion4.0.0", Some("changing major storage version is not supported")),
         (b"storageVersion3.6.0", None),
-        // Not told: as by 3.5, whose members are in the snapshot's document.
+        // No storage version means 3.5, which keeps its members in the snapshot's v2 store.
         (b"storageVersioX3.7.0", None),
     ] {
         let mut member = template.member(server_under_test());
         replace_in_database(&member.options.data_dir, stored, version);
         let before = fs::read(member.options.data_dir.join(SEGMENT)).unwrap();
         match (refusal, open(&mut member, &template.expected)) {
-            (None, Opened::Whole) => {}
+            (None, Opened::Intact) => {}
             (Some(refusal), Opened::Refused(reason)) => {
                 assert_eq!(reason, refusal);
                 assert!(fs::read(member.options.data_dir.join(SEGMENT)).unwrap() == before);
@@ -323,7 +325,7 @@ fn databases_of_other_versions() {
     }
 }
 
-/// Leaves the log's own records of its snapshots to go by.
+/// Removes the snapshot files, leaving only the WAL's snapshot records.
 fn remove_snapshots(data: &Path) {
     for entry in fs::read_dir(data.join("member/snap")).unwrap() {
         let path = entry.unwrap().path();
@@ -333,11 +335,11 @@ fn remove_snapshots(data: &Path) {
     }
 }
 
-/// Files of two members in one directory.
+/// The directory mixes the files of two members.
 #[test]
-fn files_of_another_member() {
-    let mine = Template::new("3.7", End::Terminated);
-    let other = Template::of_cluster("another", "3.7", End::Terminated);
+fn files_of_another_member_are_refused() {
+    let mine = Template::new("3.7", StopMode::Terminated);
+    let other = Template::of_cluster("another", "3.7", StopMode::Terminated);
     assert_ne!(mine.expected.members, other.expected.members);
     for name in [DATABASE, SEGMENT] {
         let mut member = mine.member(server_under_test());
@@ -351,21 +353,21 @@ fn files_of_another_member() {
     let mut member = mine.member(server_under_test());
     let segment = member.options.data_dir.join(SEGMENT);
     let me = mine.expected.members[0].0;
-    // The same ids: the log can be rewritten without harm.
+    // With the same member id, the WAL can be rewritten without harm.
     segment::set_identity(&segment, me, 1);
-    assert_eq!(open(&mut member, &mine.expected), Opened::Whole, "another cluster's id");
+    assert_eq!(open(&mut member, &mine.expected), Opened::Intact, "another cluster's id");
 }
 
-/// Flags that found a cluster mean nothing to a directory that is there.
+/// Bootstrap flags have no effect on an existing data directory.
 #[test]
-fn flags_of_another_cluster() {
-    let template = Template::new("3.7", End::Terminated);
+fn bootstrap_flags_are_ignored_for_an_existing_directory() {
+    let template = Template::new("3.7", StopMode::Terminated);
     for flags in [
         &["--initial-cluster-token=other", "--initial-cluster-state=existing"][..],
         &["--initial-cluster=template=http://127.0.0.1:1,x=http://127.0.0.1:2"],
     ] {
         let mut member = template.member(server_under_test());
         member.options.arguments.extend(flags.iter().map(|&flag| flag.to_owned()));
-        assert_eq!(open(&mut member, &template.expected), Opened::Whole, "{flags:?}");
+        assert_eq!(open(&mut member, &template.expected), Opened::Intact, "{flags:?}");
     }
 }

@@ -1,10 +1,9 @@
-//! Data directories of real etcds under the server under test: everything in them is served, and
-//! etcd 3.5 takes 3.5's directories back, after an orderly stop, after SIGKILL, and with a backend
-//! that lags behind the log.
+//! Go etcd's data directories under the server under test. All their data is served, and etcd 3.5
+//! can reopen 3.5 directories after SIGTERM, after SIGKILL, and with a backend that lags the WAL.
 //!
-//! With `OXETCD_GOLDEN=all` each archive goes through each way of stopping; CI runs the fixed part
-//! that [`STOPS`] names. The reference as the server under test can't open what later versions
-//! wrote; those archives are then left out, which is printed.
+//! With `OXETCD_GOLDEN=all`, each archive goes through each way of stopping; CI runs the subset in
+//! [`STOPS`]. If the reference is under test, archives of later versions are skipped with a printed
+//! note, since it cannot open them.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 #[path = "support/golden/mod.rs"]
@@ -25,18 +24,18 @@ use std::process::Command;
 use std::time::Duration;
 use support::{Member, reference_is_under_test, runtime, server_under_test};
 
-/// A way in which the server under test ends before the reference takes over.
+/// How the server under test is stopped before the reference takes over.
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Stop {
     Terminate,
     Kill,
-    /// SIGKILL, and nothing was committed to the backend before.
+    /// SIGKILL before any backend commit.
     KillLagging,
 }
 
 const ALL_STOPS: [Stop; 3] = [Stop::Terminate, Stop::Kill, Stop::KillLagging];
 
-/// What is run unless all of them are asked for.
+/// The default subset.
 const STOPS: [(&str, &[Stop]); 5] = [
     ("single-sigterm", &ALL_STOPS),
     ("single-sigterm-nosnap", &[Stop::Terminate]),
@@ -53,7 +52,7 @@ fn stops(archive: Archive) -> &'static [Stop] {
     found.map_or(&[Stop::Terminate], |(_, stops)| stops)
 }
 
-/// A member on an unpacked archive. The flags for URLs are those of today.
+/// A member on an unpacked archive, with fresh ports instead of the archive's URLs.
 fn member_on(unpacked: &Unpacked, program: PathBuf) -> Member {
     let (name, flags) = unpacked.flags();
     let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
@@ -68,12 +67,12 @@ async fn check(member: &Member, expected: &Contents, what: &str) {
     expected.assert_equal(&found, what);
 }
 
-/// Writes a key, unless an alarm forbids it, and expects it from now on.
+/// Writes a key and adds it to `expected`. If an alarm is active, expects the write to fail.
 async fn write(member: &Member, expected: &mut Contents, key: &str) {
     let api = connect(&member.endpoint()).await;
-    let answer = api.put(key.as_bytes(), b"written").await;
+    let response = api.put(key.as_bytes(), b"written").await;
     if expected.alarms.is_empty() {
-        let revision = answer.unwrap().header.unwrap().revision;
+        let revision = response.unwrap().header.unwrap().revision;
         assert_eq!(revision, expected.revision + 1, "a put raises the revision by one");
         expected.revision = revision;
         let keys = api.all_at(revision).await.unwrap().kvs;
@@ -82,12 +81,13 @@ async fn write(member: &Member, expected: &mut Contents, key: &str) {
         expected.keys.insert(revision, keys);
         expected.hashes.insert(revision, (hash.hash, hash.compact_revision));
     } else {
-        let status = answer.expect_err("an alarm forbids writes");
+        let status = response.expect_err("an alarm forbids writes");
         assert_eq!(status.message(), "etcdserver: mvcc: database space exceeded");
     }
 }
 
-/// Ours opens it; and, where 3.5 made it, 3.5 opens what ours left, and ours what 3.5 left.
+/// Opens the archive with the server under test. If 3.5 wrote it, 3.5 then opens the result.
+/// Finally the server under test opens it again.
 fn round(archive: Archive, mut expected: Contents, stop: Stop, flags: &[&str]) {
     let folder = harness::Folder::new("golden").unwrap();
     let unpacked = archive.unpack(folder.path());
@@ -108,13 +108,13 @@ fn round(archive: Archive, mut expected: Contents, stop: Stop, flags: &[&str]) {
         Stop::Kill | Stop::KillLagging => tested.kill(),
     }
     if archive.made_by == "3.5" {
-        let mut real = member_on(&unpacked, harness::reference().unwrap().program("etcd"));
-        real.start();
+        let mut go = member_on(&unpacked, harness::reference().unwrap().program("etcd"));
+        go.start();
         runtime.block_on(async {
-            check(&real, &expected, "etcd 3.5 afterwards").await;
-            write(&real, &mut expected, "by-etcd-3.5").await;
+            check(&go, &expected, "etcd 3.5 afterwards").await;
+            write(&go, &mut expected, "by-etcd-3.5").await;
         });
-        real.terminate();
+        go.terminate();
     }
     tested.start();
     runtime.block_on(check(&tested, &expected, "under test, again"));
@@ -131,7 +131,7 @@ fn single(path: &'static str, made_by: &'static str) {
     let expected = archive.unpack(folder.path()).expected();
     assert!(
         expected.keys.len() >= 8 && expected.users.len() == 3,
-        "the archive says what is in it"
+        "the archive lists its contents"
     );
     for stop in stops(archive) {
         round(archive, expected.clone(), *stop, &[]);
@@ -140,53 +140,53 @@ fn single(path: &'static str, made_by: &'static str) {
 }
 
 #[test]
-fn single_sigterm() {
+fn opens_3_5_stopped_by_sigterm() {
     single("single-sigterm", "3.5");
 }
 
 #[test]
-fn single_sigterm_without_a_snapshot() {
+fn opens_3_5_without_a_snapshot() {
     single("single-sigterm-nosnap", "3.5");
 }
 
 #[test]
-fn single_sigkill() {
+fn opens_3_5_stopped_by_sigkill() {
     single("single-sigkill", "3.5");
 }
 
 #[test]
-fn single_sigkill_lagging() {
+fn opens_3_5_with_a_lagging_backend() {
     single("single-sigkill-lagging", "3.5");
 }
 
 #[test]
-fn single_of_3_6() {
+fn opens_3_6_directories() {
     single("v3.6.14/single-sigterm", "3.6");
     single("v3.6.14/single-sigkill-lagging", "3.6");
 }
 
 #[test]
-fn single_of_3_7() {
+fn opens_3_7_directories() {
     single("v3.7.1/single-sigterm", "3.7");
     single("v3.7.1/single-sigterm-nosnap", "3.7");
     single("v3.7.1/single-sigkill", "3.7");
     single("v3.7.1/single-sigkill-lagging", "3.7");
 }
 
-/// Three segments of WAL. The archive has the values' sums; the rest is what etcd 3.5 says of it.
+/// The archive has only the hashes of the values; the other expected contents come from etcd 3.5.
 #[test]
-fn segments() {
+fn opens_a_wal_with_several_segments() {
     let archive = Archive { path: "segments-sigkill", made_by: "3.5" };
     let folder = harness::Folder::new("golden-expected").unwrap();
     let unpacked = archive.unpack(folder.path());
-    let mut real = member_on(&unpacked, harness::reference().unwrap().program("etcd"));
-    real.start();
+    let mut go = member_on(&unpacked, harness::reference().unwrap().program("etcd"));
+    go.start();
     let revisions: Vec<i64> = (125..=133).collect();
     let expected = runtime().block_on(async {
-        let api = connect(&real.endpoint()).await;
+        let api = connect(&go.endpoint()).await;
         Contents::read(&api, &revisions).await
     });
-    real.terminate();
+    go.terminate();
     let newest = unpacked.expected_json("get-all-valuehash.json").unwrap();
     let found: Vec<String> = expected.keys[&133]
         .iter()
@@ -207,10 +207,10 @@ fn segments() {
     }
 }
 
-/// A directory that `etcdutl snapshot restore` made and nobody has opened. It holds no cluster
-/// version, so that ours takes its own for it, unless it is told to stay with 3.5.
+/// A directory made by `etcdutl snapshot restore` and never opened. It has no cluster version, so
+/// oxetcd uses its own unless `--max-cluster-version` keeps it at 3.5.
 #[test]
-fn restored_before_the_first_boot() {
+fn opens_a_freshly_restored_directory() {
     restored("", "3.5");
     if !reference_is_under_test() {
         restored("", "3.7");
@@ -218,21 +218,21 @@ fn restored_before_the_first_boot() {
     }
 }
 
-fn restored(folder: &str, level: &'static str) {
+fn restored(folder: &str, version: &'static str) {
     let leak = |name: &str| -> &'static str { format!("{folder}{name}").leak() };
-    let source = Archive { path: leak("single-sigterm"), made_by: level };
+    let source = Archive { path: leak("single-sigterm"), made_by: version };
     let unpacked = harness::Folder::new("golden-expected").unwrap();
     let mut expected = source.unpack(unpacked.path()).expected();
     expected.members.clear();
     let path = leak("etcdutl-restored-before-first-boot");
-    let level_flag = format!("--max-cluster-version={level}");
+    let version_flag = format!("--max-cluster-version={version}");
     let flags: &[&str] =
-        if reference_is_under_test() || level != "3.5" { &[] } else { &[&level_flag] };
-    round(Archive { path, made_by: level }, expected, Stop::Kill, flags);
+        if reference_is_under_test() || version != "3.5" { &[] } else { &[&version_flag] };
+    round(Archive { path, made_by: version }, expected, Stop::Kill, flags);
 }
 
 #[test]
-fn a_directory_of_3_4() {
+fn opens_a_3_4_directory() {
     let mut old = Member::started("old", etcd_3_4::program(), &["--snapshot-count=20"]);
     let expected = runtime().block_on(etcd_3_4::fill(&old));
     assert!(expected.keys.len() > 10 && expected.leases.len() == 2 && expected.users.len() == 2);
@@ -248,7 +248,7 @@ fn a_directory_of_3_4() {
         runtime().block_on(check(&tested, &expected, "a directory of 3.4, after SIGKILL"));
         tested.terminate();
         old.start();
-        // The second round: 3.4 ended by SIGKILL.
+        // For the second round, 3.4 is stopped by SIGKILL.
         old.kill();
         old.start();
     }
@@ -256,7 +256,7 @@ fn a_directory_of_3_4() {
 
 /// Every release opens the directories that earlier releases of oxetcd wrote. Needs root.
 #[test]
-fn directories_of_earlier_oxetcd_releases() {
+fn opens_directories_of_earlier_oxetcd_releases() {
     if reference_is_under_test() {
         println!("not run, the reference opens no directory of cluster version 3.7");
         return;
@@ -286,11 +286,11 @@ fn tool(program: PathBuf, arguments: &[&str]) -> String {
     finished.out()
 }
 
-/// The programs that save snapshots: the real one and, where ours is under test, ours.
+/// The `etcdctl` executables that save a snapshot: Go's and, if oxetcd is under test, oxetcd's.
 fn savers() -> Vec<PathBuf> {
     let mut savers = vec![harness::reference().unwrap().program("etcdctl")];
     if !reference_is_under_test() {
-        savers.push(harness::ours().unwrap().join("etcdctl"));
+        savers.push(harness::oxetcd().unwrap().join("etcdctl"));
     }
     savers
 }
@@ -310,7 +310,7 @@ fn snapshots_restore_and_boot() {
         hash.into_inner().hash
     });
     assert_eq!(expected.hashes[&expected.revision].0, hash);
-    // The restored member has a name and an id of its own.
+    // The restored member has its own name and id.
     expected.members.clear();
     let etcdutl = harness::reference().unwrap().program("etcdutl");
     for (number, saver) in savers().into_iter().enumerate() {

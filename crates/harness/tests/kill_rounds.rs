@@ -1,9 +1,10 @@
-//! Rounds of SIGKILL under write, lease, compaction and defragmentation load: no acknowledged write
-//! is lost, none is there in part or twice, the revision is never lower, HashKV is that of a replay
-//! of the history, and the server starts again without help. At the end the real etcd opens what is
-//! left and agrees.
+//! Rounds of SIGKILL under write, lease, compaction and defragmentation load. No acknowledged write
+//! is lost, no write is applied partially or twice, the revision never decreases, HashKV matches a
+//! replay of the history, and the server restarts without intervention. Finally Go etcd opens the
+//! directory and must agree.
 //!
-//! `OXETCD_KILL_ROUNDS` sets how many (200 for the full run), `OXETCD_SEED` where they differ.
+//! `OXETCD_KILL_ROUNDS` sets the number of rounds (200 for the full run), and `OXETCD_SEED` the
+//! seed.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 #[path = "support/kill/mod.rs"]
@@ -20,30 +21,30 @@ use std::time::Duration;
 use support::{Member, count, reference_is_under_test, runtime, server_under_test};
 use tokio::time::timeout;
 
-/// Often enough that snapshots of the log take part.
+/// The snapshot count is low enough that raft snapshots are taken.
 const FLAGS: [&str; 2] = ["--snapshot-count=300", "--log-level=warn"];
 
-/// Within this time a round gets as far as it should.
+/// How long each phase of a round may take.
 const ROUND_MAX: Duration = Duration::from_secs(60);
 
-/// A start that is killed has had less time than this.
+/// The upper bound on how long a start runs before it is killed.
 const START_MAX_MS: u64 = 60;
 
-/// What is under way when the server is killed, besides writes.
+/// What is in progress, besides writes, when the server is killed.
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Moment {
     Any,
     Compaction,
     Defragmentation,
-    /// The start that follows on a kill at any moment.
+    /// The restart that follows a kill at any moment.
     Start,
 }
 
 const MOMENTS: [Moment; 4] =
     [Moment::Any, Moment::Compaction, Moment::Defragmentation, Moment::Start];
 
-/// Waits until enough is acknowledged and the moment has come, and then for `more` writes, so that
-/// the moment is met in different places.
+/// Waits for `writes` acknowledged writes, then for `moment`, then for `more` writes, so that the
+/// kill lands at varying points.
 async fn until(ledger: &Ledger, writes: u64, moment: Moment, more: u64) {
     let mut progress = ledger.progress.subscribe();
     let reached = timeout(ROUND_MAX, progress.wait_for(|now| now.writes >= writes));
@@ -59,7 +60,7 @@ async fn until(ledger: &Ledger, writes: u64, moment: Moment, more: u64) {
     met.await.expect("the writes go on").unwrap();
 }
 
-/// All rounds together.
+/// The operation counts of all rounds.
 #[derive(Default, Debug)]
 struct Total {
     writes: u64,
@@ -91,7 +92,7 @@ struct Rounds {
 }
 
 impl Rounds {
-    /// Load, a kill, a start, a look at what is there.
+    /// Applies load, kills the server, restarts it and verifies its data.
     fn round(&mut self, number: u64) {
         let moment = MOMENTS[(number % 4) as usize];
         let (writes, more) = (50 + self.rng.below(600), self.rng.below(12));
@@ -105,9 +106,9 @@ impl Rounds {
         self.member.kill();
         self.ledger.progress.send_modify(|progress| progress.killed = true);
         runtime.block_on(async {
-            while let Some(ended) = timeout(ROUND_MAX, tasks.join_next()).await.unwrap() {
-                // Before the kill there is no reason for any of them to end.
-                let status = ended.unwrap();
+            while let Some(joined) = timeout(ROUND_MAX, tasks.join_next()).await.unwrap() {
+                // No task may fail for any reason other than the kill.
+                let status = joined.unwrap();
                 let broken = std::error::Error::source(&status).is_some();
                 assert!(broken || status.code() == tonic::Code::Unavailable, "{status:?}");
             }

@@ -1,4 +1,4 @@
-//! What a server makes of the limits and signals that its system has for processes.
+//! How the server handles resource limits and signals.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod support;
@@ -13,28 +13,28 @@ use support::{Member, runtime, script, server_under_test};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 
-/// By then a server that cannot go on has ended.
-const END_MAX: Duration = Duration::from_secs(20);
-/// So many files and sockets may be open in the tests below.
+/// A server that cannot continue exits within this time.
+const EXIT_MAX: Duration = Duration::from_secs(20);
+/// The file descriptor limit in these tests.
 const DESCRIPTORS: usize = 250;
 
-/// The server under test, with limits of `ulimit` options.
+/// Runs the server under test with the given `ulimit` options.
 fn limited(member: &mut Member, options: &str) {
     let server = server_under_test();
     let text = format!("#!/bin/sh\nulimit {options}\nexec {} \"$@\"\n", server.display());
     member.options.program = script(&member.folder().join("limited"), &text);
 }
 
-/// A client that asks something and stays.
-fn guest(port: u16) -> TcpStream {
-    let mut guest = TcpStream::connect(("127.0.0.1", port)).unwrap();
-    guest.write_all(b"GET /version HTTP/1.1\r\nHost: x\r\n\r\n").unwrap();
-    guest
+/// Opens a connection, sends a request, and keeps the connection open.
+fn idle_connection(port: u16) -> TcpStream {
+    let mut idle_connection = TcpStream::connect(("127.0.0.1", port)).unwrap();
+    idle_connection.write_all(b"GET /version HTTP/1.1\r\nHost: x\r\n\r\n").unwrap();
+    idle_connection
 }
 
-/// The log needs a new file every 64 MB; clients must not be able to take what it needs.
+/// The WAL needs a new file every 64 MB, so clients must not be able to use up all descriptors.
 #[test]
-fn clients_leave_descriptors_for_the_log() {
+fn clients_cannot_use_up_the_descriptors_of_the_wal() {
     let mut member = Member::new("guests", server_under_test(), &["--log-level=warn"]);
     limited(&mut member, &format!("-n {DESCRIPTORS}"));
     member.start();
@@ -42,11 +42,12 @@ fn clients_leave_descriptors_for_the_log() {
     runtime().block_on(async {
         let api = member.api().await;
         api.put(b"first", b"1").await.unwrap();
-        let mut guests: Vec<TcpStream> = (0..2 * DESCRIPTORS).map(|_| guest(port)).collect();
-        // One of the first was let in.
-        let mut answer = [0; 12];
-        guests[0].read_exact(&mut answer).unwrap();
-        assert_eq!(&answer, b"HTTP/1.1 200");
+        let mut connections: Vec<TcpStream> =
+            (0..2 * DESCRIPTORS).map(|_| idle_connection(port)).collect();
+        // The first connection was accepted.
+        let mut response = [0; 12];
+        connections[0].read_exact(&mut response).unwrap();
+        assert_eq!(&response, b"HTTP/1.1 200");
         let value = vec![b'x'; 1 << 20];
         for number in 0..150 {
             api.put(format!("large-{}", number % 3).as_bytes(), &value).await.unwrap();
@@ -54,18 +55,18 @@ fn clients_leave_descriptors_for_the_log() {
         let open = std::fs::read_dir(format!("/proc/{}/fd", member.server().pid())).unwrap();
         let open = open.count();
         assert!(open < DESCRIPTORS - 100, "{open} are open");
-        drop(guests);
+        drop(connections);
     });
     assert_eq!(member.terminate(), 143);
 }
 
-/// A limit on how long files may be, as `ulimit -f` and systemd's `LimitFSIZE` set it: far below the
-/// 64 MiB of the log's first segment.
+/// The file size limit, as set by `ulimit -f` or systemd's `LimitFSIZE`, is far below the 64 MiB of
+/// the first WAL segment.
 #[test]
-fn a_file_that_would_be_longer_than_it_may() {
+fn exceeding_the_file_size_limit_exits_with_the_cause() {
     let mut member = Member::new("long-file", server_under_test(), &["--log-level=warn"]);
     limited(&mut member, "-f 1000");
-    assert_eq!(member.start_and_fail(END_MAX), 1);
+    assert_eq!(member.start_and_fail(EXIT_MAX), 1);
     let log = std::fs::read_to_string(&member.options.log).unwrap();
     assert!(log.contains("wal") && log.to_lowercase().contains("file too large"), "{log}");
     std::fs::remove_file(&member.options.log).unwrap();
@@ -76,10 +77,10 @@ fn a_file_that_would_be_longer_than_it_may() {
 }
 
 #[test]
-fn a_limit_that_is_too_low_is_refused() {
+fn a_low_descriptor_limit_is_refused() {
     let mut member = Member::new("low", server_under_test(), &["--log-level=warn"]);
     limited(&mut member, "-n 100");
-    assert_eq!(member.start_and_fail(END_MAX), 1);
+    assert_eq!(member.start_and_fail(EXIT_MAX), 1);
     let log = std::fs::read_to_string(&member.options.log).unwrap();
     assert!(
         log.contains("file descriptor limit of etcd process is too low; please set higher"),
@@ -87,9 +88,9 @@ fn a_limit_that_is_too_low_is_refused() {
     );
 }
 
-/// Go programs raise the soft limit, which is low by default for programs of another kind.
+/// Go programs raise the soft limit, which is low by default for the sake of other programs.
 #[test]
-fn the_lower_of_the_two_limits_does_not_count() {
+fn a_low_soft_descriptor_limit_is_raised() {
     let mut member = Member::new("soft", server_under_test(), &["--log-level=warn"]);
     limited(&mut member, "-S -n 100");
     member.start();
@@ -97,7 +98,7 @@ fn the_lower_of_the_two_limits_does_not_count() {
 }
 
 #[test]
-fn signals_that_mean_nothing_do_nothing() {
+fn unrelated_signals_are_ignored() {
     let mut member = Member::started("signals", server_under_test(), &["--log-level=warn"]);
     let harmless =
         [Signal::USR1, Signal::USR2, Signal::ALARM, Signal::VTALARM, Signal::PROF, Signal::IO];
@@ -108,19 +109,19 @@ fn signals_that_mean_nothing_do_nothing() {
     assert_eq!(member.terminate(), 143);
 }
 
-/// Makes a program the first process of a container.
+/// Runs a program as PID 1 of a container.
 const CONTAIN: &str = "unshare --user --map-root-user --pid --fork --kill-child";
 
-/// The process that another has started.
+/// The only child of `process`.
 fn child_of(process: u32) -> Pid {
     let children = format!("/proc/{process}/task/{process}/children");
     let children = std::fs::read_to_string(children).unwrap();
     Pid::from_raw(children.trim().parse().unwrap()).unwrap()
 }
 
-/// Sends a signal to a server that is the first process of a container and waits for a member of its
-/// cluster to answer; the exit code.
-fn strike_while_it_starts(signal: Signal) -> i32 {
+/// Signals a server that runs as PID 1 while it waits for a peer's response during startup. Returns
+/// its exit code.
+fn signal_during_startup(signal: Signal) -> i32 {
     let server = server_under_test();
     let mut member = Member::new("first", server.clone(), &["--log-level=warn"]);
     let text = format!("#!/bin/sh\nexec {CONTAIN} {} \"$@\"\n", server.display());
@@ -133,19 +134,19 @@ fn strike_while_it_starts(signal: Signal) -> i32 {
         "--initial-cluster-state=existing".to_owned(),
     ]);
     member.spawn();
-    let asked = runtime.block_on(async { timeout(END_MAX, silent.accept()).await });
-    let _unanswered = asked.expect("it asks").unwrap();
+    let accepted = runtime.block_on(async { timeout(EXIT_MAX, silent.accept()).await });
+    let _connection = accepted.expect("the server dials its peer").unwrap();
     kill_process(child_of(member.server().pid()), signal).unwrap();
-    member.wait(END_MAX)
+    member.wait(EXIT_MAX)
 }
 
-/// To such a process a signal that it does not catch does nothing.
+/// PID 1 ignores every signal that it has no handler for.
 #[test]
-fn the_first_process_of_a_container_can_be_stopped_while_it_starts() {
+fn pid_1_can_be_stopped_during_startup() {
     let tried = Command::new("sh").args(["-c", &format!("{CONTAIN} true")]).status().unwrap();
-    // Not every system lets one make containers.
+    // Some systems forbid creating containers.
     if tried.success() {
-        assert_eq!(strike_while_it_starts(Signal::TERM), 2);
-        assert_eq!(strike_while_it_starts(Signal::INT), 2);
+        assert_eq!(signal_during_startup(Signal::TERM), 2);
+        assert_eq!(signal_during_startup(Signal::INT), 2);
     }
 }

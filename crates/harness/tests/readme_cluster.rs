@@ -1,7 +1,7 @@
-//! What `README.md` shows of clusters is run as it stands there: the three commands that start one,
-//! and the swap of a Go member for ours and back.
+//! Runs the cluster commands in `README.md` verbatim: the three that start a cluster, and the swap
+//! of a Go member for oxetcd and back.
 //!
-//! In a network of its own, since the commands name well-known ports. Needs root.
+//! The commands use fixed ports, so each test runs in a private network. Needs root.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod support;
@@ -13,12 +13,12 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use support::server_under_test;
 
-/// How long a cluster may take to serve.
+/// How long a cluster may take to become ready.
 const READY_MAX: Duration = Duration::from_secs(60);
 
 const PORTS: [u16; 3] = [12_379, 22_379, 32_379];
 
-/// The commands under a heading: the lines of each block of code.
+/// The lines of each code block under a heading.
 fn blocks(heading: &str) -> Vec<Vec<String>> {
     let text = std::fs::read_to_string(workspace_folder().join("README.md")).unwrap();
     let (_, section) = text.split_once(&format!("\n## {heading}\n")).expect("the heading is there");
@@ -27,17 +27,17 @@ fn blocks(heading: &str) -> Vec<Vec<String>> {
     blocks.map(|block| block.lines().map(str::to_owned).collect()).collect()
 }
 
-/// A folder in which the commands find what they name.
-struct Place {
+/// A working directory with the executables that the commands refer to.
+struct Fixture {
     servers: Vec<Child>,
     folder: Folder,
-    /// Goes last: members live in it.
+    /// Dropped last, since the members run in it.
     _network: Namespaces,
 }
 
-impl Place {
+impl Fixture {
     fn new() -> Self {
-        // Both may have to be made, which takes the machine's own network.
+        // Both may need downloads, so resolve them before leaving the machine's network.
         let (tested, _) = (server_under_test(), reference().unwrap());
         let network = Namespaces::new(1).unwrap();
         network.enter().unwrap();
@@ -59,7 +59,7 @@ impl Place {
         command
     }
 
-    /// Gives a command to a terminal of its own; its place.
+    /// Starts a command in its own process group, as a terminal would, and returns its index.
     fn start(&mut self, line: &str) -> usize {
         let log = self.folder.path().join(format!("log-{}", self.servers.len()));
         let log = std::fs::File::create(log).unwrap();
@@ -69,7 +69,7 @@ impl Place {
         self.servers.len() - 1
     }
 
-    /// SIGTERM, and waits for the end.
+    /// Sends SIGTERM and waits for the process to exit.
     fn stop(&mut self, server: usize) -> Exit {
         let child = &mut self.servers[server];
         let pid = Pid::from_raw(child.id().try_into().unwrap()).unwrap();
@@ -81,7 +81,7 @@ impl Place {
                 let signal = || 128 + status.signal().unwrap_or_default();
                 return Exit { code: status.code().unwrap_or_else(signal) };
             }
-            assert!(start.elapsed() < READY_MAX, "a member does not end");
+            assert!(start.elapsed() < READY_MAX, "a member does not exit");
             std::thread::sleep(Duration::from_millis(10));
         }
     }
@@ -98,7 +98,7 @@ impl Place {
                 );
                 std::thread::sleep(Duration::from_millis(20));
             }
-            // What the text says to ask.
+            // The health check that the README recommends.
             self.etcdctl(&format!("--endpoints=127.0.0.1:{port} endpoint health"));
         }
     }
@@ -124,10 +124,10 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for Fixture {
     fn drop(&mut self) {
         for server in &mut self.servers {
-            // One that has ended is as good.
+            // The process may have exited already.
             let _ = server.kill();
             let _ = server.wait();
         }
@@ -142,16 +142,16 @@ fn the_three_commands() -> Vec<String> {
 
 #[test]
 fn three_commands_start_a_cluster() {
-    let mut place = Place::new();
+    let mut fixture = Fixture::new();
     for line in the_three_commands() {
-        place.start(&line);
+        fixture.start(&line);
     }
-    place.wait_ready();
-    place.check("1");
-    // What the text says next shows all members, one of which leads.
+    fixture.wait_ready();
+    fixture.check("1");
+    // The README's next command lists all members, one of which is the leader.
     let text = std::fs::read_to_string(workspace_folder().join("README.md")).unwrap();
     let (_, shown) = text.split_once("`target/release/etcdctl --endpoints=").unwrap();
-    let status = place.etcdctl(&format!("--endpoints={}", shown.split('`').next().unwrap()));
+    let status = fixture.etcdctl(&format!("--endpoints={}", shown.split('`').next().unwrap()));
     assert_eq!(status.matches("127.0.0.1:").count(), 3, "{status}");
     let rows: Vec<Vec<&str>> = status
         .lines()
@@ -161,30 +161,30 @@ fn three_commands_start_a_cluster() {
     let column = rows[0].iter().position(|head| *head == "IS LEADER").unwrap();
     let leads: Vec<&str> = rows[1..].iter().map(|row| row[column]).collect();
     assert_eq!(leads.iter().filter(|leads| **leads == "true").count(), 1, "{status}");
-    assert!(place.folder.path().join("a.etcd").is_dir());
+    assert!(fixture.folder.path().join("a.etcd").is_dir());
 }
 
 #[test]
-fn a_go_member_is_swapped_for_ours_and_put_back() {
-    let mut place = Place::new();
+fn a_go_member_is_swapped_for_oxetcd_and_back() {
+    let mut fixture = Fixture::new();
     for line in the_three_commands() {
-        place.start(&line.replace("target/release/etcd ", "etcd "));
+        fixture.start(&line.replace("target/release/etcd ", "etcd "));
     }
-    place.wait_ready();
-    place.check("1");
+    fixture.wait_ready();
+    fixture.check("1");
     let swap = blocks("Swap a Go member for ours, and go back");
     assert_eq!(swap.iter().map(Vec::len).collect::<Vec<_>>(), [1, 1]);
-    let real = Place::version(PORTS[0]);
-    assert_eq!(place.stop(0).code, 143);
-    let ours = place.start(&swap[0][0]);
-    place.wait_ready();
-    place.check("2");
+    let real = Fixture::version(PORTS[0]);
+    assert_eq!(fixture.stop(0).code, 143);
+    let oxetcd = fixture.start(&swap[0][0]);
+    fixture.wait_ready();
+    fixture.check("2");
     if !support::reference_is_under_test() {
-        assert_ne!(Place::version(PORTS[0]), real);
+        assert_ne!(Fixture::version(PORTS[0]), real);
     }
-    assert_eq!(place.stop(ours).code, 143);
-    place.start(&swap[1][0]);
-    place.wait_ready();
-    assert_eq!(Place::version(PORTS[0]), real);
-    place.check("3");
+    assert_eq!(fixture.stop(oxetcd).code, 143);
+    fixture.start(&swap[1][0]);
+    fixture.wait_ready();
+    assert_eq!(Fixture::version(PORTS[0]), real);
+    fixture.check("3");
 }

@@ -1,9 +1,9 @@
-//! The reference can be had, serves, and ends.
+//! Checks that the reference can be installed, serves, and exits.
 
 use harness::{Folder, Port, Server, ServerOptions, http_get, reference};
 
 #[test]
-fn the_reference_serves_and_dies_by_the_signal() {
+fn the_reference_serves_and_exits_on_sigterm() {
     let reference = reference().unwrap();
     let folder = Folder::new("reference").unwrap();
     let (client, peer) = (Port::take().unwrap(), Port::take().unwrap());

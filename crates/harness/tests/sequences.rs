@@ -1,38 +1,38 @@
-//! The same seeded sequences of requests against the real etcd and the server under test: equal
-//! answers, equal events, and the same HashKV at every revision that is still there at the end.
+//! Runs the same seeded request sequences against Go etcd and the server under test. Responses,
+//! events, and HashKV at every remaining revision must be equal.
 //!
-//! `OXETCD_SEQUENCES` sets how many sequences run (1000 for the full run), `OXETCD_SEED` the first
-//! seed. A sequence does not depend on the ones before it: revisions in it count from its beginning.
+//! `OXETCD_SEQUENCES` sets the number of sequences (1000 for the full run), and `OXETCD_SEED` the
+//! first seed. Sequences are independent, because their revisions are relative to their start.
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
-#[path = "support/sequences/answer.rs"]
-mod answer;
 #[path = "support/sequences/generator.rs"]
 mod generator;
+#[path = "support/sequences/outcome.rs"]
+mod outcome;
 mod support;
 
-use answer::{Answer, send};
 use generator::{Generator, Request};
+use outcome::{Outcome, send};
 use proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, LeaseLeasesRequest, LeaseRevokeRequest, PutRequest,
 };
 use std::fmt::Write as _;
 use support::{Api, Member, count, runtime, server_under_test};
 
-/// Requests of a sequence.
+/// The number of requests per sequence.
 const REQUESTS: usize = 220;
 
-/// Sequences that share two servers.
+/// The number of sequences that reuse one pair of servers.
 const SHARE_MAX: u64 = 50;
 
-/// A sequence begins at this revision or later.
+/// A sequence starts at this revision or later.
 const REVISION_MIN: i64 = 10;
 
-/// Differences that are shown before the test gives up.
+/// The test stops after this many differences.
 const SHOWN_MAX: usize = 5;
 
-/// What one sequence compared.
+/// Counts of what one sequence compared.
 #[derive(Default)]
 struct Compared {
     requests: u64,
@@ -41,17 +41,18 @@ struct Compared {
     events: u64,
 }
 
-/// How far the compactions ordered so far are known to be.
+/// Whether all earlier compactions are known to have finished.
 ///
-/// A compaction's own hash answers HashKV at its revision if the compaction before it had come to
-/// its end; for one that the client did not wait for, that is a matter of luck on either server.
+/// HashKV at a compaction's revision returns that compaction's stored hash only if the previous
+/// compaction had finished. After a non-physical compaction, that depends on timing on either
+/// server.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Compactions {
     Finished,
     Unknown,
 }
 
-/// Whether a compaction's hash is there to be asked for.
+/// Whether a compaction's hash is known to be stored.
 #[derive(PartialEq, Eq)]
 enum Hash {
     Kept,
@@ -59,7 +60,7 @@ enum Hash {
 }
 
 impl Compactions {
-    /// Takes in one more, which was waited for or was not.
+    /// Records another compaction; a physical one has finished when it returns.
     fn next(&mut self, physical: bool) -> Hash {
         let before = *self;
         *self = if physical { Self::Finished } else { Self::Unknown };
@@ -111,23 +112,23 @@ impl Pair {
             }
         }
         let (mut first, mut last) = generator.available();
-        // The first waits for the compactions before it, the second's hash is kept.
+        // The first compaction waits for the earlier ones, so that the second one's hash is stored.
         for _ in 0..2 {
             if first == last {
                 let put = PutRequest { key: "start".into(), ..PutRequest::default() };
-                self.ask_both(Request::Put(put)).await?;
+                self.send_to_both(Request::Put(put)).await?;
                 last += 1;
             }
             first += 1;
             let compaction = CompactionRequest { revision: first, physical: true };
-            self.ask_both(Request::Compact(compaction)).await?;
+            self.send_to_both(Request::Compact(compaction)).await?;
         }
         self.compare_history(first, last, &mut compared).await?;
         Ok(compared)
     }
 
-    /// Sends a request that the generator does not know of.
-    async fn ask_both(&self, request: Request) -> Result<(), String> {
+    /// Sends a request to both servers, bypassing the generator.
+    async fn send_to_both(&self, request: Request) -> Result<(), String> {
         let (one, two) = (&self.expected.1, &self.found.1);
         let (expected, found) = tokio::join!(send(one, &request), send(two, &request));
         if expected == found && !expected.refused() {
@@ -136,7 +137,7 @@ impl Pair {
         Err(difference(REQUESTS, &[request], &expected, &found))
     }
 
-    /// Compares HashKV at a revision; 0 for the newest.
+    /// Compares HashKV at a revision; 0 means the latest.
     async fn compare_hash(&self, revision: i64, compared: &mut Compared) -> Result<(), String> {
         let (one, two) = (&self.expected.1, &self.found.1);
         let (expected, found) = tokio::join!(one.hash_kv(revision), two.hash_kv(revision));
@@ -178,7 +179,7 @@ impl Pair {
     }
 }
 
-/// Leaves one key, no lease and no history; the revision then.
+/// Resets the store to one key, no leases and no history. Returns the revision.
 async fn wipe(api: &Api) -> i64 {
     let all = vec![0_u8];
     let delete = DeleteRangeRequest {
@@ -192,7 +193,7 @@ async fn wipe(api: &Api) -> i64 {
         api.lease.clone().lease_revoke(LeaseRevokeRequest { id: lease.id }).await.unwrap();
     }
     let mut revision = 0;
-    // Revisions before the beginning are positive numbers on a new server too.
+    // Keep revisions just before the start positive, even on a new server.
     while revision < REVISION_MIN {
         revision = api.put(b"start", b"").await.unwrap().header.unwrap().revision;
     }
@@ -201,7 +202,7 @@ async fn wipe(api: &Api) -> i64 {
     revision
 }
 
-fn difference(number: usize, last: &[Request], expected: &Answer, found: &Answer) -> String {
+fn difference(number: usize, last: &[Request], expected: &Outcome, found: &Outcome) -> String {
     let mut text = format!("request {number}\n");
     for request in &last[last.len().saturating_sub(3)..] {
         let _ = writeln!(text, "  {request:?}");
@@ -211,11 +212,11 @@ fn difference(number: usize, last: &[Request], expected: &Answer, found: &Answer
 }
 
 #[test]
-fn sequences_give_equal_answers() {
+fn random_sequences_match_go_etcd() {
     let sequences = count("OXETCD_SEQUENCES", 40);
     let seed = count("OXETCD_SEED", 1);
     let (mut total, mut differences) = (Compared::default(), Vec::new());
-    // Alive at the panic, so that their folders stay to be looked at.
+    // Keep failed pairs alive until the panic, so that their directories are preserved.
     let mut kept = Vec::new();
     runtime().block_on(async {
         let mut pair = Pair::start().await;
@@ -243,10 +244,10 @@ fn sequences_give_equal_answers() {
     });
     let Compared { requests, refused, hashes, events } = total;
     println!(
-        "{sequences} sequences of {REQUESTS} requests asked for: {requests} answers equal \
+        "{sequences} sequences of {REQUESTS} requests planned: {requests} responses equal \
          ({refused} of them refusals), {hashes} hashes, {events} events; different seeds: \
          {differences:?}"
     );
     assert!(differences.is_empty());
-    assert!(refused > 0 && refused * 3 < requests, "a sound part of the requests is refused");
+    assert!(refused > 0 && refused * 3 < requests, "some requests fail, but under a third");
 }

@@ -1,5 +1,5 @@
-//! The log line that says with which settings a server starts: those that were given, and the
-//! defaults of the others, under the names and in the shapes that the real etcd gives them.
+//! The startup log line with the server's settings. Given values and defaults must appear with Go
+//! etcd's field names and formats.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod support;
@@ -9,13 +9,13 @@ use serde_json::{Map, Value};
 use std::path::PathBuf;
 use support::{Member, server_under_test};
 
-/// Fields that every line has, and those that came or whose values changed after 3.5.
+/// Fields of every log line, and fields that were added or changed after 3.5.
 const NOT_COMPARED: [&str; 5] = ["ts", "caller", "etcd-version", "v2-deprecation", "max-learners"];
 
-/// Those whose defaults changed after 3.5.
+/// Flags whose defaults changed after 3.5.
 const CHANGED_DEFAULTS: [&str; 2] = ["--snapshot-count=10000", "--max-snapshots=5"];
 
-/// Starts a program twice: with which settings, each time.
+/// Starts a server twice and returns the settings that it logged each time.
 fn settings(program: PathBuf, flags: &[&str]) -> [Map<String, Value>; 2] {
     let mut member = Member::new("settings", program, flags);
     for _ in 0..2 {
@@ -36,29 +36,29 @@ fn settings(program: PathBuf, flags: &[&str]) -> [Map<String, Value>; 2] {
 }
 
 fn compare(flags: &[&str]) {
-    let ours = settings(server_under_test(), flags);
+    let oxetcd = settings(server_under_test(), flags);
     let reference = settings(reference().unwrap().program("etcd"), flags);
-    for (ours, reference) in ours.iter().zip(&reference) {
-        assert!(ours.len() > 30, "{ours:?}");
-        for (name, value) in ours {
+    for (oxetcd, reference) in oxetcd.iter().zip(&reference) {
+        assert!(oxetcd.len() > 30, "{oxetcd:?}");
+        for (name, value) in oxetcd {
             if !NOT_COMPARED.contains(&name.as_str()) {
                 assert_eq!(Some(value), reference.get(name), "{flags:?}: {name}");
             }
         }
-        assert_eq!(ours["v2-deprecation"], "write-only");
-        assert_eq!(ours["max-learners"], 1);
+        assert_eq!(oxetcd["v2-deprecation"], "write-only");
+        assert_eq!(oxetcd["max-learners"], 1);
     }
-    let initialized = ours.each_ref().map(|fields| fields["member-initialized"].clone());
+    let initialized = oxetcd.each_ref().map(|fields| fields["member-initialized"].clone());
     assert_eq!(initialized, [false, true]);
 }
 
 #[test]
-fn defaults_are_shown() {
+fn default_settings_are_logged() {
     compare(&CHANGED_DEFAULTS);
 }
 
 #[test]
-fn what_was_given_is_shown() {
+fn given_settings_are_logged() {
     let flags = [
         "--heartbeat-interval=50",
         "--election-timeout=1234",
@@ -80,7 +80,7 @@ fn what_was_given_is_shown() {
 }
 
 #[test]
-fn periods_are_shown_as_durations() {
+fn periods_are_logged_as_durations() {
     let flags = [
         CHANGED_DEFAULTS[0],
         CHANGED_DEFAULTS[1],

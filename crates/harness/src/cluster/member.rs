@@ -1,4 +1,4 @@
-//! One member of a cluster: a server that is started again and again on one data directory.
+//! A cluster member: a server that can be restarted on the same data directory.
 
 use crate::log_line::{LogLine, read_log};
 use crate::port::Port;
@@ -7,86 +7,86 @@ use anyhow::{Context, Result, ensure};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
-/// A member. Its server is killed when this goes.
+/// A member. Its server is killed on drop.
 #[derive(Debug)]
 pub struct Member {
     server: Option<Server>,
-    /// What the next start takes.
+    /// The options for the next start.
     pub options: ServerOptions,
-    /// Where the next start listens.
+    /// The addresses for the next start.
     pub address: Address,
-    /// Keeps other tests off its ports.
+    /// Keeps the member's ports reserved.
     _ports: Vec<Port>,
 }
 
 impl Member {
-    /// A member that is not started yet, on ports that are its own.
+    /// Creates a stopped member that owns `ports`.
     #[must_use]
     pub fn new(options: ServerOptions, address: Address, ports: Vec<Port>) -> Self {
         Self { server: None, options, address, _ports: ports }
     }
 
-    /// Starts the server and does not wait.
+    /// Starts the server without waiting for it.
     ///
     /// # Errors
-    /// If it runs already or can't be started.
+    /// If it is already running or cannot be spawned.
     pub fn spawn(&mut self) -> Result<()> {
-        ensure!(self.server.is_none(), "{} runs already", self.options.name);
+        ensure!(self.server.is_none(), "{} is already running", self.options.name);
         self.server = Some(Server::spawn_at(&self.options, &self.address)?);
         Ok(())
     }
 
-    /// Starts the server and waits until it serves.
+    /// Starts the server and waits until it is ready.
     ///
     /// # Errors
-    /// If it can't be started, ends, or does not serve in time; shows the end of its log.
+    /// If it fails to start, exits, or is not ready in time; includes the tail of its log.
     pub fn start(&mut self) -> Result<()> {
         self.spawn()?;
         self.wait_ready()
     }
 
-    /// Waits until the server serves.
+    /// Waits until the server is ready.
     ///
     /// # Errors
-    /// If it ends, or does not serve in 30 s; shows the end of its log.
+    /// If it exits or is not ready within 30 s; includes the tail of its log.
     pub fn wait_ready(&mut self) -> Result<()> {
         let name = self.options.name.clone();
         self.server_mut()?.wait_ready().with_context(|| name)
     }
 
-    /// Waits until the server serves, as long as it takes up to a limit.
+    /// Waits up to `limit` for the server to become ready.
     ///
     /// # Errors
-    /// If it ends, or does not serve in this time.
+    /// If it exits or is not ready in time.
     pub fn wait_ready_within(&mut self, limit: Duration) -> Result<()> {
         let (name, start) = (self.options.name.clone(), Instant::now());
         while !self.server_mut()?.is_ready().with_context(|| name.clone())? {
-            ensure!(start.elapsed() < limit, "{name} does not serve after {limit:?}");
+            ensure!(start.elapsed() < limit, "{name} is not ready after {limit:?}");
             std::thread::sleep(Duration::from_millis(20));
         }
         Ok(())
     }
 
-    /// Sends SIGTERM and waits for the end.
+    /// Sends SIGTERM and waits for the process to exit.
     ///
     /// # Errors
-    /// If it does not run, or is not done in 30 s.
+    /// If the server is not running or has not exited within 30 s.
     pub fn terminate(&mut self) -> Result<Exit> {
         self.take()?.terminate()
     }
 
-    /// Sends SIGKILL and waits for the end.
+    /// Sends SIGKILL and waits for the process to exit.
     ///
     /// # Errors
-    /// If it does not run.
+    /// If the server is not running.
     pub fn kill(&mut self) -> Result<()> {
         self.take()?.kill()
     }
 
-    /// Sends SIGSTOP: the process stands still until [`resume`](Self::resume).
+    /// Sends SIGSTOP, which suspends the process until [`resume`](Self::resume).
     ///
     /// # Errors
-    /// If it does not run.
+    /// If the server is not running.
     pub fn pause(&self) -> Result<()> {
         self.server()?.signal(Signal::STOP)
     }
@@ -94,40 +94,40 @@ impl Member {
     /// Sends SIGCONT.
     ///
     /// # Errors
-    /// If it does not run.
+    /// If the server is not running.
     pub fn resume(&self) -> Result<()> {
         self.server()?.signal(Signal::CONT)
     }
 
-    /// Waits for a server that ends by itself.
+    /// Waits for the server to exit on its own.
     ///
     /// # Errors
-    /// If it is still there at the deadline.
-    pub fn wait_end(&mut self, deadline: Duration) -> Result<Exit> {
+    /// If it is still running at the deadline.
+    pub fn wait_exit(&mut self, deadline: Duration) -> Result<Exit> {
         let mut server = self.take()?;
-        let ended = server.wait(deadline)?;
-        ended.with_context(|| format!("{} lives after {deadline:?}", self.options.name))
+        let exited = server.wait(deadline)?;
+        exited.with_context(|| format!("{} is still running after {deadline:?}", self.options.name))
     }
 
-    /// Ends the server, if it runs, and gives what it leaves.
-    pub(crate) fn end(mut self) -> Result<ServerOptions> {
+    /// Kills the server if it is running, and returns its options.
+    pub(crate) fn into_stopped(mut self) -> Result<ServerOptions> {
         if let Some(server) = self.server.take() {
             server.kill()?;
         }
         Ok(self.options.clone())
     }
 
-    /// Removes the data directory of a member that does not run.
+    /// Removes the data directory of a stopped member.
     ///
     /// # Errors
-    /// If it runs, or as the system says.
+    /// If the server is running or the removal fails.
     pub fn wipe(&self) -> Result<()> {
-        ensure!(self.server.is_none(), "{} runs", self.options.name);
+        ensure!(self.server.is_none(), "{} is running", self.options.name);
         let folder = &self.options.data_dir;
         std::fs::remove_dir_all(folder).with_context(|| format!("remove {}", folder.display()))
     }
 
-    /// Whether it was started and not ended since.
+    /// Whether the server was started and not stopped since. Does not detect a crash.
     #[must_use]
     pub const fn is_running(&self) -> bool {
         self.server.is_some()
@@ -136,38 +136,38 @@ impl Member {
     /// The running server.
     ///
     /// # Errors
-    /// If it does not run.
+    /// If the server is not running.
     pub fn server(&self) -> Result<&Server> {
-        self.server.as_ref().with_context(|| format!("{} does not run", self.options.name))
+        self.server.as_ref().with_context(|| format!("{} is not running", self.options.name))
     }
 
     fn server_mut(&mut self) -> Result<&mut Server> {
-        self.server.as_mut().with_context(|| format!("{} does not run", self.options.name))
+        self.server.as_mut().with_context(|| format!("{} is not running", self.options.name))
     }
 
     fn take(&mut self) -> Result<Server> {
-        self.server.take().with_context(|| format!("{} does not run", self.options.name))
+        self.server.take().with_context(|| format!("{} is not running", self.options.name))
     }
 
-    /// Its name.
+    /// The value of `--name`.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.options.name
     }
 
-    /// Where clients reach it, `host:port`.
+    /// The client address, as `host:port`.
     #[must_use]
     pub fn endpoint(&self) -> String {
         self.address.client.to_string()
     }
 
-    /// What the other members call it by.
+    /// The advertised peer URL.
     #[must_use]
     pub fn peer_url(&self) -> String {
         format!("http://{}", self.address.advertised_peer)
     }
 
-    /// Everything that it logged, over all its starts.
+    /// The member's log lines from all its starts.
     #[must_use]
     pub fn log(&self) -> Vec<LogLine> {
         read_log(&self.options.log)

@@ -1,11 +1,11 @@
-//! Cuts: packets between two members that the hub drops, in one direction or both.
+//! Network partitions: the hub drops packets between two members, in one direction or both.
 
 use super::namespaces::{alias_address, own_address};
-use super::tool::{Tool, must};
+use super::tool::{Tool, run_checked};
 use anyhow::{Context, Result};
 use std::fmt::Write as _;
 
-/// Drops what goes from one address to another, for each pair in a set.
+/// Drops packets whose source and destination are in the set `pairs`.
 const RULES: &str = "
 table ip cuts {
     set pairs { type ipv4_addr . ipv4_addr; }
@@ -15,7 +15,7 @@ table ip cuts {
 }
 ";
 
-/// The cuts of a network. What clients send to members is never cut.
+/// Controls the partitions of a network. Client traffic is never dropped.
 #[derive(Clone, Copy, Debug)]
 pub struct Cuts<'a> {
     nft: &'a Tool,
@@ -31,10 +31,11 @@ impl<'a> Cuts<'a> {
         self.run(RULES)
     }
 
-    /// Replaces all cuts at once: for each pair, what the first sends the second is lost.
+    /// Atomically replaces all cuts. For each pair, packets from the first member to the second are
+    /// dropped.
     ///
     /// # Errors
-    /// If `nft` does not do it.
+    /// If `nft` fails.
     pub fn set(self, pairs: &[(usize, usize)]) -> Result<()> {
         let mut script = "flush set ip cuts pairs\n".to_owned();
         for &(from, to) in pairs {
@@ -49,10 +50,10 @@ impl<'a> Cuts<'a> {
         self.run(&script)
     }
 
-    /// Cuts all links between two groups of members, both ways.
+    /// Cuts all links between two groups of members, in both directions.
     ///
     /// # Errors
-    /// As [`set`](Self::set).
+    /// See [`set`](Self::set).
     pub fn separate(self, one: &[usize], other: &[usize]) -> Result<()> {
         let mut pairs = Vec::new();
         for &a in one {
@@ -61,17 +62,17 @@ impl<'a> Cuts<'a> {
         self.set(&pairs)
     }
 
-    /// Ends all cuts.
+    /// Removes all cuts.
     ///
     /// # Errors
-    /// As [`set`](Self::set).
-    pub fn heal(self) -> Result<()> {
+    /// See [`set`](Self::set).
+    pub fn clear(self) -> Result<()> {
         self.set(&[])
     }
 
     fn run(self, script: &str) -> Result<()> {
         let mut command = self.nft.command(Some(self.hub));
         command.args(["-f", "-"]);
-        must(command, script).map(drop).context("change the cuts")
+        run_checked(command, script).map(drop).context("change the cuts")
     }
 }

@@ -1,13 +1,12 @@
-//! A network of a test's own: a namespace for each member and a hub that routes between them.
+//! A private network: one namespace per member, and a hub that routes between them.
 //!
-//! Member i has 10.98.0.(11 + i). At the hub, 10.99.0.(11 + i) stands for it: there a proxy may
-//! listen for what others send to member i, and connect to others as member i. A cut between two
-//! members drops what goes between their addresses, the hub's for them included, so that it holds
-//! with proxies and without.
+//! Member i has the address 10.98.0.(11 + i), and the alias 10.99.0.(11 + i) on the hub. A proxy
+//! can listen on the alias for connections to member i, and dial from it on behalf of member i. A
+//! cut between two members also covers their aliases, so it works with and without proxies.
 
 use super::cuts::Cuts;
-use super::proxy::{Proxy, Route, Weather};
-use super::tool::{Tool, must};
+use super::proxy::{LinkDelay, Proxy, Route};
+use super::tool::{Tool, run_checked};
 use crate::server::Address;
 use anyhow::{Context, Result, ensure};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
@@ -19,24 +18,24 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// Where namespaces are named.
+/// The directory of named network namespaces.
 const NAMES: &str = "/run/netns";
 
-/// Every name begins with this and the process id.
+/// Every namespace name starts with this prefix and the process id.
 const PREFIX: &str = "oxetcd";
 
 const CLIENT_PORT: u16 = 2379;
 const PEER_PORT: u16 = 2380;
 
-/// The hub, as members see it.
+/// The hub's address, which is the members' default gateway.
 const HUB: Ipv4Addr = Ipv4Addr::new(10, 98, 0, 1);
 
-/// How many members have addresses.
+/// The number of available member addresses.
 const MEMBERS_MAX: usize = 200;
 
 static NEXT: AtomicU32 = AtomicU32::new(0);
 
-/// A network. Its namespaces are removed when this goes.
+/// A private network. Its namespaces are removed on drop.
 #[derive(Debug)]
 pub struct Namespaces {
     ip: Tool,
@@ -47,34 +46,35 @@ pub struct Namespaces {
 }
 
 impl Namespaces {
-    /// Makes a network with places for some members.
+    /// Creates a network with room for `capacity` members.
     ///
     /// # Errors
-    /// If the process is not root's, a tool can't be had, or the kernel refuses.
-    pub fn new(places: usize) -> Result<Self> {
-        Self::make(places, false)
+    /// If the process is not running as root, a tool is unavailable, or the kernel rejects the
+    /// setup.
+    pub fn new(capacity: usize) -> Result<Self> {
+        Self::make(capacity, false)
     }
 
-    /// Makes a network whose members reach each other through the hub's proxies only, which
-    /// [`start_proxies`](Self::start_proxies) starts.
+    /// Creates a network whose members reach each other only through the proxies that
+    /// [`start_proxies`](Self::start_proxies) starts on the hub.
     ///
     /// # Errors
-    /// As [`new`](Self::new).
-    pub fn proxied(places: usize) -> Result<Self> {
-        Self::make(places, true)
+    /// See [`new`](Self::new).
+    pub fn proxied(capacity: usize) -> Result<Self> {
+        Self::make(capacity, true)
     }
 
-    fn make(places: usize, proxied: bool) -> Result<Self> {
-        ensure!(places <= MEMBERS_MAX, "a network has {MEMBERS_MAX} places");
+    fn make(capacity: usize, proxied: bool) -> Result<Self> {
+        ensure!(capacity <= MEMBERS_MAX, "a network has at most {MEMBERS_MAX} members");
         ensure!(
             rustix::process::geteuid().is_root(),
             "tests in network namespaces need root: run them as root or in a container that is"
         );
         let (ip, nft) = (Tool::ip()?, Tool::nft()?);
-        remove_left(&ip);
+        remove_stale(&ip);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let name = |what: &str| format!("{PREFIX}-{}-{number}-{what}", std::process::id());
-        let members = (0..places).map(|member| name(&format!("m{member}"))).collect();
+        let members = (0..capacity).map(|member| name(&format!("m{member}"))).collect();
         let network = Self { ip, nft, hub: name("hub"), members, proxied };
         network.build()?;
         Ok(network)
@@ -108,67 +108,68 @@ impl Namespaces {
         let mut forward = std::process::Command::new("nsenter");
         forward.arg(format!("--net={NAMES}/{}", self.hub));
         forward.args(["sh", "-c", "echo 1 > /proc/sys/net/ipv4/ip_forward"]);
-        must(forward, "").context("let the hub route")?;
+        run_checked(forward, "").context("let the hub route")?;
         self.cuts().prepare()
     }
 
     fn batch(&self, namespace: Option<&str>, script: &str) -> Result<()> {
         let mut command = self.ip.command(namespace);
         command.args(["-batch", "-"]);
-        must(command, script).map(drop)
+        run_checked(command, script).map(drop)
     }
 
-    /// Moves this thread to the hub: it, the threads and the processes that it starts from now on
-    /// reach the members.
+    /// Moves the calling thread into the hub's namespace. The thread, and any thread or process
+    /// that it starts afterwards, can then reach the members.
     ///
     /// # Errors
-    /// As the system says.
+    /// If the namespace cannot be opened or entered.
     pub fn enter(&self) -> Result<()> {
         let file = File::open(Path::new(NAMES).join(&self.hub)).context("open the hub")?;
         move_into_link_name_space(file.as_fd(), Some(LinkNameSpaceType::Network))
             .context("enter the hub's namespace")
     }
 
-    /// Starts a proxy in front of each member. The thread has to have entered.
+    /// Starts a proxy in front of each member. The thread must have called [`enter`](Self::enter).
     ///
     /// # Errors
-    /// As the system says.
+    /// If a proxy cannot bind its address.
     pub fn start_proxies(&self, seed: u64) -> Result<Proxies> {
         let count = self.members.len();
-        let weather: Vec<Arc<Weather>> = (0..count * count)
-            .map(|pair| Arc::new(Weather::new(seed.wrapping_add(pair as u64))))
+        let delays: Vec<Arc<LinkDelay>> = (0..count * count)
+            .map(|pair| Arc::new(LinkDelay::new(seed.wrapping_add(pair as u64))))
             .collect();
         let mut listeners = Vec::new();
         for to in 0..count {
-            let weather = weather.clone();
+            let delays = delays.clone();
             let route = move |source: SocketAddr| {
                 let from = (0..count).find(|&from| source.ip() == own_address(from))?;
                 Some(Route {
                     target: SocketAddr::from((own_address(to), PEER_PORT)),
                     source: IpAddr::from(alias_address(from)),
-                    forward: Arc::clone(&weather[from * count + to]),
-                    back: Arc::clone(&weather[to * count + from]),
+                    forward: Arc::clone(&delays[from * count + to]),
+                    back: Arc::clone(&delays[to * count + from]),
                 })
             };
             let listen = SocketAddr::from((alias_address(to), PEER_PORT));
             listeners.push(Proxy::start(listen, route)?);
         }
-        Ok(Proxies { count, weather, _listeners: listeners })
+        Ok(Proxies { count, delays, _listeners: listeners })
     }
 
-    /// The cuts between members. None is made at first.
+    /// Controls the cuts between members. There are none initially.
     #[must_use]
     pub fn cuts(&self) -> Cuts<'_> {
         Cuts::new(&self.nft, &self.hub)
     }
 
-    /// Where a member lives.
+    /// The addresses and namespace of a member.
     ///
     /// # Errors
-    /// If the network has no place for it.
+    /// If `member` is beyond the network's capacity.
     pub(crate) fn address(&self, member: usize) -> Result<Address> {
         let namespace = self.members.get(member);
-        let namespace = namespace.with_context(|| format!("a network without place {member}"))?;
+        let namespace =
+            namespace.with_context(|| format!("the network has no room for member {member}"))?;
         let advertised = if self.proxied { alias_address(member) } else { own_address(member) };
         Ok(Address {
             client: SocketAddr::from((own_address(member), CLIENT_PORT)),
@@ -188,8 +189,8 @@ impl Drop for Namespaces {
         }
         let mut command = self.ip.command(None);
         command.args(["-force", "-batch", "-"]);
-        // What could not be removed is removed by a later process.
-        let _ = must(command, &script);
+        // A later process removes any namespace that is left over.
+        let _ = run_checked(command, &script);
     }
 }
 
@@ -197,35 +198,35 @@ impl Drop for Namespaces {
 #[derive(Debug)]
 pub struct Proxies {
     count: usize,
-    weather: Vec<Arc<Weather>>,
+    delays: Vec<Arc<LinkDelay>>,
     _listeners: Vec<Proxy>,
 }
 
 impl Proxies {
-    /// What happens to bytes that one member sends to another.
+    /// The delay of traffic from one member to another.
     #[must_use]
-    pub fn weather(&self, from: usize, to: usize) -> &Weather {
-        &self.weather[from * self.count + to]
+    pub fn link_delay(&self, from: usize, to: usize) -> &LinkDelay {
+        &self.delays[from * self.count + to]
     }
 
-    /// Calms all links.
-    pub fn calm(&self) {
-        self.weather.iter().for_each(|weather| weather.calm());
+    /// Removes the delays of all links.
+    pub fn clear_delays(&self) {
+        self.delays.iter().for_each(|delay| delay.clear());
     }
 }
 
-/// A member's own address.
+/// A member's address in its own namespace.
 pub fn own_address(member: usize) -> Ipv4Addr {
     Ipv4Addr::new(10, 98, 0, 11 + u8::try_from(member).expect("MEMBERS_MAX is lower"))
 }
 
-/// What stands for a member at the hub.
+/// A member's alias on the hub.
 pub fn alias_address(member: usize) -> Ipv4Addr {
     Ipv4Addr::new(10, 99, 0, 11 + u8::try_from(member).expect("MEMBERS_MAX is lower"))
 }
 
-/// Removes the namespaces of processes that are gone.
-fn remove_left(ip: &Tool) {
+/// Removes the namespaces of processes that have exited.
+fn remove_stale(ip: &Tool) {
     for entry in std::fs::read_dir(NAMES).into_iter().flatten().flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
         let mut parts = name.split('-');
@@ -236,8 +237,8 @@ fn remove_left(ip: &Tool) {
         if !alive {
             let mut command = ip.command(None);
             command.args(["netns", "delete", &name]);
-            // Another process may do the same at this moment.
-            let _ = must(command, "");
+            // Another process may be removing it concurrently.
+            let _ = run_checked(command, "");
         }
     }
 }

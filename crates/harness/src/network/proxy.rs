@@ -1,4 +1,4 @@
-//! A TCP proxy that delays what passes through it. The order of bytes stays, as TCP promises it.
+//! A TCP proxy that delays traffic and preserves byte order.
 
 use anyhow::{Context, Result, bail};
 use rustix::io::Errno;
@@ -10,41 +10,41 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// What is read at once.
-const PIECE_BYTES_MAX: usize = 64 << 10;
+/// The size of one read.
+const CHUNK_BYTES_MAX: usize = 64 << 10;
 
-/// Pieces under way in one direction of a connection; then the sender has to wait.
-const PIECES_MAX: usize = 256;
+/// Chunks in flight in one direction of a connection before the sender blocks.
+const CHUNKS_MAX: usize = 256;
 
-/// How long an attempt to connect may take, and how many there are.
+/// The timeout of one connection attempt, and the number of attempts.
 const CONNECT_MAX: Duration = Duration::from_millis(300);
 const CONNECT_TRIES: u32 = 40;
 
-/// What happens to bytes on one way of a link.
+/// The delay in one direction of a link.
 #[derive(Debug)]
-pub struct Weather {
+pub struct LinkDelay {
     delay_us: AtomicU64,
     jitter_us: AtomicU64,
     random: AtomicU64,
 }
 
-impl Weather {
-    /// No delay.
+impl LinkDelay {
+    /// Starts without delay; `seed` determines the jitter.
     #[must_use]
     pub const fn new(seed: u64) -> Self {
         let (delay_us, jitter_us) = (AtomicU64::new(0), AtomicU64::new(0));
         Self { delay_us, jitter_us, random: AtomicU64::new(seed) }
     }
 
-    /// Each piece takes `delay` and up to `jitter` more from now on.
+    /// Delays each later chunk by `delay` plus up to `jitter`.
     pub fn set(&self, delay: Duration, jitter: Duration) {
         let us = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
         self.delay_us.store(us(delay), Ordering::Relaxed);
         self.jitter_us.store(us(jitter), Ordering::Relaxed);
     }
 
-    /// No delay from now on.
-    pub fn calm(&self) {
+    /// Removes the delay.
+    pub fn clear(&self) {
         self.set(Duration::ZERO, Duration::ZERO);
     }
 
@@ -64,20 +64,20 @@ impl Weather {
     }
 }
 
-/// Where a connection goes on.
+/// Where a connection is forwarded to.
 #[derive(Clone, Debug)]
 pub struct Route {
-    /// Who is connected to.
+    /// The address to connect to.
     pub target: SocketAddr,
     /// The address to connect from.
     pub source: IpAddr,
-    /// For what the one who connected sends.
-    pub forward: Arc<Weather>,
-    /// For what it gets.
-    pub back: Arc<Weather>,
+    /// The delay from the client to the target.
+    pub forward: Arc<LinkDelay>,
+    /// The delay from the target to the client.
+    pub back: Arc<LinkDelay>,
 }
 
-/// A listening proxy. It and its connections end when this goes.
+/// A listening proxy. Dropping it closes the listener and all connections.
 #[derive(Debug)]
 pub struct Proxy {
     address: SocketAddr,
@@ -86,16 +86,16 @@ pub struct Proxy {
 
 #[derive(Debug, Default)]
 struct Shared {
-    ended: AtomicBool,
+    stopped: AtomicBool,
     open: Mutex<Vec<TcpStream>>,
 }
 
 impl Proxy {
-    /// Listens at an address. `route` says where a connection from an address goes on; `None`
-    /// refuses it.
+    /// Listens on `address`. `route` maps a client's address to its route; `None` refuses the
+    /// connection.
     ///
     /// # Errors
-    /// If the address can't be had.
+    /// If the address cannot be bound.
     pub fn start(
         address: SocketAddr,
         route: impl Fn(SocketAddr) -> Option<Route> + Send + 'static,
@@ -106,15 +106,15 @@ impl Proxy {
         let for_thread = Arc::clone(&shared);
         std::thread::spawn(move || {
             for stream in listener.incoming() {
-                if for_thread.ended.load(Ordering::Relaxed) {
+                if for_thread.stopped.load(Ordering::Relaxed) {
                     return;
                 }
                 let Ok(stream) = stream else { continue };
                 if let Some(route) = stream.peer_addr().ok().and_then(&route) {
                     let shared = Arc::clone(&for_thread);
                     std::thread::spawn(move || {
-                        // A connection that can't be made is one that ends.
-                        let _ = pass(stream, &route, &shared);
+                        // If the target is unreachable, the client sees its connection close.
+                        let _ = relay(stream, &route, &shared);
                     });
                 }
             }
@@ -125,18 +125,18 @@ impl Proxy {
 
 impl Drop for Proxy {
     fn drop(&mut self) {
-        self.shared.ended.store(true, Ordering::Relaxed);
+        self.shared.stopped.store(true, Ordering::Relaxed);
         let mut open = self.shared.open.lock().unwrap_or_else(PoisonError::into_inner);
         for stream in open.drain(..) {
             let _ = stream.shutdown(Shutdown::Both);
         }
-        // Wakes the listener, which then ends.
+        // Wakes the accept loop so that it exits.
         let _ = TcpStream::connect_timeout(&self.address, Duration::from_secs(1));
     }
 }
 
-/// Joins two connections until one of them ends.
-fn pass(client: TcpStream, route: &Route, shared: &Shared) -> Result<()> {
+/// Relays data between the client and the target until either connection closes.
+fn relay(client: TcpStream, route: &Route, shared: &Shared) -> Result<()> {
     let server = connect(route)?;
     client.set_nodelay(true).context("set an option")?;
     server.set_nodelay(true).context("set an option")?;
@@ -147,10 +147,10 @@ fn pass(client: TcpStream, route: &Route, shared: &Shared) -> Result<()> {
     }
     let forward = (copy(&client)?, copy(&server)?, Arc::clone(&route.forward));
     let back = (copy(&server)?, copy(&client)?, Arc::clone(&route.back));
-    let threads = [forward, back].map(|(from, to, weather)| {
-        let (sender, receiver) = sync_channel(PIECES_MAX);
-        let reader = std::thread::spawn(move || read_pieces(from, &sender, &weather));
-        (reader, std::thread::spawn(move || write_pieces(to, &receiver)))
+    let threads = [forward, back].map(|(from, to, link_delay)| {
+        let (sender, receiver) = sync_channel(CHUNKS_MAX);
+        let reader = std::thread::spawn(move || read_chunks(from, &sender, &link_delay));
+        (reader, std::thread::spawn(move || write_chunks(to, &receiver)))
     });
     for (reader, writer) in threads {
         let _ = (reader.join(), writer.join());
@@ -164,8 +164,8 @@ fn pass(client: TcpStream, route: &Route, shared: &Shared) -> Result<()> {
     Ok(())
 }
 
-/// Tries often: where a link is cut for a while, whoever connects has to wait no longer for it than
-/// without a proxy, which the pauses of one attempt's own repetitions would add to theirs.
+/// Retries with short timeouts. Otherwise, after a temporary cut, the kernel's SYN backoff here
+/// would add to the client's own, and the client would wait longer than without a proxy.
 fn connect(route: &Route) -> Result<TcpStream> {
     for _ in 0..CONNECT_TRIES {
         match attempt(route) {
@@ -173,40 +173,40 @@ fn connect(route: &Route) -> Result<TcpStream> {
             outcome => return outcome.context("connect"),
         }
     }
-    bail!("{} does not answer", route.target)
+    bail!("connecting to {} timed out", route.target)
 }
 
 fn attempt(route: &Route) -> rustix::io::Result<TcpStream> {
     let family = if route.source.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
     let socket = rustix::net::socket(family, SocketType::STREAM, None)?;
     rustix::net::bind(&socket, &SocketAddr::from((route.source, 0)))?;
-    // A connection that is not there by then is given up.
+    // The send timeout also bounds `connect`.
     sockopt::set_socket_timeout(&socket, sockopt::Timeout::Send, Some(CONNECT_MAX))?;
     rustix::net::connect(&socket, &route.target)?;
     sockopt::set_socket_timeout(&socket, sockopt::Timeout::Send, None)?;
     Ok(TcpStream::from(socket))
 }
 
-/// A piece and when it is due.
-type Piece = (Instant, Vec<u8>);
+/// Bytes and the time at which to deliver them.
+type Chunk = (Instant, Vec<u8>);
 
-fn read_pieces(mut from: TcpStream, to: &SyncSender<Piece>, weather: &Weather) {
-    let mut buffer = vec![0; PIECE_BYTES_MAX];
+fn read_chunks(mut from: TcpStream, to: &SyncSender<Chunk>, link_delay: &LinkDelay) {
+    let mut buffer = vec![0; CHUNK_BYTES_MAX];
     while let Ok(count @ 1..) = from.read(&mut buffer) {
-        let due = Instant::now() + weather.next();
+        let due = Instant::now() + link_delay.next();
         if to.send((due, buffer[..count].to_vec())).is_err() {
             break;
         }
     }
-    // Nobody will read what comes later.
+    // Later data would never be read.
     let _ = from.shutdown(Shutdown::Read);
 }
 
-fn write_pieces(mut to: TcpStream, from: &Receiver<Piece>) {
-    while let Ok((due, piece)) = from.recv() {
+fn write_chunks(mut to: TcpStream, from: &Receiver<Chunk>) {
+    while let Ok((due, chunk)) = from.recv() {
         std::thread::sleep(due.saturating_duration_since(Instant::now()));
-        if to.write_all(&piece).is_err() {
-            // The other way can't go on either.
+        if to.write_all(&chunk).is_err() {
+            // Close the other direction too.
             let _ = to.shutdown(Shutdown::Both);
             return;
         }
@@ -219,8 +219,8 @@ mod tests {
     use super::*;
     use std::net::Ipv4Addr;
 
-    /// A server that sends back what it gets, behind a proxy.
-    fn echo_behind_proxy() -> (Proxy, Arc<Weather>, TcpStream) {
+    /// An echo server behind a proxy.
+    fn echo_behind_proxy() -> (Proxy, Arc<LinkDelay>, TcpStream) {
         let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let server = TcpListener::bind(any).unwrap();
         let target = server.local_addr().unwrap();
@@ -230,18 +230,18 @@ mod tests {
             std::io::copy(&mut stream, &mut copy).unwrap();
             let _ = copy.shutdown(Shutdown::Write);
         });
-        let weather = Arc::new(Weather::new(1));
-        let (forward, back) = (Arc::clone(&weather), Arc::new(Weather::new(2)));
+        let link_delay = Arc::new(LinkDelay::new(1));
+        let (forward, back) = (Arc::clone(&link_delay), Arc::new(LinkDelay::new(2)));
         let route = Route { target, source: IpAddr::from(Ipv4Addr::LOCALHOST), forward, back };
         let port = crate::Port::take().unwrap();
         let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, port.number()));
         let proxy = Proxy::start(listen, move |_| Some(route.clone())).unwrap();
         let stream = TcpStream::connect(listen).unwrap();
         stream.set_nodelay(true).unwrap();
-        (proxy, weather, stream)
+        (proxy, link_delay, stream)
     }
 
-    fn answer_time(stream: &mut TcpStream) -> Duration {
+    fn round_trip_time(stream: &mut TcpStream) -> Duration {
         let start = Instant::now();
         stream.write_all(b"ping").unwrap();
         let mut reply = [0; 4];
@@ -252,19 +252,19 @@ mod tests {
 
     #[test]
     fn bytes_are_delayed() {
-        let (_proxy, weather, mut stream) = echo_behind_proxy();
-        answer_time(&mut stream);
-        weather.set(Duration::from_millis(150), Duration::from_millis(100));
+        let (_proxy, link_delay, mut stream) = echo_behind_proxy();
+        round_trip_time(&mut stream);
+        link_delay.set(Duration::from_millis(150), Duration::from_millis(100));
         for _ in 0..3 {
-            assert!(answer_time(&mut stream) >= Duration::from_millis(150));
+            assert!(round_trip_time(&mut stream) >= Duration::from_millis(150));
         }
-        weather.calm();
-        let fastest = (0..20).map(|_| answer_time(&mut stream)).min().unwrap();
+        link_delay.clear();
+        let fastest = (0..20).map(|_| round_trip_time(&mut stream)).min().unwrap();
         assert!(fastest < Duration::from_millis(100), "{fastest:?} without delay");
     }
 
     #[test]
-    fn a_target_that_takes_nobody_for_a_while_is_tried_again() {
+    fn connect_retries_while_the_backlog_is_full() {
         let socket = rustix::net::socket(AddressFamily::INET, SocketType::STREAM, None).unwrap();
         rustix::net::bind(&socket, &SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).unwrap();
         rustix::net::listen(&socket, 0).unwrap();
@@ -272,8 +272,8 @@ mod tests {
         let route = Route {
             target: listener.local_addr().unwrap(),
             source: IpAddr::from(Ipv4Addr::LOCALHOST),
-            forward: Arc::new(Weather::new(1)),
-            back: Arc::new(Weather::new(2)),
+            forward: Arc::new(LinkDelay::new(1)),
+            back: Arc::new(LinkDelay::new(2)),
         };
         let mut waiting = Vec::new();
         let refusal = loop {
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_passes_through() {
+    fn half_close_is_forwarded() {
         let (_proxy, _, mut stream) = echo_behind_proxy();
         stream.write_all(b"last").unwrap();
         stream.shutdown(Shutdown::Write).unwrap();
@@ -301,9 +301,9 @@ mod tests {
     }
 
     #[test]
-    fn connections_end_with_the_proxy() {
+    fn dropping_the_proxy_closes_its_connections() {
         let (proxy, _, mut stream) = echo_behind_proxy();
-        answer_time(&mut stream);
+        round_trip_time(&mut stream);
         drop(proxy);
         let mut rest = Vec::new();
         assert!(matches!(stream.read_to_end(&mut rest), Ok(0) | Err(_)));

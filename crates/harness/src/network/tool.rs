@@ -1,4 +1,4 @@
-//! Programs of Debian that the machine may lack.
+//! Finds Debian tools, and installs them if the machine lacks them.
 
 use crate::folder::target_folder;
 use crate::install;
@@ -7,7 +7,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// A program and, where it had to be unpacked, its libraries.
+/// An executable and, if it was unpacked from a package, its libraries.
 #[derive(Clone, Debug)]
 pub struct Tool {
     program: PathBuf,
@@ -19,15 +19,15 @@ impl Tool {
     /// `nft`, which filters packets.
     ///
     /// # Errors
-    /// If it is not there and can't be installed.
+    /// If it is missing and cannot be installed.
     pub fn nft() -> Result<Self> {
         Self::find("nft", "nftables")
     }
 
-    /// `ip`, which makes namespaces and links.
+    /// `ip`, which creates namespaces and links.
     ///
     /// # Errors
-    /// If it is not there and can't be installed.
+    /// If it is missing and cannot be installed.
     pub fn ip() -> Result<Self> {
         Self::find("ip", "iproute2")
     }
@@ -41,15 +41,14 @@ impl Tool {
             return Ok(Self { program, libraries: None });
         }
         let tools = target_folder().join("tools");
-        std::fs::create_dir_all(&tools).with_context(|| format!("make {}", tools.display()))?;
-        // Only one process installs; the others wait and find what it left.
+        std::fs::create_dir_all(&tools).with_context(|| format!("create {}", tools.display()))?;
+        // One process installs; the others wait and reuse the result.
         let lock = std::fs::File::create(tools.join("lock")).context("make the lock file")?;
         lock.lock().context("wait for the lock file")?;
         let folder = tools.join(name);
         if !folder.is_dir() {
-            install::package(&folder, package).with_context(|| {
-                format!("the program {name} is not there, nor could be installed")
-            })?;
+            install::package(&folder, package)
+                .with_context(|| format!("{name} is missing and could not be installed"))?;
         }
         Self::unpacked(name, &folder)
     }
@@ -65,7 +64,7 @@ impl Tool {
         Ok(Self { program, libraries: Some(libraries) })
     }
 
-    /// A command that runs it, in a network namespace where one is named.
+    /// A command that runs the tool, in `namespace` if one is given.
     pub fn command(&self, namespace: Option<&str>) -> Command {
         let mut command = match namespace {
             Some(namespace) => {
@@ -87,11 +86,11 @@ impl Tool {
     }
 }
 
-/// Runs a command that has to do well.
+/// Runs a command and returns its standard output.
 ///
 /// # Errors
-/// What it said on standard error.
-pub fn must(mut command: Command, stdin: &str) -> Result<String> {
+/// If the command fails; includes its standard error.
+pub fn run_checked(mut command: Command, stdin: &str) -> Result<String> {
     let shown = format!("{command:?}");
     command.stdin(std::process::Stdio::piped());
     command.stdout(std::process::Stdio::piped()).stderr(std::process::Stdio::piped());
@@ -100,7 +99,7 @@ pub fn must(mut command: Command, stdin: &str) -> Result<String> {
     std::io::Write::write_all(&mut input, stdin.as_bytes()).context("write to a command")?;
     drop(input);
     let output = child.wait_with_output().with_context(|| format!("run {shown}"))?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{shown}: {}", said.trim());
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{shown}: {}", stderr.trim());
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

@@ -1,55 +1,56 @@
-//! How a line of a sequence is written.
+//! Parses the lines of a sequence.
 
 use crate::mask::Mask;
 use anyhow::{Context, Result, bail, ensure};
 
-/// A line.
+/// A parsed line.
 #[derive(Clone, Debug)]
 pub struct Line {
     /// Counted from 1.
     pub number: usize,
-    /// As written.
+    /// The source text.
     pub text: String,
-    /// What it asks for.
+    /// The action to perform.
     pub action: Action,
 }
 
-/// What a line asks for.
+/// The action of a line.
 #[derive(Clone, Debug)]
 pub enum Action {
-    /// To run a command, and others while it runs.
+    /// Runs a command and its concurrent commands.
     Run(Command),
-    /// To end the server with SIGTERM and start it again with these flags.
+    /// Stops the server with SIGTERM and restarts it with these flags.
     Restart(Vec<String>),
-    /// To end the server with SIGKILL and start it again.
+    /// Stops the server with SIGKILL and restarts it.
     Kill,
 }
 
-/// A command of `etcdctl`.
+/// An `etcdctl` command.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Command {
-    /// As written.
+    /// The source text.
     pub text: String,
     /// The arguments; bytes, since keys need not be text.
     pub words: Vec<Vec<u8>>,
-    /// Its environment.
+    /// Environment variables.
     pub variables: Vec<(String, String)>,
-    /// What it reads.
+    /// The bytes written to standard input.
     pub stdin: Vec<u8>,
-    /// Where the first id of its output is kept.
+    /// The variable that receives the first id in the output.
     pub save: Option<String>,
-    /// How its output is masked beyond what always is.
+    /// Masks applied in addition to the default ones.
     pub masks: Vec<Mask>,
-    /// After how many lines of output it is interrupted; `None` for one that ends.
+    /// The number of output lines after which the command is interrupted; `None` if it exits on its
+    /// own.
     pub lines: Option<usize>,
-    /// After how many lines of output the commands beside it begin.
+    /// The number of output lines after which the concurrent commands start.
     pub after: usize,
-    /// What runs beside it, in order.
-    pub beside: Vec<Command>,
+    /// Commands that run, in order, while this one is running.
+    pub concurrent: Vec<Command>,
 }
 
 impl Line {
-    /// Reads a line that is neither empty nor a comment.
+    /// Parses a line that is neither empty nor a comment.
     pub fn parse(number: usize, text: &str) -> Result<Self> {
         let action = match text {
             _ if text.starts_with("!restart") => {
@@ -62,10 +63,10 @@ impl Line {
         Ok(Self { number, text: text.to_owned(), action })
     }
 
-    /// How many commands it runs.
+    /// The number of commands in the line.
     pub fn command_count(&self) -> usize {
         match &self.action {
-            Action::Run(command) => 1 + command.beside.len(),
+            Action::Run(command) => 1 + command.concurrent.len(),
             Action::Restart(_) | Action::Kill => 0,
         }
     }
@@ -88,9 +89,9 @@ impl Command {
             commands.push(command);
         }
         let mut commands = commands.into_iter();
-        let mut first = commands.next().context("there is a command")?;
-        first.beside = commands.collect();
-        ensure!(first.lines.is_some() || first.beside.is_empty(), "`|` needs lines=");
+        let mut first = commands.next().context("the line has no command")?;
+        first.concurrent = commands.collect();
+        ensure!(first.lines.is_some() || first.concurrent.is_empty(), "`|` needs lines=");
         Ok(first)
     }
 
@@ -109,16 +110,16 @@ impl Command {
         Ok(())
     }
 
-    /// Takes words up to the next `|`; returns what is behind it.
+    /// Consumes words up to the next `|` and returns the text after it.
     fn take<'a>(&mut self, text: &'a str) -> Result<&'a str> {
         let mut rest = text;
         let mut end = text.len();
-        let mut behind = "";
+        let mut remainder = "";
         while let Some((token, after)) = token(rest)? {
             match token {
                 Token::Pipe => {
                     end = text.len() - rest.trim_start().len();
-                    behind = after.trim_start();
+                    remainder = after.trim_start();
                     break;
                 }
                 Token::Input => match self::token(after)? {
@@ -126,7 +127,7 @@ impl Command {
                         self.stdin = bytes;
                         rest = after;
                     }
-                    _ => bail!("`<` is followed by a text"),
+                    _ => bail!("`<` must be followed by a string"),
                 },
                 Token::Word { bytes, plain } => {
                     self.word(bytes, plain);
@@ -135,8 +136,8 @@ impl Command {
             }
         }
         text[..end].trim_end().clone_into(&mut self.text);
-        ensure!(!self.words.is_empty(), "a command has words");
-        Ok(behind)
+        ensure!(!self.words.is_empty(), "the command is empty");
+        Ok(remainder)
     }
 
     fn word(&mut self, bytes: Vec<u8>, plain: bool) {
@@ -157,7 +158,7 @@ impl Command {
 enum Token {
     Word {
         bytes: Vec<u8>,
-        /// Begins without a quote.
+        /// The word does not start with a quote.
         plain: bool,
     },
     /// `<`
@@ -166,7 +167,7 @@ enum Token {
     Pipe,
 }
 
-/// The first token of a line, and what follows.
+/// Returns the first token of a line and the remaining text.
 fn token(line: &str) -> Result<Option<(Token, &str)>> {
     let rest = line.trim_start();
     let Some(first) = rest.chars().next() else {
@@ -185,7 +186,7 @@ fn token(line: &str) -> Result<Option<(Token, &str)>> {
     Ok(Some((Token::Word { bytes, plain }, after)))
 }
 
-/// One word, maybe of several quoted and unquoted parts, and what follows.
+/// Returns one word, which may mix quoted and unquoted parts, and the remaining text.
 fn word(mut rest: &str) -> Result<(Vec<u8>, &str)> {
     let mut bytes = Vec::new();
     while let Some(first) = rest.chars().next().filter(|first| *first != ' ') {
@@ -213,13 +214,15 @@ fn quoted<'a>(mut rest: &'a str, bytes: &mut Vec<u8>) -> Result<&'a str> {
         match first {
             '"' => return Ok(rest),
             '\\' => {
-                let escaped = rest.chars().next().context("`\\` is followed by something")?;
+                let escaped =
+                    rest.chars().next().context("`\\` must be followed by a character")?;
                 rest = &rest[escaped.len_utf8()..];
                 match escaped {
                     'n' => bytes.push(b'\n'),
                     't' => bytes.push(b'\t'),
                     'x' => {
-                        let digits = rest.get(..2).context("`\\x` is followed by two digits")?;
+                        let digits =
+                            rest.get(..2).context("`\\x` must be followed by two digits")?;
                         bytes.push(u8::from_str_radix(digits, 16).context("`\\x` and digits")?);
                         rest = &rest[2..];
                     }
@@ -240,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn words_are_a_shells() {
+    fn words_are_split_as_in_a_shell() {
         let text = r#"ETCDCTL_HEX=true --a=b put "a \n\x41" 'b "c"' d"e f" x=y < "in\n""#;
         let command = Command::parse(text).unwrap();
         assert_eq!(words(&command), ["--a=b", "put", "a \nA", "b \"c\"", "de f", "x=y"]);
@@ -249,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_and_commands_beside() {
+    fn settings_and_concurrent_commands_are_parsed() {
         let text =
             "[lines=2 after=1 mask=hash,ttl save=L] watch a '|' | put a \"| b\" | [lines=3] del a";
         let command = Command::parse(text).unwrap();
@@ -257,14 +260,15 @@ mod tests {
         assert_eq!((command.lines, command.after), (Some(2), 1));
         assert_eq!(command.masks, [Mask::Hash, Mask::Ttl]);
         assert_eq!((command.save.as_deref(), command.text.as_str()), (Some("L"), "watch a '|'"));
-        let beside: Vec<_> = command.beside.iter().map(|beside| beside.text.as_str()).collect();
-        assert_eq!(beside, ["put a \"| b\"", "del a"]);
-        assert_eq!(words(&command.beside[0]), ["put", "a", "| b"]);
-        assert_eq!(command.beside[1].lines, Some(3));
+        let concurrent: Vec<_> =
+            command.concurrent.iter().map(|concurrent| concurrent.text.as_str()).collect();
+        assert_eq!(concurrent, ["put a \"| b\"", "del a"]);
+        assert_eq!(words(&command.concurrent[0]), ["put", "a", "| b"]);
+        assert_eq!(command.concurrent[1].lines, Some(3));
     }
 
     #[test]
-    fn faults_are_found() {
+    fn malformed_lines_are_rejected() {
         for text in ["put \"a", "put 'a", "[lines=x] a", "[a] b", "a | b", "[mask=x] a", "a <"] {
             assert!(Command::parse(text).is_err(), "{text}");
         }

@@ -1,4 +1,4 @@
-//! Runs commands of `etcdctl` and keeps what they did.
+//! Runs `etcdctl` commands and records their outcomes.
 
 use super::line::Command;
 use crate::http::http_get;
@@ -20,16 +20,16 @@ use std::time::{Duration, Instant};
 /// How long one command may take.
 const COMMAND_MAX: Duration = Duration::from_secs(60);
 
-/// How long the lines of a command that does not end may take.
+/// How long to wait for output from a command that does not exit on its own.
 const LINES_MAX: Duration = Duration::from_secs(15);
 
-/// Lines that a command may print before somebody reads them.
-const LINES_WAITING: usize = 10_000;
+/// The capacity of the queue of unread output lines.
+const LINE_QUEUE_MAX: usize = 10_000;
 
-/// What a command did, masked.
+/// The masked output and the exit code of a command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Outcome {
-    /// The line of the sequence.
+    /// The line number in the sequence.
     pub number: usize,
     /// The command, as written.
     pub text: String,
@@ -46,7 +46,7 @@ pub struct Runner {
     port: u16,
     variables: BTreeMap<String, String>,
     masks: Masks,
-    /// How many watchers the server counts when nobody watches.
+    /// The server's watcher count while no command is watching.
     idle_watchers: f64,
 }
 
@@ -66,15 +66,15 @@ impl Runner {
         }
     }
 
-    /// Runs a command and those beside it.
+    /// Runs a command and its concurrent commands.
     pub fn run(&mut self, number: usize, command: &Command) -> Result<Vec<Outcome>> {
         match command.lines {
-            None => Ok(vec![self.run_to_end(number, command)?]),
+            None => Ok(vec![self.run_to_completion(number, command)?]),
             Some(lines) => self.run_lines(number, command, lines),
         }
     }
 
-    fn run_to_end(&mut self, number: usize, command: &Command) -> Result<Outcome> {
+    fn run_to_completion(&mut self, number: usize, command: &Command) -> Result<Outcome> {
         let stdin = self.expand(&command.stdin)?;
         let process = self.process(command)?;
         let done = run(Run { command: process, stdin, deadline: COMMAND_MAX })?;
@@ -95,17 +95,17 @@ impl Runner {
         })
     }
 
-    /// Runs a command until it has printed so many lines, and others beside it.
+    /// Runs a command until it has printed `lines` lines, and its concurrent commands meanwhile.
     fn run_lines(
         &mut self,
         number: usize,
         command: &Command,
         lines: usize,
     ) -> Result<Vec<Outcome>> {
-        let watched = command.after == 0 && !command.beside.is_empty();
+        let watched = command.after == 0 && !command.concurrent.is_empty();
         if watched {
-            // Watchers of the command before may still be there; some never go (etcd 3.5 keeps
-            // counting one whose creation was denied).
+            // The previous command's watchers may still be counted, some forever: etcd 3.5 keeps
+            // counting a watcher whose creation was denied.
             let idle = self.idle_watchers;
             self.idle_watchers = self.wait_for_watchers(|count| count <= idle);
         }
@@ -116,9 +116,9 @@ impl Runner {
             let idle = self.idle_watchers;
             self.wait_for_watchers(|count| count > idle);
         }
-        let mut beside = Vec::new();
-        for other in &command.beside {
-            beside.extend(self.run(number, other)?);
+        let mut concurrent = Vec::new();
+        for other in &command.concurrent {
+            concurrent.extend(self.run(number, other)?);
         }
         seen.extend(running.lines(lines - command.after)?);
         if let Some(name) = &command.save {
@@ -130,11 +130,11 @@ impl Runner {
         let text = command.text.clone();
         let mut outcomes =
             vec![Outcome { number, text, stdout, stderr: String::new(), code: None }];
-        outcomes.extend(beside);
+        outcomes.extend(concurrent);
         Ok(outcomes)
     }
 
-    /// Keeps the first id of an output; where there is none, the difference shows in what follows.
+    /// Saves the first id in `output`. If there is none, later commands show the difference.
     fn save(&mut self, name: &str, output: &str) {
         let id = first_id(output).unwrap_or_else(|| "nothing".to_owned());
         self.variables.insert(name.to_owned(), id);
@@ -149,7 +149,7 @@ impl Runner {
         for (name, _) in clean {
             process.env_remove(name);
         }
-        // A command says itself where it goes, if it goes elsewhere.
+        // A command may name its own endpoints.
         let elsewhere = command.words.iter().any(|word| word.starts_with(b"--endpoints"))
             || command.variables.iter().any(|(name, _)| name == "ETCDCTL_ENDPOINTS");
         if !elsewhere {
@@ -166,7 +166,7 @@ impl Runner {
         Ok(process)
     }
 
-    /// Puts in the values of `$NAME`.
+    /// Substitutes `$NAME` variables.
     fn expand(&self, bytes: &[u8]) -> Result<Vec<u8>> {
         let mut out = Vec::with_capacity(bytes.len());
         let mut rest = bytes;
@@ -174,7 +174,7 @@ impl Runner {
             rest = after;
             let is_name = |byte: &u8| byte.is_ascii_uppercase() || b"0123456789_".contains(byte);
             let length = after.iter().take_while(|byte| is_name(byte)).count();
-            // Variables of programs that etcdctl runs are theirs.
+            // `$ETCD_*` is left for the programs that etcdctl runs.
             if *first != b'$' || length == 0 || after.starts_with(b"ETCD_") {
                 out.push(*first);
                 continue;
@@ -188,7 +188,7 @@ impl Runner {
         Ok(out)
     }
 
-    /// How many watchers the server says it has.
+    /// The watcher count from the server's metrics.
     fn watchers(&self) -> Option<f64> {
         let metrics = http_get(self.port, "/metrics").ok()?.body;
         let line = metrics
@@ -197,8 +197,8 @@ impl Runner {
         line?.trim().parse().ok()
     }
 
-    /// Waits until there are enough watchers, for at most two seconds: a command that watches does
-    /// not say when it does. Returns how many there are.
+    /// Waits up to two seconds for the watcher count to satisfy `enough`, because a command does
+    /// not report when its watch is established. Returns the count.
     fn wait_for_watchers(&self, enough: impl Fn(f64) -> bool) -> f64 {
         let start = Instant::now();
         loop {
@@ -211,7 +211,7 @@ impl Runner {
     }
 }
 
-/// The output as text: protobuf by its fields.
+/// The output as text, with protobuf formatted field by field.
 fn shown(command: &Command, stdout: &[u8]) -> String {
     let text = String::from_utf8_lossy(stdout).into_owned();
     let protobuf = command.words.iter().any(|word| word.ends_with(b"protobuf"));
@@ -230,11 +230,11 @@ fn first_id(text: &str) -> Option<String> {
     ids.next().map(str::to_owned)
 }
 
-/// A command that does not end by itself. Killed when this goes.
+/// A command that does not exit on its own. Killed on drop.
 struct Running {
     child: Child,
     lines: Receiver<String>,
-    /// Open as long as the command is to live.
+    /// Kept open so that the command does not see end of input.
     _stdin: std::process::ChildStdin,
 }
 
@@ -244,16 +244,16 @@ impl Running {
         let mut child = command.spawn().context("start a command")?;
         let mut stdin = child.stdin.take().context("standard input is piped")?;
         stdin.write_all(input).context("write to a command")?;
-        let (sender, lines) = sync_channel(LINES_WAITING);
+        let (sender, lines) = sync_channel(LINE_QUEUE_MAX);
         forward(child.stdout.take().context("standard output is piped")?, sender);
-        // Standard error is not compared, but has to be read.
+        // Standard error is not compared, but must be drained.
         let (sender, _) = sync_channel(1);
         forward(child.stderr.take().context("standard error is piped")?, sender);
         Ok(Self { child, lines, _stdin: stdin })
     }
 
-    /// The next lines of output; fewer if the command ends or takes too long, which shows in the
-    /// outcome.
+    /// The next `count` lines of output. Returns fewer if the command exits or times out, which
+    /// shows in the outcome.
     fn lines(&self, count: usize) -> Result<Vec<String>> {
         let start = Instant::now();
         let mut lines = Vec::new();
@@ -274,10 +274,10 @@ impl Running {
     fn interrupt(mut self) -> Result<()> {
         let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw);
         let pid = pid.context("a process id is positive")?;
-        // It may have ended by itself.
+        // The process may have exited already.
         let _ = kill_process(pid, Signal::INT);
         if crate::process::wait(&mut self.child, LINES_MAX)?.is_none() {
-            bail!("a command lives after SIGINT");
+            bail!("a command is still running after SIGINT");
         }
         Ok(())
     }
@@ -290,7 +290,7 @@ impl Drop for Running {
     }
 }
 
-/// Reads lines to the end and passes them on while somebody listens.
+/// Reads lines until end of file and sends them to `to`, dropping those that it does not accept.
 fn forward(from: impl Read + Send + 'static, to: SyncSender<String>) {
     std::thread::spawn(move || {
         let mut reader = BufReader::new(from);

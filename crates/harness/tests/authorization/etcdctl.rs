@@ -10,7 +10,7 @@ use crate::grpc::DEADLINE;
 use crate::running::{self, Running, go_etcd, https, oxetcd, port};
 
 /// A server that requires client certificates. Commands run in `folder`, next to the certificates.
-struct Scene {
+struct Fixture {
     running: Running,
     tls_port: Port,
     folder: Folder,
@@ -18,7 +18,7 @@ struct Scene {
 
 const ROOT: &str = "--cacert=ca.crt --cert=root.crt --key=root.key";
 
-impl Scene {
+impl Fixture {
     fn start(program: PathBuf) -> Self {
         let folder = Folder::new("etcdctl-tls").unwrap();
         let (ca, other_ca) =
@@ -69,7 +69,7 @@ impl Scene {
 }
 
 fn run_in(folder: &Path, line: &str) -> Finished {
-    let mut command = Command::new(harness::ours().unwrap().join("etcdctl"));
+    let mut command = Command::new(harness::oxetcd().unwrap().join("etcdctl"));
     command.env_clear().current_dir(folder);
     for word in line.split(' ') {
         match word.split_once('=').filter(|_| word.starts_with(char::is_uppercase)) {
@@ -80,7 +80,7 @@ fn run_in(folder: &Path, line: &str) -> Finished {
     harness::run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap()
 }
 
-fn check_connections(scene: &Scene) {
+fn check_connections(fixture: &Fixture) {
     let certificate = "--cert=root.crt --key=root.key";
     let variables = "ETCDCTL_CACERT=ca.crt ETCDCTL_CERT=root.crt ETCDCTL_KEY=root.key";
     for flags in [
@@ -94,14 +94,16 @@ fn check_connections(scene: &Scene) {
         format!("SSL_CERT_FILE=ca.crt --endpoints=https://$TLS {certificate}"),
         format!("{variables} ETCDCTL_ENDPOINTS=$TLS"),
     ] {
-        assert_eq!(scene.succeeds(&format!("{flags} put k v")), "OK\n");
+        assert_eq!(fixture.succeeds(&format!("{flags} put k v")), "OK\n");
     }
     let root = format!("--endpoints=$TLS {ROOT}");
-    assert!(scene.succeeds(&format!("{root} endpoint health --cluster")).contains("is healthy"));
-    assert!(scene.succeeds(&format!("{root} snapshot save backup.db")).contains("Snapshot saved"));
+    assert!(fixture.succeeds(&format!("{root} endpoint health --cluster")).contains("is healthy"));
+    assert!(
+        fixture.succeeds(&format!("{root} snapshot save backup.db")).contains("Snapshot saved")
+    );
 }
 
-fn check_failures(scene: &Scene) {
+fn check_failures(fixture: &Fixture) {
     let (trusting, unknown) = ("--endpoints=$TLS --cacert=ca.crt", "signed by unknown authority");
     for (line, cause) in [
         ("--endpoints=$TLS --cacert=other.crt", unknown),
@@ -113,33 +115,33 @@ fn check_failures(scene: &Scene) {
         (&format!("{trusting} --cert=expired.crt --key=expired.key"), "tls: expired certificate"),
         ("--endpoints=$PLAIN --insecure-skip-tls-verify", "authentication handshake failed"),
     ] {
-        scene.fails_to_dial(line, cause);
+        fixture.fails_to_dial(line, cause);
     }
 }
 
-async fn check_common_names(scene: &Scene) {
-    running::enable_auth(&scene.running.channel().await).await;
+async fn check_common_names(fixture: &Fixture) {
+    running::enable_auth(&fixture.running.channel().await).await;
     let alice = "--endpoints=$TLS --cacert=ca.crt --cert=alice.crt --key=alice.key";
-    scene.succeeds(&format!("{alice} put app/key v"));
-    let denied = scene.run(&format!("{alice} put private v --command-timeout=30s"));
+    fixture.succeeds(&format!("{alice} put app/key v"));
+    let denied = fixture.run(&format!("{alice} put private v --command-timeout=30s"));
     assert_eq!(denied.err(), "Error: etcdserver: permission denied\n");
-    scene.succeeds(&format!("{alice} --user=root:canary-root put private v"));
+    fixture.succeeds(&format!("{alice} --user=root:canary-root put private v"));
 }
 
 #[tokio::test]
 async fn etcdctl_works_over_tls_with_go_etcd() {
-    let scene = Scene::start(go_etcd());
-    check_connections(&scene);
-    check_failures(&scene);
-    check_common_names(&scene).await;
+    let fixture = Fixture::start(go_etcd());
+    check_connections(&fixture);
+    check_failures(&fixture);
+    check_common_names(&fixture).await;
 }
 
 #[tokio::test]
 async fn etcdctl_works_over_tls_with_oxetcd() {
-    let scene = Scene::start(oxetcd());
-    check_connections(&scene);
-    check_failures(&scene);
-    check_common_names(&scene).await;
+    let fixture = Fixture::start(oxetcd());
+    check_connections(&fixture);
+    check_failures(&fixture);
+    check_common_names(&fixture).await;
 }
 
 #[test]

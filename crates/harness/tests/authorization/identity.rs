@@ -23,7 +23,7 @@ pub enum Rule {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Token {
     None,
-    /// Text that is no JWT.
+    /// Text that is not a JWT.
     Garbage,
     /// Root's claims, signed with another key.
     Forged,
@@ -55,7 +55,7 @@ const fn certificate(common_name: &'static str) -> Identity {
 
 pub const ROOT_CERTIFICATE: Identity = certificate("root");
 
-/// `alice` has rights and `bob` has none; `stranger` is no user.
+/// `alice` has permissions and `bob` has none; `stranger` is not a user.
 pub const IDENTITIES: [Identity; 16] = [
     token(Token::None),
     token(Token::Garbage),

@@ -6,7 +6,7 @@ use crate::fixture::{Fixture, Listener, Tokens};
 use crate::http1::{self, Until};
 use crate::identity::{IDENTITIES, Identity, Rule};
 
-/// Who gets what from a route.
+/// Which callers a route serves.
 #[derive(Clone, Copy, Debug)]
 enum Access {
     /// Credentials are ignored: every caller that the listener accepts gets this status.

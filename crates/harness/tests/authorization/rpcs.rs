@@ -51,7 +51,9 @@ async fn grpc_follows_the_table_with_jwts() {
 async fn grpc_follows_the_table_with_simple_tokens() {
     let mut matrix = Matrix::start(Tokens::Simple).await;
     // A simple token has no revision, and certificates do not depend on the kind of token.
-    matrix.identities.retain(|who| who.token != Token::Stale && who.common_name.is_none());
+    matrix
+        .identities
+        .retain(|identity| identity.token != Token::Stale && identity.common_name.is_none());
     for row in RPCS {
         matrix.check(row, Transport::Grpc).await;
     }

@@ -19,7 +19,7 @@ pub struct Running {
 }
 
 pub fn oxetcd() -> PathBuf {
-    harness::ours().unwrap().join("etcd")
+    harness::oxetcd().unwrap().join("etcd")
 }
 
 pub fn go_etcd() -> PathBuf {
@@ -60,12 +60,12 @@ impl Running {
     }
 
     pub async fn channel(&self) -> Channel {
-        client::connect(&self.client.url(), &patient()).await.unwrap()
+        client::connect(&self.client.url(), &slow_dial_options()).await.unwrap()
     }
 }
 
 /// Connection options for a busy machine.
-pub fn patient() -> Options {
+pub fn slow_dial_options() -> Options {
     Options { dial_timeout: grpc::DEADLINE, ..Options::default() }
 }
 
@@ -90,7 +90,9 @@ pub fn tls_options(ca: &Path, certificate: &Issued) -> TlsOptions {
 }
 
 pub async fn tls_channel(port: &Port, options: TlsOptions) -> Channel {
-    client::connect_tls(&https(port), &patient(), &Tls::load(options).unwrap()).await.unwrap()
+    client::connect_tls(&https(port), &slow_dial_options(), &Tls::load(options).unwrap())
+        .await
+        .unwrap()
 }
 
 /// Creates `root`, `alice` with the role `app`, and `bob` with no role, and enables authentication.

@@ -1,7 +1,8 @@
-//! The authorization table: for each RPC, a request and the rule that decides who may send it.
+//! The authorization table: for each RPC, a request and the rule that decides which callers may
+//! send it.
 //!
-//! Requests are JSON with field names as in the `.proto` files and bytes as plain text. `$URL` is an
-//! unused peer URL, `$LEARNER` the learner's id and `$REVISION` the store's revision. The user
+//! Requests are JSON with field names as in the `.proto` files and bytes as plain text. `$URL` is
+//! an unused peer URL, `$LEARNER` the learner's id and `$REVISION` the store's revision. The user
 //! `alice` may read and write keys under `app/`.
 
 use crate::identity::Rule::{self, Guest, Keys, Open, Owner, Root, User};

@@ -1,4 +1,4 @@
-//! A member that is told to stop finishes the calls that it has accepted.
+//! A member that is shutting down finishes the calls that it has accepted.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

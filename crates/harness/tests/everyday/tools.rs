@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use std::time::Duration;
 
-use harness::{Folder, Port, Run, http_get, http_get_at, ours, run};
+use harness::{Folder, Port, Run, http_get, http_get_at, oxetcd, run};
 
 use crate::support::{Member, in_parallel, server_under_test};
 
@@ -35,7 +35,7 @@ fn etcdctl_gives_up_on_a_closed_or_silent_port_and_names_it() {
     let cases: Vec<_> =
         endpoints.iter().flat_map(|endpoint| commands.map(|line| (endpoint, line))).collect();
     in_parallel(&cases, 8, |(endpoint, line)| {
-        let mut command = Command::new(ours().unwrap().join("etcdctl"));
+        let mut command = Command::new(oxetcd().unwrap().join("etcdctl"));
         command.current_dir(folder.path()).arg(format!("--endpoints={endpoint}"));
         command.args(["--dial-timeout=500ms"]).args(line.split(' '));
         let deadline = Duration::from_secs(30);
@@ -83,7 +83,7 @@ fn a_log_file_is_readable_by_log_shippers() {
 }
 
 fn etcdctl(arguments: &[&str], variables: &[(&str, &str)]) -> String {
-    let mut command = Command::new(ours().unwrap().join("etcdctl"));
+    let mut command = Command::new(oxetcd().unwrap().join("etcdctl"));
     command.args(arguments).envs(variables.iter().copied());
     run(Run { command, stdin: Vec::new(), deadline: Duration::from_secs(30) }).unwrap().err()
 }

@@ -99,7 +99,7 @@ fn the_gateway_is_on_the_http_listener_but_not_on_the_metrics_listener() {
     let (http, metrics) = (Port::take().unwrap(), Port::take().unwrap());
     let http_flag = format!("--listen-client-http-urls={}", http.url());
     let metrics_flag = format!("--listen-metrics-urls={}", metrics.url());
-    let program = harness::ours().unwrap().join("etcd");
+    let program = harness::oxetcd().unwrap().join("etcd");
     let mut member = Member::new("gateway-listeners", program, &[&http_flag, &metrics_flag]);
     member.spawn();
     let [http, metrics] = [&http, &metrics].map(|port| format!("127.0.0.1:{}", port.number()));

@@ -56,7 +56,7 @@ struct Side {
 #[test]
 fn responses_match_go_etcd() {
     let go_3_7 = std::env::var_os("OXETCD_GATEWAY_3_7").map(PathBuf::from);
-    let program = go_3_7.clone().unwrap_or_else(|| harness::ours().unwrap().join("etcd"));
+    let program = go_3_7.clone().unwrap_or_else(|| harness::oxetcd().unwrap().join("etcd"));
     // The peer URLs of a learner that never starts.
     let spare = [Port::take().unwrap(), Port::take().unwrap()];
     let mut reference = Side::start(harness::reference().unwrap().program("etcd"), &spare);

@@ -26,7 +26,7 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Starts a single oxetcd member.
 fn start(name: &str, flags: &[&str]) -> Member {
-    Member::started(name, harness::ours().unwrap().join("etcd"), flags)
+    Member::started(name, harness::oxetcd().unwrap().join("etcd"), flags)
 }
 
 /// Polls until `condition` holds.

@@ -1,7 +1,7 @@
 //! Patroni, unmodified, keeps the state of two PostgreSQL nodes in oxetcd (its `etcd3` store) and
 //! fails over when the primary's node is killed.
 //!
-//! PostgreSQL refuses to run as root, so the nodes run as `nobody`. That user may be unable to
+//! PostgreSQL refuses to run as root, so the nodes run as uid 65534. That user may be unable to
 //! reach the workspace, so everything the nodes need is placed in the system's temporary directory.
 
 use std::fs::File;
@@ -65,7 +65,7 @@ fn leader(etcd: &Member, password: Option<&str>) -> Value {
     post(etcd, "/v3/kv/range", &[&authorization], &request).1["kvs"][0]["value"].clone()
 }
 
-/// A temporary directory that belongs to `nobody`, with Patroni in it.
+/// A temporary directory that belongs to uid 65534, with Patroni in it.
 struct Sandbox {
     path: PathBuf,
     postgres_bin: PathBuf,

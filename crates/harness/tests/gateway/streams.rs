@@ -165,7 +165,7 @@ fn calls_are_counted_in_the_grpc_metrics() {
 #[test]
 fn streams_that_require_a_leader_are_cut_off_and_refused_without_one() {
     const REQUIRE_LEADER: [&str; 1] = ["Grpc-Metadata-Hasleader: true"];
-    let program = harness::ours().unwrap().join("etcd");
+    let program = harness::oxetcd().unwrap().join("etcd");
     let arguments = ["--heartbeat-interval=50", "--election-timeout=500"].map(str::to_owned).into();
     let options =
         ClusterOptions { programs: vec![program; 2], arguments, network: Network::Loopback };

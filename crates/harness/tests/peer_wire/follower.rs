@@ -1,5 +1,5 @@
-//! A follower that does as it is told: it takes what a leader sends, and never stands for election.
-//! It has the transport and no more of a member.
+//! A passive follower that accepts whatever a leader sends and never campaigns. It consists of the
+//! peer transport and no other part of a member.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -24,10 +24,10 @@ use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use types::MemberId;
 
-/// How long anything may take.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+/// The timeout of every wait.
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A follower that runs.
+/// A running follower.
 pub struct Follower {
     pub transport: Transport,
     pub registry: Registry,
@@ -36,18 +36,18 @@ pub struct Follower {
     _runtime: Runtime,
 }
 
-/// What it knows.
+/// The follower's raft state and statistics.
 #[derive(Default)]
 pub struct State {
     term: u64,
     leader: u64,
-    /// Behind the last snapshot.
+    /// The entries after the last snapshot.
     log: BTreeMap<u64, Entry>,
     base: (u64, u64),
     pub commit: u64,
-    /// Requests that were answered well, by path.
+    /// The number of successful requests, by path.
     pub served: BTreeMap<String, usize>,
-    /// Messages by kind.
+    /// The number of received messages, by type.
     pub received: BTreeMap<MessageType, usize>,
     pub snapshots: Vec<Message>,
     pub sent: Vec<SnapshotOutcome>,
@@ -71,13 +71,13 @@ impl State {
         self.log.get(&index).map(|entry| entry.term)
     }
 
-    /// Takes a message and gives the answer.
+    /// Handles a message and returns the response, if any.
     fn step(&mut self, message: &Message) -> Option<Message> {
         *self.received.entry(message.message_type).or_default() += 1;
         if message.term > self.term && message.message_type != MessageType::PreVote {
             self.term = message.term;
         }
-        let answer = |kind, term| Message {
+        let response = |kind, term| Message {
             message_type: kind,
             from: message.to,
             to: message.from,
@@ -85,13 +85,13 @@ impl State {
             ..Message::default()
         };
         match message.message_type {
-            MessageType::PreVote => Some(answer(MessageType::PreVoteResp, message.term)),
-            MessageType::Vote => Some(answer(MessageType::VoteResp, self.term)),
+            MessageType::PreVote => Some(response(MessageType::PreVoteResp, message.term)),
+            MessageType::Vote => Some(response(MessageType::VoteResp, self.term)),
             MessageType::Heartbeat => {
                 self.leader = message.from;
                 self.commit = self.commit.max(message.commit.min(self.last()));
                 let context = message.context.clone();
-                Some(Message { context, ..answer(MessageType::HeartbeatResp, self.term) })
+                Some(Message { context, ..response(MessageType::HeartbeatResp, self.term) })
             }
             MessageType::App => {
                 let (index, reject) = self.append(message);
@@ -99,14 +99,14 @@ impl State {
                     true => (self.term_of(self.last()).unwrap_or(0), self.last()),
                     false => (0, 0),
                 };
-                let answer = answer(MessageType::AppResp, self.term);
-                Some(Message { index, reject, reject_hint, log_term, ..answer })
+                let response = response(MessageType::AppResp, self.term);
+                Some(Message { index, reject, reject_hint, log_term, ..response })
             }
             _ => None,
         }
     }
 
-    /// The index to answer with, and whether that is a refusal.
+    /// Returns the index to respond with, and whether the append is rejected.
     fn append(&mut self, message: &Message) -> (u64, bool) {
         if self.term_of(message.index) != Some(message.log_term) {
             return (message.index, true);
@@ -122,13 +122,13 @@ impl State {
         (last, false)
     }
 
-    /// Takes a snapshot and gives the answer.
+    /// Installs a snapshot and returns the response.
     fn install(&mut self, message: Message) -> Message {
         let metadata = &message.snapshot.as_ref().expect("a snapshot message has one").metadata;
         self.base = (metadata.index, metadata.term);
         self.log.clear();
         self.commit = metadata.index;
-        let answer = Message {
+        let response = Message {
             message_type: MessageType::AppResp,
             from: message.to,
             to: message.from,
@@ -137,12 +137,12 @@ impl State {
             ..Message::default()
         };
         self.snapshots.push(message);
-        answer
+        response
     }
 }
 
 impl Follower {
-    /// Starts a follower, one of the founders of a cluster.
+    /// Starts a follower as one of the initial members of a cluster.
     pub fn start(name: &str, initial_cluster: &str, port: &Port, folder: &Path) -> Self {
         let version = reference().unwrap().version;
         let initial: InitialCluster = initial_cluster.parse().unwrap();
@@ -161,20 +161,20 @@ impl Follower {
             level: version.parse().unwrap(),
             ..Options::new(local, cluster, snapshots, clock, registry.clone())
         });
-        // The founders' entries, as every founder writes them.
-        let founders = (1..=members.len() as u64)
+        // The bootstrap entries that every initial member writes.
+        let bootstrap_entries = (1..=members.len() as u64)
             .map(|index| (index, Entry { term: 1, index, ..Entry::default() }));
-        let state = State { term: 1, log: founders.collect(), ..State::default() };
+        let state = State { term: 1, log: bootstrap_entries.collect(), ..State::default() };
         let state = Arc::new(Mutex::new(state));
         let listener = runtime.block_on(TcpListener::bind(("127.0.0.1", port.number()))).unwrap();
-        let answers = Answers {
+        let responder = Responder {
             transport: transport.clone(),
             cluster: cluster.to_string(),
             members: Member::list_to_json(&members),
             version: format!(r#"{{"etcdserver":"{version}","etcdcluster":"3.5.0"}}"#),
             state: Arc::clone(&state),
         };
-        runtime.spawn(listen(listener, answers));
+        runtime.spawn(listen(listener, responder));
         for member in members.iter().filter(|member| member.id != local) {
             transport.add_peer(member.id, &member.peer_urls);
         }
@@ -182,15 +182,15 @@ impl Follower {
         Self { transport, registry, state, ids, _runtime: runtime }
     }
 
-    /// The member that leads, once there is one.
+    /// Waits for a leader and returns its id.
     pub fn leader(&self) -> MemberId {
         self.wait_until("there is a leader", |state| state.leader != 0);
         MemberId(self.state.lock().unwrap().leader)
     }
 
-    /// Waits until the state is as it should be.
-    pub fn wait_until(&self, what: &str, is_so: impl Fn(&State) -> bool) {
-        wait_until(what, || is_so(&self.state.lock().unwrap()));
+    /// Waits until the state satisfies `condition`.
+    pub fn wait_until(&self, what: &str, condition: impl Fn(&State) -> bool) {
+        wait_until(what, || condition(&self.state.lock().unwrap()));
     }
 }
 
@@ -200,11 +200,11 @@ impl Drop for Follower {
     }
 }
 
-/// Waits until something is so.
-pub fn wait_until(what: &str, is_so: impl Fn() -> bool) {
+/// Waits until `condition` holds.
+pub fn wait_until(what: &str, condition: impl Fn() -> bool) {
     let start = Instant::now();
-    while !is_so() {
-        assert!(start.elapsed() < PATIENCE, "not so after {PATIENCE:?}: {what}");
+    while !condition() {
+        assert!(start.elapsed() < TIMEOUT, "timed out after {TIMEOUT:?} waiting until {what}");
         std::thread::sleep(Duration::from_millis(10));
     }
 }
@@ -212,7 +212,7 @@ pub fn wait_until(what: &str, is_so: impl Fn() -> bool) {
 async fn follow(transport: Transport, mut inbound: Inbound, state: Arc<Mutex<State>>) {
     while let Some(event) = inbound.next().await {
         let mut state = state.lock().unwrap();
-        let answer = match event {
+        let response = match event {
             Event::Message(message) => state.step(&message),
             Event::Snapshot(message) => Some(state.install(message)),
             Event::SnapshotStatus { outcome, .. } => {
@@ -225,13 +225,13 @@ async fn follow(transport: Transport, mut inbound: Inbound, state: Arc<Mutex<Sta
             }
             Event::Unreachable(_) => None,
         };
-        transport.send(answer.into_iter().collect());
+        transport.send(response.into_iter().collect());
     }
 }
 
-/// What the listener answers from.
+/// The data that the listener serves.
 #[derive(Clone)]
-struct Answers {
+struct Responder {
     transport: Transport,
     cluster: String,
     members: String,
@@ -241,35 +241,35 @@ struct Answers {
 
 type Body = http_body_util::combinators::UnsyncBoxBody<Bytes, Infallible>;
 
-async fn listen(listener: TcpListener, answers: Answers) {
+async fn listen(listener: TcpListener, responder: Responder) {
     loop {
         let (stream, _) = listener.accept().await.unwrap();
-        let answers = answers.clone();
-        let service = service_fn(move |request| answer(answers.clone(), request));
+        let responder = responder.clone();
+        let service = service_fn(move |request| handle(responder.clone(), request));
         let connection = hyper::server::conn::http1::Builder::new();
         tokio::spawn(connection.serve_connection(TokioIo::new(stream), service));
     }
 }
 
-async fn answer(
-    answers: Answers,
+async fn handle(
+    responder: Responder,
     request: Request<Incoming>,
 ) -> Result<Response<Body>, Infallible> {
     let path = request.uri().path().to_owned();
     let text = match path.as_str() {
-        "/members" => answers.members,
-        "/version" => answers.version,
+        "/members" => responder.members,
+        "/version" => responder.version,
         "/downgrade/enabled" => "false".to_owned(),
         _ => {
-            let reply = answers.transport.serve(request).await;
+            let reply = responder.transport.serve(request).await;
             if reply.status().is_success() {
-                *answers.state.lock().unwrap().served.entry(path).or_default() += 1;
+                *responder.state.lock().unwrap().served.entry(path).or_default() += 1;
             }
             return Ok(reply.map(BodyExt::boxed_unsync));
         }
     };
     let mut reply = Response::new(Full::new(Bytes::from(text)).boxed_unsync());
-    let cluster = answers.cluster.parse().unwrap();
+    let cluster = responder.cluster.parse().unwrap();
     reply.headers_mut().insert("x-etcd-cluster-id", cluster);
     Ok(reply)
 }

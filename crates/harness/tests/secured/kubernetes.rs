@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use harness::pki::{Ca, KeyType, Profile};
-use harness::{Port, ours, reference};
+use harness::{Port, oxetcd, reference};
 use http::{Method, StatusCode};
 use http_body_util::BodyExt;
 use serde_json::{Value, json};
@@ -37,7 +37,7 @@ const FLAGS_3_6: [&str; 2] =
 
 #[test]
 fn no_object_or_event_is_lost_across_a_leader_failure_and_a_swap_with_go() {
-    let (go, oxetcd) = (reference().unwrap().program("etcd"), ours().unwrap().join("etcd"));
+    let (go, oxetcd) = (reference().unwrap().program("etcd"), oxetcd().unwrap().join("etcd"));
     let mut etcd = Etcd::kubeadm(vec![go.clone(), oxetcd.clone(), oxetcd.clone()]);
     for (index, flags) in [FLAGS_3_5, FLAGS_3_6, FLAGS_3_6].into_iter().enumerate() {
         etcd.cluster.member(index).options.arguments.extend(flags.map(str::to_owned));

@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 use std::os::unix::fs::FileExt;
 
 use bytes::Bytes;
-use harness::ours;
+use harness::oxetcd;
 use harness::pki::Profile;
 use http::{Method, Response, StatusCode};
 
@@ -26,7 +26,7 @@ fn start(mut etcd: Etcd, flags: &[&str]) -> Etcd {
 }
 
 fn programs() -> Vec<std::path::PathBuf> {
-    vec![ours().unwrap().join("etcd"); 3]
+    vec![oxetcd().unwrap().join("etcd"); 3]
 }
 
 fn send(client: &HttpClient, method: Method, path: &str, body: &str) -> Response<Bytes> {

@@ -1,4 +1,4 @@
-//! The generated calls over one connection.
+//! The generated gRPC clients, on one connection.
 
 use client::grpc::etcdserverpb::auth_client::AuthClient;
 use client::grpc::etcdserverpb::cluster_client::ClusterClient;
@@ -16,10 +16,10 @@ use proto::mvccpb::Event;
 use std::time::Duration;
 use tonic::{Request, Status};
 
-/// How long one answer may take.
-const ANSWER_MAX: Duration = Duration::from_secs(30);
+/// How long one response may take.
+const RESPONSE_MAX: Duration = Duration::from_secs(30);
 
-/// The services of a server.
+/// A client for each service of a server.
 #[derive(Clone, Debug)]
 pub struct Api {
     pub kv: KvClient<Channel>,
@@ -31,9 +31,9 @@ pub struct Api {
 }
 
 impl Api {
-    /// Connects to `host:port`, with a token where there is one.
+    /// Connects to `host:port`, with an optional auth token.
     pub async fn connect(endpoint: &str, token: Option<String>) -> Self {
-        let options = Options { token, dial_timeout: ANSWER_MAX, ..Options::default() };
+        let options = Options { token, dial_timeout: RESPONSE_MAX, ..Options::default() };
         let channel = connect(endpoint, &options).await.unwrap();
         let max = usize::MAX;
         Self {
@@ -46,7 +46,7 @@ impl Api {
         }
     }
 
-    /// Puts a pair without more.
+    /// Puts a key with default options.
     pub async fn put(&self, key: &[u8], value: &[u8]) -> Result<PutResponse, Status> {
         let request = PutRequest {
             key: key.to_vec().into(),
@@ -56,13 +56,13 @@ impl Api {
         Ok(self.kv.clone().put(request).await?.into_inner())
     }
 
-    /// All keys at a revision; 0 for the newest.
+    /// All keys at a revision; 0 means the latest.
     pub async fn all_at(&self, revision: i64) -> Result<RangeResponse, Status> {
         let request = RangeRequest { revision, ..whole_range() };
         Ok(self.kv.clone().range(request).await?.into_inner())
     }
 
-    /// The newest revision.
+    /// The current revision.
     pub async fn revision(&self) -> i64 {
         let request = RangeRequest { key: "r".into(), count_only: true, ..RangeRequest::default() };
         let response = self.kv.clone().range(request).await.unwrap().into_inner();
@@ -74,7 +74,7 @@ impl Api {
         Ok(self.maintenance.clone().hash_kv(request).await?.into_inner())
     }
 
-    /// Every event of every key from one revision to another, both included, in order.
+    /// The events of all keys from revision `first` to `last` inclusive, in order.
     pub async fn events(&self, first: i64, last: i64) -> Vec<Event> {
         if first > last {
             return Vec::new();
@@ -93,7 +93,7 @@ impl Api {
             self.watch.clone().watch(Request::new(receiver)).await.unwrap().into_inner();
         let mut events: Vec<Event> = Vec::new();
         loop {
-            let response = tokio::time::timeout(ANSWER_MAX, responses.message()).await;
+            let response = tokio::time::timeout(RESPONSE_MAX, responses.message()).await;
             let response = response.unwrap_or_else(|_| {
                 panic!("a watch from {first} to {last} is silent after {} events", events.len())
             });
@@ -108,12 +108,12 @@ impl Api {
     }
 }
 
-/// A range of all keys.
+/// A range request for all keys.
 pub fn whole_range() -> RangeRequest {
     RangeRequest { key: vec![0].into(), range_end: vec![0].into(), ..RangeRequest::default() }
 }
 
-/// Runs a test's calls.
+/// The runtime for a test's requests.
 pub fn runtime() -> tokio::runtime::Runtime {
     tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap()
 }

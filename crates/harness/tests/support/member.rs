@@ -1,29 +1,29 @@
-//! A member with a folder and ports of its own, which can be stopped and started again.
+//! A single member with its own directory and ports, which can be stopped and restarted.
 
 use super::api::Api;
 use harness::{Folder, Port, Server, ServerOptions};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// How long a look at a server waits for its end.
-const LOOK: Duration = Duration::from_millis(5);
+/// How long each poll waits for the server to exit.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// What came of a start that may fail.
+/// The result of a start that may fail.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Start {
-    Serves,
-    /// It ended with this exit code.
-    Ended(i32),
-    /// It was killed, having done neither.
-    Neither,
+    Ready,
+    /// The server exited with this code.
+    Exited(i32),
+    /// The server neither became ready nor exited, and was killed.
+    TimedOut,
 }
 
-/// A member of one. Its server is killed, and its folder removed, when this goes.
+/// A single-member cluster. Dropping it kills the server and removes the directory.
 #[derive(Debug)]
 pub struct Member {
-    // Before the folder: the server has to end first.
+    // Declared before `folder`, so that the server is dropped first.
     server: Option<Server>,
-    /// What the next start takes.
+    /// The options for the next start.
     pub options: ServerOptions,
     client: Port,
     peer: Port,
@@ -31,7 +31,7 @@ pub struct Member {
 }
 
 impl Member {
-    /// A member whose server is not started yet.
+    /// Creates a member without starting it.
     pub fn new(name: &str, program: PathBuf, arguments: &[&str]) -> Self {
         let folder = Folder::new(name).unwrap();
         let options = ServerOptions {
@@ -46,67 +46,67 @@ impl Member {
         Self { server: None, options, client, peer, folder }
     }
 
-    /// A member that serves.
+    /// Creates a member and waits until it is ready.
     pub fn started(name: &str, program: PathBuf, arguments: &[&str]) -> Self {
         let mut member = Self::new(name, program, arguments);
         member.start();
         member
     }
 
-    /// Starts the server and waits until it serves.
+    /// Starts the server and waits until it is ready.
     pub fn start(&mut self) {
         self.try_start().unwrap_or_else(|error| panic!("{error:#}"));
     }
 
-    /// As [`start`](Self::start), for servers that may refuse.
+    /// Like [`start`](Self::start), but returns an error if the server refuses to start.
     pub fn try_start(&mut self) -> anyhow::Result<()> {
-        assert!(self.server.is_none(), "the server runs already");
+        assert!(self.server.is_none(), "the server is already running");
         self.server = Some(Server::start(&self.options, &self.client, &self.peer)?);
         Ok(())
     }
 
-    /// Starts the server and does not wait.
+    /// Starts the server without waiting for it.
     pub fn spawn(&mut self) {
-        assert!(self.server.is_none(), "the server runs already");
+        assert!(self.server.is_none(), "the server is already running");
         self.server = Some(Server::spawn(&self.options, &self.client, &self.peer).unwrap());
     }
 
-    /// Starts a server and waits for its end, for servers that can't start; the exit code.
+    /// Starts a server that is expected to fail, and returns its exit code.
     pub fn start_and_fail(&mut self, deadline: Duration) -> i32 {
         self.spawn();
         self.wait(deadline)
     }
 
-    /// Starts a server of which it is not known whether it serves or ends.
+    /// Starts a server that may either become ready or exit.
     pub fn start_within(&mut self, deadline: Duration) -> Start {
-        assert!(self.server.is_none(), "the server runs already");
+        assert!(self.server.is_none(), "the server is already running");
         let mut server = Server::spawn(&self.options, &self.client, &self.peer).unwrap();
         let start = Instant::now();
         while start.elapsed() < deadline {
-            if let Some(ended) = server.wait(LOOK).unwrap() {
-                return Start::Ended(ended.code);
+            if let Some(exited) = server.wait(POLL_INTERVAL).unwrap() {
+                return Start::Exited(exited.code);
             }
             if server.is_ready().is_ok_and(|ready| ready) {
                 self.server = Some(server);
-                return Start::Serves;
+                return Start::Ready;
             }
         }
-        Start::Neither
+        Start::TimedOut
     }
 
-    /// Waits for the end of a server that ends by itself; the exit code.
+    /// Waits for the server to exit on its own, and returns its exit code.
     pub fn wait(&mut self, deadline: Duration) -> i32 {
         let mut server = self.server.take().expect("the server was started");
-        let ended = server.wait(deadline).unwrap();
-        ended.unwrap_or_else(|| panic!("the server runs on:\n{}", server.log())).code
+        let exited = server.wait(deadline).unwrap();
+        exited.unwrap_or_else(|| panic!("the server is still running:\n{}", server.log())).code
     }
 
-    /// Starts the server, and kills it when it has had so much time, wherever it is then.
+    /// Starts the server and kills it after the given time, however far its startup got.
     pub fn start_and_kill(&mut self, after: Duration) {
-        assert!(self.server.is_none(), "the server runs already");
+        assert!(self.server.is_none(), "the server is already running");
         let mut server = Server::spawn(&self.options, &self.client, &self.peer).unwrap();
-        let ended = server.wait(after).unwrap();
-        assert!(ended.is_none(), "the server ended by itself: {ended:?}\n{}", server.log());
+        let exited = server.wait(after).unwrap();
+        assert!(exited.is_none(), "the server exited on its own: {exited:?}\n{}", server.log());
         server.kill().unwrap();
     }
 
@@ -115,48 +115,48 @@ impl Member {
         self.server.as_ref().expect("the server was started")
     }
 
-    /// The running server, to wait for.
+    /// The running server, for methods that wait on it.
     pub fn server_mut(&mut self) -> &mut Server {
         self.server.as_mut().expect("the server was started")
     }
 
-    /// SIGTERM; the exit code.
+    /// Sends SIGTERM and returns the exit code.
     pub fn terminate(&mut self) -> i32 {
         let server = self.server.take().expect("the server was started");
         server.terminate().unwrap_or_else(|error| panic!("{error:#}")).code
     }
 
-    /// SIGKILL.
+    /// Sends SIGKILL and waits for the process to exit.
     pub fn kill(&mut self) {
         self.server.take().expect("the server was started").kill().unwrap();
     }
 
-    /// Forgets a server that has ended.
+    /// Drops the server, killing it if it is still running.
     pub fn forget(&mut self) {
         self.server = None;
     }
 
-    /// `127.0.0.1:<port>` for clients.
+    /// The client address, `127.0.0.1:<port>`.
     pub fn endpoint(&self) -> String {
         format!("127.0.0.1:{}", self.client.number())
     }
 
-    /// The port for clients.
+    /// The port of the client listener.
     pub fn client_port(&self) -> u16 {
         self.client.number()
     }
 
-    /// The port for peers.
+    /// The port of the peer listener.
     pub fn peer_port(&self) -> u16 {
         self.peer.number()
     }
 
-    /// `http://127.0.0.1:<port>` for peers.
+    /// The peer URL, `http://127.0.0.1:<port>`.
     pub fn peer_url(&self) -> String {
         self.peer.url()
     }
 
-    /// For the test's own files.
+    /// A directory for the test's own files.
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }

@@ -1,7 +1,7 @@
-//! What the acceptance tests share: the server under test, a member that can be stopped in every
-//! way, and calls over gRPC.
+//! Shared by the acceptance tests: the server under test, a member that can be stopped in several
+//! ways, and gRPC clients.
 //!
-//! Invariant: whatever a test started ends with the value that stands for it, also when it panics.
+//! Invariant: every process is killed when the value that owns it is dropped, also on a panic.
 #![allow(dead_code, unused_imports, reason = "each test program uses a part of this")]
 
 mod api;

@@ -1,9 +1,9 @@
-//! Work on many things that do not know each other.
+//! Runs independent work items in parallel.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Does something for each of many, so many at once; results in order.
+/// Calls `run` on each item, on `width` threads, and returns the results in order.
 pub fn in_parallel<T: Sync, R: Send>(
     items: &[T],
     width: usize,

@@ -1,13 +1,13 @@
-//! Programs that are started by way of a script.
+//! Wrapper scripts that start a program.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-/// Writes a shell script that can be run at once; gives its path.
+/// Writes a shell script that is immediately executable, and returns its path.
 pub fn script(path: &Path, text: &str) -> PathBuf {
-    // By a process of its own: a file that this one has open for writing, if only in a child that
-    // is about to run something else, cannot be run.
+    // Write from a separate process. A file cannot be executed while it is open for writing, and
+    // any child that this process has forked but not yet exec'd would hold it open.
     let mut command = Command::new("sh");
     command.args(["-c", "cat > \"$0\" && chmod +x \"$0\""]).arg(path);
     let (stdin, deadline) = (text.as_bytes().to_vec(), Duration::from_secs(10));

@@ -1,18 +1,18 @@
-//! A real file system of a few megabytes, seen by one server alone.
+//! A real file system of a few megabytes, visible to one server only.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-/// A tmpfs in a mount namespace of its own. It is gone with this value.
+/// A tmpfs in a private mount namespace. Removed on drop.
 pub struct SmallDisk {
-    /// Keeps the namespace; ends when its input is closed.
+    /// Keeps the namespace alive; exits when its standard input is closed.
     holder: Child,
     dir: PathBuf,
 }
 
 impl SmallDisk {
-    /// A file system at a folder, which needs the rights to mount one.
+    /// Mounts a file system at `dir`. Needs root.
     pub fn mount(dir: &Path, megabytes: u32) -> Self {
         std::fs::create_dir_all(dir).unwrap();
         let script = "mount -t tmpfs -o size=$0m tmpfs \"$1\" && echo mounted && exec cat";
@@ -33,13 +33,13 @@ impl SmallDisk {
         format!("nsenter --mount=/proc/{}/ns/mnt", self.holder.id())
     }
 
-    /// A script that runs a program where it sees this disk.
+    /// Writes a script that runs `program` in this disk's mount namespace.
     pub fn program(&self, program: &Path, script: &Path) -> PathBuf {
         let text = format!("#!/bin/sh\nexec {} {} \"$@\"\n", self.inside(), program.display());
         crate::support::script(script, &text)
     }
 
-    /// Gives it another size.
+    /// Remounts the file system with another size.
     pub fn resize(&self, megabytes: u32) {
         let command =
             format!("{} mount -o remount,size={megabytes}m {}", self.inside(), self.dir.display());

@@ -1,10 +1,10 @@
-//! Which server is tested.
+//! Selects the server under test.
 
-use harness::{ours, reference};
+use harness::{oxetcd, reference};
 use std::path::PathBuf;
 
-/// Whether the tests run against the real etcd, which shows that they are right:
-/// `OXETCD_UNDER_TEST=reference`.
+/// Whether the tests run against Go etcd (`OXETCD_UNDER_TEST=reference`), which validates the tests
+/// themselves.
 pub fn reference_is_under_test() -> bool {
     match std::env::var("OXETCD_UNDER_TEST").as_deref() {
         Ok("reference") => true,
@@ -13,16 +13,16 @@ pub fn reference_is_under_test() -> bool {
     }
 }
 
-/// The `etcd` program under test: ours, unless `OXETCD_UNDER_TEST` says otherwise.
+/// The `etcd` executable under test: oxetcd, unless `OXETCD_UNDER_TEST` selects the reference.
 pub fn server_under_test() -> PathBuf {
     if reference_is_under_test() {
         reference().unwrap().program("etcd")
     } else {
-        ours().unwrap().join("etcd")
+        oxetcd().unwrap().join("etcd")
     }
 }
 
-/// How much of a long test to run: the number in a variable, or the small one that CI runs.
+/// The size of a long test: the value of an environment variable, or the small default for CI.
 pub fn count(variable: &str, default: u64) -> u64 {
     match std::env::var(variable) {
         Ok(text) => text.parse().unwrap_or_else(|_| panic!("{variable}={text} is not a number")),

@@ -42,18 +42,18 @@ async fn oxetcd_admits_no_client_that_go_refuses() {
         clients.push(RawClient { version: VERSIONS[id % 2], ..client });
     }
     let bundle = pki.write("bundle.crt", bundle);
-    let [go, ours] = [("go", go_etcd()), ("oxetcd", oxetcd())].map(|(name, program)| {
+    let [go, oxetcd] = [("go", go_etcd()), ("oxetcd", oxetcd())].map(|(name, program)| {
         Member::secured(&pki, name, program)
             .file("trusted-ca-file", &bundle)
             .flag("--client-cert-auth")
     });
-    let _servers = [go.start(), ours.start()];
+    let _servers = [go.start(), oxetcd.start()];
 
     // Indexed by whether Go admits, then by whether oxetcd admits.
     let mut counts = [[0; 2]; 2];
     let mut faults = Vec::new();
     for (plan, client) in plans.iter().zip(&clients) {
-        let admitted = tokio::join!(client.is_served(go.port()), client.is_served(ours.port()));
+        let admitted = tokio::join!(client.is_served(go.port()), client.is_served(oxetcd.port()));
         let may_be_stricter = plan.iter().any(|it| matches!(it.verdict, Verdict::Stricter(_)));
         let is_expected = match (plan.as_slice(), admitted) {
             (_, (false, true)) => false,

@@ -194,8 +194,8 @@ fn p521_peers_authenticate_each_other_with_go_in_both_versions() {
             Version::Tls12 => "--tls-max-version=TLS1.2",
             Version::Tls13 => "--tls-min-version=TLS1.3",
         };
-        let ours = Member::secured(&pki, "b", oxetcd()).flag(flag);
-        let mut members = [Member::secured(&pki, "a", go_etcd()), ours];
+        let oxetcd_member = Member::secured(&pki, "b", oxetcd()).flag(flag);
+        let mut members = [Member::secured(&pki, "a", go_etcd()), oxetcd_member];
         let servers = start_cluster(&mut members);
         assert_eq!(members[1].etcdctl(&pki, "server", "put k v").out(), "OK\n");
         for server in &servers {

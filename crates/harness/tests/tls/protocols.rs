@@ -26,10 +26,13 @@ fn with_suites(pki: &Pki, names: &[&str]) -> Options {
 async fn version_limits_are_enforced() {
     let pki = Pki::new();
     let (server, client) = (pki.options("server"), pki.options("client"));
-    for (ours, theirs) in [(Version::Tls13, Version::Tls12), (Version::Tls12, Version::Tls13)] {
-        let outcome = handshake(&only(ours, &server), &only(theirs, &client)).await;
+    for (server_version, client_version) in
+        [(Version::Tls13, Version::Tls12), (Version::Tls12, Version::Tls13)]
+    {
+        let outcome =
+            handshake(&only(server_version, &server), &only(client_version, &client)).await;
         assert!(outcome.server.is_err() && outcome.client.is_err(), "{outcome:?}");
-        handshake(&only(ours, &server), &client).await.assert_accepted();
+        handshake(&only(server_version, &server), &client).await.assert_accepted();
     }
 }
 

@@ -9,7 +9,7 @@ use crate::support::member::Member;
 use crate::support::raw::RawClient;
 use crate::support::{Pki, assert_contains};
 
-/// Starts `member` and enables auth with the users `root` and `alice`, who has no rights.
+/// Starts `member` and enables auth with two users: `root`, and `alice` without permissions.
 fn start_with_auth(pki: &Pki, member: &Member) -> Server {
     let server = member.start();
     for command in ["user add root:pw", "user add alice --no-password", "auth enable"] {

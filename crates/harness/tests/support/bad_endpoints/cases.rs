@@ -1,25 +1,25 @@
-//! The requests.
+//! The requests that are sent to both servers.
 
 use super::http::Listener;
 
-/// A request, or something that looks like one.
+/// A request, possibly malformed.
 #[derive(Clone, Debug)]
 pub struct Case {
     pub name: String,
     pub listener: Listener,
     pub bytes: Vec<u8>,
-    /// How many answers are due.
+    /// The number of expected responses.
     pub replies: usize,
-    /// Answers have no bodies.
+    /// Responses have no body.
     pub is_head: bool,
-    /// The client says that there is nothing more to come.
-    pub ends: bool,
+    /// The client closes its write side after sending.
+    pub half_closes: bool,
 }
 
 const METHODS: &[&str] =
     &["GET", "HEAD", "POST", "PUT", "DELETE", "OPTIONS", "PATCH", "TRACE", "CONNECT", "get", "FOO"];
 
-/// Paths of which each is asked for on each listener.
+/// Paths that are requested on every listener.
 const PATHS: &[&str] = &[
     "/",
     "//",
@@ -140,7 +140,7 @@ const PEER_PATHS: &[&str] = &[
     "/health",
 ];
 
-/// What takes one method on the peers' listener.
+/// Peer endpoints that accept a single method.
 const PEER_ENDPOINTS: &[&str] = &[
     "/members",
     "/members/hashkv",
@@ -155,7 +155,7 @@ const PEER_ENDPOINTS: &[&str] = &[
     "/members/promote/1",
 ];
 
-/// Whole requests that are no proper HTTP/1.1, with the answers that are due at most.
+/// Complete requests that are unusual or invalid HTTP/1.1, with the maximum number of responses.
 const SHAPES: &[(&str, &str, usize)] = &[
     ("1.0", "GET /health HTTP/1.0\r\n\r\n", 1),
     ("1.0 that stays", "GET /health HTTP/1.0\r\nConnection: keep-alive\r\n\r\n", 1),
@@ -171,7 +171,7 @@ const SHAPES: &[(&str, &str, usize)] = &[
     ("zeros", "\0\u{1}\u{2}\u{3}\r\n\r\n", 1),
     ("the begin of TLS", "\u{16}\u{3}\u{1}\0\u{5}hello\r\n\r\n", 1),
     ("a space first", " GET /health HTTP/1.1\r\nHost: a\r\n\r\n", 1),
-    ("a line's end first", "\r\nGET /health HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n", 1),
+    ("a leading empty line", "\r\nGET /health HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n", 1),
     ("two spaces", "GET  /health HTTP/1.1\r\nHost: a\r\n\r\n", 1),
     ("no path", "GET HTTP/1.1\r\nHost: a\r\n\r\n", 1),
     ("a method alone", "GET\r\n\r\n", 1),
@@ -243,12 +243,12 @@ const SHAPES: &[(&str, &str, usize)] = &[
         1,
     ),
     (
-        "a wish for h2c",
+        "an upgrade to h2c",
         "GET /health HTTP/1.1\r\nHost: a\r\nConnection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\nHTTP2-Settings: AAMAAABkAAQAAP__\r\n\r\n",
         1,
     ),
     (
-        "a wish for WebSocket",
+        "an upgrade to WebSocket",
         "GET /health HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n",
         1,
     ),
@@ -258,11 +258,11 @@ const SHAPES: &[(&str, &str, usize)] = &[
         3,
     ),
     (
-        "another behind a body",
+        "another after a body",
         "POST /health HTTP/1.1\r\nHost: a\r\nContent-Length: 4\r\n\r\nabcdGET /livez HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n",
         2,
     ),
-    ("junk behind a request", "GET /health HTTP/1.1\r\nHost: a\r\n\r\nJUNK\r\n\r\n", 2),
+    ("junk after a request", "GET /health HTTP/1.1\r\nHost: a\r\n\r\nJUNK\r\n\r\n", 2),
     (
         "a part of a document",
         "GET /livez HTTP/1.1\r\nHost: a\r\nConnection: close\r\nRange: bytes=0-0\r\n\r\n",
@@ -281,13 +281,13 @@ const SHAPES: &[(&str, &str, usize)] = &[
 ];
 
 impl Case {
-    /// A request with one answer.
+    /// A request that gets one response.
     pub fn new(name: &str, listener: Listener, text: &str) -> Self {
         let (name, bytes) = (name.to_owned(), text.as_bytes().to_vec());
-        Self { name, listener, bytes, replies: 1, is_head: false, ends: false }
+        Self { name, listener, bytes, replies: 1, is_head: false, half_closes: false }
     }
 
-    fn asking(listener: Listener, method: &str, path: &str, rest: &str) -> Self {
+    fn request(listener: Listener, method: &str, path: &str, rest: &str) -> Self {
         let head = format!("{method} {path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n{rest}");
         let rest = if rest.is_empty() { "\r\n" } else { "" };
         let name = format!("{} {method} {}", name(listener), path.escape_debug());
@@ -311,36 +311,36 @@ pub fn all() -> Vec<Case> {
     let mut cases = Vec::new();
     for listener in [Listener::Clients, Listener::Metrics, Listener::Peers] {
         for path in PATHS {
-            cases.push(Case::asking(listener, "GET", path, ""));
+            cases.push(Case::request(listener, "GET", path, ""));
         }
         for (what, text, replies) in SHAPES {
             let name = format!("{}: {what}", name(listener));
             cases.push(Case { replies: *replies, ..Case::new(&name, listener, text) });
         }
         cases.extend(long(listener));
-        cases.extend(cut(listener));
+        cases.extend(truncated(listener));
     }
     for listener in [Listener::Clients, Listener::Metrics] {
         for path in ["/health", "/livez", "/readyz/data_corruption", "/version", "/metrics", "/"] {
             let methods = METHODS.iter().skip(1);
-            cases.extend(methods.map(|method| Case::asking(listener, method, path, "")));
+            cases.extend(methods.map(|method| Case::request(listener, method, path, "")));
         }
     }
     for path in PEER_PATHS {
-        cases.push(Case::asking(Listener::Peers, "GET", path, ""));
+        cases.push(Case::request(Listener::Peers, "GET", path, ""));
     }
     for path in PEER_ENDPOINTS {
-        cases.extend(METHODS.iter().map(|method| Case::asking(Listener::Peers, method, path, "")));
+        cases.extend(METHODS.iter().map(|method| Case::request(Listener::Peers, method, path, "")));
         cases.extend(bodies(path));
     }
     for accept in ["text/plain;version=0.0.4", "*/*", "junk", "application/json"] {
         let rest = format!("Accept: {accept}\r\n\r\n");
-        cases.push(Case::asking(Listener::Clients, "GET", "/metrics", &rest).named(accept));
+        cases.push(Case::request(Listener::Clients, "GET", "/metrics", &rest).named(accept));
     }
     cases
 }
 
-/// Long heads and paths. Where one of ours is refused and one of Go's is not, it is listed.
+/// Long headers and paths. Cases in which oxetcd and Go etcd differ are in the allow list.
 fn long(listener: Listener) -> Vec<Case> {
     let headers = |count: usize| {
         let headers = (0..count).map(|number| format!("A{number}: b\r\n"));
@@ -349,25 +349,28 @@ fn long(listener: Listener) -> Vec<Case> {
     let header = |bytes: usize| format!("A: {}\r\n\r\n", "a".repeat(bytes));
     let path = |bytes: usize| format!("/health/{}", "a".repeat(bytes));
     let excludes: String = (0..500).map(|number| format!("&exclude=x{number}")).collect();
-    let ask = |path: &str, rest: &str| Case::asking(listener, "GET", path, rest);
+    let get_case = |path: &str, rest: &str| Case::request(listener, "GET", path, rest);
     let named =
         |case: Case, what: &str| Case { name: format!("{}: {what}", name(listener)), ..case };
     vec![
-        named(ask("/health", &header(17_000)), "a header of 17 kB"),
-        named(ask("/health", &header(70_000)), "a header of 70 kB"),
-        named(ask("/health", &header(1_200_000)), "a header of 1.2 MB"),
-        named(ask("/health", &headers(90)), "90 headers"),
-        named(ask("/health", &headers(2000)), "2000 headers"),
-        named(ask(&path(3000), ""), "a path of 3 kB"),
-        named(ask(&path(60_000), ""), "a path of 60 kB"),
-        named(ask(&path(1_200_000), ""), "a path of 1.2 MB"),
-        named(ask(&format!("/health?x{excludes}"), ""), "500 alarms excluded"),
-        named(ask(&format!("/health?exclude={}", "a".repeat(20_000)), ""), "an alarm of 20 kB"),
+        named(get_case("/health", &header(17_000)), "a header of 17 kB"),
+        named(get_case("/health", &header(70_000)), "a header of 70 kB"),
+        named(get_case("/health", &header(1_200_000)), "a header of 1.2 MB"),
+        named(get_case("/health", &headers(90)), "90 headers"),
+        named(get_case("/health", &headers(2000)), "2000 headers"),
+        named(get_case(&path(3000), ""), "a path of 3 kB"),
+        named(get_case(&path(60_000), ""), "a path of 60 kB"),
+        named(get_case(&path(1_200_000), ""), "a path of 1.2 MB"),
+        named(get_case(&format!("/health?x{excludes}"), ""), "500 alarms excluded"),
+        named(
+            get_case(&format!("/health?exclude={}", "a".repeat(20_000)), ""),
+            "an alarm of 20 kB",
+        ),
     ]
 }
 
-/// Requests that break off.
-fn cut(listener: Listener) -> Vec<Case> {
+/// Truncated requests.
+fn truncated(listener: Listener) -> Vec<Case> {
     let texts = [
         ("nothing", ""),
         ("a begun line", "GET /hea"),
@@ -378,13 +381,13 @@ fn cut(listener: Listener) -> Vec<Case> {
         ),
     ];
     let case = |(what, text): (&str, &str)| {
-        let name = format!("{}: {what} and the end", name(listener));
-        Case { ends: true, ..Case::new(&name, listener, text) }
+        let name = format!("{}: {what}, then EOF", name(listener));
+        Case { half_closes: true, ..Case::new(&name, listener, text) }
     };
     texts.into_iter().map(case).collect()
 }
 
-/// Bodies that are not what an endpoint of peers takes.
+/// Invalid bodies for a peer endpoint.
 fn bodies(path: &str) -> Vec<Case> {
     let long = "\0".repeat(70_000);
     let bodies = [
@@ -397,7 +400,7 @@ fn bodies(path: &str) -> Vec<Case> {
     let case = |method: &'static str| {
         bodies.map(|(what, headers, body)| {
             let rest = format!("{headers}Content-Length: {}\r\n\r\n{body}", body.len());
-            Case::asking(Listener::Peers, method, path, &rest).named(what)
+            Case::request(Listener::Peers, method, path, &rest).named(what)
         })
     };
     [case("GET"), case("POST")].concat()

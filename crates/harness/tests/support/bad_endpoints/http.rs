@@ -1,4 +1,4 @@
-//! HTTP/1 from bytes that are not always HTTP, and what comes back.
+//! Sends raw bytes to an HTTP/1 listener and parses the responses.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::cases::Case;
 
-/// How long a server may be silent before it counts as having no more to say.
+/// After this much silence the server is assumed to have nothing more to send.
 const SILENCE: Duration = Duration::from_secs(5);
 
 /// How much of a body is compared.
@@ -14,10 +14,10 @@ const BODY_SHOWN_MAX: usize = 300;
 
 /// Headers that are compared.
 const HEADERS: [&str; 4] = ["allow", "content-type", "location", "x-content-type-options"];
-/// A header whose value is a server's own; whether it is there is compared.
+/// A header with a server-specific value; only its presence is compared.
 const CLUSTER_ID: &str = "x-etcd-cluster-id";
 
-/// Where a request goes.
+/// The listener that a request is sent to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Listener {
     Clients,
@@ -25,7 +25,7 @@ pub enum Listener {
     Peers,
 }
 
-/// An answer.
+/// An HTTP response.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Reply {
     pub status: u16,
@@ -33,24 +33,24 @@ pub struct Reply {
     pub body: String,
 }
 
-/// Asks for a path.
+/// Sends a GET request.
 pub fn get(port: u16, path: &str) -> Reply {
     get_within(port, path, Duration::from_secs(20))
 }
 
-/// As [`get`], with this much patience for every byte.
-pub fn get_within(port: u16, path: &str, patience: Duration) -> Reply {
+/// Like [`get`], with the given timeout for each read.
+pub fn get_within(port: u16, path: &str, timeout: Duration) -> Reply {
     let head = format!("GET {path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n");
-    let bytes = exchange(port, head.as_bytes(), false, patience, |bytes| is_whole(bytes, false));
+    let bytes = exchange(port, head.as_bytes(), false, timeout, |bytes| is_complete(bytes, false));
     replies(&bytes, false).pop().unwrap_or_default()
 }
 
-/// Sends a case; what comes back, as it is compared.
+/// Sends a case and returns the responses in comparable form.
 pub fn send(port: u16, case: &Case) -> String {
     let has_all = |bytes: &[u8]| {
-        replies(bytes, case.is_head).len() >= case.replies && is_whole(bytes, case.is_head)
+        replies(bytes, case.is_head).len() >= case.replies && is_complete(bytes, case.is_head)
     };
-    let bytes = exchange(port, &case.bytes, case.ends, SILENCE, has_all);
+    let bytes = exchange(port, &case.bytes, case.half_closes, SILENCE, has_all);
     let shown: Vec<String> = replies(&bytes, case.is_head).iter().map(show).collect();
     if shown.is_empty() { "refused".to_owned() } else { shown.join(" | ") }
 }
@@ -58,15 +58,15 @@ pub fn send(port: u16, case: &Case) -> String {
 fn exchange(
     port: u16,
     bytes: &[u8],
-    ends: bool,
-    patience: Duration,
+    half_closes: bool,
+    timeout: Duration,
     is_done: impl Fn(&[u8]) -> bool,
 ) -> Vec<u8> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-    stream.set_read_timeout(Some(patience)).unwrap();
-    // A server may have refused what it saw of it before all is sent.
+    stream.set_read_timeout(Some(timeout)).unwrap();
+    // The server may reject the request and close before all of it is sent.
     let sent = stream.write_all(bytes);
-    if ends && sent.is_ok() {
+    if half_closes && sent.is_ok() {
         let _ = stream.shutdown(Shutdown::Write);
     }
     let (mut received, mut part) = (Vec::new(), vec![0; 64 << 10]);
@@ -84,8 +84,9 @@ fn exchange(
     received
 }
 
-/// Whether the last answer has come to its end; one that ends with the connection never has.
-fn is_whole(bytes: &[u8], is_head: bool) -> bool {
+/// Whether the last response is complete. Never true for a body that is delimited by the
+/// connection's close.
+fn is_complete(bytes: &[u8], is_head: bool) -> bool {
     let text = String::from_utf8_lossy(bytes);
     let start = text.rfind("HTTP/1.").unwrap_or(0);
     let Some((head, body)) = text[start..].split_once("\r\n\r\n") else { return false };
@@ -99,7 +100,7 @@ fn is_whole(bytes: &[u8], is_head: bool) -> bool {
     }
 }
 
-/// The answers in what came back.
+/// Parses the responses in the received bytes.
 fn replies(bytes: &[u8], is_head: bool) -> Vec<Reply> {
     let text = String::from_utf8_lossy(bytes);
     let mut starts: Vec<usize> = text.match_indices("HTTP/1.").map(|(at, _)| at).collect();
@@ -122,8 +123,8 @@ fn replies(bytes: &[u8], is_head: bool) -> Vec<Reply> {
     replies
 }
 
-/// An answer as it is compared. A server's own refusals differ in their words, and some close the
-/// connection without any.
+/// Formats a response for comparison. Rejections by the HTTP library all become `refused`: their
+/// wording differs, and some close the connection without a response.
 fn show(reply: &Reply) -> String {
     let words = ["", "400 Bad", "431 ", "501 ", "505 ", "Unsupported transfer", "request body too"];
     let is_own = words.iter().skip(1).any(|start| reply.body.starts_with(start));
@@ -148,7 +149,7 @@ fn show(reply: &Reply) -> String {
     format!("{shown} {:?}", without_numbers(&body))
 }
 
-/// Versions, ids and times are a server's own.
+/// Masks numbers, since versions, ids and times are server-specific.
 fn without_numbers(text: &str) -> String {
     let mut masked = String::new();
     for character in text.chars() {

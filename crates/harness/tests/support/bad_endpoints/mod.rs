@@ -1,7 +1,7 @@
-//! Requests to the small HTTP endpoints, byte by byte.
+//! Raw requests to the small HTTP endpoints.
 
 pub mod cases;
 pub mod http;
 
-/// How many requests are under way at once.
+/// The number of concurrent requests.
 pub const WIDTH: usize = 8;

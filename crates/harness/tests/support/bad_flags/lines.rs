@@ -1,9 +1,9 @@
-//! Command lines of Go's flag syntax, of texts with rules of their own, of several flags, and of
-//! variables.
+//! Command lines that exercise Go's flag syntax, string flags with their own rules, flag
+//! combinations, and environment variables.
 
 use super::Line;
 
-/// Arguments that are more than one flag and its value.
+/// Argument lists other than a single flag with its value.
 const ARGUMENTS: &[&[&str]] = &[
     &["---name=x"],
     &["--=x"],
@@ -49,7 +49,7 @@ const ARGUMENTS: &[&[&str]] = &[
     &["--config-file=nowhere", "--name=q"],
 ];
 
-/// Heartbeat and election in ms.
+/// Heartbeat interval and election timeout in ms.
 const TIMES: &[(&str, &str)] = &[
     ("0", "1000"),
     ("100", "0"),
@@ -64,7 +64,7 @@ const TIMES: &[(&str, &str)] = &[
     ("18446744073709551615", "18446744073709551615"),
 ];
 
-/// Texts by flag.
+/// Values of string flags, by flag.
 const TEXTS: &[(&str, &[&str])] = &[
     ("auto-compaction-mode", &["", "periodic", "revision", "junk", "Periodic"]),
     ("auto-compaction-retention", &["", "1h", "1.5h", "9223372036854775807", "10000000000"]),
@@ -109,7 +109,7 @@ const TEXTS: &[(&str, &[&str])] = &[
     ("help", &["x"]),
 ];
 
-/// Variables, and the arguments beside them.
+/// Environment variables, and the arguments to pass with them.
 type Environment = (&'static [(&'static str, &'static str)], &'static [&'static str]);
 
 const ENVIRONMENTS: &[Environment] = &[
@@ -143,7 +143,7 @@ const ENVIRONMENTS: &[Environment] = &[
     (&[("ETCD_SNAPSHOT_COUNT", "x")], &["--snapshot-count=x"]),
 ];
 
-/// What listens without saying how it is reached.
+/// Listen and advertise URLs given without their counterpart.
 const BARE: &[(&[&str], Environment)] = &[
     (&["--listen-client-urls=http://127.0.0.1:0"], (&[], &[])),
     (&["--advertise-client-urls=http://127.0.0.1:0"], (&[], &[])),

@@ -1,4 +1,4 @@
-//! Command lines, run by the real etcd and by the server under test, and what comes of them.
+//! Runs command lines with Go etcd and with the server under test, and compares the outcomes.
 
 pub mod lines;
 mod program;
@@ -8,30 +8,30 @@ pub mod values;
 use std::collections::BTreeSet;
 
 use harness::{Folder, reference};
-pub use program::Answer;
+pub use program::Outcome;
 use program::Program;
 
 use crate::support::{in_parallel, reference_is_under_test, server_under_test};
 
-/// How many programs run at once.
+/// The number of concurrent processes.
 pub const WIDTH: usize = 4;
 
 const CHANGED: &str = include_str!("../../../testdata/flags-changed-since-3.5.txt");
-const OWN: &str = include_str!("../../../testdata/flags-of-our-own.txt");
+const OWN: &str = include_str!("../../../testdata/flag-differences.txt");
 
-/// Arguments and variables.
+/// Arguments and environment variables.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Line {
     pub arguments: Vec<String>,
     pub variables: Vec<(String, String)>,
-    /// The flag that is tried, if it is a single one, without dashes, and its type.
+    /// If a single flag is under test, its name without dashes and its type.
     pub flag: Option<(String, String)>,
-    /// Without the flags that every other line has.
+    /// Omits the default flags that all other lines get.
     pub bare: bool,
 }
 
 impl Line {
-    /// As it is shown and listed: variables first.
+    /// The form used in messages and allow lists: variables first.
     pub fn show(&self) -> String {
         let variables = self.variables.iter().map(|(name, value)| format!("{name}={value}"));
         let parts: Vec<String> = variables.chain(self.arguments.iter().cloned()).collect();
@@ -39,7 +39,7 @@ impl Line {
     }
 }
 
-/// The lines that are known to be answered otherwise.
+/// The allow lists of command lines whose outcomes are known to differ.
 #[derive(Debug)]
 pub struct Lists {
     changed: BTreeSet<&'static str>,
@@ -60,40 +60,40 @@ impl Lists {
     }
 }
 
-/// Runs every line on both and fails for those that differ and are not listed.
+/// Runs every line on both servers, and fails on differences that are not in an allow list.
 pub fn compare(name: &str, lines: Vec<Line>, lists: Lists) {
     let folder = Folder::new(&format!("bad-flags-{name}")).unwrap();
-    let real = Program::new(reference().unwrap().program("etcd"), folder.path());
+    let go = Program::new(reference().unwrap().program("etcd"), folder.path());
     let tested = Program::new(server_under_test(), folder.path());
-    let pairs = in_parallel(&lines, WIDTH, |line| (expected(&real, line), tested.run(line)));
-    judge(name, lines.iter().map(Line::show).zip(pairs).collect(), &lists);
+    let pairs = in_parallel(&lines, WIDTH, |line| (expected(&go, line), tested.run(line)));
+    assert_expected(name, lines.iter().map(Line::show).zip(pairs).collect(), &lists);
 }
 
-/// What the real etcd says; where it has no such flag, what it says of another one, as if it were
-/// that.
-fn expected(real: &Program, line: &Line) -> Answer {
-    let answer = real.run(line);
-    let Some((flag, kind)) = line.flag.as_ref().filter(|_| answer.is_unknown_flag()) else {
-        return answer;
+/// Go etcd's outcome. If Go etcd lacks the flag, the outcome for a substitute flag, with the name
+/// replaced.
+fn expected(go: &Program, line: &Line) -> Outcome {
+    let outcome = go.run(line);
+    let Some((flag, kind)) = line.flag.as_ref().filter(|_| outcome.is_unknown_flag()) else {
+        return outcome;
     };
     let old = format!("experimental-{flag}");
-    let stand_ins = [old.as_str(), values::of_type(kind)];
-    let answers = stand_ins.into_iter().map(|other| {
-        let answer = real.run(&line.of_flag(flag, other));
-        answer.of_flag(other, flag)
+    let substitutes = [old.as_str(), values::of_type(kind)];
+    let outcomes = substitutes.into_iter().map(|other| {
+        let outcome = go.run(&line.of_flag(flag, other));
+        outcome.of_flag(other, flag)
     });
-    answers.into_iter().find(|answer| !answer.is_unknown_flag()).unwrap_or(answer)
+    outcomes.into_iter().find(|outcome| !outcome.is_unknown_flag()).unwrap_or(outcome)
 }
 
-/// Fails if something differs that is not listed, or is listed and does not differ.
-fn judge(name: &str, results: Vec<(String, (Answer, Answer))>, lists: &Lists) {
+/// Fails if an unlisted line differs or a listed line does not.
+fn assert_expected(name: &str, results: Vec<(String, (Outcome, Outcome))>, lists: &Lists) {
     let count = results.len();
-    let (mut different, mut idle, mut listed) = (Vec::new(), Vec::new(), 0);
+    let (mut different, mut stale, mut listed) = (Vec::new(), Vec::new(), 0);
     for (line, (expected, found)) in results {
         let differs = expected != found;
         match (lists.has(&line), differs) {
             (true, true) => listed += 1,
-            (true, false) if !reference_is_under_test() => idle.push(line),
+            (true, false) if !reference_is_under_test() => stale.push(line),
             (false, true) => {
                 let text = format!("{line}\n    expected {expected:?}\n    found    {found:?}");
                 different.push(text);
@@ -101,7 +101,7 @@ fn judge(name: &str, results: Vec<(String, (Answer, Answer))>, lists: &Lists) {
             _ => {}
         }
     }
-    println!("{name}: {count} command lines compared, {listed} otherwise as listed");
+    println!("{name}: {count} command lines compared, {listed} differ as listed");
     assert!(different.is_empty(), "{} differ:\n{}", different.len(), different.join("\n"));
-    assert!(idle.is_empty(), "listed, but equal:\n{}", idle.join("\n"));
+    assert!(stale.is_empty(), "listed, but equal:\n{}", stale.join("\n"));
 }

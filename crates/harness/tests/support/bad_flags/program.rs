@@ -1,4 +1,4 @@
-//! A program that is given a line, and what it says of it.
+//! Runs a server with a command line and collects its messages.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -9,11 +9,11 @@ use harness::{LogLine, Run, run};
 
 use super::Line;
 
-/// How long a program may run: none of the lines makes one serve.
+/// How long a process may run. No line gets as far as serving.
 const DEADLINE: Duration = Duration::from_secs(20);
 
-/// Lines that say nothing about the flag that is tried, or what only one of the servers says.
-const OF_NO_MEANING: &[&str] = &[
+/// Log messages that are unrelated to the flag under test, or that only one server logs.
+const IGNORED_MESSAGES: &[&str] = &[
     "Running http and grpc server on single port",
     "it isn't recommended to use default name",
     "not yet supported, has no effect",
@@ -25,7 +25,7 @@ const OF_NO_MEANING: &[&str] = &[
     "Detected that checkpointing is enabled without persistence",
 ];
 
-/// Notices that are worth a comparison although they are no faults.
+/// Messages below the warning level that are compared anyway.
 const NOTICES: &[&str] = &["environment variable"];
 
 /// One of the two servers.
@@ -36,23 +36,24 @@ pub struct Program {
     file: PathBuf,
 }
 
-/// What a program says: its exit code and its complaints.
+/// The exit code and the error messages of a run.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Answer {
+pub struct Outcome {
     pub code: i32,
-    pub said: Vec<String>,
+    pub messages: Vec<String>,
 }
 
 impl Program {
-    /// A program whose data directory is going to be a file in a folder.
+    /// The data directory is a regular file in `folder`, so the server exits after checking its
+    /// flags.
     pub fn new(path: PathBuf, folder: &Path) -> Self {
         let file = folder.join("file");
         File::create(&file).unwrap();
         Self { path, folder: folder.to_owned(), file }
     }
 
-    /// Runs a line to its end.
-    pub fn run(&self, line: &Line) -> Answer {
+    /// Runs a command line to completion.
+    pub fn run(&self, line: &Line) -> Outcome {
         let mut command = Command::new(&self.path);
         command.current_dir(&self.folder).env_clear();
         command.envs(line.variables.iter().map(|(name, value)| (name, value)));
@@ -77,25 +78,25 @@ impl Program {
         let finished = run(Run { command, stdin: Vec::new(), deadline: DEADLINE });
         let finished = finished.unwrap_or_else(|error| panic!("{}: {error:#}", line.show()));
         let text = finished.out() + &finished.err();
-        Answer { code: finished.code, said: said(&text) }
+        Outcome { code: finished.code, messages: messages(&text) }
     }
 }
 
-/// The complaints in what a program writes: the first line of what is no log, else the errors and
-/// notices of the log.
-pub fn said(text: &str) -> Vec<String> {
-    let mut said: Vec<String> = Vec::new();
+/// Extracts the messages to compare: the first line of unstructured output, or else the log's
+/// errors and notices.
+pub fn messages(text: &str) -> Vec<String> {
+    let mut messages: Vec<String> = Vec::new();
     for line in text.lines().map(LogLine::parse) {
         if line.level == "none" {
-            if said.is_empty() {
-                said.push(without_version(go_message(&line.message)));
+            if messages.is_empty() {
+                messages.push(without_version(go_message(&line.message)));
             }
             break;
         }
         let is_notice = NOTICES.iter().any(|notice| line.message.contains(notice));
         let is_old_name = line.message.starts_with("--") && line.message.contains("is an old ");
-        let is_meaningless = OF_NO_MEANING.iter().any(|start| line.message.starts_with(start));
-        if !(line.is_fault() || is_notice) || is_old_name || is_meaningless {
+        let is_ignored = IGNORED_MESSAGES.iter().any(|start| line.message.starts_with(start));
+        if !(line.is_warning_or_worse() || is_notice) || is_old_name || is_ignored {
             continue;
         }
         let about = ["variable-name", "variable-value", "environment-variable", "key", "value"];
@@ -104,11 +105,11 @@ pub fn said(text: &str) -> Vec<String> {
             Some(error) => go_message(error).to_owned(),
             None => [line.message.as_str()].into_iter().chain(about).collect::<Vec<_>>().join(" "),
         };
-        if said.last() != Some(&complaint) {
-            said.push(complaint);
+        if messages.last() != Some(&complaint) {
+            messages.push(complaint);
         }
     }
-    said
+    messages
 }
 
 /// oxetcd appends what it read and what it expected to Go's message.
@@ -116,7 +117,7 @@ fn go_message(refusal: &str) -> &str {
     refusal.split("; got \"").next().unwrap_or_default()
 }
 
-/// `--version` begins with the one thing that has to differ.
+/// Masks the version number at the start of the `--version` output.
 fn without_version(line: &str) -> String {
     match line.strip_prefix("etcd Version: ") {
         Some(_) => "etcd Version".to_owned(),
@@ -124,25 +125,27 @@ fn without_version(line: &str) -> String {
     }
 }
 
-impl Answer {
-    /// Whether it says that there is no such flag, or no flag of such a variable.
+impl Outcome {
+    /// Whether the first message reports an unknown flag or environment variable.
     pub fn is_unknown_flag(&self) -> bool {
         let unknown = ["flag provided but not defined", "unrecognized environment variable"];
-        self.said.first().is_some_and(|first| unknown.iter().any(|text| first.starts_with(text)))
+        self.messages
+            .first()
+            .is_some_and(|first| unknown.iter().any(|text| first.starts_with(text)))
     }
 
-    /// The same said of another flag.
+    /// This outcome with the flag name `from` replaced by `to`.
     pub fn of_flag(&self, from: &str, to: &str) -> Self {
         let variables = (super::values::variable(from), super::values::variable(to));
         let rename = |text: &String| {
             text.replace(&format!("-{from}"), &format!("-{to}")).replace(&variables.0, &variables.1)
         };
-        Self { code: self.code, said: self.said.iter().map(rename).collect() }
+        Self { code: self.code, messages: self.messages.iter().map(rename).collect() }
     }
 }
 
 impl Line {
-    /// The same for another flag.
+    /// This line with the flag name `from` replaced by `to`.
     pub fn of_flag(&self, from: &str, to: &str) -> Self {
         let variables = (super::values::variable(from), super::values::variable(to));
         let argument = |text: &String| text.replacen(&format!("--{from}"), &format!("--{to}"), 1);

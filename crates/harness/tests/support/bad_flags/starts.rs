@@ -1,22 +1,22 @@
-//! Command lines that are refused only when the member starts, or not at all.
+//! Command lines that are rejected only during member startup, or not at all.
 
 use std::time::{Duration, Instant};
 
 use harness::{Folder, Port, Server, ServerOptions, reference};
 
-use super::program::said;
-use super::{Answer, Lists, WIDTH, judge};
+use super::program::messages;
+use super::{Lists, Outcome, WIDTH, assert_expected};
 use crate::support::in_parallel;
 use crate::support::server_under_test;
 
-/// How long a server may take to serve or to give up.
+/// How long a server may take to become ready or to exit.
 const DEADLINE: Duration = Duration::from_secs(30);
 
-/// How long a server that serves is watched: one of Go's that cannot listen everywhere may serve for
-/// a moment before it ends.
+/// How long to keep watching a ready server. If Go etcd cannot bind all its listeners, it may serve
+/// briefly before it exits.
 const SETTLE: Duration = Duration::from_millis(500);
 
-/// The code that stands for a server that serves.
+/// The pseudo exit code of a server that became ready.
 const SERVES: i32 = -1;
 
 /// Values of `--initial-cluster`; each is tried with both states.
@@ -113,13 +113,13 @@ const LINES: &[&str] = &[
     "--cert-file=nowhere",
 ];
 
-/// Ports and folder of a start; both servers get the same, one after the other.
-struct Place {
+/// The ports of one start. Both servers use the same ports, one after the other.
+struct Ports {
     client: Port,
     peer: Port,
 }
 
-impl Place {
+impl Ports {
     fn fill(&self, text: &str, folder: &str) -> String {
         text.replace("$CLIENT", &self.client.url())
             .replace("$PEER", &self.peer.url())
@@ -127,8 +127,8 @@ impl Place {
             .replace("$FOLDER", folder)
     }
 
-    /// Starts a server and sees what becomes of it.
-    fn start(&self, program: &std::path::Path, line: &str) -> Answer {
+    /// Starts a server and waits until it is ready or exits.
+    fn start(&self, program: &std::path::Path, line: &str) -> Outcome {
         let folder = Folder::new("bad-flags-start").unwrap();
         let path = folder.path().to_str().unwrap();
         let options = ServerOptions {
@@ -143,30 +143,34 @@ impl Place {
         let begin = Instant::now();
         let code = loop {
             let serves = server.log().contains("\"ready to serve client requests\"");
-            let patience = if serves { SETTLE } else { Duration::from_millis(5) };
-            if let Some(exit) = server.wait(patience).unwrap() {
+            let timeout = if serves { SETTLE } else { Duration::from_millis(5) };
+            if let Some(exit) = server.wait(timeout).unwrap() {
                 break exit.code;
             }
             if serves {
-                return Answer { code: SERVES, said: Vec::new() };
+                return Outcome { code: SERVES, messages: Vec::new() };
             }
-            assert!(begin.elapsed() < DEADLINE, "{line}: neither here nor there\n{}", server.log());
+            assert!(
+                begin.elapsed() < DEADLINE,
+                "{line}: neither ready nor exited\n{}",
+                server.log()
+            );
         };
-        let last = said(&server.log()).pop().unwrap_or_default();
-        Answer { code, said: vec![last.replace(path, "$FOLDER")] }
+        let last = messages(&server.log()).pop().unwrap_or_default();
+        Outcome { code, messages: vec![last.replace(path, "$FOLDER")] }
     }
 }
 
 pub fn compare(lists: Lists) {
-    let (real, tested) = (reference().unwrap().program("etcd"), server_under_test());
+    let (go, tested) = (reference().unwrap().program("etcd"), server_under_test());
     let clusters = CLUSTERS.iter().flat_map(|value| {
         let line = format!("--initial-cluster={value}");
         [line.clone(), line + " --initial-cluster-state=existing"]
     });
     let lines: Vec<String> = LINES.iter().map(|&line| line.to_owned()).chain(clusters).collect();
     let pairs = in_parallel(&lines, WIDTH, |line| {
-        let place = Place { client: Port::take().unwrap(), peer: Port::take().unwrap() };
-        (place.start(&real, line), place.start(&tested, line))
+        let ports = Ports { client: Port::take().unwrap(), peer: Port::take().unwrap() };
+        (ports.start(&go, line), ports.start(&tested, line))
     });
-    judge("starts", lines.into_iter().zip(pairs).collect(), &lists);
+    assert_expected("starts", lines.into_iter().zip(pairs).collect(), &lists);
 }

@@ -1,8 +1,8 @@
-//! Every flag of `etcd` with values at and beyond the ends of its type.
+//! Every flag of `etcd` with values at and beyond the limits of its type.
 
 use super::Line;
 
-/// The rows of the flags' table: name, type and default first.
+/// The table of flags. The first columns are name, type and default.
 const FLAGS: &str = include_str!("../../../../config/testdata/etcd-flags.tsv");
 
 const BOOLS: &[&str] = &["T", "F", "1", "0", "TRUE", "junk", "", "tRUE", "2", "yes"];
@@ -98,12 +98,12 @@ const URLS: &[&str] = &[
     "http://127.0.0.1:1;http://127.0.0.1:2",
 ];
 
-/// The variable of a flag.
+/// The environment variable of a flag.
 pub fn variable(flag: &str) -> String {
     format!("ETCD_{}", flag.to_ascii_uppercase().replace('-', "_"))
 }
 
-/// A flag of a type that has no rules of its own, in every version.
+/// A flag of this type that exists in every version and has no validation of its own.
 pub fn of_type(kind: &str) -> &'static str {
     match kind {
         "bool" => "strict-reconfig-check",
@@ -134,7 +134,7 @@ fn values(kind: &str) -> Vec<String> {
     listed.iter().map(|&value| value.to_owned()).collect()
 }
 
-/// Each flag with each value, as argument and as variable by turns.
+/// Each flag with each value, alternately as an argument and as an environment variable.
 pub fn lines() -> Vec<Line> {
     let mut lines = Vec::new();
     for row in FLAGS.lines().skip(1) {

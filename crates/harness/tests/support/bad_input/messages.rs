@@ -1,19 +1,19 @@
-//! Well-formed messages with values out of range or at odds with each other.
+//! Well-formed messages with out-of-range or conflicting values.
 
 use super::raw::Raw;
 use prost::Message;
 use proto::authpb::Permission;
 use proto::etcdserverpb::*;
 
-/// What the answer has to be.
+/// The expected response.
 #[derive(Clone, Debug)]
 pub enum Expect {
-    /// The real etcd's answer.
+    /// The same as Go etcd's.
     Same,
-    /// One of these, which are not words of etcd's own; `*` stands for any end.
+    /// One of these, for errors whose text comes from a library. A trailing `*` matches any suffix.
     Only(&'static [&'static str]),
-    /// One of these, and the real etcd 3.5 dies of it or never answers.
-    Deadly(&'static [&'static str]),
+    /// One of these. Go etcd 3.5 crashes or never responds.
+    BreaksGo(&'static [&'static str]),
 }
 
 pub struct Case {
@@ -27,18 +27,18 @@ fn same(name: impl Into<String>, method: &str, message: &impl Message) -> Case {
     Case { name: name.into(), raw, expect: Expect::Same }
 }
 
-fn deadly(case: Case, answers: &'static [&'static str]) -> Case {
-    Case { expect: Expect::Deadly(answers), ..case }
+fn breaks_go(case: Case, responses: &'static [&'static str]) -> Case {
+    Case { expect: Expect::BreaksGo(responses), ..case }
 }
 
 const RANGE: &str = "/etcdserverpb.KV/Range";
 const PUT: &str = "/etcdserverpb.KV/Put";
 const TXN: &str = "/etcdserverpb.KV/Txn";
 
-/// `i64`s at their ends and around zero.
+/// The limits of `i64`, and -1.
 const EXTREMES: [i64; 4] = [i64::MIN, -1, i64::MAX - 1, i64::MAX];
 
-/// All of them.
+/// All message cases.
 pub fn cases() -> Vec<Case> {
     [ranges(), writes(), transactions(), leases(), cluster(), auth()]
         .into_iter()
@@ -87,7 +87,7 @@ fn ranges() -> Vec<Case> {
         let target = RangeRequest { sort_order: 1, sort_target: number, ..range(b"a", b"b") };
         for request in [order, target] {
             let case = same(format!("range: unknown {request:?}"), RANGE, &request);
-            cases.push(deadly(case, &["3: etcdserver: invalid sort option"]));
+            cases.push(breaks_go(case, &["3: etcdserver: invalid sort option"]));
         }
     }
     cases
@@ -136,8 +136,7 @@ fn put_op(key: &str) -> RequestOp {
     op(request_op::Request::RequestPut(put(key.as_bytes(), b"")))
 }
 
-/// A transaction in a transaction and so on, encoded from the inside out: deep values would need a
-/// deep stack here.
+/// Nested transactions, encoded from the inside out to avoid deep recursion here.
 fn nested(levels: usize) -> Case {
     let mut txn = TxnRequest { success: vec![put_op("deep")], ..<_>::default() }.encode_to_vec();
     for _ in 1..levels {
@@ -148,7 +147,7 @@ fn nested(levels: usize) -> Case {
     Case { name, raw: Raw::call(TXN, &txn), expect: Expect::Same }
 }
 
-/// A field that holds bytes.
+/// Encodes a length-delimited field.
 fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
     let mut field = vec![number << 3 | 2];
     prost::encoding::encode_varint(bytes.len() as u64, &mut field);
@@ -214,8 +213,8 @@ fn transactions() -> Vec<Case> {
         nested(128),
         nested(5000),
         same("put: to be kept", PUT, &put(b"kept", b"v")),
-        // Go 3.5 and 3.7 don't see the overlap, and die of it.
-        deadly(
+        // Go etcd 3.5 and 3.7 miss the overlap and crash.
+        breaks_go(
             same("txn: deletes and keeps", TXN, &success(vec![delete(from_key), keep])),
             &["3: etcdserver: key not found", "3: etcdserver: duplicate key given in txn request"],
         ),
@@ -263,11 +262,11 @@ fn cluster() -> Vec<Case> {
         same("add: not a URL", add, &urls(&["http://[", "\u{1}"])),
         same("add: with a path", add, &urls(&["http://127.0.0.1:1/path"])),
         same("add: without a port", add, &urls(&["http://127.0.0.1"])),
-        deadly(
+        breaks_go(
             same("alarm: unknown action", alarm, &AlarmRequest { action: 99, ..<_>::default() }),
             &["0: ", "2: *", "3: *"],
         ),
-        deadly(
+        breaks_go(
             same("alarm: negative action", alarm, &AlarmRequest { action: -1, ..<_>::default() }),
             &["0: ", "2: *", "3: *"],
         ),
@@ -276,7 +275,7 @@ fn cluster() -> Vec<Case> {
             alarm,
             &AlarmRequest { action: 2, member_id: 5, alarm: 99 },
         ),
-        deadly(
+        breaks_go(
             same(
                 "alarm: unknown alarm on",
                 alarm,
@@ -284,7 +283,7 @@ fn cluster() -> Vec<Case> {
             ),
             &["0: "],
         ),
-        deadly(
+        breaks_go(
             same(
                 "alarm: unknown alarm off again",
                 alarm,
@@ -293,7 +292,7 @@ fn cluster() -> Vec<Case> {
             &["0: "],
         ),
         same(
-            "move leader to nobody",
+            "move leader to an unknown member",
             "/etcdserverpb.Maintenance/MoveLeader",
             &MoveLeaderRequest { target_id: 0 },
         ),
@@ -337,8 +336,8 @@ fn auth() -> Vec<Case> {
             &user("long", &"p".repeat(100)),
         ),
         same("role: empty", role, &AuthRoleAddRequest::default()),
-        same("role: is there", role, &AuthRoleAddRequest { name: "r".to_owned() }),
-        same("role: is there, again", role, &AuthRoleAddRequest { name: "r".to_owned() }),
+        same("role: add", role, &AuthRoleAddRequest { name: "r".to_owned() }),
+        same("role: add, again", role, &AuthRoleAddRequest { name: "r".to_owned() }),
         same("permission: none", permission, &grant("r", None)),
         same("permission: unknown type", permission, &grant("r", Some(perm(99)))),
         same("permission: unknown role", permission, &grant("nobody", Some(perm(0)))),

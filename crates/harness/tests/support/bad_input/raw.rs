@@ -1,13 +1,13 @@
-//! Calls byte by byte: any path, any headers, any body.
+//! Raw gRPC calls with arbitrary paths, headers and bodies.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use http::{HeaderMap, HeaderValue, Request};
 use std::time::Duration;
 
-/// A server that does not answer a broken request in this time is at fault.
-const ANSWER_MAX: Duration = Duration::from_secs(20);
+/// How long a server may take to respond to a malformed request.
+const RESPONSE_MAX: Duration = Duration::from_secs(20);
 
-/// A request as it goes out.
+/// A request in wire form.
 #[derive(Clone, Debug)]
 pub struct Raw {
     pub path: String,
@@ -30,7 +30,7 @@ impl Raw {
     }
 }
 
-/// A gRPC frame: a byte that says whether it is compressed, the length, the message.
+/// A gRPC frame: the compression flag, the length and the message.
 pub fn frame(compressed: u8, message: &[u8]) -> Bytes {
     let mut frame = BytesMut::with_capacity(message.len() + 5);
     frame.put_u8(compressed);
@@ -39,11 +39,11 @@ pub fn frame(compressed: u8, message: &[u8]) -> Bytes {
     frame.freeze()
 }
 
-/// What came back: `status: message` of gRPC, `http <status>` where it is not gRPC's, or `broken`
-/// where the connection or the stream was ended without an answer.
+/// Returns the gRPC `status: message`, `http <status>` for a non-gRPC response, `broken` if the
+/// connection or stream closed without a response, or `silent` on a timeout.
 pub async fn send(endpoint: &str, raw: &Raw) -> String {
-    match tokio::time::timeout(ANSWER_MAX, exchange(endpoint, raw)).await {
-        Ok(Ok(answer)) => answer,
+    match tokio::time::timeout(RESPONSE_MAX, exchange(endpoint, raw)).await {
+        Ok(Ok(response)) => response,
         Ok(Err(_)) => "broken".to_owned(),
         Err(_) => "silent".to_owned(),
     }
@@ -51,7 +51,7 @@ pub async fn send(endpoint: &str, raw: &Raw) -> String {
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// A connection whose frames nobody else makes: tonic's own client minds the caller's deadline.
+/// Opens a bare HTTP/2 connection, because tonic's client would enforce the deadline itself.
 pub async fn open(endpoint: &str) -> Result<h2::client::SendRequest<Bytes>, Failure> {
     let stream = tokio::net::TcpStream::connect(endpoint).await?;
     let (client, connection) = h2::client::handshake(stream).await?;
@@ -68,23 +68,23 @@ async fn exchange(endpoint: &str, raw: &Raw) -> Result<String, Failure> {
         request = request.header(*name, HeaderValue::from_bytes(value)?);
     }
     let (response, mut body) = client.send_request(request.body(())?, false)?;
-    // Who refuses the headers may have answered and ended the stream by now.
+    // A server that rejects the headers may already have responded and closed the stream.
     drop(body.send_data(raw.body.clone(), true));
     let (head, body) = response.await?.into_parts();
-    // An answer without a message is complete with its headers; a reset may follow.
-    let ends = if head.headers.contains_key("grpc-status") {
+    // A trailers-only response is complete after its headers; a reset may follow.
+    let final_headers = if head.headers.contains_key("grpc-status") {
         head.headers
     } else {
         trailers(body).await?
     };
-    let Some(status) = ends.get("grpc-status") else {
+    let Some(status) = final_headers.get("grpc-status") else {
         return Ok(format!("http {}", head.status.as_u16()));
     };
-    let message = ends.get("grpc-message").map_or(&b""[..], HeaderValue::as_bytes);
+    let message = final_headers.get("grpc-message").map_or(&b""[..], HeaderValue::as_bytes);
     Ok(format!("{}: {}", status.to_str()?, percent_decoded(message)))
 }
 
-/// What stands behind the messages, which are read and dropped.
+/// Discards the response messages and returns the trailers.
 async fn trailers(mut body: h2::RecvStream) -> Result<HeaderMap, h2::Error> {
     while let Some(data) = body.data().await {
         let received = data?.len();
@@ -93,7 +93,7 @@ async fn trailers(mut body: h2::RecvStream) -> Result<HeaderMap, h2::Error> {
     Ok(body.trailers().await?.unwrap_or_default())
 }
 
-/// The text behind gRPC's `%20` and the like, which libraries use for more or fewer characters.
+/// Decodes gRPC's percent-encoding, since libraries differ in which characters they escape.
 fn percent_decoded(text: &[u8]) -> String {
     let mut decoded = Vec::with_capacity(text.len());
     let mut rest = text;

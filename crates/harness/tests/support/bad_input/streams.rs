@@ -1,5 +1,5 @@
-//! Streams at odds with what a client does: watches with any id, half-closed streams, and floods
-//! whose sender reads nothing.
+//! Unusual use of streams: watches with arbitrary ids, half-closed streams, and floods from a
+//! client that does not read.
 
 use crate::support::Api;
 use proto::etcdserverpb::watch_request::RequestUnion;
@@ -11,14 +11,14 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-/// A stream of watches.
+/// A watch stream.
 pub struct Watches {
     requests: mpsc::Sender<WatchRequest>,
     responses: Streaming<WatchResponse>,
     marks: i64,
 }
 
-/// Watches that mark a place in the stream have ids above this.
+/// Marker watches, which delimit responses in the stream, have ids above this.
 const MARK: i64 = 1 << 40;
 
 pub fn create(create: WatchCreateRequest) -> WatchRequest {
@@ -53,19 +53,19 @@ impl Watches {
         opened
     }
 
-    /// Sends a message; `false` when the stream has ended.
+    /// Sends a request; `false` if the stream is closed.
     pub async fn send(&self, request: WatchRequest) -> bool {
         self.requests.send(request).await.is_ok()
     }
 
-    /// The next response. A stream does not end well by itself.
+    /// The next response. The end of the stream is an error.
     pub async fn next(&mut self) -> Result<WatchResponse, Status> {
         let next = self.responses.message().await?;
         next.ok_or_else(|| Status::aborted("the stream has ended"))
     }
 
-    /// What a message is answered with, before anything that is sent later is.
-    pub async fn answers(&mut self, request: WatchRequest) -> Vec<WatchResponse> {
+    /// Sends a request followed by a marker watch, and returns the responses before the marker's.
+    pub async fn responses_to(&mut self, request: WatchRequest) -> Vec<WatchResponse> {
         self.marks += 1;
         let watch_id = MARK + self.marks;
         let mark = WatchCreateRequest { watch_id, ..on_key("a mark") };
@@ -80,14 +80,14 @@ impl Watches {
         }
     }
 
-    /// Says that there is no more to say.
+    /// Closes the sending side and returns the response stream.
     pub fn half_close(self) -> Streaming<WatchResponse> {
         self.responses
     }
 }
 
-/// A response in words, without what differs from server to server.
-pub fn in_words(response: &WatchResponse) -> String {
+/// Formats a response without its server-specific fields.
+pub fn describe(response: &WatchResponse) -> String {
     let WatchResponse { watch_id, created, canceled, compact_revision, .. } = response;
     format!(
         "watch {watch_id}: created {created}, canceled {canceled} for {:?} at {compact_revision}, \
@@ -98,7 +98,7 @@ pub fn in_words(response: &WatchResponse) -> String {
     )
 }
 
-/// Messages that a stream of watches should not carry, in the order in which they are sent.
+/// Unusual watch requests, in the order in which they are sent.
 pub fn watch_cases() -> Vec<(&'static str, WatchRequest)> {
     let id = |watch_id| create(WatchCreateRequest { watch_id, ..on_key("id") });
     let range = |key: &[u8], end: &[u8]| {
@@ -139,14 +139,14 @@ pub fn watch_cases() -> Vec<(&'static str, WatchRequest)> {
     ]
 }
 
-/// Renewals of these leases, one after the other, and then no more from the sender; what comes back.
+/// Sends a keep-alive for each lease, half-closes the stream, and returns the responses.
 pub async fn renewals(api: &Api, ids: &[i64]) -> Result<Vec<LeaseKeepAliveResponse>, Status> {
     let requests: Vec<_> = ids.iter().map(|&id| LeaseKeepAliveRequest { id }).collect();
     let stream = tokio_stream::iter(requests);
-    let mut answers = api.lease.clone().lease_keep_alive(stream).await?.into_inner();
+    let mut incoming = api.lease.clone().lease_keep_alive(stream).await?.into_inner();
     let mut responses = Vec::new();
-    while let Some(answer) = answers.message().await? {
-        responses.push(answer);
+    while let Some(response) = incoming.message().await? {
+        responses.push(response);
     }
     Ok(responses)
 }

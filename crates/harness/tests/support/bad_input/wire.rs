@@ -16,10 +16,10 @@ fn good() -> Vec<u8> {
     RangeRequest { key: "a".into(), ..RangeRequest::default() }.encode_to_vec()
 }
 
-/// What gRPC calls a failure of decoding; the words differ from library to library.
+/// Decoding failures, whose text differs between gRPC libraries.
 const UNDECODABLE: &[&str] = &["13: *", "3: *", "12: *", "2: *", "broken"];
 
-/// A field of another type: unknown, and passed over, from 3.7 on; an error before.
+/// A field with the wrong wire type is skipped as unknown since 3.7, and is an error before.
 const ANOTHER_TYPE: &[&str] = &["0: ", "13: *"];
 
 /// A stream or connection that is refused.
@@ -32,12 +32,12 @@ pub fn cases() -> Vec<Case> {
     [messages(), frames(), headers(), paths()].into_iter().flatten().collect()
 }
 
-fn loosely(name: &str, raw: Raw, answers: &'static [&'static str]) -> Case {
-    Case { name: name.to_owned(), raw, expect: Expect::Only(answers) }
+fn one_of(name: &str, raw: Raw, responses: &'static [&'static str]) -> Case {
+    Case { name: name.to_owned(), raw, expect: Expect::Only(responses) }
 }
 
-fn deadly(name: &str, raw: Raw, answers: &'static [&'static str]) -> Case {
-    Case { name: name.to_owned(), raw, expect: Expect::Deadly(answers) }
+fn breaks_go(name: &str, raw: Raw, responses: &'static [&'static str]) -> Case {
+    Case { name: name.to_owned(), raw, expect: Expect::BreaksGo(responses) }
 }
 
 fn messages() -> Vec<Case> {
@@ -45,21 +45,21 @@ fn messages() -> Vec<Case> {
     vec![
         case("unknown field", with(b"\xf8\x3f\x07")),
         case("unknown long field", with(&[&b"\xfa\x3f\x05"[..], b"hello"].concat())),
-        loosely(
+        one_of(
             "varint of eleven bytes",
             with(&[[0x20].as_slice(), &[0xff; 11]].concat()),
             UNDECODABLE,
         ),
-        loosely("length beyond the end", with(b"\x0a\xff\xff\xff\x7f"), UNDECODABLE),
-        loosely(
+        one_of("length beyond the end", with(b"\x0a\xff\xff\xff\x7f"), UNDECODABLE),
+        one_of(
             "length near 2^64",
             with(b"\x0a\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01"),
             UNDECODABLE,
         ),
-        loosely("number where bytes belong", with(b"\x08\x01"), ANOTHER_TYPE),
-        loosely("field number zero", with(b"\x00\x01"), UNDECODABLE),
-        loosely("group that ends nowhere", with(b"\x0b"), UNDECODABLE),
-        loosely("random bytes", Raw::call(RANGE, &[0xde, 0xad, 0xbe, 0xef, 0xff]), UNDECODABLE),
+        one_of("number where bytes belong", with(b"\x08\x01"), ANOTHER_TYPE),
+        one_of("field number zero", with(b"\x00\x01"), UNDECODABLE),
+        one_of("group that ends nowhere", with(b"\x0b"), UNDECODABLE),
+        one_of("random bytes", Raw::call(RANGE, &[0xde, 0xad, 0xbe, 0xef, 0xff]), UNDECODABLE),
     ]
 }
 
@@ -69,31 +69,31 @@ fn frames() -> Vec<Case> {
     let mut long = frame(0, &good()).to_vec();
     long[1] = 0x7f;
     vec![
-        loosely("compressed without saying how", body(frame(1, &good())), UNDECODABLE),
-        loosely(
+        one_of("compressed without saying how", body(frame(1, &good())), UNDECODABLE),
+        one_of(
             "gzip that is none",
             body(frame(1, b"not gzip")).header("grpc-encoding", b"gzip"),
             &["13: *"],
         ),
-        loosely("gzip bomb", body(frame(1, &bomb())).header("grpc-encoding", b"gzip"), &["8: *"]),
+        one_of("gzip bomb", body(frame(1, &bomb())).header("grpc-encoding", b"gzip"), &["8: *"]),
         case("gzip", body(frame(1, &gzip(&good()))).header("grpc-encoding", b"gzip")),
-        loosely(
+        one_of(
             "unknown encoding",
             body(frame(1, b"x")).header("grpc-encoding", b"brotli-like"),
             &["12: *"],
         ),
-        loosely("half a frame", body(short), UNDECODABLE),
+        one_of("half a frame", body(short), UNDECODABLE),
         case("frame of 2 GiB", body(long.into())),
-        deadly("no message", body(Bytes::new()), UNDECODABLE),
+        breaks_go("no message", body(Bytes::new()), UNDECODABLE),
     ]
 }
 
-/// 64 MiB of zeros, made small.
+/// 64 MiB of zeros, compressed.
 fn bomb() -> Vec<u8> {
     gzip(&vec![0; 64 << 20])
 }
 
-/// What the machine's own gzip makes of it.
+/// Compresses with the system's `gzip`.
 fn gzip(bytes: &[u8]) -> Vec<u8> {
     let run = harness::Run {
         command: std::process::Command::new("gzip"),
@@ -115,20 +115,20 @@ fn headers() -> Vec<Case> {
         case("token: not text", call().header("token", b"\xff\xfe")),
         case("hasleader", call().header("hasleader", b"true")),
         case("hasleader: junk", call().header("hasleader", b"\x80maybe")),
-        deadly(
+        breaks_go(
             "client-api-version: not text",
             call().header("client-api-version", b"\xff\xfe"),
             &["0: ", "3: etcdserver: invalid client api version", "broken"],
         ),
-        loosely(
+        one_of(
             "binary header that is not base64",
             call().header("x-junk-bin", b"!!!!"),
             &["13: malformed binary metadata \"!!!!\" in header \"x-junk-bin\"*"],
         ),
-        loosely("header of 1 MiB", call().header("x-long", &vec![b'x'; 1 << 20]), REFUSED),
-        // Go ends the stream with or without saying so.
-        loosely("timeout of zero", call().header("grpc-timeout", b"0n"), TOO_LATE),
-        loosely("timeout below zero", call().header("grpc-timeout", b"-1S"), TOO_LATE),
+        one_of("header of 1 MiB", call().header("x-long", &vec![b'x'; 1 << 20]), REFUSED),
+        // Go etcd closes the stream with or without a status.
+        one_of("timeout of zero", call().header("grpc-timeout", b"0n"), TOO_LATE),
+        one_of("timeout below zero", call().header("grpc-timeout", b"-1S"), TOO_LATE),
         case("timeout that is none", call().header("grpc-timeout", b"soon")),
         case("timeout without a unit", call().header("grpc-timeout", b"5")),
         case("timeout of an unknown unit", call().header("grpc-timeout", b"5s")),
@@ -151,7 +151,7 @@ fn paths() -> Vec<Case> {
         case("path in other case", at("/etcdserverpb.kv/range")),
         case("path that goes up", at("/etcdserverpb.KV/../etcdserverpb.KV/Range")),
         case("root", at("/")),
-        loosely("content type: text", typed("text/plain"), &["http 404", "3: *"]),
-        loosely("content type: nearly", typed("application/grpcx"), &["http 404", "3: *"]),
+        one_of("content type: text", typed("text/plain"), &["http 404", "3: *"]),
+        one_of("content type: nearly", typed("application/grpcx"), &["http 404", "3: *"]),
     ]
 }

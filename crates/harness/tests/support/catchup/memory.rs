@@ -1,56 +1,56 @@
-//! The memory of a process that no file stands behind (`RssAnon`), over a time.
+//! Samples the anonymous memory (`RssAnon`) of a process.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// From one look to the next.
+/// The sampling interval.
 const PERIOD: Duration = Duration::from_millis(10);
 
-/// A process that is looked at until [`Watched::finish`].
-pub struct Watched {
-    over: Arc<AtomicBool>,
+/// Samples a process until [`MemorySampler::finish`].
+pub struct MemorySampler {
+    stopped: Arc<AtomicBool>,
     thread: JoinHandle<Vec<u64>>,
 }
 
-/// What was seen, in MiB.
+/// A summary of the samples, in MiB.
 #[derive(Clone, Copy, Debug)]
-pub struct Seen {
-    /// The middle of all looks.
-    pub usual: f64,
+pub struct MemoryUsage {
+    /// The typical usage, which a short peak does not affect.
+    pub median: f64,
     pub peak: f64,
 }
 
-impl Watched {
+impl MemorySampler {
     pub fn new(pid: u32) -> Self {
-        let over = Arc::new(AtomicBool::new(false));
-        let told = Arc::clone(&over);
+        let stopped = Arc::new(AtomicBool::new(false));
+        let stop_flag = Arc::clone(&stopped);
         let thread = std::thread::spawn(move || {
-            let mut seen = Vec::new();
+            let mut samples = Vec::new();
             loop {
-                seen.push(anonymous_kib(pid));
-                if told.load(Ordering::Relaxed) {
-                    return seen;
+                samples.push(anonymous_kib(pid));
+                if stop_flag.load(Ordering::Relaxed) {
+                    return samples;
                 }
                 std::thread::sleep(PERIOD);
             }
         });
-        Self { over, thread }
+        Self { stopped, thread }
     }
 
-    pub fn finish(self) -> Seen {
-        self.over.store(true, Ordering::Relaxed);
-        let mut seen = self.thread.join().unwrap();
-        seen.sort_unstable();
+    pub fn finish(self) -> MemoryUsage {
+        self.stopped.store(true, Ordering::Relaxed);
+        let mut samples = self.thread.join().unwrap();
+        samples.sort_unstable();
         let mib = |kib: u64| kib as f64 / 1024.0;
-        Seen { usual: mib(seen[seen.len() / 2]), peak: mib(*seen.last().unwrap()) }
+        MemoryUsage { median: mib(samples[samples.len() / 2]), peak: mib(*samples.last().unwrap()) }
     }
 }
 
 fn anonymous_kib(pid: u32) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
-    let text = line.expect("Linux tells it").trim().trim_end_matches(" kB");
+    let text = line.expect("Linux reports RssAnon").trim().trim_end_matches(" kB");
     text.parse().unwrap()
 }

@@ -1,9 +1,8 @@
-//! What the tests of members that are far behind share: writers that go on, and what a process
-//! holds in memory meanwhile.
+//! Shared by the catch-up tests: background writers and memory sampling.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod memory;
 mod writers;
 
-pub use memory::{Seen, Watched};
+pub use memory::{MemorySampler, MemoryUsage};
 pub use writers::{Writers, fill};

@@ -1,4 +1,4 @@
-//! Writers: some that write a given amount at once, and some that go on until they are told to end.
+//! Write load: a bulk fill, and background writers that run until stopped.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -7,11 +7,11 @@ use tokio::task::JoinSet;
 
 use crate::support::Api;
 
-/// As many at once fill a store.
+/// The number of concurrent writers in a bulk fill.
 const FILLERS: u64 = 128;
-/// As many go on meanwhile.
+/// The number of background writers.
 const WRITERS: u64 = 8;
-/// Keys that those who go on write to.
+/// The number of keys that the background writers use.
 const KEYS: u64 = 1000;
 
 /// Puts keys numbered from zero, each once, through all members.
@@ -37,33 +37,33 @@ pub async fn fill(endpoints: &[String], keys: u64, size: usize) {
     }
 }
 
-/// See the module.
+/// Background writers that put small values until [`Writers::finish`].
 pub struct Writers {
-    over: Arc<AtomicBool>,
+    stopped: Arc<AtomicBool>,
     written: Arc<AtomicU64>,
     tasks: JoinSet<Duration>,
 }
 
 impl Writers {
     pub async fn start(endpoints: &[String]) -> Self {
-        let over = Arc::new(AtomicBool::new(false));
+        let stopped = Arc::new(AtomicBool::new(false));
         let written = Arc::new(AtomicU64::new(0));
         let mut tasks = JoinSet::new();
         for writer in 0..WRITERS {
             let api = Api::connect(&endpoints[writer as usize % endpoints.len()], None).await;
-            tasks.spawn(write(api, writer, Arc::clone(&over), Arc::clone(&written)));
+            tasks.spawn(write(api, writer, Arc::clone(&stopped), Arc::clone(&written)));
         }
-        Self { over, written, tasks }
+        Self { stopped, written, tasks }
     }
 
-    /// Puts so far.
+    /// The number of acknowledged puts so far.
     pub fn written(&self) -> u64 {
         self.written.load(Ordering::Relaxed)
     }
 
-    /// Ends them; the longest that one of them waited for an answer.
+    /// Stops the writers and returns the highest put latency.
     pub async fn finish(mut self) -> Duration {
-        self.over.store(true, Ordering::Relaxed);
+        self.stopped.store(true, Ordering::Relaxed);
         let mut longest = Duration::ZERO;
         while let Some(done) = self.tasks.join_next().await {
             longest = longest.max(done.unwrap());
@@ -72,10 +72,15 @@ impl Writers {
     }
 }
 
-async fn write(api: Api, writer: u64, over: Arc<AtomicBool>, written: Arc<AtomicU64>) -> Duration {
+async fn write(
+    api: Api,
+    writer: u64,
+    stopped: Arc<AtomicBool>,
+    written: Arc<AtomicU64>,
+) -> Duration {
     let mut longest = Duration::ZERO;
     let mut number = writer;
-    while !over.load(Ordering::Relaxed) {
+    while !stopped.load(Ordering::Relaxed) {
         let key = format!("going-on/{:04}", number % KEYS);
         let start = Instant::now();
         api.put(key.as_bytes(), &number.to_be_bytes()).await.unwrap();

@@ -1,4 +1,4 @@
-//! Changes of membership through one member, tried until the cluster is ready for them.
+//! Membership changes through one member, retried until the cluster accepts them.
 
 use client::Channel;
 use client::grpc::etcdserverpb::cluster_client::ClusterClient;
@@ -12,17 +12,17 @@ use tonic::{Response, Status};
 
 const DIAL_MAX: Duration = Duration::from_secs(2);
 
-/// A change is refused while connections are young, or while a learner is behind.
+/// A change is rejected while peer connections are new, or while a learner lags.
 const READY_MAX: Duration = Duration::from_secs(60);
 
 const TRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// See the module.
+/// Sends membership and status requests to one endpoint.
 pub struct Membership {
     endpoint: String,
 }
 
-/// What a member says of another one.
+/// An entry of the member list.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Listed {
     pub id: u64,
@@ -36,8 +36,8 @@ impl Membership {
         Self { endpoint: endpoint.to_owned() }
     }
 
-    /// Tries until it is done.
-    async fn until_done<T>(&self, what: &str, call: impl AsyncFn(Api) -> Result<T, Status>) -> T {
+    /// Retries `call` until it succeeds.
+    async fn retry<T>(&self, what: &str, call: impl AsyncFn(Api) -> Result<T, Status>) -> T {
         let start = Instant::now();
         loop {
             let last = match Api::connect(&self.endpoint, DIAL_MAX).await {
@@ -54,19 +54,19 @@ impl Membership {
 
     /// The member's own id.
     pub async fn id(&self) -> u64 {
-        let status = self.until_done("status", async |api| api.status().await).await;
+        let status = self.retry("status", async |api| api.status().await).await;
         status.header.map_or(0, |header| header.member_id)
     }
 
-    /// The index up to which the member has applied.
+    /// The member's applied index.
     pub async fn applied(&self) -> u64 {
-        self.until_done("status", async |api| api.status().await).await.raft_applied_index
+        self.retry("status", async |api| api.status().await).await.raft_applied_index
     }
 
-    /// All members, as this one knows them.
+    /// The member list from this member's local state.
     pub async fn list(&self) -> Vec<Listed> {
         let request = MemberListRequest { linearizable: false };
-        let members = self.until_done("member list", async |api| {
+        let members = self.retry("member list", async |api| {
             cluster(api).member_list(request).await.map(Response::into_inner)
         });
         let listed = |member: proto::etcdserverpb::Member| Listed {
@@ -85,24 +85,24 @@ impl Membership {
     }
 
     pub async fn add_learner(&self, url: &str) {
-        self.until_done("member add", async |api| {
+        self.retry("member add", async |api| {
             let (peer_urls, is_learner) = (vec![url.to_owned()], true);
             let added = cluster(api).member_add(MemberAddRequest { peer_urls, is_learner }).await;
-            already(added, "Peer URLs already exists")
+            ok_if_already_applied(added, "Peer URLs already exists")
         })
         .await;
     }
 
     pub async fn promote(&self, id: u64) {
-        self.until_done("member promote", async |api| {
+        self.retry("member promote", async |api| {
             let promoted = cluster(api).member_promote(MemberPromoteRequest { id }).await;
-            already(promoted, "can only promote a learner member")
+            ok_if_already_applied(promoted, "can only promote a learner member")
         })
         .await;
     }
 
     pub async fn update(&self, id: u64, urls: &[String]) {
-        self.until_done("member update", async |api| {
+        self.retry("member update", async |api| {
             let request = MemberUpdateRequest { id, peer_urls: urls.to_vec() };
             cluster(api).member_update(request).await.map(drop)
         })
@@ -110,9 +110,9 @@ impl Membership {
     }
 
     pub async fn remove(&self, id: u64) {
-        self.until_done("member remove", async |api| {
+        self.retry("member remove", async |api| {
             let removed = cluster(api).member_remove(MemberRemoveRequest { id }).await;
-            already(removed, "member not found")
+            ok_if_already_applied(removed, "member not found")
         })
         .await;
     }
@@ -122,8 +122,12 @@ fn cluster(api: Api) -> ClusterClient<Channel> {
     api.cluster
 }
 
-/// A change whose answer was lost is refused the second time, since it is done.
-fn already<T>(result: Result<Response<T>, Status>, refusal: &str) -> Result<(), Status> {
+/// Treats `refusal` as success: if a response was lost, the retry fails because the change is
+/// already applied.
+fn ok_if_already_applied<T>(
+    result: Result<Response<T>, Status>,
+    refusal: &str,
+) -> Result<(), Status> {
     match result {
         Err(status) if status.message().ends_with(refusal) => Ok(()),
         result => result.map(drop),

@@ -1,20 +1,20 @@
-//! When members were down and when elections were held, and which errors of clients that excuses.
+//! Records member downtime and elections, to decide which client errors are expected.
 
 use checker::{Call, History, Member, Time};
 use load::Failure;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A connection may still be on its way to a member that serves again.
+/// Clients may still be reconnecting for this long after a member is ready again.
 const AFTER_START: Duration = Duration::from_secs(1);
 
-/// An election that nobody tells of takes at most this long, with the default timers.
+/// The assumed duration of an election that no response reveals, with the default timeouts.
 const ELECTION: Duration = Duration::from_secs(5);
 
-/// A time in which a member, or the whole cluster, could not serve.
+/// An interval in which a member, or the whole cluster, could not serve.
 #[derive(Clone, Copy, Debug)]
 struct Outage {
-    /// All members where there is none.
+    /// `None` means all members.
     member: Option<Member>,
     from: Time,
     until: Time,
@@ -24,75 +24,76 @@ struct Outage {
 #[derive(Clone, Debug, Default)]
 pub struct Outages {
     outages: Vec<Outage>,
-    /// When leaders were made to go.
+    /// The times at which the test deposed a leader.
     causes: Vec<Time>,
-    /// Elections that nothing was done for, but which the answers tell of.
-    pub other_elections: usize,
+    /// Elections that the responses reveal but the test did not cause.
+    pub spontaneous_elections: usize,
 }
 
 impl Outages {
-    /// A member was down from before one moment to after another.
+    /// Records that a member was down from `from` to `until`.
     pub fn down(&mut self, member: Member, from: Time, until: Time) {
         let until = until.after(AFTER_START);
         self.outages.push(Outage { member: Some(member), from, until });
     }
 
-    /// A member that was down from this moment on serves since another one.
+    /// Closes the outage that began at `from`: the member has been serving again since `since`.
     pub fn up(&mut self, member: Member, from: Time, since: Time) {
         self.outages.retain(|outage| outage.member != Some(member) || outage.from != from);
         self.down(member, from, since);
     }
 
-    /// A leader was made to go at this moment.
+    /// Records that the test deposed the leader at this time.
     pub fn election(&mut self, from: Time) {
         self.causes.push(from);
     }
 
-    /// Finds the elections in what was seen. No member serves from the last answer of one term, or
-    /// from when its leader was made to go, until the first answer of the next term; and each
-    /// member hears of it when it answers in that term itself. What begins after that is not
-    /// excused.
-    pub fn learn(&mut self, history: &History) {
-        let answers = answers(history);
-        let members: BTreeSet<Member> = answers.iter().map(|answer| answer.member).collect();
+    /// Infers elections from the terms in `history`. An election's outage starts at the last
+    /// response of the old term, or when the test deposed its leader if that was earlier. For each
+    /// member it lasts until that member's first response in the new term. Calls that start later
+    /// are not excused.
+    pub fn infer_elections(&mut self, history: &History) {
+        let responses = responses(history);
+        let members: BTreeSet<Member> = responses.iter().map(|response| response.member).collect();
         let (mut last, mut newest) = (Time::ZERO, 0);
-        let mut told = BTreeSet::new();
-        for (position, answer) in answers.iter().enumerate() {
-            if answer.term > newest {
+        let mut matched = BTreeSet::new();
+        for (position, response) in responses.iter().enumerate() {
+            if response.term > newest {
                 if newest > 0 {
-                    let cause = self.cause(last, answer.at);
-                    self.other_elections += usize::from(cause.is_none());
-                    told.extend(cause);
+                    let cause = self.cause(last, response.at);
+                    self.spontaneous_elections += usize::from(cause.is_none());
+                    matched.extend(cause);
                     let from = cause.map_or(last, |cause| cause.min(last));
-                    let later = &answers[position..];
+                    let later = &responses[position..];
                     for member in &members {
-                        let until = heard(later, *member, answer.term);
-                        let until = until.unwrap_or(answer.at.after(ELECTION));
+                        let until = first_response_in_term(later, *member, response.term);
+                        let until = until.unwrap_or(response.at.after(ELECTION));
                         self.outages.push(Outage { member: Some(*member), from, until });
                     }
                 }
-                newest = answer.term;
+                newest = response.term;
             }
-            if answer.term == newest {
-                last = answer.at;
+            if response.term == newest {
+                last = response.at;
             }
         }
-        // Those of which nothing is seen: the same leader came back, or nobody asked meanwhile.
-        let untold = self.causes.iter().filter(|cause| !told.contains(cause));
-        self.outages.extend(untold.map(|from| Outage {
+        // Causes without a visible election: the same leader returned, or no request was made
+        // meanwhile.
+        let unmatched = self.causes.iter().filter(|cause| !matched.contains(cause));
+        self.outages.extend(unmatched.map(|from| Outage {
             member: None,
             from: *from,
             until: from.after(ELECTION),
         }));
     }
 
-    /// When the leader was made to go whose term ends between two answers.
+    /// The time at which the test deposed the leader whose term ended between these two responses.
     fn cause(&self, from: Time, until: Time) -> Option<Time> {
         let near = |cause: &&Time| from < cause.after(ELECTION) && **cause < until;
         self.causes.iter().filter(near).max().copied()
     }
 
-    /// Whether a call was under way while its member, or the cluster, could not serve.
+    /// Whether the call overlapped an outage of its member or of the cluster.
     pub fn excuses(&self, failure: &Failure) -> bool {
         self.outages.iter().any(|outage| {
             let concerned = outage.member.is_none_or(|member| member == failure.member);
@@ -100,39 +101,40 @@ impl Outages {
         })
     }
 
-    /// The errors that nothing excuses.
+    /// The failures that overlap no outage.
     pub fn unexcused(&self, failures: &[Failure]) -> Vec<Failure> {
         failures.iter().filter(|failure| !self.excuses(failure)).cloned().collect()
     }
 }
 
-/// An answer that took a leader.
-struct Answered {
+/// A response that required a leader.
+struct LeaderResponse {
     at: Time,
     term: u64,
     member: Member,
 }
 
-fn answers(history: &History) -> Vec<Answered> {
-    let took_a_leader = |call: &Call| !matches!(call, Call::Range(range) if range.serializable);
-    let operations = history.operations.iter().filter(|operation| took_a_leader(&operation.call));
-    let mut answers: Vec<Answered> = operations
+fn responses(history: &History) -> Vec<LeaderResponse> {
+    let needs_leader = |call: &Call| !matches!(call, Call::Range(range) if range.serializable);
+    let operations = history.operations.iter().filter(|operation| needs_leader(&operation.call));
+    let mut responses: Vec<LeaderResponse> = operations
         .filter_map(|operation| {
             let term = operation.header()?.raft_term;
-            Some(Answered { at: operation.end(), term, member: operation.member })
+            Some(LeaderResponse { at: operation.end(), term, member: operation.member })
         })
         .collect();
-    answers.sort_by_key(|answer| (answer.at, answer.term));
-    answers
+    responses.sort_by_key(|response| (response.at, response.term));
+    responses
 }
 
-/// When a member first answered in a term, or a later one.
-fn heard(answers: &[Answered], member: Member, term: u64) -> Option<Time> {
-    let mut its = answers.iter().filter(|answer| answer.member == member && answer.term >= term);
-    its.next().map(|answer| answer.at)
+/// The time of a member's first response in `term` or a later term.
+fn first_response_in_term(responses: &[LeaderResponse], member: Member, term: u64) -> Option<Time> {
+    let mut own =
+        responses.iter().filter(|response| response.member == member && response.term >= term);
+    own.next().map(|response| response.at)
 }
 
-/// How many failures there are of each kind.
+/// Counts failures by code and message.
 pub fn kinds(failures: &[Failure]) -> BTreeMap<String, usize> {
     let mut kinds = BTreeMap::new();
     for failure in failures {

@@ -1,7 +1,7 @@
 //! Errors about users and roles.
 
 use proto::authpb::{Permission, UserAddOptions, permission::Type};
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{
     AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthRoleDeleteRequest,
     AuthRoleGetRequest, AuthRoleGrantPermissionRequest, AuthRoleRevokePermissionRequest,
@@ -9,7 +9,7 @@ use proto::etcdserverpb::{
     AuthUserListRequest, AuthUserRevokeRoleRequest, AuthenticateRequest,
 };
 
-use super::Provoking;
+use super::Calls;
 use crate::support::Api;
 
 const PASSWORD: &str = "secret";
@@ -34,47 +34,51 @@ fn login(name: &str, password: &str) -> AuthenticateRequest {
     AuthenticateRequest { name: name.to_owned(), password: password.to_owned() }
 }
 
-pub async fn while_off(to: &mut Provoking) {
-    let mut auth = to.api.auth.clone();
+pub async fn while_off(calls: &mut Calls) {
+    let mut auth = calls.api.auth.clone();
     let off = auth.authenticate(login("root", PASSWORD)).await;
-    to.fails("a login while there is none", Known::AuthNotEnabled, off);
+    calls.fails("a login while auth is disabled", EtcdError::AuthNotEnabled, off);
     let rootless = auth.auth_enable(AuthEnableRequest {}).await;
-    to.fails("authentication without root", Known::RootUserNotExist, rootless);
+    calls.fails("authentication without root", EtcdError::RootUserNotExist, rootless);
     auth.user_add(user("root")).await.unwrap();
     let rootless = auth.auth_enable(AuthEnableRequest {}).await;
-    to.fails("authentication without root's role", Known::RootRoleNotExist, rootless);
+    calls.fails("authentication without root's role", EtcdError::RootRoleNotExist, rootless);
 
-    to.fails("a user again", Known::UserAlreadyExist, auth.user_add(user("root")).await);
-    to.fails("a user without a name", Known::UserEmpty, auth.user_add(user("")).await);
+    calls.fails("a user again", EtcdError::UserAlreadyExist, auth.user_add(user("root")).await);
+    calls.fails("a user without a name", EtcdError::UserEmpty, auth.user_add(user("")).await);
     let get = auth.user_get(AuthUserGetRequest { name: "nobody".to_owned() }).await;
-    to.fails("nobody shown", Known::UserNotFound, get);
+    calls.fails("get an unknown user", EtcdError::UserNotFound, get);
     let delete = auth.user_delete(AuthUserDeleteRequest { name: "nobody".to_owned() }).await;
-    to.fails("nobody deleted", Known::UserNotFound, delete);
+    calls.fails("delete an unknown user", EtcdError::UserNotFound, delete);
     auth.role_add(role("role")).await.unwrap();
-    to.fails("a role again", Known::RoleAlreadyExist, auth.role_add(role("role")).await);
-    to.fails("a role without a name", Known::RoleEmpty, auth.role_add(role("")).await);
+    calls.fails("a role again", EtcdError::RoleAlreadyExist, auth.role_add(role("role")).await);
+    calls.fails("a role without a name", EtcdError::RoleEmpty, auth.role_add(role("")).await);
     let get = auth.role_get(AuthRoleGetRequest { role: "none".to_owned() }).await;
-    to.fails("no role shown", Known::RoleNotFound, get);
+    calls.fails("get an unknown role", EtcdError::RoleNotFound, get);
     let delete = auth.role_delete(AuthRoleDeleteRequest { role: "none".to_owned() }).await;
-    to.fails("no role deleted", Known::RoleNotFound, delete);
+    calls.fails("delete an unknown role", EtcdError::RoleNotFound, delete);
     let grant = auth.user_grant_role(granted("root", "none")).await;
-    to.fails("no role granted", Known::RoleNotFound, grant);
+    calls.fails("grant an unknown role", EtcdError::RoleNotFound, grant);
     let revoke = AuthUserRevokeRoleRequest { name: "root".to_owned(), role: "role".to_owned() };
-    to.fails("a role taken back", Known::RoleNotGranted, auth.user_revoke_role(revoke).await);
+    calls.fails(
+        "a role taken back",
+        EtcdError::RoleNotGranted,
+        auth.user_revoke_role(revoke).await,
+    );
     let nothing = AuthRoleGrantPermissionRequest { name: "role".to_owned(), perm: None };
     let nothing = auth.role_grant_permission(nothing).await;
-    to.fails("no permission granted", Known::PermissionNotGiven, nothing);
+    calls.fails("no permission granted", EtcdError::PermissionNotGiven, nothing);
     let revoke = AuthRoleRevokePermissionRequest {
         role: "role".to_owned(),
         key: "k".into(),
         range_end: "".into(),
     };
     let revoke = auth.role_revoke_permission(revoke).await;
-    to.fails("a permission taken back", Known::PermissionNotGranted, revoke);
+    calls.fails("a permission taken back", EtcdError::PermissionNotGranted, revoke);
 }
 
-pub async fn while_on(to: &mut Provoking, endpoint: &str) {
-    let mut auth = to.api.auth.clone();
+pub async fn while_on(calls: &mut Calls, endpoint: &str) {
+    let mut auth = calls.api.auth.clone();
     auth.role_add(role("root")).await.unwrap();
     auth.user_grant_role(granted("root", "root")).await.unwrap();
     auth.user_add(user("reader")).await.unwrap();
@@ -88,30 +92,30 @@ pub async fn while_on(to: &mut Provoking, endpoint: &str) {
     auth.auth_enable(AuthEnableRequest {}).await.unwrap();
 
     let wrong = auth.authenticate(login("root", "wrong")).await;
-    to.fails("a wrong password", Known::AuthFailed, wrong);
+    calls.fails("a wrong password", EtcdError::AuthFailed, wrong);
     let wrong = auth.authenticate(login("nobody", PASSWORD)).await;
-    to.fails("a login of nobody", Known::AuthFailed, wrong);
+    calls.fails("a login of an unknown user", EtcdError::AuthFailed, wrong);
     let keyless = auth.authenticate(login("keyless", PASSWORD)).await;
-    to.fails("a password of none", Known::NoPasswordUser, keyless);
-    let nobody = auth.user_list(AuthUserListRequest {}).await;
-    to.fails("a list without a login", Known::UserEmpty, nobody);
+    calls.fails("a login of a user without a password", EtcdError::NoPasswordUser, keyless);
+    let anonymous = auth.user_list(AuthUserListRequest {}).await;
+    calls.fails("a list without a login", EtcdError::UserEmpty, anonymous);
 
     let forged = Api::connect(endpoint, Some("forged.1".to_owned())).await;
     let list = forged.auth.clone().user_list(AuthUserListRequest {}).await;
-    to.fails("a forged token", Known::InvalidAuthToken, list);
+    calls.fails("a forged token", EtcdError::InvalidAuthToken, list);
     let reader = with_login(&auth, endpoint, "reader").await;
     let put = reader.put(b"k", b"v").await.map(tonic::Response::new);
-    to.fails("a reader who writes", Known::PermissionDenied, put);
+    calls.fails("a put by a read-only user", EtcdError::PermissionDenied, put);
     let list = reader.auth.clone().user_list(AuthUserListRequest {}).await;
-    to.fails("a reader who looks at users", Known::PermissionDenied, list);
+    calls.fails("a user list by a read-only user", EtcdError::PermissionDenied, list);
 
     let root = with_login(&auth, endpoint, "root").await;
     let mut auth = root.auth.clone();
     let delete = auth.user_delete(AuthUserDeleteRequest { name: "root".to_owned() }).await;
-    to.fails("root deleted", Known::InvalidAuthMgmt, delete);
+    calls.fails("root deleted", EtcdError::InvalidAuthMgmt, delete);
     let revoke = AuthUserRevokeRoleRequest { name: "root".to_owned(), role: "root".to_owned() };
     let revoke = auth.user_revoke_role(revoke).await;
-    to.fails("root's role taken back", Known::InvalidAuthMgmt, revoke);
+    calls.fails("root's role taken back", EtcdError::InvalidAuthMgmt, revoke);
     auth.auth_disable(AuthDisableRequest {}).await.unwrap();
 }
 
@@ -120,6 +124,6 @@ async fn with_login(
     endpoint: &str,
     name: &str,
 ) -> Api {
-    let answer = auth.clone().authenticate(login(name, PASSWORD)).await.unwrap();
-    Api::connect(endpoint, Some(answer.into_inner().token)).await
+    let response = auth.clone().authenticate(login(name, PASSWORD)).await.unwrap();
+    Api::connect(endpoint, Some(response.into_inner().token)).await
 }

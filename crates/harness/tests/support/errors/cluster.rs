@@ -1,16 +1,16 @@
 //! Errors about members and versions.
 
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb::downgrade_request::DowngradeAction;
 use proto::etcdserverpb::{
     DowngradeRequest, MemberAddRequest, MemberListRequest, MemberPromoteRequest,
     MemberRemoveRequest, MemberUpdateRequest, MoveLeaderRequest,
 };
 
-use super::Provoking;
+use super::Calls;
 
-pub async fn members(to: &mut Provoking) {
-    let mut cluster = to.api.cluster.clone();
+pub async fn members(calls: &mut Calls) {
+    let mut cluster = calls.api.cluster.clone();
     let list = cluster.member_list(MemberListRequest { linearizable: true }).await.unwrap();
     let me = list.into_inner().members.remove(0);
     let add =
@@ -18,45 +18,50 @@ pub async fn members(to: &mut Provoking) {
     let urls = |text: &str| vec![text.to_owned()];
 
     let bad = cluster.member_add(add(&urls("nowhere"), false)).await;
-    to.fails("a member without a place", Known::MemberBadUrls, bad);
+    calls.fails("a member with an invalid URL", EtcdError::MemberBadUrls, bad);
     let taken = cluster.member_add(add(&me.peer_urls, false)).await;
-    to.fails("a member at a taken place", Known::PeerUrlExist, taken);
-    let nobody = cluster.member_remove(MemberRemoveRequest { id: 1 }).await;
-    to.fails("nobody removed", Known::MemberNotFound, nobody);
-    let nobody = MemberUpdateRequest { id: 1, peer_urls: urls("http://127.0.0.1:1") };
-    to.fails("nobody moved", Known::MemberNotFound, cluster.member_update(nobody).await);
+    calls.fails("a member with a URL in use", EtcdError::PeerUrlExist, taken);
+    let unknown = cluster.member_remove(MemberRemoveRequest { id: 1 }).await;
+    calls.fails("remove an unknown member", EtcdError::MemberNotFound, unknown);
+    let unknown = MemberUpdateRequest { id: 1, peer_urls: urls("http://127.0.0.1:1") };
+    calls.fails(
+        "update an unknown member",
+        EtcdError::MemberNotFound,
+        cluster.member_update(unknown).await,
+    );
     let last = cluster.member_remove(MemberRemoveRequest { id: me.id }).await;
-    to.fails("the last member removed", Known::MemberNotEnoughStarted, last);
+    calls.fails("the last member removed", EtcdError::MemberNotEnoughStarted, last);
     let voter = cluster.member_promote(MemberPromoteRequest { id: me.id }).await;
-    to.fails("a voter promoted", Known::MemberNotLearner, voter);
-    let nobody = to.api.maintenance.clone().move_leader(MoveLeaderRequest { target_id: 1 }).await;
-    to.fails("leadership for nobody", Known::BadLeaderTransferee, nobody);
+    calls.fails("a voter promoted", EtcdError::MemberNotLearner, voter);
+    let unknown =
+        calls.api.maintenance.clone().move_leader(MoveLeaderRequest { target_id: 1 }).await;
+    calls.fails("transfer to an unknown member", EtcdError::BadLeaderTransferee, unknown);
 
     let learner = cluster.member_add(add(&urls("http://127.0.0.1:2"), true)).await.unwrap();
     let learner = learner.into_inner().member.unwrap();
     let second = cluster.member_add(add(&urls("http://127.0.0.1:3"), true)).await;
-    to.fails("a second learner", Known::TooManyLearners, second);
+    calls.fails("a second learner", EtcdError::TooManyLearners, second);
     let lagging = cluster.member_promote(MemberPromoteRequest { id: learner.id }).await;
-    to.fails("a learner that lags", Known::LearnerNotReady, lagging);
+    calls.fails("a learner that lags", EtcdError::LearnerNotReady, lagging);
 }
 
-pub async fn downgrades(to: &mut Provoking) {
-    let mut maintenance = to.api.maintenance.clone();
-    let minor = to.minor;
+pub async fn downgrades(calls: &mut Calls) {
+    let mut maintenance = calls.api.maintenance.clone();
+    let minor = calls.minor;
     let request = |action: DowngradeAction, version: &str| DowngradeRequest {
         action: action.into(),
         version: version.to_owned(),
     };
     let unread = maintenance.downgrade(request(DowngradeAction::Validate, "three")).await;
-    to.fails("no version", Known::WrongDowngradeVersionFormat, unread);
+    calls.fails("no version", EtcdError::WrongDowngradeVersionFormat, unread);
     let far = maintenance.downgrade(request(DowngradeAction::Validate, "3.1.0")).await;
-    to.fails("a far version", Known::InvalidDowngradeTargetVersion, far);
-    // 3.5 has the call, but times out with it.
+    calls.fails("a far version", EtcdError::InvalidDowngradeTargetVersion, far);
+    // 3.5 has the RPC, but it times out.
     if minor > 5 {
         let below = format!("3.{}.0", minor - 1);
         maintenance.downgrade(request(DowngradeAction::Enable, &below)).await.unwrap();
         let again = maintenance.downgrade(request(DowngradeAction::Enable, &below)).await;
-        to.fails_later("a downgrade again", Known::DowngradeInProcess, again);
+        calls.fails_later("a downgrade again", EtcdError::DowngradeInProcess, again);
         maintenance.downgrade(request(DowngradeAction::Cancel, "")).await.unwrap();
     }
 }

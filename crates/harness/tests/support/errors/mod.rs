@@ -1,4 +1,4 @@
-//! Calls that fail, in an order in which each meets the state that makes it fail.
+//! Calls that fail, ordered so that each finds the state that makes it fail.
 
 mod auth;
 mod cluster;
@@ -8,84 +8,84 @@ mod recipes;
 use client::grpc::v3electionpb::election_client::ElectionClient;
 use client::grpc::v3lockpb::lock_client::LockClient;
 use client::{Channel, Options, connect};
-use proto::error::{Code, Error as Known};
+use proto::error::{Code, Error as EtcdError};
 use proto::etcdserverpb::StatusRequest;
 use tonic::{Response, Status};
 
 use super::support::Api;
 
-/// Which servers answer so.
+/// The versions that return an error.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Since {
     Always,
-    /// Not yet the one that is compared with.
+    /// Only versions after the reference, 3.5.
     Later,
 }
 
-/// What came of a call.
+/// The expected and actual error of a call.
 #[derive(Clone, Debug)]
-pub struct Answer {
+pub struct CallResult {
     pub call: &'static str,
-    pub known: Known,
-    /// The code of the table, but for locks and elections.
+    pub error: EtcdError,
+    /// The error's own code, except for locks and elections.
     pub code: Code,
     pub since: Since,
-    /// Code and text; nothing if the call succeeded.
+    /// The code and message; `None` if the call succeeded.
     pub found: Option<(Code, String)>,
 }
 
-/// The calls to one server, and their answers.
-pub struct Provoking {
+/// The clients of one server, and the results recorded so far.
+pub struct Calls {
     pub endpoint: String,
-    /// The server speaks 3.`minor`.
+    /// The server's version is 3.`minor`.
     pub minor: u32,
     pub api: Api,
     pub lock: LockClient<Channel>,
     pub election: ElectionClient<Channel>,
-    answers: Vec<Answer>,
+    results: Vec<CallResult>,
 }
 
-impl Provoking {
-    /// Notes the answer to a call that has to fail with this error.
+impl Calls {
+    /// Records the result of a call that must fail with `error`.
     pub fn fails<T>(
         &mut self,
         call: &'static str,
-        known: Known,
-        answer: Result<Response<T>, Status>,
+        error: EtcdError,
+        result: Result<Response<T>, Status>,
     ) {
-        self.note(call, known, known.code(), Since::Always, answer);
+        self.note(call, error, error.code(), Since::Always, result);
     }
 
-    /// The same for an error that came after 3.5.
+    /// Like [`fails`](Self::fails), for an error introduced after 3.5.
     pub fn fails_later<T>(
         &mut self,
         call: &'static str,
-        known: Known,
-        answer: Result<Response<T>, Status>,
+        error: EtcdError,
+        result: Result<Response<T>, Status>,
     ) {
-        self.note(call, known, known.code(), Since::Later, answer);
+        self.note(call, error, error.code(), Since::Later, result);
     }
 
-    /// The same for a call of a lock or an election, whose errors lose their codes.
+    /// Like [`fails`](Self::fails), for lock and election calls, whose errors lose their codes.
     pub fn fails_without_code<T>(
         &mut self,
         call: &'static str,
-        known: Known,
-        answer: Result<Response<T>, Status>,
+        error: EtcdError,
+        result: Result<Response<T>, Status>,
     ) {
-        self.note(call, known, Code::Unknown, Since::Always, answer);
+        self.note(call, error, Code::Unknown, Since::Always, result);
     }
 
     fn note<T>(
         &mut self,
         call: &'static str,
-        known: Known,
+        error: EtcdError,
         code: Code,
         since: Since,
-        answer: Result<Response<T>, Status>,
+        result: Result<Response<T>, Status>,
     ) {
-        let found = answer.err().map(|status| (code_of(&status), status.message().to_owned()));
-        self.answers.push(Answer { call, known, code, since, found });
+        let found = result.err().map(|status| (code_of(&status), status.message().to_owned()));
+        self.results.push(CallResult { call, error, code, since, found });
     }
 }
 
@@ -112,27 +112,27 @@ fn code_of(status: &Status) -> Code {
     CODES[status.code() as usize]
 }
 
-/// Makes a fresh server of one member answer with each error that it can.
-pub async fn provoke(endpoint: &str) -> Vec<Answer> {
+/// Triggers every error that a fresh single-member server can return.
+pub async fn trigger_all(endpoint: &str) -> Vec<CallResult> {
     let channel = connect(endpoint, &Options::default()).await.unwrap();
     let api = Api::connect(endpoint, None).await;
     let status = api.maintenance.clone().status(StatusRequest {}).await.unwrap().into_inner();
-    let mut provoking = Provoking {
+    let mut calls = Calls {
         endpoint: endpoint.to_owned(),
         minor: status.version.split('.').nth(1).unwrap().parse().unwrap(),
         api,
         lock: LockClient::new(channel.clone()),
         election: ElectionClient::new(channel),
-        answers: Vec::new(),
+        results: Vec::new(),
     };
-    keys::ranges_and_writes(&mut provoking).await;
-    keys::leases(&mut provoking).await;
-    keys::alarms(&mut provoking).await;
-    recipes::locks(&mut provoking).await;
-    recipes::elections(&mut provoking).await;
-    cluster::downgrades(&mut provoking).await;
-    auth::while_off(&mut provoking).await;
-    auth::while_on(&mut provoking, endpoint).await;
-    cluster::members(&mut provoking).await;
-    provoking.answers
+    keys::ranges_and_writes(&mut calls).await;
+    keys::leases(&mut calls).await;
+    keys::alarms(&mut calls).await;
+    recipes::locks(&mut calls).await;
+    recipes::elections(&mut calls).await;
+    cluster::downgrades(&mut calls).await;
+    auth::while_off(&mut calls).await;
+    auth::while_on(&mut calls, endpoint).await;
+    cluster::members(&mut calls).await;
+    calls.results
 }

@@ -1,29 +1,29 @@
-//! What can be done to a cluster.
+//! The faults that can be injected into a cluster.
 
 use std::time::Duration;
 
-/// From one member to another.
+/// A directed link between two members.
 pub type Pair = (usize, usize);
 
 /// One fault.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Fault {
-    /// What goes over these ways is lost.
+    /// Drops all packets on these links.
     Cut(Vec<Pair>),
-    /// It is lost and not lost in turn.
+    /// Alternately drops and delivers packets.
     Flap { pairs: Vec<Pair>, period: Duration },
-    /// It is late.
+    /// Delays traffic.
     Slow { pairs: Vec<Pair>, delay: Duration, jitter: Duration },
-    /// SIGKILL; the members are started again when the fault ends.
+    /// SIGKILL; the members are restarted when the fault is undone.
     Kill(Vec<usize>),
-    /// SIGSTOP; the members go on when the fault ends.
+    /// SIGSTOP; the members resume when the fault is undone.
     Pause(Vec<usize>),
-    /// Each sync of the log takes so much longer.
+    /// Delays each WAL sync by `time`.
     SlowDisk { members: Vec<usize>, time: Duration },
 }
 
 impl Fault {
-    /// Whether one of two faults would undo or forestall a part of the other.
+    /// Whether two simultaneous faults would interfere with each other.
     pub fn clashes(&self, other: &Self) -> bool {
         match (self.members(), other.members()) {
             (Some(one), Some(other)) => one.iter().any(|member| other.contains(member)),
@@ -32,7 +32,7 @@ impl Fault {
         }
     }
 
-    /// The members whose process it touches; `None` where it is of the links.
+    /// The affected processes; `None` for a network fault.
     fn members(&self) -> Option<&[usize]> {
         match self {
             Self::Kill(members) | Self::Pause(members) | Self::SlowDisk { members, .. } => {
@@ -47,7 +47,7 @@ impl Fault {
     }
 }
 
-/// A fault with its name and the time that it lasts.
+/// A fault with its name and duration.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Injection {
     pub name: &'static str,
@@ -55,17 +55,17 @@ pub struct Injection {
     pub hold: Duration,
 }
 
-/// All ways between members of two groups, both ways.
+/// All links between two groups, in both directions.
 pub fn between(one: &[usize], other: &[usize]) -> Vec<Pair> {
     one.iter().flat_map(|&a| other.iter().flat_map(move |&b| [(a, b), (b, a)])).collect()
 }
 
-/// All ways from one group to another.
+/// All links from one group to another.
 pub fn from_to(from: &[usize], to: &[usize]) -> Vec<Pair> {
     from.iter().flat_map(|&a| to.iter().map(move |&b| (a, b))).collect()
 }
 
-/// All ways.
+/// All links of the cluster.
 pub fn everywhere(members: usize) -> Vec<Pair> {
     let all: Vec<usize> = (0..members).collect();
     from_to(&all, &all).into_iter().filter(|(a, b)| a != b).collect()

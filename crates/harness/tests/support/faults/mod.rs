@@ -1,7 +1,7 @@
-//! Faults of real clusters: which, when, and how they are made and mended.
+//! Fault injection for real clusters: choosing, scheduling, injecting and undoing faults.
 
-pub mod course;
-pub mod draw;
 pub mod fault;
-pub mod stage;
-pub mod total;
+pub mod generator;
+pub mod nemesis;
+pub mod schedule;
+pub mod summary;

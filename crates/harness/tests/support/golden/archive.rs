@@ -1,5 +1,5 @@
-//! The archives of `testdata/golden`: data directories that a real etcd left, and what it answered
-//! before it stopped.
+//! The archives in `testdata/golden`: data directories written by Go etcd, and its responses before
+//! it stopped.
 
 use super::contents::Contents;
 use serde_json::Value;
@@ -9,9 +9,9 @@ use std::process::Command;
 /// An archive of one member.
 #[derive(Clone, Copy, Debug)]
 pub struct Archive {
-    /// Below `testdata/golden`, without `.tar.gz`.
+    /// Relative to `testdata/golden`, without `.tar.gz`.
     pub path: &'static str,
-    /// Which etcd made it, `major.minor`.
+    /// The etcd version that wrote it, as `major.minor`.
     pub made_by: &'static str,
 }
 
@@ -22,7 +22,7 @@ pub struct Unpacked {
 }
 
 impl Archive {
-    /// Unpacks it into a folder. All of it is in one folder there.
+    /// Unpacks an archive that has a single top-level directory.
     pub fn unpack(self, into: &Path) -> Unpacked {
         self.unpack_flat(into);
         let mut entries = std::fs::read_dir(into).unwrap();
@@ -30,7 +30,7 @@ impl Archive {
         Unpacked { top }
     }
 
-    /// Unpacks it into a folder that holds all that is in it.
+    /// Unpacks an archive whose files are at the top level.
     pub fn unpack_flat(self, into: &Path) -> Unpacked {
         let file = harness::workspace_folder()
             .join("testdata/golden")
@@ -44,12 +44,12 @@ impl Archive {
 }
 
 impl Unpacked {
-    /// What goes behind `--data-dir`.
+    /// The value for `--data-dir`.
     pub fn data_dir(&self) -> PathBuf {
         self.top.join("data")
     }
 
-    /// The member's name, and the flags that are neither name, URL nor folder.
+    /// The member's name, and its flags other than name, URLs and directories.
     pub fn flags(&self) -> (String, Vec<String>) {
         let text = std::fs::read_to_string(self.top.join("args.json")).unwrap();
         let flags: Vec<String> = serde_json::from_str(&text).unwrap();
@@ -63,18 +63,18 @@ impl Unpacked {
         (name, flags.into_iter().filter(kept).collect())
     }
 
-    /// A file of the folder `expected`.
+    /// A file in the directory `expected`.
     pub fn expected_text(&self, name: &str) -> Option<String> {
         std::fs::read_to_string(self.top.join("expected").join(name)).ok()
     }
 
-    /// A JSON file of the folder `expected`.
+    /// A JSON file in the directory `expected`.
     pub fn expected_json(&self, name: &str) -> Option<Value> {
         let text = self.expected_text(name)?;
         Some(serde_json::from_str(&text).unwrap_or_else(|error| panic!("{name}: {error}")))
     }
 
-    /// What the etcd that made it answered.
+    /// The contents as served by the etcd that wrote the archive.
     pub fn expected(&self) -> Contents {
         super::expected::contents(self)
     }

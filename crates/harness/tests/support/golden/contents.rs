@@ -1,4 +1,4 @@
-//! Everything that clients can see in a server's data, for comparing.
+//! All client-visible state of a server, for comparison.
 
 use crate::support::Api;
 use proto::authpb::Permission;
@@ -11,35 +11,35 @@ use proto::mvccpb::KeyValue;
 use std::collections::BTreeMap;
 use tonic::Code;
 
-/// What is in a data directory.
+/// The contents of a data directory.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Contents {
-    /// The newest revision.
+    /// The current revision.
     pub revision: i64,
     /// The keys at some revisions.
     pub keys: BTreeMap<i64, Vec<KeyValue>>,
     /// HashKV and the compacted revision at some revisions.
     pub hashes: BTreeMap<i64, (u32, i64)>,
-    /// Seconds granted, and the keys.
+    /// The granted TTL in seconds and the attached keys, by lease id.
     pub leases: BTreeMap<i64, (i64, Vec<Vec<u8>>)>,
     /// Roles by user.
     pub users: BTreeMap<String, Vec<String>>,
     pub roles: BTreeMap<String, Vec<Permission>>,
-    /// Whether auth is on, and its revision; etcd 3.4 does not say.
+    /// Whether auth is enabled, and the auth revision; `None` for etcd 3.4, which lacks the RPC.
     pub auth: Option<(bool, u64)>,
-    /// Members with their alarms.
+    /// Member id and alarm type.
     pub alarms: Vec<(u64, i32)>,
     /// Id, name and peer URLs.
     pub members: Vec<(u64, String, Vec<String>)>,
 }
 
 impl Contents {
-    /// The revisions that were looked at.
+    /// The revisions at which keys or hashes were read.
     pub fn revisions(&self) -> Vec<i64> {
         self.keys.keys().chain(self.hashes.keys()).copied().collect()
     }
 
-    /// Asks a server for everything, at these revisions.
+    /// Reads all state from a server, with keys and hashes at `revisions`.
     pub async fn read(api: &Api, revisions: &[i64]) -> Self {
         let mut contents = Self { revision: api.revision().await, ..Self::default() };
         for &revision in revisions {
@@ -66,16 +66,16 @@ impl Contents {
         let leases = lease.lease_leases(LeaseLeasesRequest {}).await.unwrap().into_inner();
         for status in leases.leases {
             let request = LeaseTimeToLiveRequest { id: status.id, keys: true };
-            let mut answer = lease.lease_time_to_live(request).await.unwrap().into_inner();
+            let mut response = lease.lease_time_to_live(request).await.unwrap().into_inner();
             assert!(
-                (0..=answer.granted_ttl).contains(&answer.ttl),
+                (0..=response.granted_ttl).contains(&response.ttl),
                 "{} seconds are left to a lease of {}",
-                answer.ttl,
-                answer.granted_ttl
+                response.ttl,
+                response.granted_ttl
             );
-            answer.keys.sort();
-            let keys = answer.keys.iter().map(|key| key.to_vec()).collect();
-            self.leases.insert(status.id, (answer.granted_ttl, keys));
+            response.keys.sort();
+            let keys = response.keys.iter().map(|key| key.to_vec()).collect();
+            self.leases.insert(status.id, (response.granted_ttl, keys));
         }
     }
 
@@ -101,8 +101,8 @@ impl Contents {
         }
     }
 
-    /// Adds a role. Since 3.6, the answer for `root` shows the permission that this role has
-    /// without being granted it; the data does not hold it.
+    /// Adds a role. Since 3.6, `RoleGet` for `root` shows an implicit permission that is not
+    /// stored, so it is dropped here.
     pub fn add_role(&mut self, role: String, mut permissions: Vec<Permission>) {
         if role == "root" {
             permissions.retain(|permission| !permission.key.is_empty());
@@ -110,7 +110,7 @@ impl Contents {
         self.roles.insert(role, permissions);
     }
 
-    /// Fails where something that others have is not there, and says what.
+    /// Asserts that `found` matches these contents, and names the part that differs.
     pub fn assert_equal(&self, found: &Self, what: &str) {
         assert_eq!(self.revision, found.revision, "{what}: the newest revision");
         for (revision, keys) in &self.keys {
@@ -132,7 +132,7 @@ impl Contents {
     }
 }
 
-/// Values are long: only the first pair that differs is shown, and not all of it.
+/// Values are long, so this shows only the start of the first differing pair.
 fn assert_keys_equal(expected: &[KeyValue], found: &[KeyValue], what: &str) {
     let short = |kv: &KeyValue| format!("{kv:?}").chars().take(200).collect::<String>();
     for (expected, found) in expected.iter().zip(found) {
@@ -141,12 +141,12 @@ fn assert_keys_equal(expected: &[KeyValue], found: &[KeyValue], what: &str) {
     assert_eq!(expected.len(), found.len(), "{what}: how many");
 }
 
-/// A client with root's rights where the data has auth on, as in the golden directories.
+/// Connects, as root if auth is enabled, with the password of the golden directories.
 pub async fn connect(endpoint: &str) -> Api {
     let api = Api::connect(endpoint, None).await;
     let root = AuthenticateRequest { name: "root".to_owned(), password: "rootpw".to_owned() };
     match api.auth.clone().authenticate(root).await {
-        Ok(answer) => Api::connect(endpoint, Some(answer.into_inner().token)).await,
+        Ok(response) => Api::connect(endpoint, Some(response.into_inner().token)).await,
         Err(status) if status.message() == "etcdserver: authentication is not enabled" => api,
         Err(status) => panic!("authenticate as root: {status}"),
     }

@@ -1,4 +1,4 @@
-//! The real etcd 3.4.23 of Debian 12, and a data directory that it wrote.
+//! Go etcd 3.4.23 from Debian 12, and a data directory that it writes.
 
 use super::contents::{Contents, connect};
 use crate::support::{Api, Member};
@@ -13,12 +13,12 @@ use std::process::Command;
 
 const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
 
-/// Its `etcd`; taken from Debian 12's package into `target/reference/3.4.23` where it is not there,
-/// by an `apt` that knows nothing but a private list of sources.
+/// The 3.4.23 `etcd` executable. If missing, it is extracted from Debian 12's package into
+/// `target/reference/3.4.23`, using `apt` with a private source list.
 pub fn program() -> PathBuf {
     let folder = harness::target_folder().join("reference");
     std::fs::create_dir_all(&folder).unwrap();
-    // Only one process installs; the others wait and find what it left.
+    // One process installs; the others wait and reuse the result.
     let lock = std::fs::File::create(folder.join("lock-3.4")).unwrap();
     lock.lock().unwrap();
     let program = folder.join("3.4.23").join("etcd");
@@ -53,14 +53,14 @@ fn install(folder: &Path, program: &Path) -> Result<(), String> {
         for option in &options {
             apt.args(["-o", option]);
         }
-        done(apt.arg("-qq").args(action).current_dir(&work))?;
+        run_checked(apt.arg("-qq").args(action).current_dir(&work))?;
     }
     let packages = std::fs::read_dir(&work).map_err(|error| error.to_string())?;
     let package = packages
         .filter_map(|entry| Some(entry.ok()?.path()))
         .find(|path| path.extension().is_some_and(|extension| extension == "deb"));
     let package = package.ok_or("apt-get downloaded nothing")?;
-    done(Command::new("dpkg").arg("-x").arg(package).arg(work.join("unpacked")))?;
+    run_checked(Command::new("dpkg").arg("-x").arg(package).arg(work.join("unpacked")))?;
     let target = program.parent().ok_or("the program is in a folder")?;
     std::fs::create_dir_all(target).map_err(|error| error.to_string())?;
     std::fs::rename(work.join("unpacked/usr/bin/etcd"), program)
@@ -68,14 +68,14 @@ fn install(folder: &Path, program: &Path) -> Result<(), String> {
     std::fs::remove_dir_all(&work).map_err(|error| error.to_string())
 }
 
-fn done(command: &mut Command) -> Result<(), String> {
+fn run_checked(command: &mut Command) -> Result<(), String> {
     let output = command.output().map_err(|error| format!("{command:?}: {error}"))?;
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    if output.status.success() { Ok(()) } else { Err(said) }
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    if output.status.success() { Ok(()) } else { Err(stderr) }
 }
 
-/// Fills a running 3.4.23 and says what it holds. Of each kind something, and history before and
-/// after a compaction.
+/// Fills a running 3.4.23 with every kind of data, including history before and after a compaction,
+/// and returns its contents.
 pub async fn fill(member: &Member) -> Contents {
     let api = member.api().await;
     fill_keys(&api).await;

@@ -1,4 +1,4 @@
-//! Reads the answers of the etcd that made an archive, as `etcdctl -w json` printed them.
+//! Parses the responses recorded in an archive, as printed by `etcdctl -w json`.
 
 use super::archive::Unpacked;
 use super::contents::Contents;
@@ -7,7 +7,7 @@ use proto::authpb::Permission;
 use proto::mvccpb::KeyValue;
 use serde_json::Value;
 
-/// Everything in the folder `expected`.
+/// Parses the directory `expected`.
 pub fn contents(archive: &Unpacked) -> Contents {
     let json = |name: &str| {
         archive.expected_json(name).unwrap_or_else(|| panic!("the archive has no {name}"))
@@ -16,14 +16,14 @@ pub fn contents(archive: &Unpacked) -> Contents {
     let revision = int(&newest["header"]["revision"]);
     let mut contents = Contents { revision, ..Contents::default() };
     contents.keys.insert(revision, list(&newest["kvs"]).iter().map(pair).collect());
-    for answer in list(&json("hashkv.json")) {
-        let asked = int(&answer["revision"]);
-        let hash = &answer["resp"][0]["HashKV"];
+    for entry in list(&json("hashkv.json")) {
+        let requested = int(&entry["revision"]);
+        let hash = &entry["resp"][0]["HashKV"];
         let number = u32::try_from(int(&hash["hash"])).unwrap();
-        let at = if asked == 0 { revision } else { asked };
+        let at = if requested == 0 { revision } else { requested };
         contents.hashes.insert(at, (number, int(&hash["compact_revision"])));
-        if asked != 0 {
-            let range = json(&format!("get-all.rev{asked}.json"));
+        if requested != 0 {
+            let range = json(&format!("get-all.rev{requested}.json"));
             contents.keys.insert(at, list(&range["kvs"]).iter().map(pair).collect());
         }
     }
@@ -58,7 +58,7 @@ fn read_auth(contents: &mut Contents, json: &impl Fn(&str) -> Value) {
     }
 }
 
-/// Lines such as `memberID:12345 alarm:NOSPACE`, with one blank or, in 3.7, two.
+/// Parses lines such as `memberID:12345 alarm:NOSPACE`, with one space or, in 3.7, two.
 fn alarms(text: &str) -> Vec<(u64, i32)> {
     let alarm = |line: &str| {
         let (member, alarm) = line.strip_prefix("memberID:")?.split_once(' ')?;
@@ -68,7 +68,7 @@ fn alarms(text: &str) -> Vec<(u64, i32)> {
     text.lines().filter_map(alarm).collect()
 }
 
-/// A pair of keys and values as `etcdctl` prints it; what is zero or empty is left out.
+/// A key-value pair as `etcdctl` prints it, with zero and empty fields omitted.
 pub fn pair(value: &Value) -> KeyValue {
     KeyValue {
         key: bytes(&value["key"]).into(),
@@ -109,7 +109,7 @@ fn texts(value: &Value) -> Vec<String> {
     list(value).iter().map(text).collect()
 }
 
-/// The elements; a list that is not there is empty.
+/// The elements of a JSON array; empty if the array is missing.
 pub fn list(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }

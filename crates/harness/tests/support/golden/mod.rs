@@ -1,4 +1,4 @@
-//! Data directories that real etcds left, and what is in them.
+//! Data directories written by Go etcd, and their contents.
 #![allow(dead_code, reason = "each test program uses a part of this")]
 
 pub mod archive;

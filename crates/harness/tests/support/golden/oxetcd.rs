@@ -17,13 +17,14 @@ const OLD_REVISION: i64 = 150;
 /// The revision of `hash` in `expected.json`.
 const HASH_REVISION: i64 = 300;
 
-/// Starts all members of an archive, and checks what each serves and that it takes a write.
+/// Starts all members of an archive, and checks that each serves the expected data and accepts a
+/// write.
 pub fn open_and_compare(archive: Archive) {
     let (folder, program) = (Folder::new("golden-oxetcd").unwrap(), server_under_test());
     archive.unpack_flat(folder.path());
     let flags = json(&folder.path().join("args.json"));
     let expected = json(&folder.path().join("expected.json"));
-    // The directories name their ports, so they get a network of their own.
+    // The directories contain fixed ports, so the members run in a private network.
     let network = Namespaces::new(1).unwrap();
     let run = || {
         network.enter().unwrap();

@@ -1,4 +1,4 @@
-//! What was asked of the server and what it has said so far: writes, leases, events.
+//! Records the requests sent and the responses received: writes, leases and events.
 
 use proto::mvccpb::Event;
 use std::collections::{BTreeMap, VecDeque};
@@ -8,18 +8,18 @@ use tokio::sync::watch;
 /// The keys that a write puts (with values) or deletes, all at one revision.
 pub type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 
-/// What is known of a lease.
+/// The client's knowledge of a lease.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Lease {
-    /// Asked for, without an answer.
+    /// The grant was sent but not acknowledged.
     Unknown,
     Granted,
-    /// Its end is asked for, without an answer.
-    Ending,
+    /// The revocation was sent but not acknowledged.
+    Revoking,
     Revoked,
 }
 
-/// How far a round has come.
+/// The operation counts of a round.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Progress {
     pub writes: u64,
@@ -30,7 +30,7 @@ pub struct Progress {
     pub compactions: u64,
     pub defragmentations_sent: u64,
     pub defragmentations: u64,
-    /// The server is dead: nothing is worth waiting for.
+    /// The server was killed, so tasks must stop waiting.
     pub killed: bool,
 }
 
@@ -42,20 +42,20 @@ pub struct Ledger {
 
 #[derive(Default)]
 pub struct State {
-    /// Asked for, without an answer.
+    /// Writes that were sent but not acknowledged.
     pub sent: BTreeMap<u64, Changes>,
-    /// Acknowledged, by revision.
+    /// Acknowledged writes with their revisions.
     pub acknowledged: Vec<(i64, Changes)>,
     pub leases: BTreeMap<i64, Lease>,
     /// The leases that a restarted server has, with their keys.
     pub alive: VecDeque<(i64, Vec<Vec<u8>>)>,
-    /// From one watch of everything.
+    /// The events from a watch on all keys.
     pub seen: Vec<Event>,
-    /// The highest revision that any answer named.
+    /// The highest revision in any response.
     pub revision: i64,
     /// The highest revision whose compaction was acknowledged.
     pub compacted: i64,
-    /// Never used twice, for leases, values and writes.
+    /// The last unique number, for leases, values and writes.
     next: u64,
 }
 
@@ -68,31 +68,31 @@ impl Ledger {
         self.state.lock().unwrap()
     }
 
-    /// A number that was never used before.
+    /// Returns a unique number.
     pub fn number(&self) -> u64 {
         let mut state = self.state();
         state.next += 1;
         state.next
     }
 
-    /// Takes down that a write is about to be sent.
-    pub fn sends(&self, changes: Changes) -> u64 {
+    /// Records a write that is about to be sent.
+    pub fn record_sent(&self, changes: Changes) -> u64 {
         let number = self.number();
         self.state().sent.insert(number, changes);
         number
     }
 
-    /// Takes down that a write was acknowledged.
+    /// Records that a write was acknowledged.
     pub fn acknowledged(&self, number: u64, revision: i64) {
         let mut state = self.state();
         state.revision = state.revision.max(revision);
-        let changes = state.sent.remove(&number).expect("a write is sent before its answer");
+        let changes = state.sent.remove(&number).expect("a write is sent before its response");
         state.acknowledged.push((revision, changes));
         drop(state);
         self.progress.send_modify(|progress| progress.writes += 1);
     }
 
-    /// Takes down that a write was answered and has changed nothing.
+    /// Records that a write was acknowledged without changing anything.
     pub fn changed_nothing(&self, number: u64) {
         self.state().sent.remove(&number);
     }
@@ -102,16 +102,16 @@ impl Ledger {
         self.progress.send_modify(|progress| match is {
             Lease::Granted => progress.grants += 1,
             Lease::Revoked => progress.revokes += 1,
-            Lease::Unknown | Lease::Ending => {}
+            Lease::Unknown | Lease::Revoking => {}
         });
     }
 
-    /// Takes down what the watch shows.
-    pub fn saw(&self, events: Vec<Event>) {
+    /// Records events from the watch.
+    pub fn record_events(&self, events: Vec<Event>) {
         self.state().seen.extend(events);
     }
 
-    /// The newest revision that the watch has shown.
+    /// The latest revision that the watch has delivered.
     pub fn seen_revision(&self) -> i64 {
         let state = self.state();
         let last = state.seen.last().and_then(|event| event.kv.as_ref());

@@ -1,5 +1,5 @@
-//! The load of a round: writers, leases, compactions, defragmentations, and a watch of everything.
-//! Each task ends with its first error, which is the server's end.
+//! The load of a round: writers, leases, compactions, defragmentations, and a watch on all keys.
+//! Each task stops at its first error, which is expected only once the server is gone.
 
 use super::ledger::{Changes, Lease, Ledger, Progress};
 use crate::support::Api;
@@ -14,23 +14,23 @@ use std::sync::Arc;
 use tokio::task::JoinSet;
 use tonic::{Request, Status};
 
-/// Writers at once.
+/// The number of concurrent writers.
 const WRITERS: u64 = 4;
 
-/// Keys of each writer.
+/// The number of keys per writer.
 const KEYS: u64 = 23;
 
-/// History that stays.
+/// The number of revisions that a compaction keeps.
 const KEPT_REVISIONS: i64 = 60;
 
-/// Every so many values is long, so that the log's segments and the file's pages fill.
+/// Every n-th value is large, to fill WAL segments and database pages.
 const LONG_VALUE_EVERY: u64 = 29;
 const LONG_VALUE_BYTES: usize = 150_000;
 
-/// Leases that live at once.
+/// The number of leases alive at a time.
 const KEPT_LEASES: usize = 20;
 
-/// In seconds: none ends by itself.
+/// In seconds; long enough that no lease expires.
 pub const TTL: i64 = 100_000;
 
 /// Starts all tasks.
@@ -69,7 +69,7 @@ fn revision(header: Option<ResponseHeader>) -> i64 {
     header.unwrap_or_default().revision
 }
 
-/// A value that was never written before.
+/// A unique value.
 fn value(ledger: &Ledger) -> Vec<u8> {
     let number = ledger.number();
     let mut value = format!("value {number}").into_bytes();
@@ -79,7 +79,7 @@ fn value(ledger: &Ledger) -> Vec<u8> {
     value
 }
 
-/// Single puts, transactions of three puts, and deletions, on keys of the writer's own.
+/// Sends single puts, transactions of three puts, and deletes, on the writer's own keys.
 async fn write(api: Api, ledger: Arc<Ledger>, seed: u64) -> Endless {
     let mut kv = api.kv.clone();
     let mut turn = seed;
@@ -87,20 +87,21 @@ async fn write(api: Api, ledger: Arc<Ledger>, seed: u64) -> Endless {
         turn += 1;
         let key = |offset| format!("w{}/{}", seed % WRITERS, (turn + offset) % KEYS).into_bytes();
         if turn.is_multiple_of(11) {
-            let sent = ledger.sends(Changes::from([(key(0), None)]));
+            let sent = ledger.record_sent(Changes::from([(key(0), None)]));
             let delete = DeleteRangeRequest { key: key(0).into(), ..DeleteRangeRequest::default() };
-            let answer = kv.delete_range(delete).await?.into_inner();
-            if answer.deleted == 0 {
+            let response = kv.delete_range(delete).await?.into_inner();
+            if response.deleted == 0 {
                 ledger.changed_nothing(sent);
             } else {
-                ledger.acknowledged(sent, revision(answer.header));
+                ledger.acknowledged(sent, revision(response.header));
             }
             continue;
         }
         let keys = if turn.is_multiple_of(5) { 3 } else { 1 };
         let puts: BTreeMap<_, _> = (0..keys).map(|at| (key(at), value(&ledger))).collect();
-        let sent = ledger
-            .sends(puts.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect());
+        let sent = ledger.record_sent(
+            puts.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect(),
+        );
         let mut puts: Vec<_> = puts.iter().map(|(key, value)| put(key, value, 0)).collect();
         let header = if puts.len() == 1 {
             kv.put(puts.remove(0)).await?.into_inner().header
@@ -113,7 +114,7 @@ async fn write(api: Api, ledger: Arc<Ledger>, seed: u64) -> Endless {
     }
 }
 
-/// Grants, attaches two keys, renews, and revokes the oldest when there are enough.
+/// Grants a lease, attaches two keys, renews it, and revokes the oldest leases beyond the limit.
 async fn leases(api: Api, ledger: Arc<Ledger>) -> Endless {
     let (mut kv, mut lease) = (api.kv.clone(), api.lease.clone());
     let mut alive = std::mem::take(&mut ledger.state().alive);
@@ -125,22 +126,22 @@ async fn leases(api: Api, ledger: Arc<Ledger>) -> Endless {
         let keys = ["a", "b"].map(|name| format!("leased/{id}/{name}").into_bytes());
         for key in &keys {
             let value = value(&ledger);
-            let sent = ledger.sends(Changes::from([(key.clone(), Some(value.clone()))]));
-            let answer = kv.put(put(key, &value, id)).await?.into_inner();
-            ledger.acknowledged(sent, revision(answer.header));
+            let sent = ledger.record_sent(Changes::from([(key.clone(), Some(value.clone()))]));
+            let response = kv.put(put(key, &value, id)).await?.into_inner();
+            ledger.acknowledged(sent, revision(response.header));
         }
         renew(&api, &ledger, id).await?;
         alive.push_back((id, keys.to_vec()));
         while alive.len() > KEPT_LEASES
             && let Some((id, keys)) = alive.pop_front()
         {
-            ledger.lease(id, Lease::Ending);
+            ledger.lease(id, Lease::Revoking);
             let has_keys = !keys.is_empty();
-            let sent = ledger.sends(keys.into_iter().map(|key| (key, None)).collect());
-            let answer = lease.lease_revoke(LeaseRevokeRequest { id }).await?.into_inner();
+            let sent = ledger.record_sent(keys.into_iter().map(|key| (key, None)).collect());
+            let response = lease.lease_revoke(LeaseRevokeRequest { id }).await?.into_inner();
             ledger.lease(id, Lease::Revoked);
             if has_keys {
-                ledger.acknowledged(sent, revision(answer.header));
+                ledger.acknowledged(sent, revision(response.header));
             } else {
                 ledger.changed_nothing(sent);
             }
@@ -150,11 +151,11 @@ async fn leases(api: Api, ledger: Arc<Ledger>) -> Endless {
 
 async fn renew(api: &Api, ledger: &Ledger, id: i64) -> Result<(), Status> {
     let request = tokio_stream::iter([LeaseKeepAliveRequest { id }]);
-    let mut answers = api.lease.clone().lease_keep_alive(request).await?.into_inner();
-    let answer = answers.message().await?;
-    let answer = answer.ok_or_else(|| Status::unavailable("no answer to a renewal"))?;
-    if answer.ttl != TTL {
-        return Err(Status::internal(format!("lease {id} was renewed for {} s", answer.ttl)));
+    let mut responses = api.lease.clone().lease_keep_alive(request).await?.into_inner();
+    let response = responses.message().await?;
+    let response = response.ok_or_else(|| Status::unavailable("no response to a keep-alive"))?;
+    if response.ttl != TTL {
+        return Err(Status::internal(format!("lease {id} was renewed for {} s", response.ttl)));
     }
     ledger.progress.send_modify(|progress| progress.keepalives += 1);
     Ok(())
@@ -164,7 +165,7 @@ fn dead() -> Status {
     Status::unavailable("the server is dead")
 }
 
-/// Compacts what the watch has seen, so that no history is lost before it was looked at.
+/// Compacts only revisions that the watch has delivered, so that no unchecked history is lost.
 async fn compact(api: Api, ledger: Arc<Ledger>) -> Endless {
     let mut progress = ledger.progress.subscribe();
     let mut kv = api.kv.clone();
@@ -172,7 +173,7 @@ async fn compact(api: Api, ledger: Arc<Ledger>) -> Endless {
     loop {
         let revision = ledger.seen_revision() - KEPT_REVISIONS;
         if revision <= ledger.state().compacted {
-            // Another write may help.
+            // Wait for more writes.
             if progress.changed().await.is_err() || progress.borrow().killed {
                 return Err(dead());
             }
@@ -190,7 +191,7 @@ async fn defragment(api: Api, ledger: Arc<Ledger>) -> Endless {
     let mut progress = ledger.progress.subscribe();
     let mut maintenance = api.maintenance.clone();
     loop {
-        // Between two of them some writes come through.
+        // Let some writes complete between defragmentations.
         let before = ledger.progress.borrow().writes;
         let enough = |progress: &Progress| progress.killed || progress.writes > before + 25;
         if progress.wait_for(enough).await.is_ok_and(|progress| progress.killed) {
@@ -221,6 +222,6 @@ async fn observe(api: Api, ledger: Arc<Ledger>) -> Endless {
         if response.canceled {
             return Err(Status::internal(format!("the watch was canceled: {response:?}")));
         }
-        ledger.saw(response.events);
+        ledger.record_events(response.events);
     }
 }

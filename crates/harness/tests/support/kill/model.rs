@@ -1,9 +1,11 @@
-//! A replay of a history of events: the keys, and the hash that a server must have at a revision.
+//! Replays a history of events to compute the keys and the hash that a server must have at a
+//! revision.
 //!
-//! Knows nothing of servers. The hash follows etcd's `HashKV`: CRC-32C over the bucket's name and
-//! the rows that are left after a compaction, in order.
+//! The model is independent of any server. The hash follows etcd's `HashKV`: CRC-32C over the
+//! bucket name and the rows that remain after compaction, in order.
 //!
-//! Invariants: revisions never fall; a put's version and creation follow from the events before it.
+//! Invariants: revisions never decrease; a put's version and create revision follow from the
+//! earlier events.
 
 use prost::Message as _;
 use proto::mvccpb::{Event, KeyValue, event::EventType};
@@ -12,11 +14,11 @@ use std::collections::{BTreeMap, BTreeSet};
 /// One row of the server's bucket `key`.
 struct Row {
     key: Vec<u8>,
-    /// `None` for a deletion.
+    /// `None` for a tombstone.
     kv: Option<KeyValue>,
 }
 
-/// All that happened, without what a compaction has taken away.
+/// The full history, except what compactions have removed.
 #[derive(Default)]
 pub struct Model {
     rows: BTreeMap<(i64, i64), Row>,
@@ -25,12 +27,12 @@ pub struct Model {
 }
 
 impl Model {
-    /// The newest revision with an event.
+    /// The latest revision with an event.
     pub const fn revision(&self) -> i64 {
         self.last.0
     }
 
-    /// The keys that are there.
+    /// The keys that currently exist.
     pub const fn live(&self) -> &BTreeMap<Vec<u8>, KeyValue> {
         &self.live
     }
@@ -47,7 +49,7 @@ impl Model {
         let before = self.live.get(&key);
         if event.r#type == EventType::Delete as i32 {
             if before.is_none() {
-                return Err(format!("a deletion of a key that is not there: {event:?}"));
+                return Err(format!("a deletion of a missing key: {event:?}"));
             }
             self.live.remove(&key);
             self.rows.insert((main, sub), Row { key, kv: None });
@@ -63,32 +65,33 @@ impl Model {
         Ok(())
     }
 
-    /// Forgets what a compaction at this revision takes away.
+    /// Removes the rows that a compaction at this revision removes.
     pub fn compact(&mut self, at: i64) {
         let kept = self.newest(at);
-        self.rows.retain(|place, _| place.0 > at || kept.contains(place));
+        self.rows.retain(|revision, _| revision.0 > at || kept.contains(revision));
     }
 
-    /// For each key its newest row up to a revision, unless that is a deletion.
+    /// The latest row of each key up to a revision, unless that row is a tombstone.
     fn newest(&self, at: i64) -> BTreeSet<(i64, i64)> {
         let mut newest = BTreeMap::new();
-        for (place, row) in self.rows.range(..=(at, i64::MAX)) {
-            newest.insert(&row.key, (*place, row.kv.is_some()));
+        for (revision, row) in self.rows.range(..=(at, i64::MAX)) {
+            newest.insert(&row.key, (*revision, row.kv.is_some()));
         }
-        newest.into_values().filter_map(|(place, put)| put.then_some(place)).collect()
+        newest.into_values().filter_map(|(revision, put)| put.then_some(revision)).collect()
     }
 
     /// HashKV at a revision, where `compacted` is the server's compacted revision.
     pub fn hash_kv(&self, at: i64, compacted: i64) -> u32 {
         let kept = self.newest(at);
         let mut hash = crc32c::crc32c(b"key");
-        for (place, row) in self.rows.range(..=(at, i64::MAX)) {
-            let deleted_then = place.0 == compacted && row.kv.is_none();
-            let taken = place.0 <= compacted && !kept.is_empty() && !kept.contains(place);
+        for (revision, row) in self.rows.range(..=(at, i64::MAX)) {
+            let deleted_then = revision.0 == compacted && row.kv.is_none();
+            let taken = revision.0 <= compacted && !kept.is_empty() && !kept.contains(revision);
             if taken || deleted_then {
                 continue;
             }
-            let mut bytes = [&place.0.to_be_bytes()[..], b"_", &place.1.to_be_bytes()].concat();
+            let mut bytes =
+                [&revision.0.to_be_bytes()[..], b"_", &revision.1.to_be_bytes()].concat();
             if row.kv.is_none() {
                 bytes.push(b't');
             }

@@ -1,5 +1,5 @@
-//! After a restart: nothing that was acknowledged or seen is lost, and the server agrees with a
-//! replay of its history.
+//! Verifies after a restart that nothing acknowledged or observed is lost, and that the server
+//! agrees with a replay of its history.
 
 use super::ledger::{Changes, Lease, Ledger};
 use super::load::TTL;
@@ -9,13 +9,13 @@ use proto::etcdserverpb::{LeaseLeasesRequest, LeaseTimeToLiveRequest};
 use proto::mvccpb::{Event, event::EventType};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// What verifications looked at.
+/// Counts of what was verified.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Verified {
-    /// Acknowledged, and found.
+    /// Acknowledged writes, all of which were found.
     pub writes: u64,
-    /// Found without having been acknowledged.
-    pub unanswered: u64,
+    /// Writes that were applied but never acknowledged.
+    pub unacknowledged: u64,
     pub events: u64,
     pub hashes: u64,
     pub leases: u64,
@@ -24,14 +24,14 @@ pub struct Verified {
 impl std::ops::AddAssign for Verified {
     fn add_assign(&mut self, more: Self) {
         self.writes += more.writes;
-        self.unanswered += more.unanswered;
+        self.unacknowledged += more.unacknowledged;
         self.events += more.events;
         self.hashes += more.hashes;
         self.leases += more.leases;
     }
 }
 
-/// Checks a restarted server, and brings model and ledger up to what it holds.
+/// Checks a restarted server, and updates the model and the ledger to its state.
 pub async fn verify(api: &Api, ledger: &Ledger, model: &mut Model) -> Verified {
     let mut verified = Verified::default();
     let revision = api.revision().await;
@@ -46,7 +46,7 @@ pub async fn verify(api: &Api, ledger: &Ledger, model: &mut Model) -> Verified {
     verified.events = events.len() as u64;
     let since = add_history(ledger, model, &events, compacted);
     assert_eq!(model.revision().max(1), revision, "the newest revision is that of the last event");
-    (verified.writes, verified.unanswered) = check_writes(ledger, &since);
+    (verified.writes, verified.unacknowledged) = check_writes(ledger, &since);
     model.compact(compacted);
     let range = api.all_at(0).await.unwrap();
     let found: BTreeMap<_, _> = range.kvs.into_iter().map(|kv| (kv.key.to_vec(), kv)).collect();
@@ -57,7 +57,8 @@ pub async fn verify(api: &Api, ledger: &Ledger, model: &mut Model) -> Verified {
             panic!("HashKV at {at} of {compacted}..={revision}: {status}");
         });
         if at == compacted && hash.compact_revision < newest.compact_revision {
-            // The hash that a compaction left, over what it looked at.
+            // This is the hash stored by the compaction, which covers only the range that it
+            // scanned.
             continue;
         }
         let expected = model.hash_kv(at, newest.compact_revision);
@@ -71,8 +72,8 @@ pub async fn verify(api: &Api, ledger: &Ledger, model: &mut Model) -> Verified {
     verified
 }
 
-/// What the watch has shown is what a new one shows; the rest is new. Gives all events since the
-/// last verification.
+/// Checks that a new watch delivers the same events as the old one did, and adds the new events to
+/// the model. Returns all events since the last verification.
 fn add_history(ledger: &Ledger, model: &mut Model, events: &[Event], compacted: i64) -> Vec<Event> {
     let mut state = ledger.state();
     let revision = |event: &Event| event.kv.as_ref().map_or(0, |kv| kv.mod_revision);
@@ -82,24 +83,25 @@ fn add_history(ledger: &Ledger, model: &mut Model, events: &[Event], compacted: 
     let (again, new): (Vec<&Event>, Vec<&Event>) =
         events.iter().partition(|event| revision(event) <= last_seen);
     let before: Vec<&Event> = seen.iter().filter(|event| revision(event) > compacted).collect();
-    // The watch began after what the model knows, and that may reach back before the compaction.
+    // The watch started after the model's revision, which may be before the compaction.
     let known = model.revision();
     let again: Vec<&Event> = again.into_iter().filter(|event| revision(event) > known).collect();
     let before: Vec<&Event> = before.into_iter().filter(|event| revision(event) > known).collect();
-    assert!(before == again, "the history that a watch had shown is another one now");
+    assert!(before == again, "the history differs from what the watch delivered");
     let new = new.into_iter().filter(|event| revision(event) > known);
     let seen_since = seen.iter().filter(|event| revision(event) > known);
     let since: Vec<Event> = seen_since.chain(new).cloned().collect();
     for event in &since {
         model.add(event).unwrap_or_else(|error| panic!("{error}"));
     }
-    // The next watch begins behind it.
+    // The next watch starts after this event.
     state.seen = events.last().cloned().or_else(|| seen.last().cloned()).into_iter().collect();
     since
 }
 
-/// Each acknowledged write is in the history at its revision, whole and as it was asked for; what
-/// else is there is a write without an answer, whole and once. How many of either kind there are.
+/// Checks that each acknowledged write is in the history at its revision, complete and unchanged,
+/// and that every other revision is an unacknowledged write, applied completely and once. Returns
+/// the count of each kind.
 fn check_writes(ledger: &Ledger, events: &[Event]) -> (u64, u64) {
     let mut history: BTreeMap<i64, Changes> = BTreeMap::new();
     for event in events {
@@ -118,16 +120,16 @@ fn check_writes(ledger: &Ledger, events: &[Event]) -> (u64, u64) {
             "acknowledged at {revision}: {changes:?}; {found:?}"
         );
     }
-    let unanswered = history.len() as u64;
+    let unacknowledged = history.len() as u64;
     for (revision, changes) in history {
         let number = sent.iter().find(|(_, sent)| **sent == changes).map(|(number, _)| *number);
-        let number = number.unwrap_or_else(|| panic!("nobody asked for {changes:?} of {revision}"));
+        let number = number.unwrap_or_else(|| panic!("no client sent {changes:?} at {revision}"));
         sent.remove(&number);
     }
-    (acknowledged.len() as u64, unanswered)
+    (acknowledged.len() as u64, unacknowledged)
 }
 
-/// Leases are there as far as their grant or end was acknowledged, with the keys of the replay.
+/// Checks that leases reflect all acknowledged grants and revocations, and have the model's keys.
 async fn check_leases(api: &Api, ledger: &Ledger, model: &Model) -> u64 {
     let mut lease = api.lease.clone();
     let found = lease.lease_leases(LeaseLeasesRequest {}).await.unwrap().into_inner().leases;
@@ -139,21 +141,21 @@ async fn check_leases(api: &Api, ledger: &Ledger, model: &Model) -> u64 {
     let mut alive = VecDeque::new();
     for id in &found {
         let request = LeaseTimeToLiveRequest { id: *id, keys: true };
-        let mut answer = lease.lease_time_to_live(request).await.unwrap().into_inner();
-        assert_eq!(answer.granted_ttl, TTL, "lease {id}");
-        assert!((0..=TTL).contains(&answer.ttl), "lease {id}");
-        answer.keys.sort();
-        let keys: Vec<Vec<u8>> = answer.keys.iter().map(|key| key.to_vec()).collect();
+        let mut response = lease.lease_time_to_live(request).await.unwrap().into_inner();
+        assert_eq!(response.granted_ttl, TTL, "lease {id}");
+        assert!((0..=TTL).contains(&response.ttl), "lease {id}");
+        response.keys.sort();
+        let keys: Vec<Vec<u8>> = response.keys.iter().map(|key| key.to_vec()).collect();
         assert_eq!(keys, attached.remove(id).unwrap_or_default(), "the keys of lease {id}");
         alive.push_back((*id, keys));
     }
-    assert!(attached.is_empty(), "keys with leases that are not there: {attached:?}");
+    assert!(attached.is_empty(), "keys with missing leases: {attached:?}");
     let mut state = ledger.state();
     state.alive = alive;
     for (id, is) in &mut state.leases {
         match (*is, found.contains(id)) {
-            (Lease::Granted, false) => panic!("lease {id} was granted and is not there"),
-            (Lease::Revoked, true) => panic!("lease {id} was revoked and is there"),
+            (Lease::Granted, false) => panic!("lease {id} was granted but is missing"),
+            (Lease::Revoked, true) => panic!("lease {id} was revoked but exists"),
             (_, true) => *is = Lease::Granted,
             (_, false) => *is = Lease::Revoked,
         }

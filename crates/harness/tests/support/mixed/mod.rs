@@ -1,4 +1,4 @@
-//! The script of mixed clusters, and what the real etcd may complain of in it.
+//! The script for mixed clusters, and the warnings that Go etcd may log during it.
 
 pub mod script;
 pub mod warnings;

@@ -1,4 +1,4 @@
-//! What the real etcd warns of beside another program.
+//! The warnings that Go etcd logs in a cluster with another implementation.
 
 use harness::{LogLine, workspace_folder};
 use std::collections::BTreeSet;
@@ -12,26 +12,26 @@ const TIMING: [&str; 17] = [
     "waiting for ReadIndex response took too long, retrying",
     "ignored out-of-date read index response",
     "timed out waiting for read index response",
-    // The tests ask a member for its health while it starts: such a read waits in vain for a leader.
+    // The tests probe a member's health during startup, when a read finds no leader.
     "Health check error",
     "failed to publish local member to cluster through raft",
     // Late heartbeats and slow syncs.
     "leader failed to send out heartbeat on time",
     "slow fdatasync",
-    // Connections that break and come back.
+    // Connections that break and reconnect.
     "closed TCP streaming connection with remote peer",
     "lost TCP streaming connection with remote peer",
     "peer became inactive (message send to peer failed)",
     "prober detected unhealthy status",
     "failed to reach the peer URL",
     "failed to get version",
-    // A stop that meets a snapshot, the end of a lease or a new version.
+    // A shutdown that races with a snapshot, a lease expiry or a version update.
     "server has stopped; skipping GoAttach",
-    // The tests ask for a change of members until all connections are old enough.
+    // The tests retry a membership change until all connections are old enough.
     "rejecting member add request; local member has not been connected to all peers",
 ];
 
-/// Warnings and errors, each once: level and message.
+/// The distinct warnings and errors, as level and message.
 #[derive(Clone, Default, Debug)]
 pub struct Warnings {
     found: BTreeSet<String>,
@@ -41,20 +41,20 @@ fn list() -> PathBuf {
     workspace_folder().join("crates/harness/testdata/warnings-beside-3.6.txt")
 }
 
-/// The snapshot's file that a line is about.
+/// The snapshot file that a log line refers to.
 fn snapshot_file(line: &LogLine) -> Option<&str> {
     let name = line.fields["path"].as_str()?.rsplit('/').next()?;
     Some(name.strip_suffix(".broken").unwrap_or(name))
 }
 
-/// Snapshots' files that a member left empty when it was killed between making and writing them. The
-/// real etcd says so at its next start, sets them aside, and names them at each start that follows.
+/// Snapshot files left empty because a member was killed between creating and writing them. Go etcd
+/// reports this at its next start, renames them, and mentions them at every later start.
 fn left_empty(lines: &[LogLine]) -> BTreeSet<String> {
     let empty = lines.iter().filter(|line| line.message == "failed to read empty snapshot file");
     empty.filter_map(snapshot_file).map(str::to_owned).collect()
 }
 
-/// Raft's messages name members, whose ids follow from their ports.
+/// Masks member ids in raft's messages, since ids depend on the ports.
 fn without_ids(message: &str) -> String {
     let is_id = |word: &&str| word.len() > 8 && word.bytes().all(|byte| byte.is_ascii_hexdigit());
     let words = message.split(' ').map(|word| if is_id(&word) { "<id>" } else { word });
@@ -69,7 +69,7 @@ impl Warnings {
             |line: &LogLine| snapshot_file(line).is_some_and(|name| empty.contains(name));
         for line in lines.iter().filter(|line| !is_of_empty(line)) {
             let timing = TIMING.iter().any(|text| line.message.starts_with(text));
-            // The gRPC library prints by itself, and dated, that a connection broke.
+            // The gRPC library prints broken connections directly, with a timestamp.
             let by_grpc = line.level == "none" && line.message.contains("WARNING: [core]");
             if !timing && !by_grpc {
                 self.found.insert(format!("{} {}", line.level, without_ids(&line.message)));
@@ -77,32 +77,32 @@ impl Warnings {
         }
     }
 
-    /// Replaces the list.
+    /// Overwrites the allow list with these warnings.
     pub fn write(&self) {
         let lines: String = self.found.iter().map(|line| format!("{line}\n")).collect();
         std::fs::write(list(), lines).unwrap();
     }
 
-    /// Fails if something is not in the list.
+    /// Fails if a warning is not in the allow list.
     pub fn assert_known(&self) {
         let known = std::fs::read_to_string(list()).unwrap();
         let known: BTreeSet<&str> = known.lines().collect();
         let unknown: Vec<&String> =
             self.found.iter().filter(|line| !known.contains(line.as_str())).collect();
         println!(
-            "{} kinds of warnings in the real etcd's logs, {} listed",
+            "{} kinds of warnings in Go etcd's logs, {} listed",
             self.found.len(),
             known.len()
         );
         assert!(
             unknown.is_empty(),
-            "the real etcd warns of what it does not beside 3.6: {unknown:#?}"
+            "Go etcd logged warnings that it does not log with 3.6 peers: {unknown:#?}"
         );
     }
 }
 
 #[test]
-fn an_empty_snapshot_file_is_due_to_a_kill_and_a_damaged_one_is_not() {
+fn empty_snapshot_file_warnings_are_ignored_but_corrupt_ones_are_not() {
     let of = |file: &str, messages: &[&str]| {
         let line =
             |message: &&str| format!(r#"{{"level":"warn","msg":"{message}","path":"{file}"}}"#);

@@ -1,11 +1,11 @@
-//! Seeded requests that meet each other: few keys, few values, few leases.
+//! Generates seeded requests over few keys, values and leases, so that they interact.
 //!
-//! What auth and an alarm change is left out: there, etcd's own minor versions differ.
+//! Auth and alarms are not covered, because etcd's own minor versions differ there.
 //!
-//! Invariant: what is chosen depends on the seed and on revisions counted from the sequence's
-//! beginning, so that a seed gives the same requests on any server.
+//! Invariant: choices depend only on the seed and on revisions relative to the start of the
+//! sequence, so a seed gives the same requests on any server.
 
-use super::answer::Answer;
+use super::outcome::Outcome;
 use bytes::Bytes;
 use env::{Rng as _, SeededRng};
 use proto::etcdserverpb::compare::TargetUnion;
@@ -15,8 +15,8 @@ use proto::etcdserverpb::{
     LeaseTimeToLiveRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
 
-/// Together with the key that is there from the start twelve: Go's sort is stable up to that many,
-/// and keys with equal values keep their order.
+/// With the initial key there are twelve. Go's sort is stable up to that length, so keys with equal
+/// values keep their order.
 const KEYS: [&[u8]; 11] =
     [b"a", b"a\0", b"a/1", b"a/2", b"b", b"b/", b"b/x", b"k", b"\xff", b"\xff\xff", b"\0x"];
 
@@ -24,7 +24,7 @@ const VALUES: [&[u8]; 6] = [b"", b"v", b"v1", b"w", b"\0\xff", b"long long long 
 
 const LEASES: [i64; 7] = [1, 2, 3, 77, -5, i64::MAX, i64::MIN];
 
-/// Nested transactions go so deep.
+/// The maximum nesting depth of transactions.
 const DEPTH_MAX: u32 = 4;
 
 /// One request.
@@ -41,7 +41,7 @@ pub enum Request {
     Leases,
 }
 
-/// Makes the requests of one sequence.
+/// Generates the requests of one sequence.
 pub struct Generator {
     rng: SeededRng,
     base: i64,
@@ -50,14 +50,14 @@ pub struct Generator {
 }
 
 impl Generator {
-    /// The history begins at `base`, compacted up to there.
+    /// The history starts at revision `base`, which is also the compacted revision.
     pub fn new(seed: u64, base: i64) -> Self {
         Self { rng: SeededRng::new(seed), base, compacted: base, current: base }
     }
 
-    /// Learns from an answer.
-    pub fn observe(&mut self, request: &Request, answer: &Answer) {
-        if let Answer::Done { revision, .. } = answer {
+    /// Tracks the current and compacted revisions from an outcome.
+    pub fn observe(&mut self, request: &Request, outcome: &Outcome) {
+        if let Outcome::Done { revision, .. } = outcome {
             self.current = self.current.max(*revision);
             if let Request::Compact(compaction) = request {
                 self.compacted = compaction.revision;
@@ -65,7 +65,7 @@ impl Generator {
         }
     }
 
-    /// The revisions that can be read: from the compacted one to the newest.
+    /// The readable revisions, from the compacted one to the current one.
     pub const fn available(&self) -> (i64, i64) {
         (self.compacted, self.current)
     }
@@ -79,7 +79,7 @@ impl Generator {
                 let mut free = self.shuffled_keys();
                 let mut txn = self.txn(DEPTH_MAX, &mut free);
                 if puts(&txn) {
-                    end_deletes(&mut txn);
+                    bound_deletes(&mut txn);
                 }
                 Request::Txn(txn)
             }
@@ -129,7 +129,7 @@ impl Generator {
         keys
     }
 
-    /// Key and end of a range.
+    /// The key and `range_end` of a range.
     fn bounds(&mut self) -> (Bytes, Bytes) {
         let key = self.key();
         let end = match self.rng.below(8) {
@@ -140,13 +140,13 @@ impl Generator {
                 Some((last, head)) if *last < 0xff => [head, &[last + 1]].concat().into(),
                 _ => Bytes::from_static(b"\0"),
             },
-            // Also before the key, which is a range of nothing.
+            // May sort before the key, which gives an empty range.
             _ => Bytes::from_static(self.pick(&KEYS)),
         };
         (key, end)
     }
 
-    /// A revision that is there, mostly.
+    /// A revision that is usually readable.
     fn revision(&mut self) -> i64 {
         match self.rng.below(20) {
             0 => self.current + 1 + self.rng.below(3) as i64,
@@ -173,7 +173,7 @@ impl Generator {
                 (put.ignore_value, put.ignore_lease) = (true, true);
                 put.value = Bytes::new();
             }
-            // Together with a value or a lease these are refused.
+            // These flags are rejected together with a value or a lease.
             10 if self.one_in(4) => put.ignore_value = true,
             11 if self.one_in(4) => (put.ignore_lease, put.lease) = (true, self.lease()),
             _ => {}
@@ -215,7 +215,7 @@ impl Generator {
     }
 
     fn compaction(&mut self) -> CompactionRequest {
-        // Mostly little by little, so that much history is left to be compared.
+        // Usually compact in small steps, to leave much history to compare.
         let revision = match self.rng.below(8) {
             0 => self.revision(),
             1 => self.current,
@@ -224,20 +224,20 @@ impl Generator {
         CompactionRequest { revision, physical: self.one_in(2) }
     }
 
-    /// Far from their end for the whole run.
+    /// The TTLs are long enough that no lease expires during the run.
     fn grant(&mut self) -> LeaseGrantRequest {
         let ttl =
             if self.one_in(15) { 9_000_000_001 } else { 5_000 + self.rng.below(5_000) as i64 };
         LeaseGrantRequest { ttl, id: self.lease() }
     }
 
-    /// Writes take each key once, mostly, since a second time is refused.
+    /// Writes usually use each key once, since duplicate keys are rejected.
     fn txn(&mut self, depth: u32, free: &mut Vec<&'static [u8]>) -> TxnRequest {
         let compare = (0..self.rng.below(4)).map(|_| self.compare()).collect();
         let mut other = free.clone();
         let success = self.ops(depth, free);
         let failure = self.ops(depth, &mut other);
-        // A nested transaction's branches both count for the one above it.
+        // Both branches of a nested transaction count towards the outer transaction's keys.
         free.retain(|key| other.contains(key));
         TxnRequest { compare, success, failure }
     }
@@ -266,7 +266,7 @@ impl Generator {
 
     fn compare(&mut self) -> Compare {
         let target = self.rng.below(5) as i32;
-        // Now and then the value is of another kind than the target.
+        // Occasionally the value's type does not match the target.
         let kind = if self.one_in(30) { self.rng.below(5) as i32 } else { target };
         let revision = match self.rng.below(4) {
             0 => 0,
@@ -284,7 +284,7 @@ impl Generator {
     }
 }
 
-/// Whether a put is in it.
+/// Whether the transaction contains a put at any depth.
 fn puts(txn: &TxnRequest) -> bool {
     txn.success.iter().chain(&txn.failure).any(|op| match &op.request {
         Some(Op::RequestPut(_)) => true,
@@ -293,17 +293,17 @@ fn puts(txn: &TxnRequest) -> bool {
     })
 }
 
-/// Makes deletes without an end delete one key. Go does not see that such a delete overlaps a put
-/// of the same transaction: the put that wants to keep a lease then ends the server (`unexpected
-/// error during txn`), and so does a later read of a key that was put and deleted at one revision,
-/// after a compaction (`range failed to find revision pair`).
-fn end_deletes(txn: &mut TxnRequest) {
+/// Turns open-ended deletes into single-key deletes. Go etcd does not detect that such a delete
+/// overlaps a put in the same transaction. A put with `ignore_lease` then crashes the server
+/// (`unexpected error during txn`), and so does reading, after a compaction, a key that was put and
+/// deleted at one revision (`range failed to find revision pair`).
+fn bound_deletes(txn: &mut TxnRequest) {
     for op in txn.success.iter_mut().chain(&mut txn.failure) {
         match &mut op.request {
             Some(Op::RequestDeleteRange(delete)) if delete.range_end == b"\0".as_slice() => {
                 delete.range_end.clear();
             }
-            Some(Op::RequestTxn(txn)) => end_deletes(txn),
+            Some(Op::RequestTxn(txn)) => bound_deletes(txn),
             _ => {}
         }
     }

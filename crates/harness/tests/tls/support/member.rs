@@ -17,7 +17,7 @@ pub struct Member {
 }
 
 pub fn oxetcd() -> PathBuf {
-    harness::ours().unwrap().join("etcd")
+    harness::oxetcd().unwrap().join("etcd")
 }
 
 pub fn go_etcd() -> PathBuf {

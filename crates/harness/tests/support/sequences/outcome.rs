@@ -1,4 +1,4 @@
-//! Sends a request and keeps what two servers have to have in common.
+//! Sends a request and keeps the parts of the response that both servers must agree on.
 
 use super::generator::Request;
 use super::support::Api;
@@ -9,21 +9,21 @@ use proto::etcdserverpb::{
 };
 use tonic::Code;
 
-/// What came back, with the server's own ids taken out.
+/// The outcome of a request, without server-specific ids.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Answer {
+pub enum Outcome {
     Done {
         /// From the header.
         revision: i64,
-        /// Everything else.
+        /// The rest of the response, in `Debug` format.
         shown: String,
     },
     Refused(Code, String),
-    /// No answer came: the connection is broken, or there is none.
+    /// A transport error.
     Broken(String),
 }
 
-/// Why an operation of a transaction is refused when its turn comes.
+/// The errors with which a single operation of a transaction can fail.
 const OPERATION_REFUSALS: [&str; 4] = [
     "etcdserver: key not found",
     "etcdserver: requested lease not found",
@@ -31,15 +31,16 @@ const OPERATION_REFUSALS: [&str; 4] = [
     "etcdserver: mvcc: required revision is a future revision",
 ];
 
-impl Answer {
+impl Outcome {
     pub const fn refused(&self) -> bool {
         matches!(self, Self::Refused(..))
     }
 
-    /// Whether two servers mean the same. Where several operations of a transaction are refused,
-    /// 3.5 names the first put's reason before any range's; since 3.6 the first operation's counts.
+    /// Whether two outcomes are equivalent. If several operations of a transaction fail, 3.5
+    /// reports the first put's error before any range's; since 3.6 the first operation's error
+    /// wins.
     pub fn agrees(&self, other: &Self, request: &Request) -> bool {
-        let named = |answer: &Self| match answer {
+        let named = |outcome: &Self| match outcome {
             Self::Refused(_, text) => OPERATION_REFUSALS.contains(&text.as_str()),
             _ => false,
         };
@@ -49,16 +50,16 @@ impl Answer {
 }
 
 /// Sends a request.
-pub async fn send(api: &Api, request: &Request) -> Answer {
+pub async fn send(api: &Api, request: &Request) -> Outcome {
     match exchange(api, request).await {
         Ok((header, shown)) => {
-            let revision = header.expect("every answer has a header").revision;
-            Answer::Done { revision, shown }
+            let revision = header.expect("every response has a header").revision;
+            Outcome::Done { revision, shown }
         }
         Err(status) if std::error::Error::source(&status).is_some() => {
-            Answer::Broken(format!("{status:?}"))
+            Outcome::Broken(format!("{status:?}"))
         }
-        Err(status) => Answer::Refused(status.code(), status.message().to_owned()),
+        Err(status) => Outcome::Refused(status.code(), status.message().to_owned()),
     }
 }
 
@@ -100,21 +101,21 @@ async fn exchange(api: &Api, request: &Request) -> Exchanged {
         }
         Request::TimeToLive(request) => {
             let mut response = lease.lease_time_to_live(request).await?.into_inner();
-            // Seconds may pass between the servers. The order of keys is that of a Go map.
+            // The servers may respond seconds apart. Keys come in the order of a Go map.
             response.ttl = response.ttl.min(0);
             response.keys.sort();
             (response.header.take(), format!("{response:?}"))
         }
         Request::Leases => {
             let mut response = lease.lease_leases(LeaseLeasesRequest {}).await?.into_inner();
-            // In the order of their end, which depends on the time.
+            // Leases come in order of expiry, which depends on timing.
             response.leases.sort_by_key(|lease| lease.id);
             (response.header.take(), format!("{response:?}"))
         }
     })
 }
 
-/// Keys-only answers name the lease or, since 3.7, do not.
+/// Keys-only responses include the lease before 3.7, and omit it since.
 fn mask_range(request: &RangeRequest, response: &mut RangeResponse) {
     if request.keys_only {
         response.kvs.iter_mut().for_each(|kv| kv.lease = 0);
@@ -130,7 +131,7 @@ fn mask_header(header: &mut Option<ResponseHeader>) {
 fn mask_txn(request: &TxnRequest, response: &mut TxnResponse) {
     mask_header(&mut response.header);
     let branch = if response.succeeded { &request.success } else { &request.failure };
-    assert_eq!(branch.len(), response.responses.len(), "an answer for each operation");
+    assert_eq!(branch.len(), response.responses.len(), "a response for each operation");
     for (op, response) in branch.iter().zip(&mut response.responses) {
         match (&op.request, &mut response.response) {
             (Some(Op::RequestRange(request)), Some(OpResponse::ResponseRange(response))) => {
@@ -146,7 +147,7 @@ fn mask_txn(request: &TxnRequest, response: &mut TxnResponse) {
             (Some(Op::RequestTxn(request)), Some(OpResponse::ResponseTxn(response))) => {
                 mask_txn(request, response);
             }
-            (request, response) => panic!("{request:?} was answered by {response:?}"),
+            (request, response) => panic!("{request:?} got the response {response:?}"),
         }
     }
 }

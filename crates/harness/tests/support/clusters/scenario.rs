@@ -1,5 +1,4 @@
-//! A cluster under load, with all that a test does to it written down: when members were down, when
-//! leadership moved.
+//! A cluster under load that records the test's actions: member downtime and leadership changes.
 
 use super::leader::wait_for_leader;
 use super::membership::Membership;
@@ -10,52 +9,53 @@ use load::{Failure, Load, Plan};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-/// How long a member may take from its start until it serves.
+/// How long a member may take to become ready.
 const START_MAX: Duration = Duration::from_secs(60);
 
-/// How a member is ended.
+/// How a member is stopped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum End {
+pub enum StopMode {
     Terminate,
     Kill,
 }
 
-/// See the module. Members are named by their position in the cluster.
-pub struct Scene {
+/// A cluster, its load and its recorded outages. Members are identified by their position in the
+/// cluster.
+pub struct Scenario {
     pub cluster: Cluster,
     pub load: Load,
     pub outages: Outages,
-    /// The number of each member in the record.
+    /// Each member's number in the recorded history.
     numbers: Vec<Member>,
-    /// The longest time from a member's end until it served again.
+    /// The longest time from stopping a member until it was ready again.
     pub slowest: Duration,
-    /// Members whose announcements of progress don't count: an etcd before 3.5.8 may announce what
-    /// it has not sent yet.
-    pub hasty: Vec<Member>,
+    /// Members whose progress notifications are ignored: before 3.5.8, etcd may notify of a
+    /// revision whose events it has not sent yet.
+    pub early_notifiers: Vec<Member>,
 }
 
-/// What a scene showed.
-pub struct Shown {
+/// The result of a scenario.
+pub struct RunResult {
     pub cluster: Cluster,
     pub report: Report,
     pub failures: Vec<Failure>,
     pub unexcused: Vec<Failure>,
-    /// Leases that were to be kept alive and ended.
+    /// Leases that expired although they were being kept alive.
     pub kept_lost: u64,
-    /// Compactions after which all members gave their hash.
+    /// Compactions after which all members' hashes were compared.
     pub compared: u64,
-    /// Elections that the test did not cause: on a busy machine, or by a fault of the cluster.
-    pub other_elections: usize,
+    /// Elections that the test did not cause: due to a busy machine or to a bug.
+    pub spontaneous_elections: usize,
     pub slowest: Duration,
 }
 
-impl Scene {
+impl Scenario {
     /// Starts a cluster and a load on it.
     pub fn start(options: &ClusterOptions, plan: impl FnOnce(Vec<String>) -> Plan) -> Self {
         Self::start_with(options, plan, |_| {})
     }
 
-    /// Starts a cluster whose members are changed before, and a load on it.
+    /// Like [`start`](Self::start), but applies `change` to each member first.
     pub fn start_with(
         options: &ClusterOptions,
         plan: impl FnOnce(Vec<String>) -> Plan,
@@ -66,62 +66,62 @@ impl Scene {
         cluster.start().unwrap();
         let load = Load::start(plan(cluster.endpoints()));
         let numbers = (0..cluster.members().len()).map(|number| Member(number as u32)).collect();
-        let (outages, slowest, hasty) = (Outages::default(), Duration::ZERO, Vec::new());
-        Self { cluster, load, outages, numbers, slowest, hasty }
+        let (outages, slowest, early_notifiers) = (Outages::default(), Duration::ZERO, Vec::new());
+        Self { cluster, load, outages, numbers, slowest, early_notifiers }
     }
 
-    /// The number of a member in the record.
+    /// A member's number in the recorded history.
     pub fn number(&self, position: usize) -> Member {
         self.numbers[position]
     }
 
-    /// Who leads.
+    /// Waits for a leader and returns its position.
     pub async fn leader(&self) -> usize {
         wait_for_leader(&self.cluster).await
     }
 
-    /// Membership through one of the members.
+    /// A membership client for the member at position `through`.
     pub fn membership(&self, through: usize) -> Membership {
         Membership::through(&self.cluster.members()[through].endpoint())
     }
 
-    /// Ends a member.
-    pub async fn stop(&mut self, position: usize, end: End) -> Stopped {
+    /// Stops a member, and records an election if it was the leader.
+    pub async fn stop(&mut self, position: usize, mode: StopMode) -> Stopped {
         let was_leader = self.leader().await == position;
         if was_leader {
             self.outages.election(self.load.now());
         }
-        Stopped { was_leader, ..self.stop_whatever_leads(position, end) }
+        Stopped { was_leader, ..self.stop_without_leader_check(position, mode) }
     }
 
-    /// Ends a member, without asking who leads.
-    pub fn stop_whatever_leads(&mut self, position: usize, end: End) -> Stopped {
+    /// Stops a member without checking whether it is the leader.
+    pub fn stop_without_leader_check(&mut self, position: usize, mode: StopMode) -> Stopped {
         let (from, since) = (self.load.now(), Instant::now());
         let member = self.cluster.member(position);
-        match end {
-            End::Terminate => drop(member.terminate().unwrap()),
-            End::Kill => member.kill().unwrap(),
+        match mode {
+            StopMode::Terminate => drop(member.terminate().unwrap()),
+            StopMode::Kill => member.kill().unwrap(),
         }
         self.load.restarted(self.numbers[position]);
-        // Its clients meet nobody until it is back.
+        // Its clients fail until it is restarted.
         self.outages.down(self.numbers[position], from, checker::Time::NEVER);
         Stopped { position, from, since, was_leader: false }
     }
 
-    /// Starts it again and waits until it serves.
-    pub async fn start_again(&mut self, stopped: &Stopped) {
+    /// Restarts a stopped member and waits until it is ready.
+    pub async fn start_stopped(&mut self, stopped: &Stopped) {
         self.load.restarted(self.numbers[stopped.position]);
         let member = self.cluster.member(stopped.position);
         member.spawn().unwrap();
         tokio::task::block_in_place(|| member.wait_ready_within(START_MAX)).unwrap();
         self.slowest = self.slowest.max(stopped.since.elapsed());
         self.outages.up(self.numbers[stopped.position], stopped.from, self.load.now());
-        // Clients come back to it before something else happens.
+        // Let clients reconnect before the next step.
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
 
-    /// Starts several members that were ended, the last first, and waits until all serve. No member
-    /// served meanwhile.
+    /// Starts the stopped members in reverse order and waits until all are ready. The whole cluster
+    /// counts as down meanwhile.
     pub async fn start_all(&mut self, stopped: &[Stopped]) {
         for one in stopped.iter().rev() {
             self.load.restarted(self.numbers[one.position]);
@@ -138,17 +138,22 @@ impl Scene {
         self.outages.election(self.load.now());
     }
 
-    /// Ends a member and starts it with a program; whether it led.
-    pub async fn restart(&mut self, position: usize, end: End, program: Option<&PathBuf>) -> bool {
-        let stopped = self.stop(position, end).await;
+    /// Restarts a member, optionally with another executable. Returns whether it was the leader.
+    pub async fn restart(
+        &mut self,
+        position: usize,
+        mode: StopMode,
+        program: Option<&PathBuf>,
+    ) -> bool {
+        let stopped = self.stop(position, mode).await;
         if let Some(program) = program {
             self.cluster.member(position).options.program.clone_from(program);
         }
-        self.start_again(&stopped).await;
+        self.start_stopped(&stopped).await;
         stopped.was_leader
     }
 
-    /// Makes a member lead.
+    /// Transfers leadership to the member at position `to`.
     pub async fn move_leader(&mut self, to: usize) {
         let start = Instant::now();
         loop {
@@ -158,25 +163,25 @@ impl Scene {
             }
             self.outages.election(self.load.now());
             let target = self.membership(to).id().await;
-            // Refused while the other one is behind.
+            // The transfer fails while the target lags.
             let _ = self.membership(leader).move_leader(target).await;
             assert!(start.elapsed() < START_MAX, "{to} does not become leader");
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
     }
 
-    /// Adds a learner, by a call to one member, and starts it; its position.
+    /// Adds a learner through the member `through`, starts it, and returns its position.
     pub async fn add_learner(&mut self, program: PathBuf, through: usize) -> usize {
         let position = self.cluster.add(program).unwrap();
         let url = self.cluster.members()[position].peer_url();
         self.membership(through).add_learner(&url).await;
         self.cluster.member(position).spawn().unwrap();
-        // It has no number before it serves clients: a learner answers only some calls.
+        // A learner serves only some calls, so it gets a number only when it is promoted.
         self.numbers.push(Member(u32::MAX));
         position
     }
 
-    /// Promotes a learner, by a call to one member, as soon as it is ready.
+    /// Promotes a learner through the member `through` as soon as it has caught up.
     pub async fn promote(&mut self, position: usize, through: usize) {
         let id = self.membership(position).id().await;
         self.membership(through).promote(id).await;
@@ -186,7 +191,7 @@ impl Scene {
         self.numbers[position] = self.load.add_member(endpoint);
     }
 
-    /// Removes a member, by a call to another one, and waits for its end; gives what it logged.
+    /// Removes a member through another one, waits for it to exit, and returns its log.
     pub async fn remove(&mut self, position: usize, through: usize) -> Vec<LogLine> {
         if self.leader().await == position {
             self.outages.election(self.load.now());
@@ -197,13 +202,13 @@ impl Scene {
         self.outages.down(number, self.load.now(), checker::Time::NEVER);
         self.membership(through).remove(id).await;
         let member = self.cluster.member(position);
-        tokio::task::block_in_place(|| member.wait_end(START_MAX)).unwrap();
+        tokio::task::block_in_place(|| member.wait_exit(START_MAX)).unwrap();
         let logged = member.log();
         self.cluster.remove(position).unwrap();
         logged
     }
 
-    /// Waits until so many revisions more were made.
+    /// Waits until the revision has advanced by `count`.
     pub async fn wait_for_revisions(&self, count: i64) {
         let (until, start) = (self.load.revision() + count, Instant::now());
         while self.load.revision() < until {
@@ -212,8 +217,8 @@ impl Scene {
         }
     }
 
-    /// Waits until every member gave its hash after so many compactions: one that is started again at the
-    /// wrong moment misses one.
+    /// Waits until all members' hashes were compared after `count` compactions. A member that
+    /// restarts at the wrong moment misses a comparison.
     pub async fn wait_for_comparisons(&self, count: u64) {
         let start = Instant::now();
         while self.load.compared() < count {
@@ -222,37 +227,37 @@ impl Scene {
         }
     }
 
-    /// Ends the load and checks what it saw.
-    pub async fn finish(self) -> Shown {
-        let Self { cluster, load, mut outages, slowest, hasty, .. } = self;
+    /// Stops the load and checks the recorded history.
+    pub async fn finish(self) -> RunResult {
+        let Self { cluster, load, mut outages, slowest, early_notifiers, .. } = self;
         let mut recording = load.finish().await.unwrap();
         for watch in &mut recording.history.watches {
-            if hasty.contains(&watch.member) {
+            if early_notifiers.contains(&watch.member) {
                 watch.responses.retain(|response| !response.is_progress());
             }
         }
-        outages.learn(&recording.history);
+        outages.infer_elections(&recording.history);
         let report = checker::check(&recording.history);
         if !report.is_clean() {
-            // It stays beside the members' logs and data when the test fails.
+            // The file is kept with the members' logs and data if the test fails.
             let folder = cluster.folder().to_owned();
             std::fs::write(folder.join("history"), format!("{:#?}", recording.history)).unwrap();
             println!("the history and the members' logs are in {}", folder.display());
         }
-        Shown {
+        RunResult {
             cluster,
             report,
             unexcused: outages.unexcused(&recording.failures),
             failures: recording.failures,
             kept_lost: recording.kept_lost,
             compared: recording.compared,
-            other_elections: outages.other_elections,
+            spontaneous_elections: outages.spontaneous_elections,
             slowest,
         }
     }
 }
 
-/// A member that was ended.
+/// A stopped member.
 pub struct Stopped {
     position: usize,
     from: checker::Time,
@@ -260,15 +265,15 @@ pub struct Stopped {
     pub was_leader: bool,
 }
 
-impl Shown {
+impl RunResult {
     pub fn print(&self, what: &str) {
         println!(
-            "{what}: {} compactions with equal hashes; kept leases that ended: {}; the slowest \
-             restart took {:.1?}; elections without a cause: {}; errors: {:?}, of them not excused: {:?}; {}",
+            "{what}: {} compactions with equal hashes; kept leases that expired: {}; the slowest \
+             restart took {:.1?}; spontaneous elections: {}; errors: {:?}, of them not excused: {:?}; {}",
             self.compared,
             self.kept_lost,
             self.slowest,
-            self.other_elections,
+            self.spontaneous_elections,
             kinds(&self.failures),
             kinds(&self.unexcused),
             self.report

@@ -1,10 +1,10 @@
-//! Where the pages of a database are, read without the code under test.
+//! Locates the pages of a bbolt database, independently of the code under test.
 
 use std::path::Path;
 
 /// The page size of the machines that tests run on.
 pub const PAGE: usize = 4096;
-/// Bytes before a page's elements, and bytes of each.
+/// The sizes of a page header and of one element.
 pub const HEADER: usize = 16;
 const ELEMENT: usize = 16;
 
@@ -28,18 +28,18 @@ impl Pages {
         usize::from(self.number(PAGE + 64, 8) > self.number(64, 8))
     }
 
-    /// Where the first page starts that nobody has used.
+    /// The file offset of the high-water mark.
     pub fn end(&self) -> usize {
         self.number(self.newest_meta() * PAGE + 56, 8) as usize * PAGE
     }
 
-    /// The page with the list of free pages, where there is one.
+    /// The freelist page, if there is one.
     pub fn freelist(&self) -> Option<usize> {
         let page = self.number(self.newest_meta() * PAGE + 48, 8);
         (page != u64::MAX).then_some(page as usize)
     }
 
-    /// The page with the buckets.
+    /// The root bucket's page.
     pub fn root(&self) -> usize {
         self.number(self.newest_meta() * PAGE + 32, 8) as usize
     }
@@ -52,14 +52,14 @@ impl Pages {
         self.number(page * PAGE + 10, 2) as usize
     }
 
-    /// Where an element's key begins in the file, and the lengths of key and value.
+    /// The file offset of an element's key, and the lengths of its key and value.
     fn element(&self, page: usize, index: usize) -> (usize, usize, usize) {
         let at = page * PAGE + HEADER + index * ELEMENT;
         let field = |offset| self.number(at + offset, 4) as usize;
         (at + field(4), field(8), field(12))
     }
 
-    /// The root page of a bucket; `None` if it is inside the page of the buckets.
+    /// The root page of a bucket; `None` if the bucket is inline.
     pub fn bucket(&self, name: &str) -> Option<usize> {
         let root = self.root();
         for index in 0..self.count(root) {
@@ -72,19 +72,19 @@ impl Pages {
         panic!("there is no bucket {name}");
     }
 
-    /// The pages below a branch.
+    /// The child pages of a branch.
     pub fn children(&self, page: usize) -> Vec<usize> {
         let child = |index| self.number(page * PAGE + HEADER + index * ELEMENT + 8, 8) as usize;
         (0..self.count(page)).map(child).collect()
     }
 
-    /// Where the value of a leaf's last element ends.
+    /// The file offset just past the last value of a leaf.
     pub fn last_value_end(&self, page: usize) -> usize {
         let (key, key_len, value_len) = self.element(page, self.count(page) - 1);
         key + key_len + value_len
     }
 
-    /// The leaves below a page, itself included.
+    /// The leaves of the subtree rooted at `page`.
     pub fn leaves(&self, page: usize) -> Vec<usize> {
         if !self.is_branch(page) {
             return vec![page];
@@ -92,7 +92,7 @@ impl Pages {
         self.children(page).into_iter().flat_map(|child| self.leaves(child)).collect()
     }
 
-    /// Whether some bytes are in a page, what overflows left out.
+    /// Whether `text` occurs in a page, excluding its overflow pages.
     pub fn holds(&self, page: usize, text: &[u8]) -> bool {
         let page = &self.bytes[page * PAGE..(page + 1) * PAGE];
         page.windows(text.len()).any(|window| window == text)

@@ -1,4 +1,4 @@
-//! Data directories that are damaged in one place, and what servers make of them.
+//! Data directories with a single corruption, and how servers handle them.
 #![allow(dead_code, reason = "each test program uses a part of this")]
 
 pub mod cases;

@@ -1,4 +1,4 @@
-//! What came of each class of damage, counted.
+//! Counts the outcomes of each class of corruption.
 
 use super::opened::Opened;
 use std::collections::BTreeMap;
@@ -11,16 +11,16 @@ pub struct Table {
 
 impl Table {
     pub fn add(&mut self, class: &str, opened: &Opened) {
-        self.add_beside(class, "", opened);
+        self.add_for(class, "", opened);
     }
 
-    /// Of another server.
-    pub fn add_beside(&mut self, class: &str, who: &str, opened: &Opened) {
-        let column = format!("{who}{}", opened.name());
+    /// Counts an outcome of another server, whose name prefixes the column.
+    pub fn add_for(&mut self, class: &str, server: &str, opened: &Opened) {
+        let column = format!("{server}{}", opened.name());
         *self.rows.entry(class.to_owned()).or_default().entry(column).or_default() += 1;
     }
 
-    /// How often something came of any class.
+    /// The total of a column over all classes.
     pub fn count(&self, column: &str) -> u32 {
         self.rows.values().filter_map(|row| row.get(column)).sum()
     }

@@ -1,4 +1,4 @@
-//! Our own programs.
+//! Builds or finds oxetcd's executables.
 
 use crate::folder::{target_folder, workspace_folder};
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -10,25 +10,25 @@ static BUILT: OnceLock<Result<PathBuf, String>> = OnceLock::new();
 static FAULTY: OnceLock<Result<PathBuf, String>> = OnceLock::new();
 static WITH_FAIL_POINTS: OnceLock<Result<PathBuf, String>> = OnceLock::new();
 
-/// The folder of our `etcd` and `etcdctl`: `OXETCD_BIN` if that is set, else that of the running
-/// test's build, after building them.
+/// The directory with oxetcd's `etcd` and `etcdctl`: `OXETCD_BIN` if set, otherwise the running
+/// test's build directory, after building them there.
 ///
 /// # Errors
-/// If they can't be built.
-pub fn ours() -> Result<PathBuf> {
+/// If the build fails.
+pub fn oxetcd() -> Result<PathBuf> {
     let built = BUILT.get_or_init(|| build().map_err(|error| format!("{error:#}")));
     match built {
         Ok(folder) => Ok(folder.clone()),
-        Err(error) => bail!("our own programs are not there: {error}"),
+        Err(error) => bail!("cannot build oxetcd: {error}"),
     }
 }
 
-/// The program that is our `etcd` over a disk that fails when it is told to, after building it
-/// (`crates/etcd/examples/etcd-on-faulty-disk`).
+/// Builds `crates/etcd/examples/etcd-on-faulty-disk`, an oxetcd server whose disk fails on command,
+/// and returns its path.
 ///
 /// # Errors
-/// If it can't be built.
-pub fn ours_on_faulty_disk() -> Result<PathBuf> {
+/// If the build fails.
+pub fn oxetcd_on_faulty_disk() -> Result<PathBuf> {
     const NAME: &str = "etcd-on-faulty-disk";
     let built = FAULTY.get_or_init(|| {
         let profile = cargo_build(&["--example", NAME]);
@@ -36,16 +36,17 @@ pub fn ours_on_faulty_disk() -> Result<PathBuf> {
     });
     match built {
         Ok(profile) => Ok(profile.join("examples").join(NAME)),
-        Err(error) => bail!("our server on a faulty disk is not there: {error}"),
+        Err(error) => bail!("cannot build oxetcd on a faulty disk: {error}"),
     }
 }
 
-/// Our `etcd` with fail points, optimised: that of `OXETCD_BIN` if it is set, which then has to be
-/// such a build, else one in a target folder of its own, so that no other build of it is lost.
+/// The path of a release build of oxetcd's `etcd` with fail points. If `OXETCD_BIN` is set, it must
+/// name such a build. Otherwise one is built in a separate target directory, so that it overwrites
+/// no other build.
 ///
 /// # Errors
-/// If it can't be built.
-pub fn ours_with_fail_points() -> Result<PathBuf> {
+/// If the build fails.
+pub fn oxetcd_with_fail_points() -> Result<PathBuf> {
     let built = WITH_FAIL_POINTS.get_or_init(|| {
         let folder = match prebuilt() {
             Some(folder) => folder,
@@ -59,7 +60,7 @@ pub fn ours_with_fail_points() -> Result<PathBuf> {
     });
     match built {
         Ok(folder) => Ok(folder.join("etcd")),
-        Err(error) => bail!("our server with fail points is not there: {error}"),
+        Err(error) => bail!("cannot build oxetcd with fail points: {error}"),
     }
 }
 
@@ -67,7 +68,7 @@ fn build() -> Result<PathBuf> {
     prebuilt().unwrap_or_else(|| cargo_build(&["--bin", "etcd", "--bin", "etcdctl"]))
 }
 
-/// The folder that `OXETCD_BIN` names.
+/// The directory in `OXETCD_BIN`, if that is set.
 fn prebuilt() -> Option<Result<PathBuf>> {
     let folder = PathBuf::from(std::env::var_os("OXETCD_BIN")?);
     Some(match folder.join("etcd").is_file() {
@@ -76,10 +77,10 @@ fn prebuilt() -> Option<Result<PathBuf>> {
     })
 }
 
-/// Builds something as the running test was built; gives the folder of the build.
+/// Builds targets with the running test's profile and returns the profile's directory.
 ///
-/// It is selected out of the whole workspace: so dependencies have the features that they have in
-/// `cargo test --workspace`, and what that has built is not built again.
+/// The targets are selected from the whole workspace, so dependencies get the same features as in
+/// `cargo test --workspace` and are not rebuilt.
 fn cargo_build(what: &[&str]) -> Result<PathBuf> {
     // A test runs from <target>/<profile>/deps.
     let test = std::env::current_exe().context("find the running test")?;
@@ -92,7 +93,7 @@ fn cargo_build(what: &[&str]) -> Result<PathBuf> {
     Ok(profile)
 }
 
-/// Builds something in a target folder.
+/// Runs `cargo build` with the given target directory.
 fn cargo(what: &[&str], target: &Path) -> Result<()> {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.args(["build", "--quiet"]).args(what);

@@ -1,4 +1,4 @@
-//! A directory of ours that is copied for each damage.
+//! An oxetcd data directory that is copied for each corruption.
 
 use crate::golden::contents::Contents;
 use crate::support::{Api, Member, runtime, server_under_test};
@@ -10,37 +10,37 @@ use proto::etcdserverpb::{
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The only segment of its log.
+/// The only WAL segment.
 pub const SEGMENT: &str = "member/wal/0000000000000000-0000000000000000.wal";
 pub const DATABASE: &str = "member/snap/db";
 
-/// How the server that made it ended.
+/// How the server that wrote the directory was stopped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum End {
-    /// In order: all is in the database.
+pub enum StopMode {
+    /// By SIGTERM: the database has all writes.
     Terminated,
-    /// By SIGKILL, and the database lags behind the log.
+    /// By SIGKILL: the database lags the WAL.
     Killed,
 }
 
-/// The directory, and what is in it.
+/// The directory and its expected contents.
 pub struct Template {
     folder: Folder,
     pub expected: Contents,
 }
 
 impl Template {
-    /// Made by ours in a cluster of this version.
-    pub fn new(level: &str, end: End) -> Self {
-        Self::of_cluster("etcd-cluster", level, end)
+    /// Has oxetcd write a directory at this cluster version.
+    pub fn new(version: &str, mode: StopMode) -> Self {
+        Self::of_cluster("etcd-cluster", version, mode)
     }
 
-    /// The same in a cluster with this token.
-    pub fn of_cluster(token: &str, level: &str, end: End) -> Self {
-        let level = format!("--max-cluster-version={level}");
+    /// Like [`new`](Self::new), with this cluster token.
+    pub fn of_cluster(token: &str, version: &str, mode: StopMode) -> Self {
+        let version = format!("--max-cluster-version={version}");
         let token = format!("--initial-cluster-token={token}");
-        let mut flags = vec![&*level, &*token, "--snapshot-count=25", "--bcrypt-cost=4"];
-        if end == End::Killed {
+        let mut flags = vec![&*version, &*token, "--snapshot-count=25", "--bcrypt-cost=4"];
+        if mode == StopMode::Killed {
             flags.extend(["--backend-batch-interval=1h", "--backend-batch-limit=1000000"]);
         }
         let mut member = Member::started("template", server_under_test(), &flags);
@@ -49,21 +49,21 @@ impl Template {
             fill(&api).await;
             Contents::read(&api, &[api.revision().await]).await
         });
-        match end {
-            End::Terminated => assert_eq!(member.terminate(), 128 + 15),
-            End::Killed => member.kill(),
+        match mode {
+            StopMode::Terminated => assert_eq!(member.terminate(), 128 + 15),
+            StopMode::Killed => member.kill(),
         }
         let folder = Folder::new("template-of-damage").unwrap();
         copy(&member.options.data_dir, &folder.path().join("data"));
         Self { folder, expected }
     }
 
-    /// The directory, to look at.
+    /// The template's data directory, which must not be modified.
     pub fn data(&self) -> PathBuf {
         self.folder.path().join("data")
     }
 
-    /// A member on a copy. Its name is that of all of them.
+    /// A member on a copy of the directory, with the original member's name.
     pub fn member(&self, program: PathBuf) -> Member {
         let member = Member::new("template", program, &["--snapshot-count=25"]);
         copy(&self.data(), &member.options.data_dir);
@@ -71,14 +71,14 @@ impl Template {
     }
 }
 
-/// Copies a folder with all of it; what was never written takes no room.
+/// Copies a directory recursively, keeping files sparse.
 pub fn copy(from: &Path, to: &Path) {
     let mut copy = Command::new("cp");
     let status = copy.arg("-a").arg("--sparse=always").arg(from).arg(to).status().unwrap();
     assert!(status.success(), "copy {}", from.display());
 }
 
-/// Something of everything, over some snapshots; the database gets leaves and branches.
+/// Writes every kind of data, enough for several snapshots and for branch pages in the database.
 async fn fill(api: &Api) {
     let lease = LeaseGrantRequest { ttl: 100_000, id: 7 };
     api.lease.clone().lease_grant(lease).await.unwrap();

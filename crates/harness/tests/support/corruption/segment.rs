@@ -1,37 +1,37 @@
-//! Where the records of a segment of the log are, read without the code under test.
+//! Locates the records of a WAL segment, independently of the code under test.
 
 use std::path::Path;
 
-/// The kinds of records, by their number.
+/// The record types.
 pub const METADATA: u8 = 1;
 pub const ENTRY: u8 = 2;
 pub const STATE: u8 = 3;
 pub const CRC: u8 = 4;
 pub const SNAPSHOT: u8 = 5;
 
-/// What a failing write leaves out.
+/// The unit of a torn write.
 pub const SECTOR: usize = 512;
 
 /// A record with its length field.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Frame {
-    /// Where the length field is; the record is 8 bytes behind it.
+    /// The offset of the length field; the record starts 8 bytes later.
     pub at: usize,
-    /// Bytes of the record.
+    /// The record's length in bytes.
     pub len: usize,
-    /// Zeros behind it.
+    /// The number of zero bytes after the record.
     pub padding: usize,
-    /// Its kind.
+    /// The record type.
     pub kind: u8,
 }
 
 impl Frame {
-    /// Where the next one begins.
+    /// The offset of the next frame.
     pub fn end(&self) -> usize {
         self.at + 8 + self.len + self.padding
     }
 
-    /// Where its data begins: as many bytes before the record's end as the data is long.
+    /// The record's data field, which comes last.
     fn data<'a>(&self, bytes: &'a [u8]) -> &'a [u8] {
         let record = &bytes[self.at + 8..self.at + 8 + self.len];
         let mut rest = &record[2..];
@@ -44,7 +44,7 @@ impl Frame {
     }
 }
 
-/// Skips a field's key and the number behind it.
+/// Skips a field's tag and the varint after it.
 fn skip_number(bytes: &mut &[u8]) {
     let number = bytes[1..].iter().position(|byte| byte & 0x80 == 0).expect("a number ends");
     *bytes = &bytes[number + 2..];
@@ -71,7 +71,7 @@ fn frames_of(bytes: &[u8]) -> Vec<Frame> {
     frames
 }
 
-/// Gives a log of one segment another member and cluster, with all CRCs put right.
+/// Rewrites the member and cluster ids of a single-segment WAL, and recomputes all CRCs.
 pub fn set_identity(path: &Path, member: u64, cluster: u64) {
     let bytes = std::fs::read(path).unwrap();
     let (mut written, mut crc) = (Vec::new(), 0);

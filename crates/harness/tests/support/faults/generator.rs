@@ -1,16 +1,16 @@
-//! Draws faults from a seed.
+//! Generates faults from a seed.
 
 use super::fault::{Fault, Injection, between, everywhere, from_to};
 use env::{Rng as _, SeededRng};
 use std::time::Duration;
 
-/// The name of the longest pauses.
+/// The name of the longest pause.
 pub const LONG_PAUSE: &str = "pause a member for a minute";
 
-/// How long they last.
+/// The duration of the longest pause.
 const LONG_PAUSE_TIME: Duration = Duration::from_secs(60);
 
-/// The kinds, with how often each is drawn.
+/// The kinds of fault and their weights.
 const KINDS: [(&str, u64); 21] = [
     ("cut off the leader", 8),
     ("lose what the leader sends", 6),
@@ -35,8 +35,8 @@ const KINDS: [(&str, u64); 21] = [
     ("slow a follower's disk", 3),
 ];
 
-/// What every test run does once.
-const FEW: [&str; 8] = [
+/// The faults of the default run, each injected once.
+const FIXED: [&str; 8] = [
     "cut off the leader",
     "lose what the leader sends",
     "lose what the leader is sent",
@@ -47,8 +47,8 @@ const FEW: [&str; 8] = [
     "kill all",
 ];
 
-/// The names of faults, shuffled as cards: each comes as often as its weight says before they are
-/// shuffled again, so that so many faults have so many of each kind.
+/// A shuffled deck of fault names. Each name occurs as often as its weight before a reshuffle,
+/// which guarantees a minimum count of each kind.
 pub struct Deck {
     rng: SeededRng,
     kinds: Vec<(&'static str, u64)>,
@@ -56,22 +56,22 @@ pub struct Deck {
 }
 
 impl Deck {
-    /// How many the fixed few are.
-    pub const FEW_COUNT: u64 = FEW.len() as u64;
+    /// The length of the fixed list.
+    pub const FIXED_COUNT: u64 = FIXED.len() as u64;
 
-    /// All kinds, but for those that take fail points where the program has none.
+    /// All kinds, except disk faults if the server has no fail points.
     pub fn new(seed: u64, fail_points: bool) -> Self {
         let kinds = KINDS.into_iter().filter(|(name, _)| fail_points || !name.ends_with("disk"));
         Self { rng: SeededRng::new(seed), kinds: kinds.collect(), names: Vec::new() }
     }
 
-    /// The fixed few, in order.
-    pub fn few() -> Self {
-        let kinds = FEW.into_iter().map(|name| (name, 1)).collect();
-        Self { rng: SeededRng::new(0), kinds, names: FEW.into_iter().rev().collect() }
+    /// The fixed list, in order.
+    pub fn fixed() -> Self {
+        let kinds = FIXED.into_iter().map(|name| (name, 1)).collect();
+        Self { rng: SeededRng::new(0), kinds, names: FIXED.into_iter().rev().collect() }
     }
 
-    /// The next name.
+    /// Draws the next name, reshuffling if the deck is empty.
     pub fn next(&mut self) -> &'static str {
         if self.names.is_empty() {
             let copies = |&(name, weight): &(_, u64)| std::iter::repeat_n(name, weight as usize);
@@ -81,25 +81,25 @@ impl Deck {
         self.names.pop().expect("there are kinds")
     }
 
-    /// Takes back what was drawn and not used.
+    /// Returns an unused name to the deck.
     pub fn put_back(&mut self, name: &'static str) {
         self.names.push(name);
     }
 
-    /// How often each kind has come at least, after so many.
-    pub fn floors(&self, drawn: u64) -> impl Iterator<Item = (&'static str, u64)> {
+    /// The minimum count of each kind after `drawn` draws.
+    pub fn minimums(&self, drawn: u64) -> impl Iterator<Item = (&'static str, u64)> {
         let all: u64 = self.kinds.iter().map(|(_, weight)| weight).sum();
         self.kinds.iter().map(move |&(name, weight)| (name, weight * (drawn / all)))
     }
 }
 
-/// Draws the particulars of faults for a cluster of some members.
-pub struct Draw {
+/// Draws the targets and durations of faults for a cluster of a given size.
+pub struct Generator {
     rng: SeededRng,
     members: usize,
 }
 
-impl Draw {
+impl Generator {
     pub const fn new(seed: u64, members: usize) -> Self {
         Self { rng: SeededRng::new(seed), members }
     }
@@ -110,7 +110,7 @@ impl Draw {
         Injection { name: LONG_PAUSE, fault: Fault::Pause(vec![member]), hold: LONG_PAUSE_TIME }
     }
 
-    /// A fault of this name, while this member leads.
+    /// A fault of this name, given the current leader.
     pub fn fault(&mut self, name: &'static str, leader: usize) -> Injection {
         let (members, one) = (self.members, self.other(leader));
         let rest: Vec<usize> = (0..members).filter(|&member| member != leader).collect();
@@ -119,8 +119,8 @@ impl Draw {
             "lose what the leader sends" => Fault::Cut(from_to(&[leader], &rest)),
             "lose what the leader is sent" => Fault::Cut(from_to(&rest, &[leader])),
             "cut off a minority" => {
-                let (few, many) = self.split(members.div_ceil(2) - 1);
-                Fault::Cut(between(&few, &many))
+                let (minority, majority) = self.split(members.div_ceil(2) - 1);
+                Fault::Cut(between(&minority, &majority))
             }
             "leave no majority" => self.no_majority(),
             "lose one way of a link" => Fault::Cut(vec![(one, self.other(one))]),
@@ -156,7 +156,7 @@ impl Draw {
         Injection { name, fault, hold }
     }
 
-    /// Some time.
+    /// A random duration in `from..to` milliseconds.
     pub fn millis(&mut self, from: u64, to: u64) -> Duration {
         Duration::from_millis(from + self.rng.below(to - from))
     }
@@ -170,7 +170,7 @@ impl Draw {
         (than + step) % self.members
     }
 
-    /// Some members, and the others.
+    /// Randomly splits the members into `count` and the rest.
     fn split(&mut self, count: usize) -> (Vec<usize>, Vec<usize>) {
         let mut all: Vec<usize> = (0..self.members).collect();
         shuffle(&mut self.rng, &mut all);
@@ -178,7 +178,7 @@ impl Draw {
         (all, rest)
     }
 
-    /// Groups none of which is a majority.
+    /// Partitions the members into groups without a majority.
     fn no_majority(&mut self) -> Fault {
         let group = if self.members > 3 { self.members.div_ceil(2) - 1 } else { 1 };
         let (one, rest) = self.split(group);
@@ -192,7 +192,7 @@ impl Draw {
         Fault::Slow { pairs, delay: self.millis(5, most), jitter: self.millis(1, most) }
     }
 
-    /// From a disk that is only slow to one that stands still for longer than an election takes.
+    /// Ranges from a merely slow disk to a stall longer than the election timeout.
     fn slow_disk(&mut self, member: usize) -> Fault {
         Fault::SlowDisk { members: vec![member], time: self.millis(100, 3_000) }
     }

@@ -1,4 +1,4 @@
-//! What a server makes of a directory.
+//! Starts a server on a data directory and classifies the outcome.
 
 use crate::golden::contents::Contents;
 use crate::support::{Member, Start, runtime, script};
@@ -6,32 +6,32 @@ use harness::read_log;
 use proto::etcdserverpb::AuthStatusRequest;
 use std::time::Duration;
 
-/// A server serves or ends within this time.
-const DECIDED_MAX: Duration = Duration::from_secs(30);
+/// How long a server may take to become ready or to exit.
+const START_MAX: Duration = Duration::from_secs(30);
 
-/// The real etcd may do neither.
-const GO_DECIDED_MAX: Duration = Duration::from_secs(6);
+/// Go etcd may do neither, so it gets a shorter limit.
+const GO_START_MAX: Duration = Duration::from_secs(6);
 
-/// Address space in kilobytes: more is needed by nothing that such small directories ask for.
+/// The address space limit in KiB, which is ample for such small directories.
 const ADDRESSES_MAX: u64 = 4 << 20;
 
-/// What came of a start.
+/// The outcome of a start.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Opened {
-    /// All that was acknowledged is served.
-    Whole,
-    /// Something else is served.
+    /// The server serves all acknowledged data.
+    Intact,
+    /// The server serves different data.
     Other(Box<Contents>),
-    /// It ended with this reason.
+    /// The server exited with this error.
     Refused(String),
-    /// It ended otherwise, or did neither.
+    /// The server crashed or hung.
     Failed(String),
 }
 
 impl Opened {
     pub const fn name(&self) -> &'static str {
         match self {
-            Self::Whole => "whole",
+            Self::Intact => "intact",
             Self::Other(_) => "other",
             Self::Refused(_) => "refused",
             Self::Failed(_) => "failed",
@@ -39,18 +39,18 @@ impl Opened {
     }
 }
 
-/// Opens a directory with our server.
+/// Opens a directory with the server under test.
 pub fn open(member: &mut Member, expected: &Contents) -> Opened {
     limit_addresses(member);
-    match member.start_within(DECIDED_MAX) {
-        Start::Serves => {}
-        Start::Ended(code) => return ended(member, code),
-        Start::Neither => return Opened::Failed("neither serves nor ends".to_owned()),
+    match member.start_within(START_MAX) {
+        Start::Ready => {}
+        Start::Exited(code) => return classify_exit(member, code),
+        Start::TimedOut => return Opened::Failed("neither ready nor exited".to_owned()),
     }
     let read = runtime().block_on(async {
         let api = member.api().await;
         let revision = api.revision().await;
-        // Reads all records; the rest is in memory.
+        // These calls read all records; all other state is in memory.
         let all_read = api.all_at(0).await.is_ok() && api.hash_kv(0).await.is_ok();
         let revisions = expected.revisions();
         let is_there = revisions.iter().all(|known| *known <= revision);
@@ -66,20 +66,20 @@ pub fn open(member: &mut Member, expected: &Contents) -> Opened {
             compared(found, expected)
         }
         None => {
-            let code = member.wait(DECIDED_MAX);
-            ended(member, code)
+            let code = member.wait(START_MAX);
+            classify_exit(member, code)
         }
     }
 }
 
-/// Opens a directory with the real etcd.
-pub fn open_by_go(member: &mut Member, expected: &Contents) -> Opened {
-    match member.start_within(GO_DECIDED_MAX) {
-        Start::Neither => Opened::Failed("neither serves nor ends".to_owned()),
-        Start::Serves => {
+/// Opens a directory with Go etcd.
+pub fn open_with_go(member: &mut Member, expected: &Contents) -> Opened {
+    match member.start_within(GO_START_MAX) {
+        Start::TimedOut => Opened::Failed("neither ready nor exited".to_owned()),
+        Start::Ready => {
             let found = runtime().block_on(async {
                 let api = member.api().await;
-                // It may say that it is ready and then answer nothing.
+                // Go etcd may report ready and then fail every request.
                 let status = api.auth.clone().auth_status(AuthStatusRequest {}).await;
                 if status.is_err() || api.all_at(0).await.is_err() {
                     return None;
@@ -90,10 +90,10 @@ pub fn open_by_go(member: &mut Member, expected: &Contents) -> Opened {
             member.forget();
             match found {
                 Some(found) => compared(found, expected),
-                None => Opened::Failed("answers nothing".to_owned()),
+                None => Opened::Failed("fails every request".to_owned()),
             }
         }
-        Start::Ended(code) => {
+        Start::Exited(code) => {
             let log = read_log(&member.options.log);
             let last = log.iter().rev().find(|line| line.level == "fatal" && code == 1);
             match last {
@@ -105,25 +105,25 @@ pub fn open_by_go(member: &mut Member, expected: &Contents) -> Opened {
 }
 
 fn compared(found: Contents, expected: &Contents) -> Opened {
-    if found == *expected { Opened::Whole } else { Opened::Other(Box::new(found)) }
+    if found == *expected { Opened::Intact } else { Opened::Other(Box::new(found)) }
 }
 
-/// How our server has ended: with one reason and no trace.
-pub fn ended(member: &Member, code: i32) -> Opened {
+/// Classifies an exit of oxetcd. A refusal has exit code 1, one fatal line and no stack trace.
+pub fn classify_exit(member: &Member, code: i32) -> Opened {
     let log = read_log(&member.options.log);
     let fatal: Vec<_> = log.iter().filter(|line| line.level == "fatal").collect();
-    let is_calm = log.iter().all(|line| line.level != "none" && !line.message.contains("panicked"));
+    let has_no_panic =
+        log.iter().all(|line| line.level != "none" && !line.message.contains("panicked"));
     let reason = fatal.first().and_then(|line| line.fields["error"].as_str());
     match reason {
-        Some(reason) if code == 1 && fatal.len() == 1 && is_calm => {
+        Some(reason) if code == 1 && fatal.len() == 1 && has_no_panic => {
             Opened::Refused(reason.to_owned())
         }
         _ => Opened::Failed(format!("exit code {code}: {log:?}")),
     }
 }
 
-/// Runs the server in so little address space that a length out of a damaged file can't be asked
-/// for.
+/// Limits the server's address space, so that it cannot allocate a length read from a corrupt file.
 fn limit_addresses(member: &mut Member) {
     let path = member.folder().join("etcd-within-limits");
     let program = member.options.program.display();

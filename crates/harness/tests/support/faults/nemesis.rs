@@ -1,7 +1,7 @@
-//! Makes faults in a cluster, mends them, and measures how soon clients are served again.
+//! Injects faults into a cluster, undoes them, and measures the recovery time.
 
 use super::fault::{Fault, Injection};
-use crate::clusters::{Scene, wait_for_leader};
+use crate::clusters::{Scenario, wait_for_leader};
 use checker::{Call, Outcome};
 use harness::{ClusterOptions, Namespaces, Network, Proxies};
 use load::Plan;
@@ -12,40 +12,40 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How long service may be away behind a fault before the test gives up.
+/// How long recovery from a fault may take before the test fails.
 const SERVICE_MAX: Duration = Duration::from_secs(60);
 
-/// How long one try may take. A client with patience would hide how long it waited.
+/// The timeout of one probe. It is short, because a blocked probe would distort the recovery time.
 const TRY_MAX: Duration = Duration::from_millis(500);
 
 const TRY_PAUSE: Duration = Duration::from_millis(20);
 
 const FAIL_POINT_PORT: u16 = 22_381;
 
-/// How long a member may take to answer there.
+/// How long a fail point request may take.
 const FAIL_POINT_MAX: Duration = Duration::from_secs(10);
 
-/// A cluster in a network of its own.
-pub struct Stage {
-    pub scene: Scene,
+/// Injects faults into a cluster that runs in a private network.
+pub struct Nemesis {
+    pub scenario: Scenario,
     network: Arc<Namespaces>,
     proxies: Proxies,
     members: usize,
     probes: u64,
-    /// Syncs of logs that a slow disk held up.
+    /// The number of WAL syncs that a slow disk delayed.
     pub stalls: u64,
 }
 
-/// How long it took from a fault's end.
+/// The recovery time, measured from when a fault is undone.
 #[derive(Clone, Copy, Debug)]
-pub struct Back {
+pub struct Recovery {
     /// Until some member acknowledged a write.
     pub first: Duration,
-    /// Until every member had.
+    /// Until every member acknowledged a write.
     pub all: Duration,
 }
 
-impl Back {
+impl Recovery {
     pub const fn first(&self) -> Duration {
         self.first
     }
@@ -55,9 +55,9 @@ impl Back {
     }
 }
 
-impl Stage {
-    /// Starts a cluster of a program, and a load on it. The thread lives in the cluster's network
-    /// from then on, and has to be the one that made the runtime.
+impl Nemesis {
+    /// Starts a cluster of `program` and a load on it. The calling thread must be in the cluster's
+    /// network, and must be the one that created the runtime.
     pub fn start(
         network: Arc<Namespaces>,
         program: &Path,
@@ -70,59 +70,58 @@ impl Stage {
             arguments: vec!["--snapshot-count=5000".to_owned()],
             network: Network::Namespaces(Arc::clone(&network)),
         };
-        let scene = Scene::start_with(&options, plan, |member| {
+        let scenario = Scenario::start_with(&options, plan, |member| {
             let address = SocketAddr::new(member.address.client.ip(), FAIL_POINT_PORT);
             member.options.variables.push(("GOFAIL_HTTP".to_owned(), address.to_string()));
         });
-        Self { scene, network, proxies, members, probes: 0, stalls: 0 }
+        Self { scenario, network, proxies, members, probes: 0, stalls: 0 }
     }
 
     pub async fn leader(&self) -> usize {
-        wait_for_leader(&self.scene.cluster).await
+        wait_for_leader(&self.scenario.cluster).await
     }
 
-    /// Makes a fault, and another one with it if there is one, waits, mends both, and waits until
-    /// all members serve.
-    pub async fn inject(&mut self, injections: &[Injection]) -> Back {
+    /// Injects one or two faults, holds them, undoes them, and waits until all members serve.
+    pub async fn inject(&mut self, injections: &[Injection]) -> Recovery {
         for injection in injections {
-            self.make(&injection.fault).await;
+            self.apply(&injection.fault).await;
         }
         let hold = injections.iter().map(|injection| injection.hold).max().unwrap_or_default();
         self.hold(injections, hold).await;
         for injection in injections {
-            self.mend(&injection.fault);
+            self.undo(&injection.fault);
         }
-        self.network.cuts().heal().unwrap();
-        self.proxies.calm();
-        let back = self.wait_for_service().await;
+        self.network.cuts().clear().unwrap();
+        self.proxies.clear_delays();
+        let recovery = self.wait_for_service().await;
         for position in 0..self.members {
-            let member = self.scene.cluster.member(position);
+            let member = self.scenario.cluster.member(position);
             tokio::task::block_in_place(|| member.wait_ready()).unwrap();
         }
-        back
+        recovery
     }
 
-    async fn make(&mut self, fault: &Fault) {
+    async fn apply(&mut self, fault: &Fault) {
         match fault {
             Fault::Cut(pairs) => self.network.cuts().set(pairs).unwrap(),
             Fault::Flap { .. } => {}
             Fault::Slow { pairs, delay, jitter } => {
                 for &(from, to) in pairs {
-                    self.proxies.weather(from, to).set(*delay, *jitter);
+                    self.proxies.link_delay(from, to).set(*delay, *jitter);
                 }
             }
             Fault::Kill(members) => {
                 for &member in members {
-                    if self.scene.cluster.members()[member].is_running() {
-                        self.scene.cluster.member(member).kill().unwrap();
-                        self.scene.load.restarted(self.scene.number(member));
+                    if self.scenario.cluster.members()[member].is_running() {
+                        self.scenario.cluster.member(member).kill().unwrap();
+                        self.scenario.load.restarted(self.scenario.number(member));
                     }
                 }
             }
             Fault::Pause(members) => {
                 for &member in members {
-                    // One that another fault has killed can't be paused.
-                    let _ = self.scene.cluster.members()[member].pause();
+                    // Fails if another fault has killed the member.
+                    let _ = self.scenario.cluster.members()[member].pause();
                 }
             }
             Fault::SlowDisk { members, time } => {
@@ -134,7 +133,7 @@ impl Stage {
         }
     }
 
-    /// Lets faults last; flapping links go and come meanwhile.
+    /// Waits for the faults' duration, toggling flapping links meanwhile.
     async fn hold(&self, injections: &[Injection], hold: Duration) {
         let until = Instant::now() + hold;
         let flapping = injections.iter().find_map(|injection| match &injection.fault {
@@ -151,20 +150,20 @@ impl Stage {
         }
     }
 
-    fn mend(&mut self, fault: &Fault) {
+    fn undo(&mut self, fault: &Fault) {
         match fault {
             Fault::Cut(_) | Fault::Flap { .. } | Fault::Slow { .. } => {}
             Fault::Kill(members) => {
                 for &member in members {
-                    if !self.scene.cluster.members()[member].is_running() {
-                        self.scene.load.restarted(self.scene.number(member));
-                        self.scene.cluster.member(member).spawn().unwrap();
+                    if !self.scenario.cluster.members()[member].is_running() {
+                        self.scenario.load.restarted(self.scenario.number(member));
+                        self.scenario.cluster.member(member).spawn().unwrap();
                     }
                 }
             }
             Fault::Pause(members) => {
                 for &member in members {
-                    let _ = self.scene.cluster.members()[member].resume();
+                    let _ = self.scenario.cluster.members()[member].resume();
                 }
             }
             Fault::SlowDisk { members, .. } => {
@@ -177,54 +176,54 @@ impl Stage {
         }
     }
 
-    /// Asks for, arms or clears the fail point in front of a running member's sync of its log.
-    fn fail_point(&self, member: usize, method: &str, of_it: &str, term: &str) -> String {
-        let address = self.scene.cluster.members()[member].address.client;
+    /// Queries, sets or clears the `walBeforeSync` fail point of a running member.
+    fn fail_point(&self, member: usize, method: &str, suffix: &str, term: &str) -> String {
+        let address = self.scenario.cluster.members()[member].address.client;
         let address = SocketAddr::new(address.ip(), FAIL_POINT_PORT);
         let stream = TcpStream::connect_timeout(&address, FAIL_POINT_MAX);
         let mut stream = stream.expect("the program has fail points");
         stream.set_read_timeout(Some(FAIL_POINT_MAX)).unwrap();
         let length = term.len();
         let request = format!(
-            "{method} /walBeforeSync{of_it} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\
+            "{method} /walBeforeSync{suffix} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\
              Content-Length: {length}\r\n\r\n{term}"
         );
         stream.write_all(request.as_bytes()).unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).unwrap();
-        assert!(answer.starts_with("HTTP/1.1 2"), "{method} of a fail point: {answer}");
-        answer.split_once("\r\n\r\n").map(|(_, body)| body.to_owned()).unwrap_or_default()
+        let mut response = String::new();
+        stream.read_to_string(&mut response).unwrap();
+        assert!(response.starts_with("HTTP/1.1 2"), "{method} of a fail point: {response}");
+        response.split_once("\r\n\r\n").map(|(_, body)| body.to_owned()).unwrap_or_default()
     }
 
-    /// Writes through each member until it is acknowledged.
-    async fn wait_for_service(&mut self) -> Back {
+    /// Retries a write through each member until it is acknowledged.
+    async fn wait_for_service(&mut self) -> Recovery {
         let start = Instant::now();
         self.probes += 1;
         let probes = (0..self.members).map(|member| self.wait_for_member(member, start));
         let times = join_all(probes.collect()).await;
         let first = times.iter().min().copied().unwrap_or_default();
         let all = times.iter().max().copied().unwrap_or_default();
-        Back { first, all }
+        Recovery { first, all }
     }
 
     async fn wait_for_member(&self, member: usize, start: Instant) -> Duration {
-        let number = self.scene.number(member);
+        let number = self.scenario.number(member);
         for attempt in 0_u32.. {
             let value = format!("probe {} of {member}, {attempt}", self.probes);
             let key = format!("probe/{member}").into();
             let put = PutRequest { key, value: value.into(), ..PutRequest::default() };
-            let outcome = self.scene.load.call(number, Call::Put(put), TRY_MAX).await;
+            let outcome = self.scenario.load.call(number, Call::Put(put), TRY_MAX).await;
             if matches!(outcome, Some(Outcome::Done { .. })) {
                 return start.elapsed();
             }
             assert!(start.elapsed() < SERVICE_MAX, "member {member} does not serve: {outcome:?}");
             tokio::time::sleep(TRY_PAUSE).await;
         }
-        unreachable!("tries have no end")
+        unreachable!("the attempts are unbounded")
     }
 }
 
-/// Runs futures side by side on this task.
+/// Runs futures concurrently on this task.
 async fn join_all<F: Future>(futures: Vec<F>) -> Vec<F::Output> {
     let mut futures: Vec<_> = futures.into_iter().map(|future| (Box::pin(future), None)).collect();
     std::future::poll_fn(|context| {
