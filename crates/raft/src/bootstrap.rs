@@ -1,4 +1,4 @@
-//! A log for a cluster that begins.
+//! Bootstraps the raft log of a new cluster.
 
 use bytes::Bytes;
 use proto::raftpb::{ConfChange, ConfChangeType, Entry, EntryType, HardState};
@@ -10,22 +10,23 @@ use crate::error::{Error, Result};
 use crate::raw_node::RawNode;
 use crate::storage::Storage;
 
-/// A member that a cluster begins with.
+/// An initial member of a new cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Peer {
-    /// Who.
+    /// The member's id.
     pub id: MemberId,
-    /// What the entry that adds it carries; etcd's is the member as JSON.
+    /// The context of the configuration change that adds the member. etcd uses the member's JSON.
     pub context: Bytes,
 }
 
 impl<S: Storage> RawNode<S> {
-    /// Puts one configuration change per member into an empty log, at term 1 and committed. Every
-    /// member does the same, so their logs agree. The caller applies them as it gets them in
-    /// [`Ready`](crate::Ready); that they take effect here at once lets members campaign before.
+    /// Appends one committed configuration change per peer to an empty log, at term 1. Every
+    /// initial member does the same, so their logs match. The caller still applies the entries when
+    /// they arrive in a [`Ready`](crate::Ready); they also take effect here immediately, so that
+    /// the member can campaign before then.
     ///
     /// # Errors
-    /// `Bootstrap` if nobody is named or the log is not empty.
+    /// `Bootstrap` if `peers` is empty or the log is not.
     pub fn bootstrap(&mut self, peers: &[Peer]) -> Result<()> {
         if peers.is_empty() {
             return Err(Error::Bootstrap("must provide at least one peer to Bootstrap"));

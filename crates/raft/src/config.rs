@@ -1,4 +1,4 @@
-//! How a member behaves.
+//! The configuration of one raft member.
 
 use std::sync::Arc;
 
@@ -9,83 +9,88 @@ use crate::error::{Error, Result};
 use crate::logger::{Logger, NoLogger};
 use crate::{LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD, NONE};
 
-/// How a leader makes sure that a read is not stale.
+/// How the leader ensures that a read is not stale.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum ReadOnlyOption {
-    /// It asks a quorum whether it still leads.
+    /// The leader confirms its leadership with a quorum.
     #[default]
     Safe,
-    /// It trusts its clock: nobody else can have been elected since a quorum was last heard of.
-    /// Needs `check_quorum`.
+    /// The leader relies on a clock-based lease: no other member can be elected within an election
+    /// timeout of its last contact with a quorum. Requires `check_quorum`.
     LeaseBased,
 }
 
-/// Who writes the log and applies entries.
+/// How the driver persists the log and applies entries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum StorageWrites {
-    /// The caller, between [`ready`](crate::RawNode::ready) and
+    /// The driver does both between [`ready`](crate::RawNode::ready) and
     /// [`advance`](crate::RawNode::advance).
     #[default]
     Synchronous,
-    /// Others, meanwhile: jobs in [`Ready`](crate::Ready) carry what to write or apply, and the
-    /// messages to deliver afterwards.
+    /// Workers do both in the background. Jobs in [`Ready`](crate::Ready) carry the data to persist
+    /// or apply, and the responses to deliver afterwards.
     Asynchronous,
 }
 
-/// The settings of one member, as etcd-raft's `Config` has them.
+/// The settings of one member; corresponds to etcd-raft's `Config`.
 pub struct Config {
-    /// This member; neither 0 nor one of the two highest numbers.
+    /// This member's id. Must not be 0 or one of the two highest values, which are reserved.
     pub id: MemberId,
-    /// Ticks without a leader until an election; the actual time is random, up to twice as long.
+    /// The minimum election timeout, in ticks. The actual timeout is randomized, up to twice as
+    /// long.
     pub election_tick: u32,
-    /// Ticks between two heartbeats; less than `election_tick`.
+    /// The heartbeat interval, in ticks. Must be less than `election_tick`.
     pub heartbeat_tick: u32,
-    /// Everything up to here is applied already.
+    /// The last index that was applied before this start.
     pub applied: Index,
-    /// Who writes.
+    /// Whether storage writes are synchronous or asynchronous.
     pub storage_writes: StorageWrites,
-    /// The bytes of entries in one append message ([`entry_size`](crate::entry_size)); 0 for one
-    /// entry, `u64::MAX` for no limit.
+    /// The maximum size of the entries in one `MsgApp`, in bytes
+    /// ([`entry_size`](crate::entry_size)). 0 means one entry per message, `u64::MAX` no limit.
     pub size_per_message_max: u64,
-    /// The bytes of entries handed out and not yet applied; 0 for `size_per_message_max`.
+    /// The maximum size of committed entries that are dispatched but not yet applied, in bytes. 0
+    /// means `size_per_message_max`.
     pub committed_size_max: u64,
-    /// The bytes of proposals that a leader holds which are not applied yet; more are dropped.
-    /// 0 for no limit.
+    /// The maximum size of a leader's unapplied proposals, in bytes; further proposals are dropped.
+    /// 0 means no limit.
     pub uncommitted_size_max: u64,
-    /// The bytes of entries' contents that a follower holds which are not stored yet; appends
-    /// beyond are treated as lost. 0 for no limit. etcd-raft has no such setting.
+    /// The maximum size of a follower's unpersisted entry payloads, in bytes; further appends are
+    /// dropped as if lost. 0 means no limit. etcd-raft has no such setting.
     pub unstable_size_max: u64,
-    /// Append messages on their way to one follower.
+    /// The maximum number of `MsgApp` in flight to one follower.
     pub inflight_messages_max: usize,
-    /// The bytes in them; 0 for no limit, else at least `size_per_message_max`.
+    /// The maximum payload in flight to one follower, in bytes. Either 0 for no limit, or at least
+    /// `size_per_message_max`.
     pub inflight_bytes_max: u64,
-    /// A leader that hears from no quorum for an election timeout steps down, and who hears from a
-    /// leader ignores candidates.
+    /// A leader steps down after an election timeout without contact with a quorum, and a member in
+    /// contact with a leader ignores vote requests.
     pub check_quorum: bool,
-    /// A candidate first asks whether it could win, so that one without a chance disturbs nobody.
+    /// Holds a pre-vote before each election, so that a member that cannot win does not disrupt the
+    /// cluster.
     pub pre_vote: bool,
-    /// How reads are confirmed.
+    /// How the leader confirms linearizable reads.
     pub read_only: ReadOnlyOption,
-    /// Followers drop proposals rather than forward them.
+    /// Followers drop proposals instead of forwarding them to the leader.
     pub disable_proposal_forwarding: bool,
-    /// Proposed configuration changes are not checked against the present configuration. One that
-    /// turns out invalid then fails when it is applied.
+    /// Skips checking proposed configuration changes against the current configuration. An invalid
+    /// change then fails when it is applied.
     pub disable_conf_change_validation: bool,
-    /// A leader that is removed or becomes a learner steps down.
+    /// A leader steps down when it is removed or demoted to learner.
     pub step_down_on_removal: bool,
-    /// With asynchronous writes and another voter: a leader steps down when appends wait and none is
-    /// acknowledged for longer than an election timeout in its own ticks, and such a member does
-    /// not campaign. Without it, a leader whose disk hangs would go on sending heartbeats.
-    /// etcd-raft has no such setting.
+    /// A leader steps down when appends are pending and its storage has acknowledged none for more
+    /// than an election timeout (in its own ticks), and a member in that state does not campaign.
+    /// Otherwise a leader with a hung disk would keep sending heartbeats. Applies only with
+    /// asynchronous writes and at least one other voter. etcd-raft has no such setting.
     pub step_down_on_stalled_append: bool,
-    /// For election timeouts.
+    /// The source of randomness for election timeouts.
     pub rng: Box<dyn Rng>,
-    /// For log lines.
+    /// The sink for log lines.
     pub logger: Arc<dyn Logger>,
 }
 
 impl Config {
-    /// Settings without limits: elections after 10 ticks, heartbeats at every tick.
+    /// Default settings: no size limits, an election timeout of 10 ticks and a heartbeat on every
+    /// tick.
     #[must_use]
     pub fn new(id: MemberId, rng: Box<dyn Rng>) -> Self {
         Self {
@@ -112,8 +117,8 @@ impl Config {
         }
     }
 
-    /// Checks the settings and replaces zeros by what they stand for.
-    pub(crate) fn complete(&mut self) -> Result<()> {
+    /// Validates the settings and replaces each 0 with the value that it stands for.
+    pub(crate) fn validate(&mut self) -> Result<()> {
         let local = [LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD];
         let lease = self.read_only == ReadOnlyOption::LeaseBased;
         for (wrong, text) in [

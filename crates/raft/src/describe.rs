@@ -1,4 +1,4 @@
-//! Text for people: messages, entries and states as etcd's raft library prints them.
+//! Formats messages, entries and states as etcd-raft prints them.
 
 use std::fmt::Write;
 
@@ -12,7 +12,7 @@ use crate::raft::SoftState;
 use crate::ready::Ready;
 use crate::{LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD, NONE};
 
-/// A message on one line, and more lines for many entries, a snapshot or responses.
+/// Formats a message on one line, with extra lines for multiple entries, a snapshot or responses.
 #[must_use]
 pub fn message(m: &Message) -> String {
     indented_message("", m)
@@ -63,7 +63,7 @@ fn target(id: MemberId) -> String {
     }
 }
 
-/// An entry: `term/index type content`.
+/// Formats an entry as `term/index type payload`.
 #[must_use]
 pub fn entry(e: &Entry) -> String {
     let content = match ConfChangeEntry::decode(e) {
@@ -75,13 +75,13 @@ pub fn entry(e: &Entry) -> String {
     format!("{}/{} {}{space}{content}", e.term, e.index, e.entry_type)
 }
 
-/// Entries, each on a line of its own.
+/// Formats entries, one per line.
 #[must_use]
 pub fn entries(entries: &[Entry]) -> String {
     entries.iter().map(|e| entry(e) + "\n").collect()
 }
 
-/// Steps of a configuration change: `v1 l2 r3 u4` for voter, learner, remove, update.
+/// Formats the steps of a configuration change: `v1 l2 r3 u4` for voter, learner, remove, update.
 #[must_use]
 pub fn conf_changes(changes: &[ConfChangeSingle]) -> String {
     let step = |change: &ConfChangeSingle| {
@@ -96,7 +96,7 @@ pub fn conf_changes(changes: &[ConfChangeSingle]) -> String {
     changes.iter().map(step).collect::<Vec<_>>().join(" ")
 }
 
-/// A configuration change with all its fields.
+/// Formats a configuration change with all its fields.
 #[must_use]
 pub fn conf_change(change: &ConfChangeV2) -> String {
     let mut out = format!("transition:{}", change.transition);
@@ -109,7 +109,7 @@ pub fn conf_change(change: &ConfChangeV2) -> String {
     out
 }
 
-/// Who takes part, list by list.
+/// Formats the voter and learner lists of a configuration.
 #[must_use]
 pub fn conf_state(state: &ConfState) -> String {
     format!(
@@ -127,28 +127,28 @@ fn numbers<T: ToString>(numbers: &[T]) -> String {
     format!("[{}]", numbers.join(" "))
 }
 
-/// Where a snapshot stands.
+/// Formats a snapshot's index, term and configuration.
 #[must_use]
 pub fn snapshot(snapshot: &Snapshot) -> String {
     let at = &snapshot.metadata;
     format!("Index:{} Term:{} ConfState:{}", at.index, at.term, conf_state(&at.conf_state))
 }
 
-/// What has to be stored.
+/// Formats the term, the vote (if any) and the commit index.
 #[must_use]
 pub fn hard_state(state: &HardState) -> String {
     let vote = if state.vote == 0 { String::new() } else { format!(" Vote:{}", state.vote) };
     format!("Term:{}{vote} Commit:{}", state.term, state.commit)
 }
 
-/// Who leads, and what the member is.
+/// Formats the leader's id and this member's role.
 #[must_use]
 pub fn soft_state(state: SoftState) -> String {
     format!("Lead:{} State:{}", state.lead.0, state.role)
 }
 
-/// Everything that is to be done by `id`. Jobs are shown both as what they hold and as messages,
-/// as etcd-raft has them.
+/// Formats a `Ready` of member `id`. As in etcd-raft, storage jobs appear twice: by their contents
+/// and as messages.
 #[must_use]
 pub fn ready(ready: &Ready, id: MemberId) -> String {
     let append = ready.append.as_ref();
@@ -190,7 +190,7 @@ pub fn ready(ready: &Ready, id: MemberId) -> String {
     format!("Ready MustSync={}:\n{out}", ready.must_sync)
 }
 
-/// A change of leader as etcd's raft loop logs it; `None` if there is none.
+/// The line that etcd-raft's node loop logs for a leader change; `None` if the leader is unchanged.
 #[must_use]
 pub fn leader_change(id: MemberId, before: MemberId, now: SoftState, term: u64) -> Option<String> {
     let lead = now.lead;
@@ -205,7 +205,7 @@ pub fn leader_change(id: MemberId, before: MemberId, now: SoftState, term: u64) 
     }
 }
 
-/// Bytes in double quotes as Go's `%q` prints them; what is not text as `\x` escapes.
+/// Quotes bytes like Go's `%q`, with `\x` escapes for invalid UTF-8.
 #[must_use]
 pub fn quote(bytes: &[u8]) -> String {
     let mut out = String::from('"');
@@ -241,19 +241,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_are_quoted_as_go_does() {
+    fn quote_matches_go() {
         assert_eq!(quote(b"a\"b\\\n\x00\x7f"), r#""a\"b\\\n\x00\x7f""#);
         assert_eq!(quote("ü\u{80}".as_bytes()), "\"ü\\u0080\"");
         assert_eq!(quote(b"\xff\xfea"), r#""\xff\xfea""#);
     }
 
     #[test]
-    fn a_change_of_leader_is_told_in_etcds_words() {
+    fn leader_change_line_matches_etcd() {
         let now = |lead| SoftState { lead: MemberId(lead), ..SoftState::default() };
-        let told = |before, lead| leader_change(MemberId(10), MemberId(before), now(lead), 7);
-        assert_eq!(told(0, 11).unwrap(), "raft.node: a elected leader b at term 7");
-        assert_eq!(told(11, 12).unwrap(), "raft.node: a changed leader from b to c at term 7");
-        assert_eq!(told(11, 0).unwrap(), "raft.node: a lost leader b at term 7");
-        assert_eq!(told(11, 11), None);
+        let line = |before, lead| leader_change(MemberId(10), MemberId(before), now(lead), 7);
+        assert_eq!(line(0, 11).unwrap(), "raft.node: a elected leader b at term 7");
+        assert_eq!(line(11, 12).unwrap(), "raft.node: a changed leader from b to c at term 7");
+        assert_eq!(line(11, 0).unwrap(), "raft.node: a lost leader b at term 7");
+        assert_eq!(line(11, 11), None);
     }
 }

@@ -1,83 +1,83 @@
-//! What can go wrong, by what a caller can do about it.
+//! Errors, distinguished by how a caller can react to them.
 
 use types::{Index, MemberId, Term};
 
 use crate::confchange;
 
-/// An error of this crate.
+/// An error returned by a [`RawNode`](crate::RawNode).
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// A setting makes no sense; the text is etcd's.
+    /// A setting is invalid. The text matches etcd-raft's.
     #[error("{0}")]
     Config(&'static str),
-    /// The proposal was not taken: there is no leader, a leader is being moved, the log's
-    /// uncommitted part is full, or forwarding is off. It may be tried again.
+    /// The proposal was dropped: there is no leader, a leadership transfer is in progress, the
+    /// uncommitted size limit is reached, or forwarding is disabled. The caller may retry.
     #[error("raft proposal dropped")]
     ProposalDropped,
-    /// The proposal was meant for a leader of this term, which this member is not.
+    /// The proposal requires this member to be the leader of the given term, and it is not.
     #[error("not the leader of term {term}")]
     NotLeader {
-        /// The term asked for.
+        /// The term that the caller required.
         term: Term,
     },
-    /// A message that only a member itself may produce came from outside.
+    /// A local-only message arrived from the network.
     #[error("raft: cannot step raft local message")]
     LocalMessage,
-    /// A response from a member that this one does not track.
+    /// A response came from a member that is not in the configuration.
     #[error("raft: cannot step as peer not found")]
     PeerNotFound,
-    /// A message for another member.
+    /// The message is addressed to another member.
     #[error("raft: message is addressed to {to}")]
     WrongRecipient {
-        /// Whom it names.
+        /// The recipient named in the message.
         to: MemberId,
     },
-    /// A message that no correct member sends. Nothing of it was used.
+    /// No correct member sends such a message. It had no effect.
     #[error("raft: malformed message: {0}")]
     Malformed(&'static str),
-    /// The sender relies on entries that this member has acknowledged and no longer has: its log
-    /// was lost or cut. Nothing was changed; the member should be stopped and replaced, since it
-    /// may have broken its promises.
+    /// The leader relies on entries that this member acknowledged but no longer has: its log was
+    /// lost or truncated. Nothing was changed. The member should be stopped and replaced, because
+    /// it may have violated raft's durability guarantees.
     #[error(
         "tocommit({commit}) is out of range [lastIndex({last})]. Was the raft log corrupted, truncated, or lost?"
     )]
     LogLost {
-        /// What the leader says is committed and stored here.
+        /// The commit index in the leader's heartbeat.
         commit: Index,
-        /// The last entry there is.
+        /// The last index of the local log.
         last: Index,
     },
-    /// A leader sent an entry that contradicts one known to be committed. Nothing was changed.
+    /// A leader sent an entry that conflicts with a committed one. Nothing was changed.
     #[error("entry {index} conflict with committed entry [committed({committed})]")]
     CommittedConflict {
-        /// The first entry that differs.
+        /// The index of the first conflicting entry.
         index: Index,
-        /// What is known to be committed here.
+        /// The local commit index.
         committed: Index,
     },
-    /// The stored state contradicts the stored log.
+    /// The persisted commit index lies outside the persisted log.
     #[error("{id} state.commit {commit} is out of range [{low}, {last}]")]
     CommitOutOfRange {
-        /// This member.
+        /// This member's id.
         id: MemberId,
-        /// The stored commit index.
+        /// The persisted commit index.
         commit: Index,
-        /// The least it can be: the snapshot's index.
+        /// The lower bound: the snapshot's index.
         low: Index,
-        /// The most it can be: the last entry.
+        /// The upper bound: the last index of the log.
         last: Index,
     },
-    /// The applied index given at the start is not within the committed log.
+    /// [`Config::applied`](crate::Config::applied) lies outside the committed log.
     #[error("applied({applied}) is out of range [prevApplied({low}), committed({committed})]")]
     AppliedOutOfRange {
-        /// What was given.
+        /// The configured applied index.
         applied: Index,
-        /// The snapshot's index.
+        /// The lower bound: the snapshot's index.
         low: Index,
-        /// The committed index.
+        /// The upper bound: the commit index.
         committed: Index,
     },
-    /// A log to be bootstrapped already has entries, or nobody to start with was named.
+    /// Bootstrap was called on a non-empty log or without peers.
     #[error("{0}")]
     Bootstrap(&'static str),
     /// A configuration change cannot be applied.
@@ -85,5 +85,5 @@ pub enum Error {
     ConfChange(#[from] confchange::Error),
 }
 
-/// The result of most calls.
+/// A result with this crate's [`Error`](enum@Error).
 pub type Result<T> = std::result::Result<T, Error>;

@@ -1,25 +1,36 @@
-//! Consensus: the raft algorithm as etcd's raft library (3.7) has it, message by message.
+//! The raft consensus algorithm, compatible message for message with etcd-raft 3.7.
 //!
-//! A [`RawNode`] is one member. It does no I/O and knows no clock: its driver passes in messages of
-//! other members ([`RawNode::step`]), ticks and proposals, and asks by [`RawNode::ready`] what is
-//! to be stored, sent and applied. [`Storage`] is what it reads of the stored log, with
-//! [`MemoryStorage`] as an implementation; the driver writes. Randomness and the sink of log lines
-//! come with the [`Config`].
+//! A [`RawNode`] is one member. It does no I/O and reads no clock: its driver passes in messages
+//! from other members ([`RawNode::step`]), ticks and proposals, and calls [`RawNode::ready`] to get
+//! what must be persisted, sent and applied. The node reads the persisted log through [`Storage`],
+//! which [`MemoryStorage`] implements; the driver does the writing. The [`Config`] supplies
+//! randomness and the logger.
 //!
-//! Two modes differ in who waits for the disk ([`StorageWrites`]):
+//! There are two modes of writing to storage ([`StorageWrites`]):
 //!
-//! - Synchronous: store, send, apply, [`advance`](RawNode::advance).
-//! - Asynchronous: [`StorageAppend`] and [`StorageApply`] jobs go to their doers; when one is
-//!   done, its responses are delivered, those for this member by
+//! - Synchronous: the driver persists, sends, applies, then calls [`advance`](RawNode::advance).
+//! - Asynchronous: the driver passes [`StorageAppend`] and [`StorageApply`] jobs to workers. When a
+//!   job completes, it delivers the job's responses, the local ones through
 //!   [`RawNode::storage_response`].
 //!
-//! What differs from etcd's library: messages from outside are checked and never cause a panic;
-//! entries may be out of memory ([`LogRead`]); a follower's unstored entries are bounded; a leader
-//! whose log writer hangs can step down; a sole voter confirms reads only after its term's first
-//! commit, and one that was removed confirms none alone.
+//! Differences from etcd-raft:
 //!
-//! Invariants: at most one leader per term; two logs that agree at an entry agree before it; what
-//! is committed stays in every later leader's log. `tests/cluster.rs` checks them under faults.
+//! - Messages from the network are validated and never cause a panic.
+//! - Entry payloads may be evicted from memory and read back on demand ([`LogRead`]).
+//! - A follower's unpersisted entries are bounded in size.
+//! - A leader can step down when its WAL writer hangs.
+//! - A sole voter confirms reads only after the first commit of its term, and a leader that was
+//!   removed confirms none on its own.
+//! - Vote requests wait for the log. A `MsgVote` is sent only after the candidate's new term, its
+//!   own vote and all its entries are persisted; with asynchronous writes, etcd-raft sends it
+//!   immediately. Likewise, a candidate becomes leader only after its own vote is persisted, even
+//!   if the other votes form a quorum. Otherwise a crash could erase the term and the last entries,
+//!   and the member could campaign for the same term with a different log and lead it twice.
+//!   `MsgPreVote` does not wait.
+//!
+//! Invariants: there is at most one leader per term; two logs that match at an entry match at all
+//! earlier entries; a committed entry is in the log of every later leader. `tests/cluster.rs`
+//! checks these under faults.
 
 mod bootstrap;
 pub mod confchange;
@@ -58,11 +69,11 @@ pub use ready::{Ready, StorageAppend, StorageApply};
 pub use status::Status;
 pub use storage::{Storage, StorageError};
 
-/// Nobody.
+/// The id that stands for no member, as in "no leader" or "no vote".
 pub const NONE: MemberId = MemberId(0);
 
-/// Who sends the reports of [`StorageAppend`] jobs.
+/// The sender of the responses to [`StorageAppend`] jobs.
 pub const LOCAL_APPEND_THREAD: MemberId = MemberId(u64::MAX);
 
-/// Who sends the reports of [`StorageApply`] jobs.
+/// The sender of the responses to [`StorageApply`] jobs.
 pub const LOCAL_APPLY_THREAD: MemberId = MemberId(u64::MAX - 1);

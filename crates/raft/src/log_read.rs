@@ -1,55 +1,60 @@
-//! Which stored entries have to come into memory.
+//! Requests to read evicted entries back into memory.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 
 use types::{Index, MemberId};
 
-/// A request to bring the contents of stored entries within reach of
-/// [`Storage::entries`](crate::Storage::entries).
+/// A request to load persisted entries so that [`Storage::entries`](crate::Storage::entries) can
+/// return them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LogRead {
-    /// The first entry.
+    /// The first index to read.
     pub low: Index,
-    /// The entry after the last one that is of use.
+    /// The end of the useful range, exclusive.
     pub high: Index,
-    /// No more than this many bytes are of use, or one entry.
+    /// The maximum number of bytes worth reading; at least one entry is read.
     pub size_max: u64,
 }
 
-/// Who waits for contents.
+/// Tracks outstanding log reads and the followers that wait for them.
 ///
-/// Whoever waits tries again with every answer, since it may serve several. What one still waits for
-/// then is not asked for a second time.
+/// One read may serve several followers, so all of them retry whenever a read completes. A read
+/// that is still outstanding is not requested again.
 #[derive(Debug, Default)]
 pub(crate) struct LogReads {
     followers: BTreeSet<MemberId>,
     requests: Vec<LogRead>,
-    /// Where the requests begin that are not answered, handed out or not.
-    unanswered: BTreeSet<Index>,
+    /// The start indexes of the reads that have not completed, whether dispatched or not.
+    outstanding: BTreeSet<Index>,
 }
 
 impl LogReads {
-    /// A follower's next entries are out of memory. It asks once.
-    pub(crate) fn want_for_follower(&mut self, id: MemberId, range: Range<Index>, size_max: u64) {
+    /// Requests a follower's next entries, unless the follower is already waiting for a read.
+    pub(crate) fn request_for_follower(
+        &mut self,
+        id: MemberId,
+        range: Range<Index>,
+        size_max: u64,
+    ) {
         if self.followers.insert(id) {
-            self.want(range, size_max);
+            self.request(range, size_max);
         }
     }
 
-    pub(crate) fn want(&mut self, range: Range<Index>, size_max: u64) {
-        if self.unanswered.insert(range.start) {
+    pub(crate) fn request(&mut self, range: Range<Index>, size_max: u64) {
+        if self.outstanding.insert(range.start) {
             self.requests.push(LogRead { low: range.start, high: range.end, size_max });
         }
     }
 
-    /// The request that begins there is answered.
-    pub(crate) fn answered(&mut self, low: Index) {
-        self.unanswered.remove(&low);
+    /// Marks the read that starts at `low` as complete.
+    pub(crate) fn complete(&mut self, low: Index) {
+        self.outstanding.remove(&low);
     }
 
-    /// Followers that wait no more; requests under way are still answered.
-    pub(crate) fn forget_followers(&mut self) {
+    /// Clears the waiting followers. Outstanding reads still complete.
+    pub(crate) fn clear_followers(&mut self) {
         self.followers.clear();
     }
 

@@ -1,34 +1,34 @@
-//! Where the core's log lines go.
+//! The logging interface of the raft core.
 //!
-//! The texts are those of etcd's raft library, since operators and tests know them. A line is
-//! formatted only if its level is wanted. Knows no clock and no output.
+//! The texts match etcd-raft's, because operators and tests rely on them. A line is formatted only
+//! if its level is enabled. Timestamps and output are left to the [`Logger`].
 
 use std::fmt;
 use std::sync::Arc;
 
-/// How much a line matters, least first.
+/// The severity of a log line, in ascending order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub enum Level {
-    /// For someone who follows the algorithm.
+    /// Details for tracing the algorithm.
     Debug,
     /// Changes of role, term and configuration.
     Info,
-    /// Something was refused or given up.
+    /// An operation was rejected or abandoned.
     Warn,
-    /// A message or a state that should not exist.
+    /// A message or state that should never occur.
     Error,
 }
 
-/// Takes log lines.
+/// A sink for log lines.
 pub trait Logger: Send + Sync {
-    /// Whether lines of this level are wanted at all.
+    /// Whether lines of this level should be formatted and logged.
     fn enabled(&self, level: Level) -> bool;
 
-    /// Takes one line, without a newline at its end.
+    /// Logs one line, which has no trailing newline.
     fn log(&self, level: Level, line: fmt::Arguments<'_>);
 }
 
-/// Drops every line.
+/// A logger that discards every line.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoLogger;
 
@@ -40,11 +40,11 @@ impl Logger for NoLogger {
     fn log(&self, _: Level, _: fmt::Arguments<'_>) {}
 }
 
-/// The sink that the parts of one member share.
+/// The logger handle that the components of one member share.
 #[derive(Clone)]
-pub(crate) struct Log(pub(crate) Arc<dyn Logger>);
+pub(crate) struct SharedLogger(pub(crate) Arc<dyn Logger>);
 
-impl Log {
+impl SharedLogger {
     pub(crate) fn line(&self, level: Level, line: fmt::Arguments<'_>) {
         if self.0.enabled(level) {
             self.0.log(level, line);

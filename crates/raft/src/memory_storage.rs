@@ -1,11 +1,12 @@
-//! The stored log as kept in memory, bounded by bytes.
+//! An in-memory view of the persisted log, bounded in bytes.
 //!
-//! It mirrors what a write-ahead log holds: whoever writes that log tells this storage what it
-//! wrote. Terms of all entries stay, by runs; contents stay while they fit, newest first. Older
-//! contents are answered with `Unavailable` and can be put back for a while.
+//! It mirrors the WAL: the driver records here what it has written there. The terms of all entries
+//! are kept, run-length encoded. Payloads are kept while they fit, and the oldest are evicted
+//! first. Reading an evicted entry returns `Unavailable` until the driver inserts it again,
+//! temporarily.
 //!
-//! Invariants: `start + 1 == first_index`; `cached` ends at `last_index` and its bytes are within
-//! the bound, or it holds one entry; the snapshot's index is at most `last_index`.
+//! Invariants: `start + 1 == first_index`; `cached` ends at `last_index`, and is within the size
+//! limit or holds a single entry; the snapshot's index is at most `last_index`.
 
 use std::collections::VecDeque;
 
@@ -17,45 +18,45 @@ use crate::log::{entries_size, entry_size, limit_size};
 use crate::storage::{Storage, StorageError};
 use crate::term_runs::TermRuns;
 
-/// How many fetched pieces of the older log are kept, the oldest leaving first: one per follower
-/// of a large cluster that lags, and one for applying.
+/// The number of fetched batches of evicted entries to keep: one per lagging follower of a large
+/// cluster, and one for applying. The oldest batch is dropped first.
 const FETCHED_MAX: usize = 8;
 
-/// The stored log in memory.
+/// A [`Storage`] that mirrors the persisted log in memory.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryStorage {
     hard_state: HardState,
     snapshot: Snapshot,
-    /// The terms from the entry before the first one to the last one.
+    /// The terms of `first_index - 1..=last_index`.
     terms: TermRuns,
     cached: VecDeque<Entry>,
     cached_size: u64,
-    /// At most this many bytes stay in `cached`; `None` for no bound.
+    /// The size limit of `cached`, in bytes; `None` for no limit.
     size_max: Option<u64>,
     fetched: VecDeque<Vec<Entry>>,
 }
 
 impl MemoryStorage {
-    /// An empty log that keeps all contents.
+    /// An empty log that never evicts entries.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// An empty log that keeps at most `size_max` bytes of contents ([`entry_size`]).
+    /// An empty log that keeps at most `size_max` bytes of entries ([`entry_size`]) in memory.
     #[must_use]
     pub fn bounded(size_max: u64) -> Self {
         Self { size_max: Some(size_max), ..Self::default() }
     }
 
-    /// The bytes of the contents that are in memory, without fetched pieces.
+    /// The size of the entries in memory, in bytes, excluding fetched batches.
     #[must_use]
     pub fn size(&self) -> u64 {
         self.cached_size
     }
 
-    /// Whether the contents of this stored entry are in memory no more, or leave it soon: memory is
-    /// half full, and of the entries there this is among the older half.
+    /// Whether the persisted entry at `index` is evicted or soon will be: the cache is more than
+    /// half full and the entry is in its older half.
     #[must_use]
     pub fn is_leaving(&self, index: Index) -> bool {
         let Some(first) = self.cached.front() else { return index <= self.last_index() };
@@ -64,15 +65,15 @@ impl MemoryStorage {
         index.0 < first.index + older_half
     }
 
-    /// Takes the promises over.
+    /// Records the persisted term, vote and commit index.
     pub fn set_hard_state(&mut self, state: HardState) {
         self.hard_state = state;
     }
 
-    /// The log becomes this snapshot.
+    /// Replaces the whole log with `snapshot`.
     ///
     /// # Errors
-    /// `SnapshotOutOfDate` if the one that is there is as new.
+    /// `SnapshotOutOfDate` if the current snapshot is at least as new.
     pub fn apply_snapshot(&mut self, snapshot: Snapshot) -> Result<(), StorageError> {
         let present = self.snapshot.metadata.index;
         if present != 0 && present >= snapshot.metadata.index {
@@ -87,10 +88,11 @@ impl MemoryStorage {
         Ok(())
     }
 
-    /// Makes a snapshot of the state as of `index`, to be handed to followers.
+    /// Creates a snapshot of the state at `index`, for sending to followers.
     ///
     /// # Errors
-    /// `SnapshotOutOfDate` if there is one as new, `Unavailable` if the log does not reach `index`.
+    /// `SnapshotOutOfDate` if the current snapshot is at least as new; `Unavailable` if `index` is
+    /// past the end of the log.
     pub fn create_snapshot(
         &mut self,
         index: Index,
@@ -108,10 +110,11 @@ impl MemoryStorage {
         Ok(self.snapshot.clone())
     }
 
-    /// Forgets the entries up to `index`, whose term stays.
+    /// Discards the entries up to and including `index`, but keeps the term at `index`.
     ///
     /// # Errors
-    /// `Compacted` if they are forgotten already, `Unavailable` if the log does not reach `index`.
+    /// `Compacted` if they are already discarded; `Unavailable` if `index` is past the end of the
+    /// log.
     pub fn compact(&mut self, index: Index) -> Result<(), StorageError> {
         if index < self.first_index() {
             return Err(StorageError::Compacted);
@@ -121,15 +124,15 @@ impl MemoryStorage {
         while self.cached.front().is_some_and(|entry| entry.index <= index.0) {
             self.drop_oldest();
         }
-        self.fetched.retain(|piece| piece.first().is_some_and(|entry| entry.index > index.0));
+        self.fetched.retain(|batch| batch.first().is_some_and(|entry| entry.index > index.0));
         Ok(())
     }
 
-    /// Takes over entries that were written, cutting what stands in their place. Those that are
-    /// compacted already are passed over.
+    /// Records persisted entries, truncating the log at the first one's index. Entries that are
+    /// already compacted are skipped.
     ///
     /// # Panics
-    /// If they leave a gap behind the last entry: nothing that was written in order can.
+    /// If they leave a gap after the last entry, which cannot happen with writes made in order.
     pub fn append(&mut self, entries: &[Entry]) {
         let first = self.first_index();
         let skipped = entries.iter().take_while(|entry| entry.index < first.0).count();
@@ -148,19 +151,18 @@ impl MemoryStorage {
         self.evict();
     }
 
-    /// Takes note of entries that are stored and left out of memory: those after the last one up to
-    /// `last`, all of one term. Their contents are fetched when they are needed.
+    /// Extends the log up to `last` with persisted entries of one term, without loading them. Their
+    /// payloads are fetched on demand.
     ///
     /// # Panics
-    /// If there are contents in memory already, which newer ones would be missing behind.
+    /// If any entries are already cached, because the cache must end at the last index.
     pub fn leave_out(&mut self, last: Index, term: Term) {
         assert!(self.cached.is_empty(), "entries up to {last} are left out behind others");
         self.terms.extend(last, term);
     }
 
-    /// Puts contents of older entries back for a while, as asked for by a
-    /// [`LogRead`](crate::LogRead). Those that were read before others took their place are passed
-    /// over.
+    /// Temporarily caches evicted entries that were read for a [`LogRead`](crate::LogRead). Entries
+    /// that were overwritten after they were read are skipped.
     pub fn insert_fetched(&mut self, mut entries: Vec<Entry>) {
         let holds = |entry: &Entry| self.term(Index(entry.index)) == Ok(Term(entry.term));
         let valid = entries.iter().take_while(|entry| holds(entry)).count();
@@ -182,7 +184,7 @@ impl MemoryStorage {
         while let Some(entry) = self.cached.pop_back_if(|entry| entry.index >= from.0) {
             self.cached_size -= entry_size(&entry);
         }
-        self.fetched.retain(|piece| piece.last().is_some_and(|entry| entry.index < from.0));
+        self.fetched.retain(|batch| batch.last().is_some_and(|entry| entry.index < from.0));
     }
 
     fn evict(&mut self) {
@@ -200,12 +202,12 @@ impl MemoryStorage {
         }
     }
 
-    /// The fetched entries from `low` on.
+    /// The entries in `[low, high)` of the newest fetched batch that contains `low`.
     fn fetched_from(&self, low: Index, high: Index) -> impl Iterator<Item = &Entry> {
-        let holds = |piece: &&Vec<Entry>| piece.iter().any(|entry| entry.index == low.0);
-        let piece = self.fetched.iter().rev().find(holds);
+        let holds = |batch: &&Vec<Entry>| batch.iter().any(|entry| entry.index == low.0);
+        let batch = self.fetched.iter().rev().find(holds);
         let within = move |entry: &&Entry| entry.index >= low.0 && entry.index < high.0;
-        piece.into_iter().flatten().filter(within)
+        batch.into_iter().flatten().filter(within)
     }
 }
 

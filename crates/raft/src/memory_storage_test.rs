@@ -1,4 +1,4 @@
-//! The mirror of a stored log, compared with a plain list.
+//! Tests of `MemoryStorage`, including a comparison with a plain list as the model.
 
 use env::{Rng, SeededRng};
 
@@ -15,7 +15,7 @@ fn entries(from: u64, terms: &[u64]) -> Vec<Entry> {
 }
 
 #[test]
-fn random_writes_cuts_and_compactions_answer_as_a_list_would() {
+fn random_appends_truncations_and_compactions_match_a_list() {
     for seed in 0..100 {
         let mut rng = SeededRng::new(seed);
         let (mut storage, mut list, mut start) = (MemoryStorage::new(), entries(0, &[0]), 0_u64);
@@ -60,7 +60,7 @@ fn check(storage: &MemoryStorage, list: &[Entry], seed: u64) {
 }
 
 #[test]
-fn contents_beyond_the_bound_leave_and_can_be_put_back() {
+fn entries_over_the_limit_are_evicted_and_can_be_reinserted() {
     let size = entry_size(&entries(1, &[1])[0]);
     let mut storage = MemoryStorage::bounded(3 * size);
     let all = entries(1, &[1, 1, 2, 2, 2]);
@@ -74,11 +74,11 @@ fn contents_beyond_the_bound_leave_and_can_be_put_back() {
     storage.insert_fetched(all[..3].to_vec());
     assert_eq!(read(&storage, 2, 6).unwrap(), all[1..3]);
     storage.append(&entries(3, &[3]));
-    assert_eq!(read(&storage, 2, 4), Err(StorageError::Unavailable), "the piece was cut");
+    assert_eq!(read(&storage, 2, 4), Err(StorageError::Unavailable), "the batch was overwritten");
 }
 
 #[test]
-fn contents_read_before_they_were_replaced_are_not_put_back() {
+fn overwritten_entries_are_not_reinserted() {
     let size = entry_size(&entries(1, &[1])[0]);
     let mut storage = MemoryStorage::bounded(size);
     let old = entries(1, &[1, 1, 1]);
@@ -91,7 +91,7 @@ fn contents_read_before_they_were_replaced_are_not_put_back() {
 }
 
 #[test]
-fn compacted_entries_are_told_apart_from_missing_ones() {
+fn compacted_and_missing_entries_return_different_errors() {
     let mut storage = MemoryStorage::new();
     storage.append(&entries(1, &[1, 1, 1]));
     storage.compact(Index(2)).unwrap();
@@ -103,7 +103,7 @@ fn compacted_entries_are_told_apart_from_missing_ones() {
 }
 
 #[test]
-fn an_older_snapshot_is_refused() {
+fn outdated_snapshot_is_rejected() {
     let mut storage = MemoryStorage::new();
     storage.append(&entries(1, &[1, 1, 1]));
     assert_eq!(storage.snapshot(), Err(StorageError::SnapshotTemporarilyUnavailable));
@@ -113,7 +113,7 @@ fn an_older_snapshot_is_refused() {
 }
 
 #[test]
-fn entries_that_were_left_out_have_terms_and_no_contents_until_they_are_fetched() {
+fn unloaded_entries_have_only_terms_until_fetched() {
     let mut storage = MemoryStorage::bounded(1 << 20);
     storage.leave_out(Index(3), Term(1));
     storage.leave_out(Index(5), Term(2));
@@ -133,7 +133,7 @@ fn entries_that_were_left_out_have_terms_and_no_contents_until_they_are_fetched(
 }
 
 #[test]
-fn contents_are_leaving_once_they_are_the_older_half_of_a_memory_that_is_half_full() {
+fn older_half_of_a_half_full_cache_is_due_for_eviction() {
     let size = entry_size(&entries(1, &[1])[0]);
     let mut storage = MemoryStorage::bounded(size * 8);
     let last_leaving =

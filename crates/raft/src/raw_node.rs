@@ -1,9 +1,9 @@
-//! The face of a member: what its driver calls.
+//! The interface between a raft member and its driver.
 //!
-//! The driver passes in messages, ticks and proposals, asks for a [`Ready`], has it done, and says
-//! so. Nothing here blocks or waits.
+//! The driver passes in messages, ticks and proposals, takes a [`Ready`], processes it, and reports
+//! completion. No call blocks.
 //!
-//! Invariant: with synchronous writes at most one [`Ready`] is out and not advanced.
+//! Invariant: with synchronous writes, at most one [`Ready`] is outstanding.
 
 use bytes::Bytes;
 use proto::raftpb::{ConfState, Entry, HardState, Message, MessageType};
@@ -19,12 +19,12 @@ use crate::status::Status;
 use crate::storage::{Storage, StorageError};
 use crate::{LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD, NONE};
 
-/// How a snapshot's way to a follower ended.
+/// The outcome of sending a snapshot to a follower.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SnapshotStatus {
-    /// It arrived.
+    /// The follower received the snapshot.
     Finish,
-    /// It did not.
+    /// The transfer failed.
     Failure,
 }
 
@@ -33,15 +33,15 @@ pub struct RawNode<S: Storage> {
     pub(crate) raft: Raft<S>,
     previous_soft_state: SoftState,
     pub(crate) previous_hard_state: HardState,
-    /// What the driver's `advance` acknowledges.
+    /// Local responses that the next `advance` steps.
     steps_on_advance: Vec<Message>,
 }
 
 impl<S: Storage> RawNode<S> {
-    /// A member that goes on from what its storage holds.
+    /// Creates a member that resumes from the state in `storage`.
     ///
     /// # Errors
-    /// If settings make no sense or the stored state contradicts itself.
+    /// If the settings are invalid or the persisted state is inconsistent.
     pub fn new(config: Config, storage: S) -> Result<Self> {
         let raft = Raft::new(config, storage)?;
         Ok(Self {
@@ -52,35 +52,35 @@ impl<S: Storage> RawNode<S> {
         })
     }
 
-    /// Lets one tick pass.
+    /// Advances the logical clock by one tick.
     pub fn tick(&mut self) {
         self.raft.tick();
     }
 
-    /// The same for a member that must not campaign: it only finds out that it has no leader any more,
-    /// and may then grant votes.
+    /// Like [`tick`](Self::tick), for a member that must not campaign. On an election timeout it
+    /// only forgets its leader, so that it can grant votes.
     pub fn tick_without_campaign(&mut self) {
         self.raft.tick_without_campaign();
     }
 
-    /// Campaigns now, if this member may.
+    /// Starts an election now, if this member is eligible.
     pub fn campaign(&mut self) {
         let hup = Message { message_type: MessageType::Hup, ..Message::default() };
         self.step_infallible(hup);
     }
 
-    /// Proposes an entry, here or by way of the leader. It may be lost without notice.
+    /// Proposes an entry; a follower forwards it to the leader. The proposal may be lost silently.
     ///
     /// # Errors
-    /// `ProposalDropped` if it is not taken.
+    /// `ProposalDropped` if it is not accepted.
     pub fn propose(&mut self, data: Bytes) -> Result<()> {
         self.propose_entries(vec![Entry { data, ..Entry::default() }])
     }
 
-    /// Proposes several entries at once, which cost one message to each follower.
+    /// Proposes several entries at once, which takes only one message per follower.
     ///
     /// # Errors
-    /// `ProposalDropped` if they are not taken; then none is.
+    /// `ProposalDropped` if the batch is not accepted; then none of its entries is.
     pub fn propose_batch(&mut self, contents: Vec<Bytes>) -> Result<()> {
         if contents.is_empty() {
             return Ok(());
@@ -89,10 +89,11 @@ impl<S: Storage> RawNode<S> {
         self.propose_entries(contents.into_iter().map(entry).collect())
     }
 
-    /// Proposes an entry only if this member leads this term; it is never forwarded.
+    /// Proposes an entry only if this member is the leader of `term`. The proposal is never
+    /// forwarded.
     ///
     /// # Errors
-    /// `NotLeader` if it does not; `ProposalDropped` if the entry is not taken.
+    /// `NotLeader` if it is not that leader; `ProposalDropped` if the entry is not accepted.
     pub fn propose_if_leader(&mut self, term: Term, data: Bytes) -> Result<()> {
         if self.raft.role != Role::Leader || self.raft.term != term {
             return Err(Error::NotLeader { term });
@@ -100,11 +101,11 @@ impl<S: Storage> RawNode<S> {
         self.propose(data)
     }
 
-    /// Proposes a configuration change. If it cannot be made now, the leader puts an empty entry
-    /// in its place.
+    /// Proposes a configuration change. If the change is not allowed now, the leader appends an
+    /// empty entry instead.
     ///
     /// # Errors
-    /// `ProposalDropped` if it is not taken.
+    /// `ProposalDropped` if the proposal is not accepted.
     pub fn propose_conf_change(&mut self, change: &ConfChangeEntry) -> Result<()> {
         let (entry_type, data) = change.encode();
         self.propose_entries(vec![Entry { entry_type, data, ..Entry::default() }])
@@ -116,13 +117,13 @@ impl<S: Storage> RawNode<S> {
         self.raft.step(Message { message_type, from, entries, ..Message::default() })
     }
 
-    /// Applies the committed configuration change of the entry at `index`; to be called in the
-    /// order of the log, before later entries are applied. A change that the server rejected is
-    /// passed with its member's id set to 0, or not at all. One that a snapshot has overtaken
-    /// changes nothing: the snapshot's configuration holds since it was received.
+    /// Applies the committed configuration change at `index`. Call it in log order, before applying
+    /// later entries. For a change that the server rejected, either set its member id to 0 or skip
+    /// the call. A change that a snapshot has superseded is a no-op, because the snapshot's
+    /// configuration took effect when it was received.
     ///
     /// # Errors
-    /// If the configuration cannot be changed so; then it is not changed.
+    /// If the change is invalid for the current configuration, which then stays unchanged.
     pub fn apply_conf_change(
         &mut self,
         index: Index,
@@ -134,17 +135,17 @@ impl<S: Storage> RawNode<S> {
         Ok(self.raft.apply_conf_change(&change.into_v2())?)
     }
 
-    /// Takes a message of another member.
+    /// Processes a message from another member.
     ///
     /// # Errors
-    /// `ProposalDropped` for a forwarded proposal that is not taken; the others say what is wrong
-    /// with the message or, `LogLost` and `CommittedConflict`, with this member's log.
+    /// `ProposalDropped` if a forwarded proposal is not accepted. `LogLost` and `CommittedConflict`
+    /// indicate a problem with the local log; the other errors, an invalid message.
     pub fn step(&mut self, message: Message) -> Result<()> {
         self.raft.validate(&message)?;
         self.raft.step(message)
     }
 
-    /// Takes a response of a [`StorageAppend`] or [`StorageApply`] job that is done, addressed to
+    /// Processes a response that a completed [`StorageAppend`] or [`StorageApply`] job addresses to
     /// this member.
     pub fn storage_response(&mut self, response: Message) {
         debug_assert_eq!(response.to, self.raft.id.0, "a response for another member");
@@ -154,53 +155,55 @@ impl<S: Storage> RawNode<S> {
         self.step_infallible(response);
     }
 
-    /// The request for stored entries from `low` on is answered, as far as it can be.
+    /// Reports that the [`LogRead`](crate::LogRead) starting at `low` has completed, with as many
+    /// entries as could be read.
     pub fn log_read_done(&mut self, low: Index) {
         self.raft.log_read_done(low);
     }
 
-    /// Asks for the index that a linearizable read has to wait for; it comes in
-    /// [`Ready::read_states`] with this context, or not at all if the request is lost or no leader
-    /// is known.
+    /// Requests the index that a linearizable read must wait for. The index arrives in
+    /// [`Ready::read_states`] with this context, or never if the request is lost or no leader is
+    /// known.
     pub fn read_index(&mut self, context: Bytes) {
         let entries = vec![Entry { data: context, ..Entry::default() }];
         let message_type = MessageType::ReadIndex;
         self.step_infallible(Message { message_type, entries, ..Message::default() });
     }
 
-    /// The last message to this member did not get through.
+    /// Reports that the last message to member `id` could not be delivered.
     pub fn report_unreachable(&mut self, id: MemberId) {
         let message_type = MessageType::Unreachable;
         self.step_infallible(Message { message_type, from: id.0, ..Message::default() });
     }
 
-    /// How the snapshot to this member ended. Without it the member gets no entries any more.
+    /// Reports the outcome of sending a snapshot to member `id`. Replication to that member is
+    /// paused until then.
     pub fn report_snapshot(&mut self, id: MemberId, status: SnapshotStatus) {
         let message_type = MessageType::SnapStatus;
         let reject = status == SnapshotStatus::Failure;
         self.step_infallible(Message { message_type, from: id.0, reject, ..Message::default() });
     }
 
-    /// Asks the leader to hand over to this member.
+    /// Requests that the leader transfer leadership to `transferee`.
     pub fn transfer_leader(&mut self, transferee: MemberId) {
         let message_type = MessageType::TransferLeader;
         self.step_infallible(Message { message_type, from: transferee.0, ..Message::default() });
     }
 
-    /// A follower forgets who leads, without waiting for the election timeout: then it grants
-    /// votes although it heard from the leader lately.
+    /// Makes a follower forget its leader without waiting for the election timeout, so that it
+    /// grants votes despite recent contact with that leader.
     pub fn forget_leader(&mut self) {
         let message_type = MessageType::ForgetLeader;
         self.step_infallible(Message { message_type, ..Message::default() });
     }
 
-    /// Steps a message of this member's own, which is never a proposal.
+    /// Steps a locally generated message, which must not be a proposal.
     fn step_infallible(&mut self, message: Message) {
         let outcome = self.raft.step(message);
         debug_assert!(outcome.is_ok(), "only messages from outside can be wrong: {outcome:?}");
     }
 
-    /// Whether [`ready`](Self::ready) would give something to do.
+    /// Whether [`ready`](Self::ready) would return any work.
     #[must_use]
     pub fn has_ready(&self) -> bool {
         let raft = &self.raft;
@@ -216,10 +219,10 @@ impl<S: Storage> RawNode<S> {
             || raft.log_reads.has_requests()
     }
 
-    /// Takes out everything that is to be done. It has to be done.
+    /// Takes all pending work. The caller must process all of it.
     ///
     /// # Panics
-    /// With synchronous writes, if the one before was not advanced.
+    /// With synchronous writes, if the previous `Ready` was not advanced.
     pub fn ready(&mut self) -> Ready {
         assert!(
             self.steps_on_advance.is_empty(),
@@ -236,7 +239,7 @@ impl<S: Storage> RawNode<S> {
         if self.is_asynchronous() {
             self.make_jobs(&mut ready, after_append);
         } else {
-            self.note_steps(&mut ready, after_append);
+            self.queue_advance_steps(&mut ready, after_append);
         }
         self.raft.log.unstable.accept_in_progress();
         ready
@@ -277,7 +280,7 @@ impl<S: Storage> RawNode<S> {
             Err(StorageError::Unavailable) => {
                 let range = self.raft.log.stored_range(self.raft.log.applying.index().next());
                 let size_max = self.raft.log.applying.size_max();
-                self.raft.log_reads.want(range, size_max);
+                self.raft.log_reads.request(range, size_max);
                 self.raft.log.applying.set_reading(true);
                 Vec::new()
             }
@@ -285,7 +288,8 @@ impl<S: Storage> RawNode<S> {
         }
     }
 
-    /// The report that everything handed out so far is stored; `None` if nothing depends on it.
+    /// The `MsgStorageAppendResp` that confirms that everything dispatched so far is persisted;
+    /// `None` if nothing depends on it.
     fn append_response(&self, ready: &Ready) -> Option<Message> {
         let unstable = self.raft.log.unstable.len() > 0;
         if !unstable && ready.snapshot.is_none() {
@@ -323,10 +327,10 @@ impl<S: Storage> RawNode<S> {
             && ready.snapshot.is_none()
             && responses.is_empty();
         if !nothing {
-            // The report comes after this member's own acknowledgements, so that those find the
-            // terms of their entries still here.
+            // The storage response goes after this member's own `MsgAppResp`s, so that they still
+            // find their entries' terms in the unstable log.
             if let Some(report) = self.append_response(ready) {
-                self.raft.stall.handed_out();
+                self.raft.stall.dispatched();
                 responses.push(report);
             }
             ready.append = Some(StorageAppend {
@@ -342,7 +346,7 @@ impl<S: Storage> RawNode<S> {
         }
     }
 
-    fn note_steps(&mut self, ready: &mut Ready, after_append: Vec<Message>) {
+    fn queue_advance_steps(&mut self, ready: &mut Ready, after_append: Vec<Message>) {
         let id = self.raft.id.0;
         let (own, others) =
             after_append.into_iter().partition(|message: &Message| message.to == id);
@@ -352,10 +356,10 @@ impl<S: Storage> RawNode<S> {
         self.steps_on_advance.extend(self.apply_response(&ready.committed_entries));
     }
 
-    /// With synchronous writes: the last [`Ready`] is done.
+    /// With synchronous writes, reports that the last [`Ready`] has been processed.
     ///
     /// # Panics
-    /// With asynchronous writes, where responses take its place.
+    /// With asynchronous writes, where storage responses replace this call.
     pub fn advance(&mut self) {
         assert!(
             !self.is_asynchronous(),
@@ -366,66 +370,66 @@ impl<S: Storage> RawNode<S> {
         }
     }
 
-    /// The stored log as the core sees it.
+    /// The persisted log as the core sees it.
     #[must_use]
     pub fn storage(&self) -> &S {
         &self.raft.log.storage
     }
 
-    /// The stored log, to tell it what was written.
+    /// The storage, for the driver to record what it has persisted.
     pub fn storage_mut(&mut self) -> &mut S {
         &mut self.raft.log.storage
     }
 
-    /// The bytes of entries' contents that are not known to be stored.
+    /// The size of the entry payloads that are not known to be persisted, in bytes.
     #[must_use]
     pub fn unstable_size(&self) -> u64 {
         self.raft.log.unstable.bytes()
     }
 
-    /// Who leads, and what this member is.
+    /// The current leader and this member's role.
     #[must_use]
     pub fn soft_state(&self) -> SoftState {
         self.raft.soft_state()
     }
 
-    /// Term, vote and commit index; maybe not stored yet.
+    /// The term, vote and commit index, which may not be persisted yet.
     #[must_use]
     pub fn hard_state(&self) -> HardState {
         self.raft.hard_state()
     }
 
-    /// The term.
+    /// The current term, which may not be persisted yet.
     #[must_use]
     pub fn term(&self) -> Term {
         self.raft.term
     }
 
-    /// Whether this member votes: it is in the configuration, and no learner.
+    /// Whether this member is in the configuration and is not a learner.
     #[must_use]
     pub fn is_voter(&self) -> bool {
         self.raft.tracker.get(self.raft.id).is_some_and(|own| !own.is_learner)
     }
 
-    /// The last entry that is applied.
+    /// The index of the last applied entry.
     #[must_use]
     pub fn applied(&self) -> Index {
         self.raft.log.applying.applied()
     }
 
-    /// The last index of the log; maybe not stored yet.
+    /// The last index of the log, which may not be persisted yet.
     #[must_use]
     pub fn last_index(&self) -> Index {
         self.raft.log.last_index()
     }
 
-    /// The first entry behind the last compaction or snapshot.
+    /// The first index after the last compaction or snapshot.
     #[must_use]
     pub fn first_index(&self) -> Index {
         self.raft.log.first_index()
     }
 
-    /// The term of the entry at `index`, stored or not.
+    /// The term of the entry at `index`, whether persisted or not.
     ///
     /// # Errors
     /// `Compacted` or `Unavailable` if the log has no such entry.
@@ -433,27 +437,27 @@ impl<S: Storage> RawNode<S> {
         self.raft.log.term(index)
     }
 
-    /// Who takes part.
+    /// The current voters and learners.
     #[must_use]
     pub fn config(&self) -> &crate::tracker::Config {
         self.raft.tracker.config()
     }
 
-    /// Checks the relations that hold between any two calls. For tests and the simulator.
+    /// Checks the invariants that hold between calls. For tests and the simulator.
     ///
     /// # Panics
-    /// If one does not hold.
+    /// If an invariant is violated.
     pub fn check_invariants(&self) {
         self.raft.log.check_invariants();
         self.raft.tracker.check_invariants();
     }
 
-    /// A copy of everything there is to see.
+    /// A copy of this member's observable state.
     #[must_use]
     pub fn status(&self) -> Status {
         let raft = &self.raft;
-        let leads = raft.role == Role::Leader;
-        let progress = if leads { raft.tracker.progress().clone() } else { Default::default() };
+        let is_leader = raft.role == Role::Leader;
+        let progress = if is_leader { raft.tracker.progress().clone() } else { Default::default() };
         Status {
             id: raft.id,
             hard_state: raft.hard_state(),
@@ -465,19 +469,19 @@ impl<S: Storage> RawNode<S> {
         }
     }
 
-    /// Whether this member leads and is asked to hand over.
+    /// Whether this member is the leader and a leadership transfer is in progress.
     #[must_use]
     pub fn is_transferring(&self) -> bool {
         self.raft.lead_transferee != NONE
     }
 
-    /// Sets the ticks until the next election, until the member's role changes. For scripted
-    /// tests; otherwise chance sets it.
+    /// Overrides the randomized election timeout, in ticks, until the member's role changes. For
+    /// scripted tests.
     pub fn set_randomized_election_timeout(&mut self, ticks: u32) {
         self.raft.randomized_election_timeout = ticks;
     }
 
-    /// Checks a configuration change against the present configuration without making it.
+    /// Checks a configuration change against the current configuration without applying it.
     ///
     /// # Errors
     /// As [`apply_conf_change`](Self::apply_conf_change).

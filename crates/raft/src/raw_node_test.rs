@@ -1,4 +1,4 @@
-//! What a driver sees of a member.
+//! Tests of a member through the driver's interface.
 
 use types::MemberId;
 
@@ -10,8 +10,8 @@ use crate::{LogRead, MemoryStorage, Peer, StorageError};
 
 const NEW: u64 = START + 1;
 
-/// One that leaves when its storage hangs.
-fn leader_that_minds_its_storage() -> RawNode<MemoryStorage> {
+/// A leader with `step_down_on_stalled_append` enabled.
+fn leader_with_stall_detection() -> RawNode<MemoryStorage> {
     let mut node = member(1, &[1, 2], |config| {
         asynchronous(config);
         config.step_down_on_stalled_append = true;
@@ -24,8 +24,8 @@ fn leader_that_minds_its_storage() -> RawNode<MemoryStorage> {
 }
 
 #[test]
-fn a_leader_whose_storage_hangs_leaves_and_stays_away_until_it_answers() {
-    let mut node = leader_that_minds_its_storage();
+fn stalled_leader_steps_down_and_does_not_campaign_until_storage_responds() {
+    let mut node = leader_with_stall_detection();
     let stuck = node.ready().append.unwrap();
     (0..10).for_each(|_| node.tick());
     assert!(node.status().is_leader(), "an election timeout is not over");
@@ -39,10 +39,11 @@ fn a_leader_whose_storage_hangs_leaves_and_stays_away_until_it_answers() {
     assert_eq!(node.soft_state().role, Role::Candidate);
 }
 
-/// The next append is handed out while one is being stored, so it waits for two.
+/// Each append is dispatched while the previous one is being written, so it is pending for the
+/// duration of two writes.
 #[test]
-fn a_leader_whose_storage_is_slow_and_answers_stays() {
-    let mut node = leader_that_minds_its_storage();
+fn leader_with_slow_storage_does_not_step_down() {
+    let mut node = leader_with_stall_detection();
     let mut stored = node.ready().append.unwrap();
     for _ in 0..20 {
         node.propose(Bytes::from_static(b"data")).unwrap();
@@ -55,24 +56,24 @@ fn a_leader_whose_storage_is_slow_and_answers_stays() {
 }
 
 #[test]
-fn a_candidate_asks_for_votes_and_leads_only_when_its_own_vote_is_stored() {
+fn candidate_requests_votes_and_leads_only_after_its_vote_is_persisted() {
     let mut node = member(1, &[1, 2, 3], asynchronous);
     node.campaign();
     let term = node.term().0;
     let ready = node.ready();
-    assert_eq!(ready.messages, [], "it could forget that it asked");
+    assert_eq!(ready.messages, [], "vote requests must wait for the hard state");
     for voter in [2, 3] {
         node.step(message(MessageType::VoteResp, voter, 1, term)).unwrap();
     }
     assert_eq!(node.soft_state().role, Role::Candidate);
-    let asked = do_append(&mut node, ready.append.unwrap());
-    let asked: Vec<_> = asked.iter().map(|m| (m.message_type, m.to, m.term)).collect();
-    assert_eq!(asked, [(MessageType::Vote, 2, term), (MessageType::Vote, 3, term)]);
+    let sent = do_append(&mut node, ready.append.unwrap());
+    let sent: Vec<_> = sent.iter().map(|m| (m.message_type, m.to, m.term)).collect();
+    assert_eq!(sent, [(MessageType::Vote, 2, term), (MessageType::Vote, 3, term)]);
     assert!(node.status().is_leader());
 }
 
 #[test]
-fn a_follower_that_must_not_campaign_finds_out_that_its_leader_is_gone() {
+fn tick_without_campaign_forgets_the_leader_after_a_timeout() {
     let mut node = member(1, &[1, 2, 3], |config| config.check_quorum = true);
     node.step(message(MessageType::Heartbeat, 2, 1, 5)).unwrap();
     let vote = || Message { index: 99, log_term: 5, ..message(MessageType::Vote, 3, 1, 6) };
@@ -87,7 +88,7 @@ fn a_follower_that_must_not_campaign_finds_out_that_its_leader_is_gone() {
 }
 
 #[test]
-fn a_sole_voter_and_one_without_the_setting_wait_for_their_storage() {
+fn stalled_leader_stays_if_sole_voter_or_step_down_is_disabled() {
     let settings: [(&[u64], bool); 2] = [(&[1], true), (&[1, 2], false)];
     for (voters, on) in settings {
         let mut node = member(1, voters, |config| {
@@ -106,10 +107,10 @@ fn a_sole_voter_and_one_without_the_setting_wait_for_their_storage() {
     }
 }
 
-/// Entries A are being written when B replaces them and then A replaces B again. When the first
-/// write of A is reported, B is still to be written over it: reads must not go to the storage yet.
+/// While entries A are being written, B replaces them and then A replaces B. When the first write
+/// of A is acknowledged, B has yet to overwrite it, so reads must not go to the storage yet.
 #[test]
-fn a_report_from_before_two_replacements_does_not_make_entries_stable() {
+fn append_response_from_before_two_overwrites_leaves_entries_unstable() {
     let mut node = member(1, &[1, 2, 3], asynchronous);
     node.step(append((2, 1), 2, (1, START), &[2, 2])).unwrap();
     let first = node.ready().append.unwrap();
@@ -120,14 +121,14 @@ fn a_report_from_before_two_replacements_does_not_make_entries_stable() {
     do_append(&mut node, first);
     assert_eq!(node.unstable_size(), 6, "both entries stay in memory");
     do_append(&mut node, second);
-    assert_eq!(node.storage().term(Index(NEW)), Ok(Term(3)), "the storage has the others now");
+    assert_eq!(node.storage().term(Index(NEW)), Ok(Term(3)), "the storage now holds B");
     assert_eq!(node.log_term(Index(NEW)), Ok(Term(2)));
     do_append(&mut node, third);
     assert_eq!(node.unstable_size(), 0);
 }
 
 #[test]
-fn a_snapshot_is_installed_in_whatever_term_it_is_reported() {
+fn snapshot_is_installed_despite_a_term_change() {
     let mut node = member(1, &[1, 2, 3], asynchronous);
     let mut snapshot = crate::testing::storage(&[1, 2, 3]).snapshot().unwrap();
     snapshot.metadata.index = 50;
@@ -141,7 +142,7 @@ fn a_snapshot_is_installed_in_whatever_term_it_is_reported() {
 }
 
 #[test]
-fn a_configuration_change_that_a_snapshot_overtook_changes_nothing() {
+fn conf_change_superseded_by_a_snapshot_is_ignored() {
     let mut node = member(1, &[1, 2, 3], asynchronous);
     let mut snapshot = crate::testing::storage(&[1, 2, 3, 4]).snapshot().unwrap();
     snapshot.metadata.index = 50;
@@ -165,18 +166,18 @@ fn a_read_waits_for_the_first_commit_of_the_leaders_term() {
     node.read_index(Bytes::from_static(b"early"));
     assert!(work(&mut node).read_states.is_empty());
     acknowledge(&mut node, 2, NEW);
-    let asked = work(&mut node);
-    let heartbeat = asked.messages.iter().find(|m| m.message_type == MessageType::Heartbeat);
+    let sent = work(&mut node);
+    let heartbeat = sent.messages.iter().find(|m| m.message_type == MessageType::Heartbeat);
     let context = heartbeat.unwrap().context.clone();
-    assert!(asked.read_states.is_empty(), "nobody has confirmed it");
-    let answer = message(MessageType::HeartbeatResp, 2, 1, term.0);
-    node.step(Message { context, ..answer }).unwrap();
+    assert!(sent.read_states.is_empty(), "no quorum has confirmed the read");
+    let response = message(MessageType::HeartbeatResp, 2, 1, term.0);
+    node.step(Message { context, ..response }).unwrap();
     let read = &work(&mut node).read_states[0];
     assert_eq!((read.index, &read.context[..]), (Index(NEW), &b"early"[..]));
 }
 
 #[test]
-fn a_sole_voter_answers_a_read_only_after_its_first_commit() {
+fn sole_voter_confirms_reads_only_after_its_first_commit() {
     let mut node = member(1, &[1], |_| {});
     node.campaign();
     let vote = node.ready();
@@ -192,7 +193,7 @@ fn a_sole_voter_answers_a_read_only_after_its_first_commit() {
 }
 
 #[test]
-fn a_removed_leader_does_not_answer_reads_alone() {
+fn removed_leader_does_not_confirm_reads_alone() {
     let mut node = member(1, &[1, 2], |_| {});
     elect(&mut node, 2);
     acknowledge(&mut node, 2, NEW);
@@ -208,7 +209,7 @@ fn a_removed_leader_does_not_answer_reads_alone() {
 }
 
 #[test]
-fn a_proposal_for_a_leader_of_a_term_is_refused_elsewhere() {
+fn propose_if_leader_requires_leadership_of_the_given_term() {
     let mut node = member(1, &[1, 2, 3], |_| {});
     let data = || Bytes::from_static(b"x");
     let refused = node.propose_if_leader(Term(1), data());
@@ -220,20 +221,23 @@ fn a_proposal_for_a_leader_of_a_term_is_refused_elsewhere() {
 }
 
 #[test]
-fn proposals_beyond_the_bound_are_dropped_until_others_are_applied() {
+fn proposals_over_the_limit_are_dropped_until_others_are_applied() {
     let mut node = member(1, &[1, 2, 3], |config| config.uncommitted_size_max = 10);
     elect(&mut node, 2);
     let data = |size| Bytes::from(vec![b'x'; size]);
-    node.propose(data(50)).expect("one of any size finds room");
+    node.propose(data(50)).expect("a single proposal of any size is accepted");
     assert_eq!(node.propose(data(1)), Err(Error::ProposalDropped));
-    node.propose(Bytes::new()).expect("one without content always does");
+    node.propose(Bytes::new()).expect("an empty proposal is always accepted");
     acknowledge(&mut node, 2, NEW + 1);
     work(&mut node);
     node.propose(data(10)).unwrap();
 }
 
-/// A leader whose memory holds few of its entries.
-fn forgetful_leader(entries: &[Entry], size_per_message_max: u64) -> RawNode<MemoryStorage> {
+/// A leader that has evicted most of its entries from memory.
+fn leader_with_evicted_entries(
+    entries: &[Entry],
+    size_per_message_max: u64,
+) -> RawNode<MemoryStorage> {
     let like = crate::testing::storage(&[1, 2, 3]);
     let mut log = MemoryStorage::bounded(30);
     log.apply_snapshot(like.snapshot().unwrap()).unwrap();
@@ -248,15 +252,15 @@ fn forgetful_leader(entries: &[Entry], size_per_message_max: u64) -> RawNode<Mem
     node
 }
 
-/// A follower has nothing behind `last`.
-fn refuse(node: &mut RawNode<MemoryStorage>, from: u64, sent_behind: u64, last: u64) {
-    let refusal = message(MessageType::AppResp, from, 1, node.term().0);
-    let refusal = Message { index: sent_behind, reject: true, reject_hint: last, ..refusal };
-    node.step(refusal).unwrap();
+/// Steps a rejection from a follower whose log ends at `last`.
+fn reject(node: &mut RawNode<MemoryStorage>, from: u64, prev_index: u64, last: u64) {
+    let rejection = message(MessageType::AppResp, from, 1, node.term().0);
+    let rejection = Message { index: prev_index, reject: true, reject_hint: last, ..rejection };
+    node.step(rejection).unwrap();
 }
 
 #[test]
-fn who_lost_what_it_acknowledged_gets_one_append_for_each_heartbeat() {
+fn follower_that_lost_acknowledged_entries_gets_one_append_per_heartbeat() {
     let mut node = member(1, &[1, 2, 3], |_| {});
     elect(&mut node, 2);
     work(&mut node);
@@ -268,23 +272,23 @@ fn who_lost_what_it_acknowledged_gets_one_append_for_each_heartbeat() {
         sent.iter().filter(|m| m.message_type == MessageType::App && m.to == 3).count()
     };
     for _ in 0..3 {
-        let heard = message(MessageType::HeartbeatResp, 3, 1, node.term().0);
-        node.step(heard).unwrap();
+        let response = message(MessageType::HeartbeatResp, 3, 1, node.term().0);
+        node.step(response).unwrap();
         assert_eq!(appends(&mut node), 1);
-        refuse(&mut node, 3, NEW, START - 5);
-        assert_eq!(appends(&mut node), 0, "it would be refused again");
+        reject(&mut node, 3, NEW, START - 5);
+        assert_eq!(appends(&mut node), 0, "the same append would be rejected again");
     }
 }
 
 #[test]
-fn entries_out_of_memory_are_asked_for_once_and_then_sent() {
-    let mut node = forgetful_leader(&crate::testing::entries(NEW, &[1; 20]), 1000);
-    refuse(&mut node, 3, START + 20, START);
+fn evicted_entries_are_requested_once_and_then_sent() {
+    let mut node = leader_with_evicted_entries(&crate::testing::entries(NEW, &[1; 20]), 1000);
+    reject(&mut node, 3, START + 20, START);
     let ready = work(&mut node);
     let wanted = LogRead { low: Index(NEW), high: Index(NEW + 21), size_max: 1000 };
     assert_eq!(ready.log_reads, [wanted]);
     node.step(message(MessageType::HeartbeatResp, 3, 1, node.term().0)).unwrap();
-    assert!(work(&mut node).log_reads.is_empty(), "it is under way already");
+    assert!(work(&mut node).log_reads.is_empty(), "the read is already outstanding");
     node.storage_mut().insert_fetched(crate::testing::entries(NEW, &[1; 20]));
     node.log_read_done(Index(NEW));
     let sent = work(&mut node).messages;
@@ -293,11 +297,11 @@ fn entries_out_of_memory_are_asked_for_once_and_then_sent() {
 }
 
 #[test]
-fn two_followers_that_are_far_behind_have_one_request_each_under_way() {
+fn each_lagging_follower_has_one_log_read_outstanding() {
     let all = crate::testing::entries(NEW, &[1; 200]);
-    let mut node = forgetful_leader(&all, 20);
-    refuse(&mut node, 2, START + 200, START);
-    refuse(&mut node, 3, START + 200, START + 100);
+    let mut node = leader_with_evicted_entries(&all, 20);
+    reject(&mut node, 2, START + 200, START);
+    reject(&mut node, 3, START + 200, START + 100);
     let mut reads = std::collections::VecDeque::new();
     for _ in 0..20 {
         while node.has_ready() {
@@ -317,7 +321,7 @@ fn two_followers_that_are_far_behind_have_one_request_each_under_way() {
 }
 
 #[test]
-fn committed_entries_out_of_memory_are_applied_when_they_are_back() {
+fn evicted_committed_entries_are_applied_after_they_are_fetched() {
     let all = crate::testing::entries(NEW, &[1; 5]);
     let mut log = MemoryStorage::bounded(20);
     log.apply_snapshot(crate::testing::storage(&[1]).snapshot().unwrap()).unwrap();
@@ -327,7 +331,7 @@ fn committed_entries_out_of_memory_are_applied_when_they_are_back() {
     config.applied = Index(START);
     let mut node = RawNode::new(config, log).unwrap();
     let ready = work(&mut node);
-    assert!(ready.committed_entries.is_empty() && !node.has_ready(), "it does not ask in circles");
+    assert!(ready.committed_entries.is_empty() && !node.has_ready(), "the read is not repeated");
     assert_eq!(ready.log_reads[0].low, Index(NEW));
     node.storage_mut().insert_fetched(all[..3].to_vec());
     node.log_read_done(Index(NEW));
@@ -335,7 +339,7 @@ fn committed_entries_out_of_memory_are_applied_when_they_are_back() {
 }
 
 #[test]
-fn a_follower_with_too_much_unstored_takes_no_more() {
+fn follower_drops_appends_over_the_unstable_size_limit() {
     let mut node = member(1, &[1, 2, 3], |config| {
         asynchronous(config);
         config.unstable_size_max = 10;
@@ -350,7 +354,7 @@ fn a_follower_with_too_much_unstored_takes_no_more() {
 }
 
 #[test]
-fn a_committed_change_that_is_not_applied_yet_keeps_a_member_from_campaigning() {
+fn unapplied_conf_change_prevents_campaigning() {
     let mut node = member(1, &[1, 2, 3], |_| {});
     let mut change = append((2, 1), 2, (1, START), &[2]);
     change.entries[0].entry_type = proto::raftpb::EntryType::ConfChange;
@@ -365,7 +369,7 @@ fn a_committed_change_that_is_not_applied_yet_keeps_a_member_from_campaigning() 
 }
 
 #[test]
-fn a_member_whose_log_was_lost_says_so_and_does_not_answer() {
+fn heartbeat_past_the_log_returns_log_lost_and_sends_no_response() {
     let mut node = member(1, &[1, 2, 3], |_| {});
     let heartbeat = message(MessageType::Heartbeat, 2, 1, 2);
     let lost = node.step(Message { commit: START + 5, ..heartbeat }).unwrap_err();
@@ -380,7 +384,7 @@ fn a_member_whose_log_was_lost_says_so_and_does_not_answer() {
 }
 
 #[test]
-fn messages_that_no_other_member_sends_are_refused() {
+fn invalid_messages_are_rejected() {
     let mut node = member(1, &[1, 2, 3], |_| {});
     let local = message(MessageType::StorageAppendResp, 2, 1, 1);
     assert_eq!(node.step(local), Err(Error::LocalMessage));
@@ -390,18 +394,18 @@ fn messages_that_no_other_member_sends_are_refused() {
     assert_eq!(node.step(own), Err(Error::LocalMessage));
     let other = message(MessageType::Heartbeat, 2, 3, 1);
     assert_eq!(node.step(other), Err(Error::WrongRecipient { to: MemberId(3) }));
-    let stranger = message(MessageType::AppResp, 9, 1, 1);
-    assert_eq!(node.step(stranger), Err(Error::PeerNotFound));
+    let unknown = message(MessageType::AppResp, 9, 1, 1);
+    assert_eq!(node.step(unknown), Err(Error::PeerNotFound));
     let termless = message(MessageType::App, 2, 1, 0);
     assert_eq!(node.step(termless), Err(Error::Malformed("no term")));
     let mut gap = append((2, 1), 2, (1, START), &[2, 2]);
     gap.entries[1].index += 1;
     assert_eq!(node.step(gap), Err(Error::Malformed("entries with gaps")));
-    assert_eq!(node.term(), Term(1), "nothing of them was used");
+    assert_eq!(node.term(), Term(1), "the messages had no effect");
 }
 
 #[test]
-fn an_empty_log_is_bootstrapped_the_same_way_everywhere() {
+fn bootstrap_commits_one_conf_change_per_peer() {
     let config = Config::new(MemberId(2), Box::new(env::SeededRng::new(1)));
     let mut node = RawNode::new(config, MemoryStorage::new()).unwrap();
     let peer = |id| Peer { id: MemberId(id), context: Bytes::from(format!("member {id}")) };
@@ -409,8 +413,8 @@ fn an_empty_log_is_bootstrapped_the_same_way_everywhere() {
     let ready = node.ready();
     assert_eq!(ready.hard_state, Some(HardState { term: 1, vote: 0, commit: 2 }));
     assert_eq!(ready.entries, ready.committed_entries);
-    let places: Vec<_> = ready.entries.iter().map(|e| (e.term, e.index)).collect();
-    assert_eq!(places, [(1, 1), (1, 2)]);
+    let ids: Vec<_> = ready.entries.iter().map(|e| (e.term, e.index)).collect();
+    assert_eq!(ids, [(1, 1), (1, 2)]);
     node.storage_mut().append(&ready.entries);
     for entry in &ready.committed_entries {
         let change = ConfChangeEntry::decode(entry).unwrap().unwrap();
@@ -422,7 +426,7 @@ fn an_empty_log_is_bootstrapped_the_same_way_everywhere() {
 }
 
 #[test]
-fn settings_and_stored_states_that_make_no_sense_are_refused() {
+fn invalid_settings_and_persisted_states_are_rejected() {
     let start = |set: fn(&mut Config), storage| {
         let mut config = Config::new(MemberId(1), Box::new(env::SeededRng::new(1)));
         set(&mut config);
@@ -456,7 +460,7 @@ fn a_leader_commits_entries_of_earlier_terms_only_with_one_of_its_own() {
 }
 
 #[test]
-fn the_status_is_told_as_etcd_tells_it() {
+fn status_json_matches_etcd() {
     let mut node = member(1, &[1], |_| {});
     node.campaign();
     work(&mut node);
@@ -472,7 +476,7 @@ fn the_status_is_told_as_etcd_tells_it() {
 }
 
 #[test]
-fn a_leader_with_a_lease_answers_reads_at_once() {
+fn lease_based_reads_are_confirmed_immediately() {
     let mut node = member(1, &[1, 2, 3], |config| {
         config.check_quorum = true;
         config.read_only = crate::ReadOnlyOption::LeaseBased;
@@ -487,7 +491,7 @@ fn a_leader_with_a_lease_answers_reads_at_once() {
 }
 
 #[test]
-fn a_wish_to_hand_over_is_forwarded_however_often() {
+fn forwarded_transfer_request_can_be_forwarded_again() {
     let mut node = member(1, &[1, 2, 3], |_| {});
     node.step(message(MessageType::Heartbeat, 2, 1, 3)).unwrap();
     work(&mut node);
@@ -497,7 +501,7 @@ fn a_wish_to_hand_over_is_forwarded_however_often() {
 }
 
 #[test]
-fn a_member_can_be_driven_from_any_thread() {
+fn raw_node_is_send() {
     fn is_send<T: Send>() {}
     is_send::<RawNode<MemoryStorage>>();
 }

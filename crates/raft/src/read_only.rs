@@ -1,11 +1,11 @@
-//! Reads that wait until a quorum has confirmed that the leader still leads.
+//! Read index requests that wait for a quorum to confirm the leader's leadership.
 //!
-//! A read is numbered by its position among all reads of this leadership; the number goes out as
-//! the context of heartbeats, so an acknowledgement names an attempt of this leader and never a
-//! caller's context, which may repeat.
+//! Reads are numbered sequentially within a leadership, and heartbeats carry that number as their
+//! context. An acknowledgement therefore identifies one attempt of this leader, never a caller's
+//! context, which may repeat.
 //!
-//! Invariants: `confirmed + unconfirmed.len()` is the number of reads taken; acknowledgements
-//! never exceed it.
+//! Invariants: `confirmed + unconfirmed.len()` is the number of reads accepted; no acknowledgement
+//! exceeds it.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,19 +15,19 @@ use types::{Index, MemberId};
 
 use crate::quorum::JointConfig;
 
-/// Reads that may wait at once; more are dropped, as if the request had been lost on its way.
+/// The maximum number of pending reads. Further requests are dropped as if lost in transit.
 pub(crate) const READS_MAX: usize = 65_536;
 
-/// A read whose index is known: it is linearizable once everything up to there is applied.
+/// The result of a read index request. The read is linearizable once `index` is applied.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ReadState {
-    /// What was committed when the read came to the leader.
+    /// The commit index at the time the leader accepted the request.
     pub index: Index,
-    /// The caller's mark.
+    /// The context that the caller passed to [`read_index`](crate::RawNode::read_index).
     pub context: Bytes,
 }
 
-/// A read that waits.
+/// A read that awaits confirmation.
 #[derive(Debug)]
 pub(crate) struct ReadRequest {
     pub(crate) message: Message,
@@ -43,7 +43,7 @@ pub(crate) struct ReadOnly {
 }
 
 impl ReadOnly {
-    /// Takes a read; false if too many wait.
+    /// Queues a read; returns false if too many are pending.
     pub(crate) fn add(&mut self, index: Index, message: Message) -> bool {
         let room = self.unconfirmed.len() < READS_MAX;
         if room {
@@ -52,33 +52,33 @@ impl ReadOnly {
         room
     }
 
-    fn taken(&self) -> u64 {
+    fn accepted(&self) -> u64 {
         self.confirmed + self.unconfirmed.len() as u64
     }
 
-    /// What a heartbeat carries to confirm all reads that wait; empty if none does.
+    /// The heartbeat context that confirms all pending reads; empty if there are none.
     pub(crate) fn heartbeat_context(&self) -> Bytes {
         if self.unconfirmed.is_empty() {
             return Bytes::new();
         }
-        Bytes::copy_from_slice(&self.taken().to_le_bytes())
+        Bytes::copy_from_slice(&self.accepted().to_le_bytes())
     }
 
-    /// Takes what a member sent back. Contexts that this leader cannot have sent are ignored.
+    /// Records the context of a heartbeat response. Ignores contexts that this leader cannot have
+    /// sent.
     pub(crate) fn receive(&mut self, from: MemberId, context: &[u8]) {
         let number = context.try_into().map(u64::from_le_bytes);
-        let confirms_all = env::planted!("late-answer-confirms");
-        let number = if confirms_all { Ok(self.taken()) } else { number };
-        if let Some(number) = number.ok().filter(|number| *number <= self.taken()) {
+        env::planted!("late-answer-confirms", number = Ok(self.accepted()));
+        if let Some(number) = number.ok().filter(|number| *number <= self.accepted()) {
             let known = self.acknowledged.entry(from).or_default();
             *known = number.max(*known);
         }
     }
 
-    /// Takes out the reads that a quorum has confirmed.
+    /// Removes and returns the reads that a quorum has confirmed.
     pub(crate) fn advance(&mut self, voters: &JointConfig) -> Vec<ReadRequest> {
         let acknowledged = |id| self.acknowledged.get(&id).copied().map(Index);
-        let confirmed = voters.committed_index(acknowledged).0.min(self.taken());
+        let confirmed = voters.committed_index(acknowledged).0.min(self.accepted());
         if confirmed <= self.confirmed {
             return Vec::new();
         }
@@ -98,12 +98,12 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_to_an_earlier_attempt_does_not_confirm_a_later_read() {
+    fn response_to_an_earlier_attempt_does_not_confirm_a_later_read() {
         let mut reads = ReadOnly::default();
         reads.add(Index(5), Message::default());
         reads.receive(MemberId(1), &reads.heartbeat_context());
         let first = reads.heartbeat_context();
-        // The same request once more, with the same context of the caller's.
+        // A retry of the request, with the same caller context.
         reads.add(Index(9), Message::default());
         reads.receive(MemberId(1), &reads.heartbeat_context());
         reads.receive(MemberId(2), &first);

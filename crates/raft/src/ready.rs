@@ -1,4 +1,4 @@
-//! What a member wants done.
+//! The work that a member hands to its driver.
 
 use proto::raftpb::{Entry, HardState, Message, MessageType, Snapshot};
 
@@ -7,76 +7,75 @@ use crate::raft::SoftState;
 use crate::read_only::ReadState;
 use crate::{LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD};
 
-/// Everything that is to be done now.
+/// A batch of work for the driver.
 ///
-/// With synchronous writes the caller stores `snapshot`, `entries` and `hard_state`, in this order,
-/// then sends `messages` and applies `committed_entries`, then calls
+/// With synchronous writes, the driver persists `snapshot`, `entries` and `hard_state` in that
+/// order, sends `messages`, applies `committed_entries`, and then calls
 /// [`advance`](crate::RawNode::advance).
 ///
-/// With asynchronous writes those four are empty; `append` and `apply` are handed to whoever does
-/// them, each kind in order, and `messages` leave at once, a leader's entries before they are
-/// stored here.
+/// With asynchronous writes, `snapshot`, `entries`, `hard_state` and `committed_entries` are empty.
+/// The driver passes `append` and `apply` to their workers, each kind in order, and sends
+/// `messages` immediately. A leader thus sends its entries before it has persisted them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ready {
-    /// Who leads and what this member is, if that has changed.
+    /// The leader and this member's role, if either has changed.
     pub soft_state: Option<SoftState>,
-    /// What has to be stored, if it has changed.
+    /// The hard state to persist, if it has changed.
     pub hard_state: Option<HardState>,
-    /// Reads whose index is known now.
+    /// The results of completed read index requests.
     pub read_states: Vec<ReadState>,
-    /// Entries to store, from the first one's index on; what the storage has there is cut.
+    /// Entries to persist. They replace any persisted entries from the first one's index on.
     pub entries: Vec<Entry>,
-    /// A snapshot to store and install, before `entries`: it replaces the whole stored log, and
-    /// the entries come behind it.
+    /// A snapshot to persist and install before `entries`. It replaces the whole persisted log.
     pub snapshot: Option<Snapshot>,
-    /// Entries to apply.
+    /// Committed entries to apply, in log order.
     pub committed_entries: Vec<Entry>,
-    /// For other members. After a `MsgSnap` its fate is reported by
+    /// Messages to other members. The driver must report the outcome of each `MsgSnap` with
     /// [`report_snapshot`](crate::RawNode::report_snapshot).
     pub messages: Vec<Message>,
-    /// Whether what is stored has to be synced before messages leave; not if only the commit index
+    /// Whether the writes must be synced before messages are sent. False if only the commit index
     /// changed.
     pub must_sync: bool,
-    /// With asynchronous writes: what to store.
+    /// With asynchronous writes, the job for the WAL writer.
     pub append: Option<StorageAppend>,
-    /// With asynchronous writes: what to apply.
+    /// With asynchronous writes, the job for the applier.
     pub apply: Option<StorageApply>,
-    /// Stored entries to bring into memory; then, for each,
-    /// [`log_read_done`](crate::RawNode::log_read_done).
+    /// Persisted entries to load into memory. The driver calls
+    /// [`log_read_done`](crate::RawNode::log_read_done) after each read.
     pub log_reads: Vec<LogRead>,
 }
 
-/// A job for the log writer. Jobs are done in order and none is dropped; several may share one sync.
+/// A job for the WAL writer. Jobs must run in order and none may be dropped; several may share one
+/// sync.
 ///
-/// Within a job the snapshot is written first, then the entries, then the promises: a commit index
-/// must never be found without the entries that it speaks of.
+/// Within a job, the snapshot is written first, then the entries, then the hard state: recovery
+/// must never find a commit index without the entries that it covers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StorageAppend {
-    /// What has to be stored, if it has changed.
+    /// The hard state to persist, if it has changed.
     pub hard_state: Option<HardState>,
-    /// Entries to store, from the first one's index on; what the storage has there is cut.
+    /// Entries to persist. They replace any persisted entries from the first one's index on.
     pub entries: Vec<Entry>,
-    /// A snapshot to store and install, before `entries`: it replaces the whole stored log, and
-    /// the entries come behind it.
+    /// A snapshot to persist and install before `entries`. It replaces the whole persisted log.
     pub snapshot: Option<Snapshot>,
-    /// To be delivered when all of this is synced, in this order: those for this member by
-    /// [`storage_response`](crate::RawNode::storage_response), the others by the transport.
-    /// Without any the job need not be synced.
+    /// Messages to deliver, in order, once the job is synced: local ones through
+    /// [`storage_response`](crate::RawNode::storage_response), the others through the transport. A
+    /// job without responses need not be synced.
     pub responses: Vec<Message>,
 }
 
-/// A job for the applier. Jobs are done in order and none is dropped.
+/// A job for the applier. Jobs must run in order and none may be dropped.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StorageApply {
-    /// Entries to apply, all stored here.
+    /// Entries to apply, all of which are persisted locally.
     pub entries: Vec<Entry>,
-    /// To be delivered when they are applied, by
-    /// [`storage_response`](crate::RawNode::storage_response).
+    /// Messages to deliver through [`storage_response`](crate::RawNode::storage_response) once the
+    /// entries are applied.
     pub responses: Vec<Message>,
 }
 
 impl StorageAppend {
-    /// The job as the message that etcd-raft makes of it.
+    /// The job as etcd-raft's `MsgStorageAppend`.
     #[must_use]
     pub fn to_message(&self, from: types::MemberId) -> Message {
         let state = self.hard_state.unwrap_or_default();
@@ -96,7 +95,7 @@ impl StorageAppend {
 }
 
 impl StorageApply {
-    /// The job as the message that etcd-raft makes of it.
+    /// The job as etcd-raft's `MsgStorageApply`.
     #[must_use]
     pub fn to_message(&self, from: types::MemberId) -> Message {
         Message {

@@ -1,4 +1,4 @@
-//! A member's state, to look at.
+//! A member's state, for inspection.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,23 +12,23 @@ use crate::tracker::{Config, Progress};
 /// A copy of a member's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// This member.
+    /// This member's id.
     pub id: MemberId,
-    /// Term, vote and commit index; maybe not stored yet.
+    /// The term, vote and commit index, which may not be persisted yet.
     pub hard_state: HardState,
-    /// Who leads, and what this member is.
+    /// The current leader and this member's role.
     pub soft_state: SoftState,
-    /// Everything up to here is applied.
+    /// The index of the last applied entry.
     pub applied: Index,
-    /// Who is to lead next; 0 for nobody.
+    /// The target of the leadership transfer in progress; 0 if there is none.
     pub lead_transferee: MemberId,
-    /// Who takes part.
+    /// The current voters and learners.
     pub config: Config,
-    /// How far everybody is; empty unless this member leads.
+    /// The replication progress of each member; empty unless this member is the leader.
     pub progress: BTreeMap<MemberId, Progress>,
 }
 
-/// As JSON, with the members of etcd's `raft.status` variable.
+/// Formats as JSON, with the fields of etcd's `raft.status` variable.
 impl fmt::Display for Status {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let HardState { term, vote, commit } = self.hard_state;
@@ -48,7 +48,7 @@ impl fmt::Display for Status {
 }
 
 impl Status {
-    /// Whether this member leads.
+    /// Whether this member is the leader.
     #[must_use]
     pub fn is_leader(&self) -> bool {
         self.soft_state.role == Role::Leader

@@ -1,61 +1,61 @@
-//! What the core reads of the log that is already stored.
+//! The core's read interface to the persisted log.
 //!
-//! Every call answers from memory at once: the core does no I/O. Contents of entries may be out of
-//! memory ([`StorageError::Unavailable`]); their terms may not.
+//! Every call returns immediately from memory, because the core does no I/O. Entry payloads may be
+//! evicted ([`StorageError::Unavailable`]); their terms may not.
 //!
-//! Invariants: `first_index() - 1 <= last_index()`; terms never fall with the index.
+//! Invariants: `first_index() - 1 <= last_index()`; terms never decrease as the index increases.
 
 use proto::raftpb::{ConfState, Entry, HardState, Snapshot};
 use types::{Index, Term};
 
-/// Why the stored log cannot answer.
+/// Why a [`Storage`] call failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum StorageError {
-    /// The entry is behind the last compaction.
+    /// The entry has been compacted.
     #[error("requested index is unavailable due to compaction")]
     Compacted,
-    /// From `term`: there is no such entry. From `entries`: the contents are not in memory now;
-    /// the core asks for them by [`LogRead`](crate::LogRead) and waits for
+    /// From `term`: there is no such entry. From `entries`: the entries are evicted from memory;
+    /// the core issues a [`LogRead`](crate::LogRead) and waits for
     /// [`RawNode::log_read_done`](crate::RawNode::log_read_done).
     #[error("requested entry at index is unavailable")]
     Unavailable,
-    /// No snapshot is at hand; the core asks again later.
+    /// No snapshot is available now; the core retries later.
     #[error("snapshot is temporarily unavailable")]
     SnapshotTemporarilyUnavailable,
-    /// A snapshot older than the one that is there.
+    /// The snapshot is not newer than the existing one.
     #[error("requested index is older than the existing snapshot")]
     SnapshotOutOfDate,
 }
 
-/// The stored log, as far as the core reads it (etcd-raft's `Storage`).
+/// Read access to the persisted log (etcd-raft's `Storage`).
 pub trait Storage {
-    /// What was stored when the member stopped: promises, and who takes part as of the snapshot.
+    /// The persisted hard state, and the configuration as of the snapshot.
     fn initial_state(&self) -> (HardState, ConfState);
 
-    /// Entries from `low` up to but not including `high`, cut to at most `size_max` bytes
-    /// ([`entry_size`](crate::entry_size)) but never to none.
+    /// The entries in `[low, high)`, limited to `size_max` bytes
+    /// ([`entry_size`](crate::entry_size)) but always at least one.
     ///
     /// # Errors
-    /// `Compacted` if `low` is behind the last compaction; `Unavailable` if contents are out of
+    /// `Compacted` if `low` has been compacted; `Unavailable` if the entries are evicted from
     /// memory.
     fn entries(&self, low: Index, high: Index, size_max: u64) -> Result<Vec<Entry>, StorageError>;
 
     /// The term of the entry at `index`, which may also be `first_index() - 1`.
     ///
     /// # Errors
-    /// `Compacted` before that, `Unavailable` after the last entry.
+    /// `Compacted` before that index, `Unavailable` after the last entry.
     fn term(&self, index: Index) -> Result<Term, StorageError>;
 
-    /// The first entry that is not covered by the last compaction.
+    /// The index of the first entry that is not compacted.
     fn first_index(&self) -> Index;
 
-    /// The last entry, or `first_index() - 1` if there is none.
+    /// The index of the last entry, or `first_index() - 1` if there is none.
     fn last_index(&self) -> Index;
 
     /// The newest snapshot; its index is at least `first_index() - 1`.
     ///
     /// # Errors
-    /// `SnapshotTemporarilyUnavailable` while there is none; the core asks again at the next sign
-    /// of life of the member that needs it.
+    /// `SnapshotTemporarilyUnavailable` while there is none. The core retries on the next response
+    /// from the follower that needs it.
     fn snapshot(&self) -> Result<Snapshot, StorageError>;
 }

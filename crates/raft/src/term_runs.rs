@@ -1,13 +1,14 @@
-//! The term of every entry of a log, in as many words as there were terms.
+//! The terms of all entries of a log, in space proportional to the number of terms.
 //!
-//! Invariants: `runs` is not empty; starts and terms rise; the first run begins at `start`.
+//! Invariants: `runs` is not empty; start indexes and terms increase; the first run begins at
+//! `start`.
 
 use types::{Index, Term};
 
-/// Terms by runs of equal ones.
+/// Run-length encoded terms.
 #[derive(Clone, Debug)]
 pub(crate) struct TermRuns {
-    /// Where each run begins, and its term.
+    /// The start index and the term of each run.
     runs: Vec<(Index, Term)>,
     last: Index,
 }
@@ -41,7 +42,7 @@ impl TermRuns {
         Some(self.runs[after.checked_sub(1)?].1)
     }
 
-    /// The term of the entry after the last one.
+    /// Appends the term of one entry.
     pub(crate) fn push(&mut self, term: Term) {
         self.last = self.last.next();
         if self.runs.last().is_some_and(|(_, last)| *last != term) {
@@ -49,7 +50,7 @@ impl TermRuns {
         }
     }
 
-    /// The entries after the last one up to `last` have this term.
+    /// Appends entries of `term` up to and including `last`.
     pub(crate) fn extend(&mut self, last: Index, term: Term) {
         if last > self.last {
             self.push(term);
@@ -57,14 +58,14 @@ impl TermRuns {
         }
     }
 
-    /// Forgets everything from `from` on, which is behind the start.
+    /// Discards the terms from `from` on. `from` must be after the start.
     pub(crate) fn truncate(&mut self, from: Index) {
         debug_assert!(self.start() < from && from <= self.last);
         self.runs.retain(|(start, _)| *start < from);
         self.last = Index(from.0 - 1);
     }
 
-    /// Forgets everything before `start`, which is known.
+    /// Discards the terms before `start`, which must be a known index.
     pub(crate) fn compact(&mut self, start: Index) {
         let kept = self.runs.partition_point(|(begin, _)| *begin <= start) - 1;
         self.runs.drain(..kept);

@@ -1,4 +1,4 @@
-//! Members and messages for the tests of this crate.
+//! Fixtures for this crate's unit tests.
 
 use env::SeededRng;
 use proto::raftpb::{ConfState, Entry, Message, MessageType, Snapshot, SnapshotMetadata};
@@ -6,10 +6,10 @@ use types::{Index, MemberId, Term};
 
 use crate::{Config, MemoryStorage, RawNode, Ready, StorageAppend, StorageWrites};
 
-/// Where the logs of [`member`] begin.
+/// The snapshot index at which the log of a [`member`] starts.
 pub(crate) const START: u64 = 10;
 
-/// A log that begins behind a snapshot with these voters.
+/// A log that starts after a snapshot with these voters.
 pub(crate) fn storage(voters: &[u64]) -> MemoryStorage {
     let conf_state = ConfState { voters: voters.to_vec(), ..ConfState::default() };
     let metadata = SnapshotMetadata { conf_state, index: START, term: 1 };
@@ -19,7 +19,7 @@ pub(crate) fn storage(voters: &[u64]) -> MemoryStorage {
     storage
 }
 
-/// A member that starts there at term 1.
+/// A member at term 1 whose log starts at [`START`].
 pub(crate) fn member(
     id: u64,
     voters: &[u64],
@@ -31,7 +31,7 @@ pub(crate) fn member(
     RawNode::new(config, storage(voters)).unwrap()
 }
 
-/// Settings for asynchronous storage.
+/// Enables asynchronous storage writes.
 pub(crate) fn asynchronous(config: &mut Config) {
     config.storage_writes = StorageWrites::Asynchronous;
 }
@@ -40,7 +40,7 @@ pub(crate) fn message(kind: MessageType, from: u64, to: u64, term: u64) -> Messa
     Message { message_type: kind, from, to, term, ..Message::default() }
 }
 
-/// Entries of these terms, from `first` on, each with three bytes.
+/// Entries with these terms, from index `first` on, each with a three-byte payload.
 pub(crate) fn entries(first: u64, terms: &[u64]) -> Vec<Entry> {
     let entry = |(index, term): (u64, &u64)| Entry {
         term: *term,
@@ -51,7 +51,7 @@ pub(crate) fn entries(first: u64, terms: &[u64]) -> Vec<Entry> {
     (first..).zip(terms).map(entry).collect()
 }
 
-/// An append of a leader of `term` behind the entry `(prev_term, prev)`.
+/// A `MsgApp` from the leader of `term`, with entries that follow `(prev_term, prev)`.
 pub(crate) fn append(
     (from, to): (u64, u64),
     term: u64,
@@ -67,7 +67,7 @@ pub(crate) fn append(
     }
 }
 
-/// Stores, applies and acknowledges everything of a synchronous member; returns its messages and
+/// Processes every `Ready` of a synchronous member; returns their messages, committed entries and
 /// reads.
 pub(crate) fn work(node: &mut RawNode<MemoryStorage>) -> Ready {
     let mut all = Ready::default();
@@ -94,7 +94,7 @@ fn store(node: &mut RawNode<MemoryStorage>, ready: &Ready) {
     storage.append(&ready.entries);
 }
 
-/// Does an append job and delivers what comes of it to the member itself; returns the rest.
+/// Runs an append job and delivers its local responses; returns the other responses.
 pub(crate) fn do_append(node: &mut RawNode<MemoryStorage>, job: StorageAppend) -> Vec<Message> {
     let id = node.status().id.0;
     let storage = node.storage_mut();
@@ -110,8 +110,7 @@ pub(crate) fn do_append(node: &mut RawNode<MemoryStorage>, job: StorageAppend) -
     others
 }
 
-/// Makes a synchronous member of a cluster of three the leader, with nothing committed in its
-/// term.
+/// Elects a synchronous member of a cluster of three. Nothing is committed in its term yet.
 pub(crate) fn elect(node: &mut RawNode<MemoryStorage>, voter: u64) -> Term {
     node.campaign();
     work(node);
@@ -121,7 +120,7 @@ pub(crate) fn elect(node: &mut RawNode<MemoryStorage>, voter: u64) -> Term {
     term
 }
 
-/// An acknowledgement of everything up to `index`.
+/// Steps a `MsgAppResp` that acknowledges all entries up to `index`.
 pub(crate) fn acknowledge(node: &mut RawNode<MemoryStorage>, from: u64, index: u64) {
     let (id, term) = (node.status().id.0, node.term().0);
     let response = message(MessageType::AppResp, from, id, term);

@@ -1,7 +1,7 @@
-//! Random clusters under faults, checked after every step against what raft promises.
+//! Runs random clusters under faults and checks raft's safety properties after every step.
 //!
-//! `OXETCD_RAFT_SEEDS` says how many seeds to run (default 400); odd ones use asynchronous storage.
-//! `OXETCD_RAFT_SEED` runs one seed alone. A failure names its seed.
+//! `OXETCD_RAFT_SEEDS` sets the number of seeds (default 400); odd seeds use asynchronous storage.
+//! `OXETCD_RAFT_SEED` runs a single seed. A failure prints its seed.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -17,7 +17,7 @@ fn number(name: &str) -> Option<u64> {
 }
 
 #[test]
-fn random_clusters_keep_rafts_promises() {
+fn random_clusters_satisfy_raft_safety_properties() {
     let seeds = match number("OXETCD_RAFT_SEED") {
         Some(seed) => seed..seed + 1,
         None => 0..number("OXETCD_RAFT_SEEDS").unwrap_or(SEEDS_DEFAULT),
@@ -34,7 +34,7 @@ fn random_clusters_keep_rafts_promises() {
         }
     }
     println!("{} seeds: {total}", seeds.end - seeds.start);
-    let stuck = total.get("nobody electable");
+    let stuck = total.get("no electable member");
     assert!(stuck * 100 <= seeds.end - seeds.start, "too many clusters end stuck: {stuck}");
     assert!(!many || total.covers_everything(), "something was never exercised: {total}");
 }

@@ -1,30 +1,27 @@
-//! Replays scripts of commands and compares the output to the letter.
+//! Replays scripts of commands and compares the output exactly.
 //!
-//! etcd-raft's scripts lie outside the project, in `raft-scenarios` of the folder that
-//! `OXETCD_SHARED` names (else `../shared` beside the workspace); without them the test says so, and
-//! fails only if the variable is set. Scripts of our own are in `testdata`; with `UPDATE_EXPECT=1`
-//! their output is written anew instead of compared.
+//! etcd-raft's scenarios are not part of this repository, so their test is ignored by default. To
+//! run it, set `OXETCD_SHARED` to a folder that contains `raft-scenarios` and pass
+//! `--include-ignored`. oxetcd's own scripts are in `testdata`; with `UPDATE_EXPECT=1` their
+//! expected output is rewritten instead of compared.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 #[path = "scenario/mod.rs"]
 mod scenario;
 
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use scenario::{Outcome, Rewrite, run_folder};
 
-fn shared() -> Option<PathBuf> {
-    let named = std::env::var_os("OXETCD_SHARED").map(PathBuf::from);
-    let required = named.is_some();
-    let beside = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared");
-    let folder = named.unwrap_or_else(beside).join("raft-scenarios");
-    if folder.is_dir() {
-        return Some(folder);
-    }
-    assert!(!required, "OXETCD_SHARED is set, but there is no {}", folder.display());
-    None
+/// The folder of etcd-raft's scenarios. Panics if it is not configured or does not exist.
+fn etcd_raft_scenarios() -> PathBuf {
+    let Some(shared) = std::env::var_os("OXETCD_SHARED").filter(|value| !value.is_empty()) else {
+        panic!("set OXETCD_SHARED to a folder that has etcd-raft's scenarios in raft-scenarios/");
+    };
+    let folder = PathBuf::from(shared).join("raft-scenarios");
+    assert!(folder.is_dir(), "OXETCD_SHARED is set, but {} is not a folder", folder.display());
+    folder
 }
 
 fn report(what: &str, outcome: &Outcome) {
@@ -34,18 +31,15 @@ fn report(what: &str, outcome: &Outcome) {
 }
 
 #[test]
-fn etcd_rafts_scripts_give_the_same_output() {
-    match shared() {
-        // Not by `println`, which is shown for failed tests only.
-        None => writeln!(std::io::stderr(), "\nnot run: etcd-raft's scripts").unwrap(),
-        Some(folder) => report("etcd-raft's scripts", &run_folder(&folder, Rewrite::Never)),
-    }
+#[ignore = "needs etcd-raft's scenarios in $OXETCD_SHARED/raft-scenarios"]
+fn etcd_raft_scenarios_produce_the_expected_output() {
+    report("etcd-raft's scenarios", &run_folder(&etcd_raft_scenarios(), Rewrite::Never));
 }
 
 #[test]
-fn our_scripts_give_the_same_output() {
+fn oxetcd_scenarios_produce_the_expected_output() {
     let update = std::env::var_os("UPDATE_EXPECT").is_some_and(|value| value == "1");
     let rewrite = if update { Rewrite::Always } else { Rewrite::Never };
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata");
-    report("our scripts", &run_folder(&folder, rewrite));
+    report("oxetcd's scenarios", &run_folder(&folder, rewrite));
 }

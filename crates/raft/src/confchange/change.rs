@@ -8,29 +8,28 @@ use types::MemberId;
 use super::Error;
 use crate::tracker::Config;
 
-/// Who ends a joint configuration.
+/// Whether a joint configuration is left automatically.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AutoLeave {
-    /// The leader, as soon as it is applied.
+    /// The leader proposes to leave it as soon as it is applied.
     Yes,
-    /// Whoever proposes it.
+    /// The application must propose to leave it.
     No,
 }
 
 /// The outcome of a change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Changed {
-    /// The configuration from now on.
+    /// The new configuration.
     pub config: Config,
-    /// Members that the change first removed and then added again: nothing known about them holds
-    /// any more.
+    /// Members that the change removed and then added again. Their progress must be reset.
     pub replaced: BTreeSet<MemberId>,
 }
 
-/// Enters the joint configuration of the present voters and those that the changes make.
+/// Enters the joint configuration of the current voters and the voters after `changes`.
 ///
 /// # Errors
-/// If the configuration is joint, has no voters, or would have none.
+/// If the configuration is already joint, has no voters, or would have none.
 pub fn enter_joint(
     config: &Config,
     auto_leave: AutoLeave,
@@ -49,8 +48,8 @@ pub fn enter_joint(
     Ok(draft.finish())
 }
 
-/// Leaves a joint configuration: the incoming voters decide alone, and the voters that were to
-/// become learners do.
+/// Leaves a joint configuration: the incoming voters become the only voters, and `learners_next`
+/// become learners.
 ///
 /// # Errors
 /// If the configuration is not joint.
@@ -126,7 +125,8 @@ impl Draft {
         self.config.voters.incoming.0.insert(id);
     }
 
-    /// Makes a learner now, or when the joint configuration is left if until then it votes.
+    /// Makes `id` a learner: now, or when the joint configuration is left if it is an outgoing
+    /// voter.
     fn make_learner(&mut self, id: MemberId) {
         if self.config.learners.contains(&id) {
             return;

@@ -1,4 +1,4 @@
-//! A change is the same as its parts, and never leaves an invalid configuration.
+//! Tests that configuration changes never produce an invalid configuration.
 
 use env::{Rng, SeededRng};
 use proto::raftpb::{
@@ -47,7 +47,7 @@ fn random_changes_keep_every_configuration_valid_and_restorable() {
 }
 
 #[test]
-fn leaving_a_joint_configuration_makes_the_staged_learners() {
+fn leaving_a_joint_configuration_demotes_staged_learners() {
     let state = ConfState { voters: vec![1, 2, 3], ..ConfState::default() };
     let swap = ConfChangeV2 {
         changes: vec![
@@ -69,7 +69,7 @@ fn leaving_a_joint_configuration_makes_the_staged_learners() {
 }
 
 #[test]
-fn configurations_that_contradict_themselves_are_refused() {
+fn inconsistent_conf_states_are_rejected() {
     let twice = ConfState { voters: vec![1, 1], ..ConfState::default() };
     let both = ConfState { voters: vec![1], learners: vec![1], ..ConfState::default() };
     let alone = ConfState { learners: vec![1], ..ConfState::default() };
@@ -78,11 +78,11 @@ fn configurations_that_contradict_themselves_are_refused() {
     for state in [twice, both, alone, staged, auto] {
         assert_eq!(restore(&state), Err(Error::InvalidConfState), "{state:?}");
     }
-    assert!(restore(&ConfState::default()).is_ok(), "nobody is known yet");
+    assert!(restore(&ConfState::default()).is_ok(), "an empty configuration is valid");
 }
 
 #[test]
-fn a_change_that_the_server_rejected_changes_nothing() {
+fn change_with_member_id_zero_is_ignored() {
     let state = ConfState { voters: vec![1, 2], learners: vec![5], ..ConfState::default() };
     let rejected = ConfChangeV2 {
         changes: vec![change(ConfChangeType::RemoveNode, 0)],

@@ -1,4 +1,4 @@
-//! Configuration changes as they stand in log entries.
+//! The encoding of configuration changes in log entries.
 
 use bytes::Bytes;
 use proto::raftpb::{
@@ -10,9 +10,9 @@ use super::{AutoLeave, Error};
 /// A configuration change in either of its two forms.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ConfChangeEntry {
-    /// One member; the only form that etcd's server proposes.
+    /// Changes one member. This is the only form that etcd's server proposes.
     V1(ConfChange),
-    /// Any number of members. An empty one leaves a joint configuration.
+    /// Changes any number of members. An empty change leaves a joint configuration.
     V2(ConfChangeV2),
 }
 
@@ -29,10 +29,10 @@ impl From<ConfChangeV2> for ConfChangeEntry {
 }
 
 impl ConfChangeEntry {
-    /// Reads the change that an entry holds; `None` if the entry is of another type.
+    /// Decodes the change in an entry; `None` for a normal entry.
     ///
     /// # Errors
-    /// `Malformed` if its data is no such change.
+    /// `Malformed` if the entry's data does not decode.
     pub fn decode(entry: &Entry) -> Result<Option<Self>, Error> {
         let data = entry.data.clone();
         let change = match entry.entry_type {
@@ -43,7 +43,7 @@ impl ConfChangeEntry {
         change.map(Some).map_err(|_| Error::Malformed)
     }
 
-    /// The entry's type and data.
+    /// Encodes the change as an entry's type and data.
     #[must_use]
     pub fn encode(&self) -> (EntryType, Bytes) {
         match self {
@@ -52,7 +52,7 @@ impl ConfChangeEntry {
         }
     }
 
-    /// The same change in the general form.
+    /// Converts the change to the general form.
     #[must_use]
     pub fn into_v2(self) -> ConfChangeV2 {
         match self {
@@ -75,9 +75,9 @@ pub fn leaves_joint(change: &ConfChangeV2) -> bool {
     change.transition == ConfChangeTransition::Auto && change.changes.is_empty()
 }
 
-/// How a joint configuration is left that a change enters; `None` if it enters none. More than one
-/// step always makes it joint, since whether a simple change would do depends on the configuration
-/// at the time it is applied.
+/// How the joint configuration that `change` enters will be left; `None` if it enters none. A
+/// change with several steps is always joint, because whether a simple change would suffice depends
+/// on the configuration at the time it is applied.
 #[must_use]
 pub fn joint_transition(change: &ConfChangeV2) -> Option<AutoLeave> {
     match change.transition {

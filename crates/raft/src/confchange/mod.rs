@@ -1,11 +1,11 @@
-//! Changes of the configuration as a pure function: a configuration and a change give the next
-//! configuration, or the reason why not.
+//! Configuration changes as pure functions: a configuration and a change yield the next
+//! configuration or an error.
 //!
-//! Knows neither the log nor how far anybody is. The rules are those of etcd-raft's package
-//! `confchange` (Raft thesis 4.1 and 4.3). What applies committed entries can use
-//! [`apply_to_conf_state`] alone.
+//! The module depends on neither the log nor replication progress. The rules are those of
+//! etcd-raft's package `confchange` (Raft thesis 4.1 and 4.3). Code that applies committed entries
+//! needs only [`apply_to_conf_state`].
 //!
-//! Invariant: a [`Config`] that comes out satisfies the relations stated there.
+//! Invariant: every returned [`Config`] satisfies that type's invariants.
 
 mod change;
 mod entry;
@@ -19,31 +19,31 @@ pub use change::{AutoLeave, Changed, enter_joint, leave_joint, simple};
 pub use entry::{ConfChangeEntry, joint_transition, leaves_joint};
 pub use restore::restore;
 
-/// Why a configuration cannot be changed so.
+/// Why a configuration change is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// A joint configuration was to be entered twice.
+    /// The change enters a joint configuration, but the configuration is already joint.
     #[error("config is already joint")]
     AlreadyJoint,
-    /// A joint configuration needs voters to begin with.
+    /// A configuration without voters cannot become joint.
     #[error("can't make a zero-voter config joint")]
     NoVoters,
-    /// A joint configuration was to be left that is none.
+    /// The change leaves a joint configuration, but the configuration is not joint.
     #[error("can't leave a non-joint config")]
     NotJoint,
-    /// A simple change has to wait until the joint configuration is left.
+    /// A simple change is not allowed until the joint configuration is left.
     #[error("can't apply simple config change in joint config")]
     SimpleInJoint,
-    /// Nobody would be left to vote.
+    /// The change would leave no voters.
     #[error("removed all voters")]
     RemovedAllVoters,
-    /// Majorities before and after would not overlap.
+    /// The majorities before and after the change might not overlap.
     #[error("more than one voter changed without entering joint config")]
     TooManyVoters,
-    /// A stored or received configuration contradicts itself.
+    /// A persisted or received configuration is inconsistent.
     #[error("conf state contradicts itself")]
     InvalidConfState,
-    /// An entry does not hold the change that its type says.
+    /// An entry's data does not decode as the change that its type names.
     #[error("malformed configuration change")]
     Malformed,
 }
@@ -52,7 +52,7 @@ pub enum Error {
 /// does.
 ///
 /// # Errors
-/// If the configuration cannot be changed so.
+/// If the change is invalid for this configuration.
 pub fn apply(config: &Config, change: &ConfChangeV2) -> Result<Changed, Error> {
     if leaves_joint(change) {
         leave_joint(config)
@@ -63,11 +63,11 @@ pub fn apply(config: &Config, change: &ConfChangeV2) -> Result<Changed, Error> {
     }
 }
 
-/// As [`apply`], from and to the form that is stored in snapshots and in the database. The lists
-/// of the result are sorted.
+/// Like [`apply`], on the form that is stored in snapshots and in the database. The lists in the
+/// result are sorted.
 ///
 /// # Errors
-/// If the configuration is no valid one or cannot be changed so.
+/// If the configuration is invalid, or the change is invalid for it.
 pub fn apply_to_conf_state(state: &ConfState, change: &ConfChangeV2) -> Result<ConfState, Error> {
     Ok(apply(&restore(state)?, change)?.config.conf_state())
 }

@@ -1,4 +1,4 @@
-//! From the stored form of a configuration back to the configuration.
+//! Restores a configuration from its persisted form.
 
 use std::collections::BTreeSet;
 
@@ -9,15 +9,15 @@ use super::Error;
 use crate::quorum::{JointConfig, MajorityConfig};
 use crate::tracker::Config;
 
-/// The configuration that a [`ConfState`] describes. Nobody at all is valid: a member that has yet
-/// to learn the configuration.
+/// The configuration that a [`ConfState`] describes. An empty one is valid: the member has yet to
+/// learn the configuration.
 ///
 /// # Errors
-/// `InvalidConfState` if no sequence of changes leads to it: an id is 0 or named twice, members
-/// learn and vote at once, or there are learners without a voter.
+/// `InvalidConfState` if no sequence of changes leads to it: an id is 0 or duplicated, a member is
+/// both learner and voter, or there are learners but no voters.
 pub fn restore(state: &ConfState) -> Result<Config, Error> {
-    let is_left_out = env::planted!("joint-half-not-restored");
-    let outgoing = if is_left_out { &[][..] } else { &state.voters_outgoing };
+    let outgoing = state.voters_outgoing.as_slice();
+    env::planted!("joint-half-not-restored", outgoing = &[][..]);
     let config = Config {
         voters: JointConfig {
             incoming: MajorityConfig(set(&state.voters)?),
@@ -38,12 +38,12 @@ fn set(ids: &[u64]) -> Result<BTreeSet<MemberId>, Error> {
 
 fn is_valid(config: &Config) -> bool {
     let voters = &config.voters;
-    let anybody = !config.members().is_empty();
+    let has_members = !config.members().is_empty();
     let learners_vote = config.learners.iter().any(|id| voters.contains(*id));
     // Staged learners still vote in the outgoing half, and only there.
     let staged = |id| voters.outgoing.0.contains(id) && !voters.incoming.0.contains(id);
     let joint = voters.is_joint();
-    (!anybody || !voters.incoming.0.is_empty())
+    (!has_members || !voters.incoming.0.is_empty())
         && !learners_vote
         && config.learners_next.iter().all(staged)
         && (joint || !config.auto_leave)

@@ -1,4 +1,4 @@
-//! What a leader sends, put behind what is there; and where two logs part.
+//! Appends entries from a leader, and finds where two logs diverge.
 
 use proto::raftpb::{Entry, Message};
 use types::{Index, Term};
@@ -8,7 +8,7 @@ use crate::error::{Error, Result};
 use crate::logger::info;
 use crate::storage::Storage;
 
-/// A piece of a leader's log: entries and what stands before them.
+/// A slice of a leader's log: entries, and the id of the entry before them.
 pub(crate) struct AppendSlice {
     pub(crate) prev: EntryId,
     pub(crate) entries: Vec<Entry>,
@@ -20,8 +20,8 @@ impl AppendSlice {
         Self { prev, entries: std::mem::take(&mut message.entries) }
     }
 
-    /// Whether a leader of the message's term can have such a log: indexes without gaps, terms
-    /// that never fall and never exceed the leader's.
+    /// Whether a leader of the message's term could have these entries: the indexes are contiguous,
+    /// and the terms never decrease or exceed the leader's.
     pub(crate) fn is_well_formed(message: &Message) -> bool {
         let (mut index, mut term) = (message.index, message.log_term);
         for entry in &message.entries {
@@ -39,8 +39,8 @@ impl AppendSlice {
 }
 
 impl<S: Storage> RaftLog<S> {
-    /// Appends a leader's piece and commits up to `commit` as far as it reaches; returns its last
-    /// index, or `None` if this log does not hold what stands before it.
+    /// Appends a leader's slice and commits up to `commit`, but not past the slice. Returns the
+    /// slice's last index, or `None` if this log does not contain `slice.prev`.
     pub(crate) fn maybe_append(
         &mut self,
         mut slice: AppendSlice,
@@ -61,7 +61,7 @@ impl<S: Storage> RaftLog<S> {
         Ok(Some(last))
     }
 
-    /// Appends entries, cutting what is after the first one's index; returns the last index.
+    /// Appends entries, truncating the log at the first one's index; returns the last index.
     pub(crate) fn append(&mut self, entries: Vec<Entry>) -> Index {
         if let Some(first) = entries.first() {
             let committed = self.committed;
@@ -75,7 +75,7 @@ impl<S: Storage> RaftLog<S> {
         self.last_index()
     }
 
-    /// The position of the first entry that this log does not have.
+    /// The position in `entries` of the first entry that this log does not contain.
     fn find_conflict(&self, entries: &[Entry]) -> Option<usize> {
         let has = |entry: &Entry| {
             self.matches(EntryId { term: Term(entry.term), index: Index(entry.index) })
@@ -85,22 +85,22 @@ impl<S: Storage> RaftLog<S> {
         if index <= self.last_index() {
             let existing = self.term_or_zero(index);
             info!(
-                self.log,
+                self.logger,
                 "found conflict at index {index} [existing term: {existing}, conflicting term: {term}]"
             );
         }
         Some(position)
     }
 
-    /// Where this log may still agree with one that has `term` at `index`: the highest index up to
-    /// there whose term is not above `term`, or is not known here (then the term returned is 0).
-    /// Both sides skip whole terms by it after a refused append.
+    /// The last entry at which this log may match a log that has `term` at `index`: the highest
+    /// index up to `index` whose term is at most `term`, or is unknown (then the returned term is
+    /// 0). After a rejected append, leader and follower both use it to skip whole terms.
     pub(crate) fn find_conflict_by_term(&self, index: Index, term: Term) -> EntryId {
         let mut index = index;
         while index.0 > 0 {
             match self.term(index) {
                 Err(_) => return EntryId { term: Term(0), index },
-                Ok(ours) if ours <= term => return EntryId { term: ours, index },
+                Ok(local) if local <= term => return EntryId { term: local, index },
                 Ok(_) => index = Index(index.0 - 1),
             }
         }

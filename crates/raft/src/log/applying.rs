@@ -1,6 +1,7 @@
-//! How far committed entries are handed out and applied.
+//! Tracks which committed entries have been dispatched and applied.
 //!
-//! Invariants: `applied <= index`; `outstanding` is the size of what is handed out and not applied.
+//! Invariants: `applied <= index`; `outstanding` is the size of the entries that are dispatched but
+//! not applied.
 
 use proto::raftpb::Entry;
 use types::Index;
@@ -11,22 +12,22 @@ use crate::storage::{Storage, StorageError};
 /// Which committed entries may be applied.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Apply {
-    /// All: what is handed out is stored before it is applied.
+    /// All of them: the driver persists a `Ready`'s entries before it applies any.
     Committed,
-    /// Those known to be stored here.
+    /// Only those known to be persisted locally.
     Stored,
 }
 
-/// The progress of applying, bounded by bytes.
+/// The apply progress, with a limit on outstanding bytes.
 #[derive(Debug)]
 pub(crate) struct Applying {
     index: Index,
     applied: Index,
     outstanding: u64,
     size_max: u64,
-    /// The bound is reached.
+    /// True while the size limit is reached.
     paused: bool,
-    /// The next entries' contents are being fetched into memory.
+    /// True while the next entries are being read back into memory.
     reading: bool,
 }
 
@@ -42,12 +43,12 @@ impl Applying {
         }
     }
 
-    /// Up to here entries are handed out.
+    /// The index of the last entry dispatched for applying.
     pub(crate) fn index(&self) -> Index {
         self.index
     }
 
-    /// Up to here entries are applied.
+    /// The index of the last applied entry.
     pub(crate) fn applied(&self) -> Index {
         self.applied
     }
@@ -70,7 +71,8 @@ impl<S: Storage> RaftLog<S> {
         }
     }
 
-    /// Whether there is something to apply. Nothing is while a snapshot waits: it comes first.
+    /// Whether there are entries to apply. False while a snapshot is pending, because the snapshot
+    /// must be applied first.
     pub(crate) fn has_next_committed(&self, which: Apply) -> bool {
         let applying = &self.applying;
         !applying.paused
@@ -79,7 +81,7 @@ impl<S: Storage> RaftLog<S> {
             && applying.index < self.appliable(which)
     }
 
-    /// The next committed entries to apply, within what the bound leaves.
+    /// The next committed entries to apply, within the remaining size limit.
     pub(crate) fn next_committed(&self, which: Apply) -> Result<Vec<Entry>, StorageError> {
         if !self.has_next_committed(which) {
             return Ok(Vec::new());
@@ -88,8 +90,8 @@ impl<S: Storage> RaftLog<S> {
         self.slice(self.applying.index.next(), self.appliable(which).next(), room)
     }
 
-    /// Notes that these were handed out. Pauses when the bound is reached, or was the reason why
-    /// there were not more.
+    /// Records that `entries` were dispatched. Pauses if the size limit is reached or cut the batch
+    /// short.
     pub(crate) fn accept_applying(&mut self, entries: &[Entry], which: Apply) {
         let Some(last) = entries.last() else {
             return;
@@ -101,7 +103,7 @@ impl<S: Storage> RaftLog<S> {
         applying.paused = applying.outstanding >= applying.size_max || applying.index < appliable;
     }
 
-    /// Notes that everything up to `index`, `size` bytes of it handed out, is applied.
+    /// Records that all entries up to `index` are applied, releasing `size` outstanding bytes.
     pub(crate) fn applied_to(&mut self, index: Index, size: u64) {
         let applying = &mut self.applying;
         assert!(

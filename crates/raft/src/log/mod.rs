@@ -1,9 +1,9 @@
-//! The log of one member: what is stored, what is not stored yet, what is committed and applied.
+//! The raft log of one member: stable and unstable entries, and the commit and applied indexes.
 //!
-//! Knows no messages and no other member.
+//! It knows nothing of messaging or other members.
 //!
 //! Invariants: `applied <= applying <= committed <= last_index`; `first_index - 1 <= applied`
-//! unless a snapshot waits to be applied.
+//! unless a snapshot is pending.
 
 mod append;
 mod applying;
@@ -16,7 +16,7 @@ use std::ops::Range;
 use proto::raftpb::{Entry, Snapshot};
 use types::{Index, Term};
 
-use crate::logger::{Log, info};
+use crate::logger::{SharedLogger, info};
 use crate::storage::{Storage, StorageError};
 
 pub(crate) use append::AppendSlice;
@@ -25,28 +25,28 @@ pub(crate) use size::payload_size;
 pub use size::{entries_size, entry_size, limit_size};
 pub(crate) use unstable::Unstable;
 
-/// What names an entry: no two leaders write different entries of one term at one index.
+/// Identifies an entry uniquely: no two different entries have the same term and index.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct EntryId {
     pub(crate) term: Term,
     pub(crate) index: Index,
 }
 
-/// The log.
+/// The raft log: the persisted entries in `storage`, followed by those in `unstable`.
 pub(crate) struct RaftLog<S> {
     pub(crate) storage: S,
     pub(crate) unstable: Unstable,
     pub(crate) committed: Index,
     pub(crate) applying: Applying,
-    log: Log,
+    logger: SharedLogger,
 }
 
 impl<S: Storage> RaftLog<S> {
-    pub(crate) fn new(storage: S, applying_size_max: u64, log: Log) -> Self {
+    pub(crate) fn new(storage: S, applying_size_max: u64, logger: SharedLogger) -> Self {
         let start = Index(storage.first_index().0 - 1);
-        let unstable = Unstable::new(storage.last_index().next(), log.clone());
+        let unstable = Unstable::new(storage.last_index().next(), logger.clone());
         let applying = Applying::new(start, applying_size_max);
-        Self { storage, unstable, committed: start, applying, log }
+        Self { storage, unstable, committed: start, applying, logger }
     }
 
     pub(crate) fn first_index(&self) -> Index {
@@ -57,14 +57,14 @@ impl<S: Storage> RaftLog<S> {
         self.unstable.last_index().unwrap_or_else(|| self.storage.last_index())
     }
 
-    /// The last entry, or the snapshot's if there is none.
+    /// The id of the last entry, or of the snapshot if there are no entries.
     pub(crate) fn last_id(&self) -> EntryId {
         let index = self.last_index();
         let term = self.term(index).expect("the storage knows the term of its last entry");
         EntryId { term, index }
     }
 
-    /// The term at `index`, which may be one before the first.
+    /// The term at `index`, which may be `first_index - 1`.
     pub(crate) fn term(&self, index: Index) -> Result<Term, StorageError> {
         if let Some(term) = self.unstable.term(index) {
             return Ok(term);
@@ -78,7 +78,7 @@ impl<S: Storage> RaftLog<S> {
         self.storage.term(index)
     }
 
-    /// As [`term`](Self::term); 0 where it is not known.
+    /// Like [`term`](Self::term), but returns 0 if the term is unknown.
     pub(crate) fn term_or_zero(&self, index: Index) -> Term {
         self.term(index).unwrap_or_default()
     }
@@ -87,13 +87,13 @@ impl<S: Storage> RaftLog<S> {
         self.term(id.index) == Ok(id.term)
     }
 
-    /// Whether a log that ends with this entry has at least what this one has.
-    pub(crate) fn is_up_to_date(&self, theirs: EntryId) -> bool {
-        let ours = self.last_id();
-        (theirs.term, theirs.index) >= (ours.term, ours.index)
+    /// Whether a log that ends with `other` is at least as up to date as this one.
+    pub(crate) fn is_up_to_date(&self, other: EntryId) -> bool {
+        let local = self.last_id();
+        (other.term, other.index) >= (local.term, local.index)
     }
 
-    /// Entries from `low` to the end, at most `size_max` bytes of them.
+    /// The entries from `low` to the end, limited to `size_max` bytes.
     pub(crate) fn entries(&self, low: Index, size_max: u64) -> Result<Vec<Entry>, StorageError> {
         let last = self.last_index();
         if low > last {
@@ -102,7 +102,7 @@ impl<S: Storage> RaftLog<S> {
         self.slice(low, last.next(), size_max)
     }
 
-    /// The entries in `[low, high)`, cut to `size_max` bytes but not to none.
+    /// The entries in `[low, high)`, limited to `size_max` bytes but always at least one.
     pub(crate) fn slice(
         &self,
         low: Index,
@@ -127,7 +127,7 @@ impl<S: Storage> RaftLog<S> {
         if high > offset && all_stored && size < size_max {
             let room = size_max - size;
             let more = limit_size(self.unstable.range(offset, high), room);
-            // A first entry that is too large alone comes with the next read.
+            // If the first unstable entry alone does not fit, leave it for the next read.
             if entries_size(&more) <= room {
                 entries.extend(more);
             }
@@ -135,7 +135,7 @@ impl<S: Storage> RaftLog<S> {
         Ok(entries)
     }
 
-    /// The part of the entries from `low` on that is in the storage.
+    /// The range of stable entries from `low` on.
     pub(crate) fn stored_range(&self, low: Index) -> Range<Index> {
         low..self.last_index().next().min(self.unstable.offset())
     }
@@ -148,12 +148,12 @@ impl<S: Storage> RaftLog<S> {
         }
     }
 
-    /// Whether a snapshot waits to be installed.
+    /// Whether a snapshot is waiting to be installed.
     pub(crate) fn has_pending_snapshot(&self) -> bool {
         self.unstable.snapshot().is_some()
     }
 
-    /// Commits up to `index`; never back.
+    /// Advances the commit index to `index`; never decreases it.
     pub(crate) fn commit_to(&mut self, index: Index) {
         if self.committed < index {
             let last = self.last_index();
@@ -162,13 +162,14 @@ impl<S: Storage> RaftLog<S> {
         }
     }
 
-    /// A leader's commit: only entries of its own term are committed by counting (Raft 5.4.2).
+    /// Commits on the leader, which may count replicas only for entries of its own term (Raft
+    /// 5.4.2).
     pub(crate) fn maybe_commit(&mut self, at: EntryId) -> bool {
-        let news = at.term != Term(0) && at.index > self.committed && self.matches(at);
-        if news {
+        let advances = at.term != Term(0) && at.index > self.committed && self.matches(at);
+        if advances {
             self.commit_to(at.index);
         }
-        news
+        advances
     }
 
     pub(crate) fn check_invariants(&self) {
@@ -180,10 +181,13 @@ impl<S: Storage> RaftLog<S> {
         assert!(self.first_index() <= last.next(), "{self}, last={last}");
     }
 
-    /// The log becomes this snapshot.
+    /// Replaces the whole log with `snapshot`.
     pub(crate) fn restore(&mut self, snapshot: Snapshot) {
         let (index, term) = (snapshot.metadata.index, snapshot.metadata.term);
-        info!(self.log, "log [{self}] starts to restore snapshot [index: {index}, term: {term}]");
+        info!(
+            self.logger,
+            "log [{self}] starts to restore snapshot [index: {index}, term: {term}]"
+        );
         self.committed = Index(index);
         self.unstable.restore(snapshot);
     }

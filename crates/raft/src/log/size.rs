@@ -1,9 +1,9 @@
-//! How large entries are.
+//! Size accounting for entries.
 
 use proto::raftpb::{Entry, EntryType};
 
-/// The size by which entries are counted against limits: that of their encoding by etcd 3.7, which
-/// leaves out what is zero or empty.
+/// The size that an entry counts against limits, in bytes: that of its encoding by etcd 3.7, which
+/// omits zero and empty fields.
 #[must_use]
 pub fn entry_size(entry: &Entry) -> u64 {
     let number = |value: u64| if value == 0 { 0 } else { 1 + varint_len(value) };
@@ -13,19 +13,19 @@ pub fn entry_size(entry: &Entry) -> u64 {
     kind + number(entry.term) + number(entry.index) + content
 }
 
-/// The sum over entries.
+/// The sum of [`entry_size`] over `entries`.
 #[must_use]
 pub fn entries_size(entries: &[Entry]) -> u64 {
     entries.iter().map(entry_size).sum()
 }
 
-/// The bytes of the contents alone; entries without content count nothing, so that a leader's
-/// first entry and the one that leaves a joint configuration always find room.
+/// The size of the payloads alone, in bytes. Empty entries count as 0, so that a leader's first
+/// entry and the entry that leaves a joint configuration always fit.
 pub(crate) fn payload_size(entries: &[Entry]) -> u64 {
     entries.iter().map(|entry| entry.data.len() as u64).sum()
 }
 
-/// The longest beginning that has at most `size_max` bytes, but never nothing of something.
+/// The longest prefix of at most `size_max` bytes, but at least one entry if there is any.
 #[must_use]
 pub fn limit_size<'a>(entries: impl Iterator<Item = &'a Entry>, size_max: u64) -> Vec<Entry> {
     let mut size = 0_u64;
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_entry_counts_what_its_shortest_encoding_takes() {
+    fn entry_size_is_that_of_the_shortest_encoding() {
         let entry = |term, index, data: &'static [u8]| Entry {
             term,
             index,

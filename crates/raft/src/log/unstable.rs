@@ -1,11 +1,12 @@
-//! The part of the log that is not known to be stored yet.
+//! The part of the log that is not known to be persisted yet.
 //!
-//! Entries and a snapshot stay here while they are being written, so that reads never depend on
-//! how far the writing is.
+//! Entries and a snapshot stay here while they are being written, so that reads never depend on the
+//! progress of a write.
 //!
 //! Invariants: `entries[i].index == offset + i`; `offset <= in_progress <= offset + entries.len()`;
-//! with a snapshot, `offset == snapshot.index + 1` or later entries were stored meanwhile.
-//! `offset` may be less than the storage's last index: then the next write cuts the storage first.
+//! with a snapshot, `offset == snapshot.index + 1` unless later entries have been persisted since.
+//! `offset` may be less than the storage's last index; the next write then truncates the storage
+//! first.
 
 use std::collections::VecDeque;
 
@@ -13,9 +14,9 @@ use proto::raftpb::{Entry, Snapshot};
 use types::{Index, Term};
 
 use super::EntryId;
-use crate::logger::{Log, debug, info};
+use crate::logger::{SharedLogger, debug, info};
 
-/// What is not known to be stored.
+/// The entries and the snapshot that are not known to be persisted.
 pub(crate) struct Unstable {
     snapshot: Option<Snapshot>,
     entries: VecDeque<Entry>,
@@ -24,13 +25,13 @@ pub(crate) struct Unstable {
     snapshot_in_progress: bool,
     /// Entries before this index are being written.
     in_progress: Index,
-    /// The bytes of the entries' contents.
+    /// The total size of the entry payloads.
     bytes: u64,
-    log: Log,
+    logger: SharedLogger,
 }
 
 impl Unstable {
-    pub(crate) fn new(offset: Index, log: Log) -> Self {
+    pub(crate) fn new(offset: Index, logger: SharedLogger) -> Self {
         Self {
             snapshot: None,
             entries: VecDeque::new(),
@@ -38,7 +39,7 @@ impl Unstable {
             snapshot_in_progress: false,
             in_progress: offset,
             bytes: 0,
-            log,
+            logger,
         }
     }
 
@@ -62,12 +63,12 @@ impl Unstable {
         self.snapshot.as_ref()
     }
 
-    /// The first index of the log, if a snapshot replaces it.
+    /// The first index of the log, if an unstable snapshot determines it.
     pub(crate) fn first_index(&self) -> Option<Index> {
         self.snapshot.as_ref().map(|snapshot| Index(snapshot.metadata.index + 1))
     }
 
-    /// The last index of the log, if that is here.
+    /// The last index of the log, if there is an unstable entry or snapshot.
     pub(crate) fn last_index(&self) -> Option<Index> {
         let snapshot = || self.snapshot.as_ref().map(|snapshot| Index(snapshot.metadata.index));
         self.entries.back().map(|entry| Index(entry.index)).or_else(snapshot)
@@ -83,7 +84,7 @@ impl Unstable {
         self.entries.get(position).map(|entry| Term(entry.term))
     }
 
-    /// Entries that nobody writes yet.
+    /// The entries whose write has not started yet.
     pub(crate) fn next_entries(&self) -> Vec<Entry> {
         self.entries.iter().skip(self.in_progress_len()).cloned().collect()
     }
@@ -101,12 +102,12 @@ impl Unstable {
         (self.in_progress.0 - self.offset.0) as usize
     }
 
-    /// The snapshot, if nobody writes it yet.
+    /// The snapshot, if its write has not started yet.
     pub(crate) fn next_snapshot(&self) -> Option<&Snapshot> {
         self.snapshot.as_ref().filter(|_| !self.snapshot_in_progress)
     }
 
-    /// Everything here is being written from now on.
+    /// Marks all entries and the snapshot as being written.
     pub(crate) fn accept_in_progress(&mut self) {
         if let Some(last) = self.entries.back() {
             self.in_progress = Index(last.index + 1);
@@ -114,21 +115,21 @@ impl Unstable {
         self.snapshot_in_progress = self.snapshot.is_some();
     }
 
-    /// Entries up to this one are stored, and no write that is under way replaces them; that
-    /// second part is the caller's promise.
+    /// Marks the entries up to `id` as persisted. The caller guarantees that no write in flight
+    /// overwrites them.
     pub(crate) fn stable_to(&mut self, id: EntryId) {
         let Some(term) = self.term(id.index) else {
-            // Usual: a write of promises alone speaks for the last entry again.
-            debug!(self.log, "entry at index {} missing from unstable log; ignoring", id.index);
+            // This is common: a write of the hard state alone attests the last entry again.
+            debug!(self.logger, "entry at index {} missing from unstable log; ignoring", id.index);
             return;
         };
         if id.index < self.offset {
-            info!(self.log, "entry at index {} matched unstable snapshot; ignoring", id.index);
+            info!(self.logger, "entry at index {} matched unstable snapshot; ignoring", id.index);
             return;
         }
         if term != id.term {
             info!(
-                self.log,
+                self.logger,
                 "entry at (index,term)=({},{}) mismatched with entry at ({},{}) in unstable log; ignoring",
                 id.index,
                 id.term,
@@ -143,7 +144,7 @@ impl Unstable {
         self.offset = id.index.next();
         self.in_progress = self.in_progress.max(self.offset);
         if self.entries.is_empty() {
-            // The room of a burst is given back.
+            // Release the capacity left by a burst.
             self.entries = VecDeque::new();
         }
     }
@@ -155,7 +156,7 @@ impl Unstable {
         }
     }
 
-    /// The log is this snapshot and nothing else.
+    /// Replaces all unstable entries with `snapshot`.
     pub(crate) fn restore(&mut self, snapshot: Snapshot) {
         self.offset = Index(snapshot.metadata.index + 1);
         self.in_progress = self.offset;
@@ -165,19 +166,19 @@ impl Unstable {
         self.snapshot_in_progress = false;
     }
 
-    /// Appends, after cutting what stands in the way.
+    /// Appends entries, truncating at the first one's index.
     pub(crate) fn truncate_and_append(&mut self, entries: Vec<Entry>) {
         let Some(first) = entries.first().map(|entry| Index(entry.index)) else {
             return;
         };
         if first <= self.offset && !(self.entries.is_empty() && first == self.offset) {
-            info!(self.log, "replace the unstable entries from index {first}");
+            info!(self.logger, "replace the unstable entries from index {first}");
             self.entries.clear();
             self.bytes = 0;
             self.offset = first;
             self.in_progress = first;
         } else if first < self.end() {
-            info!(self.log, "truncate the unstable entries before index {first}");
+            info!(self.logger, "truncate the unstable entries before index {first}");
             let cut = self.entries.split_off((first.0 - self.offset.0) as usize);
             self.bytes -= cut.iter().map(|entry| entry.data.len() as u64).sum::<u64>();
             self.in_progress = self.in_progress.min(first);
@@ -188,7 +189,7 @@ impl Unstable {
         self.check_invariants();
     }
 
-    /// The entries in `[low, high)`, all of which are here.
+    /// The entries in `[low, high)`, all of which must be unstable.
     pub(crate) fn range(&self, low: Index, high: Index) -> impl Iterator<Item = &Entry> {
         assert!(
             self.offset <= low && low <= high && high <= self.end(),

@@ -1,4 +1,4 @@
-//! Writes under way, and what replaces them meanwhile.
+//! Tests of writes in flight, and of entries that are replaced meanwhile.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ fn entries(from: u64, terms: &[u64]) -> Vec<Entry> {
 }
 
 fn unstable(from: u64, terms: &[u64]) -> Unstable {
-    let mut unstable = Unstable::new(Index(from), Log(Arc::new(NoLogger)));
+    let mut unstable = Unstable::new(Index(from), SharedLogger(Arc::new(NoLogger)));
     unstable.truncate_and_append(entries(from, terms));
     unstable
 }
@@ -29,7 +29,7 @@ fn id(term: u64, index: u64) -> EntryId {
 }
 
 #[test]
-fn stored_entries_leave_and_their_bytes_with_them() {
+fn stable_to_releases_entries_and_their_bytes() {
     let mut unstable = unstable(5, &[1, 1, 1]);
     assert_eq!(unstable.bytes(), 9);
     unstable.accept_in_progress();
@@ -50,7 +50,7 @@ fn an_acknowledgement_of_a_replaced_entry_is_ignored() {
 }
 
 #[test]
-fn cutting_in_the_middle_keeps_what_is_being_written_before_it() {
+fn truncation_keeps_earlier_entries_in_progress() {
     let mut unstable = unstable(5, &[1, 1, 1]);
     unstable.accept_in_progress();
     unstable.truncate_and_append(entries(7, &[2, 2]));
@@ -70,7 +70,7 @@ fn entries_before_the_offset_replace_everything() {
 }
 
 #[test]
-fn a_snapshot_gives_the_first_and_the_last_index_until_it_is_stored() {
+fn snapshot_determines_first_and_last_index_until_persisted() {
     let mut unstable = unstable(5, &[1]);
     let metadata = SnapshotMetadata { index: 9, term: 3, ..SnapshotMetadata::default() };
     unstable.restore(Snapshot { metadata, ..Snapshot::default() });

@@ -7,13 +7,13 @@ use types::{Index, MemberId};
 
 use super::{MajorityConfig, VoteResult};
 
-/// Two majorities, both of which a decision needs. `outgoing` is empty unless the configuration is
-/// in the middle of a change.
+/// Two voter sets; a decision needs a majority of each. `outgoing` is empty except during a
+/// configuration change.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct JointConfig {
-    /// The voters from now on.
+    /// The voters after the change.
     pub incoming: MajorityConfig,
-    /// The voters until the change is complete.
+    /// The voters before the change, which count until it is complete.
     pub outgoing: MajorityConfig,
 }
 
@@ -43,7 +43,7 @@ impl JointConfig {
         incoming.min(self.outgoing.committed_index(&acked))
     }
 
-    /// How a vote stands that needs both majorities.
+    /// The result of a vote that needs both majorities.
     #[must_use]
     pub fn vote_result(&self, vote: impl Fn(MemberId) -> Option<bool>) -> VoteResult {
         let incoming = self.incoming.vote_result(&vote);
@@ -57,7 +57,7 @@ impl JointConfig {
         }
     }
 
-    /// As [`MajorityConfig::describe`], over the voters of both halves.
+    /// Like [`MajorityConfig::describe`], over the voters of both halves.
     #[must_use]
     pub fn describe(&self, acked: impl Fn(MemberId) -> Option<Index>) -> String {
         MajorityConfig(self.ids()).describe(acked)

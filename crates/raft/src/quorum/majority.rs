@@ -7,7 +7,7 @@ use types::{Index, MemberId};
 
 use super::{EVERYTHING, VoteResult};
 
-/// As many voters as are sorted without an allocation.
+/// The number of voters that can be sorted without allocating.
 const VOTERS_INLINE: usize = 7;
 
 /// Voters that decide by majority. An empty set agrees to everything.
@@ -15,8 +15,8 @@ const VOTERS_INLINE: usize = 7;
 pub struct MajorityConfig(pub BTreeSet<MemberId>);
 
 impl MajorityConfig {
-    /// The highest index that a majority has acknowledged, given what each has; `None` and 0 count
-    /// alike. [`EVERYTHING`] if there are no voters.
+    /// The highest index that a majority has acknowledged, given each voter's acknowledged index;
+    /// `None` counts as 0. Returns [`EVERYTHING`] if there are no voters.
     #[must_use]
     pub fn committed_index(&self, acked: impl Fn(MemberId) -> Option<Index>) -> Index {
         let voters = self.0.len();
@@ -38,7 +38,7 @@ impl MajorityConfig {
         indexes[voters - (voters / 2 + 1)]
     }
 
-    /// How a vote stands, given each voter's vote so far. Nobody's vote is needed without voters.
+    /// The result of a vote, given each voter's vote so far. An empty set always wins.
     #[must_use]
     pub fn vote_result(&self, vote: impl Fn(MemberId) -> Option<bool>) -> VoteResult {
         if self.0.is_empty() {
@@ -62,7 +62,7 @@ impl MajorityConfig {
         }
     }
 
-    /// A drawing of who has acknowledged how much, a line per voter, as etcd-raft's scripts have it.
+    /// A bar chart of the acknowledged indexes, one line per voter, as in etcd-raft's test scripts.
     #[must_use]
     pub fn describe(&self, acked: impl Fn(MemberId) -> Option<Index>) -> String {
         use std::fmt::Write;
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_majority_commits_nothing() {
+    fn acknowledgements_from_a_minority_commit_nothing() {
         assert_eq!(config(3).committed_index(|id| (id.0 == 1).then_some(Index(5))), Index(0));
     }
 }

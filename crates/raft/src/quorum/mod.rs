@@ -1,6 +1,6 @@
-//! The arithmetic of majorities: what is committed, and how a vote stands.
+//! Quorum arithmetic: the commit index and the result of a vote.
 //!
-//! Knows nothing of logs or messages.
+//! The module knows nothing of logs or messages.
 
 mod joint;
 mod majority;
@@ -13,14 +13,14 @@ pub use joint::JointConfig;
 pub use majority::MajorityConfig;
 pub(crate) use majority::write_ids;
 
-/// How a vote stands.
+/// The result of a vote so far.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 pub enum VoteResult {
-    /// The missing votes can still decide it.
+    /// The outcome depends on votes that have not arrived.
     Pending,
-    /// It cannot be won any more.
+    /// A quorum can no longer be reached.
     Lost,
-    /// A quorum is in favour.
+    /// A quorum has granted its vote.
     Won,
 }
 
@@ -34,5 +34,6 @@ impl fmt::Display for VoteResult {
     }
 }
 
-/// What an empty majority has committed: everything, so that it never holds back the other half.
+/// The commit index of an empty voter set: the maximum, so that it never holds back the other half
+/// of a joint configuration.
 pub const EVERYTHING: Index = Index(u64::MAX);

@@ -1,4 +1,4 @@
-//! A follower takes entries and heartbeats.
+//! How a follower handles appends and heartbeats.
 
 use proto::raftpb::{Message, MessageType};
 use types::{Index, MemberId, Term};
@@ -20,7 +20,7 @@ impl<S: Storage> Raft<S> {
             self.send(Message { index: committed.0, ..response });
             return Ok(());
         }
-        if self.is_overfull(&m) {
+        if self.exceeds_unstable_limit(&m) {
             return Ok(());
         }
         let commit = Index(m.commit);
@@ -36,13 +36,13 @@ impl<S: Storage> Raft<S> {
             self.id,
             self.log.term_or_zero(index)
         );
-        self.refuse_append(from, index, log_term);
+        self.reject_append(from, index, log_term);
         Ok(())
     }
 
-    /// Refuses, with a guess where the logs may meet: entries here of a higher term than what the
-    /// leader has there cannot be in its log, so they are skipped.
-    fn refuse_append(&mut self, from: MemberId, index: Index, log_term: Term) {
+    /// Rejects an append, with a hint of where the logs may match. The hint skips local entries
+    /// whose term is above the leader's `log_term`, because they cannot be in the leader's log.
+    fn reject_append(&mut self, from: MemberId, index: Index, log_term: Term) {
         let start = index.min(self.log.last_index());
         let hint = self.log.find_conflict_by_term(start, log_term);
         self.send(Message {
@@ -54,9 +54,9 @@ impl<S: Storage> Raft<S> {
         });
     }
 
-    /// Whether taking these entries would hold more unstored bytes than allowed. Then the append
-    /// counts as lost on its way, and the leader sends it again.
-    fn is_overfull(&self, m: &Message) -> bool {
+    /// Whether accepting these entries would exceed the limit on unpersisted bytes. If so, the
+    /// append is dropped as if lost in transit, and the leader resends it.
+    fn exceeds_unstable_limit(&self, m: &Message) -> bool {
         let held = self.log.unstable.bytes();
         let size = payload_size(&m.entries);
         let overfull =
@@ -76,9 +76,9 @@ impl<S: Storage> Raft<S> {
     pub(super) fn on_heartbeat(&mut self, m: Message) -> Result<()> {
         let (commit, last) = (Index(m.commit), self.log.last_index());
         if commit > last {
-            // The leader says no more than what this member has acknowledged.
+            // A leader never sends a commit index above what this member has acknowledged.
             let lost = Error::LogLost { commit, last };
-            assert!(!env::planted!("heartbeat-beyond-log"), "{lost}");
+            env::planted!("heartbeat-beyond-log", { panic!("{lost}") });
             error!(self.logger, "{lost}");
             return Err(lost);
         }

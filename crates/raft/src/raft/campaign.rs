@@ -1,4 +1,4 @@
-//! A member wants to lead.
+//! Starts elections.
 
 use bytes::Bytes;
 use proto::raftpb::{Message, MessageType};
@@ -11,32 +11,30 @@ use crate::log::EntryId;
 use crate::logger::{debug, info, warning};
 use crate::storage::Storage;
 
-/// The context of a vote request that comes from a transfer of leadership; such a one is heard
-/// even where a leader is known.
+/// The context of a vote request that results from a leadership transfer. Voters consider such a
+/// request even if they know a leader.
 pub(super) const CAMPAIGN_TRANSFER: &[u8] = b"CampaignTransfer";
 
-/// Why and how a member campaigns.
+/// The kind of campaign.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Campaign {
-    /// It asks first whether it would win.
+    /// A pre-vote, which checks whether an election could be won.
     PreElection,
-    /// It asks for votes.
+    /// A regular election.
     Election,
-    /// The leader told it to take over; it asks for votes.
+    /// An election that the leader requested in order to transfer leadership.
     Transfer,
 }
 
 impl<S: Storage> Raft<S> {
-    /// Starts a campaign unless this member may not.
+    /// Starts a campaign if this member is eligible.
     pub(super) fn start_campaign(&mut self, campaign: Campaign) {
         let (id, term) = (self.id, self.term);
         if self.role == Role::Leader {
             debug!(self.logger, "{id} ignoring MsgHup because already leader");
         } else if !self.promotable() {
             warning!(self.logger, "{id} is unpromotable and can not campaign");
-        } else if self.has_unapplied_conf_changes()
-            && !env::planted!("campaign-with-unapplied-change")
-        {
+        } else if self.has_unapplied_conf_changes() {
             warning!(
                 self.logger,
                 "{id} cannot campaign at term {term} since there are still pending configuration changes to apply"
@@ -45,7 +43,7 @@ impl<S: Storage> Raft<S> {
             warning!(
                 self.logger,
                 "{id} cannot campaign at term {term} since its storage has not acknowledged an append for {} ticks",
-                self.stall.silence()
+                self.stall.stalled_ticks()
             );
         } else {
             info!(self.logger, "{id} is starting a new election at term {term}");
@@ -53,19 +51,20 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// Whether this member could lead: it votes, and has no snapshot to install first.
+    /// Whether this member could become leader: it is a voter and has no pending snapshot.
     pub(super) fn promotable(&self) -> bool {
         let voter = self.tracker.get(self.id).is_some_and(|own| !own.is_learner);
         voter && !self.log.has_pending_snapshot()
     }
 
-    /// Whether a committed configuration change waits to be applied: this member may not know who
-    /// votes. Entries whose contents are out of memory count as one.
+    /// Whether a committed configuration change is not applied yet, in which case this member may
+    /// not know the current voters. Also true if the entries are evicted from memory.
     fn has_unapplied_conf_changes(&self) -> bool {
         use proto::raftpb::EntryType::Normal;
 
         let mut low = self.log.applying.applied().next();
         let high = self.log.committed.next();
+        env::planted!("campaign-with-unapplied-change", high = low);
         let page = self.log.applying.size_max();
         while low < high {
             match self.log.slice(low, high, page) {
@@ -84,7 +83,7 @@ impl<S: Storage> Raft<S> {
     pub(super) fn campaign(&mut self, campaign: Campaign) {
         let (kind, term) = if campaign == Campaign::PreElection {
             self.become_pre_candidate();
-            // It asks about the term that it would campaign in.
+            // A pre-vote carries the term that the election would have.
             (MessageType::PreVote, Term(self.term.0 + 1))
         } else {
             self.become_candidate();
@@ -97,7 +96,7 @@ impl<S: Storage> Raft<S> {
         let EntryId { term: last_term, index: last } = self.log.last_id();
         for id in self.tracker.config().voters.ids() {
             if id == self.id {
-                // Its own vote counts when it is stored.
+                // The candidate's own vote counts only once it is persisted.
                 let own = message(vote_response(kind), id);
                 self.send(Message { term: term.0, ..own });
                 continue;

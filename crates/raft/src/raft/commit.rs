@@ -1,4 +1,4 @@
-//! What a leader may call committed, and what follows when it is applied.
+//! Advances the leader's commit index, and reacts to applied entries.
 
 use proto::raftpb::{Entry, EntryType, Message, MessageType, Snapshot};
 use types::Index;
@@ -9,27 +9,28 @@ use crate::logger::{debug, info};
 use crate::storage::Storage;
 
 impl<S: Storage> Raft<S> {
-    /// Commits what a quorum has stored; true if that is news.
+    /// Commits the entries that a quorum has persisted; returns true if the commit index advanced.
     pub(super) fn maybe_commit(&mut self) -> bool {
         let index = self.tracker.committed();
-        let is_of_any = env::planted!("old-term-commits");
-        let term = if is_of_any { self.log.term_or_zero(index) } else { self.term };
+        let term = self.term;
+        env::planted!("old-term-commits", term = self.log.term_or_zero(index));
         self.log.maybe_commit(EntryId { term, index })
     }
 
-    /// Everything up to `index` is applied, `size` bytes of it from jobs.
+    /// Records that all entries up to `index` are applied, releasing `size` outstanding bytes.
     pub(super) fn applied_to(&mut self, index: Index, size: u64) {
         let applied = index.max(self.log.applying.applied());
         self.log.applied_to(applied, size);
         let auto_leave = self.tracker.config().auto_leave;
         if auto_leave && applied >= self.pending_conf_index && self.role == Role::Leader {
-            self.leave_joint_by_itself();
+            self.auto_leave_joint();
         }
     }
 
-    /// Proposes to leave the joint configuration. A transfer of leadership refuses it; then the
-    /// next leader, or the next applied entry, tries again. Without content it never lacks room.
-    fn leave_joint_by_itself(&mut self) {
+    /// Proposes to leave the joint configuration. The proposal is dropped during a leadership
+    /// transfer; it is then retried by the next leader or after the next applied entry. Its payload
+    /// is empty, so the size limit never drops it.
+    fn auto_leave_joint(&mut self) {
         let leave = Entry { entry_type: EntryType::ConfChangeV2, ..Entry::default() };
         let proposal =
             Message { message_type: MessageType::Prop, entries: vec![leave], ..Message::default() };
@@ -47,7 +48,7 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// A snapshot is stored and is the state now.
+    /// Records that a snapshot is persisted and applied.
     pub(super) fn snapshot_installed(&mut self, snapshot: &Snapshot) {
         let index = Index(snapshot.metadata.index);
         self.log.unstable.stable_snapshot_to(index);

@@ -1,4 +1,4 @@
-//! A configuration takes effect.
+//! Applies configuration changes.
 
 use proto::raftpb::{ConfChangeV2, ConfState};
 use types::MemberId;
@@ -19,8 +19,8 @@ impl<S: Storage> Raft<S> {
         Ok(self.switch_to_config(changed))
     }
 
-    /// Uses a configuration from now on, and does what follows from it at once: with other voters
-    /// more may be committed, new members get entries, a removed leader steps down if it should.
+    /// Switches to a configuration and acts on it immediately: a different quorum may commit more
+    /// entries, new members are sent entries, and a removed leader steps down if configured to.
     pub(super) fn switch_to_config(&mut self, changed: Changed) -> ConfState {
         self.tracker.switch(changed, self.log.last_index());
         let config = self.tracker.config();
@@ -42,13 +42,13 @@ impl<S: Storage> Raft<S> {
                 self.maybe_send_append(id, Empty::Skip);
             }
         }
-        self.abort_transfer_to_outsider();
-        // Voters that did not answer may be gone.
-        self.answer_confirmed_reads();
+        self.abort_transfer_to_non_voter();
+        // The voters that had not responded may have been removed.
+        self.respond_to_confirmed_reads();
         state
     }
 
-    fn abort_transfer_to_outsider(&mut self) {
+    fn abort_transfer_to_non_voter(&mut self) {
         let transferee: MemberId = self.lead_transferee;
         if transferee != NONE && !self.tracker.config().voters.contains(transferee) {
             self.abort_leader_transfer();

@@ -1,10 +1,11 @@
-//! The consensus of one member, message by message as etcd's raft library has it.
+//! The raft state machine of one member, compatible message for message with etcd-raft.
 //!
-//! Takes messages and ticks, changes its state, and leaves messages behind. Knows no clock, file,
-//! thread or socket, and not who drives it: `raw_node` does that.
+//! It consumes messages and ticks, updates its state and queues outgoing messages. It uses no
+//! clock, file, thread or socket; `raw_node` is its interface to the driver.
 //!
-//! Invariants: terms, commit and applied indexes never fall; only a voter campaigns; what a member
-//! says about its vote or its log waits in `messages_after_append` until that is stored.
+//! Invariants: the term and the commit and applied indexes never decrease; only a voter campaigns;
+//! a message that depends on the member's vote or log waits in `messages_after_append` until that
+//! state is persisted.
 
 mod append;
 mod campaign;
@@ -36,13 +37,13 @@ use types::{Index, MemberId, Term};
 use crate::config::{ReadOnlyOption, StorageWrites};
 use crate::log::RaftLog;
 use crate::log_read::LogReads;
-use crate::logger::Log;
+use crate::logger::SharedLogger;
 use crate::read_only::{ReadOnly, ReadState};
 use crate::tracker::Tracker;
 
 pub use role::{Role, SoftState};
 
-/// The settings that hold for a member's life.
+/// The settings that are fixed for a member's lifetime.
 pub(crate) struct Settings {
     pub(crate) election_tick: u32,
     pub(crate) heartbeat_tick: u32,
@@ -59,42 +60,44 @@ pub(crate) struct Settings {
     pub(crate) step_down_on_stalled_append: bool,
 }
 
-/// One member.
+/// The raft state of one member.
 pub(crate) struct Raft<S> {
     pub(crate) id: MemberId,
     pub(crate) term: Term,
-    /// Who got this member's vote in `term`.
+    /// The candidate that this member voted for in `term`.
     pub(crate) vote: MemberId,
     pub(crate) role: Role,
     pub(crate) lead: MemberId,
     pub(crate) log: RaftLog<S>,
     pub(crate) tracker: Tracker,
     pub(crate) read_states: Vec<ReadState>,
-    /// To be sent at once; all to others.
+    /// Messages to send immediately, all to other members.
     pub(crate) messages: Vec<Message>,
-    /// To be sent when everything unstable at the time is stored; also to this member.
+    /// Messages to send once the state that was unstable when they were queued is persisted. Some
+    /// are addressed to this member.
     pub(crate) messages_after_append: Vec<Message>,
-    /// Who is to lead next.
+    /// The target of the leadership transfer in progress, or `NONE`.
     pub(crate) lead_transferee: MemberId,
-    /// At or after the last configuration change in the log that may not be applied yet; another
-    /// one is proposed only when everything up to here is applied.
+    /// An index at or after the last configuration change in the log that may be unapplied. Another
+    /// change is accepted only once this index is applied.
     pending_conf_index: Index,
-    /// A leader's proposals that are not applied, in bytes; may be too low, never too high.
+    /// The size of the leader's unapplied proposals, in bytes. May underestimate, never
+    /// overestimates.
     uncommitted_size: u64,
     read_only: ReadOnly,
     /// Reads that wait for the first commit of this leader's term.
     pending_reads: Vec<Message>,
-    /// Ticks since the election timeout was last started: a follower heard from its leader, a
-    /// leader looked at its quorum.
+    /// Ticks since the election timer was reset: on a follower by a message from the leader, on a
+    /// leader by the quorum check.
     election_elapsed: u32,
     heartbeat_elapsed: u32,
-    /// Somewhere in `election_tick..2 * election_tick`.
+    /// A random value in `election_tick..2 * election_tick`.
     pub(crate) randomized_election_timeout: u32,
     pub(crate) log_reads: LogReads,
-    pub(crate) stall: stall::AppendWatch,
+    pub(crate) stall: stall::StallDetector,
     pub(crate) settings: Settings,
     rng: Box<dyn Rng>,
-    logger: Log,
+    logger: SharedLogger,
 }
 
 impl<S> Raft<S> {

@@ -1,4 +1,4 @@
-//! What followers, and the transport to them, tell their leader.
+//! How the leader handles responses from followers and reports from the transport.
 
 use proto::raftpb::Message;
 use types::{Index, MemberId, Term};
@@ -16,16 +16,16 @@ impl<S: Storage> Raft<S> {
             progress.recent_active = true;
         }
         if m.reject {
-            self.on_append_refused(m);
+            self.on_append_rejected(m);
         } else {
             self.on_append_acknowledged(from, Index(m.index));
         }
     }
 
-    /// The logs do not meet where the append stood. The follower says where they may; what this
-    /// log knows can rule that out and lead further back, a whole term at a time: an entry here of
-    /// a higher term than the follower's last candidate cannot be in its log before that.
-    fn on_append_refused(&mut self, m: &Message) {
+    /// Handles a rejected append. The follower's hint says where the logs may match. The leader can
+    /// move the probe further back, a whole term at a time: its entries with a term above the
+    /// follower's at the hint cannot be in the follower's log at or before the hint.
+    fn on_append_rejected(&mut self, m: &Message) {
         let from = MemberId(m.from);
         let (rejected, hint) = (Index(m.index), Index(m.reject_hint));
         debug!(
@@ -56,7 +56,7 @@ impl<S: Storage> Raft<S> {
         let Some(progress) = self.tracker.get_mut(from) else {
             return;
         };
-        // An old index is still news if it brings a probed follower back.
+        // An already acknowledged index still matters if it takes the follower out of `Probe`.
         let probed = progress.state == ProgressState::Probe && progress.matched == index;
         if !progress.maybe_update(index) && !probed {
             return;
@@ -64,7 +64,7 @@ impl<S: Storage> Raft<S> {
         match progress.state {
             ProgressState::Probe => progress.become_replicate(),
             ProgressState::Replicate => progress.inflights.free_to(index),
-            // Whatever snapshot it got, it meets this log.
+            // Whichever snapshot the follower received, it can now catch up from this log.
             ProgressState::Snapshot if progress.matched.next() >= first => {
                 debug!(
                     self.logger,
@@ -88,7 +88,7 @@ impl<S: Storage> Raft<S> {
             self.release_pending_reads();
             self.broadcast_append();
         } else if from != self.id && bump(self) {
-            // Sooner than the next heartbeat would say it.
+            // Send the commit index now instead of with the next heartbeat.
             self.send_append(from);
         }
         if from != self.id {
@@ -109,11 +109,11 @@ impl<S: Storage> Raft<S> {
         }
         if self.settings.read_only == ReadOnlyOption::Safe && !context.is_empty() {
             self.read_only.receive(from, context);
-            self.answer_confirmed_reads();
+            self.respond_to_confirmed_reads();
         }
     }
 
-    /// A snapshot reached the follower, or did not.
+    /// Handles the transport's report on a snapshot transfer.
     pub(super) fn on_snapshot_status(&mut self, m: &Message) {
         let from = MemberId(m.from);
         let Some(progress) = self.tracker.get_mut(from) else {
@@ -124,7 +124,7 @@ impl<S: Storage> Raft<S> {
         }
         let outcome = if m.reject { "failed" } else { "succeeded" };
         if m.reject {
-            // Nothing was installed, so the search begins behind what is known to match.
+            // The snapshot was not installed, so probing resumes after the match index.
             progress.pending_snapshot = Index(0);
         }
         progress.become_probe();
@@ -133,11 +133,11 @@ impl<S: Storage> Raft<S> {
             "{} snapshot {outcome}, resumed sending replication messages to {from} [{progress}]",
             self.id
         );
-        // Its answer to the snapshot, or the next heartbeat, comes before the next append.
+        // Wait for the response to the snapshot, or for the next heartbeat, before appending.
         progress.flow_paused = true;
     }
 
-    /// Appends sent ahead are probably lost.
+    /// Handles an unreachable follower: the appends in flight are probably lost.
     pub(super) fn on_unreachable(&mut self, from: MemberId) {
         let Some(progress) = self.tracker.get_mut(from) else {
             return;
@@ -151,7 +151,7 @@ impl<S: Storage> Raft<S> {
         );
     }
 
-    /// Tells a member to take over once it has the whole log.
+    /// Sends `MsgTimeoutNow` to the transferee once it has the whole log.
     fn continue_transfer(&mut self, from: MemberId) {
         let last = self.log.last_index();
         let caught_up = self.tracker.get(from).is_some_and(|progress| progress.matched == last);

@@ -1,4 +1,4 @@
-//! A leader takes proposals into its log.
+//! How the leader appends proposals to its log.
 
 use proto::raftpb::{Entry, Message, MessageType};
 use types::Index;
@@ -16,7 +16,7 @@ use crate::storage::Storage;
 impl<S: Storage> Raft<S> {
     pub(super) fn on_proposal(&mut self, mut m: Message) -> Result<()> {
         if self.tracker.get(self.id).is_none() {
-            // It was removed while it led.
+            // This member was removed while it was the leader.
             return Err(Error::ProposalDropped);
         }
         if self.lead_transferee != NONE {
@@ -45,8 +45,8 @@ impl<S: Storage> Raft<S> {
         Ok(())
     }
 
-    /// Lets a configuration change into the log, or an empty entry in its place if it cannot be
-    /// one now. Only one may be in the log and not applied, or majorities could miss each other.
+    /// Accepts a configuration change, or replaces it with an empty entry if it is not allowed now.
+    /// At most one change may be unapplied in the log; otherwise quorums might not overlap.
     fn check_conf_change(
         &mut self,
         entries: &mut [Entry],
@@ -85,11 +85,12 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// Appends entries of this leader's; false if the log's uncommitted part is full.
+    /// Appends entries in the leader's term; returns false if the uncommitted size limit is
+    /// reached.
     pub(super) fn append_entries(&mut self, mut entries: Vec<Entry>) -> bool {
         let size = payload_size(&entries);
         let total = self.uncommitted_size.saturating_add(size);
-        // A single proposal of any size finds room, and so do entries without content.
+        // A single proposal of any size is accepted, and so are entries without payload.
         let refused =
             self.uncommitted_size > 0 && size > 0 && total > self.settings.uncommitted_size_max;
         if refused {
@@ -107,13 +108,14 @@ impl<S: Storage> Raft<S> {
             entry.index = index;
         }
         let last = self.log.append(entries);
-        // The leader counts its own entries when they are stored, by its own acknowledgement.
+        // The leader acknowledges its own entries, so they count towards a quorum only once
+        // persisted.
         let own = message(MessageType::AppResp, self.id);
         self.send(Message { index: last.0, ..own });
         true
     }
 
-    /// Gives room back for entries that are applied.
+    /// Releases the size of applied entries from the uncommitted size.
     pub(super) fn reduce_uncommitted_size(&mut self, entries: &[Entry]) {
         self.uncommitted_size = self.uncommitted_size.saturating_sub(payload_size(entries));
     }

@@ -1,4 +1,4 @@
-//! Whatever messages come in, a member neither panics nor contradicts itself.
+//! Tests that no sequence of messages makes a member panic or violate its invariants.
 
 use bytes::Bytes;
 use env::{Rng, SeededRng};
@@ -55,8 +55,8 @@ fn random_message(rng: &mut SeededRng, now: u64) -> Message {
 }
 
 #[test]
-fn random_messages_never_bring_a_member_down() {
-    let (mut taken, mut refused, mut led) = (0, 0, 0);
+fn random_messages_never_cause_a_panic() {
+    let (mut accepted, mut rejected, mut led) = (0, 0, 0);
     for seed in 0..600 {
         let mut rng = SeededRng::new(seed);
         let mut node = member(1, &[1, 2, 3], |config| {
@@ -73,8 +73,8 @@ fn random_messages_never_bring_a_member_down() {
                 }
                 2 => node.campaign(),
                 _ => match node.step(random_message(&mut rng, node.term().0)) {
-                    Ok(()) => taken += 1,
-                    Err(_) => refused += 1,
+                    Ok(()) => accepted += 1,
+                    Err(_) => rejected += 1,
                 },
             }
             led += u64::from(node.status().is_leader());
@@ -85,6 +85,6 @@ fn random_messages_never_bring_a_member_down() {
             }
         }
     }
-    let varied = taken > 5_000 && refused > 5_000 && led > 1_000;
-    assert!(varied, "{taken} taken, {refused} refused, {led} times leader");
+    let varied = accepted > 5_000 && rejected > 5_000 && led > 1_000;
+    assert!(varied, "{accepted} accepted, {rejected} rejected, {led} times leader");
 }

@@ -1,4 +1,4 @@
-//! Reads that see everything that was committed before them.
+//! Linearizable reads through the read index protocol.
 
 use proto::raftpb::{Message, MessageType};
 use types::{Index, MemberId};
@@ -12,12 +12,13 @@ use crate::read_only::{READS_MAX, ReadState};
 use crate::storage::Storage;
 
 impl<S: Storage> Raft<S> {
-    /// A leader takes a read. Before its term's first commit it does not know what is committed,
-    /// so the read waits for that; also where this member is the only voter, since the stored
-    /// commit index may be behind what was answered before a restart.
+    /// Handles a read index request on the leader. Until the first commit of its term the leader
+    /// does not know the commit index, so the read waits. This also applies to a sole voter, whose
+    /// persisted commit index may be lower than one that it acknowledged before a restart.
     pub(super) fn on_read_index(&mut self, m: Message) {
-        let is_new = !self.committed_in_current_term();
-        if is_new && !env::planted!("read-before-first-commit") {
+        let must_wait = !self.committed_in_current_term();
+        env::planted!("read-before-first-commit", must_wait = false);
+        if must_wait {
             if self.pending_reads.len() < READS_MAX {
                 self.pending_reads.push(m);
             } else {
@@ -29,15 +30,15 @@ impl<S: Storage> Raft<S> {
             }
             return;
         }
-        self.take_read(m);
+        self.start_read(m);
     }
 
-    fn take_read(&mut self, m: Message) {
+    fn start_read(&mut self, m: Message) {
         let committed = self.log.committed;
-        // A leader that was removed is not the voter who decides alone.
+        // The sole voter may be another member, if this leader was removed.
         let decides_alone = self.tracker.config().sole_voter() == Some(self.id);
         if decides_alone || self.settings.read_only == ReadOnlyOption::LeaseBased {
-            self.answer_read(m, committed);
+            self.respond_to_read(m, committed);
             return;
         }
         if !self.read_only.add(committed, m) {
@@ -47,17 +48,17 @@ impl<S: Storage> Raft<S> {
         let context = self.read_only.heartbeat_context();
         self.read_only.receive(self.id, &context);
         self.broadcast_heartbeat();
-        // Both halves of a joint configuration may be this member alone.
-        self.answer_confirmed_reads();
+        // Both halves of a joint configuration may consist of this member alone.
+        self.respond_to_confirmed_reads();
     }
 
-    pub(super) fn answer_confirmed_reads(&mut self) {
+    pub(super) fn respond_to_confirmed_reads(&mut self) {
         for read in self.read_only.advance(&self.tracker.config().voters) {
-            self.answer_read(read.message, read.index);
+            self.respond_to_read(read.message, read.index);
         }
     }
 
-    fn answer_read(&mut self, mut request: Message, index: Index) {
+    fn respond_to_read(&mut self, mut request: Message, index: Index) {
         let from = MemberId(request.from);
         if from == NONE || from == self.id {
             let context = request.entries.pop().map(|entry| entry.data).unwrap_or_default();
@@ -68,7 +69,7 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// Takes the reads that waited for this term's first commit.
+    /// Starts the reads that were waiting for this term's first commit.
     pub(super) fn release_pending_reads(&mut self) {
         if self.pending_reads.is_empty() {
             return;
@@ -81,7 +82,7 @@ impl<S: Storage> Raft<S> {
             return;
         }
         for m in std::mem::take(&mut self.pending_reads) {
-            self.take_read(m);
+            self.start_read(m);
         }
     }
 

@@ -1,4 +1,4 @@
-//! A leader brings its log to the others.
+//! How the leader replicates its log to followers.
 
 use bytes::Bytes;
 use proto::raftpb::{Message, MessageType};
@@ -11,7 +11,7 @@ use crate::logger::debug;
 use crate::storage::{Storage, StorageError};
 use crate::tracker::ProgressState;
 
-/// Whether an append without entries is worth sending, for its commit index or as a probe.
+/// Whether to send an append without entries, to carry the commit index or as a probe.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Empty {
     Send,
@@ -24,12 +24,13 @@ impl<S: Storage> Raft<S> {
         self.maybe_send_append(to, Empty::Send);
     }
 
-    /// Sends as many appends as there are entries and room for.
+    /// Sends appends until there are no more entries or the follower's flow is paused.
     pub(super) fn send_all_appends(&mut self, to: MemberId) {
         while self.maybe_send_append(to, Empty::Skip) {}
     }
 
-    /// Sends one append, or a snapshot if the entries are compacted; false if nothing was sent.
+    /// Sends one append, or a snapshot if the entries are compacted; returns false if nothing was
+    /// sent.
     pub(super) fn maybe_send_append(&mut self, to: MemberId, empty: Empty) -> bool {
         let Some(progress) = self.tracker.get(to) else {
             return false;
@@ -38,8 +39,8 @@ impl<S: Storage> Raft<S> {
             return false;
         }
         let next = progress.next;
-        // A full window lets only empty appends through: if everything in it was lost, their
-        // refusal is what gets the follower going again.
+        // A full window allows only empty appends. If all appends in flight were lost, the
+        // rejection of an empty one restarts replication.
         let throttled = progress.state == ProgressState::Replicate && progress.inflights.is_full();
         let prev = Index(next.0 - 1);
         let Ok(prev_term) = self.log.term(prev) else {
@@ -59,12 +60,12 @@ impl<S: Storage> Raft<S> {
             commit: self.log.committed.0,
             ..message(MessageType::App, to)
         };
-        self.note_sent(to, &append);
+        self.record_sent(to, &append);
         self.send(append);
         true
     }
 
-    /// Entries from `next` on; none while their contents are fetched into memory.
+    /// The entries from `next` on; empty while they are being read back into memory.
     fn entries_for(
         &mut self,
         to: MemberId,
@@ -73,14 +74,14 @@ impl<S: Storage> Raft<S> {
         let size_max = self.settings.size_per_message_max;
         match self.log.entries(next, size_max) {
             Err(StorageError::Unavailable) => {
-                self.log_reads.want_for_follower(to, self.log.stored_range(next), size_max);
+                self.log_reads.request_for_follower(to, self.log.stored_range(next), size_max);
                 Ok(Vec::new())
             }
             result => result,
         }
     }
 
-    fn note_sent(&mut self, to: MemberId, append: &Message) {
+    fn record_sent(&mut self, to: MemberId, append: &Message) {
         let committed = self.log.committed;
         if let Some(progress) = self.tracker.get_mut(to) {
             progress.sent_entries(append.entries.len(), payload_size(&append.entries));
@@ -120,15 +121,15 @@ impl<S: Storage> Raft<S> {
         true
     }
 
-    /// Sends entries or the commit index to everybody.
+    /// Sends entries or the commit index to all other members.
     pub(super) fn broadcast_append(&mut self) {
         for id in self.tracker.others(self.id) {
             self.send_append(id);
         }
     }
 
-    /// Sends a sign of life to everybody, and the question whether this member still leads if
-    /// reads wait for the answer.
+    /// Sends a heartbeat to all other members. If reads are pending, its context requests their
+    /// confirmation.
     pub(super) fn broadcast_heartbeat(&mut self) {
         let context = self.read_only.heartbeat_context();
         for id in self.tracker.others(self.id) {
@@ -141,16 +142,16 @@ impl<S: Storage> Raft<S> {
         let Some(progress) = self.tracker.get_mut(to) else {
             return;
         };
-        // A commit index beyond what is known to match would commit other entries there.
+        // A commit index above the match index could commit divergent entries on the follower.
         let commit = progress.matched.min(committed);
         progress.sent_commit(commit);
         self.send(Message { commit: commit.0, context, ..message(MessageType::Heartbeat, to) });
     }
 
-    /// Tries again what waited for entries to come into memory, now that the request from `low` on
-    /// is answered.
+    /// Retries the work that was waiting for evicted entries, now that the read from `low` has
+    /// completed.
     pub(crate) fn log_read_done(&mut self, low: Index) {
-        self.log_reads.answered(low);
+        self.log_reads.complete(low);
         self.log.applying.set_reading(false);
         for id in self.log_reads.take_followers() {
             if self.role == super::Role::Leader {

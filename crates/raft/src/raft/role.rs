@@ -1,4 +1,4 @@
-//! What a member is, and how it becomes something else.
+//! Roles and the transitions between them.
 
 use std::fmt;
 
@@ -10,17 +10,17 @@ use crate::logger::info;
 use crate::read_only::ReadOnly;
 use crate::storage::Storage;
 
-/// What a member is in its term.
+/// A member's role in its current term.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Hash)]
 pub enum Role {
-    /// It takes entries from a leader, if there is one.
+    /// Accepts entries from the leader, if there is one.
     #[default]
     Follower,
-    /// It asks for votes.
+    /// Requests votes to become the leader.
     Candidate,
-    /// It decides what is in the log.
+    /// Appends entries and replicates them.
     Leader,
-    /// It asks whether it would get votes, its term unchanged.
+    /// Requests pre-votes, without incrementing its term.
     PreCandidate,
 }
 
@@ -35,12 +35,12 @@ impl fmt::Display for Role {
     }
 }
 
-/// What changes without having to be stored.
+/// Volatile state, which is not persisted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct SoftState {
     /// The leader; 0 if none is known.
     pub lead: MemberId,
-    /// What this member is.
+    /// This member's role.
     pub role: Role,
 }
 
@@ -77,8 +77,8 @@ impl<S: Storage> Raft<S> {
         let own = self.tracker.get_mut(self.id).expect("only a tracked voter is elected");
         own.become_replicate();
         own.recent_active = true;
-        // There may or may not be a configuration change behind what is applied; to wait for all
-        // of it is cheaper than to look.
+        // The unapplied entries may include a configuration change. Waiting for all of them is
+        // cheaper than scanning them.
         self.pending_conf_index = self.log.last_index();
         let first = vec![proto::raftpb::Entry::default()];
         assert!(self.append_entries(first), "an empty entry always finds room");
@@ -104,7 +104,7 @@ impl<S: Storage> Raft<S> {
         self.pending_conf_index = Index(0);
         self.uncommitted_size = 0;
         self.read_only = ReadOnly::default();
-        self.log_reads.forget_followers();
+        self.log_reads.clear_followers();
     }
 
     fn reset_randomized_election_timeout(&mut self) {

@@ -1,4 +1,4 @@
-//! How messages leave.
+//! Queues outgoing messages.
 
 use proto::raftpb::{Message, MessageType};
 use types::MemberId;
@@ -6,18 +6,19 @@ use types::MemberId;
 use super::Raft;
 use crate::storage::Storage;
 
-/// A message of this kind to this member, everything else empty.
+/// A message with only its type and recipient set.
 pub(super) fn message(kind: MessageType, to: MemberId) -> Message {
     Message { message_type: kind, to: to.0, ..Message::default() }
 }
 
 impl<S: Storage> Raft<S> {
-    /// Puts a message where it leaves at the right time, with sender and term.
+    /// Sets the sender and term, and queues the message to be sent immediately or after the next
+    /// append.
     ///
-    /// What rests on this member's own promises, its vote and its entries, may leave only when
-    /// they are stored (Raft thesis 3.8); refusals too, since they may rest on them as well. So does
-    /// a request for votes: who forgets its term and its last entries would ask for the same term
-    /// again, with another log, and could lead it twice.
+    /// A response that depends on this member's vote or entries may be sent only once they are
+    /// persisted (Raft thesis 3.8). That includes rejections, which may depend on them too. It also
+    /// includes vote requests: a candidate that lost its term and its last entries in a crash would
+    /// campaign for the same term again with a different log, and could lead that term twice.
     pub(super) fn send(&mut self, mut message: Message) {
         use MessageType::{AppResp, PreVote, PreVoteResp, Prop, ReadIndex, Vote, VoteResp};
 
@@ -29,7 +30,7 @@ impl<S: Storage> Raft<S> {
             assert_ne!(message.term, 0, "term should be set when sending {kind}");
         } else {
             assert_eq!(message.term, 0, "term should not be set when sending {kind}");
-            // These two go to whoever leads, in whatever term.
+            // These two are forwarded to the current leader, whatever its term.
             if !matches!(kind, Prop | ReadIndex) {
                 message.term = self.term.0;
             }

@@ -1,4 +1,4 @@
-//! A follower gets a snapshot in place of entries.
+//! How a follower restores a snapshot from the leader.
 
 use proto::raftpb::{ConfState, Message, MessageType, Snapshot};
 use types::{Index, MemberId, Term};
@@ -31,7 +31,7 @@ impl<S: Storage> Raft<S> {
         Ok(())
     }
 
-    /// Replaces log and configuration; false if the snapshot brings nothing.
+    /// Replaces the log and the configuration; returns false if the snapshot is ignored.
     fn restore(&mut self, snapshot: Snapshot) -> Result<bool> {
         let metadata = &snapshot.metadata;
         let at = EntryId { term: Term(metadata.term), index: Index(metadata.index) };
@@ -70,7 +70,7 @@ impl<S: Storage> Raft<S> {
     }
 
     fn is_named_in(&self, state: &ConfState) -> bool {
-        // Who is to become a learner is still an outgoing voter.
+        // Members of `learners_next` are also outgoing voters.
         let lists = [&state.voters, &state.learners, &state.voters_outgoing];
         lists.iter().any(|ids| ids.contains(&self.id.0))
     }

@@ -1,4 +1,4 @@
-//! A member at its start, from what is stored.
+//! Initializes a member from its persisted state.
 
 use proto::raftpb::HardState;
 use types::{Index, Term};
@@ -10,7 +10,7 @@ use crate::config::Config;
 use crate::error::{Error, Result};
 use crate::log::RaftLog;
 use crate::log_read::LogReads;
-use crate::logger::{Log, info};
+use crate::logger::{SharedLogger, info};
 use crate::read_only::ReadOnly;
 use crate::storage::Storage;
 use crate::tracker::{InflightLimits, Tracker};
@@ -37,10 +37,10 @@ impl Settings {
 
 impl<S: Storage> Raft<S> {
     pub(crate) fn new(mut config: Config, storage: S) -> Result<Self> {
-        config.complete()?;
+        config.validate()?;
         let (hard_state, conf_state) = storage.initial_state();
         let initial = confchange::restore(&conf_state)?;
-        let logger = Log(config.logger.clone());
+        let logger = SharedLogger(config.logger.clone());
         let limits = InflightLimits {
             messages: config.inflight_messages_max,
             bytes: config.inflight_bytes_max,
@@ -65,7 +65,7 @@ impl<S: Storage> Raft<S> {
             heartbeat_elapsed: 0,
             randomized_election_timeout: 0,
             log_reads: LogReads::default(),
-            stall: stall::AppendWatch::default(),
+            stall: stall::StallDetector::default(),
             settings: Settings::of(&config),
             rng: config.rng,
             logger,

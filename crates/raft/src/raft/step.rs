@@ -1,4 +1,4 @@
-//! Every message comes in here: first its term, then its kind.
+//! The entry point for all messages: checks the term, then dispatches on the type.
 
 use proto::raftpb::{Message, MessageType};
 use types::{MemberId, Term};
@@ -12,7 +12,7 @@ use crate::logger::info;
 use crate::storage::Storage;
 
 impl<S: Storage> Raft<S> {
-    /// Takes a message of another member, or one of its own; term 0 means "whatever the term".
+    /// Processes a remote or local message. Term 0 means that the message applies in any term.
     pub(crate) fn step(&mut self, message: Message) -> Result<()> {
         let term = Term(message.term);
         if term > self.term {
@@ -50,7 +50,7 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// Follows a higher term; false if the message is to be ignored.
+    /// Handles a message with a higher term; returns false if the message must be ignored.
     fn on_higher_term(&mut self, m: &Message) -> bool {
         use MessageType::{App, Heartbeat, PreVote, PreVoteResp, Snap, Vote};
 
@@ -58,8 +58,7 @@ impl<S: Storage> Raft<S> {
         if matches!(kind, Vote | PreVote) && self.ignores_candidate(m) {
             return false;
         }
-        // Neither a question about a future term nor the consent to one's own question makes that
-        // term begin.
+        // Pre-vote requests and granted pre-votes carry a future term, which must not be adopted.
         if kind == PreVote || (kind == PreVoteResp && !m.reject) {
             return true;
         }
@@ -71,8 +70,8 @@ impl<S: Storage> Raft<S> {
             self.term,
             m.term
         );
-        let leads = matches!(kind, App | Heartbeat | Snap);
-        self.become_follower(Term(m.term), if leads { from } else { NONE });
+        let from_leader = matches!(kind, App | Heartbeat | Snap);
+        self.become_follower(Term(m.term), if from_leader { from } else { NONE });
         true
     }
 
@@ -83,8 +82,9 @@ impl<S: Storage> Raft<S> {
         let from = MemberId(m.from);
         let quiet_candidates = self.settings.check_quorum || self.settings.pre_vote;
         if quiet_candidates && matches!(kind, Heartbeat | App) {
-            // This member may have gone ahead in terms while it was cut off. Its votes are not
-            // heard, so it has to tell the leader in another way, or it would never follow again.
+            // This member's term may have advanced during a partition. Its vote requests are
+            // ignored, so it must inform the leader of the higher term this way, or it would never
+            // rejoin.
             self.send(message(AppResp, from));
         } else if kind == PreVote {
             self.reject_old_pre_vote(&m);

@@ -1,4 +1,4 @@
-//! What a candidate, or one that asks first, does with messages.
+//! How a candidate or pre-candidate handles messages.
 
 use proto::raftpb::{Message, MessageType};
 use types::{MemberId, Term};
@@ -13,7 +13,7 @@ use crate::storage::Storage;
 
 impl<S: Storage> Raft<S> {
     pub(super) fn step_candidate(&mut self, m: Message) -> Result<()> {
-        // Answers to the question before the campaign may still come in during it.
+        // A candidate may still receive responses to its pre-vote, which it must ignore.
         let awaited = match self.role {
             Role::PreCandidate => MessageType::PreVoteResp,
             _ => MessageType::VoteResp,
@@ -27,7 +27,7 @@ impl<S: Storage> Raft<S> {
                 return Err(Error::ProposalDropped);
             }
             MessageType::App | MessageType::Heartbeat | MessageType::Snap => {
-                // Somebody else leads this term.
+                // Another member is the leader of this term.
                 self.become_follower(Term(m.term), MemberId(m.from));
                 return self.step_follower(m);
             }
@@ -47,10 +47,10 @@ impl<S: Storage> Raft<S> {
 
     fn on_vote_response(&mut self, m: &Message) {
         let (from, kind) = (MemberId(m.from), m.message_type);
-        let refused = if m.reject { " rejection" } else { "" };
+        let rejection = if m.reject { " rejection" } else { "" };
         info!(
             self.logger,
-            "{} received {kind}{refused} from {from} at term {}", self.id, self.term
+            "{} received {kind}{rejection} from {from} at term {}", self.id, self.term
         );
         self.tracker.record_vote(from, !m.reject);
         let tally = self.tracker.tally();
@@ -65,13 +65,14 @@ impl<S: Storage> Raft<S> {
             VoteResult::Won if self.role == Role::PreCandidate => {
                 self.campaign(Campaign::Election);
             }
-            // Until its own vote is stored it could forget this term, and lead it twice.
+            // Wait until the own vote is persisted. Otherwise this member could lose the term in a
+            // crash and lead it twice.
             VoteResult::Won if !self.tracker.has_vote_of(self.id) => {}
             VoteResult::Won => {
                 self.become_leader();
                 self.broadcast_append();
             }
-            // Its own term: the answers may be of the one asked about.
+            // Keep the current term: pre-vote responses may carry a future one.
             VoteResult::Lost => self.become_follower(self.term, NONE),
             VoteResult::Pending => {}
         }

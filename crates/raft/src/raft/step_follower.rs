@@ -1,4 +1,4 @@
-//! What a follower does with messages.
+//! How a follower handles messages.
 
 use proto::raftpb::{Message, MessageType};
 use types::{Index, MemberId};
@@ -38,7 +38,7 @@ impl<S: Storage> Raft<S> {
                     self.term,
                     MemberId(m.from)
                 );
-                // Nobody is cut off, so there is nothing to ask before.
+                // This member is not recovering from a partition, so a pre-vote is unnecessary.
                 self.start_campaign(Campaign::Transfer);
             }
             MessageType::ReadIndex => self.forward_to_leader(m, "index reading msg"),
@@ -77,14 +77,15 @@ impl<S: Storage> Raft<S> {
             return;
         }
         m.to = self.lead.0;
-        // A transfer may have come here by another follower, in this term.
+        // A transfer request that another follower forwarded already has a term, which `send`
+        // forbids.
         m.term = 0;
         self.send(m);
     }
 
     fn forget_leader(&mut self) {
         if self.settings.read_only == ReadOnlyOption::LeaseBased {
-            // The leader trusts that nobody forgets it early.
+            // The leader's lease relies on followers not forgetting it early.
             error!(self.logger, "ignoring MsgForgetLeader due to ReadOnlyLeaseBased");
         } else if self.lead != NONE {
             info!(self.logger, "{} forgetting leader {} at term {}", self.id, self.lead, self.term);

@@ -1,4 +1,4 @@
-//! What a leader does with messages.
+//! How a leader handles messages.
 
 use proto::raftpb::{Message, MessageType};
 use types::MemberId;
@@ -13,7 +13,7 @@ impl<S: Storage> Raft<S> {
     pub(super) fn step_leader(&mut self, m: Message) -> Result<()> {
         match m.message_type {
             MessageType::Beat => self.broadcast_heartbeat(),
-            MessageType::CheckQuorum => self.look_at_quorum(),
+            MessageType::CheckQuorum => self.on_check_quorum(),
             MessageType::Prop => return self.on_proposal(m),
             MessageType::ReadIndex => self.on_read_index(m),
             MessageType::ForgetLeader => {}
@@ -22,7 +22,7 @@ impl<S: Storage> Raft<S> {
         Ok(())
     }
 
-    /// Messages that make sense only from a member that is tracked.
+    /// Handles the messages whose sender must be in the configuration.
     fn on_follower_message(&mut self, m: Message) {
         let from = MemberId(m.from);
         if self.tracker.get(from).is_none() {
@@ -39,7 +39,7 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    fn look_at_quorum(&mut self) {
+    fn on_check_quorum(&mut self) {
         if !self.tracker.quorum_active() {
             warning!(
                 self.logger,

@@ -1,4 +1,4 @@
-//! The log writer and the applier report what they have done.
+//! Handles responses from the WAL writer and the applier.
 
 use proto::raftpb::Message;
 use types::{Index, Term};
@@ -9,9 +9,9 @@ use crate::logger::info;
 use crate::storage::Storage;
 
 impl<S: Storage> Raft<S> {
-    /// Entries up to the one named are stored. The one named is the last there was when the job
-    /// was handed out, not the last of the job: so that one whose report came in another term,
-    /// and was not believed, is attested by the next job.
+    /// Marks the entries up to `m.index` as persisted. That index is the log's last at the time the
+    /// job was dispatched, not the job's last. The next job therefore attests entries whose own
+    /// response was ignored because the term had changed.
     pub(super) fn on_append_stored(&mut self, m: &Message) {
         if m.index != 0 {
             let id = EntryId { term: Term(m.log_term), index: Index(m.index) };
@@ -22,9 +22,10 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// The same, when the term has changed since the job was handed out: the entries may be
-    /// replaced by a write that is still to come, even by equal ones after unequal ones, so the
-    /// report says nothing about them. A snapshot holds only what is committed, in any term.
+    /// Handles an append response when the term has changed since the job was dispatched. A pending
+    /// write may still overwrite the entries, even if equal ones are later written again (the ABA
+    /// problem), so the response proves nothing about them. A snapshot contains only committed
+    /// state and is valid in any term.
     pub(super) fn on_append_stored_in_old_term(&mut self, m: &Message) {
         if m.index != 0 {
             info!(
@@ -41,7 +42,7 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// Entries are applied.
+    /// Records that the entries in `m` are applied.
     pub(super) fn on_applied(&mut self, m: &Message) {
         if let Some(last) = m.entries.last() {
             self.applied_to(Index(last.index), entries_size(&m.entries));

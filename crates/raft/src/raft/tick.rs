@@ -1,4 +1,4 @@
-//! Time passes, in ticks.
+//! The election and heartbeat timers, driven by ticks.
 
 use proto::raftpb::{Message, MessageType};
 
@@ -24,7 +24,7 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// See [`RawNode::tick_without_campaign`](crate::RawNode::tick_without_campaign).
+    /// Ticks without campaigning: an election timeout only makes the member forget its leader.
     pub(crate) fn tick_without_campaign(&mut self) {
         self.stall.tick();
         self.election_elapsed += 1;
@@ -42,7 +42,7 @@ impl<S: Storage> Raft<S> {
                 self.logger,
                 "{} stepped down to follower since its storage has not acknowledged an append for {} ticks",
                 self.id,
-                self.stall.silence()
+                self.stall.stalled_ticks()
             );
             self.become_follower(self.term, NONE);
             return;
@@ -53,7 +53,7 @@ impl<S: Storage> Raft<S> {
                 self.step_local(MessageType::CheckQuorum);
             }
             if self.role == Role::Leader {
-                // Who was to take over has had its time.
+                // The transferee did not take over within an election timeout.
                 self.abort_leader_transfer();
             }
         }

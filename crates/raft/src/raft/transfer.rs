@@ -1,4 +1,4 @@
-//! A leader hands over.
+//! Leadership transfer.
 
 use proto::raftpb::MessageType;
 use types::MemberId;
@@ -10,8 +10,8 @@ use crate::logger::{debug, info};
 use crate::storage::Storage;
 
 impl<S: Storage> Raft<S> {
-    /// Begins to hand over to a member, which has an election timeout to take over; proposals are
-    /// dropped meanwhile.
+    /// Starts a leadership transfer. The transferee has one election timeout to take over, during
+    /// which proposals are dropped.
     pub(super) fn on_transfer_leader(&mut self, transferee: MemberId) {
         let (id, term) = (self.id, self.term);
         if self.tracker.get(transferee).is_none_or(|progress| progress.is_learner) {

@@ -1,4 +1,4 @@
-//! What may come from outside.
+//! Validates messages from the network.
 
 use proto::raftpb::{Message, MessageType};
 use types::{Index, MemberId};
@@ -9,11 +9,11 @@ use crate::log::AppendSlice;
 use crate::storage::Storage;
 use crate::{LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD};
 
-/// No cluster gets this far by counting, in terms or in indexes. Beyond it there would be nothing
-/// left to count on with.
+/// The highest accepted term or index. No real cluster reaches it, and it leaves room to increment
+/// without overflow.
 const POSITION_MAX: u64 = u64::MAX / 2;
 
-/// Whether only a member itself may produce such a message.
+/// Whether messages of this type may only be generated locally.
 fn is_local(kind: MessageType) -> bool {
     use MessageType::{
         Beat, CheckQuorum, ForgetLeader, Hup, SnapStatus, StorageAppend, StorageAppendResp,
@@ -33,7 +33,7 @@ fn is_local(kind: MessageType) -> bool {
     )
 }
 
-/// Whether such a message answers one of this member's.
+/// Whether messages of this type are responses.
 fn is_response(kind: MessageType) -> bool {
     use MessageType::{
         AppResp, HeartbeatResp, PreVoteResp, ReadIndexResp, StorageAppendResp, StorageApplyResp,
@@ -52,7 +52,7 @@ fn is_response(kind: MessageType) -> bool {
     )
 }
 
-/// Whether such a message is of a sender's term, rather than of whatever term there is.
+/// Whether messages of this type must carry the sender's term.
 fn has_term(kind: MessageType) -> bool {
     use MessageType::{
         App, AppResp, Heartbeat, HeartbeatResp, PreVote, PreVoteResp, ReadIndexResp, Snap,
@@ -74,8 +74,8 @@ fn has_term(kind: MessageType) -> bool {
 }
 
 impl<S: Storage> Raft<S> {
-    /// Refuses what no other member, working correctly, sends to this one; so that the rest can
-    /// rely on it.
+    /// Rejects messages that no correct member would send to this one, so that the handlers can
+    /// assume valid input.
     pub(crate) fn validate(&self, m: &Message) -> Result<()> {
         let (kind, from) = (m.message_type, MemberId(m.from));
         if is_local(kind) || [LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD].contains(&from) {
@@ -95,18 +95,16 @@ impl<S: Storage> Raft<S> {
 
     fn validate_shape(&self, m: &Message) -> Result<()> {
         let last = self.log.last_index();
-        let leads = self.role == Role::Leader && m.term == self.term.0;
+        let is_leader = self.role == Role::Leader && m.term == self.term.0;
+        let has_gaps = m.message_type == MessageType::App && !AppendSlice::is_well_formed(m);
+        env::planted!("malformed-append-taken", has_gaps = false);
         let wrong = match m.message_type {
             _ if m.term.max(m.index).max(m.reject_hint) > POSITION_MAX => Some("out of range"),
             kind if has_term(kind) && m.term == 0 => Some("no term"),
             MessageType::Prop | MessageType::ReadIndex if m.term != 0 => Some("a term"),
-            MessageType::App
-                if !AppendSlice::is_well_formed(m) && !env::planted!("malformed-append-taken") =>
-            {
-                Some("entries with gaps")
-            }
+            _ if has_gaps => Some("entries with gaps"),
             kind if has_term(kind) && m.from == 0 => Some("no sender"),
-            MessageType::AppResp if leads && !m.reject && Index(m.index) > last => {
+            MessageType::AppResp if is_leader && !m.reject && Index(m.index) > last => {
                 Some("acknowledges entries that do not exist")
             }
             MessageType::Prop if m.entries.is_empty() => Some("empty proposal"),

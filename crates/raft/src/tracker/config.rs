@@ -1,4 +1,4 @@
-//! Who takes part in consensus, and how.
+//! The cluster configuration: voters and learners.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -8,32 +8,32 @@ use types::MemberId;
 
 use crate::quorum::{JointConfig, write_ids};
 
-/// Who takes part.
+/// The voters and learners of a cluster.
 ///
-/// Invariants: voters (of either half) and `learners` share nobody; `learners_next` are outgoing
-/// voters; without outgoing voters `learners_next` is empty and `auto_leave` off.
+/// Invariants: voters (of either half) and `learners` are disjoint; `learners_next` are outgoing
+/// voters; without outgoing voters, `learners_next` is empty and `auto_leave` is false.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Config {
-    /// Who votes.
+    /// The members that count towards a quorum.
     pub voters: JointConfig,
-    /// The leader leaves the joint configuration as soon as it is applied.
+    /// Whether the leader leaves the joint configuration as soon as it is applied.
     pub auto_leave: bool,
-    /// Who gets the log without voting.
+    /// The members that receive the log but do not count towards a quorum.
     pub learners: BTreeSet<MemberId>,
-    /// Outgoing voters that become learners when the joint configuration is left. They cannot be
-    /// in `learners` before, since until then they vote.
+    /// Outgoing voters that become learners when the joint configuration is left. They cannot be in
+    /// `learners` yet, because they vote until then.
     pub learners_next: BTreeSet<MemberId>,
 }
 
 impl Config {
-    /// Everybody who is named.
+    /// All voters and learners.
     #[must_use]
     pub fn members(&self) -> BTreeSet<MemberId> {
-        // learners_next are voters.
+        // `learners_next` is a subset of the outgoing voters.
         self.voters.ids().union(&self.learners).copied().collect()
     }
 
-    /// The only voter there is, if there is only one.
+    /// The voter's id, if there is exactly one and the configuration is not joint.
     #[must_use]
     pub fn sole_voter(&self) -> Option<MemberId> {
         let incoming = &self.voters.incoming.0;
@@ -41,7 +41,7 @@ impl Config {
         incoming.first().copied().filter(|_| single)
     }
 
-    /// The same as a message, each list sorted.
+    /// The configuration as a protobuf message, with sorted lists.
     #[must_use]
     pub fn conf_state(&self) -> ConfState {
         let list = |ids: &BTreeSet<MemberId>| ids.iter().map(|id| id.0).collect();
@@ -55,7 +55,7 @@ impl Config {
     }
 }
 
-/// As etcd-raft prints it: `voters=(1 2)&&(1) learners=(3) autoleave`.
+/// Formats like etcd-raft: `voters=(1 2)&&(1) learners=(3) autoleave`.
 impl fmt::Display for Config {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "voters={}", self.voters)?;

@@ -1,4 +1,4 @@
-//! The append messages that are on their way to a follower.
+//! Flow control for the append messages in flight to a follower.
 
 use std::collections::VecDeque;
 
@@ -8,10 +8,10 @@ use super::InflightLimits;
 
 /// A window of unacknowledged append messages, bounded by count and bytes.
 ///
-/// Invariants: the indexes rise; `bytes` is the sum over the window.
+/// Invariants: the indexes increase; `bytes` is the sum over the window.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Inflights {
-    /// The last index of each message, and its payload's bytes.
+    /// The last index and the payload size of each message.
     messages: VecDeque<(Index, u64)>,
     bytes: u64,
     limits: InflightLimits,
@@ -24,10 +24,10 @@ impl Inflights {
         Self { messages: VecDeque::new(), bytes: 0, limits }
     }
 
-    /// Notes a message that ends at `last`.
+    /// Records a message whose last entry is `last`.
     ///
     /// # Panics
-    /// If the window is full: the caller asks [`is_full`](Self::is_full) first.
+    /// If the window is full. The caller must check [`is_full`](Self::is_full) first.
     pub fn add(&mut self, last: Index, bytes: u64) {
         assert!(!self.is_full(), "an append was sent into a full window");
         self.messages.push_back((last, bytes));
@@ -45,21 +45,21 @@ impl Inflights {
         }
     }
 
-    /// Whether no further message may be sent. The bytes' limit is soft: the message that reaches
-    /// it is still sent.
+    /// Whether no further message may be sent. The byte limit is soft: the message that exceeds it
+    /// is still sent.
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.messages.len() >= self.limits.messages || self.bytes >= self.limits.bytes
     }
 
-    /// How many messages there are.
+    /// The number of messages in flight.
     #[must_use]
     pub fn count(&self) -> usize {
         self.messages.len()
     }
 
     pub(crate) fn reset(&mut self) {
-        // The room of a burst is given back, since there is a window per follower.
+        // Release the capacity left by a burst, because there is one window per follower.
         self.messages = VecDeque::new();
         self.bytes = 0;
     }

@@ -1,7 +1,7 @@
-//! A leader's bookkeeping: who takes part, how far each follower is, who voted for whom.
+//! Tracks the configuration, each member's replication progress, and votes.
 //!
-//! Knows neither the log nor messages. Invariant: there is a [`Progress`] for exactly the members
-//! that the [`Config`] names, and it is a learner's exactly for those in `learners`.
+//! The module knows nothing of the log or messages. Invariant: exactly the members of the
+//! [`Config`] have a [`Progress`], and exactly those in `learners` have `is_learner` set.
 
 mod config;
 mod inflights;
@@ -18,16 +18,16 @@ pub use config::Config;
 pub use inflights::Inflights;
 pub use progress::{Progress, ProgressState};
 
-/// How much may be on its way to one follower.
+/// Limits on the appends in flight to one follower.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct InflightLimits {
-    /// Append messages that are not acknowledged yet.
+    /// The maximum number of unacknowledged append messages.
     pub messages: usize,
-    /// Bytes of payload in them; one message may exceed it.
+    /// Their maximum total payload, in bytes. The last message may exceed it.
     pub bytes: u64,
 }
 
-/// The configuration and everybody's progress.
+/// The configuration and each member's progress.
 #[derive(Clone, Debug)]
 pub struct Tracker {
     config: Config,
@@ -36,7 +36,7 @@ pub struct Tracker {
     limits: InflightLimits,
 }
 
-/// The count of a vote.
+/// The vote counts of an election.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Tally {
     pub(crate) granted: usize,
@@ -45,7 +45,7 @@ pub(crate) struct Tally {
 }
 
 impl Tracker {
-    /// Nobody.
+    /// A tracker with an empty configuration.
     #[must_use]
     pub fn new(limits: InflightLimits) -> Self {
         Self {
@@ -60,19 +60,19 @@ impl Tracker {
         self.limits
     }
 
-    /// Who takes part.
+    /// The current voters and learners.
     #[must_use]
     pub fn config(&self) -> &Config {
         &self.config
     }
 
-    /// How far each member is, in order of their ids.
+    /// The progress of each member, ordered by id.
     #[must_use]
     pub fn progress(&self) -> &BTreeMap<MemberId, Progress> {
         &self.progress
     }
 
-    /// How far this member is.
+    /// The progress of member `id`; `None` if it is not in the configuration.
     #[must_use]
     pub fn get(&self, id: MemberId) -> Option<&Progress> {
         self.progress.get(&id)
@@ -82,13 +82,13 @@ impl Tracker {
         self.progress.get_mut(&id)
     }
 
-    /// Everybody but `id`, in order.
+    /// All members except `id`, in ascending order.
     pub(crate) fn others(&self, id: MemberId) -> Vec<MemberId> {
         self.progress.keys().copied().filter(|other| *other != id).collect()
     }
 
-    /// Takes a configuration over. Who stays keeps its progress; who is new starts at `next`, as
-    /// does who left and came back within the change.
+    /// Switches to a configuration. Remaining members keep their progress. New members start at
+    /// `next`, as do members that the change removed and added again.
     pub fn switch(&mut self, changed: Changed, next: Index) {
         self.config = changed.config;
         let members = self.config.members();
@@ -101,7 +101,8 @@ impl Tracker {
         }
     }
 
-    /// Starts everybody anew: nothing is known to match, the next entry to send is `next`.
+    /// Resets each member's progress: nothing is known to match, and the next entry to send is
+    /// `next`.
     pub(crate) fn reset_progress(&mut self, next: Index) {
         for progress in self.progress.values_mut() {
             let is_learner = progress.is_learner;
@@ -120,13 +121,13 @@ impl Tracker {
         }
     }
 
-    /// The highest index that the voters have acknowledged.
+    /// The highest index that a quorum of voters has acknowledged.
     #[must_use]
     pub fn committed(&self) -> Index {
         self.config.voters.committed_index(|id| self.progress.get(&id).map(|pr| pr.matched))
     }
 
-    /// Whether a quorum of the voters has been heard of lately.
+    /// Whether a quorum of voters was recently active.
     pub(crate) fn quorum_active(&self) -> bool {
         let active = |id| self.progress.get(&id).map(|pr| pr.recent_active);
         self.config.voters.vote_result(active) == VoteResult::Won
@@ -136,7 +137,7 @@ impl Tracker {
         self.votes.clear();
     }
 
-    /// Counts a vote; a member's first one holds.
+    /// Records a vote. Only a member's first vote counts.
     pub(crate) fn record_vote(&mut self, id: MemberId, granted: bool) {
         self.votes.entry(id).or_insert(granted);
     }

@@ -1,4 +1,4 @@
-//! How far one follower is, as its leader sees it.
+//! The leader's view of one follower's replication progress.
 
 use std::fmt;
 
@@ -6,15 +6,15 @@ use types::Index;
 
 use super::{InflightLimits, Inflights};
 
-/// How a leader treats a follower.
+/// How the leader replicates to a follower.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Hash)]
 pub enum ProgressState {
-    /// Where the follower's log ends is not known: one append at a time looks for it.
+    /// The follower's last matching index is unknown; the leader probes with one append at a time.
     #[default]
     Probe,
-    /// The follower keeps up: appends are sent ahead of their acknowledgements.
+    /// The follower is keeping up; the leader pipelines appends.
     Replicate,
-    /// The follower needs entries that are compacted away: a snapshot is on its way.
+    /// The follower needs compacted entries; a snapshot is in flight.
     Snapshot,
 }
 
@@ -28,35 +28,35 @@ impl fmt::Display for ProgressState {
     }
 }
 
-/// How far one follower is.
+/// The replication progress of one follower.
 ///
 /// Invariants: `matched < next`; in `Snapshot`, `next == pending_snapshot + 1`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Progress {
-    /// Up to here the follower's stored log is the leader's.
+    /// The highest index up to which the follower's persisted log is known to match the leader's.
     pub matched: Index,
-    /// The next entry to send; those between are on their way.
+    /// The next index to send. Entries between `matched` and `next` are in flight.
     pub next: Index,
-    /// How the follower is treated.
+    /// How the leader replicates to this follower.
     pub state: ProgressState,
-    /// The snapshot that is on its way; 0 for none.
+    /// The index of the snapshot in flight; 0 for none.
     pub pending_snapshot: Index,
-    /// Something was heard from it since the last look at the quorum.
+    /// Whether the follower has responded since the last quorum check.
     pub recent_active: bool,
-    /// No append is sent until the follower gives a sign of life: it is probed, or its window is
-    /// full.
+    /// Whether appends are paused until the follower responds, because a probe is in flight or the
+    /// window is full.
     pub flow_paused: bool,
     /// Unacknowledged appends.
     pub inflights: Inflights,
-    /// It does not vote.
+    /// Whether the member is a learner, which does not count towards a quorum.
     pub is_learner: bool,
-    /// The highest commit index on its way; falls when appends seem to be lost.
+    /// The highest commit index sent. Decreases when appends appear to be lost.
     sent_commit: Index,
 }
 
 impl Progress {
-    /// A follower of which nothing is known. It counts as active, so that a new member's first
-    /// silence does not cost the leader its quorum.
+    /// The progress of a follower about which nothing is known. It starts as active, so that a new
+    /// member that has not responded yet does not fail the leader's quorum check.
     #[must_use]
     pub fn new(next: Index, limits: InflightLimits) -> Self {
         Self {
@@ -79,8 +79,7 @@ impl Progress {
         self.inflights.reset();
     }
 
-    /// Looks for the end of the follower's log, behind what it has or behind the snapshot that it
-    /// got.
+    /// Starts probing after the match index, or after the snapshot that was sent.
     pub(crate) fn become_probe(&mut self) {
         let sent = self.pending_snapshot;
         let had_snapshot = self.state == ProgressState::Snapshot;
@@ -92,13 +91,13 @@ impl Progress {
         self.limit_sent_commit();
     }
 
-    /// Sends ahead from what the follower has.
+    /// Starts pipelining appends after the match index.
     pub(crate) fn become_replicate(&mut self) {
         self.reset(ProgressState::Replicate);
         self.next = self.matched.next();
     }
 
-    /// Waits for the snapshot of this index.
+    /// Pauses replication while the snapshot at this index is in flight.
     pub(crate) fn become_snapshot(&mut self, snapshot: Index) {
         self.reset(ProgressState::Snapshot);
         self.pending_snapshot = snapshot;
@@ -106,7 +105,7 @@ impl Progress {
         self.sent_commit = snapshot;
     }
 
-    /// Notes that an append with this many entries was sent.
+    /// Records that an append with this many entries was sent.
     pub(crate) fn sent_entries(&mut self, entries: usize, bytes: u64) {
         match self.state {
             ProgressState::Replicate => {
@@ -114,7 +113,7 @@ impl Progress {
                     self.next = Index(self.next.0 + entries as u64);
                     self.inflights.add(Index(self.next.0 - 1), bytes);
                 }
-                // What fills the window, or is sent although it is full, is a probe.
+                // An append that fills the window, or is sent while it is full, acts as a probe.
                 self.flow_paused = self.inflights.is_full();
                 if self.flow_paused {
                     env::mark!("raft: a follower's window is full");
@@ -125,8 +124,8 @@ impl Progress {
         }
     }
 
-    /// Whether telling this commit index can let the follower commit more: it has not been told of
-    /// anything that reaches the end of what was sent.
+    /// Whether sending this commit index could advance the follower's: it is above the last one
+    /// sent, which did not cover all entries sent.
     pub(crate) fn can_bump_commit(&self, commit: Index) -> bool {
         commit > self.sent_commit && self.sent_commit.next() < self.next
     }
@@ -135,7 +134,7 @@ impl Progress {
         self.sent_commit = commit;
     }
 
-    /// Takes an acknowledgement; false if it says nothing new.
+    /// Records an acknowledgement; returns false if it is stale.
     pub(crate) fn maybe_update(&mut self, acknowledged: Index) -> bool {
         if acknowledged <= self.matched {
             return false;
@@ -146,9 +145,10 @@ impl Progress {
         true
     }
 
-    /// Takes the refusal of an append behind `rejected`, with the follower's guess where the logs
-    /// may agree; false if it is an old one, or tells nothing new: it has lost what it had
-    /// acknowledged, and the same append again would be refused again.
+    /// Handles the rejection of the append that followed `rejected`, with the follower's hint of
+    /// where the logs may match. Returns false if the rejection is stale, or if it would not change
+    /// `next`: the follower has then lost acknowledged entries, and would reject the same append
+    /// again.
     pub(crate) fn maybe_decrease(&mut self, rejected: Index, hint: Index) -> bool {
         if self.state == ProgressState::Replicate {
             if rejected <= self.matched {
@@ -156,7 +156,7 @@ impl Progress {
             }
             self.next = self.matched.next();
         } else {
-            // Who is probed gets one append at a time, so a refusal of another one is old.
+            // Probes are sent one at a time, so a rejection of any other append is stale.
             if self.next.0 - 1 != rejected.0 {
                 return false;
             }
@@ -172,19 +172,20 @@ impl Progress {
         true
     }
 
-    /// Entries behind `next` seem not to have arrived, nor did the commit indexes with them.
+    /// The entries from `next` on appear to be lost, and with them the commit indexes that they
+    /// carried.
     fn limit_sent_commit(&mut self) {
         self.sent_commit = self.sent_commit.min(Index(self.next.0 - 1));
     }
 
-    /// Whether nothing is sent to it for now.
+    /// Whether appends to this follower are paused.
     #[must_use]
     pub fn is_paused(&self) -> bool {
         self.state == ProgressState::Snapshot || self.flow_paused
     }
 }
 
-/// As etcd-raft prints it: `StateReplicate match=11 next=12 learner inflight=1`.
+/// Formats like etcd-raft: `StateReplicate match=11 next=12 learner inflight=1`.
 impl fmt::Display for Progress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} match={} next={}", self.state, self.matched, self.next)?;

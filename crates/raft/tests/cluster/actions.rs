@@ -1,4 +1,4 @@
-//! What can happen in a step.
+//! The actions that a simulation step can take.
 
 use std::collections::BTreeSet;
 
@@ -18,12 +18,12 @@ use super::options::MEMBERS_MAX;
 
 impl Cluster {
     pub fn step(&mut self) {
-        self.judge.counts.one("steps");
+        self.checker.counts.increment("steps");
         self.rare_events();
         let id = self.any_member();
         match self.rng.below(100) {
             0..=5 => (1..=MEMBERS_MAX).for_each(|id| self.tick(id)),
-            // Clocks are not alike.
+            // Members' clocks run at different rates.
             6..=14 => self.tick(id),
             15..=44 => (0..self.rng.below(12)).for_each(|_| self.deliver_one()),
             45..=79 => {
@@ -39,7 +39,7 @@ impl Cluster {
         }
     }
 
-    /// A member like this, or any if there is none.
+    /// A random member that satisfies the predicate, or any member if none does.
     fn any_of(&mut self, is: impl Fn(&Member) -> bool) -> u64 {
         let found: Vec<_> = self.members.values().filter(|m| is(m)).map(|m| m.id).collect();
         match found.len() as u64 {
@@ -52,8 +52,8 @@ impl Cluster {
         1 + self.rng.below(MEMBERS_MAX)
     }
 
-    fn permille(&mut self, often: u64) -> bool {
-        self.rng.below(1000) < often
+    fn permille(&mut self, rate: u64) -> bool {
+        self.rng.below(1000) < rate
     }
 
     fn rare_events(&mut self) {
@@ -62,15 +62,15 @@ impl Cluster {
             self.crash(id);
         }
         if self.permille(self.options.crashes) {
-            self.stumble();
+            self.crash_and_restart();
         }
         if self.permille(40) {
             self.start(id);
         }
-        if self.permille(self.options.unrest) {
+        if self.permille(self.options.disruptions) {
             self.on(id, |member, _| member.raw().campaign());
         }
-        if self.permille(self.options.unrest) {
+        if self.permille(self.options.disruptions) {
             self.isolate();
         }
         if self.permille(self.options.conf_changes) {
@@ -78,7 +78,7 @@ impl Cluster {
         }
         match self.rng.below(1000) {
             0..=1 => self.partition(),
-            5..=9 => self.network.heal(),
+            5..=9 => self.network.reconnect(),
             15..=29 => self.compact(id),
             30..=31 => self.transfer(id),
             32 => self.forget_leader(id),
@@ -93,7 +93,7 @@ impl Cluster {
         self.on(id, |member, _| member.raw().tick());
         let stepped_down = before == Some(Role::Leader) && self.role(id) == Some(Role::Follower);
         if stepped_down && stalled > 0 && !self.options.check_quorum {
-            self.judge.counts.one("stalled");
+            self.checker.counts.increment("stalled");
         }
     }
 
@@ -103,24 +103,24 @@ impl Cluster {
 
     pub fn ready(&mut self, id: u64) {
         let crash = self.options.crashes > 0 && self.permille(self.options.crashes * 2);
-        let messages = self.on(id, |member, judge| member.ready(judge, crash));
+        let messages = self.on(id, |member, checker| member.ready(checker, crash));
         self.network.send(messages.flatten().unwrap_or_default());
         if crash && self.members[&id].raw.is_none() {
-            self.judge.counts.one("crashes at work");
+            self.checker.counts.increment("crashes during a Ready");
         }
     }
 
-    /// Does some jobs of a member, more or fewer as its disk is.
+    /// Runs some of a member's jobs; how many depends on the simulated disk speed.
     fn jobs(&mut self, id: u64) {
-        let eagerness = self.options.job_eagerness;
-        while self.chance(eagerness) {
+        let rate = self.options.job_rate;
+        while self.chance(rate) {
             if !self.do_job(id) {
                 return;
             }
         }
     }
 
-    /// Does one job, if there is one.
+    /// Runs one job; returns false if there is none.
     pub fn do_job(&mut self, id: u64) -> bool {
         let member = &self.members[&id];
         let (append, apply) = (!member.appends.is_empty(), !member.applies.is_empty());
@@ -131,14 +131,14 @@ impl Cluster {
             return false;
         }
         let (kind, _) = present[self.rng.below(present.len() as u64) as usize];
-        let messages = self.on(id, |member, judge| match kind {
-            0 => member.do_append(judge),
+        let messages = self.on(id, |member, checker| match kind {
+            0 => member.do_append(checker),
             1 => {
-                member.do_apply(judge);
+                member.do_apply(checker);
                 Vec::new()
             }
             _ => {
-                member.do_log_read(judge);
+                member.do_log_read(checker);
                 Vec::new()
             }
         });
@@ -156,14 +156,14 @@ impl Cluster {
             return;
         }
         if self.chance(self.options.duplication) {
-            self.judge.counts.one("duplicated");
+            self.checker.counts.increment("duplicated");
             self.network.send(vec![message.clone()]);
         }
         self.deliver(message);
     }
 
     fn lose(&mut self, message: &Message) {
-        self.judge.counts.one("lost");
+        self.checker.counts.increment("lost");
         let to = MemberId(message.to);
         let snapshot = message.message_type == MessageType::Snap;
         let noticed = self.chance(50);
@@ -176,7 +176,7 @@ impl Cluster {
         });
     }
 
-    /// Delivers a message as bytes would.
+    /// Delivers a message, after checking that it survives encoding and decoding.
     pub fn deliver(&mut self, message: Message) {
         let (from, to) = (message.from, MemberId(message.to));
         let snapshot = message.message_type == MessageType::Snap;
@@ -205,7 +205,7 @@ impl Cluster {
         self.on(id, |member, _| {
             let data = Bytes::from(data);
             let raw = member.raw();
-            // Whether it is taken or not, it may be lost.
+            // The result does not matter: even an accepted proposal may be lost.
             let _ = if batch {
                 raw.propose_batch(vec![data.clone(), Bytes::new(), data])
             } else {
@@ -214,17 +214,17 @@ impl Cluster {
         });
     }
 
-    /// Reads, or asks again for a read that has begun.
+    /// Starts a read, or retries an earlier one.
     fn read(&mut self, id: u64) {
         let again = self.reads > 0 && self.chance(30);
         if !again {
             self.reads += 1;
         }
-        // Asking again elsewhere would be another read.
+        // A retry reuses the context of the earlier read.
         let number = if again { self.rng.below(self.reads) + 1 } else { self.reads };
         let context = Bytes::from(format!("read {number}"));
         if self.members[&id].raw.is_some() {
-            self.judge.read_begins(context.clone());
+            self.checker.read_started(context.clone());
             self.on(id, |member, _| member.raw().read_index(context));
         }
     }
@@ -267,8 +267,8 @@ impl Cluster {
     fn crash(&mut self, id: u64) {
         let torn = self.on(id, |member, _| member.crash());
         if let Some(torn) = torn {
-            self.judge.stopped(id);
-            self.judge.counts.one(if torn { "torn writes" } else { "crashes" });
+            self.checker.stopped(id);
+            self.checker.counts.increment(if torn { "torn writes" } else { "crashes" });
         }
         if self.chance(50) {
             for message in self.network.take_all_for(id) {
@@ -277,8 +277,8 @@ impl Cluster {
         }
     }
 
-    /// A member that asks for votes or leads stops with writes under way, and is back at once.
-    fn stumble(&mut self) {
+    /// Crashes a candidate or leader that has writes in flight, and restarts it immediately.
+    fn crash_and_restart(&mut self) {
         let id = self.any_of(|member| {
             let raw = member.raw.as_ref();
             let is_up = raw.is_some_and(|raw| raw.soft_state().role != Role::Follower);
@@ -293,8 +293,8 @@ impl Cluster {
             && member.raw.is_none()
         {
             member.start();
-            self.judge.counts.one("restarts");
-            self.judge.observe(member);
+            self.checker.counts.increment("restarts");
+            self.checker.observe(member);
         }
     }
 
@@ -303,18 +303,19 @@ impl Cluster {
         let side: BTreeSet<_> = all.iter().copied().filter(|_| self.rng.below(2) == 0).collect();
         let both = self.rng.below(3) > 0;
         self.network.partition(&side, &all, both);
-        self.judge.counts.one("partitions");
+        self.checker.counts.increment("partitions");
     }
 
-    /// Cuts one member off, more often than not one that leads, or lets it back in.
+    /// Removes all partitions. Half of the time it then isolates one member, a leader if there is
+    /// one.
     fn isolate(&mut self) {
-        self.network.heal();
+        self.network.reconnect();
         if self.chance(50) {
-            let leads = |member: &Member| {
+            let is_leader = |member: &Member| {
                 let raw = member.raw.as_ref();
                 raw.is_some_and(|raw| raw.soft_state().role == Role::Leader)
             };
-            let alone = BTreeSet::from([self.any_of(leads)]);
+            let alone = BTreeSet::from([self.any_of(is_leader)]);
             let all: Vec<_> = self.members.keys().copied().collect();
             let both = self.chance(50);
             self.network.partition(&alone, &all, both);
@@ -324,13 +325,13 @@ impl Cluster {
     fn compact(&mut self, id: u64) {
         let keep = self.rng.below(10);
         if self.on(id, |member, _| member.compact(keep)) == Some(true) {
-            self.judge.counts.one("compactions");
+            self.checker.counts.increment("compactions");
         }
     }
 
     fn transfer(&mut self, id: u64) {
         let to = MemberId(self.any_member());
-        self.judge.counts.one("transfers");
+        self.checker.counts.increment("transfers");
         self.on(id, |member, _| member.raw().transfer_leader(to));
     }
 

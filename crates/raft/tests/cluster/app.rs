@@ -1,11 +1,11 @@
-//! The replicated state: a digest of everything applied, and who takes part.
+//! The replicated state machine: a digest of all applied entries, and the configuration.
 
 use bytes::Bytes;
 use proto::raftpb::{ConfState, Entry, Snapshot, SnapshotMetadata};
 use raft::confchange::{ConfChangeEntry, apply_to_conf_state};
 use types::Index;
 
-/// Where every log begins, as if everything before had been compacted.
+/// The index at which every log starts, as if earlier entries had been compacted.
 const START: u64 = 5;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,10 +36,10 @@ impl App {
         Self { index: at.index, term: at.term, digest, conf_state: at.conf_state.clone() }
     }
 
-    /// Applies an entry; returns the configuration change that takes effect. One that cannot be
-    /// made is rejected, as etcd's server does: by everybody alike.
+    /// Applies an entry; returns the configuration change that takes effect, if any. As in etcd's
+    /// server, an invalid change is rejected identically on every member.
     pub fn apply(&mut self, entry: &Entry) -> Option<(Index, ConfChangeEntry)> {
-        assert_eq!(entry.index, self.index + 1, "applied out of turn");
+        assert_eq!(entry.index, self.index + 1, "applied out of order");
         self.index = entry.index;
         self.term = entry.term;
         self.digest = mix(self.digest, digest_of(entry));

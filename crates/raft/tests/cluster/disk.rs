@@ -1,4 +1,4 @@
-//! What a member finds again after it stopped without warning.
+//! A simulated disk: the state that a member recovers after a crash.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -8,8 +8,8 @@ use raft::{LogRead, MemoryStorage, StorageAppend, limit_size};
 
 use super::app::App;
 
-/// A log with its promises and a snapshot. Entries and snapshots are synced as they are written;
-/// promises only by a write that asks for it.
+/// A log, a hard state and a snapshot. Entries and snapshots are durable once written; the hard
+/// state only after a sync.
 #[derive(Default)]
 pub struct Disk {
     pub hard_state: HardState,
@@ -52,19 +52,19 @@ impl Disk {
         self.synced_hard_state = self.hard_state;
     }
 
-    /// The term and the vote in it that no crash undoes.
-    pub fn promised(&self) -> (u64, u64) {
+    /// The term and vote that survive any crash.
+    pub fn durable_vote(&self) -> (u64, u64) {
         (self.synced_hard_state.term, self.synced_hard_state.vote)
     }
 
-    /// The member's state goes to the disk, and with it the promise that it is committed.
+    /// Persists a snapshot of the member's state, with a commit index that covers it.
     pub fn save_snapshot(&mut self, snapshot: Snapshot) {
         self.hard_state.commit = self.hard_state.commit.max(snapshot.metadata.index);
         self.snapshot = snapshot;
         self.sync();
     }
 
-    /// Whether an entry is stored, or a snapshot that covers it.
+    /// Whether the entry is persisted, or covered by the snapshot.
     pub fn holds(&self, index: u64, term: Option<u64>) -> bool {
         let covered = index <= self.snapshot.metadata.index;
         covered || self.entries.get(&index).is_some_and(|e| term.is_none_or(|t| t == e.term))
@@ -75,8 +75,8 @@ impl Disk {
         limit_size(range, read.size_max)
     }
 
-    /// Power goes: what was not synced is there or not, of the writes under way a beginning is.
-    /// Returns whether a write was cut in its middle.
+    /// Simulates a power failure: unsynced state may or may not survive, and a prefix of the writes
+    /// in flight does. Returns whether a write was torn.
     pub fn crash(&mut self, jobs: &VecDeque<StorageAppend>, rng: &mut SeededRng) -> bool {
         if rng.below(2) == 0 {
             self.hard_state = self.synced_hard_state;
@@ -85,7 +85,7 @@ impl Disk {
             match rng.below(3) {
                 0 => return false,
                 1 if job.snapshot.is_none() && !job.entries.is_empty() => {
-                    // Entries are written before the promises that come with them.
+                    // A job's entries are written before its hard state.
                     let kept = rng.below(job.entries.len() as u64 + 1) as usize;
                     self.write(None, &job.entries[..kept], None);
                     self.sync();
@@ -98,7 +98,7 @@ impl Disk {
         false
     }
 
-    /// The log as a member starts with it.
+    /// Loads the log for a starting member.
     pub fn load(&mut self, size_max: Option<u64>) -> MemoryStorage {
         let mut log = size_max.map_or_else(MemoryStorage::new, MemoryStorage::bounded);
         let start = self.snapshot.metadata.index;

@@ -1,4 +1,4 @@
-//! One member as a server would drive it, in either mode.
+//! One member, driven as a server would drive it, with synchronous or asynchronous writes.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -11,18 +11,18 @@ use raft::{
 use types::{Index, Term};
 
 use super::app::App;
+use super::checker::Checker;
 use super::disk::Disk;
-use super::judge::Judge;
 use super::options::Options;
 
-/// The stored log; snapshots are of the state applied last, and sometimes not at hand.
-pub struct Log {
+/// The persisted log. Its snapshot is of the last applied state, and is unavailable while `busy`.
+pub struct TestStorage {
     pub log: MemoryStorage,
     newest: Snapshot,
     pub busy: Cell<bool>,
 }
 
-impl Storage for Log {
+impl Storage for TestStorage {
     fn initial_state(&self) -> (HardState, ConfState) {
         self.log.initial_state()
     }
@@ -53,8 +53,8 @@ impl Storage for Log {
 
 pub struct Member {
     pub id: u64,
-    /// Nothing while it is stopped.
-    pub raw: Option<RawNode<Log>>,
+    /// `None` while the member is stopped.
+    pub raw: Option<RawNode<TestStorage>>,
     pub disk: Disk,
     pub app: App,
     pub appends: VecDeque<StorageAppend>,
@@ -81,17 +81,17 @@ impl Member {
         member
     }
 
-    /// Starts from the disk.
+    /// Starts the member from the state on its disk.
     pub fn start(&mut self) {
         let log = self.disk.load(self.options.log_size_max);
         self.app = App::restore(&self.disk.snapshot);
         let mut config = self.options.config(self.id, SeededRng::new(self.rng.next_u64()));
         config.applied = Index(self.app.index);
-        let log = Log { log, newest: self.app.snapshot(), busy: Cell::new(false) };
+        let log = TestStorage { log, newest: self.app.snapshot(), busy: Cell::new(false) };
         self.raw = Some(RawNode::new(config, log).unwrap());
     }
 
-    /// Stops without warning; returns whether a write was cut in its middle.
+    /// Crashes the member; returns whether a write was torn.
     pub fn crash(&mut self) -> bool {
         self.raw = None;
         let torn = self.disk.crash(&self.appends, &mut self.rng);
@@ -105,56 +105,61 @@ impl Member {
         !(self.appends.is_empty() && self.applies.is_empty() && self.log_reads.is_empty())
     }
 
-    pub fn raw(&mut self) -> &mut RawNode<Log> {
+    pub fn raw(&mut self) -> &mut RawNode<TestStorage> {
         self.raw.as_mut().expect("the member runs")
     }
 
-    /// Does what is to be done, as far as the mode wants it done at once; returns messages for
-    /// others. `None` if the member stopped in the middle.
-    pub fn ready(&mut self, judge: &mut Judge, crash: bool) -> Option<Vec<Message>> {
+    /// Processes a `Ready`, or queues its jobs with asynchronous writes. Returns the messages for
+    /// other members, or `None` if the member crashed before sending them.
+    pub fn ready(&mut self, checker: &mut Checker, crash: bool) -> Option<Vec<Message>> {
         if !self.raw().has_ready() {
             return Some(Vec::new());
         }
         let ready = self.raw().ready();
-        judge.ready(self, &ready);
+        checker.ready(self, &ready);
         self.log_reads.extend(ready.log_reads.iter().copied());
         if self.options.asynchronous {
-            judge.messages_leave(self, &ready.messages);
+            checker.check_outgoing(self, &ready.messages);
             self.appends.extend(ready.append);
             self.applies.extend(ready.apply);
             return Some(ready.messages);
         }
-        self.do_at_once(ready, judge, crash)
+        self.process_synchronously(ready, checker, crash)
     }
 
-    fn do_at_once(&mut self, ready: Ready, judge: &mut Judge, crash: bool) -> Option<Vec<Message>> {
+    fn process_synchronously(
+        &mut self,
+        ready: Ready,
+        checker: &mut Checker,
+        crash: bool,
+    ) -> Option<Vec<Message>> {
         let stop = if crash { self.rng.below(4) } else { u64::MAX };
         if stop == 0 {
-            self.crash_in_judgement(judge);
+            self.crash_and_record(checker);
             return None;
         }
         let must_sync = ready.must_sync || ready.snapshot.is_some();
-        self.store(ready.hard_state, &ready.entries, ready.snapshot.as_ref(), judge);
+        self.store(ready.hard_state, &ready.entries, ready.snapshot.as_ref(), checker);
         if must_sync {
             self.disk.sync();
         }
         if stop == 1 {
-            self.crash_in_judgement(judge);
+            self.crash_and_record(checker);
             return None;
         }
-        judge.messages_leave(self, &ready.messages);
-        self.apply(&ready.committed_entries, judge);
+        checker.check_outgoing(self, &ready.messages);
+        self.apply(&ready.committed_entries, checker);
         if stop == 2 {
-            self.crash_in_judgement(judge);
+            self.crash_and_record(checker);
             return Some(ready.messages);
         }
         self.raw().advance();
         Some(ready.messages)
     }
 
-    fn crash_in_judgement(&mut self, judge: &mut Judge) {
+    fn crash_and_record(&mut self, checker: &mut Checker) {
         self.crash();
-        judge.stopped(self.id);
+        checker.stopped(self.id);
     }
 
     fn store(
@@ -162,7 +167,7 @@ impl Member {
         state: Option<HardState>,
         entries: &[Entry],
         snapshot: Option<&Snapshot>,
-        judge: &mut Judge,
+        checker: &mut Checker,
     ) {
         self.disk.write(state, entries, snapshot);
         let log = &mut self.raw().storage_mut().log;
@@ -173,67 +178,67 @@ impl Member {
             log.apply_snapshot(snapshot.clone()).unwrap();
             self.app = App::restore(snapshot);
             self.raw().storage_mut().newest = snapshot.clone();
-            judge.installed(&self.app);
+            checker.installed(&self.app);
         }
         self.raw().storage_mut().log.append(entries);
     }
 
-    /// Does the oldest append job; returns messages for others.
-    pub fn do_append(&mut self, judge: &mut Judge) -> Vec<Message> {
+    /// Runs the oldest append job; returns the messages for other members.
+    pub fn do_append(&mut self, checker: &mut Checker) -> Vec<Message> {
         let Some(job) = self.appends.pop_front() else {
             return Vec::new();
         };
-        self.store(job.hard_state, &job.entries, job.snapshot.as_ref(), judge);
+        self.store(job.hard_state, &job.entries, job.snapshot.as_ref(), checker);
         if !job.responses.is_empty() {
             self.disk.sync();
         }
         let id = self.id;
         let (own, others) = job.responses.into_iter().partition::<Vec<_>, _>(|m| m.to == id);
-        judge.messages_leave(self, &own);
-        judge.messages_leave(self, &others);
+        checker.check_outgoing(self, &own);
+        checker.check_outgoing(self, &others);
         for response in own {
             self.raw().storage_response(response);
         }
         others
     }
 
-    /// Does the oldest apply job.
-    pub fn do_apply(&mut self, judge: &mut Judge) {
+    /// Runs the oldest apply job.
+    pub fn do_apply(&mut self, checker: &mut Checker) {
         if let Some(job) = self.applies.pop_front() {
-            self.apply(&job.entries, judge);
+            self.apply(&job.entries, checker);
             for response in job.responses {
                 self.raw().storage_response(response);
             }
         }
     }
 
-    /// Brings entries into memory that were asked for.
-    pub fn do_log_read(&mut self, judge: &mut Judge) {
+    /// Runs the oldest log read.
+    pub fn do_log_read(&mut self, checker: &mut Checker) {
         if let Some(read) = self.log_reads.pop_front() {
             let entries = self.disk.read(read);
             self.raw().storage_mut().log.insert_fetched(entries);
             self.raw().log_read_done(read.low);
-            judge.counts.one("log reads");
+            checker.counts.increment("log reads");
         }
     }
 
-    fn apply(&mut self, entries: &[Entry], judge: &mut Judge) {
+    fn apply(&mut self, entries: &[Entry], checker: &mut Checker) {
         for entry in entries {
             if entry.index <= self.app.index {
-                // A snapshot came in between.
+                // A snapshot has superseded this entry.
                 continue;
             }
             if let Some((index, change)) = self.app.apply(entry) {
                 let state = self.raw().apply_conf_change(index, change).unwrap();
-                judge.conf_changed(self, index, &state);
+                checker.conf_changed(self, index, &state);
             }
-            judge.applied(&self.app);
+            checker.applied(&self.app);
         }
         let newest = self.app.snapshot();
         self.raw().storage_mut().newest = newest;
     }
 
-    /// Saves the state and forgets the log up to some place before it.
+    /// Saves a snapshot and compacts the log up to `keep` entries before it.
     pub fn compact(&mut self, keep: u64) -> bool {
         let at = self.app.index.saturating_sub(keep);
         if self.raw().storage().log.first_index().0 > at {

@@ -1,12 +1,12 @@
-//! A cluster on one thread: members, their disks, the network between them, and a judge.
+//! A single-threaded simulated cluster: members, their disks, a network and a checker.
 //!
-//! Everything is decided by one seed. Time is a member's own ticks; jobs and messages are done when
-//! chance picks them.
+//! One seed determines everything. Time is each member's own ticks; jobs run and messages arrive at
+//! random steps.
 
 mod actions;
 mod app;
+mod checker;
 mod disk;
-mod judge;
 mod member;
 mod network;
 mod options;
@@ -17,28 +17,28 @@ use std::fmt;
 
 use env::{Rng, SeededRng};
 
-use judge::Judge;
+use checker::Checker;
 use member::Member;
 use network::Network;
 use options::Options;
 
-/// Everything that a run consists of.
+/// The state of one run.
 pub struct Cluster {
     rng: SeededRng,
     options: Options,
     members: BTreeMap<u64, Member>,
     network: Network,
-    judge: Judge,
+    checker: Checker,
     proposed: u64,
     reads: u64,
 }
 
-/// What happened, to know that the runs are worth something.
+/// Counts events, to verify that the runs exercise the cases of interest.
 #[derive(Clone, Default)]
 pub struct Counts(BTreeMap<&'static str, u64>);
 
 impl Counts {
-    pub fn one(&mut self, what: &'static str) {
+    pub fn increment(&mut self, what: &'static str) {
         *self.0.entry(what).or_default() += 1;
     }
 
@@ -52,7 +52,7 @@ impl Counts {
         }
     }
 
-    /// Whether everything that the runs are about happened.
+    /// Whether every event of interest occurred at least once.
     pub fn covers_everything(&self) -> bool {
         [
             "steps",
@@ -69,9 +69,9 @@ impl Counts {
             "transfers",
             "compactions",
             "snapshots installed",
-            "reads answered",
+            "reads confirmed",
             "log reads",
-            "term changed with appends under way",
+            "term changed with appends in flight",
             "stalled",
         ]
         .iter()
@@ -86,7 +86,7 @@ impl fmt::Display for Counts {
     }
 }
 
-/// Runs one seed to its end; panics when a promise is broken.
+/// Runs one seed to completion; panics if a property is violated.
 pub fn run_seed(seed: u64) -> Counts {
     let mut rng = SeededRng::new(seed ^ 0x5eed_0000);
     let options = Options::random(&mut rng, seed);
@@ -95,7 +95,7 @@ pub fn run_seed(seed: u64) -> Counts {
         cluster.step();
     }
     cluster.settle();
-    cluster.judge.counts
+    cluster.checker.counts
 }
 
 impl Cluster {
@@ -108,20 +108,20 @@ impl Cluster {
             (id, Member::new(id, first, &options, SeededRng::new(rng.next_u64())))
         });
         let members = members.collect();
-        let judge = Judge::new(&start);
-        Self { rng, options, members, network: Network::default(), judge, proposed: 0, reads: 0 }
+        let checker = Checker::new(&start);
+        Self { rng, options, members, network: Network::default(), checker, proposed: 0, reads: 0 }
     }
 
     fn chance(&mut self, percent: u64) -> bool {
         self.rng.below(100) < percent
     }
 
-    /// Lets a member do something, and judges what became of it.
-    fn on<T>(&mut self, id: u64, action: impl FnOnce(&mut Member, &mut Judge) -> T) -> Option<T> {
+    /// Runs an action on a member, then checks the member. `None` if it is stopped.
+    fn on<T>(&mut self, id: u64, action: impl FnOnce(&mut Member, &mut Checker) -> T) -> Option<T> {
         let member = self.members.get_mut(&id)?;
         member.raw.as_ref()?;
-        let result = action(member, &mut self.judge);
-        self.judge.observe(member);
+        let result = action(member, &mut self.checker);
+        self.checker.observe(member);
         Some(result)
     }
 }

@@ -1,4 +1,4 @@
-//! Messages on their way, and who cannot reach whom.
+//! A simulated network: messages in flight, and partitions.
 
 use std::collections::BTreeSet;
 
@@ -14,9 +14,9 @@ pub struct Network {
 impl Network {
     pub fn send(&mut self, messages: Vec<Message>) {
         for message in &messages {
-            // A wish to hand over names as its sender whoever is to lead.
-            let wish = message.message_type == MessageType::TransferLeader;
-            assert!(wish || message.from != message.to, "sent to oneself: {message:?}");
+            // The sender field of a `MsgTransferLeader` holds the transferee.
+            let is_transfer = message.message_type == MessageType::TransferLeader;
+            assert!(is_transfer || message.from != message.to, "sent to oneself: {message:?}");
         }
         self.messages.extend(messages);
     }
@@ -29,7 +29,7 @@ impl Network {
         self.messages.len()
     }
 
-    /// The next message, in order or, so often in percent, any.
+    /// Takes the oldest message or, with a probability of `reordering` percent, a random one.
     pub fn take(&mut self, reordering: u64, rng: &mut SeededRng) -> Option<Message> {
         if self.messages.is_empty() {
             return None;
@@ -43,7 +43,7 @@ impl Network {
         self.cut.contains(&(message.from, message.to))
     }
 
-    /// One side cannot reach the other, in both directions or one.
+    /// Cuts the links from `side` to the other members, and the reverse links if `both`.
     pub fn partition(&mut self, side: &BTreeSet<u64>, all: &[u64], both: bool) {
         for from in side {
             for to in all.iter().filter(|to| !side.contains(to)) {
@@ -55,11 +55,11 @@ impl Network {
         }
     }
 
-    pub fn heal(&mut self) {
+    pub fn reconnect(&mut self) {
         self.cut.clear();
     }
 
-    /// Takes out everything for a member.
+    /// Removes and returns all messages to a member.
     pub fn take_all_for(&mut self, to: u64) -> Vec<Message> {
         let all = std::mem::take(&mut self.messages);
         let (found, rest) = all.into_iter().partition(|message| message.to == to);

@@ -1,15 +1,15 @@
-//! What chance decides once per run.
+//! The options that are chosen at random once per run.
 
 use env::{Rng, SeededRng};
 use raft::{Config, StorageWrites};
 use types::MemberId;
 
-/// Members that there can be.
+/// The maximum number of members.
 pub const MEMBERS_MAX: u64 = 7;
 
 #[derive(Clone)]
 pub struct Options {
-    /// Voters at the start; the other members can be added.
+    /// The number of initial voters; the other members can be added later.
     pub voters: u64,
     pub steps: u64,
     pub asynchronous: bool,
@@ -22,19 +22,19 @@ pub struct Options {
     pub uncommitted_size_max: u64,
     pub unstable_size_max: u64,
     pub inflight_messages_max: usize,
-    /// Bytes of the log that stay in memory.
+    /// The size limit of the in-memory log, in bytes.
     pub log_size_max: Option<u64>,
-    /// How often, in percent, a message is lost, doubled, or taken out of turn.
+    /// The percentages of messages that are lost, duplicated and reordered.
     pub loss: u64,
     pub duplication: u64,
     pub reordering: u64,
-    /// How eagerly, in percent, jobs are done: slow disks leave many under way.
-    pub job_eagerness: u64,
-    /// How often, in permille of the steps, a member stops without warning.
+    /// The probability of running another job, in percent. Slow disks leave many jobs in flight.
+    pub job_rate: u64,
+    /// Crashes per thousand steps.
     pub crashes: u64,
-    /// How often, in permille, a member campaigns out of turn, or is cut off alone.
-    pub unrest: u64,
-    /// How often, in permille, the configuration is to be changed.
+    /// Forced campaigns, and isolations of a single member, per thousand steps.
+    pub disruptions: u64,
+    /// Proposed configuration changes per thousand steps.
     pub conf_changes: u64,
 }
 
@@ -59,9 +59,9 @@ impl Options {
             loss: pick(&[0, 2, 10, 30]),
             duplication: pick(&[0, 2, 10]),
             reordering: pick(&[0, 10, 50]),
-            job_eagerness: pick(&[3, 10, 40, 90]),
+            job_rate: pick(&[3, 10, 40, 90]),
             crashes: pick(&[0, 1, 4, 10]),
-            unrest: pick(&[0, 5, 20, 60]),
+            disruptions: pick(&[0, 5, 20, 60]),
             conf_changes: pick(&[0, 5, 20, 50]),
         }
     }

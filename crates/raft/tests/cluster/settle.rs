@@ -1,4 +1,5 @@
-//! When faults end, the cluster goes on: somebody leads, everybody catches up, proposals commit.
+//! Checks liveness after the faults stop: a leader is elected, all members catch up, and proposals
+//! commit.
 
 use std::collections::BTreeSet;
 
@@ -9,15 +10,15 @@ use types::MemberId;
 
 use super::Cluster;
 
-/// Ticks of each member until the cluster has to be well again. Elections can fail several times.
+/// The number of ticks within which the cluster must recover. Elections can fail several times.
 const ROUNDS_MAX: u64 = 600;
 
-/// Steps of work between two ticks.
+/// The maximum number of work rounds between two ticks.
 const WORK_MAX: u64 = 20_000;
 
 impl Cluster {
     pub fn settle(&mut self) {
-        self.network.heal();
+        self.network.reconnect();
         let ids: Vec<_> = self.members.keys().copied().collect();
         for id in &ids {
             self.start(*id);
@@ -29,42 +30,43 @@ impl Cluster {
             self.work(&ids);
             match goal {
                 None => goal = self.propose_to_settled_leader(),
-                Some(goal) if self.everybody_applied(goal) => return,
+                Some(goal) if self.all_applied(goal) => return,
                 Some(_) => {}
             }
         }
-        if self.has_unheard_term() {
-            self.judge.counts.one("term not heard");
+        if self.has_undiscovered_term() {
+            self.checker.counts.increment("undiscovered term");
             return;
         }
         assert!(!self.can_elect(), "the cluster did not recover: {}", self.describe());
-        self.judge.counts.one("nobody electable");
+        self.checker.counts.increment("no electable member");
     }
 
-    /// Whether a learner is ahead of its leader's term and cannot tell: it never campaigns, and
-    /// only with one of these settings does a member answer a leader of an old term.
-    fn has_unheard_term(&self) -> bool {
+    /// Whether a learner has a higher term than the leader and cannot inform it. A learner never
+    /// campaigns, and a member responds to a leader of an older term only with `check_quorum` or
+    /// `pre_vote`.
+    fn has_undiscovered_term(&self) -> bool {
         let term = |id: &u64| self.members[id].raw.as_ref().map_or(0, |raw| raw.term().0);
-        let leads = |id: &&u64| {
+        let is_leader = |id: &&u64| {
             let raw = self.members[id].raw.as_ref();
             raw.is_some_and(|raw| raw.soft_state().role == Role::Leader)
         };
-        let members = self.members_now();
-        let leader = members.iter().filter(leads).map(term).max();
+        let members = self.current_members();
+        let leader = members.iter().filter(is_leader).map(term).max();
         let highest = members.iter().map(term).max();
         !self.options.check_quorum && !self.options.pre_vote && leader < highest
     }
 
-    /// Whether anybody can be elected at all. Where nobody can, a member that left holds entries
-    /// that the others lack, while those do not know yet that it left and need its vote: a leader
-    /// that removes itself should wait until others know.
+    /// Whether any member can be elected. None can if a removed member holds entries that the
+    /// others lack, while they do not yet know of its removal and need its vote. A leader that
+    /// removes itself should therefore wait until the others know.
     fn can_elect(&self) -> bool {
         let log = |id: &u64| {
             let raw = self.members[id].raw.as_ref()?;
             let last = raw.last_index();
             Some((raw.log_term(last).ok()?, last))
         };
-        self.members_now().iter().any(|candidate| {
+        self.current_members().iter().any(|candidate| {
             let Some(raw) = self.members[candidate].raw.as_ref() else {
                 return false;
             };
@@ -75,17 +77,18 @@ impl Cluster {
         })
     }
 
-    /// The configuration of whoever has applied most.
-    fn members_now(&self) -> BTreeSet<u64> {
+    /// The members in the configuration with the highest applied index.
+    fn current_members(&self) -> BTreeSet<u64> {
         let newest = self.members.values().max_by_key(|member| member.app.index);
         let state = newest.map(|member| member.app.conf_state.clone()).unwrap_or_default();
         let lists = [state.voters, state.voters_outgoing, state.learners];
         lists.into_iter().flatten().collect()
     }
 
-    /// Members that were removed are switched off, as their servers would be.
+    /// Ticks the current members. Removed members are treated as shut down, as their servers would
+    /// be.
     fn tick_members(&mut self) {
-        for id in self.members_now() {
+        for id in self.current_members() {
             self.on(id, |member, _| member.raw().tick());
         }
     }
@@ -111,35 +114,36 @@ impl Cluster {
                 return;
             }
         }
-        panic!("the cluster never comes to rest: {}", self.describe());
+        panic!("the cluster never becomes idle: {}", self.describe());
     }
 
     fn ready_without_crash(&mut self, id: u64) {
-        let messages = self.on(id, |member, judge| member.ready(judge, false));
+        let messages = self.on(id, |member, checker| member.ready(checker, false));
         self.network.send(messages.flatten().unwrap_or_default());
     }
 
-    /// Proposes once there is a leader that is a member; returns the index that all must apply.
+    /// Proposes an entry once a current member is the leader; returns the index that all must
+    /// apply.
     fn propose_to_settled_leader(&mut self) -> Option<u64> {
-        let members = self.members_now();
-        let leads = |id: &&u64| {
+        let members = self.current_members();
+        let is_leader = |id: &&u64| {
             let raw = self.members[id].raw.as_ref();
             raw.is_some_and(|raw| raw.soft_state().role == Role::Leader)
         };
         let leader = *members
             .iter()
-            .filter(leads)
+            .filter(is_leader)
             .max_by_key(|id| self.members[id].raw.as_ref().map_or(0, |raw| raw.term().0))?;
         let data = Bytes::from_static(b"is anybody there");
         let taken = self.on(leader, |member, _| {
             let term = member.raw().term();
             member.raw().propose_if_leader(term, data).is_ok()
         });
-        (taken == Some(true)).then(|| self.judge.committed_last() + 1)
+        (taken == Some(true)).then(|| self.checker.committed_last() + 1)
     }
 
-    fn everybody_applied(&self, goal: u64) -> bool {
-        let members = self.members_now();
+    fn all_applied(&self, goal: u64) -> bool {
+        let members = self.current_members();
         let applied: Vec<_> = members.iter().map(|id| self.members[id].app.index).collect();
         let last = applied.iter().max().copied().unwrap_or_default();
         last >= goal && applied.iter().all(|index| *index == last)
@@ -151,6 +155,6 @@ impl Cluster {
             Some(raw) => format!("{} last {} app {:?}", raw.status(), raw.last_index(), member.app),
         };
         let members: Vec<_> = self.members.values().map(describe).collect();
-        format!("{}\nmembers: {:?}", members.join("\n"), self.members_now())
+        format!("{}\nmembers: {:?}", members.join("\n"), self.current_members())
     }
 }

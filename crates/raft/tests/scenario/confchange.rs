@@ -1,5 +1,5 @@
-//! Scripts of configuration changes: `simple`, `enter-joint` and `leave-joint`, printing the
-//! configuration and everybody's progress.
+//! Runs configuration change scripts. `simple`, `enter-joint` and `leave-joint` print the
+//! configuration and each member's progress.
 
 use proto::raftpb::{ConfChangeSingle, ConfChangeType};
 use raft::confchange::{self, AutoLeave, Changed};
@@ -58,7 +58,7 @@ impl ConfChanges {
     }
 }
 
-/// Reads `v1 l2 r3 u4`: voter, learner, remove, update.
+/// Parses `v1 l2 r3 u4`: voter, learner, remove, update.
 pub fn parse_changes(text: &str) -> Result<Vec<ConfChangeSingle>, String> {
     let change = |word: &str| {
         let (kind, id) = word.split_at_checked(1).ok_or(format!("unknown token {word}"))?;

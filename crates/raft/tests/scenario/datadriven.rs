@@ -1,16 +1,17 @@
-//! The format of scripts: a command with arguments, maybe input lines, a line `----`, the expected
-//! output up to an empty line. Output with empty lines stands between doubled `----`.
+//! The script format: a command with arguments, optional input lines, a line `----`, then the
+//! expected output up to an empty line. Output that contains empty lines is enclosed in doubled
+//! `----` lines.
 
 /// A part of a script.
 pub enum Piece {
-    /// Comments and empty lines, as they are.
+    /// A comment or an empty line, verbatim.
     Other(String),
     Command(Command),
 }
 
-/// A command and what it should print.
+/// A command and its expected output.
 pub struct Command {
-    /// Counted from 1.
+    /// The line number, starting at 1.
     pub line: usize,
     /// The command with its arguments, as written.
     pub head: String,
@@ -97,7 +98,7 @@ fn read_expected<'a>(
             return Ok(expected);
         }
         if doubled && line == "----" && pending {
-            // The empty line behind it belongs to it.
+            // The following empty line is part of the delimiter.
             lines.next_if(|(_, line)| line.trim().is_empty());
             return Ok(expected);
         }
@@ -112,7 +113,7 @@ fn read_expected<'a>(
     }
 }
 
-/// The script with the commands' expected outputs as they are now.
+/// Renders the script with each command's current `expected` output.
 pub fn render(pieces: &[Piece]) -> String {
     let mut out = String::new();
     for (position, piece) in pieces.iter().enumerate() {
@@ -152,7 +153,7 @@ fn parse_head(head: &str) -> Result<(String, Vec<Arg>), String> {
     Ok((name.clone(), args.iter().map(arg).collect()))
 }
 
-/// Words between spaces; parentheses keep their content together.
+/// Splits at whitespace outside parentheses.
 fn split_words(text: &str) -> Vec<String> {
     let (mut words, mut word, mut depth) = (Vec::new(), String::new(), 0);
     for c in text.chars() {

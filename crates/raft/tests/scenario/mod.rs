@@ -1,4 +1,4 @@
-//! The runner of scripts: finds them, chooses who carries the commands out, compares.
+//! The script runner: finds scripts, picks a handler for their commands and compares the output.
 
 mod confchange;
 mod datadriven;
@@ -16,7 +16,7 @@ pub enum Rewrite {
     Never,
 }
 
-/// What was run, and what came out wrong.
+/// The counts of scripts and commands run, and the mismatches.
 #[derive(Default)]
 pub struct Outcome {
     pub scripts: usize,
@@ -24,13 +24,13 @@ pub struct Outcome {
     pub failures: Vec<String>,
 }
 
-/// Carries out the commands of one script.
+/// Executes the commands of one script.
 trait Handler {
     fn handle(&mut self, command: &Command) -> String;
 }
 
-/// Runs the scripts of a folder by the interaction environment, and those of its subfolders
-/// `confchange` and `quorum` by their own runners.
+/// Runs the scripts in a folder in the interaction environment, and those in its subfolders
+/// `confchange` and `quorum` with their own handlers.
 pub fn run_folder(folder: &Path, rewrite: Rewrite) -> Outcome {
     let mut outcome = Outcome::default();
     for script in scripts(folder) {
@@ -79,7 +79,7 @@ fn run_script(path: &Path, handler: &mut dyn Handler, rewrite: Rewrite, outcome:
                 command.head,
                 command.expected
             ));
-            // What follows would only fail for the same reason.
+            // Later commands would only fail for the same reason.
             return;
         }
     }

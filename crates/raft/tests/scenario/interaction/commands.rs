@@ -1,4 +1,4 @@
-//! The commands that scripts know.
+//! The commands of interaction scripts.
 
 use bytes::Bytes;
 use proto::raftpb::{
@@ -13,11 +13,11 @@ use super::super::datadriven::Command;
 use super::Interaction;
 use super::node::Node;
 use super::output::Output;
-use super::work::Fate;
+use super::work::Delivery;
 
 type Outcome = Result<(), String>;
 
-/// The numbers among the arguments, as positions of members.
+/// The member ids among the arguments, as zero-based positions.
 fn indexes(command: &Command) -> Vec<usize> {
     command.plain().map(|word| word.parse::<usize>().unwrap() - 1).collect()
 }
@@ -105,22 +105,22 @@ impl Interaction {
     }
 
     fn deliver_messages(&mut self, command: &Command) -> Outcome {
-        let mut recipients: Vec<(u64, Fate)> = Vec::new();
+        let mut recipients: Vec<(u64, Delivery)> = Vec::new();
         let mut kind = None;
         for arg in &command.args {
             if arg.values.is_empty() {
-                recipients.push((number(&arg.key)?, Fate::Deliver));
+                recipients.push((number(&arg.key)?, Delivery::Deliver));
             }
             for value in &arg.values {
                 match arg.key.as_str() {
-                    "drop" => recipients.push((number(value)?, Fate::Drop)),
+                    "drop" => recipients.push((number(value)?, Delivery::Drop)),
                     "type" => kind = Some(message_type(value)?),
                     _ => {}
                 }
             }
         }
         let handled: usize =
-            recipients.iter().map(|(id, fate)| self.deliver(*id, kind, *fate)).sum();
+            recipients.iter().map(|(id, delivery)| self.deliver(*id, kind, *delivery)).sum();
         if handled == 0 {
             self.output.line("no messages");
         }

@@ -1,4 +1,4 @@
-//! Scripts of whole clusters: members whose messages, storage and clocks move only by command.
+//! Runs interaction scripts: clusters whose messages, storage and clocks advance only on command.
 
 mod commands;
 mod node;

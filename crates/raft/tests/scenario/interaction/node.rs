@@ -1,4 +1,4 @@
-//! One member: the core, what it has stored, and the jobs that wait.
+//! One member: its raft node, its storage and its pending jobs.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use types::{Index, MemberId, Term};
 
 use super::output::Output;
 
-/// A stored log whose snapshot is always of the newest state.
+/// A storage whose snapshot is always of the latest applied state.
 pub struct ScriptStorage {
     pub log: MemoryStorage,
     /// The state after each applied entry.
@@ -56,7 +56,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// A member that starts from a snapshot, which may be none.
+    /// Creates a member from a snapshot, which may be empty.
     pub fn new(mut config: Config, snapshot: Snapshot, output: &Output) -> Result<Self, String> {
         let mut log = MemoryStorage::new();
         if snapshot != Snapshot::default() {
@@ -82,7 +82,7 @@ impl Node {
         })
     }
 
-    /// Settings that limit nothing.
+    /// Settings without limits.
     pub fn config(id: u64) -> Config {
         let mut config = Config::new(MemberId(id), Box::new(SeededRng::new(id)));
         config.election_tick = 3;
@@ -91,7 +91,7 @@ impl Node {
         config
     }
 
-    /// Delivers a message; what comes of this member's own jobs goes in by another door.
+    /// Delivers a message. Responses of this member's own jobs go through `storage_response`.
     pub fn deliver(&mut self, message: Message) -> Result<(), String> {
         if is_local(&message) {
             self.raw.storage_response(message);
@@ -124,7 +124,7 @@ impl Node {
         }
     }
 
-    /// Applies entries to a state that is the concatenation of all contents.
+    /// Applies entries to a state that is the concatenation of all payloads.
     pub fn apply(&mut self, entries: &[Entry]) -> Result<(), String> {
         for entry in entries {
             let change = ConfChangeEntry::decode(entry).map_err(|error| error.to_string())?;
@@ -157,7 +157,7 @@ fn context(change: &ConfChangeEntry) -> Bytes {
     }
 }
 
-/// Whether a message stays within one member. Such a one is never lost.
+/// Whether a message stays within one member. Such messages are never dropped.
 pub fn is_local(message: &Message) -> bool {
     let threads = [raft::LOCAL_APPEND_THREAD.0, raft::LOCAL_APPLY_THREAD.0];
     message.from == message.to || threads.contains(&message.from) || threads.contains(&message.to)

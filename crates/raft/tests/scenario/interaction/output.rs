@@ -1,11 +1,11 @@
-//! What a command prints: its own lines, and the members' log lines down to a level.
+//! The output of a command: its own lines, and the members' log lines at or above a level.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use raft::{Level, Logger};
 
-/// The names of levels, least first; the last one silences everything but errors of commands.
+/// The level names, in ascending order. The last one suppresses everything but command errors.
 const LEVELS: [&str; 6] = ["DEBUG", "INFO", "WARN", "ERROR", "FATAL", "NONE"];
 
 #[derive(Default)]
@@ -14,7 +14,7 @@ struct State {
     level: usize,
 }
 
-/// A text that the members' loggers share.
+/// An output buffer that the members' loggers share.
 #[derive(Clone, Default)]
 pub struct Output(Arc<Mutex<State>>);
 
@@ -31,7 +31,7 @@ impl Output {
         self.state().level = level;
     }
 
-    /// The level of this name.
+    /// Looks up a level by name.
     pub fn level_named(name: &str) -> Result<usize, String> {
         let found = LEVELS.iter().position(|level| level.eq_ignore_ascii_case(name));
         found.ok_or(format!("log levels must be either of {LEVELS:?}"))
@@ -51,12 +51,12 @@ impl Output {
         self.write(&format!("{text}\n"));
     }
 
-    /// The text so far, which is gone then.
+    /// Returns the buffered text and clears the buffer.
     pub fn take(&self) -> String {
         std::mem::take(&mut self.state().text)
     }
 
-    /// Puts text in front of what comes, and what came since then behind it, indented.
+    /// Indents the buffered text and prepends `before`.
     pub fn put_back_indented(&self, before: String) {
         let inner = self.take();
         let indented: String = inner.lines().map(|line| format!("  {line}\n")).collect();

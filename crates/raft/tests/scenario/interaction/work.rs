@@ -1,4 +1,4 @@
-//! Commands that let members work: deliver messages, do what is to be done, until nothing is left.
+//! Commands that drive members: deliver messages, process `Ready`s and jobs, and stabilize.
 
 use proto::raftpb::{Message, MessageType};
 use raft::describe;
@@ -6,15 +6,15 @@ use raft::describe;
 use super::Interaction;
 use super::node::is_local;
 
-/// What happens to the messages to a member.
+/// Whether messages to a member are delivered or dropped.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Fate {
+pub enum Delivery {
     Deliver,
     Drop,
 }
 
 impl Interaction {
-    /// Runs a part whose output is indented.
+    /// Runs `part` and indents its output.
     fn indented<T>(&mut self, part: impl FnOnce(&mut Self) -> T) -> T {
         let before = self.output.take();
         let result = part(self);
@@ -22,16 +22,16 @@ impl Interaction {
         result
     }
 
-    /// Delivers or drops the messages to a member, all kinds or one; returns how many.
-    pub fn deliver(&mut self, to: u64, kind: Option<MessageType>, fate: Fate) -> usize {
-        let chosen = |message: &Message| is_chosen(message, to, kind, fate);
+    /// Delivers or drops the messages to a member, of all types or of one; returns their number.
+    pub fn deliver(&mut self, to: u64, kind: Option<MessageType>, delivery: Delivery) -> usize {
+        let chosen = |message: &Message| is_chosen(message, to, kind, delivery);
         let all = std::mem::take(&mut self.messages);
         let (messages, rest) = all.into_iter().partition::<Vec<_>, _>(chosen);
         self.messages = rest;
         let count = messages.len();
         for message in messages {
             let text = describe::message(&message);
-            if fate == Fate::Drop {
+            if delivery == Delivery::Drop {
                 self.output.line(&format!("dropped: {text}"));
                 continue;
             }
@@ -102,7 +102,7 @@ impl Interaction {
         self.messages.extend(responses);
     }
 
-    /// Runs one kind of work for each member, under a title where there are several.
+    /// Runs `work` for each member, with a heading per member if there are several.
     pub fn for_each(
         &mut self,
         indexes: &[usize],
@@ -120,7 +120,7 @@ impl Interaction {
         Ok(())
     }
 
-    /// Lets members work and talk until nothing is left to do.
+    /// Processes work and delivers messages until none is left.
     pub fn stabilize(&mut self, indexes: &[usize]) -> Result<(), String> {
         loop {
             let mut done = true;
@@ -135,7 +135,7 @@ impl Interaction {
                 let to = index as u64 + 1;
                 if self.messages.iter().any(|message| message.to == to) {
                     self.output.line(&format!("> {to} receiving messages"));
-                    self.indented(|all| all.deliver(to, None, Fate::Deliver));
+                    self.indented(|all| all.deliver(to, None, Delivery::Deliver));
                     done = false;
                 }
             }
@@ -153,7 +153,7 @@ impl Interaction {
         }
     }
 
-    /// Does all jobs of one kind; true if there were none.
+    /// Runs all jobs of one kind; returns true if there were none.
     fn run_jobs(
         &mut self,
         indexes: &[usize],
@@ -180,8 +180,8 @@ impl Interaction {
     }
 }
 
-fn is_chosen(message: &Message, to: u64, kind: Option<MessageType>, fate: Fate) -> bool {
-    let dropped_local = fate == Fate::Drop && is_local(message);
+fn is_chosen(message: &Message, to: u64, kind: Option<MessageType>, delivery: Delivery) -> bool {
+    let dropped_local = delivery == Delivery::Drop && is_local(message);
     let wanted = kind.is_none_or(|kind| message.message_type == kind);
     message.to == to && !dropped_local && wanted
 }

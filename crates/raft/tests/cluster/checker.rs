@@ -1,13 +1,15 @@
-//! What raft promises, checked against everything that was seen.
+//! Checks raft's safety properties against everything observed so far.
 //!
 //! - Election safety: a term has at most one leader.
-//! - Log matching: an entry is the same wherever its index and term are, and so is what is before.
-//! - Leader completeness: a leader's log has everything committed in earlier terms.
-//! - State machine safety: everybody applies the same entries, in the same order.
-//! - Commit and term never fall while a member runs.
-//! - A leader proposes a configuration change only when all before it are applied.
-//! - A read's index is at least what was committed when it was asked for.
-//! - What a member says about its log and its vote is stored, also where it asks for votes.
+//! - Log matching: entries with the same index and term are identical, and so are their
+//!   predecessors.
+//! - Leader completeness: a leader's log has every entry committed in earlier terms.
+//! - State machine safety: all members apply the same entries in the same order.
+//! - The commit index and term never decrease while a member runs.
+//! - A leader proposes a configuration change only after all earlier ones are applied.
+//! - A read's index is at least the commit index at the time of the request.
+//! - Acknowledgements, votes and vote requests are sent only after the state that they depend on is
+//!   persisted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,26 +34,26 @@ struct Seen {
 #[derive(Clone, Copy)]
 struct Committed {
     term: u64,
-    /// The leader's term when it was.
+    /// The leader's term at the time of the commit.
     during: u64,
 }
 
 #[derive(Default)]
-pub struct Judge {
+pub struct Checker {
     pub counts: Counts,
     leaders: BTreeMap<u64, u64>,
     entries: BTreeMap<(u64, u64), Seen>,
     committed: BTreeMap<u64, Committed>,
     committed_last: u64,
     states: BTreeMap<u64, App>,
-    /// What the index of a read has to reach, by its context.
+    /// The minimum index that each read must return, by context.
     reads: BTreeMap<Bytes, u64>,
-    /// Each running member's term, commit index, role and last index, as seen last.
+    /// The last observed term, commit index, role and last index of each running member.
     seen: BTreeMap<u64, (u64, u64, Role, u64)>,
     conf_kinds: BTreeSet<&'static str>,
 }
 
-impl Judge {
+impl Checker {
     pub fn new(start: &App) -> Self {
         let states = BTreeMap::from([(start.index, start.clone())]);
         Self { states, committed_last: start.index, ..Self::default() }
@@ -65,7 +67,7 @@ impl Judge {
         self.seen.remove(&id);
     }
 
-    /// Looks at a member after it did something.
+    /// Checks a member after an action.
     pub fn observe(&mut self, member: &mut Member) {
         let (id, appends) = (member.id, member.appends.len());
         let Some(raw) = &member.raw else {
@@ -76,16 +78,16 @@ impl Judge {
         let now = (state.term, state.commit, role, last);
         let before = self.seen.insert(id, now).unwrap_or((0, 0, Role::Follower, 0));
         if before == now {
-            // Its log may change behind its back, when what is stored comes to light.
+            // Completed appends can still change the log that the member sees.
             if appends > 0 {
                 self.check_log(member);
             }
             return;
         }
-        assert!(before.0 <= state.term, "member {id}: the term fell");
-        assert!(before.1 <= state.commit, "member {id}: the commit index fell");
+        assert!(before.0 <= state.term, "member {id}: the term decreased");
+        assert!(before.1 <= state.commit, "member {id}: the commit index decreased");
         if before.0 != 0 && before.0 < state.term && appends > 0 {
-            self.counts.one("term changed with appends under way");
+            self.counts.increment("term changed with appends in flight");
         }
         self.check_commit(member, before.1);
         self.check_log(member);
@@ -106,7 +108,7 @@ impl Judge {
             if index > self.committed_last {
                 self.committed.insert(index, Committed { term, during: state.term });
                 self.committed_last = index;
-                self.counts.one("committed");
+                self.counts.increment("committed");
             } else if let Some(known) = self.committed.get(&index) {
                 assert_eq!(
                     known.term, term,
@@ -117,7 +119,7 @@ impl Judge {
         }
     }
 
-    /// Whether what is not committed fits together, as the member sees it: stored or not.
+    /// Checks log matching for the member's uncommitted entries, persisted or not.
     fn check_log(&self, member: &Member) {
         let Some(raw) = &member.raw else {
             return;
@@ -138,10 +140,14 @@ impl Judge {
         let term = raw.term().0;
         let leader = *self.leaders.entry(term).or_insert(member.id);
         assert_eq!(leader, member.id, "two leaders in term {term}");
-        // Else it could lead the same term again after a crash, with other entries.
-        assert_eq!(member.disk.promised(), (term, member.id), "a leader whose vote is not stored");
+        // Otherwise it could lead the same term again after a crash, with different entries.
+        assert_eq!(
+            member.disk.durable_vote(),
+            (term, member.id),
+            "a leader whose vote is not stored"
+        );
         if elected {
-            self.counts.one("elections");
+            self.counts.increment("elections");
             let earlier = self.committed.iter().filter(|(_, known)| known.during < term);
             for (index, known) in earlier {
                 match raw.log_term(Index(*index)) {
@@ -172,7 +178,7 @@ impl Judge {
         );
     }
 
-    /// Looks at what a member wants done, before it is.
+    /// Checks a `Ready` before it is processed.
     pub fn ready(&mut self, member: &mut Member, ready: &Ready) {
         let jobs = ready.append.as_ref();
         let entries = jobs.map_or(&ready.entries, |job| &job.entries);
@@ -193,23 +199,24 @@ impl Judge {
             }
         }
         for read in &ready.read_states {
-            let needed = self.reads.get(&read.context).copied().expect("somebody asked");
+            let needed = self.reads.get(&read.context).copied().expect("the read was requested");
             assert!(read.index.0 >= needed, "a stale read: {} of {needed}", read.index);
-            self.counts.one("reads answered");
+            self.counts.increment("reads confirmed");
         }
     }
 
-    /// Looks at messages that rest on what is stored.
-    pub fn messages_leave(&mut self, member: &Member, messages: &[Message]) {
+    /// Checks that the state that outgoing messages depend on is persisted.
+    pub fn check_outgoing(&mut self, member: &Member, messages: &[Message]) {
         let disk = &member.disk;
         for m in messages.iter().filter(|m| !m.reject) {
             match m.message_type {
-                // What was said in an earlier term may have been cut since; nobody counts it then.
+                // Entries acknowledged in an earlier term may have been truncated since; no leader
+                // counts such an acknowledgement.
                 MessageType::AppResp if m.index > 0 && m.term == disk.hard_state.term => {
                     assert!(disk.holds(m.index, None), "member {}: {m:?} is not stored", member.id);
                 }
                 MessageType::Vote | MessageType::VoteResp => {
-                    let stored = disk.promised();
+                    let stored = disk.durable_vote();
                     let vote = if m.message_type == MessageType::Vote { m.from } else { m.to };
                     let held = stored.0 > m.term || stored == (m.term, vote);
                     assert!(held, "member {}: {m:?} of {stored:?}", member.id);
@@ -227,28 +234,28 @@ impl Judge {
 
     pub fn installed(&mut self, app: &App) {
         self.applied(app);
-        self.counts.one("snapshots installed");
+        self.counts.increment("snapshots installed");
     }
 
     pub fn conf_changed(&mut self, member: &Member, index: Index, state: &ConfState) {
         let raw = member.raw.as_ref().expect("the member runs");
-        // A snapshot that is being installed is ahead of what is applied.
+        // The configuration of a pending snapshot is newer than the applied one.
         if raw.status().config.conf_state() == member.app.conf_state {
             assert_eq!(*state, member.app.conf_state, "configuration after {index}");
         } else {
             assert!(raw.log_term(index).is_err(), "configuration after {index}");
         }
-        self.counts.one("conf changes");
+        self.counts.increment("conf changes");
         if !state.voters_outgoing.is_empty() && self.conf_kinds.insert("joint") {
-            self.counts.one("joint");
+            self.counts.increment("joint");
         }
         if !state.learners.is_empty() && self.conf_kinds.insert("learners") {
-            self.counts.one("learners");
+            self.counts.increment("learners");
         }
     }
 
-    /// A read begins; asked again with the same context it is still the same read.
-    pub fn read_begins(&mut self, context: Bytes) {
+    /// Records the start of a read. A retry with the same context is the same read.
+    pub fn read_started(&mut self, context: Bytes) {
         self.reads.entry(context).or_insert(self.committed_last);
     }
 }
