@@ -1,4 +1,4 @@
-//! The URLs of peers as places to connect to.
+//! Parses peer URLs into addresses to dial.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -6,21 +6,21 @@ use std::str::FromStr;
 
 use membership::{Url, UrlError};
 
-/// Where a connection goes.
+/// The address that a connection dials.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Address {
-    /// A name or IP address (IPv6 without brackets, maybe with a zone), and a port.
+    /// A TCP host and port.
     Tcp {
-        /// The name or address.
+        /// A host name or IP address. An IPv6 address has no brackets and may have a zone.
         host: String,
-        /// The port.
+        /// The port; 0 if the URL's port is out of range.
         port: u16,
     },
-    /// A unix socket's path: host and path of the URL.
+    /// The path of a unix socket: the URL's host followed by its path.
     Unix(PathBuf),
 }
 
-/// A URL where a peer listens.
+/// A URL on which a peer listens.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PeerUrl {
     url: Url,
@@ -30,13 +30,13 @@ pub struct PeerUrl {
 }
 
 impl PeerUrl {
-    /// Where to connect to.
+    /// The address to dial.
     #[must_use]
     pub const fn address(&self) -> &Address {
         &self.address
     }
 
-    /// Whether the connection is TLS.
+    /// Whether the connection uses TLS.
     #[must_use]
     pub const fn is_secure(&self) -> bool {
         self.is_secure
@@ -51,7 +51,7 @@ impl PeerUrl {
         }
     }
 
-    /// What a request's `Host` header says.
+    /// The value of a request's `Host` header.
     #[must_use]
     pub fn host_header(&self) -> &str {
         &self.host_header
@@ -74,7 +74,7 @@ impl From<Url> for PeerUrl {
                 (Address::Unix(PathBuf::from(path)), host.to_owned())
             }
             _ => {
-                // A URL of these schemes has a port, maybe an empty one.
+                // A URL with these schemes has a port, which may be empty.
                 let (host, port) = url.host().rsplit_once(':').unwrap_or((url.host(), ""));
                 let usual_port = if is_secure { 443 } else { 80 };
                 let port = if port.is_empty() { usual_port } else { port.parse().unwrap_or(0) };
@@ -90,7 +90,7 @@ fn tcp(host: &str, port: u16) -> Address {
     Address::Tcp { host: bare.unwrap_or(host).to_owned(), port }
 }
 
-/// The authority without the zone of an IPv6 address, which means nothing elsewhere.
+/// The authority without the zone of an IPv6 address, which is meaningful only on this host.
 fn host_header(host: &str, port: u16) -> String {
     match host.split_once('%') {
         Some((address, _)) => format!("{address}]:{port}"),
@@ -106,7 +106,7 @@ impl FromStr for PeerUrl {
     }
 }
 
-/// Reads URLs, sorted; those that are none are left out with a line in the log.
+/// Parses and sorts URLs. Invalid ones are logged and skipped.
 pub(crate) fn parse_all(urls: &[String]) -> Vec<PeerUrl> {
     let parsed = urls.iter().filter_map(|url| match url.parse::<Url>() {
         Ok(url) => Some(url),
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn urls_lead_to_addresses() {
+    fn urls_parse_into_addresses() {
         let cases = [
             ("http://127.0.0.1:2380", tcp("127.0.0.1", 2380), "127.0.0.1:2380", false),
             (" https://m1.example:2380 ", tcp("m1.example", 2380), "m1.example:2380", true),
@@ -137,7 +137,7 @@ mod tests {
             ("http://[fe80::1%25eth0]:1", tcp("fe80::1%eth0", 1), "[fe80::1]:1", false),
             ("http://m1:", tcp("m1", 80), "m1:80", false),
             ("https://m1:", tcp("m1", 443), "m1:443", true),
-            // No such port; connecting says so.
+            // The port is out of range; dialing reports the error.
             ("http://m1:99999", tcp("m1", 0), "m1:0", false),
             ("unix://m1:2380", Address::Unix("m1:2380".into()), "m1:2380", false),
             ("unixs:///run/m1", Address::Unix("/run/m1".into()), "localhost", true),
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_url_leaves_the_good_ones() {
+    fn invalid_urls_are_skipped() {
         let urls = ["http://m2:1", "nonsense", "http://m1:1"].map(str::to_owned);
         let texts: Vec<String> = parse_all(&urls).iter().map(PeerUrl::to_string).collect();
         assert_eq!(texts, ["http://m1:1", "http://m2:1"]);

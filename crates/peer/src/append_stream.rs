@@ -1,21 +1,21 @@
-//! The stream for appends, msgappv2 (spec/peer.md 5.5). Numbers are u64, big-endian.
+//! The codec of the append stream, msgappv2 (`docs/formats/peer.md`). Numbers are big-endian u64.
 //!
 //! ```text
 //! 00                                             link heartbeat
-//! 01 count, count x (length, Entry), commit      an append that follows the one before
+//! 01 count, count x (length, Entry), commit      an append that continues the previous one
 //! 02 length, Message                             any other append
 //! ```
-//! Both ends keep the term and the last index of what went through, so that an append that follows
-//! needs neither.
+//! Encoder and decoder both track the term and last index of the stream, so that a continuing
+//! append can omit them.
 //!
-//! Invariant: after each message both ends have the same term and index.
+//! Invariant: after each message, both sides have the same term and index.
 
 use bytes::{Buf, BufMut, Bytes};
 use proto::raftpb::{Entry, Message, MessageType};
 use types::MemberId;
 
 use crate::chunks::Chunks;
-use crate::frame::{Error, Number, Piece};
+use crate::frame::{Error, PartialBytes, PartialU64};
 use crate::limits::MESSAGE_BYTES_MAX;
 use crate::message_stream::{self, is_link_heartbeat};
 
@@ -23,10 +23,10 @@ const LINK_HEARTBEAT: u8 = 0;
 const ENTRIES: u8 = 1;
 const MESSAGE: u8 = 2;
 
-/// The tag of an entry's data, its last field.
+/// The protobuf tag of an entry's data, which is its last field.
 const ENTRY_DATA: u8 = 4 << 3 | 2;
 
-/// What both ends know of the messages so far.
+/// The term and last index of the messages so far, which both sides track.
 #[derive(Clone, Copy, Default, Debug)]
 struct Position {
     term: u64,
@@ -39,20 +39,20 @@ impl Position {
         self.index = message.entries.last().map_or(message.index, |entry| entry.index);
     }
 
-    /// Goes on by entries that follow. The index may be any number that a peer named.
-    fn pass(&mut self, entries: usize) {
+    /// Advances past contiguous entries. Wraps, because a peer can send any index.
+    fn advance(&mut self, entries: usize) {
         self.index = self.index.wrapping_add(entries as u64);
     }
 }
 
-/// Puts a stream together.
+/// Encodes messages into an append stream.
 #[derive(Default, Debug)]
 pub struct Encoder {
     position: Position,
 }
 
 impl Encoder {
-    /// Appends the bytes of an append or of a link heartbeat.
+    /// Appends the encoding of a `MsgApp` or a link heartbeat to `out`.
     pub fn encode(&mut self, message: &Message, out: &mut Chunks) {
         if is_link_heartbeat(message) {
             return out.put(|out| out.put_u8(LINK_HEARTBEAT));
@@ -65,7 +65,7 @@ impl Encoder {
                 put_entry(entry, out);
             }
             out.put_u64(message.commit);
-            self.position.pass(message.entries.len());
+            self.position.advance(message.entries.len());
         } else {
             out.put(|out| out.put_u8(MESSAGE));
             message_stream::encode(message, out);
@@ -94,36 +94,36 @@ fn put_entry(entry: &Entry, out: &mut Chunks) {
     out.put_bytes(&entry.data);
 }
 
-/// Takes a stream apart.
+/// Decodes an append stream incrementally.
 #[derive(Debug)]
 pub struct Decoder {
     local: MemberId,
     remote: MemberId,
     position: Position,
     stage: Stage,
-    number: Number,
-    /// The append that is being put together.
+    number: PartialU64,
+    /// The entries of the append being decoded.
     entries: Vec<Entry>,
-    /// Entries that are still to come.
+    /// The number of entries still to decode.
     missing: u64,
-    /// What the append has taken of [`MESSAGE_BYTES_MAX`].
+    /// The bytes that this append has counted against [`MESSAGE_BYTES_MAX`].
     bytes: usize,
 }
 
-/// What comes next.
+/// The next element that the decoder expects.
 #[derive(Debug)]
 enum Stage {
     Kind,
     Count,
     EntryLength,
-    Entry(Piece),
+    Entry(PartialBytes),
     Commit,
     MessageLength,
-    Message(Piece),
+    Message(PartialBytes),
 }
 
 impl Decoder {
-    /// A decoder at the begin of a stream from `remote` to `local`.
+    /// A decoder at the start of a stream from `remote` to `local`.
     #[must_use]
     pub fn new(local: MemberId, remote: MemberId) -> Self {
         Self {
@@ -131,17 +131,17 @@ impl Decoder {
             remote,
             position: Position::default(),
             stage: Stage::Kind,
-            number: Number::default(),
+            number: PartialU64::default(),
             entries: Vec::new(),
             missing: 0,
             bytes: 0,
         }
     }
 
-    /// Takes bytes until a message is whole; `None` when all are taken before.
+    /// Consumes input until a message is complete; returns `None` if the input runs out first.
     ///
     /// # Errors
-    /// If the bytes are no such stream; the decoder is of no use then.
+    /// If the stream is malformed. The decoder is unusable afterwards.
     pub fn decode(&mut self, input: &mut Bytes) -> Result<Option<Message>, Error> {
         loop {
             let next = match &mut self.stage {
@@ -160,10 +160,10 @@ impl Decoder {
                 }
                 Stage::EntryLength => {
                     let Some(length) = self.number.take(input) else { return Ok(None) };
-                    Stage::Entry(Piece::new(self.spend(length)?))
+                    Stage::Entry(PartialBytes::new(self.charge(length)?))
                 }
-                Stage::Entry(piece) => {
-                    let Some(bytes) = piece.take(input) else { return Ok(None) };
+                Stage::Entry(partial) => {
+                    let Some(bytes) = partial.take(input) else { return Ok(None) };
                     self.push_entry(bytes)?;
                     self.next_entry()
                 }
@@ -175,10 +175,10 @@ impl Decoder {
                 Stage::MessageLength => {
                     let Some(length) = self.number.take(input) else { return Ok(None) };
                     self.bytes = 0;
-                    Stage::Message(Piece::new(self.spend(length)?))
+                    Stage::Message(PartialBytes::new(self.charge(length)?))
                 }
-                Stage::Message(piece) => {
-                    let Some(bytes) = piece.take(input) else { return Ok(None) };
+                Stage::Message(partial) => {
+                    let Some(bytes) = partial.take(input) else { return Ok(None) };
                     let message = message_stream::read(bytes)?;
                     self.position.follow(&message);
                     self.stage = Stage::Kind;
@@ -200,8 +200,8 @@ impl Decoder {
         }
     }
 
-    /// Takes what `length` bytes and their length cost off what the message may have.
-    fn spend(&mut self, length: u64) -> Result<usize, Error> {
+    /// Counts `length` bytes and their length prefix against the message size limit.
+    fn charge(&mut self, length: u64) -> Result<usize, Error> {
         let left = MESSAGE_BYTES_MAX - self.bytes;
         let length = usize::try_from(length).map_err(|_| Error::TooLarge)?;
         let cost = length.saturating_add(size_of::<u64>());
@@ -214,8 +214,8 @@ impl Decoder {
 
     fn push_entry(&mut self, bytes: Bytes) -> Result<(), Error> {
         let entry = Entry::decode(bytes)?;
-        let passed = self.entries.len() as u64;
-        let expected_index = self.position.index.wrapping_add(passed).wrapping_add(1);
+        let decoded = self.entries.len() as u64;
+        let expected_index = self.position.index.wrapping_add(decoded).wrapping_add(1);
         let expected_term = self.position.term;
         if (entry.index, entry.term) != (expected_index, expected_term) {
             let Entry { index, term, .. } = entry;
@@ -225,11 +225,11 @@ impl Decoder {
         Ok(())
     }
 
-    /// The append that its entries make.
+    /// Builds the `MsgApp` from the decoded entries.
     fn append(&mut self, commit: u64) -> Message {
         let Position { term, index } = self.position;
         let entries = std::mem::take(&mut self.entries);
-        self.position.pass(entries.len());
+        self.position.advance(entries.len());
         Message {
             message_type: MessageType::App,
             to: self.local.get(),

@@ -1,4 +1,4 @@
-//! Appends through the stream: random ones, damaged ones, and what the bytes are.
+//! Tests of the append stream: random messages, corrupt input and the exact encoding.
 
 use env::{Rng, SeededRng};
 use proto::raftpb::EntryType;
@@ -27,7 +27,7 @@ fn bytes_of(messages: &[Message]) -> Vec<u8> {
     bytes
 }
 
-/// Decodes bytes that come in chunks of the sizes that a function gives.
+/// Decodes `bytes` in chunks whose sizes `size` chooses.
 fn decode(bytes: &[u8], mut size: impl FnMut() -> usize) -> Result<Vec<Message>, Error> {
     let mut decoder = Decoder::new(MemberId(2), MemberId(1));
     let mut messages = Vec::new();
@@ -43,8 +43,8 @@ fn decode(bytes: &[u8], mut size: impl FnMut() -> usize) -> Result<Vec<Message>,
     Ok(messages)
 }
 
-/// Appends as a leader sends them: mostly one behind the other, sometimes back, sometimes of a new
-/// term, heartbeats of the link between.
+/// Appends as a leader sends them: mostly contiguous, sometimes rewound or in a new term, with link
+/// heartbeats in between.
 fn random_messages(rng: &mut SeededRng) -> Vec<Message> {
     let (mut term, mut index) = (1 + rng.below(3), rng.below(5));
     let mut log_term = rng.below(term + 1);
@@ -73,7 +73,7 @@ fn random_messages(rng: &mut SeededRng) -> Vec<Message> {
 }
 
 #[test]
-fn what_is_sent_arrives_however_it_is_cut() {
+fn messages_round_trip_with_any_chunking() {
     for seed in 0..300 {
         let mut rng = SeededRng::new(seed);
         let messages = random_messages(&mut rng);
@@ -85,7 +85,7 @@ fn what_is_sent_arrives_however_it_is_cut() {
 }
 
 #[test]
-fn damaged_streams_never_panic() {
+fn corrupt_streams_never_panic() {
     for seed in 0..2000 {
         let mut rng = SeededRng::new(seed);
         let mut bytes = bytes_of(&random_messages(&mut rng));
@@ -101,13 +101,13 @@ fn damaged_streams_never_panic() {
                 bytes.push(3);
             }
         }
-        // Whatever comes out of it is an outcome.
+        // Any result is acceptable, as long as it does not panic.
         let _ = decode(&bytes, || rng.below(5000) as usize);
     }
 }
 
 #[test]
-fn the_first_append_is_whole_and_the_next_is_short() {
+fn continuing_appends_use_the_short_encoding() {
     let data = Bytes::from_static(b"x");
     let first = append(2, 1, 3, vec![entry(4, 2, Bytes::new())], 3);
     let second = append(2, 2, 4, vec![entry(5, 2, data)], 4);
@@ -122,7 +122,7 @@ fn the_first_append_is_whole_and_the_next_is_short() {
 }
 
 #[test]
-fn an_entry_is_encoded_as_ever_and_its_data_not_copied() {
+fn entry_encoding_is_standard_and_shares_large_data() {
     for size in [0, 1, 127, 128, 16_383, 16_384, 2_100_000] {
         let data = Bytes::from(vec![9; size]);
         let entry = entry(300, 7, data.clone());
@@ -138,13 +138,13 @@ fn an_entry_is_encoded_as_ever_and_its_data_not_copied() {
 }
 
 #[test]
-fn announced_sizes_take_no_memory_and_too_large_ones_are_refused() {
+fn declared_sizes_allocate_nothing_and_oversized_ones_are_rejected() {
     let mut decoder = Decoder::new(MemberId(2), MemberId(1));
     let half = (MESSAGE_BYTES_MAX as u64 / 2).to_be_bytes();
     let mut input = Bytes::from([&[MESSAGE][..], &half, &[0; 100]].concat());
     assert_eq!(decoder.decode(&mut input), Ok(None));
-    let Stage::Message(piece) = &decoder.stage else { panic!("{:?}", decoder.stage) };
-    assert!(piece.capacity() <= 200);
+    let Stage::Message(partial) = &decoder.stage else { panic!("{:?}", decoder.stage) };
+    assert!(partial.capacity() <= 200);
 
     let too_large = (MESSAGE_BYTES_MAX as u64).to_be_bytes();
     for head in [&[MESSAGE][..], &[ENTRIES, 0, 0, 0, 0, 0, 0, 0, 1]] {
@@ -154,7 +154,7 @@ fn announced_sizes_take_no_memory_and_too_large_ones_are_refused() {
             assert_eq!(decoder.decode(&mut input), Err(Error::TooLarge));
         }
     }
-    // A count is not believed either.
+    // The declared entry count is not trusted either.
     let mut input = Bytes::from([&[ENTRIES][..], &[0xff; 8]].concat());
     let mut decoder = Decoder::new(MemberId(2), MemberId(1));
     assert_eq!(decoder.decode(&mut input), Ok(None));
@@ -162,12 +162,12 @@ fn announced_sizes_take_no_memory_and_too_large_ones_are_refused() {
 }
 
 #[test]
-fn what_cannot_follow_is_refused() {
+fn gaps_and_unknown_frame_types_are_rejected() {
     let first = append(2, 2, 4, vec![entry(5, 2, Bytes::new())], 4);
     let mut bytes = bytes_of(std::slice::from_ref(&first));
     let follows = bytes_of(&[first, append(2, 2, 5, vec![entry(6, 2, Bytes::new())], 5)]);
     let short = &follows[bytes.len()..];
-    // The same entry once more.
+    // Send the same entry twice.
     bytes.extend_from_slice(short);
     bytes.extend_from_slice(short);
     let gap = Error::Gap { index: 6, term: 2, expected_index: 7, expected_term: 2 };
@@ -176,7 +176,7 @@ fn what_cannot_follow_is_refused() {
 }
 
 #[test]
-fn positions_at_the_end_of_numbers_do_no_harm() {
+fn index_wraps_at_u64_max_without_panicking() {
     let mut bytes = bytes_of(&[append(2, 1, u64::MAX, Vec::new(), 0)]);
     let entry = entry(0, 2, Bytes::new());
     bytes.extend([ENTRIES, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 6]);

@@ -1,51 +1,52 @@
-//! Bytes on their way to a socket: small ones are gathered, large ones passed on without a copy.
+//! An output buffer for a socket: small writes are coalesced, large ones are passed on without a
+//! copy.
 
 use std::collections::VecDeque;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// From this size on, copying costs more than another part of a write.
+/// From this size on, copying costs more than an additional chunk in the write.
 const SHARED_BYTES_MIN: usize = 16 << 10;
 
-/// Bytes on their way out.
+/// A queue of outgoing bytes.
 ///
-/// Invariant: `length` is the sum of what `ready` and `gathered` hold.
+/// Invariant: `length` is the total size of `ready` and `coalesced`.
 #[derive(Default, Debug)]
 pub struct Chunks {
     ready: VecDeque<Bytes>,
-    gathered: BytesMut,
+    coalesced: BytesMut,
     length: usize,
 }
 
 impl Chunks {
-    /// How many bytes are here.
+    /// The number of queued bytes.
     #[must_use]
     pub const fn len(&self) -> usize {
         self.length
     }
 
-    /// Whether there are none.
+    /// Whether no bytes are queued.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.length == 0
     }
 
-    /// The next part of the bytes; `None` when all are taken.
+    /// Removes the next chunk; `None` if the queue is empty.
     pub fn pop(&mut self) -> Option<Bytes> {
         let next = match self.ready.pop_front() {
             Some(chunk) => chunk,
-            None if self.gathered.is_empty() => return None,
-            None => self.gathered.split().freeze(),
+            None if self.coalesced.is_empty() => return None,
+            None => self.coalesced.split().freeze(),
         };
         self.length -= next.len();
         Some(next)
     }
 
-    /// Appends what a function writes; it may not take anything away.
+    /// Appends the bytes that `write` adds. It must not remove any.
     pub(crate) fn put(&mut self, write: impl FnOnce(&mut BytesMut)) {
-        let before = self.gathered.len();
-        write(&mut self.gathered);
-        self.length += self.gathered.len() - before;
+        let before = self.coalesced.len();
+        write(&mut self.coalesced);
+        self.length += self.coalesced.len() - before;
     }
 
     /// Appends a big-endian number.
@@ -53,13 +54,13 @@ impl Chunks {
         self.put(|out| out.put_u64(number));
     }
 
-    /// Appends bytes that may be shared.
+    /// Appends bytes, sharing them instead of copying if they are large.
     pub(crate) fn put_bytes(&mut self, bytes: &Bytes) {
         if bytes.len() < SHARED_BYTES_MIN {
             return self.put(|out| out.put_slice(bytes));
         }
-        if !self.gathered.is_empty() {
-            self.ready.push_back(self.gathered.split().freeze());
+        if !self.coalesced.is_empty() {
+            self.ready.push_back(self.coalesced.split().freeze());
         }
         self.length += bytes.len();
         self.ready.push_back(bytes.clone());

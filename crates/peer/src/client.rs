@@ -1,8 +1,8 @@
-//! Single requests to the other endpoints of a peer: `/members`, `/version`, `/leases` and the like
-//! (spec/peer.md 5.7).
+//! An HTTP client for a peer's non-raft endpoints, such as `/members`, `/version` and `/leases`
+//! (`docs/formats/peer.md`).
 //!
-//! Each request has a deadline and a limit for its response. Connections are reused. Redirects are
-//! not followed.
+//! Each request has a deadline and a size limit for its response. Connections are reused. Redirects
+//! are not followed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,42 +13,42 @@ use http::{HeaderMap, Method, StatusCode};
 use http_body_util::{BodyExt, Limited};
 
 use crate::address::PeerUrl;
+use crate::client_pool::Pool;
 pub use crate::connect::Error;
 use crate::connect::{Connection, Connector, Plain, RequestBody};
-use crate::exchange::whole;
-use crate::pool::Pool;
+use crate::http_pool::full_body;
 
 /// A request to a peer.
 #[derive(Clone, Debug)]
 pub struct Request<'a> {
     /// `GET` or `POST`.
     pub method: Method,
-    /// The peer.
+    /// The peer's URL.
     pub url: &'a PeerUrl,
-    /// Begins with `/`; may have a query.
+    /// The path, which starts with `/` and may include a query.
     pub path: &'a str,
-    /// `X-Etcd-Cluster-ID`, `Content-Type`, `Authorization` and the like.
+    /// Extra headers, such as `X-Etcd-Cluster-ID`, `Content-Type` and `Authorization`.
     pub headers: HeaderMap,
-    /// Sent also with a `GET`, as `/members/hashkv` wants it; left out when empty.
+    /// The body, omitted if empty. It is also sent with a `GET`, as `/members/hashkv` requires.
     pub body: Bytes,
-    /// How long all of it may take.
+    /// The timeout of the whole request, from dialing to the end of the response.
     pub timeout: Duration,
-    /// How large the answer's body may be.
-    pub answer_bytes_max: usize,
+    /// The maximum size of the response body, in bytes.
+    pub response_bytes_max: usize,
 }
 
-/// What a peer answered.
+/// A peer's response.
 #[derive(Clone, Debug)]
-pub struct Answer {
-    /// Also other ones than 200.
+pub struct Response {
+    /// The status, which need not be 200.
     pub status: StatusCode,
-    /// All of them.
+    /// All response headers.
     pub headers: HeaderMap,
     /// The whole body.
     pub body: Bytes,
 }
 
-/// Sends requests.
+/// An HTTP client with a connection pool. Clones share the pool.
 #[derive(Clone)]
 pub struct Client {
     connector: Arc<dyn Connector>,
@@ -56,17 +56,17 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client over connections of a kind.
+    /// A client that opens connections with `connector`.
     #[must_use]
     pub fn new(connector: Arc<dyn Connector>) -> Self {
         Self { connector, pool: Arc::default() }
     }
 
-    /// Sends a request and waits for the whole answer.
+    /// Sends a request and waits for the whole response.
     ///
     /// # Errors
-    /// If there is no answer in time, or it is larger than it may be.
-    pub async fn send(&self, request: Request<'_>) -> Result<Answer, Error> {
+    /// If no response arrives in time, or its body exceeds the size limit.
+    pub async fn send(&self, request: Request<'_>) -> Result<Response, Error> {
         let response = tokio::time::timeout(request.timeout, self.exchange(&request)).await;
         let response = response.unwrap_or(Err(Error::Timeout { action: "ask a peer" }));
         if response.is_err() {
@@ -76,7 +76,7 @@ impl Client {
         response
     }
 
-    async fn exchange(&self, request: &Request<'_>) -> Result<Answer, Error> {
+    async fn exchange(&self, request: &Request<'_>) -> Result<Response, Error> {
         // The peer may have closed an idle connection. All of these endpoints are safe to retry.
         if let Some(mut connection) = self.pool.take(request.url)
             && let Ok(response) = connection.send(build(request)?).await
@@ -95,12 +95,12 @@ impl Client {
         request: &Request<'_>,
         connection: Connection,
         response: http::Response<hyper::body::Incoming>,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Response, Error> {
         let (parts, body) = response.into_parts();
-        let body = Limited::new(body, request.answer_bytes_max).collect().await;
+        let body = Limited::new(body, request.response_bytes_max).collect().await;
         let body = body.map_err(Error::Body)?.to_bytes();
         self.pool.put(request.url, connection);
-        Ok(Answer { status: parts.status, headers: parts.headers, body })
+        Ok(Response { status: parts.status, headers: parts.headers, body })
     }
 }
 
@@ -119,5 +119,5 @@ fn build(request: &Request<'_>) -> Result<http::Request<RequestBody>, http::Erro
     if let Some(headers) = head.headers_mut() {
         headers.extend(request.headers.clone());
     }
-    head.body(whole(request.body.clone()))
+    head.body(full_body(request.body.clone()))
 }

@@ -1,4 +1,4 @@
-//! Connections to peers: how they are opened, and HTTP/1.1 over them.
+//! Dials peers and speaks HTTP/1.1 over the connections.
 
 use std::future::Future;
 use std::io;
@@ -21,14 +21,14 @@ use tokio::task::{AbortHandle, JoinSet};
 use crate::address::{Address, PeerUrl};
 use crate::lookup::LOOKUPS;
 
-/// How long a TCP connection may be idle before its other end is asked whether it lives.
+/// The idle time after which TCP keep-alive probes start.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How long an address is tried before the next is tried beside it.
-const HEAD_START: Duration = Duration::from_millis(250);
+/// The delay before the next address is dialed in parallel.
+const DIAL_STAGGER: Duration = Duration::from_millis(250);
 
-/// What a connection is made of.
+/// The byte stream of a connection.
 pub trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
@@ -42,7 +42,7 @@ pub trait Connector: Send + Sync + 'static {
     fn connect<'a>(&'a self, url: &'a PeerUrl) -> Connecting<'a>;
 }
 
-/// Opens connections without TLS.
+/// Opens connections without TLS; fails for `https` and `unixs` URLs.
 #[derive(Clone, Copy, Debug)]
 pub struct Plain;
 
@@ -106,7 +106,7 @@ pub async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     }
 }
 
-/// Connects to the first address that answers; each has a head start before the next.
+/// Dials the addresses with staggered starts, and returns the first connection that succeeds.
 async fn dial(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
     if let [address] = addresses[..] {
         return TcpStream::connect(address).await;
@@ -114,7 +114,7 @@ async fn dial(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
     let mut attempts = JoinSet::new();
     for (position, address) in (0..).zip(addresses) {
         attempts.spawn(async move {
-            tokio::time::sleep(HEAD_START * position).await;
+            tokio::time::sleep(DIAL_STAGGER * position).await;
             TcpStream::connect(address).await
         });
     }
@@ -135,35 +135,35 @@ fn set_options(stream: &TcpStream) -> io::Result<()> {
     Ok(sockopt::set_tcp_keepintvl(stream, KEEPALIVE_INTERVAL)?)
 }
 
-/// Why a request got no answer.
+/// Why a request got no response.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// There is no connection.
+    /// Dialing failed.
     #[error("dial {url}: {source}")]
     Connect {
-        /// Where to.
+        /// The URL that was dialed.
         url: String,
-        /// What the system says.
+        /// The underlying error.
         source: io::Error,
     },
     /// The connection failed.
     #[error("{}", cause_of(.0))]
     Http(#[from] hyper::Error),
-    /// It took too long.
+    /// An operation timed out.
     #[error("{action}: i/o timeout")]
     Timeout {
-        /// What did, as a verb in the present tense.
+        /// The operation, as a verb phrase in the present tense.
         action: &'static str,
     },
-    /// The answer is larger than it may be, or its body broke off.
+    /// The response body exceeds the size limit or is truncated.
     #[error("read the answer's body: {0}")]
     Body(Box<dyn std::error::Error + Send + Sync>),
-    /// The request could not be put together.
+    /// The request could not be built.
     #[error("make a request: {0}")]
     Request(#[from] http::Error),
 }
 
-/// An error of hyper's with what caused it, which it does not print by itself.
+/// Formats a hyper error with its cause, which hyper's `Display` omits.
 fn cause_of(error: &hyper::Error) -> String {
     if let Some(tls_error) = tls::describe(error) {
         return tls_error;
@@ -174,10 +174,10 @@ fn cause_of(error: &hyper::Error) -> String {
     }
 }
 
-/// What a request carries.
+/// The body type of requests.
 pub(crate) type RequestBody = UnsyncBoxBody<Bytes, io::Error>;
 
-/// An HTTP/1.1 connection. Closed when dropped, even amid an answer.
+/// An HTTP/1.1 connection. Dropping it closes it, even in the middle of a response.
 pub(crate) struct Connection {
     sender: http1::SendRequest<RequestBody>,
     driver: AbortHandle,
@@ -194,7 +194,7 @@ impl Connection {
         let connected = connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
         let io = connected.map_err(|source| Error::Connect { url: url.to_string(), source })?;
         let (sender, connection) = http1::handshake(TokioIo::new(io)).await?;
-        // How it ends is told by the request that it carries.
+        // A connection error is reported through the request in flight.
         let driver = tokio::spawn(async move { drop(connection.await) }).abort_handle();
         Ok(Self { sender, driver })
     }
@@ -204,7 +204,7 @@ impl Connection {
         !self.sender.is_closed()
     }
 
-    /// Sends a request; the answer's body is read while this lives.
+    /// Sends a request. The response body is readable only while this connection is alive.
     pub(crate) async fn send(
         &mut self,
         request: Request<RequestBody>,
@@ -227,7 +227,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn names_lead_to_whichever_address_answers() {
+    async fn dial_uses_the_first_reachable_address() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let open = listener.local_addr().unwrap();
         let addresses = resolve("localhost", open.port()).await.unwrap();

@@ -1,47 +1,47 @@
-//! Pieces of a stream, put together from chunks as these arrive: numbers, and byte strings of known
-//! length.
+//! Incremental readers for the parts of a stream: numbers, and byte strings of known length.
 //!
-//! Invariant: memory is taken for what has arrived, at most twice as much, never for what was only
-//! announced.
+//! Invariant: memory is allocated for the bytes received, at most twice their size, and never for a
+//! length that was only declared.
 
 use bytes::{Buf, Bytes};
 use proto::DecodeError;
 
-/// Why the bytes of a stream are none of its messages. Nothing that follows can be read.
+/// A decoding error. The rest of the stream is unreadable.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Error {
-    /// A message is larger than any may be.
+    /// A message exceeds the size limit.
     #[error("rafthttp: error limit exceeded")]
     TooLarge,
-    /// No such kind of message.
+    /// The frame type is unknown.
     #[error("failed to parse type {0} in msgappv2 stream")]
     UnknownKind(u8),
-    /// An entry is not the one that has to come next.
+    /// An entry does not continue the stream's position.
     #[error("entry {index} of term {term} where {expected_index} of term {expected_term} follows")]
     Gap {
-        /// Its index.
+        /// The entry's index.
         index: u64,
-        /// Its term.
+        /// The entry's term.
         term: u64,
-        /// The index that follows.
+        /// The index that should have come next.
         expected_index: u64,
-        /// The term of the stream.
+        /// The stream's current term.
         expected_term: u64,
     },
-    /// A message cannot be read.
+    /// A message or entry does not decode.
     #[error("failed to unmarshal a message: {0}")]
     Malformed(#[from] DecodeError),
 }
 
-/// A big-endian number that arrives.
+/// A big-endian u64 that is being received.
 #[derive(Clone, Copy, Default, Debug)]
-pub(crate) struct Number {
+pub(crate) struct PartialU64 {
     value: u64,
     taken: u8,
 }
 
-impl Number {
-    /// Takes what is there; the number once it is whole, and a new one begins.
+impl PartialU64 {
+    /// Consumes available input. Returns the number once it is complete, and resets for the next
+    /// one.
     pub(crate) fn take(&mut self, input: &mut Bytes) -> Option<u64> {
         while self.taken < 8 {
             if input.is_empty() {
@@ -54,21 +54,21 @@ impl Number {
     }
 }
 
-/// A byte string that arrives.
+/// A byte string that is being received.
 #[derive(Debug)]
-pub(crate) struct Piece {
+pub(crate) struct PartialBytes {
     length: usize,
     taken: Vec<u8>,
 }
 
-impl Piece {
-    /// A string of `length` bytes; the caller has compared that with a limit.
+impl PartialBytes {
+    /// Expects `length` bytes. The caller must have checked the length against a limit.
     pub(crate) const fn new(length: usize) -> Self {
         Self { length, taken: Vec::new() }
     }
 
-    /// Takes what is there; the string, in an allocation of its size, once it is whole. The piece is
-    /// of no use then.
+    /// Consumes available input. Returns the string, in an exactly sized allocation, once it is
+    /// complete; the reader must not be used afterwards.
     pub(crate) fn take(&mut self, input: &mut Bytes) -> Option<Bytes> {
         let missing = self.length - self.taken.len();
         let chunk = input.split_to(missing.min(input.len()));
@@ -84,7 +84,7 @@ impl Piece {
         (self.taken.len() == self.length).then(|| Bytes::from(std::mem::take(&mut self.taken)))
     }
 
-    /// Memory taken so far.
+    /// The bytes allocated so far.
     #[cfg(test)]
     pub(crate) fn capacity(&self) -> usize {
         self.taken.capacity()
@@ -96,32 +96,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pieces_come_in_chunks_of_any_size() {
+    fn byte_strings_are_read_from_chunks_of_any_size() {
         let whole: Vec<u8> = (0..=255).collect();
         for size in 1..=whole.len() {
-            let mut piece = Piece::new(whole.len());
+            let mut partial = PartialBytes::new(whole.len());
             let mut result = None;
             for chunk in whole.chunks(size) {
                 assert_eq!(result, None);
-                result = piece.take(&mut Bytes::copy_from_slice(chunk));
+                result = partial.take(&mut Bytes::copy_from_slice(chunk));
             }
             assert_eq!(result.as_deref(), Some(&whole[..]));
         }
-        assert_eq!(Piece::new(0).take(&mut Bytes::new()), Some(Bytes::new()));
+        assert_eq!(PartialBytes::new(0).take(&mut Bytes::new()), Some(Bytes::new()));
     }
 
     #[test]
-    fn memory_is_taken_for_what_arrived_only() {
-        let mut piece = Piece::new(512 << 20);
+    fn memory_is_allocated_only_for_received_bytes() {
+        let mut partial = PartialBytes::new(512 << 20);
         for _ in 0..100 {
-            assert_eq!(piece.take(&mut Bytes::from_static(&[0; 1000])), None);
+            assert_eq!(partial.take(&mut Bytes::from_static(&[0; 1000])), None);
         }
-        assert!(piece.capacity() <= 200_000, "{}", piece.capacity());
+        assert!(partial.capacity() <= 200_000, "{}", partial.capacity());
     }
 
     #[test]
-    fn numbers_come_in_chunks_of_any_size() {
-        let mut number = Number::default();
+    fn numbers_are_read_from_chunks_of_any_size() {
+        let mut number = PartialU64::default();
         let mut rest = Bytes::from_static(&[0, 0, 0, 0, 0, 0, 1, 2, 9]);
         let mut first = rest.split_to(3);
         assert_eq!(number.take(&mut first), None);

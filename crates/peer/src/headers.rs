@@ -1,4 +1,5 @@
-//! The headers by which members know each other (spec/peer.md 5.2), and their check.
+//! The headers that identify a member and its cluster (`docs/formats/peer.md`), and their
+//! validation.
 
 use std::fmt;
 
@@ -15,10 +16,10 @@ pub(crate) const CLUSTER_ID: &str = "x-etcd-cluster-id";
 pub(crate) const PEER_URLS: &str = "x-peerurls";
 pub(crate) const RAFT_TO: &str = "x-raft-to";
 
-/// What etcd before 2.1, which sent no version, counts as.
+/// The version assumed for etcd before 2.1, which sent none.
 const VERSION_WHEN_MISSING: Version = Version::new(2, 0, 0);
 
-/// Why a member is not talked to. Prints as etcd's answer.
+/// Why a peer is rejected. `Display` prints etcd's response text.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Incompatible {
     Version,
@@ -26,8 +27,8 @@ pub(crate) enum Incompatible {
 }
 
 impl Incompatible {
-    /// What an answer 412 means.
-    pub(crate) fn of_answer(body: &[u8]) -> Option<Self> {
+    /// Parses the body of a 412 response.
+    pub(crate) fn from_response(body: &[u8]) -> Option<Self> {
         let body = body.strip_suffix(b"\n").unwrap_or(body);
         [Self::Version, Self::Cluster].into_iter().find(|this| this.to_string().as_bytes() == body)
     }
@@ -42,12 +43,12 @@ impl fmt::Display for Incompatible {
     }
 }
 
-/// A header's text; empty when it is missing or no text.
+/// A header's value; empty if it is missing or not text.
 pub(crate) fn text<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
     headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
-/// A version from a header; `None` if it is none.
+/// Parses a version header; `None` if it is invalid.
 pub(crate) fn version(headers: &HeaderMap, name: &str) -> Option<Version> {
     match headers.get(name) {
         None => Some(VERSION_WHEN_MISSING),
@@ -55,7 +56,7 @@ pub(crate) fn version(headers: &HeaderMap, name: &str) -> Option<Version> {
     }
 }
 
-/// A member's id as it stands in headers and paths.
+/// Parses a hexadecimal member id, as used in headers and paths.
 pub(crate) fn member_id(text: &str) -> Option<MemberId> {
     let is_number = text.bytes().all(|byte| byte.is_ascii_hexdigit());
     is_number.then(|| u64::from_str_radix(text, 16).ok()).flatten().map(MemberId)
@@ -67,26 +68,26 @@ pub(crate) fn peer_urls(headers: &HeaderMap) -> Vec<String> {
     urls.map(str::to_owned).collect()
 }
 
-/// Whether a sender is of this cluster and of a version that goes with ours.
+/// Checks that the sender belongs to this cluster and has a compatible version.
 pub(crate) fn check(shared: &Shared, headers: &HeaderMap) -> Result<(), Incompatible> {
-    let level = shared.level();
+    let advertised_version = shared.advertised_version();
     let server = version(headers, SERVER_VERSION).map(Version::without_patch);
     let min_cluster = version(headers, MIN_CLUSTER_VERSION).map(Version::without_patch);
-    let goes_together = server.is_some_and(|server| server >= MIN_CLUSTER)
-        && min_cluster.is_some_and(|least| least <= level.without_patch());
-    let complaint = match (goes_together, text(headers, CLUSTER_ID)) {
+    let is_compatible = server.is_some_and(|server| server >= MIN_CLUSTER)
+        && min_cluster.is_some_and(|least| least <= advertised_version.without_patch());
+    let reason = match (is_compatible, text(headers, CLUSTER_ID)) {
         (false, _) => Incompatible::Version,
         (true, cluster) if cluster == shared.cluster.to_string() => return Ok(()),
         (true, _) => Incompatible::Cluster,
     };
-    let text = match complaint {
+    let text = match reason {
         Incompatible::Version => "failed version compatibility check",
         Incompatible::Cluster => "request cluster ID mismatch",
     };
     tracing::warn!(
         "local-member-id" = %shared.local,
         "local-member-cluster-id" = %shared.cluster,
-        "local-member-server-version" = %level,
+        "local-member-server-version" = %advertised_version,
         "local-member-server-minimum-cluster-version" = %MIN_CLUSTER,
         "remote-peer-server-name" = crate::headers::text(headers, SERVER_FROM),
         "remote-peer-server-version" = crate::headers::text(headers, SERVER_VERSION),
@@ -95,7 +96,7 @@ pub(crate) fn check(shared: &Shared, headers: &HeaderMap) -> Result<(), Incompat
         "remote-peer-cluster-id" = crate::headers::text(headers, CLUSTER_ID),
         "{text}"
     );
-    Err(complaint)
+    Err(reason)
 }
 
 #[cfg(test)]
@@ -111,10 +112,10 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_understood() {
-        let of_answer = Incompatible::of_answer;
-        assert_eq!(of_answer(b"incompatible version\n"), Some(Incompatible::Version));
-        assert_eq!(of_answer(b"cluster ID mismatch"), Some(Incompatible::Cluster));
-        assert_eq!(of_answer(b"to field mismatch\n"), None);
+    fn incompatibility_responses_are_parsed() {
+        let from_response = Incompatible::from_response;
+        assert_eq!(from_response(b"incompatible version\n"), Some(Incompatible::Version));
+        assert_eq!(from_response(b"cluster ID mismatch"), Some(Incompatible::Cluster));
+        assert_eq!(from_response(b"to field mismatch\n"), None);
     }
 }

@@ -1,11 +1,12 @@
-//! What peers bring to raft: messages, snapshots, and what became of what was sent.
+//! The inbound queue from the transport to raft: messages, snapshots and delivery reports.
 //!
-//! One queue for all peers, so that raft takes messages in the order of their arrival; each peer
-//! has credits of its own, so that one that floods it keeps no other from it. Proposals have a
-//! queue apart, since they may have to wait for a leader.
+//! All peers share one queue, so that raft receives messages in arrival order. Each peer has its
+//! own credits, so that one that floods the queue cannot starve the others. Proposals have a
+//! separate queue, because they may have to wait for a leader.
 //!
-//! Invariants: what waits for a peer is bounded by [`limits::INBOUND_MESSAGES_MAX`] and
-//! [`limits::INBOUND_BYTES_MAX`], for proposals again; of reports there is at most one per peer.
+//! Invariants: a peer's queued messages are bounded by [`limits::INBOUND_MESSAGES_MAX`] and
+//! [`limits::INBOUND_BYTES_MAX`], and so, separately, are its proposals; there is at most one
+//! report of each kind per peer.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,7 +18,7 @@ use types::MemberId;
 use crate::limits;
 use crate::queue::weight;
 
-/// Something that raft has to know.
+/// An event for raft.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Event {
     /// A message from a peer.
@@ -26,41 +27,40 @@ pub enum Event {
     Snapshot(Message),
     /// Messages to this peer were lost.
     Unreachable(MemberId),
-    /// What became of the snapshot that was sent to a peer.
+    /// The outcome of sending a snapshot to a peer.
     SnapshotStatus {
-        /// The peer.
+        /// The recipient.
         to: MemberId,
-        /// Whether it has it.
+        /// Whether the recipient has the snapshot.
         outcome: SnapshotOutcome,
     },
-    /// A peer says that this member was removed from the cluster for good.
+    /// A peer reports that this member was permanently removed from the cluster.
     Removed,
 }
 
 /// Whether a peer has the snapshot that was sent to it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SnapshotOutcome {
-    /// It has, on its disk.
+    /// The peer has persisted the snapshot.
     Finished,
-    /// It may have to be sent again.
+    /// The transfer failed and may have to be repeated.
     Failed,
 }
 
-/// The end of the queue that raft's side holds. When it is dropped, peers' messages are refused.
+/// The receiving end of the inbound queue. Once it is dropped, peers' messages are rejected.
 pub struct Inbound {
     inbox: Arc<Inbox>,
 }
 
 impl Inbound {
-    /// Waits for the next event: reports first, then messages, then proposals. `None` once the
-    /// transport is stopped. May be dropped without loss.
+    /// Waits for the next event: reports first, then messages, then proposals. Returns `None` once
+    /// the transport is stopped. Cancel safe.
     pub async fn next(&mut self) -> Option<Event> {
         self.take(Proposals::Taken).await
     }
 
-    /// As [`next`](Self::next), but leaves proposals where they are: there is no leader to take
-    /// them.
-    pub async fn next_but_proposals(&mut self) -> Option<Event> {
+    /// Like [`next`](Self::next), but leaves proposals queued. For use while there is no leader.
+    pub async fn next_without_proposals(&mut self) -> Option<Event> {
         self.take(Proposals::Left).await
     }
 
@@ -96,7 +96,7 @@ enum Proposals {
     Left,
 }
 
-/// The end of the queue that connections hold.
+/// The sending end of the inbound queue, shared by the connections.
 pub(crate) struct Inbox {
     queues: Mutex<Queues>,
     arrived: Notify,
@@ -104,18 +104,18 @@ pub(crate) struct Inbox {
 
 #[derive(Default)]
 struct Queues {
-    /// No receiver is left.
+    /// True once the receiver is dropped.
     is_refusing: bool,
     is_stopped: bool,
     is_removed: bool,
     statuses: BTreeMap<MemberId, SnapshotOutcome>,
     unreachable: BTreeSet<MemberId>,
-    messages: VecDeque<Held>,
-    proposals: VecDeque<Held>,
+    messages: VecDeque<Queued>,
+    proposals: VecDeque<Queued>,
 }
 
-/// An event with the credits that it holds until it is taken.
-struct Held {
+/// An event, and the credit that it holds while it is queued.
+struct Queued {
     event: Event,
     _credit: Credit,
 }
@@ -131,17 +131,17 @@ impl Queues {
         if let Some(peer) = self.unreachable.pop_first() {
             return Some(Event::Unreachable(peer));
         }
-        if let Some(held) = self.messages.pop_front() {
-            return Some(held.event);
+        if let Some(queued) = self.messages.pop_front() {
+            return Some(queued.event);
         }
         match proposals {
-            Proposals::Taken => self.proposals.pop_front().map(|held| held.event),
+            Proposals::Taken => self.proposals.pop_front().map(|queued| queued.event),
             Proposals::Left => None,
         }
     }
 }
 
-/// Why an event found no place.
+/// Why an event was not queued.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum Refused {
     #[error("receiving buffer is full")]
@@ -151,20 +151,20 @@ pub(crate) enum Refused {
 }
 
 impl Inbox {
-    /// The two ends of a queue.
+    /// Creates the two ends of a queue.
     pub(crate) fn new() -> (Arc<Self>, Inbound) {
         let inbox = Arc::new(Self { queues: Mutex::default(), arrived: Notify::new() });
         (Arc::clone(&inbox), Inbound { inbox })
     }
 
-    /// Puts a message into the queue, if its sender has credit.
+    /// Queues a message if its sender has credit.
     pub(crate) fn push(&self, message: Message, credits: &Credits) -> Result<(), Refused> {
         let budget = credits.of(message.message_type);
         let credit = budget.try_take(weight(&message)).ok_or(Refused::Full)?;
         self.put(Event::Message(message), credit)
     }
 
-    /// As [`push`](Self::push), but waits for credit.
+    /// Like [`push`](Self::push), but waits for credit.
     pub(crate) async fn push_when_possible(
         &self,
         event: Event,
@@ -184,17 +184,17 @@ impl Inbox {
         self.report(|queues| _ = queues.unreachable.insert(peer));
     }
 
-    /// Reports what became of a snapshot.
+    /// Reports the outcome of a snapshot transfer.
     pub(crate) fn report_snapshot(&self, to: MemberId, outcome: SnapshotOutcome) {
         self.report(|queues| _ = queues.statuses.insert(to, outcome));
     }
 
-    /// Reports that this member is one no more.
+    /// Reports that this member was removed from the cluster.
     pub(crate) fn report_removed(&self) {
         self.report(|queues| queues.is_removed = true);
     }
 
-    /// Lets the receiver end once it has taken what is there.
+    /// Makes the receiver return `None` once it has drained the queue.
     pub(crate) fn stop(&self) {
         self.report(|queues| queues.is_stopped = true);
     }
@@ -218,7 +218,7 @@ impl Inbox {
                 true => &mut queues.proposals,
                 false => &mut queues.messages,
             };
-            queue.push_back(Held { event, _credit: credit });
+            queue.push_back(Queued { event, _credit: credit });
         }
         self.arrived.notify_one();
         Ok(())
@@ -229,21 +229,21 @@ impl Inbox {
     }
 }
 
-/// What one sender may have waiting, and what may be under way from it.
+/// The limits on one sender's queued and in-flight data.
 #[derive(Clone)]
 pub(crate) struct Credits {
     messages: Budget,
     proposals: Budget,
-    /// Posted messages that are read.
+    /// Limits the posted messages being read.
     pub(crate) posts: Arc<Semaphore>,
-    /// Their bytes.
+    /// Limits their total size.
     pub(crate) post_bytes: Arc<Semaphore>,
-    /// Snapshots that are received.
+    /// Limits the snapshots being received.
     pub(crate) snapshots: Arc<Semaphore>,
 }
 
 impl Credits {
-    /// Full credits.
+    /// Credits with nothing in use.
     pub(crate) fn new() -> Self {
         Self {
             messages: Budget::new(),
@@ -296,7 +296,7 @@ impl Budget {
     }
 }
 
-/// What a message costs: its size, but never more than there is.
+/// The byte permits that a message needs: its size, capped at the whole budget.
 fn permits(bytes: usize) -> u32 {
     u32::try_from(bytes.min(limits::INBOUND_BYTES_MAX)).unwrap_or(u32::MAX)
 }
@@ -321,19 +321,22 @@ mod tests {
         }
         inbox.report_unreachable(MemberId(7));
         inbox.report_unreachable(MemberId(7));
-        assert_eq!(inbound.next_but_proposals().await, Some(Event::Unreachable(MemberId(7))));
+        assert_eq!(inbound.next_without_proposals().await, Some(Event::Unreachable(MemberId(7))));
         for kind in &kinds[1..] {
-            assert_eq!(inbound.next_but_proposals().await, Some(Event::Message(message(*kind))));
+            assert_eq!(
+                inbound.next_without_proposals().await,
+                Some(Event::Message(message(*kind)))
+            );
         }
         inbox.stop();
-        assert_eq!(inbound.next_but_proposals().await, None);
+        assert_eq!(inbound.next_without_proposals().await, None);
         assert_eq!(inbound.next().await, Some(Event::Message(message(MessageType::Prop))));
         assert_eq!(inbound.next().await, None);
         assert_eq!(inbox.push(message(MessageType::App), &credits), Err(Refused::Stopped));
     }
 
     #[tokio::test]
-    async fn a_flood_of_one_peer_leaves_room_for_others_and_for_proposals() {
+    async fn flooding_peer_does_not_block_other_peers_or_proposals() {
         let (inbox, mut inbound) = Inbox::new();
         let (flood, other) = (Credits::new(), Credits::new());
         for _ in 0..limits::INBOUND_MESSAGES_MAX {
@@ -360,7 +363,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn without_a_receiver_everything_is_refused() {
+    async fn messages_are_rejected_after_the_receiver_is_dropped() {
         let (inbox, inbound) = Inbox::new();
         drop(inbound);
         let pushed = inbox.push(message(MessageType::App), &Credits::new());

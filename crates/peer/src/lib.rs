@@ -1,25 +1,25 @@
-//! The transport between members, called rafthttp in Go (spec/peer.md): streams, pipeline,
-//! snapshots, probing.
+//! The transport between members, called rafthttp in Go (`docs/formats/peer.md`): streams,
+//! pipeline, snapshots and probing.
 //!
-//! * [`Transport`]: sends messages to peers, answers what peers ask for under `/raft`.
-//! * [`Inbound`]: what comes from peers, and what became of what was sent.
-//! * [`client`]: single requests to the other endpoints of a peer.
-//! * [`append_stream`], [`message_stream`]: the bytes of the two streams, without I/O.
+//! * [`Transport`]: sends messages to peers and serves their requests under `/raft`.
+//! * [`Inbound`]: messages from peers, and delivery reports.
+//! * [`client`]: single requests to a peer's other endpoints.
+//! * [`append_stream`], [`message_stream`]: the codecs of the two streams, without I/O.
 //!
-//! Knows nothing of raft's rules, of who is a member, or of how connections are accepted.
+//! The crate knows nothing of raft's rules, membership decisions, or how connections are accepted.
 //!
-//! Invariants: no call here waits for a peer; every queue is bounded by count and by bytes; what a
-//! peer sends never causes a panic, nor an allocation beyond what arrived plus a bound.
+//! Invariants: no call waits for a peer; every queue is bounded by count and by bytes; input from a
+//! peer never causes a panic, or an allocation larger than the bytes received plus a bound.
 
 mod address;
 pub mod append_stream;
 mod chunks;
 pub mod client;
+mod client_pool;
 mod connect;
-mod contact;
-mod exchange;
 mod frame;
 mod headers;
+mod http_pool;
 mod inbound;
 pub mod limits;
 mod lookup;
@@ -27,10 +27,9 @@ mod members;
 pub mod message_stream;
 mod metrics;
 mod options;
-mod outlet;
 mod peer;
+mod peer_status;
 mod pipeline;
-mod pool;
 mod probe;
 mod queue;
 mod reader;
@@ -40,6 +39,7 @@ mod shared;
 mod snapshot_receive;
 mod snapshot_send;
 mod stream_kind;
+mod stream_writer;
 mod transport;
 
 pub use address::{Address, PeerUrl};

@@ -1,50 +1,52 @@
-//! The bounds of the transport: sizes, counts, times.
+//! The transport's size limits, count limits and timeouts.
 
 use std::time::Duration;
 
-/// How long a stream may be silent before it counts as broken, and how long a write may be stuck:
-/// the default, and the least, of `--raft-read-timeout` and `--raft-write-timeout`.
+/// How long a stream may be silent, or a write blocked, before the stream counts as broken. This is
+/// the default and the minimum of `--raft-read-timeout` and `--raft-write-timeout`.
 pub const STREAM_TIMEOUT: Duration = Duration::from_secs(5);
-/// The dial timeout at the default election timeout. The timeouts for probes, posts, stalled snapshots
-/// and opening a stream are given for this value, and grow in proportion to a longer one.
+/// The dial timeout at the default election timeout. The timeouts for probes, posts, stalled
+/// snapshots and opening a stream are given for this value, and grow in proportion to a longer one.
 pub const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
-/// Between two attempts to open a stream.
+/// The interval between attempts to open a stream.
 pub const REDIAL_INTERVAL: Duration = Duration::from_millis(100);
-/// Between two probes of a peer. Shorter than [`STREAM_TIMEOUT`], after which Go closes idle
-/// connections.
+/// The interval between probes of a peer. Shorter than [`STREAM_TIMEOUT`], after which Go closes
+/// idle connections.
 pub const PROBE_INTERVAL: Duration = Duration::from_secs(4);
-/// How long an answer to a posted message may take. Peers answer once raft has taken it.
+/// The timeout of a posted message. A peer responds once its raft has accepted the message.
 pub const POST_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a snapshot's transfer may make no progress, on either side.
+/// How long a snapshot transfer may make no progress, on either side.
 pub const SNAPSHOT_STALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long the receiver of a whole snapshot may take to make it durable.
-pub const SNAPSHOT_ANSWER_TIMEOUT: Duration = Duration::from_secs(600);
+/// How long the receiver may take to persist a fully sent snapshot and respond.
+pub const SNAPSHOT_RESPONSE_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Messages that wait in one stream's queue.
+/// The maximum number of messages in one stream's queue.
 pub const STREAM_MESSAGES_MAX: usize = 4096;
-/// Messages that wait to be posted to one peer.
+/// The maximum number of messages in one peer's pipeline queue.
 pub const PIPELINE_MESSAGES_MAX: usize = 64;
-/// Connections that post to one peer.
+/// The number of pipeline connections per peer.
 pub const PIPELINE_CONNECTIONS: usize = 4;
-/// Bytes of messages that wait in one outgoing queue. One message always has room.
+/// The maximum size of one outgoing queue, in bytes. A single larger message is still accepted.
 pub const OUTGOING_BYTES_MAX: usize = 128 << 20;
-/// Messages of one peer that wait for raft; as many proposals may wait beside them.
+/// The maximum number of one peer's messages queued for raft. The same limit applies separately to
+/// its proposals.
 pub const INBOUND_MESSAGES_MAX: usize = 4096;
-/// Bytes of one peer's messages that wait for raft, and of its proposals. One message always has
-/// room.
+/// The maximum size of one peer's messages queued for raft, in bytes, and separately of its
+/// proposals. A single larger message is still accepted.
 pub const INBOUND_BYTES_MAX: usize = 128 << 20;
 
-/// The largest message, as in Go.
+/// The maximum size of a message, as in Go.
 pub const MESSAGE_BYTES_MAX: usize = 512 << 20;
-/// The largest message in front of a snapshot's database, as in Go.
+/// The maximum size of the message that precedes a snapshot's database, as in Go.
 pub const SNAPSHOT_MESSAGE_BYTES_MAX: usize = 64 << 20;
-/// Posted messages of one peer that are read at one time; further ones wait.
+/// The maximum number of one peer's posted messages read concurrently; further ones wait.
 pub const POSTS_MAX: usize = 64;
-/// Snapshots that are sent at one time, to all peers; further ones fail.
+/// The maximum number of snapshots sent concurrently, to all peers; further ones fail.
 pub const SNAPSHOTS_SENT_MAX: usize = 16;
-/// Snapshots of one peer that are received at one time; further ones are refused.
+/// The maximum number of snapshots received concurrently from one peer; further ones are rejected.
 pub const SNAPSHOTS_RECEIVED_MAX: usize = 4;
-/// Senders that are known by their own word only; further ones get no answers.
+/// The maximum number of remotes: senders known only from their own headers. No messages are sent
+/// to further ones.
 pub const REMOTES_MAX: usize = 64;
-/// A peer's answer to anything that is posted or probed, in bytes.
-pub const ANSWER_BYTES_MAX: usize = 64 << 10;
+/// The maximum size of the response to a post or probe, in bytes.
+pub const RESPONSE_BYTES_MAX: usize = 64 << 10;

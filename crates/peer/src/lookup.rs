@@ -1,8 +1,9 @@
-//! From the names of hosts to their addresses.
+//! Resolves host names.
 //!
-//! The system's resolver holds a thread until it answers, which for a name whose servers are gone
-//! takes longer than anybody waits. Invariant: each host is looked up once at a time, however many
-//! ask for it and leave again, so that it takes one of the turns and leaves the others to other hosts.
+//! The system resolver blocks a thread until it returns, which outlasts every caller's timeout if
+//! the name's DNS servers are down. Invariant: each host has at most one lookup in flight, however
+//! many callers join and abandon it, so that it holds one permit and leaves the rest to other
+//! hosts.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -12,41 +13,41 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::{Semaphore, watch};
 
-/// Addresses of one host that are tried.
+/// The maximum number of addresses tried per host.
 const ADDRESSES_MAX: usize = 8;
-/// Hosts that are looked up at one time.
-const TURNS: usize = 16;
+/// The maximum number of concurrent lookups.
+const LOOKUPS_MAX: usize = 16;
 
-/// Asks the system, and blocks.
+/// A blocking call to the system resolver.
 type Resolver = fn(&str) -> io::Result<Vec<SocketAddr>>;
 
-/// What became of a lookup. An error is told to all who wait.
-type Found = Result<Vec<SocketAddr>, Arc<io::Error>>;
+/// The result of a lookup. All waiters share the error.
+type LookupResult = Result<Vec<SocketAddr>, Arc<io::Error>>;
 
-/// The lookups of the process.
+/// The process-wide resolver.
 pub(crate) static LOOKUPS: Lookups = Lookups::new(|host| {
     let addresses = (host, 0).to_socket_addrs()?;
     Ok(addresses.take(ADDRESSES_MAX).collect())
 });
 
-/// Looks up hosts.
+/// Deduplicates and limits concurrent lookups.
 pub(crate) struct Lookups {
     resolver: Resolver,
-    turns: Semaphore,
-    /// By host, what those who wait for it are told.
-    ongoing: Mutex<BTreeMap<String, watch::Receiver<Option<Found>>>>,
+    permits: Semaphore,
+    /// The result channel of each lookup in flight, by host.
+    ongoing: Mutex<BTreeMap<String, watch::Receiver<Option<LookupResult>>>>,
 }
 
 impl Lookups {
     const fn new(resolver: Resolver) -> Self {
         let ongoing = Mutex::new(BTreeMap::new());
-        Self { resolver, turns: Semaphore::const_new(TURNS), ongoing }
+        Self { resolver, permits: Semaphore::const_new(LOOKUPS_MAX), ongoing }
     }
 
-    /// The addresses of a host with a port, at most [`ADDRESSES_MAX`].
+    /// Resolves a host to at most [`ADDRESSES_MAX`] addresses with this port.
     pub(crate) async fn find(&'static self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-        let mut answer = self.ask(host).await?;
-        let found = answer.wait_for(Option::is_some).await.map_err(io::Error::other)?.clone();
+        let mut receiver = self.start_or_join(host).await?;
+        let found = receiver.wait_for(Option::is_some).await.map_err(io::Error::other)?.clone();
         let mut addresses = match found {
             Some(Ok(addresses)) => addresses,
             Some(Err(error)) => return Err(io::Error::new(error.kind(), error)),
@@ -56,37 +57,41 @@ impl Lookups {
         Ok(addresses)
     }
 
-    /// Joins the lookup of a host, or begins one when it is its turn.
-    async fn ask(&'static self, host: &str) -> io::Result<watch::Receiver<Option<Found>>> {
+    /// Joins the host's lookup in flight, or starts one once a permit is free.
+    async fn start_or_join(
+        &'static self,
+        host: &str,
+    ) -> io::Result<watch::Receiver<Option<LookupResult>>> {
         let joined = self.ongoing().get(host).cloned();
-        if let Some(answer) = joined {
-            return Ok(answer);
+        if let Some(receiver) = joined {
+            return Ok(receiver);
         }
-        let turn = self.turns.acquire().await.map_err(io::Error::other)?;
-        let (tell, answer) = watch::channel(None);
+        let permit = self.permits.acquire().await.map_err(io::Error::other)?;
+        let (sender, receiver) = watch::channel(None);
         match self.ongoing().entry(host.to_owned()) {
-            // Another has begun it while this one waited for a turn.
-            Entry::Occupied(begun) => return Ok(begun.get().clone()),
-            Entry::Vacant(entry) => entry.insert(answer.clone()),
+            // Another caller started the lookup while this one waited for a permit.
+            Entry::Occupied(started) => return Ok(started.get().clone()),
+            Entry::Vacant(entry) => entry.insert(receiver.clone()),
         };
         let ongoing = Ongoing { lookups: self, host: host.to_owned() };
-        // On a thread of its own to the end: who asked first may be the first to leave, and others wait
-        // for the answer who have another runtime.
+        // Run the whole lookup on its own thread: the first caller may give up first, and other
+        // waiters may be on another runtime.
         tokio::task::spawn_blocking(move || {
             let found = (self.resolver)(&ongoing.host);
-            // Before it is told: who asks after that wants to know what is so then.
-            drop((ongoing, turn));
-            tell.send_replace(Some(found.map_err(Arc::new)));
+            // Unregister before publishing the result, so that a later caller starts a fresh
+            // lookup.
+            drop((ongoing, permit));
+            sender.send_replace(Some(found.map_err(Arc::new)));
         });
-        Ok(answer)
+        Ok(receiver)
     }
 
-    fn ongoing(&self) -> MutexGuard<'_, BTreeMap<String, watch::Receiver<Option<Found>>>> {
+    fn ongoing(&self) -> MutexGuard<'_, BTreeMap<String, watch::Receiver<Option<LookupResult>>>> {
         self.ongoing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// A host that is being looked up; no longer when this is dropped, be it with its runtime.
+/// Unregisters a host's lookup on drop, even if its runtime is shutting down.
 struct Ongoing {
     lookups: &'static Lookups,
     host: String,
@@ -107,10 +112,10 @@ mod tests {
 
     use super::*;
 
-    /// Held while the servers of a name do not answer.
+    /// Held to simulate unresponsive DNS servers.
     static SILENCE: Mutex<()> = Mutex::new(());
 
-    static SOME: Lookups = Lookups::new(|host| match host {
+    static TEST_LOOKUPS: Lookups = Lookups::new(|host| match host {
         "silent" => {
             drop(SILENCE.lock());
             Err(io::Error::new(io::ErrorKind::TimedOut, "no answer"))
@@ -119,33 +124,36 @@ mod tests {
     });
 
     #[test]
-    fn who_asks_on_another_runtime_does_not_wait_for_the_first() {
+    fn lookup_does_not_depend_on_the_first_callers_runtime() {
         let runtime = || Builder::new_current_thread().enable_time().build().unwrap();
         let busy = runtime();
-        // The answer may be there at once.
-        drop(busy.block_on(async { timeout(Duration::ZERO, SOME.find("shared", 1)).await }));
-        let found = runtime()
-            .block_on(async { timeout(Duration::from_secs(10), SOME.find("shared", 1)).await });
+        // The result may be ready immediately.
+        drop(
+            busy.block_on(async { timeout(Duration::ZERO, TEST_LOOKUPS.find("shared", 1)).await }),
+        );
+        let found = runtime().block_on(async {
+            timeout(Duration::from_secs(10), TEST_LOOKUPS.find("shared", 1)).await
+        });
         assert_eq!(found.unwrap().unwrap(), ["10.0.0.1:1".parse().unwrap()]);
     }
 
     #[test]
-    fn a_name_that_hangs_holds_up_no_other() {
+    fn hanging_lookup_does_not_block_other_hosts() {
         let runtime = Builder::new_current_thread().enable_time().build().unwrap();
         let silence = SILENCE.lock().unwrap();
         runtime.block_on(async {
-            for _ in 0..TURNS + 4 {
-                timeout(Duration::ZERO, SOME.find("silent", 1)).await.unwrap_err();
+            for _ in 0..LOOKUPS_MAX + 4 {
+                timeout(Duration::ZERO, TEST_LOOKUPS.find("silent", 1)).await.unwrap_err();
             }
-            let found = timeout(Duration::from_secs(10), SOME.find("other", 2380)).await;
+            let found = timeout(Duration::from_secs(10), TEST_LOOKUPS.find("other", 2380)).await;
             assert_eq!(found.unwrap().unwrap(), ["10.0.0.1:2380".parse().unwrap()]);
         });
         drop(silence);
-        let error = runtime.block_on(SOME.find("silent", 1)).unwrap_err();
+        let error = runtime.block_on(TEST_LOOKUPS.find("silent", 1)).unwrap_err();
         assert_eq!(
             (error.kind(), error.to_string().as_str()),
             (io::ErrorKind::TimedOut, "no answer")
         );
-        assert!(SOME.ongoing().is_empty());
+        assert!(TEST_LOOKUPS.ongoing().is_empty());
     }
 }

@@ -1,7 +1,7 @@
-//! The members that one transport talks to.
+//! The peers and remotes of one transport.
 //!
-//! Invariants: a removed member is neither peer nor remote; a peer is no remote; after the stop there
-//! is neither.
+//! Invariants: a removed member is neither a peer nor a remote; a peer is not a remote; after
+//! `stop` there are neither.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -15,7 +15,7 @@ use crate::limits::REMOTES_MAX;
 use crate::peer::{Peer, Remote};
 use crate::shared::Shared;
 
-/// The members that one transport talks to.
+/// The peers and remotes of one transport, by id.
 pub(crate) struct Members {
     shared: Arc<Shared>,
     maps: RwLock<Maps>,
@@ -41,7 +41,7 @@ impl Members {
         self.read().peers.get(&id).cloned()
     }
 
-    /// Sends each message to where it belongs; one that belongs nowhere is dropped.
+    /// Routes each message to its peer or remote. Messages to unknown members are dropped.
     pub(crate) fn send(&self, messages: Vec<Message>) {
         let maps = self.read();
         for message in messages {
@@ -112,7 +112,7 @@ impl Members {
                     "removed remote peer"
                 );
             }
-            // The log is replayed at start, removals of long ago included.
+            // The raft log is replayed at startup, including old removals.
             None => tracing::warn!(
                 "local-member-id" = %local,
                 "removed-remote-peer-id" = %removed,
@@ -144,7 +144,7 @@ impl Members {
         self.log_urls(id, urls, "added new remote peer");
     }
 
-    /// Lets all members go.
+    /// Stops and drops all peers and remotes.
     pub(crate) fn stop(&self) {
         let maps = {
             let mut maps = self.write();

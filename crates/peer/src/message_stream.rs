@@ -1,16 +1,16 @@
-//! The stream for all kinds of messages (spec/peer.md 5.4).
+//! The codec of the stream for all message types (`docs/formats/peer.md`).
 //!
 //! ```text
 //! u64 length, Message          numbers are big-endian
 //! ```
-//! A heartbeat from nobody to nobody keeps the link alive; raft does not see it. The head of a
-//! snapshot's body has the same form.
+//! A heartbeat whose sender and recipient are 0 keeps the link alive; raft does not see it. A
+//! snapshot's body starts with a message in the same format.
 
 use bytes::Bytes;
 use proto::raftpb::{Message, MessageType};
 
 use crate::chunks::Chunks;
-use crate::frame::{Error, Number, Piece};
+use crate::frame::{Error, PartialBytes, PartialU64};
 use crate::limits;
 
 /// Whether a message only keeps its link alive.
@@ -25,42 +25,42 @@ pub fn link_heartbeat() -> Message {
     Message { message_type: MessageType::Heartbeat, ..Message::default() }
 }
 
-/// Appends a message's bytes.
+/// Appends the length-prefixed encoding of a message to `out`.
 pub fn encode(message: &Message, out: &mut Chunks) {
     out.put_u64(message.encoded_len() as u64);
     out.put(|out| message.encode(out));
 }
 
-/// Takes a stream apart.
+/// Decodes a message stream incrementally.
 #[derive(Debug)]
 pub struct Decoder {
     bytes_max: usize,
-    length: Number,
-    message: Option<Piece>,
+    length: PartialU64,
+    message: Option<PartialBytes>,
 }
 
 impl Decoder {
-    /// A decoder at the begin of a stream.
+    /// A decoder at the start of a stream.
     #[must_use]
     pub fn new() -> Self {
         Self::with_limit(limits::MESSAGE_BYTES_MAX)
     }
 
-    /// A decoder that takes no message of more than `bytes_max` bytes.
+    /// A decoder that rejects messages larger than `bytes_max` bytes.
     #[must_use]
     pub fn with_limit(bytes_max: usize) -> Self {
-        Self { bytes_max, length: Number::default(), message: None }
+        Self { bytes_max, length: PartialU64::default(), message: None }
     }
 
-    /// Takes bytes until a message is whole; `None` when all are taken before.
+    /// Consumes input until a message is complete; returns `None` if the input runs out first.
     ///
     /// # Errors
-    /// If the bytes are no such stream; the decoder is of no use then.
+    /// If the stream is malformed. The decoder is unusable afterwards.
     pub fn decode(&mut self, input: &mut Bytes) -> Result<Option<Message>, Error> {
         if self.message.is_none() {
             let Some(length) = self.length.take(input) else { return Ok(None) };
             let length = usize::try_from(length).ok().filter(|length| *length <= self.bytes_max);
-            self.message = Some(Piece::new(length.ok_or(Error::TooLarge)?));
+            self.message = Some(PartialBytes::new(length.ok_or(Error::TooLarge)?));
         }
         let whole = self.message.as_mut().and_then(|message| message.take(input));
         let Some(bytes) = whole else { return Ok(None) };
@@ -75,7 +75,8 @@ impl Default for Decoder {
     }
 }
 
-/// Reads a message. Its entries, which outlive it and each other, get allocations of their own.
+/// Decodes a message. If it has several entries, each gets its own allocation, because they outlive
+/// the message and each other.
 pub(crate) fn read(bytes: Bytes) -> Result<Message, Error> {
     let mut message = Message::decode(bytes)?;
     if message.entries.len() > 1 {

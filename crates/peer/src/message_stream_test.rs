@@ -1,4 +1,4 @@
-//! Messages through the stream: cut anywhere, too large, damaged.
+//! Tests of the message stream: arbitrary chunking, oversized messages and corrupt input.
 
 use bytes::BufMut;
 use env::{Rng, SeededRng};
@@ -18,7 +18,7 @@ fn proposal(size: usize) -> Message {
 }
 
 #[test]
-fn messages_arrive_however_they_are_cut() {
+fn messages_round_trip_with_any_chunking() {
     let messages = [link_heartbeat(), proposal(0), proposal(3000), link_heartbeat()];
     let bytes = messages.iter().flat_map(bytes_of).collect::<Vec<u8>>();
     for size in [1, 2, 7, 8, 9, 1000, bytes.len()] {
@@ -34,9 +34,9 @@ fn messages_arrive_however_they_are_cut() {
     }
 }
 
-/// The link heartbeats of 3.5, 3.6 and 3.7 (spec/peer.md 5.4).
+/// The link heartbeats of 3.5, 3.6 and 3.7 (`docs/formats/peer.md`).
 #[test]
-fn link_heartbeats_of_every_version_are_known() {
+fn link_heartbeats_of_every_version_are_recognized() {
     let of_3_5 = b"\x08\x08\x10\x00\x18\x00\x20\x00\x28\x00\x30\x00\x40\x00\x4a\x0a\x12\x08\
         \x0a\x02\x28\x00\x10\x00\x18\x00\x50\x00\x58\x00";
     let of_3_6 = b"\x08\x08\x10\x00\x18\x00\x20\x00\x28\x00\x30\x00\x40\x00\x50\x00\x58\x00\
@@ -53,7 +53,7 @@ fn link_heartbeats_of_every_version_are_known() {
 }
 
 #[test]
-fn a_message_beyond_the_limit_is_refused_before_it_comes() {
+fn oversized_message_is_rejected_by_its_length_prefix() {
     let message = proposal(1000);
     let bytes = Bytes::from(bytes_of(&message));
     let limit = message.encoded_len();
@@ -64,7 +64,7 @@ fn a_message_beyond_the_limit_is_refused_before_it_comes() {
 }
 
 #[test]
-fn damaged_streams_never_panic() {
+fn corrupt_streams_never_panic() {
     let bytes = [bytes_of(&proposal(40)), bytes_of(&link_heartbeat())].concat();
     for seed in 0..5000 {
         let mut rng = SeededRng::new(seed);
@@ -79,7 +79,7 @@ fn damaged_streams_never_panic() {
 }
 
 #[test]
-fn entries_of_one_message_do_not_hold_each_other() {
+fn entries_do_not_share_the_message_buffer() {
     let mut message = proposal(50);
     message.entries.push(Entry { data: Bytes::from(vec![6; 50]), ..Entry::default() });
     let bytes = Bytes::from(message.encode_to_vec());

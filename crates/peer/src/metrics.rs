@@ -3,7 +3,7 @@
 use telemetry::{Counter, Gauge, Histogram, Labelled, Registry, exponential_buckets};
 use types::MemberId;
 
-/// The families; each has a child per peer.
+/// The metric families; each has one child per peer.
 pub(crate) struct Metrics {
     pub(crate) active_peers: Labelled<Gauge>,
     pub(crate) disconnected_peers: Labelled<Counter>,
@@ -17,7 +17,7 @@ pub(crate) struct Metrics {
     snapshot_receive: SnapshotFamilies,
 }
 
-/// The families of one direction of snapshots.
+/// The snapshot metric families of one direction.
 struct SnapshotFamilies {
     success: Labelled<Counter>,
     failures: Labelled<Counter>,
@@ -25,7 +25,7 @@ struct SnapshotFamilies {
     seconds: Labelled<Histogram>,
 }
 
-/// One peer's snapshots in one direction.
+/// The snapshot metrics of one peer in one direction.
 pub(crate) struct SnapshotMetrics {
     pub(crate) success: Counter,
     pub(crate) failures: Counter,
@@ -83,7 +83,7 @@ impl Metrics {
         }
     }
 
-    /// Whether a member belongs to the cluster, itself included.
+    /// Sets whether `remote`, which may be this member, belongs to the cluster.
     pub(crate) fn set_known(&self, local: MemberId, remote: MemberId, is_known: bool) {
         let gauge = self.known_peers.with(&[&local.to_string(), &remote.to_string()]);
         gauge.set(f64::from(u8::from(is_known)));
@@ -101,7 +101,7 @@ impl Metrics {
         self.sent_failures.with(&[&to.to_string()]).inc();
     }
 
-    /// `from` is a member, or an address where none is known.
+    /// `from` is a member id, or an address if the member is unknown.
     pub(crate) fn received_failure(&self, from: &str) {
         self.received_failures.with(&[from]).inc();
     }
@@ -114,12 +114,12 @@ impl Metrics {
         self.snapshot_send.with(&to.to_string())
     }
 
-    /// `from` is a member, or what stands for an unknown one.
+    /// `from` is a member id, or the placeholder for an unknown sender.
     pub(crate) fn snapshot_receive(&self, from: &str) -> SnapshotMetrics {
         self.snapshot_receive.with(from)
     }
 
-    /// Counts a snapshot that was refused at its head.
+    /// Counts a snapshot that was rejected before its database was read.
     pub(crate) fn snapshot_refused(&self, from: &str) {
         self.snapshot_receive.failures.with(&[from]).inc();
     }

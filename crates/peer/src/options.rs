@@ -1,4 +1,4 @@
-//! What a transport needs to know.
+//! The configuration of a transport.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,37 +12,39 @@ use types::{ClusterId, MemberId};
 use crate::connect::{Connector, Plain};
 use crate::limits::{DIAL_TIMEOUT, STREAM_TIMEOUT};
 
-/// What a transport needs to know.
+/// The configuration of a [`Transport`](crate::Transport).
 pub struct Options {
-    /// This member.
+    /// This member's id.
     pub local: MemberId,
-    /// Its cluster.
+    /// The id of this member's cluster.
     pub cluster: ClusterId,
-    /// The URLs where peers reach this member, as it advertises them.
+    /// This member's advertised peer URLs.
     pub advertised: Vec<String>,
-    /// The server version that peers are told; see [`set_level`](crate::Transport::set_level).
-    pub level: Version,
-    /// Members that were removed from the cluster for good: their messages and streams are refused.
+    /// The server version advertised to peers; see
+    /// [`set_advertised_version`](crate::Transport::set_advertised_version).
+    pub advertised_version: Version,
+    /// Members that were permanently removed from the cluster. Their messages and streams are
+    /// rejected.
     pub removed: Vec<MemberId>,
-    /// How long connecting may take: etcd's is a second and an election timeout.
+    /// The dial timeout. etcd uses one second plus the election timeout.
     pub dial_timeout: Duration,
-    /// How long a stream that is read may be silent (`--raft-read-timeout`).
+    /// How long an incoming stream may be silent (`--raft-read-timeout`).
     pub read_timeout: Duration,
-    /// How long a stream may be stuck in a write (`--raft-write-timeout`).
+    /// How long a write to a stream may block (`--raft-write-timeout`).
     pub write_timeout: Duration,
-    /// Where databases from peers go.
+    /// Stores the databases received from peers.
     pub snapshots: Snapshots,
-    /// Says since when a peer is active.
+    /// The clock, which records since when a peer is active.
     pub clock: Arc<dyn Clock>,
-    /// Opens connections.
+    /// Opens connections to peers, with or without TLS.
     pub connector: Arc<dyn Connector>,
-    /// Takes the metrics.
+    /// The registry for the transport's metrics.
     pub registry: Registry,
 }
 
 impl Options {
-    /// Options with etcd's defaults: nobody removed, 5 s for reads and writes, 2 s to connect, no
-    /// TLS.
+    /// Options with etcd's defaults: no removed members, read and write timeouts of 5 s, a dial
+    /// timeout of 2 s, and no TLS.
     #[must_use]
     pub fn new(
         local: MemberId,
@@ -55,7 +57,7 @@ impl Options {
             local,
             cluster,
             advertised: Vec::new(),
-            level: proto::version::SERVER,
+            advertised_version: proto::version::SERVER,
             removed: Vec::new(),
             dial_timeout: DIAL_TIMEOUT,
             read_timeout: STREAM_TIMEOUT,

@@ -1,4 +1,4 @@
-//! One peer: its two streams each way, its pipeline, its probes.
+//! One peer: two streams in each direction, a pipeline and probes.
 
 use std::io::Read;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -8,9 +8,8 @@ use proto::raftpb::{Message, MessageType};
 use tokio::task::AbortHandle;
 
 use crate::address::PeerUrl;
-use crate::contact::Contact;
 use crate::inbound::{Credits, SnapshotOutcome};
-use crate::outlet::{Outlet, StreamBody};
+use crate::peer_status::PeerStatus;
 use crate::pipeline::{self, Pipeline};
 use crate::probe::{self, Route};
 use crate::queue::Offer;
@@ -18,26 +17,27 @@ use crate::reader;
 use crate::shared::Shared;
 use crate::snapshot_send::{self, Outgoing, Report};
 use crate::stream_kind::StreamKind;
+use crate::stream_writer::{StreamBody, StreamWriter};
 use types::MemberId;
 
-/// One peer.
+/// The connections and tasks of one peer.
 pub(crate) struct Peer {
-    contact: Arc<Contact>,
-    appends: Arc<Outlet>,
-    messages: Arc<Outlet>,
+    peer_status: Arc<PeerStatus>,
+    appends: Arc<StreamWriter>,
+    messages: Arc<StreamWriter>,
     pipeline: Pipeline,
-    /// Readers and probes.
+    /// The stream readers and probes.
     tasks: Vec<AbortHandle>,
-    /// Snapshots on their way.
+    /// The snapshot transfers in flight.
     snapshots: Mutex<Vec<AbortHandle>>,
 }
 
 impl Peer {
-    /// Connects to a peer, and keeps connected.
+    /// Starts the tasks that connect, and reconnect, to a peer.
     pub(crate) fn start(shared: &Arc<Shared>, id: MemberId, urls: Vec<PeerUrl>) -> Self {
-        let contact = Arc::new(Contact::new(Arc::clone(shared), id, urls));
-        let read = |kind| shared.runtime.spawn(reader::run(Arc::clone(&contact), kind));
-        let probe = |route| shared.runtime.spawn(probe::run(Arc::clone(&contact), route));
+        let peer_status = Arc::new(PeerStatus::new(Arc::clone(shared), id, urls));
+        let read = |kind| shared.runtime.spawn(reader::run(Arc::clone(&peer_status), kind));
+        let probe = |route| shared.runtime.spawn(probe::run(Arc::clone(&peer_status), route));
         let tasks = [
             read(StreamKind::Appends),
             read(StreamKind::Messages),
@@ -45,39 +45,43 @@ impl Peer {
             probe(Route::Snapshots),
         ];
         Self {
-            appends: Outlet::new(Arc::clone(&contact), StreamKind::Appends),
-            messages: Outlet::new(Arc::clone(&contact), StreamKind::Messages),
-            pipeline: Pipeline::start(&contact),
+            appends: StreamWriter::new(Arc::clone(&peer_status), StreamKind::Appends),
+            messages: StreamWriter::new(Arc::clone(&peer_status), StreamKind::Messages),
+            pipeline: Pipeline::start(&peer_status),
             tasks: tasks.iter().map(tokio::task::JoinHandle::abort_handle).collect(),
             snapshots: Mutex::default(),
-            contact,
+            peer_status,
         }
     }
 
-    /// Sends a message by the best way there is.
+    /// Sends a message over the best available channel.
     pub(crate) fn send(&self, message: Message) {
         let kind = message.message_type;
-        let Some((message, way)) = self.put(message) else { return };
-        self.contact.report_unreachable();
+        let Some((message, queue_name)) = self.put(message) else { return };
+        self.peer_status.report_unreachable();
         if kind == MessageType::Snap {
-            self.contact.shared.inbox.report_snapshot(self.contact.id, SnapshotOutcome::Failed);
+            self.peer_status
+                .shared
+                .inbox
+                .report_snapshot(self.peer_status.id, SnapshotOutcome::Failed);
         }
-        complain(&self.contact, &message, way);
+        log_dropped(&self.peer_status, &message, queue_name);
     }
 
-    /// Gives back a message for which there is no room, and says where there is none.
+    /// Queues a message. If there is no room, returns it with the name of the queue that rejected
+    /// it.
     fn put(&self, message: Message) -> Option<(Message, &'static str)> {
-        let ways: &[&Arc<Outlet>] = match message.message_type {
-            // A large message would hold up a stream.
+        let writers: &[&Arc<StreamWriter>] = match message.message_type {
+            // A large message would block a stream.
             MessageType::Snap => &[],
             MessageType::App => &[&self.appends, &self.messages],
             _ => &[&self.messages],
         };
         let mut message = message;
-        for outlet in ways {
-            match outlet.push(message) {
+        for writer in writers {
+            match writer.push(message) {
                 Offer::Taken => return None,
-                Offer::Full(refused) => return Some((refused, outlet.kind().queue_name())),
+                Offer::Full(refused) => return Some((refused, writer.kind().queue_name())),
                 Offer::Closed(refused) => message = refused,
             }
         }
@@ -89,15 +93,15 @@ impl Peer {
 
     /// Sends a snapshot with its database.
     pub(crate) fn send_snapshot(&self, message: Message, size: u64, body: Box<dyn Read + Send>) {
-        let report = Report::new(Arc::clone(&self.contact));
+        let report = Report::new(Arc::clone(&self.peer_status));
         let outgoing = Outgoing { message, size, body };
-        let task = self.contact.shared.runtime.spawn(snapshot_send::send(outgoing, report));
+        let task = self.peer_status.shared.runtime.spawn(snapshot_send::send(outgoing, report));
         let mut snapshots = self.snapshots.lock().unwrap_or_else(PoisonError::into_inner);
         snapshots.retain(|task| !task.is_finished());
         snapshots.push(task.abort_handle());
     }
 
-    /// Begins a stream that the peer asked for.
+    /// Opens a stream that the peer requested.
     pub(crate) fn attach(&self, kind: StreamKind) -> StreamBody {
         match kind {
             StreamKind::Appends => self.appends.attach(),
@@ -106,18 +110,18 @@ impl Peer {
     }
 
     pub(crate) fn set_urls(&self, urls: Vec<PeerUrl>) {
-        self.contact.set_urls(urls);
+        self.peer_status.set_urls(urls);
     }
 
     pub(crate) fn active_since(&self) -> Option<Monotonic> {
-        self.contact.active_since()
+        self.peer_status.active_since()
     }
 
     pub(crate) fn credits(&self) -> &Credits {
-        &self.contact.credits
+        &self.peer_status.credits
     }
 
-    /// Ends all connections.
+    /// Closes all connections.
     pub(crate) fn stop(&self) {
         let snapshots = self.snapshots.lock().unwrap_or_else(PoisonError::into_inner);
         for task in self.tasks.iter().chain(snapshots.iter()) {
@@ -126,57 +130,58 @@ impl Peer {
         self.appends.stop();
         self.messages.stop();
         self.pipeline.stop();
-        self.contact.retire();
+        self.peer_status.retire();
     }
 }
 
-/// A member that is sent to before it is known as a peer: by the pipeline alone.
+/// A member that is not known as a peer yet. Messages to it use only the pipeline.
 pub(crate) struct Remote {
-    contact: Arc<Contact>,
+    peer_status: Arc<PeerStatus>,
     pipeline: Pipeline,
 }
 
 impl Remote {
     pub(crate) fn start(shared: &Arc<Shared>, id: MemberId, urls: Vec<PeerUrl>) -> Self {
-        let contact = Arc::new(Contact::new(Arc::clone(shared), id, urls));
-        let pipeline = Pipeline::start(&contact);
-        Self { contact, pipeline }
+        let peer_status = Arc::new(PeerStatus::new(Arc::clone(shared), id, urls));
+        let pipeline = Pipeline::start(&peer_status);
+        Self { peer_status, pipeline }
     }
 
     pub(crate) fn send(&self, message: Message) {
         match self.pipeline.push(message) {
             Offer::Taken => {}
             Offer::Full(message) | Offer::Closed(message) => {
-                complain(&self.contact, &message, pipeline::NAME);
+                log_dropped(&self.peer_status, &message, pipeline::NAME);
             }
         }
     }
 
-    /// A peer takes its place. What it was given is not lost: a member that joins has acknowledged
-    /// the log to a remote when the log says that the remote is a peer.
+    /// Retires the remote because a peer replaces it. Queued messages are still sent: by the time
+    /// the log makes the remote a peer, a joining member has already queued its acknowledgement of
+    /// that log here.
     pub(crate) fn finish(&self) {
         self.pipeline.finish();
-        self.contact.retire();
+        self.peer_status.retire();
     }
 
     pub(crate) fn stop(&self) {
         self.pipeline.stop();
-        self.contact.retire();
+        self.peer_status.retire();
     }
 }
 
-/// Counts and logs a message for which there was no room.
-fn complain(contact: &Contact, message: &Message, way: &str) {
-    let shared = &contact.shared;
-    shared.metrics.sent_failure(contact.id);
-    if let Some(count) = contact.sending_full.raise(shared.now()) {
+/// Counts and logs a message that was dropped because its queue was full.
+fn log_dropped(peer_status: &PeerStatus, message: &Message, queue_name: &str) {
+    let shared = &peer_status.shared;
+    shared.metrics.sent_failure(peer_status.id);
+    if let Some(count) = peer_status.sending_full.record(shared.now()) {
         tracing::warn!(
             "message-type" = %message.message_type,
             "local-member-id" = %shared.local,
             from = format!("{:x}", message.from),
-            "remote-peer-id" = %contact.id,
-            "remote-peer-name" = way,
-            "remote-peer-active" = contact.is_active(),
+            "remote-peer-id" = %peer_status.id,
+            "remote-peer-name" = queue_name,
+            "remote-peer-active" = peer_status.is_active(),
             count,
             "dropped internal Raft message since sending buffer is full"
         );

@@ -1,4 +1,4 @@
-//! Messages that are posted one by one, while there is no stream for them.
+//! The pipeline: posts messages one per request while no stream is available for them.
 
 use std::sync::Arc;
 
@@ -8,11 +8,11 @@ use http::header::CONTENT_TYPE;
 use proto::raftpb::{Message, MessageType};
 use tokio::task::AbortHandle;
 
-use crate::contact::{Contact, Failure};
-use crate::exchange::{Kept, PostError, check_post, whole};
 use crate::headers::Incompatible;
+use crate::http_pool::{CachedConnection, PostError, check_post, full_body};
 use crate::inbound::SnapshotOutcome;
 use crate::limits::{PIPELINE_CONNECTIONS, PIPELINE_MESSAGES_MAX, POST_TIMEOUT};
+use crate::peer_status::{Failure, PeerStatus};
 use crate::queue::{Offer, Queue};
 
 const PATH: &str = "/raft";
@@ -27,11 +27,11 @@ pub(crate) struct Pipeline {
 }
 
 impl Pipeline {
-    pub(crate) fn start(contact: &Arc<Contact>) -> Self {
+    pub(crate) fn start(peer_status: &Arc<PeerStatus>) -> Self {
         let queue = Arc::new(Queue::new(PIPELINE_MESSAGES_MAX));
         let start = |_| {
-            let worker = work(Arc::clone(contact), Arc::clone(&queue));
-            contact.shared.runtime.spawn(worker).abort_handle()
+            let worker = work(Arc::clone(peer_status), Arc::clone(&queue));
+            peer_status.shared.runtime.spawn(worker).abort_handle()
         };
         let workers = (0..PIPELINE_CONNECTIONS).map(start).collect();
         Self { queue, workers }
@@ -41,7 +41,7 @@ impl Pipeline {
         self.queue.push(message)
     }
 
-    /// Takes nothing more; what was taken is posted still, for as long as posts may take.
+    /// Stops accepting messages. Queued messages are still posted, subject to the post timeout.
     pub(crate) fn finish(&self) {
         self.queue.finish();
     }
@@ -54,63 +54,67 @@ impl Pipeline {
     }
 }
 
-async fn work(contact: Arc<Contact>, queue: Arc<Queue>) {
-    let mut kept = Kept::default();
+async fn work(peer_status: Arc<PeerStatus>, queue: Arc<Queue>) {
+    let mut cached = CachedConnection::default();
     while let Some(message) = queue.pop().await {
         let bytes = Bytes::from(message.encode_to_vec());
         let size = bytes.len() as u64;
         let is_snapshot = message.message_type == MessageType::Snap;
-        let inbox = &contact.shared.inbox;
-        match post(&contact, &mut kept, bytes).await {
+        let inbox = &peer_status.shared.inbox;
+        match post(&peer_status, &mut cached, bytes).await {
             Ok(()) => {
-                contact.activate();
-                contact.sent_bytes.add(size);
+                peer_status.activate();
+                peer_status.sent_bytes.add(size);
                 if is_snapshot {
-                    inbox.report_snapshot(contact.id, SnapshotOutcome::Finished);
+                    inbox.report_snapshot(peer_status.id, SnapshotOutcome::Finished);
                 }
             }
             Err(error) => {
                 let failure = Failure { source: NAME, action: "write" };
-                contact.deactivate(failure, &error.to_string());
-                contact.report_unreachable();
+                peer_status.deactivate(failure, &error.to_string());
+                peer_status.report_unreachable();
                 if is_snapshot {
-                    inbox.report_snapshot(contact.id, SnapshotOutcome::Failed);
+                    inbox.report_snapshot(peer_status.id, SnapshotOutcome::Failed);
                 }
-                contact.shared.metrics.sent_failure(contact.id);
+                peer_status.shared.metrics.sent_failure(peer_status.id);
             }
         }
     }
 }
 
-async fn post(contact: &Contact, kept: &mut Kept, bytes: Bytes) -> Result<(), PostError> {
-    let shared = &contact.shared;
-    let url = contact.pick().ok_or(PostError::NoUrl)?;
+async fn post(
+    peer_status: &PeerStatus,
+    cached: &mut CachedConnection,
+    bytes: Bytes,
+) -> Result<(), PostError> {
+    let shared = &peer_status.shared;
+    let url = peer_status.pick().ok_or(PostError::NoUrl)?;
     let make = || {
         let head = shared.request(Method::POST, &url, PATH);
-        head.header(CONTENT_TYPE, "application/protobuf").body(whole(bytes.clone()))
+        head.header(CONTENT_TYPE, "application/protobuf").body(full_body(bytes.clone()))
     };
-    let answer = kept.exchange(shared, &url, shared.scaled(POST_TIMEOUT), make).await;
-    let outcome = match answer {
-        Ok(answer) => check_post(&url, PATH, &answer),
+    let response = cached.exchange(shared, &url, shared.scaled(POST_TIMEOUT), make).await;
+    let outcome = match response {
+        Ok(response) => check_post(&url, PATH, &response),
         Err(error) => Err(error.into()),
     };
     if let Err(error) = &outcome {
-        contact.failed(&url);
-        note(contact, error);
+        peer_status.failed(&url);
+        report_post_error(peer_status, error);
     }
     outcome
 }
 
-/// Tells whoever has to know of an answer that means more than a lost message.
-pub(crate) fn note(contact: &Contact, error: &PostError) {
+/// Reports or logs the errors that mean more than a lost message.
+pub(crate) fn report_post_error(peer_status: &PeerStatus, error: &PostError) {
     match error {
-        PostError::Removed => contact.shared.inbox.report_removed(),
+        PostError::Removed => peer_status.shared.inbox.report_removed(),
         PostError::Incompatible(Incompatible::Version) => {
-            tracing::error!("remote-peer-id" = %contact.id, "request sent was ignored by peer");
+            tracing::error!("remote-peer-id" = %peer_status.id, "request sent was ignored by peer");
         }
         PostError::Incompatible(Incompatible::Cluster) => tracing::error!(
-            "remote-peer-id" = %contact.id,
-            "local-member-cluster-id" = %contact.shared.cluster,
+            "remote-peer-id" = %peer_status.id,
+            "local-member-cluster-id" = %peer_status.shared.cluster,
             "request sent was ignored due to cluster ID mismatch"
         ),
         _ => {}

@@ -1,5 +1,5 @@
-//! Asks a peer every few seconds whether it is there, for metrics and the log: round trips, and how
-//! far its clock is off. Nothing else depends on the outcome.
+//! Probes a peer every few seconds to measure round-trip time and clock drift. The results feed
+//! only metrics and log lines.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,27 +10,27 @@ use http::{Method, StatusCode};
 use telemetry::GoDuration;
 use tokio::time::MissedTickBehavior;
 
-use crate::contact::Contact;
-use crate::exchange::{Kept, whole};
+use crate::http_pool::{CachedConnection, full_body};
 use crate::limits::PROBE_INTERVAL;
+use crate::peer_status::PeerStatus;
 
 const PATH: &str = "/raft/probing";
 
-/// How often the state is looked at while it is bad, and at first.
-const REVIEW_INTERVAL_WHEN_BAD: Duration = Duration::from_secs(5);
-/// How often the state is looked at while it is good.
-const REVIEW_INTERVAL: Duration = Duration::from_secs(30);
-/// How far clocks may be apart before a line says so.
+/// The reporting interval at startup and while the peer is unhealthy.
+const REPORT_INTERVAL_UNHEALTHY: Duration = Duration::from_secs(5);
+/// The reporting interval while the peer is healthy.
+const REPORT_INTERVAL: Duration = Duration::from_secs(30);
+/// The clock drift above which a warning is logged.
 const CLOCK_DIFFERENCE_MAX: Duration = Duration::from_secs(1);
-/// What one round trip weighs in the smoothed one.
+/// The weight of one sample in the smoothed round-trip time.
 const SMOOTHING: f64 = 0.125;
 
-/// Go's names of the two connections that it probes.
+/// The two connections that Go probes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Route {
-    /// That of streams.
+    /// The connection for streams.
     Messages,
-    /// That of the pipeline and of snapshots.
+    /// The connection for the pipeline and snapshots.
     Snapshots,
 }
 
@@ -43,47 +43,52 @@ impl Route {
     }
 }
 
-/// What is known of a peer.
+/// The latest probe results of a peer.
 #[derive(Default)]
 struct State {
     is_healthy: bool,
-    /// Smoothed.
+    /// The smoothed round-trip time.
     round_trip: Duration,
     clock_difference: GoDuration,
     error: Option<String>,
 }
 
 /// Probes a peer forever.
-pub(crate) async fn run(contact: Arc<Contact>, route: Route) {
+pub(crate) async fn run(peer_status: Arc<PeerStatus>, route: Route) {
     let mut probes = tokio::time::interval(PROBE_INTERVAL);
     probes.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut review = Box::pin(tokio::time::sleep(REVIEW_INTERVAL_WHEN_BAD));
-    let (mut state, mut kept, mut picked) = (State::default(), Kept::default(), 0);
+    let mut next_report = Box::pin(tokio::time::sleep(REPORT_INTERVAL_UNHEALTHY));
+    let (mut state, mut cached, mut picked) = (State::default(), CachedConnection::default(), 0);
     loop {
         tokio::select! {
-            _ = probes.tick() => probe(&contact, &mut state, &mut kept, &mut picked).await,
-            () = &mut review => {
-                let interval = report(&contact, route, &state);
-                review = Box::pin(tokio::time::sleep(interval));
+            _ = probes.tick() => probe(&peer_status, &mut state, &mut cached, &mut picked).await,
+            () = &mut next_report => {
+                let interval = report(&peer_status, route, &state);
+                next_report = Box::pin(tokio::time::sleep(interval));
             }
         }
     }
 }
 
-async fn probe(contact: &Contact, state: &mut State, kept: &mut Kept, picked: &mut usize) {
-    let shared = &contact.shared;
-    let urls = contact.all_urls();
+async fn probe(
+    peer_status: &PeerStatus,
+    state: &mut State,
+    cached: &mut CachedConnection,
+    picked: &mut usize,
+) {
+    let shared = &peer_status.shared;
+    let urls = peer_status.all_urls();
     let Some(url) = urls.get(*picked % urls.len().max(1)) else { return };
-    let make = || shared.request(Method::GET, url, PATH).body(whole(Bytes::new()));
+    let make = || shared.request(Method::GET, url, PATH).body(full_body(Bytes::new()));
     let before = shared.now();
-    let outcome = kept.exchange(shared, url, shared.scaled(PROBE_INTERVAL), make).await;
+    let outcome = cached.exchange(shared, url, shared.scaled(PROBE_INTERVAL), make).await;
     let round_trip = shared.now().since(before);
     let error = match outcome {
-        Ok(answer) if answer.status == StatusCode::OK => match time_in(&answer.body) {
-            Some(theirs) => return state.record(round_trip, shared.clock.wall(), theirs),
+        Ok(response) if response.status == StatusCode::OK => match time_in(&response.body) {
+            Some(remote) => return state.record(round_trip, shared.clock.wall(), remote),
             None => "invalid answer".to_owned(),
         },
-        Ok(answer) => format!("unexpected status {}", answer.status),
+        Ok(response) => format!("unexpected status {}", response.status),
         Err(error) => error.to_string(),
     };
     state.is_healthy = false;
@@ -92,9 +97,9 @@ async fn probe(contact: &Contact, state: &mut State, kept: &mut Kept, picked: &m
 }
 
 impl State {
-    fn record(&mut self, round_trip: Duration, ours: WallTime, theirs: i128) {
+    fn record(&mut self, round_trip: Duration, local: WallTime, remote: i128) {
         let half = i128::try_from(self.round_trip.as_nanos()).unwrap_or(0) / 2;
-        let difference = i128::from(ours.0) - theirs - half;
+        let difference = i128::from(local.0) - remote - half;
         let saturated = difference.clamp(i128::from(i64::MIN), i128::from(i64::MAX));
         self.clock_difference = GoDuration(saturated as i64);
         self.round_trip = self.round_trip.mul_f64(1.0 - SMOOTHING) + round_trip.mul_f64(SMOOTHING);
@@ -103,14 +108,14 @@ impl State {
     }
 }
 
-/// Puts the state into metrics and log; says when to look again.
-fn report(contact: &Contact, route: Route, state: &State) -> Duration {
+/// Reports the state to metrics and the logger; returns the delay until the next report.
+fn report(peer_status: &PeerStatus, route: Route, state: &State) -> Duration {
     let error = state.error.as_deref();
     let round_trip = GoDuration::from(state.round_trip);
     if !state.is_healthy {
         tracing::warn!(
             "round-tripper-name" = route.name(),
-            "remote-peer-id" = %contact.id,
+            "remote-peer-id" = %peer_status.id,
             rtt = %round_trip,
             error,
             "prober detected unhealthy status"
@@ -119,25 +124,26 @@ fn report(contact: &Contact, route: Route, state: &State) -> Duration {
     if state.clock_difference > GoDuration::from(CLOCK_DIFFERENCE_MAX) {
         tracing::warn!(
             "round-tripper-name" = route.name(),
-            "remote-peer-id" = %contact.id,
+            "remote-peer-id" = %peer_status.id,
             "clock-drift" = %state.clock_difference,
             rtt = %round_trip,
             error,
             "prober found high clock drift"
         );
     }
-    contact.shared.metrics.round_trip(contact.id).observe_duration(state.round_trip);
-    if state.is_healthy { REVIEW_INTERVAL } else { REVIEW_INTERVAL_WHEN_BAD }
+    peer_status.shared.metrics.round_trip(peer_status.id).observe_duration(state.round_trip);
+    if state.is_healthy { REPORT_INTERVAL } else { REPORT_INTERVAL_UNHEALTHY }
 }
 
-/// The time in `{"OK":true,"Now":"2026-11-28T10:20:30.123456789+01:00"}`, in nanoseconds since 1970.
+/// Extracts the time from `{"OK":true,"Now":"2026-11-28T10:20:30.123456789+01:00"}`, in nanoseconds
+/// since 1970.
 fn time_in(body: &[u8]) -> Option<i128> {
     let body = std::str::from_utf8(body).ok()?;
     let (_, rest) = body.split_once("\"Now\":\"")?;
     parse_time(rest.split('"').next()?)
 }
 
-/// Reads RFC 3339.
+/// Parses an RFC 3339 time into nanoseconds since 1970.
 fn parse_time(text: &str) -> Option<i128> {
     let number = |range: std::ops::Range<usize>| -> Option<i64> {
         let digits = text.get(range)?;
@@ -183,7 +189,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_read_with_fraction_and_zone() {
+    fn times_parse_with_fraction_and_zone() {
         let second = 1_795_861_230_i128;
         let cases = [
             ("2026-11-28T10:20:30Z", second * 1_000_000_000),
@@ -200,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn other_texts_are_no_times() {
+    fn invalid_times_are_rejected() {
         for text in ["", "now", "2026-11-28", "2026-11-28T10:20:30", "2026-11-28T10:20:30.x1Z"] {
             assert_eq!(parse_time(text), None, "{text}");
         }

@@ -1,7 +1,7 @@
-//! Messages that wait to go out.
+//! A bounded queue of outgoing messages.
 //!
-//! Invariants: at most `messages_max` messages, and at most [`limits::OUTGOING_BYTES_MAX`] bytes
-//! unless a single message is larger; a closed queue takes nothing more.
+//! Invariants: it holds at most `messages_max` messages, and at most [`limits::OUTGOING_BYTES_MAX`]
+//! bytes unless a single message is larger; a closed queue accepts nothing.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -12,12 +12,12 @@ use proto::raftpb::Message;
 
 use crate::limits;
 
-/// What a message weighs beside its data.
+/// The estimated overhead of a message, in bytes.
 const MESSAGE_BYTES: usize = 128;
-/// What an entry weighs beside its data.
+/// The estimated overhead of an entry, in bytes.
 const ENTRY_BYTES: usize = 32;
 
-/// Messages that wait to go out.
+/// A queue of outgoing messages, bounded by count and bytes.
 pub(crate) struct Queue {
     messages_max: usize,
     state: Mutex<State>,
@@ -31,7 +31,7 @@ struct State {
     wakers: Vec<Waker>,
 }
 
-/// What became of a message that was offered to a queue. One that was not taken is handed back.
+/// The result of offering a message to a queue. A rejected message is returned.
 #[derive(Debug)]
 #[must_use]
 pub(crate) enum Offer {
@@ -41,7 +41,7 @@ pub(crate) enum Offer {
 }
 
 impl Queue {
-    /// An empty queue.
+    /// An empty queue for at most `messages_max` messages.
     pub(crate) fn new(messages_max: usize) -> Self {
         Self { messages_max, state: Mutex::default() }
     }
@@ -87,7 +87,7 @@ impl Queue {
         poll_fn(|context| self.poll_pop(context)).await
     }
 
-    /// Closes the queue; says how many messages are lost.
+    /// Closes the queue and discards its messages; returns their number.
     pub(crate) fn close(&self) -> usize {
         let mut state = self.lock();
         let lost = std::mem::take(&mut state.messages);
@@ -99,7 +99,7 @@ impl Queue {
         lost.len()
     }
 
-    /// Closes the queue; what is in it goes out still.
+    /// Closes the queue, but lets consumers drain it.
     pub(crate) fn finish(&self) {
         let mut state = self.lock();
         state.is_closed = true;
@@ -117,7 +117,7 @@ impl Queue {
     }
 }
 
-/// About how much memory a message keeps.
+/// The approximate memory use of a message, in bytes.
 pub(crate) fn weight(message: &Message) -> usize {
     let entries = message.entries.iter().map(|entry| entry.data.len() + ENTRY_BYTES);
     let snapshot = message.snapshot.as_ref().map_or(0, |snapshot| snapshot.data.len());
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn closing_wakes_those_who_wait() {
+    async fn close_wakes_all_waiters() {
         let queue = Queue::new(2);
         let close = async { queue.close() };
         let (one, other, lost) = tokio::join!(queue.pop(), queue.pop(), close);

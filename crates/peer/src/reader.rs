@@ -1,4 +1,4 @@
-//! The receiving side of a stream: this member opens it, and again whenever it breaks.
+//! The receiving side of a stream. This member opens the stream, and reopens it whenever it breaks.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -15,13 +15,13 @@ use types::MemberId;
 use crate::address::PeerUrl;
 use crate::append_stream;
 use crate::connect::{self, Connection};
-use crate::contact::{Contact, Failure};
-use crate::exchange::whole;
 use crate::frame;
 use crate::headers::{self, Incompatible};
+use crate::http_pool::full_body;
 use crate::inbound::Refused;
-use crate::limits::{ANSWER_BYTES_MAX, REDIAL_INTERVAL};
+use crate::limits::{REDIAL_INTERVAL, RESPONSE_BYTES_MAX};
 use crate::message_stream::{self, is_link_heartbeat};
+use crate::peer_status::{Failure, PeerStatus};
 use crate::stream_kind::StreamKind;
 
 /// The first version that has these streams.
@@ -30,7 +30,7 @@ const STREAMS_SINCE: Version = Version::new(2, 1, 0);
 /// An open stream.
 struct Stream {
     body: Incoming,
-    /// Carries the body.
+    /// Keeps the body's connection open.
     _connection: Connection,
 }
 
@@ -55,7 +55,7 @@ enum DialError {
     Status(u16),
 }
 
-/// Why a stream ended.
+/// Why reading a stream stopped.
 #[derive(Debug, thiserror::Error)]
 enum ReadError {
     #[error("EOF")]
@@ -70,71 +70,75 @@ enum ReadError {
     Stopped,
 }
 
-/// Keeps a stream open. Ends when the inbound queue does, or when the peer says that this member was
-/// removed.
-pub(crate) async fn run(contact: Arc<Contact>, kind: StreamKind) {
+/// Keeps a stream open. Returns when the inbound queue is stopped, or when the peer reports that
+/// this member was removed.
+pub(crate) async fn run(peer_status: Arc<PeerStatus>, kind: StreamKind) {
     let mut attempts = tokio::time::interval(REDIAL_INTERVAL);
     attempts.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let failure = |action| Failure { source: kind.name(), action };
     loop {
         attempts.tick().await;
-        let stream = match dial(&contact, kind).await {
+        let stream = match dial(&peer_status, kind).await {
             Ok(stream) => stream,
             Err(DialError::Unsupported) => continue,
             Err(error) => {
-                contact.deactivate(failure("dial"), &error.to_string());
-                // Who was removed is let in by nobody, ever.
+                peer_status.deactivate(failure("dial"), &error.to_string());
+                // Removal is permanent, so no retry can succeed.
                 if matches!(error, DialError::Removed) {
                     return;
                 }
                 continue;
             }
         };
-        contact.activate();
+        peer_status.activate();
         tracing::info!(
             "stream-reader-type" = %kind,
-            "local-member-id" = %contact.shared.local,
-            "remote-peer-id" = %contact.id,
+            "local-member-id" = %peer_status.shared.local,
+            "remote-peer-id" = %peer_status.id,
             "established TCP streaming connection with remote peer"
         );
-        let error = read(&contact, kind, stream).await;
+        let error = read(&peer_status, kind, stream).await;
         tracing::warn!(
             "stream-reader-type" = %kind,
-            "local-member-id" = %contact.shared.local,
-            "remote-peer-id" = %contact.id,
+            "local-member-id" = %peer_status.shared.local,
+            "remote-peer-id" = %peer_status.id,
             %error,
             "lost TCP streaming connection with remote peer"
         );
         match error {
             ReadError::Stopped => return,
             ReadError::End => {}
-            error => contact.deactivate(failure("read"), &error.to_string()),
+            error => peer_status.deactivate(failure("read"), &error.to_string()),
         }
     }
 }
 
-async fn dial(contact: &Contact, kind: StreamKind) -> Result<Stream, DialError> {
-    let url = contact.pick().ok_or(DialError::NoUrl)?;
-    let outcome = dial_url(contact, kind, &url).await;
+async fn dial(peer_status: &PeerStatus, kind: StreamKind) -> Result<Stream, DialError> {
+    let url = peer_status.pick().ok_or(DialError::NoUrl)?;
+    let outcome = dial_url(peer_status, kind, &url).await;
     if outcome.is_err() {
-        contact.failed(&url);
+        peer_status.failed(&url);
     }
     outcome
 }
 
-async fn dial_url(contact: &Contact, kind: StreamKind, url: &PeerUrl) -> Result<Stream, DialError> {
-    let shared = &contact.shared;
+async fn dial_url(
+    peer_status: &PeerStatus,
+    kind: StreamKind,
+    url: &PeerUrl,
+) -> Result<Stream, DialError> {
+    let shared = &peer_status.shared;
     let mut connection = Connection::open(&*shared.connector, url, shared.dial_timeout).await?;
     let path = format!("/raft/stream/{}/{}", kind.segment(), shared.local);
     let request = shared
         .request(Method::GET, url, &path)
-        .header(headers::RAFT_TO, contact.id.to_string())
-        .body(whole(Bytes::new()))
+        .header(headers::RAFT_TO, peer_status.id.to_string())
+        .body(full_body(Bytes::new()))
         .map_err(connect::Error::from)?;
-    let answer =
+    let response =
         tokio::time::timeout(shared.scaled(shared.read_timeout), connection.send(request)).await;
-    let answer = answer.map_err(|_| connect::Error::Timeout { action: "wait for a stream" })?;
-    let (head, body) = answer.map_err(connect::Error::from)?.into_parts();
+    let response = response.map_err(|_| connect::Error::Timeout { action: "wait for a stream" })?;
+    let (head, body) = response.map_err(connect::Error::from)?.into_parts();
     let version = headers::version(&head.headers, headers::SERVER_VERSION);
     if version.is_none_or(|version| version < STREAMS_SINCE) {
         return Err(DialError::Unsupported);
@@ -146,35 +150,35 @@ async fn dial_url(contact: &Contact, kind: StreamKind, url: &PeerUrl) -> Result<
             Err(DialError::Removed)
         }
         StatusCode::NOT_FOUND => {
-            let (peer, local) = (contact.id.to_string(), shared.local.to_string());
+            let (peer, local) = (peer_status.id.to_string(), shared.local.to_string());
             Err(DialError::Unknown { peer, local })
         }
         StatusCode::PRECONDITION_FAILED => {
-            let text = Limited::new(body, ANSWER_BYTES_MAX).collect();
+            let text = Limited::new(body, RESPONSE_BYTES_MAX).collect();
             let text = tokio::time::timeout(shared.read_timeout, text).await;
             let text = text.map_err(|_| connect::Error::Timeout { action: "read an answer" })?;
             let text = text.map_err(connect::Error::Body)?.to_bytes();
-            Err(refused(contact, &text, headers::text(&head.headers, headers::CLUSTER_ID)))
+            Err(refused(peer_status, &text, headers::text(&head.headers, headers::CLUSTER_ID)))
         }
         status => Err(DialError::Status(status.as_u16())),
     }
 }
 
-/// What an answer 412 means.
-fn refused(contact: &Contact, text: &[u8], their_cluster: &str) -> DialError {
-    let shared = &contact.shared;
-    let Some(reason) = Incompatible::of_answer(text) else {
+/// Interprets and logs a 412 response.
+fn refused(peer_status: &PeerStatus, text: &[u8], their_cluster: &str) -> DialError {
+    let shared = &peer_status.shared;
+    let Some(reason) = Incompatible::from_response(text) else {
         return DialError::Precondition(String::from_utf8_lossy(text).into_owned());
     };
     match reason {
         Incompatible::Version => tracing::warn!(
             "local-member-id" = %shared.local,
-            "remote-peer-id" = %contact.id,
+            "remote-peer-id" = %peer_status.id,
             error = %reason,
             "request sent was ignored by remote peer due to server version incompatibility"
         ),
         Incompatible::Cluster => tracing::warn!(
-            "remote-peer-id" = %contact.id,
+            "remote-peer-id" = %peer_status.id,
             "remote-peer-cluster-id" = their_cluster,
             "local-member-id" = %shared.local,
             "local-member-cluster-id" = %shared.cluster,
@@ -191,10 +195,10 @@ enum Decoder {
 }
 
 impl Decoder {
-    fn new(contact: &Contact, kind: StreamKind) -> Self {
+    fn new(peer_status: &PeerStatus, kind: StreamKind) -> Self {
         match kind {
             StreamKind::Appends => {
-                Self::Appends(append_stream::Decoder::new(contact.shared.local, contact.id))
+                Self::Appends(append_stream::Decoder::new(peer_status.shared.local, peer_status.id))
             }
             StreamKind::Messages => Self::Messages(message_stream::Decoder::new()),
         }
@@ -208,20 +212,20 @@ impl Decoder {
     }
 }
 
-/// Reads a stream until it breaks. One that is silent for longer than an idle one is opened anew
-/// beside the old one, which the peer then ends: behind a link that lost what was sent for a while,
-/// the old one may have to wait as long again for TCP to try once more.
-async fn read(contact: &Contact, kind: StreamKind, mut stream: Stream) -> ReadError {
-    let mut decoder = Decoder::new(contact, kind);
-    let half = contact.shared.read_timeout / 2;
-    let (mut silent_halves, mut another) = (0, None);
+/// Reads a stream until it breaks. If it is silent for longer than an idle stream would be, a
+/// second one is opened in parallel, and the peer then closes the old one. After a period of packet
+/// loss, TCP's retransmission backoff could stall the old stream for as long again.
+async fn read(peer_status: &PeerStatus, kind: StreamKind, mut stream: Stream) -> ReadError {
+    let mut decoder = Decoder::new(peer_status, kind);
+    let half = peer_status.shared.read_timeout / 2;
+    let (mut silent_halves, mut replacement) = (0, None);
     loop {
         let frame = tokio::select! {
             biased;
             frame = stream.body.frame() => frame,
-            opened = opened(&mut another) => {
-                (stream, another) = (opened, None);
-                (decoder, silent_halves) = (Decoder::new(contact, kind), 0);
+            opened = opened(&mut replacement) => {
+                (stream, replacement) = (opened, None);
+                (decoder, silent_halves) = (Decoder::new(peer_status, kind), 0);
                 continue;
             }
             () = tokio::time::sleep(half) => {
@@ -229,7 +233,7 @@ async fn read(contact: &Contact, kind: StreamKind, mut stream: Stream) -> ReadEr
                 if silent_halves == 2 {
                     return ReadError::Timeout;
                 }
-                another.get_or_insert_with(|| Box::pin(open_another(contact, kind)));
+                replacement.get_or_insert_with(|| Box::pin(open_replacement(peer_status, kind)));
                 continue;
             }
         };
@@ -239,84 +243,88 @@ async fn read(contact: &Contact, kind: StreamKind, mut stream: Stream) -> ReadEr
             None => return ReadError::End,
         };
         silent_halves = 0;
-        // Trailers, which nobody sends, say nothing.
+        // Ignore trailers, which no peer sends.
         let Ok(mut chunk) = frame.into_data() else { continue };
-        if let Err(error) = receive(contact, &mut decoder, &mut chunk) {
+        if let Err(error) = receive(peer_status, &mut decoder, &mut chunk) {
             return error;
         }
     }
 }
 
-/// Hands on the messages that a chunk completes.
-fn receive(contact: &Contact, decoder: &mut Decoder, chunk: &mut Bytes) -> Result<(), ReadError> {
+/// Delivers the messages that this chunk completes.
+fn receive(
+    peer_status: &PeerStatus,
+    decoder: &mut Decoder,
+    chunk: &mut Bytes,
+) -> Result<(), ReadError> {
     while let Some(message) = decoder.decode(chunk)? {
         let bytes = message.encoded_len() as u64;
         if is_link_heartbeat(&message) {
-            // A connection beside this one may have failed since it was opened.
-            contact.activate();
-            // As in Go, what only keeps the connection alive is of nobody.
-            contact.shared.metrics.received_bytes(MemberId(message.from)).add(bytes);
+            // Another connection to the peer may have failed since this one was opened.
+            peer_status.activate();
+            // As in Go, link heartbeats are counted under member id 0.
+            peer_status.shared.metrics.received_bytes(MemberId(message.from)).add(bytes);
         } else {
-            contact.received_bytes.add(bytes);
+            peer_status.received_bytes.add(bytes);
         }
-        deliver(contact, message)?;
+        deliver(peer_status, message)?;
     }
     Ok(())
 }
 
-/// Tries until another stream is open.
-async fn open_another(contact: &Contact, kind: StreamKind) -> Stream {
+/// Dials until a replacement stream is open.
+async fn open_replacement(peer_status: &PeerStatus, kind: StreamKind) -> Stream {
     let mut attempts = tokio::time::interval(REDIAL_INTERVAL);
     attempts.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         attempts.tick().await;
-        // Why it fails is told when the old one counts as broken.
-        if let Ok(stream) = dial(contact, kind).await {
+        // Dial errors are reported once the old stream counts as broken.
+        if let Ok(stream) = dial(peer_status, kind).await {
             return stream;
         }
     }
 }
 
-/// The stream that is being opened, if one is.
-async fn opened(another: &mut Option<Pin<Box<impl Future<Output = Stream>>>>) -> Stream {
-    match another {
-        Some(another) => another.as_mut().await,
+/// Waits for the replacement stream; pends forever if none is being opened.
+async fn opened(replacement: &mut Option<Pin<Box<impl Future<Output = Stream>>>>) -> Stream {
+    match replacement {
+        Some(replacement) => replacement.as_mut().await,
         None => std::future::pending().await,
     }
 }
 
-/// Hands a message to raft, or drops it if there is no room.
-fn deliver(contact: &Contact, message: Message) -> Result<(), ReadError> {
+/// Queues a message for raft, or drops it if the queue is full.
+fn deliver(peer_status: &PeerStatus, message: Message) -> Result<(), ReadError> {
     if is_link_heartbeat(&message) || is_dropped() {
         return Ok(());
     }
-    let shared = &contact.shared;
+    let shared = &peer_status.shared;
     let (kind, from) = (message.message_type, message.from);
     if shared.admit(&message).is_err() {
         return Ok(());
     }
-    match shared.inbox.push(message, &contact.credits) {
+    match shared.inbox.push(message, &peer_status.credits) {
         Ok(()) => Ok(()),
         Err(Refused::Stopped) => Err(ReadError::Stopped),
         Err(Refused::Full) => {
-            if let Some(count) = contact.receiving_full.raise(shared.now()) {
+            if let Some(count) = peer_status.receiving_full.record(shared.now()) {
                 tracing::warn!(
                     "message-type" = %kind,
                     "local-member-id" = %shared.local,
                     from = format!("{from:x}"),
-                    "remote-peer-id" = %contact.id,
-                    "remote-peer-active" = contact.is_active(),
+                    "remote-peer-id" = %peer_status.id,
+                    "remote-peer-active" = peer_status.is_active(),
                     count,
                     "dropped internal Raft message since receiving buffer is full (overloaded network)"
                 );
             }
-            shared.metrics.received_failure(&contact.id.to_string());
+            shared.metrics.received_failure(&peer_status.id.to_string());
             Ok(())
         }
     }
 }
 
-/// Whether a fail point lets messages get lost.
+/// Whether the fail point that drops messages is active.
 fn is_dropped() -> bool {
     env::fail_point!("raftDropHeartbeat", |_| true);
     false

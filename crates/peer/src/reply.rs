@@ -1,4 +1,4 @@
-//! The answers that peers get.
+//! HTTP responses to peers.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -10,9 +10,9 @@ use http::{HeaderValue, Response, StatusCode};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::Full;
 
-use crate::outlet::StreamBody;
+use crate::stream_writer::StreamBody;
 
-/// The body of an answer: a few bytes, or a stream of messages.
+/// The body of a response: a few bytes, or a stream of messages.
 pub struct ReplyBody(Kind);
 
 enum Kind {
@@ -20,7 +20,7 @@ enum Kind {
     Stream(Box<StreamBody>),
 }
 
-/// An answer.
+/// A response to a peer.
 pub(crate) type Reply = Response<ReplyBody>;
 
 impl ReplyBody {
@@ -58,21 +58,21 @@ impl Body for ReplyBody {
     }
 }
 
-/// An answer 200.
-pub(crate) fn whole(bytes: impl Into<Bytes>) -> Reply {
+/// A 200 response with this body.
+pub(crate) fn with_body(bytes: impl Into<Bytes>) -> Reply {
     Response::new(ReplyBody(Kind::Whole(Full::new(bytes.into()))))
 }
 
-/// An answer 204.
+/// A 204 response.
 pub(crate) fn no_content() -> Reply {
-    let mut reply = whole(Bytes::new());
+    let mut reply = with_body(Bytes::new());
     *reply.status_mut() = StatusCode::NO_CONTENT;
     reply
 }
 
 /// A line of text, as Go's `http.Error` sends it.
 pub(crate) fn text(status: StatusCode, line: &str) -> Reply {
-    let mut reply = whole(format!("{line}\n"));
+    let mut reply = with_body(format!("{line}\n"));
     *reply.status_mut() = status;
     let headers = reply.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
@@ -80,12 +80,12 @@ pub(crate) fn text(status: StatusCode, line: &str) -> Reply {
     reply
 }
 
-/// What is there for no path that is served.
+/// A 404 response, for a path that is not served.
 pub(crate) fn not_found() -> Reply {
     text(StatusCode::NOT_FOUND, "404 page not found")
 }
 
-/// Another method is wanted.
+/// A 405 response that names the allowed method.
 pub(crate) fn wrong_method(allowed: &'static str) -> Reply {
     let mut reply = text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed");
     reply.headers_mut().insert(ALLOW, HeaderValue::from_static(allowed));

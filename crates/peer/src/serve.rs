@@ -1,4 +1,4 @@
-//! What peers ask for under `/raft`: messages, snapshots, streams, whether anybody is there.
+//! The handlers under `/raft`: messages, snapshots, streams and probes.
 
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
@@ -30,7 +30,7 @@ const STREAM: &str = "/raft/stream/";
 /// Every path that is served here. One that ends in `/` is a prefix.
 pub const ROUTES: &[&str] = &[MESSAGE, SNAPSHOT, PROBING, STREAM];
 
-/// Answers a request.
+/// Routes a request to its handler.
 pub(crate) async fn serve<B>(shared: &Shared, members: &Members, request: Request<B>) -> Reply
 where
     B: Body<Data = Bytes> + Send + Unpin,
@@ -49,18 +49,18 @@ where
     }
 }
 
-/// Marks an answer with the cluster that gives it.
-fn of_cluster(shared: &Shared, mut reply: Reply) -> Reply {
+/// Adds the cluster id header to a response.
+fn with_cluster_id(shared: &Shared, mut reply: Reply) -> Reply {
     if let Ok(cluster) = HeaderValue::from_str(&shared.cluster.to_string()) {
         reply.headers_mut().insert(headers::CLUSTER_ID, cluster);
     }
     reply
 }
 
-/// The credits of the sender that a request names; it is remembered if it is unknown.
+/// The credits of the request's sender. An unknown sender is registered as a remote.
 fn sender(shared: &Shared, members: &Members, headers: &HeaderMap) -> Credits {
     let Some(from) = headers::member_id(headers::text(headers, headers::SERVER_FROM)) else {
-        return shared.strangers.clone();
+        return shared.unknown_senders.clone();
     };
     let urls = headers::peer_urls(headers);
     if !urls.is_empty() {
@@ -68,7 +68,7 @@ fn sender(shared: &Shared, members: &Members, headers: &HeaderMap) -> Credits {
     }
     match members.peer(from) {
         Some(peer) => peer.credits().clone(),
-        None => shared.strangers.clone(),
+        None => shared.unknown_senders.clone(),
     }
 }
 
@@ -87,7 +87,7 @@ where
         }
         Err(reason) => reply::text(StatusCode::PRECONDITION_FAILED, &reason.to_string()),
     };
-    of_cluster(shared, reply)
+    with_cluster_id(shared, reply)
 }
 
 async fn take_message<B>(shared: &Shared, credits: &Credits, headers: &HeaderMap, body: B) -> Reply
@@ -95,10 +95,10 @@ where
     B: Body<Data = Bytes> + Unpin,
     B::Error: Into<BoxError>,
 {
-    let bad = |complaint: &str, error: &dyn std::fmt::Display, answer: &str| {
-        tracing::warn!("local-member-id" = %shared.local, %error, "{complaint}");
+    let bad = |warning: &str, error: &dyn std::fmt::Display, response: &str| {
+        tracing::warn!("local-member-id" = %shared.local, %error, "{warning}");
         shared.metrics.received_failure(headers::text(headers, headers::SERVER_FROM));
-        reply::text(StatusCode::BAD_REQUEST, answer)
+        reply::text(StatusCode::BAD_REQUEST, response)
     };
     let bytes =
         match tokio::time::timeout(shared.scaled(POST_TIMEOUT), collect(credits, body)).await {
@@ -115,8 +115,8 @@ where
     let message = match message_stream::read(bytes) {
         Ok(message) => message,
         Err(error) => {
-            let complaint = "failed to unmarshal Raft message";
-            return bad(complaint, &error, "error unmarshalling raft message");
+            let warning = "failed to unmarshal Raft message";
+            return bad(warning, &error, "error unmarshalling raft message");
         }
     };
     shared.metrics.received_bytes(MemberId(message.from)).add(size);
@@ -124,7 +124,7 @@ where
         return unprocessed(shared, &reason.to_string());
     }
     let event = match message.message_type {
-        // Without its database a snapshot is of no use.
+        // A snapshot is useless without its database.
         MessageType::Snap => {
             return reply::text(StatusCode::BAD_REQUEST, "wrong raft message type");
         }
@@ -139,8 +139,9 @@ where
     unprocessed(shared, &reason)
 }
 
-/// A message that raft does not get. Go means to answer otherwise to one of a removed member or for
-/// another one, and does not; its senders take such an answer for their own removal, and end.
+/// The 500 response for a message that does not reach raft. Go intends to use another status for
+/// messages from a removed member or to the wrong one, but does not. Go senders would take that
+/// status for their own removal and exit.
 fn unprocessed(shared: &Shared, reason: &str) -> Reply {
     tracing::warn!(
         "local-member-id" = %shared.local,
@@ -152,18 +153,18 @@ fn unprocessed(shared: &Shared, reason: &str) -> Reply {
     reply
 }
 
-/// Reads a posted message, while the bytes of all that its sender posts stay within a bound.
+/// Reads a posted message, keeping the total size of the sender's concurrent posts within a limit.
 async fn collect<B>(credits: &Credits, body: B) -> Result<Bytes, BoxError>
 where
     B: Body<Data = Bytes> + Unpin,
     B::Error: Into<BoxError>,
 {
-    let announced = body.size_hint().upper().unwrap_or(MESSAGE_BYTES_MAX as u64);
-    let size = usize::try_from(announced).unwrap_or(usize::MAX);
+    let declared = body.size_hint().upper().unwrap_or(MESSAGE_BYTES_MAX as u64);
+    let size = usize::try_from(declared).unwrap_or(usize::MAX);
     if size > MESSAGE_BYTES_MAX {
         return Err("the message is too large".into());
     }
-    let _turn = credits.posts.acquire().await?;
+    let _permit = credits.posts.acquire().await?;
     let _bytes = credits.post_bytes.acquire_many(u32::try_from(size)?).await?;
     let mut body = Limited::new(body, size);
     let mut bytes = Vec::new();
@@ -194,13 +195,13 @@ where
             reply::text(StatusCode::PRECONDITION_FAILED, &reason.to_string())
         }
     };
-    of_cluster(shared, reply)
+    with_cluster_id(shared, reply)
 }
 
-/// Says that somebody is here, and what time it is.
+/// Responds to a probe with the current time.
 fn probing(shared: &Shared) -> Reply {
     let now = Timestamp { unix_nanos: shared.clock.wall().0, offset_seconds: 0 };
-    let mut reply = reply::whole(format!("{{\"OK\":true,\"Now\":\"{now}\"}}\n"));
+    let mut reply = reply::with_body(format!("{{\"OK\":true,\"Now\":\"{now}\"}}\n"));
     let text = HeaderValue::from_static("text/plain; charset=utf-8");
     reply.headers_mut().insert(CONTENT_TYPE, text);
     reply
@@ -215,10 +216,10 @@ fn stream(shared: &Shared, members: &Members, head: &Parts, rest: &str) -> Reply
         Ok(body) => http::Response::new(body),
         Err((status, reason)) => reply::text(status, &reason),
     };
-    if let Ok(level) = HeaderValue::from_str(&shared.level().to_string()) {
-        reply.headers_mut().insert(headers::SERVER_VERSION, level);
+    if let Ok(version) = HeaderValue::from_str(&shared.advertised_version().to_string()) {
+        reply.headers_mut().insert(headers::SERVER_VERSION, version);
     }
-    of_cluster(shared, reply)
+    with_cluster_id(shared, reply)
 }
 
 fn open_stream(
@@ -232,7 +233,7 @@ fn open_stream(
         return refuse(StatusCode::PRECONDITION_FAILED, &reason.to_string());
     }
     let path = rest.split_once('/').filter(|(_, from)| !from.contains('/'));
-    let kind = path.and_then(|(kind, from)| Some((StreamKind::of_segment(kind)?, from)));
+    let kind = path.and_then(|(kind, from)| Some((StreamKind::from_segment(kind)?, from)));
     let Some((kind, from)) = kind else {
         return refuse(StatusCode::NOT_FOUND, "invalid path");
     };
@@ -253,8 +254,8 @@ fn open_stream(
         return refuse(StatusCode::GONE, "removed member");
     }
     let Some(peer) = members.peer(from) else {
-        // It may belong to another cluster of the same id, or this member is behind and does not
-        // know it yet; then answers to what it posts have to find it.
+        // The sender may belong to another cluster with the same id, or this member may be lagging
+        // and not know it yet. In that case, responses to its posted messages must reach it.
         members.add_remote(from, &headers::peer_urls(headers));
         tracing::warn!(
             "local-member-id" = %shared.local,

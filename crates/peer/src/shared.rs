@@ -1,4 +1,5 @@
-//! What all parts of one transport share: who this member is, how it connects, where events go.
+//! The state that all parts of a transport share: identity, connection settings and the inbound
+//! queue.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
@@ -22,7 +23,7 @@ use crate::limits;
 use crate::metrics::Metrics;
 use crate::options::Options;
 
-/// Why a message may not reach raft. Prints as etcd's answer.
+/// Why a message must not reach raft. `Display` prints etcd's response text.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum Forbidden {
     #[error("cannot process message from removed member")]
@@ -31,12 +32,12 @@ pub(crate) enum Forbidden {
     OtherMember,
 }
 
-/// What all parts of one transport share.
+/// The state that all parts of a transport share.
 pub(crate) struct Shared {
     pub(crate) local: MemberId,
     pub(crate) cluster: ClusterId,
     advertised: HeaderValue,
-    level: Mutex<Version>,
+    advertised_version: Mutex<Version>,
     removed: RwLock<BTreeSet<MemberId>>,
     pub(crate) dial_timeout: Duration,
     pub(crate) read_timeout: Duration,
@@ -47,8 +48,8 @@ pub(crate) struct Shared {
     pub(crate) metrics: Metrics,
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) runtime: Handle,
-    /// For senders that are no peers, all of them together.
-    pub(crate) strangers: Credits,
+    /// The credits that all senders other than peers share.
+    pub(crate) unknown_senders: Credits,
     pub(crate) snapshots_sent: Arc<Semaphore>,
 }
 
@@ -58,9 +59,9 @@ impl Shared {
         Self {
             local: options.local,
             cluster: options.cluster,
-            // URLs that were parsed as such fit into a header.
+            // Valid URLs are always valid header values.
             advertised: advertised.unwrap_or(HeaderValue::from_static("")),
-            level: Mutex::new(options.level),
+            advertised_version: Mutex::new(options.advertised_version),
             removed: RwLock::new(options.removed.into_iter().collect()),
             dial_timeout: options.dial_timeout,
             read_timeout: options.read_timeout,
@@ -71,7 +72,7 @@ impl Shared {
             metrics: Metrics::new(&options.registry),
             inbox,
             runtime: Handle::current(),
-            strangers: Credits::new(),
+            unknown_senders: Credits::new(),
             snapshots_sent: Arc::new(Semaphore::new(limits::SNAPSHOTS_SENT_MAX)),
         }
     }
@@ -86,21 +87,21 @@ impl Shared {
         self.clock.now()
     }
 
-    /// The server version that peers are told.
-    pub(crate) fn level(&self) -> Version {
-        *self.level.lock().unwrap_or_else(PoisonError::into_inner)
+    /// The server version advertised to peers.
+    pub(crate) fn advertised_version(&self) -> Version {
+        *self.advertised_version.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn set_level(&self, level: Version) {
-        *self.level.lock().unwrap_or_else(PoisonError::into_inner) = level;
+    pub(crate) fn set_advertised_version(&self, version: Version) {
+        *self.advertised_version.lock().unwrap_or_else(PoisonError::into_inner) = version;
     }
 
-    /// Whether a member was removed for good.
+    /// Whether a member was permanently removed.
     pub(crate) fn is_removed(&self, id: MemberId) -> bool {
         self.removed.read().unwrap_or_else(PoisonError::into_inner).contains(&id)
     }
 
-    /// All members that were removed for good.
+    /// All permanently removed members.
     pub(crate) fn removed(&self) -> Vec<MemberId> {
         let removed = self.removed.read().unwrap_or_else(PoisonError::into_inner);
         removed.iter().copied().collect()
@@ -110,7 +111,7 @@ impl Shared {
         self.removed.write().unwrap_or_else(PoisonError::into_inner).insert(id);
     }
 
-    /// Whether a message may reach raft.
+    /// Checks that a message is addressed to this member and is not from a removed one.
     pub(crate) fn admit(&self, message: &Message) -> Result<(), Forbidden> {
         let (from, to) = (MemberId(message.from), MemberId(message.to));
         if self.is_removed(from) {
@@ -132,14 +133,14 @@ impl Shared {
         Ok(())
     }
 
-    /// The head of a request of the raft endpoints.
+    /// A request builder with the headers that the raft endpoints require.
     pub(crate) fn request(&self, method: Method, url: &PeerUrl, path: &str) -> request::Builder {
         request::Builder::new()
             .method(method)
             .uri(path)
             .header(HOST, url.host_header())
             .header(headers::SERVER_FROM, self.local.to_string())
-            .header(headers::SERVER_VERSION, self.level().to_string())
+            .header(headers::SERVER_VERSION, self.advertised_version().to_string())
             .header(headers::MIN_CLUSTER_VERSION, MIN_CLUSTER.to_string())
             .header(headers::CLUSTER_ID, self.cluster.to_string())
             .header(headers::PEER_URLS, self.advertised.clone())

@@ -1,7 +1,7 @@
-//! Receives snapshots: the message, then the database, which goes to disk piece by piece.
+//! Receives snapshots: the message, then the database, which is written to disk in chunks.
 //!
-//! Invariants: raft hears of a snapshot once its database is durable under its name; of one that
-//! breaks off nothing stays; a few pieces are in memory, never more.
+//! Invariants: raft receives a snapshot only after its database is durable under its final name; an
+//! interrupted transfer leaves no file; only a few chunks are in memory at a time.
 
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
@@ -21,15 +21,15 @@ use crate::message_stream;
 use crate::reply::{self, Reply};
 use crate::shared::Shared;
 
-/// Pieces that wait for the disk.
-const PIECES_MAX: usize = 4;
+/// The maximum number of chunks queued for the disk.
+const CHUNKS_MAX: usize = 4;
 
-/// What stands for the sender of something that was refused before it was read.
+/// The metric label for the sender of a snapshot that was rejected before it was read.
 pub(crate) const UNKNOWN_SENDER: &str = "UNKNOWN_SNAPSHOT_SENDER";
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// Receives a snapshot whose headers are in order.
+/// Receives a snapshot whose headers have been validated.
 pub(crate) async fn receive<B>(
     shared: &Shared,
     credits: &Credits,
@@ -65,7 +65,7 @@ where
     let outcome = save(shared, &message, Index(index), rest, body).await;
     metrics.inflights.dec();
     let outcome = match outcome {
-        Ok(()) => hand_over(shared, credits, message).await,
+        Ok(()) => deliver(shared, credits, message).await,
         Err(reply) => Err(reply),
     };
     match outcome {
@@ -93,8 +93,8 @@ enum ReadError {
     Message(#[from] frame::Error),
 }
 
-/// The next bytes of a body; `None` at its end.
-async fn next_piece<B>(shared: &Shared, body: &mut B) -> Result<Option<Bytes>, ReadError>
+/// The next chunk of a body; `None` at its end.
+async fn next_chunk<B>(shared: &Shared, body: &mut B) -> Result<Option<Bytes>, ReadError>
 where
     B: Body<Data = Bytes> + Unpin,
     B::Error: Into<BoxError>,
@@ -105,14 +105,14 @@ where
             None => return Ok(None),
             Some(Err(error)) => return Err(ReadError::Body(error.into())),
             Some(Ok(frame)) => match frame.into_data() {
-                Ok(piece) if !piece.is_empty() => return Ok(Some(piece)),
+                Ok(chunk) if !chunk.is_empty() => return Ok(Some(chunk)),
                 _ => {}
             },
         }
     }
 }
 
-/// The message in front, and what was read beyond it.
+/// Reads the leading message; also returns the bytes read past it.
 async fn read_message<B>(shared: &Shared, body: &mut B) -> Result<(Message, Bytes), ReadError>
 where
     B: Body<Data = Bytes> + Unpin,
@@ -120,9 +120,9 @@ where
 {
     let mut decoder = message_stream::Decoder::with_limit(SNAPSHOT_MESSAGE_BYTES_MAX);
     loop {
-        let mut piece = next_piece(shared, body).await?.ok_or(ReadError::End)?;
-        if let Some(message) = decoder.decode(&mut piece)? {
-            return Ok((message, piece));
+        let mut chunk = next_chunk(shared, body).await?.ok_or(ReadError::End)?;
+        if let Some(message) = decoder.decode(&mut chunk)? {
+            return Ok((message, chunk));
         }
     }
 }
@@ -209,7 +209,7 @@ enum WriteError {
     Cut,
 }
 
-/// A step of the thread that writes.
+/// A command for the writer thread.
 enum Step {
     Write(Bytes),
     Finish,
@@ -225,19 +225,19 @@ where
     B: Body<Data = Bytes> + Unpin,
     B::Error: Into<BoxError>,
 {
-    let (steps, to_write) = mpsc::channel(PIECES_MAX);
+    let (steps, to_write) = mpsc::channel(CHUNKS_MAX);
     let snapshots = shared.snapshots.clone();
     let writer = shared.runtime.spawn_blocking(move || write_steps(&snapshots, index, to_write));
     let copy = async {
-        let mut piece = Some(first);
-        while let Some(bytes) = piece {
+        let mut chunk = Some(first);
+        while let Some(bytes) = chunk {
             if steps.send(Step::Write(bytes)).await.is_err() {
-                // The writer has failed; it says how.
+                // The writer has failed; its result carries the error.
                 return Ok(());
             }
-            piece = next_piece(shared, &mut body).await?;
+            chunk = next_chunk(shared, &mut body).await?;
         }
-        // The same holds here.
+        // As above, the writer's result carries any error.
         let _ = steps.send(Step::Finish).await;
         Ok(())
     };
@@ -248,7 +248,7 @@ where
     written
 }
 
-/// Writes what comes; drops the file if nobody says that it is whole.
+/// Writes the chunks. Discards the file if the channel closes before `Step::Finish`.
 fn write_steps(
     snapshots: &Snapshots,
     index: Index,
@@ -264,8 +264,8 @@ fn write_steps(
     }
 }
 
-/// Hands the snapshot to raft.
-async fn hand_over(shared: &Shared, credits: &Credits, message: Message) -> Result<(), Reply> {
+/// Queues the snapshot for raft.
+async fn deliver(shared: &Shared, credits: &Credits, message: Message) -> Result<(), Reply> {
     let from = MemberId(message.from);
     let pushing = shared.inbox.push_when_possible(Event::Snapshot(message), credits);
     let reason = match tokio::time::timeout(shared.scaled(POST_TIMEOUT), pushing).await {
@@ -276,7 +276,7 @@ async fn hand_over(shared: &Shared, credits: &Credits, message: Message) -> Resu
     Err(unprocessed(shared, from, &reason))
 }
 
-/// A snapshot that raft does not get.
+/// The 500 response for a snapshot that does not reach raft.
 fn unprocessed(shared: &Shared, from: MemberId, reason: &str) -> Reply {
     tracing::warn!(
         "local-member-id" = %shared.local,

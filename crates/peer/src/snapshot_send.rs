@@ -1,7 +1,8 @@
-//! Sends snapshots: the message, then the database, read by a thread of its own while it goes out.
+//! Sends snapshots: the message, then the database, which a dedicated thread reads during the
+//! transfer.
 //!
-//! Invariants: a few chunks of a database are in memory, never more; every snapshot has one outcome,
-//! after which no more is read.
+//! Invariants: only a few chunks of a database are in memory at a time; every snapshot has exactly
+//! one outcome, after which reading stops.
 
 use std::io::{self, Read};
 use std::pin::Pin;
@@ -21,77 +22,78 @@ use tokio::sync::mpsc;
 use crate::address::PeerUrl;
 use crate::chunks::Chunks;
 use crate::connect::{self, Connection};
-use crate::contact::{Contact, Failure};
-use crate::exchange::{Answer, PostError, check_post};
+use crate::http_pool::{BufferedResponse, PostError, check_post};
 use crate::inbound::SnapshotOutcome;
-use crate::limits::{ANSWER_BYTES_MAX, SNAPSHOT_ANSWER_TIMEOUT, SNAPSHOT_STALL_TIMEOUT};
+use crate::limits::{RESPONSE_BYTES_MAX, SNAPSHOT_RESPONSE_TIMEOUT, SNAPSHOT_STALL_TIMEOUT};
 use crate::message_stream;
-use crate::pipeline::note;
+use crate::peer_status::{Failure, PeerStatus};
+use crate::pipeline::report_post_error;
 
 const PATH: &str = "/raft/snapshot";
 
-/// What is read of a database at once.
+/// The size of one read from the database.
 const CHUNK_BYTES: usize = 256 << 10;
-/// Chunks that are read before the socket has taken them.
+/// The maximum number of chunks read ahead of the socket.
 const CHUNKS_AHEAD_MAX: usize = 4;
 
 /// A snapshot to send.
 pub(crate) struct Outgoing {
-    /// Of type `MsgSnap`.
+    /// The `MsgSnap`.
     pub(crate) message: Message,
-    /// Of the database.
+    /// The size of the database, in bytes.
     pub(crate) size: u64,
-    /// The database.
+    /// The contents of the database.
     pub(crate) body: Box<dyn Read + Send>,
 }
 
-/// Reports failure unless told otherwise: also when the sending is cut off by a stop.
+/// Reports the outcome on drop. The default is failure, which covers a transfer that is aborted by
+/// a stop.
 pub(crate) struct Report {
-    contact: Arc<Contact>,
+    peer_status: Arc<PeerStatus>,
     outcome: SnapshotOutcome,
 }
 
 impl Report {
-    pub(crate) const fn new(contact: Arc<Contact>) -> Self {
-        Self { contact, outcome: SnapshotOutcome::Failed }
+    pub(crate) const fn new(peer_status: Arc<PeerStatus>) -> Self {
+        Self { peer_status, outcome: SnapshotOutcome::Failed }
     }
 }
 
 impl Drop for Report {
     fn drop(&mut self) {
-        self.contact.shared.inbox.report_snapshot(self.contact.id, self.outcome);
+        self.peer_status.shared.inbox.report_snapshot(self.peer_status.id, self.outcome);
     }
 }
 
-/// Sends a snapshot and reports what became of it.
+/// Sends a snapshot and reports the outcome.
 pub(crate) async fn send(outgoing: Outgoing, mut report: Report) {
-    let contact = Arc::clone(&report.contact);
-    let shared = &contact.shared;
-    let metrics = shared.metrics.snapshot_send(contact.id);
+    let peer_status = Arc::clone(&report.peer_status);
+    let shared = &peer_status.shared;
+    let metrics = shared.metrics.snapshot_send(peer_status.id);
     let started = shared.now();
     let index = outgoing.message.snapshot.as_ref().map_or(0, |snapshot| snapshot.metadata.index);
     let bytes = outgoing.size + outgoing.message.encoded_len() as u64;
     tracing::info!(
         "snapshot-index" = index,
-        "remote-peer-id" = %contact.id,
+        "remote-peer-id" = %peer_status.id,
         bytes,
         "sending database snapshot"
     );
     metrics.inflights.inc();
     let outcome = match Arc::clone(&shared.snapshots_sent).try_acquire_owned() {
-        Ok(_permit) => post(&contact, outgoing).await,
+        Ok(_permit) => post(&peer_status, outgoing).await,
         Err(_) => Err(SendError::TooMany),
     };
     metrics.inflights.dec();
     match outcome {
         Ok(()) => {
-            contact.activate();
-            contact.sent_bytes.add(bytes);
+            peer_status.activate();
+            peer_status.sent_bytes.add(bytes);
             metrics.success.inc();
             metrics.seconds.observe_duration(shared.now().since(started));
             tracing::info!(
                 "snapshot-index" = index,
-                "remote-peer-id" = %contact.id,
+                "remote-peer-id" = %peer_status.id,
                 bytes,
                 "sent database snapshot"
             );
@@ -100,15 +102,15 @@ pub(crate) async fn send(outgoing: Outgoing, mut report: Report) {
         Err(error) => {
             tracing::warn!(
                 "snapshot-index" = index,
-                "remote-peer-id" = %contact.id,
+                "remote-peer-id" = %peer_status.id,
                 bytes,
                 %error,
                 "failed to send database snapshot"
             );
             let failure = Failure { source: "sendMsgSnap", action: "post" };
-            contact.deactivate(failure, &error.to_string());
-            contact.report_unreachable();
-            shared.metrics.sent_failure(contact.id);
+            peer_status.deactivate(failure, &error.to_string());
+            peer_status.report_unreachable();
+            shared.metrics.sent_failure(peer_status.id);
             metrics.failures.inc();
         }
     }
@@ -126,50 +128,54 @@ enum SendError {
     Stalled(Duration),
 }
 
-async fn post(contact: &Contact, outgoing: Outgoing) -> Result<(), SendError> {
-    let url = contact.pick().ok_or(PostError::NoUrl)?;
-    let outcome = post_to(contact, &url, outgoing).await;
+async fn post(peer_status: &PeerStatus, outgoing: Outgoing) -> Result<(), SendError> {
+    let url = peer_status.pick().ok_or(PostError::NoUrl)?;
+    let outcome = post_to(peer_status, &url, outgoing).await;
     if let Err(error) = &outcome {
-        contact.failed(&url);
+        peer_status.failed(&url);
         if let SendError::Post(error) = error {
-            note(contact, error);
+            report_post_error(peer_status, error);
         }
     }
     outcome
 }
 
-async fn post_to(contact: &Contact, url: &PeerUrl, outgoing: Outgoing) -> Result<(), SendError> {
-    let shared = &contact.shared;
+async fn post_to(
+    peer_status: &PeerStatus,
+    url: &PeerUrl,
+    outgoing: Outgoing,
+) -> Result<(), SendError> {
+    let shared = &peer_status.shared;
     let opening = Connection::open(&*shared.connector, url, shared.dial_timeout).await;
     let mut connection = opening.map_err(PostError::from)?;
     let progress = Arc::new(Progress::default());
-    let body = SnapshotBody::start(contact, outgoing, Arc::clone(&progress));
+    let body = SnapshotBody::start(peer_status, outgoing, Arc::clone(&progress));
     let head = shared.request(Method::POST, url, PATH);
     let request = head.header(CONTENT_TYPE, "application/octet-stream").body(body.boxed_unsync());
     let request = request.map_err(|error| PostError::from(connect::Error::from(error)))?;
     let exchange = async {
-        let answer = connection.send(request).await.map_err(connect::Error::from)?;
-        let status = answer.status();
-        let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect();
+        let response = connection.send(request).await.map_err(connect::Error::from)?;
+        let status = response.status();
+        let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect();
         let body = tokio::time::timeout(shared.read_timeout, body).await;
         let body = body.map_err(|_| connect::Error::Timeout { action: "read an answer" })?;
-        Ok(Answer { status, body: body.map_err(connect::Error::Body)?.to_bytes() })
+        Ok(BufferedResponse { status, body: body.map_err(connect::Error::Body)?.to_bytes() })
     };
-    let answer = tokio::select! {
-        answer = exchange => answer.map_err(|error: connect::Error| match progress.is_broken() {
+    let response = tokio::select! {
+        result = exchange => result.map_err(|error: connect::Error| match progress.is_broken() {
             true => SendError::Database,
             false => PostError::from(error).into(),
         })?,
-        error = watch(&progress, shared.scaled(SNAPSHOT_STALL_TIMEOUT)) => return Err(error),
+        error = watchdog(&progress, shared.scaled(SNAPSHOT_STALL_TIMEOUT)) => return Err(error),
     };
-    Ok(check_post(url, PATH, &answer)?)
+    Ok(check_post(url, PATH, &response)?)
 }
 
-/// How far a body is.
+/// The progress of sending a body.
 #[derive(Default)]
 struct Progress {
     bytes: AtomicU64,
-    is_whole: AtomicBool,
+    is_complete: AtomicBool,
     is_broken: AtomicBool,
 }
 
@@ -179,8 +185,8 @@ impl Progress {
     }
 }
 
-/// Ends when there is no progress any more.
-async fn watch(progress: &Progress, stall_timeout: Duration) -> SendError {
+/// Returns when the transfer has stalled.
+async fn watchdog(progress: &Progress, stall_timeout: Duration) -> SendError {
     let (mut before, mut idle) = (0, Duration::ZERO);
     let step = stall_timeout / 30;
     loop {
@@ -188,42 +194,42 @@ async fn watch(progress: &Progress, stall_timeout: Duration) -> SendError {
         let bytes = progress.bytes.load(Ordering::Relaxed);
         idle = if bytes == before { idle + step } else { Duration::ZERO };
         before = bytes;
-        let patience = match progress.is_whole.load(Ordering::Relaxed) {
-            true => SNAPSHOT_ANSWER_TIMEOUT.max(stall_timeout),
+        let timeout = match progress.is_complete.load(Ordering::Relaxed) {
+            true => SNAPSHOT_RESPONSE_TIMEOUT.max(stall_timeout),
             false => stall_timeout,
         };
-        if idle >= patience {
-            return SendError::Stalled(patience);
+        if idle >= timeout {
+            return SendError::Stalled(timeout);
         }
     }
 }
 
-/// The bytes of a snapshot.
+/// The request body of a snapshot: the message, then the database.
 struct SnapshotBody {
     head: Chunks,
-    /// Still to come of the database.
+    /// The database bytes still to send.
     missing: u64,
     database: mpsc::Receiver<io::Result<Bytes>>,
     progress: Arc<Progress>,
 }
 
 impl SnapshotBody {
-    /// Begins to read the database.
-    fn start(contact: &Contact, outgoing: Outgoing, progress: Arc<Progress>) -> Self {
+    /// Starts the thread that reads the database.
+    fn start(peer_status: &PeerStatus, outgoing: Outgoing, progress: Arc<Progress>) -> Self {
         let Outgoing { message, size, body } = outgoing;
         let mut head = Chunks::default();
         message_stream::encode(&message, &mut head);
         let (chunks, database) = mpsc::channel(CHUNKS_AHEAD_MAX);
-        contact.shared.runtime.spawn_blocking(move || read(body, size, &chunks));
+        peer_status.shared.runtime.spawn_blocking(move || read(body, size, &chunks));
         Self { head, missing: size, database, progress }
     }
 }
 
-/// Reads a database to its end, as fast as chunks are taken. Gives up when nobody takes them.
+/// Reads the whole database, as fast as chunks are consumed. Stops if the receiver is dropped.
 fn read(mut body: Box<dyn Read + Send>, size: u64, chunks: &mpsc::Sender<io::Result<Bytes>>) {
     let mut missing = size;
     loop {
-        // One byte more than there should be shows whether there is more.
+        // Request one extra byte to detect a database that is longer than declared.
         let wanted = missing.saturating_add(1).min(CHUNK_BYTES as u64);
         let mut chunk = vec![0; wanted as usize];
         let result = match body.read(&mut chunk) {
@@ -263,7 +269,7 @@ impl Body for SnapshotBody {
                     this.missing -= chunk.len() as u64;
                     Some(Ok(chunk))
                 }
-                // The reader's thread ended amid the file.
+                // The reader thread exited in the middle of the file.
                 None if this.missing > 0 => Some(Err(io::ErrorKind::UnexpectedEof.into())),
                 other => other,
             }),
@@ -276,7 +282,7 @@ impl Body for SnapshotBody {
                 tracing::warn!(%error, "failed to read the database of a snapshot");
                 this.progress.is_broken.store(true, Ordering::Relaxed);
             }
-            Poll::Ready(None) => this.progress.is_whole.store(true, Ordering::Relaxed),
+            Poll::Ready(None) => this.progress.is_complete.store(true, Ordering::Relaxed),
             Poll::Pending => {}
         }
         chunk.map_ok(Frame::data)

@@ -12,7 +12,7 @@ pub(crate) enum StreamKind {
 }
 
 impl StreamKind {
-    /// The last part of the path before the sender.
+    /// The path segment before the sender's id.
     pub(crate) const fn segment(self) -> &'static str {
         match self {
             Self::Appends => "msgapp",
@@ -20,7 +20,7 @@ impl StreamKind {
         }
     }
 
-    pub(crate) fn of_segment(segment: &str) -> Option<Self> {
+    pub(crate) fn from_segment(segment: &str) -> Option<Self> {
         [Self::Appends, Self::Messages].into_iter().find(|kind| kind.segment() == segment)
     }
 

@@ -1,4 +1,4 @@
-//! The transport's face: what the node calls.
+//! The transport's public interface.
 
 use std::io::Read;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::reply::ReplyBody;
 use crate::serve;
 use crate::shared::Shared;
 
-/// Talks to peers. Clones are the same transport.
+/// Exchanges raft messages with peers. Clones share the same transport.
 ///
 /// No method waits for a peer. All but [`serve`](Self::serve) may be called from any thread.
 #[derive(Clone)]
@@ -28,7 +28,7 @@ pub struct Transport {
 }
 
 impl Transport {
-    /// Starts a transport without peers, within a tokio runtime, which carries its tasks.
+    /// Starts a transport without peers. Its tasks run on the current tokio runtime.
     ///
     /// # Panics
     /// Outside a tokio runtime.
@@ -40,48 +40,48 @@ impl Transport {
         (Self { shared, members }, inbound)
     }
 
-    /// Sends messages. One to 0 or to an unknown member is dropped; one for which there is no room
-    /// is too, and the inbound queue says that its peer is unreachable.
+    /// Sends messages. A message to id 0 or to an unknown member is dropped. So is one whose queue
+    /// is full; the inbound queue then reports its peer as unreachable.
     pub fn send(&self, messages: Vec<Message>) {
         self.members.send(messages);
     }
 
-    /// Sends a snapshot, `message`, with the database that belongs to it: `size` bytes of `body`,
-    /// which is read by a thread of its own and dropped when it is no longer needed. The inbound
-    /// queue says what became of it, unless the receiver is no peer: then nothing happens.
+    /// Sends a snapshot `message` with its database, `size` bytes of `body`. A dedicated thread
+    /// reads `body` and drops it when it is no longer needed. The inbound queue reports the
+    /// outcome. Does nothing if the recipient is not a peer.
     pub fn send_snapshot(&self, message: Message, size: u64, body: Box<dyn Read + Send>) {
         if let Some(peer) = self.members.peer(MemberId(message.to)) {
             peer.send_snapshot(message, size, body);
         }
     }
 
-    /// Adds a peer and connects to it. Nothing if it is there already.
+    /// Adds a peer and connects to it. Does nothing if the peer already exists.
     pub fn add_peer(&self, id: MemberId, urls: &[String]) {
         self.members.add_peer(id, urls);
     }
 
-    /// Changes where a peer is reached. Nothing if there is no such peer.
+    /// Replaces a peer's URLs. Does nothing if there is no such peer.
     pub fn update_peer(&self, id: MemberId, urls: &[String]) {
         self.members.update_peer(id, urls);
     }
 
-    /// Drops a peer that was removed from the cluster for good; it is refused from now on.
+    /// Drops a peer that was permanently removed from the cluster, and rejects it from now on.
     pub fn remove_peer(&self, id: MemberId) {
         self.members.remove_peer(id);
     }
 
-    /// Since when the connection with a peer works without a break; `None` if it does not.
+    /// The time since which a peer has been continuously connected; `None` if it is not connected.
     #[must_use]
     pub fn active_since(&self, id: MemberId) -> Option<Monotonic> {
         self.members.peer(id)?.active_since()
     }
 
-    /// Changes the server version that peers are told.
-    pub fn set_level(&self, level: Version) {
-        self.shared.set_level(level);
+    /// Changes the server version advertised to peers.
+    pub fn set_advertised_version(&self, version: Version) {
+        self.shared.set_advertised_version(version);
     }
 
-    /// Answers a request whose path is `/raft` or below.
+    /// Handles a request whose path is `/raft` or below.
     pub async fn serve<B>(&self, request: Request<B>) -> Response<ReplyBody>
     where
         B: Body<Data = Bytes> + Send + Unpin,
@@ -90,7 +90,7 @@ impl Transport {
         serve::serve(&self.shared, &self.members, request).await
     }
 
-    /// Ends all connections. The inbound queue ends when it is empty.
+    /// Closes all connections. [`Inbound::next`] returns `None` once the queue is drained.
     pub fn stop(&self) {
         self.members.stop();
         self.shared.inbox.stop();

@@ -1,5 +1,5 @@
-//! The traffic of real clusters (`testdata/golden`, archives `*-wire`): every stream reads, and is
-//! written again as it was.
+//! Replays traffic captured from real clusters (`testdata/golden`, archives `*-wire`): every stream
+//! must decode, and re-encode equivalently.
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
@@ -12,7 +12,7 @@ use peer::{Chunks, append_stream, message_stream};
 use proto::raftpb::{Message, MessageType};
 use types::MemberId;
 
-/// What was found in an archive.
+/// Counts of the items found in an archive.
 #[derive(Default, Debug)]
 struct Found {
     streams: usize,
@@ -24,12 +24,12 @@ struct Found {
     snapshots: usize,
 }
 
-/// Which form a release writes.
+/// The protobuf encoder that an etcd release uses.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Form {
-    /// Zero fields are there.
+    /// Writes zero fields.
     Gogo,
-    /// Zero fields are left out.
+    /// Omits zero fields.
     Google,
 }
 
@@ -42,7 +42,7 @@ fn unpack(archive: &str) -> Folder {
     folder
 }
 
-/// The HTTP messages of one direction: first line, and body, which may end early.
+/// The HTTP messages of one direction, as first line and body. A body may be truncated.
 fn http_messages(mut bytes: &[u8]) -> Vec<(String, Bytes)> {
     let mut messages = Vec::new();
     while let Some(end) = bytes.windows(4).position(|window| window == b"\r\n\r\n") {
@@ -81,7 +81,7 @@ fn dechunk(bytes: &mut &[u8]) -> Vec<u8> {
     body
 }
 
-/// Our bytes for a message.
+/// The bytes that oxetcd encodes for a message.
 fn encoded(encode: impl FnOnce(&mut Chunks)) -> Vec<u8> {
     let mut out = Chunks::default();
     encode(&mut out);
@@ -97,19 +97,19 @@ fn check_append_stream(mut body: Bytes, form: Form, found: &mut Found) {
         let mut rest = body.clone();
         let Some(message) = decoder.decode(&mut rest).unwrap() else { break };
         let frame = body.split_to(body.len() - rest.len());
-        let ours = encoded(|out| encoder.encode(&message, out));
-        assert_eq!(ours[0], frame[0], "another kind of frame for {message:?}");
+        let reencoded = encoded(|out| encoder.encode(&message, out));
+        assert_eq!(reencoded[0], frame[0], "another kind of frame for {message:?}");
         match frame[0] {
             0 => found.heartbeats += 1,
             1 => found.short_appends += 1,
             _ => found.whole_appends += 1,
         }
         if frame[0] < 2 && form == Form::Gogo {
-            assert_eq!(ours, frame);
+            assert_eq!(reencoded, frame);
         }
         let mut again = append_stream::Decoder::new(local, remote);
         if frame[0] != 1 {
-            let read = again.decode(&mut Bytes::from(ours)).unwrap();
+            let read = again.decode(&mut Bytes::from(reencoded)).unwrap();
             assert_eq!(read, Some(message));
         }
     }
@@ -119,8 +119,8 @@ fn check_message_stream(mut body: Bytes, found: &mut Found) {
     let mut decoder = message_stream::Decoder::new();
     found.streams += 1;
     while let Some(message) = decoder.decode(&mut body).unwrap() {
-        let mut ours = Bytes::from(encoded(|out| message_stream::encode(&message, out)));
-        let read = message_stream::Decoder::new().decode(&mut ours).unwrap();
+        let mut reencoded = Bytes::from(encoded(|out| message_stream::encode(&message, out)));
+        let read = message_stream::Decoder::new().decode(&mut reencoded).unwrap();
         match message_stream::is_link_heartbeat(&message) {
             true => found.heartbeats += 1,
             false => found.messages += 1,
@@ -132,14 +132,14 @@ fn check_message_stream(mut body: Bytes, found: &mut Found) {
 fn check_connection(wire: &Path, name: &str, form: Form, found: &mut Found) {
     let read = |suffix: &str| std::fs::read(wire.join(format!("{name}.{suffix}"))).unwrap();
     let requests = http_messages(&read("c2s"));
-    let answers = http_messages(&read("s2c"));
+    let responses = http_messages(&read("s2c"));
     for (position, (request, body)) in requests.into_iter().enumerate() {
-        let answer = answers.get(position).cloned().unwrap_or_default();
-        let is_good = answer.0.contains("200") || answer.0.contains("204");
+        let response = responses.get(position).cloned().unwrap_or_default();
+        let is_good = response.0.contains("200") || response.0.contains("204");
         if request.starts_with("GET /raft/stream/msgapp/") && is_good {
-            check_append_stream(answer.1, form, found);
+            check_append_stream(response.1, form, found);
         } else if request.starts_with("GET /raft/stream/message/") && is_good {
-            check_message_stream(answer.1, found);
+            check_message_stream(response.1, found);
         } else if request.starts_with("POST /raft ") && is_good {
             let message = Message::decode(body).unwrap();
             assert_eq!(Message::decode(message.encode_to_vec()).unwrap(), message);
@@ -150,7 +150,7 @@ fn check_connection(wire: &Path, name: &str, form: Form, found: &mut Found) {
             let message = decoder.decode(&mut body).unwrap().unwrap();
             assert_eq!(message.message_type, MessageType::Snap);
             assert!(message.snapshot.is_some());
-            // A bolt file's first page bears its magic number.
+            // The first page of a bbolt file has its magic number.
             assert_eq!(body[16..20], 0xed0c_daed_u32.to_le_bytes());
             found.snapshots += 1;
         }
@@ -173,7 +173,7 @@ fn check(archive: &str, form: Form) -> Found {
 }
 
 #[test]
-fn the_traffic_of_3_5_is_read_and_written_as_it_was() {
+fn traffic_of_3_5_round_trips() {
     for archive in ["traffic-wire", "cluster3-wire"] {
         let found = check(archive, Form::Gogo);
         assert!(found.short_appends > 20 && found.whole_appends > 1, "{archive}: {found:?}");
@@ -183,7 +183,7 @@ fn the_traffic_of_3_5_is_read_and_written_as_it_was() {
 }
 
 #[test]
-fn the_traffic_of_3_7_is_read() {
+fn traffic_of_3_7_decodes() {
     for archive in ["v3.7.1/traffic-wire", "v3.7.1/cluster3-wire"] {
         let found = check(archive, Form::Google);
         assert!(found.short_appends > 20 && found.whole_appends > 1, "{archive}: {found:?}");

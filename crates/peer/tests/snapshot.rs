@@ -1,4 +1,4 @@
-//! Snapshots: a large one in little memory, and ones that break off.
+//! Tests of snapshot transfers: memory use and interruptions.
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
@@ -15,9 +15,9 @@ use env::{Rng, SeededRng};
 use http::Method;
 use peer::{Event, SnapshotOutcome};
 use proto::raftpb::{ConfState, Message, MessageType, Snapshot, SnapshotMetadata};
-use support::{Member, ask, connect, eventually, headers, message};
+use support::{Member, connect, eventually, headers, message, send_request};
 
-/// A database: random bytes over and over, of which a part may not be readable.
+/// A fake database of repeating random bytes, whose reads can fail from an offset on.
 struct Database {
     block: Vec<u8>,
     position: u64,
@@ -26,7 +26,7 @@ struct Database {
     is_dropped: Arc<AtomicBool>,
 }
 
-/// No multiple of anything that reads or writes go by.
+/// A prime, so that blocks never align with read or write sizes.
 const BLOCK_BYTES: u64 = 65_521;
 
 impl Database {
@@ -74,7 +74,7 @@ fn files(member: &Member) -> Vec<PathBuf> {
     entries.map(|entry| entry.unwrap().path()).collect()
 }
 
-/// The most memory that this process has had, in bytes.
+/// The peak resident memory of this process, in bytes.
 fn memory_peak() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
@@ -85,9 +85,9 @@ fn status(to: &Member, outcome: SnapshotOutcome) -> Event {
     Event::SnapshotStatus { to: to.id, outcome }
 }
 
-/// All in one, since memory is counted by process.
+/// All checks are in one test, because memory is measured per process.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_large_database_goes_from_disk_to_disk_in_little_memory() {
+async fn large_snapshot_is_transferred_in_bounded_memory() {
     const SIZE: u64 = 200 << 20;
     let (mut one, mut two) = (Member::start(1).await, Member::start(2).await);
     connect(&[&one, &two]).await;
@@ -104,11 +104,11 @@ async fn a_large_database_goes_from_disk_to_disk_in_little_memory() {
     let mut file = std::fs::File::open(&path).unwrap();
     assert_eq!(file.metadata().unwrap().len(), SIZE);
     let mut expected = Database::new(SIZE).0;
-    let (mut ours, mut theirs) = (vec![0; 1 << 20], vec![0; 1 << 20]);
+    let (mut sent_bytes, mut stored_bytes) = (vec![0; 1 << 20], vec![0; 1 << 20]);
     for _ in 0..SIZE >> 20 {
-        file.read_exact(&mut theirs).unwrap();
-        expected.read_exact(&mut ours).unwrap();
-        assert!(ours == theirs);
+        file.read_exact(&mut stored_bytes).unwrap();
+        expected.read_exact(&mut sent_bytes).unwrap();
+        assert!(sent_bytes == stored_bytes);
     }
     assert_eq!(one.metric("etcd_network_snapshot_send_success{To=\"2\"}"), Some(1.0));
     assert_eq!(one.metric("etcd_network_snapshot_send_inflights_total{To=\"2\"}"), Some(0.0));
@@ -118,10 +118,10 @@ async fn a_large_database_goes_from_disk_to_disk_in_little_memory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_a_snapshot_that_breaks_off_nothing_stays() {
+async fn interrupted_snapshot_leaves_no_file() {
     let (mut one, two) = (Member::start(1).await, Member::start(2).await);
     connect(&[&one, &two]).await;
-    // The disk fails, the database is shorter than it should be, or longer.
+    // The read fails, the database is shorter than declared, or it is longer.
     let (mut failing, short, long) =
         (Database::new(10 << 20).0, Database::new(3 << 20).0, Database::new(6 << 20).0);
     failing.fails_at = 5 << 20;
@@ -136,7 +136,7 @@ async fn of_a_snapshot_that_breaks_off_nothing_stays() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_to_a_peer_that_is_away_fails() {
+async fn snapshot_to_an_unreachable_peer_fails() {
     let (mut one, mut two) = (Member::start(1).await, Member::start(2).await);
     two.stop_listening().await;
     one.transport.add_peer(two.id, &two.urls());
@@ -144,7 +144,8 @@ async fn a_snapshot_to_a_peer_that_is_away_fails() {
     one.transport.send_snapshot(snapshot(&one, &two), 1 << 20, Box::new(database));
     one.wait_for(&status(&two, SnapshotOutcome::Failed)).await;
     eventually(|| is_dropped.load(Ordering::Relaxed)).await;
-    // So does one whose peer is removed meanwhile, and one for nobody is dropped.
+    // A snapshot also fails if its peer is removed meanwhile, and one to an unknown member is
+    // dropped.
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", silent.local_addr().unwrap());
     one.transport.update_peer(two.id, &[url]);
@@ -159,14 +160,14 @@ async fn a_snapshot_to_a_peer_that_is_away_fails() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_that_refuses_a_snapshot_is_active_again_when_its_streams_are_heard() {
+async fn link_heartbeat_reactivates_a_peer_after_a_failed_snapshot() {
     let quick = |options: &mut peer::Options| options.read_timeout = Duration::from_secs(1);
     let mut one = Member::start_with(1, quick).await;
     let two = Member::start_with(2, quick).await;
     connect(&[&one, &two]).await;
     let disconnected = "etcd_network_disconnected_peers_total{Local=\"1\",Remote=\"2\"}";
     let before = one.metric(disconnected);
-    // A folder that is not there stands for a disk that fails: the answer is 500.
+    // A missing folder simulates a disk failure, which yields a 500 response.
     std::fs::remove_dir_all(two.folder.path()).unwrap();
     let (database, _) = Database::new(1 << 10);
     one.transport.send_snapshot(snapshot(&one, &two), 1 << 10, Box::new(database));
@@ -176,11 +177,12 @@ async fn a_peer_that_refuses_a_snapshot_is_active_again_when_its_streams_are_hea
 }
 
 #[tokio::test]
-async fn bodies_that_are_no_snapshots_are_refused() {
+async fn invalid_snapshot_bodies_are_rejected() {
     let (one, mut two) = (Member::start(1).await, Member::start(2).await);
     let post = async |body: Vec<u8>| {
-        let answer = ask(&two, Method::POST, "/raft/snapshot", headers(one.id), body).await;
-        (answer.status.as_u16(), String::from_utf8(answer.body.to_vec()).unwrap())
+        let response =
+            send_request(&two, Method::POST, "/raft/snapshot", headers(one.id), body).await;
+        (response.status.as_u16(), String::from_utf8(response.body.to_vec()).unwrap())
     };
     let framed = |message: &Message| {
         let bytes = message.encode_to_vec();
@@ -192,9 +194,9 @@ async fn bodies_that_are_no_snapshots_are_refused() {
     assert_eq!(post(vec![0xff; 8]).await, decode("rafthttp: error limit exceeded"));
     let limit = (64 << 20) + 1_u64;
     assert_eq!(post(limit.to_be_bytes().to_vec()).await, decode("rafthttp: error limit exceeded"));
-    let mut damaged = framed(&snapshot(&one, &two));
-    damaged[8] = 0xff;
-    assert_eq!(post(damaged).await.0, 400);
+    let mut corrupt = framed(&snapshot(&one, &two));
+    corrupt[8] = 0xff;
+    assert_eq!(post(corrupt).await.0, 400);
     let wrong = (400, "wrong raft message type\n".to_owned());
     assert_eq!(post(framed(&message(MessageType::App, one.id, two.id))).await, wrong);
     assert_eq!(post(framed(&message(MessageType::Snap, one.id, two.id))).await, wrong);
@@ -210,9 +212,9 @@ async fn bodies_that_are_no_snapshots_are_refused() {
     let path = two.folder.path().join(format!("{INDEX:016x}.snap.db"));
     assert_eq!(std::fs::read(path).unwrap(), b"the database");
 
-    // A folder that is not there stands for a disk that fails.
+    // A missing folder simulates a disk failure.
     std::fs::remove_dir_all(two.folder.path()).unwrap();
-    let answer = ask(&two, Method::POST, "/raft/snapshot", headers(one.id), body).await;
-    assert_eq!(answer.status.as_u16(), 500);
-    assert!(answer.body.starts_with(b"failed to save KV snapshot (create "));
+    let response = send_request(&two, Method::POST, "/raft/snapshot", headers(one.id), body).await;
+    assert_eq!(response.status.as_u16(), 500);
+    assert!(response.body.starts_with(b"failed to save KV snapshot (create "));
 }

@@ -1,4 +1,4 @@
-//! Two and three transports over loopback.
+//! Tests with two or three transports over loopback.
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
@@ -14,9 +14,9 @@ use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::sync::mpsc;
 use types::MemberId;
 
-use support::{CLUSTER, Member, PATIENCE, append, connect, eventually, message, serve_unix};
+use support::{CLUSTER, Member, TIMEOUT, append, connect, eventually, message, serve_unix};
 
-/// Sends one heartbeat and sees it arrive.
+/// Sends one heartbeat and checks that it arrives.
 async fn exchange(from: &Transport, from_id: MemberId, to: &mut Member) {
     from.send(vec![message(MessageType::Heartbeat, from_id, to.id)]);
     let arrived = to.next_message().await;
@@ -44,7 +44,7 @@ async fn messages_of_all_kinds_arrive_in_order() {
     }
     // None of them was posted.
     assert_eq!(two.served("/raft"), 0);
-    // To nobody, and to a stranger.
+    // Messages to id 0 and to an unknown member are dropped.
     one.transport.send(vec![
         message(MessageType::App, one.id, MemberId(0)),
         message(MessageType::App, one.id, MemberId(99)),
@@ -53,7 +53,7 @@ async fn messages_of_all_kinds_arrive_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn idle_streams_live_by_their_heartbeats() {
+async fn link_heartbeats_keep_idle_streams_alive() {
     let quick = |options: &mut peer::Options| options.read_timeout = Duration::from_secs(1);
     let one = Member::start_with(1, quick).await;
     let two = Member::start_with(2, quick).await;
@@ -69,7 +69,7 @@ async fn idle_streams_live_by_their_heartbeats() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn streams_come_back_after_a_restart_of_the_listener() {
+async fn streams_reconnect_after_a_listener_restart() {
     let (mut one, mut two) = (Member::start(1).await, Member::start(2).await);
     connect(&[&one, &two]).await;
     two.stop_listening().await;
@@ -82,7 +82,7 @@ async fn streams_come_back_after_a_restart_of_the_listener() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_several_urls_the_one_that_works_is_used() {
+async fn working_url_is_picked_from_several() {
     let (one, mut two) = (Member::start(1).await, Member::start(2).await);
     let dead = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let dead_url = format!("http://{}", dead.local_addr().unwrap());
@@ -94,7 +94,7 @@ async fn of_several_urls_the_one_that_works_is_used() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_that_moves_is_found() {
+async fn updated_peer_urls_are_used() {
     let (one, mut two) = (Member::start(1).await, Member::start(2).await);
     one.transport.add_peer(two.id, &["http://127.0.0.1:1".to_owned()]);
     one.transport.update_peer(two.id, &two.urls());
@@ -104,7 +104,7 @@ async fn a_peer_that_moves_is_found() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ipv6_and_unix_sockets_serve_as_well() {
+async fn ipv6_and_unix_sockets_are_supported() {
     let (one, mut two) = (Member::start(1).await, Member::start(2).await);
     let path = one.folder.path().join("socket");
     let unix = UnixListener::bind(&path).unwrap();
@@ -114,7 +114,7 @@ async fn ipv6_and_unix_sockets_serve_as_well() {
 
     let six: peer::PeerUrl = "http://[::1]:2380".parse().unwrap();
     let Ok(listener) = TcpListener::bind(("::1", 0)).await else {
-        // A machine without IPv6 still reads its URLs.
+        // Without IPv6, check only that the URL parses.
         return assert_eq!(six.host_header(), "[::1]:2380");
     };
     let port = listener.local_addr().unwrap().port();
@@ -122,10 +122,10 @@ async fn ipv6_and_unix_sockets_serve_as_well() {
     one.transport.update_peer(two.id, &[format!("http://[::1]:{port}")]);
     two.stop_listening().await;
     one.transport.add_peer(MemberId(3), &[format!("http://[::1]:{port}")]);
-    assert!(tokio::time::timeout(PATIENCE, accepted).await.unwrap().unwrap());
+    assert!(tokio::time::timeout(TIMEOUT, accepted).await.unwrap().unwrap());
 }
 
-/// Opens a stream as the member `from`, and reads no more than its head.
+/// Opens a stream as member `from`, and reads only the response head.
 async fn open_stream(to: &Member, from: MemberId, kind: &str) -> TcpStream {
     let mut stream = TcpStream::connect(to.address).await.unwrap();
     let request = format!(
@@ -137,7 +137,7 @@ async fn open_stream(to: &Member, from: MemberId, kind: &str) -> TcpStream {
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
-        head.push(tokio::time::timeout(PATIENCE, stream.read_u8()).await.unwrap().unwrap());
+        head.push(tokio::time::timeout(TIMEOUT, stream.read_u8()).await.unwrap().unwrap());
     }
     let head = String::from_utf8(head).unwrap().to_lowercase();
     assert!(head.starts_with("http/1.1 200 ok"), "{head}");
@@ -152,11 +152,11 @@ async fn a_peer_that_does_not_read_delays_no_other_and_is_reported() {
     let mut one = Member::start_with(1, quick).await;
     let mut two = Member::start(2).await;
     connect(&[&one, &two]).await;
-    // Member 3 opens its stream and never reads; nobody listens at its URL.
+    // Member 3 opens its stream and never reads; nothing listens at its URL.
     let three = MemberId(3);
     one.transport.add_peer(three, &["http://127.0.0.1:1".to_owned()]);
     let mut stuck = open_stream(&one, three, "msgapp").await;
-    // More than sockets and queue hold together.
+    // More than the socket buffers and the queue can hold together.
     for index in 1..=6000 {
         one.transport
             .send(vec![append(one.id, three, index, 8000), append(one.id, two.id, index, 10)]);
@@ -170,37 +170,37 @@ async fn a_peer_that_does_not_read_delays_no_other_and_is_reported() {
     let failures = "etcd_network_peer_sent_failures_total{To=\"3\"}";
     let while_full = one.metric(failures).unwrap();
     assert!(while_full > 0.0);
-    // The stream is given up, with all that waited for it.
+    // The stream is dropped, along with its queued messages.
     eventually(|| one.metric(failures).unwrap() > while_full).await;
     let (mut rest, mut size) = (vec![0; 1 << 20], 0);
     while !rest[..size].ends_with(b"0\r\n\r\n") {
         let read = stuck.read(&mut rest);
-        size = tokio::time::timeout(PATIENCE, read).await.unwrap().unwrap();
+        size = tokio::time::timeout(TIMEOUT, read).await.unwrap().unwrap();
     }
     exchange(&one.transport, one.id, &mut two).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_stream_takes_the_place_of_the_first() {
+async fn second_stream_replaces_the_first() {
     let one = Member::start(1).await;
     let two = MemberId(2);
     one.transport.add_peer(two, &["http://127.0.0.1:1".to_owned()]);
     let mut first = open_stream(&one, two, "message").await;
     let mut second = open_stream(&one, two, "message").await;
-    // The first ends as HTTP wants it, by a chunk of no bytes.
+    // The first stream terminates properly, with an empty HTTP chunk.
     let mut rest = Vec::new();
     while !rest.ends_with(b"0\r\n\r\n") {
-        rest.push(tokio::time::timeout(PATIENCE, first.read_u8()).await.unwrap().unwrap());
+        rest.push(tokio::time::timeout(TIMEOUT, first.read_u8()).await.unwrap().unwrap());
     }
     one.transport.send(vec![message(MessageType::Heartbeat, one.id, two)]);
-    let size = tokio::time::timeout(PATIENCE, second.read_u8()).await.unwrap().unwrap();
+    let size = tokio::time::timeout(TIMEOUT, second.read_u8()).await.unwrap().unwrap();
     assert!(size.is_ascii_hexdigit());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_peer_cannot_be_told_is_reported() {
+async fn undeliverable_messages_report_the_peer_unreachable() {
     let mut one = Member::start(1).await;
-    // Accepts connections and says nothing.
+    // Accepts connections and never responds.
     let silent = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let url = format!("http://{}", silent.local_addr().unwrap());
     let two = MemberId(2);
@@ -214,7 +214,7 @@ async fn what_a_peer_cannot_be_told_is_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removed_member_is_told_so_by_its_streams() {
+async fn removed_member_learns_of_its_removal_through_its_streams() {
     let (one, mut two) = (Member::start(1).await, Member::start(2).await);
     connect(&[&one, &two]).await;
     let known =
@@ -224,7 +224,7 @@ async fn a_removed_member_is_told_so_by_its_streams() {
     assert_eq!((known(1), known(2)), (Some(1.0), Some(0.0)));
     assert_eq!(one.transport.active_since(two.id), None);
     two.wait_for(&Event::Removed).await;
-    // It does not come back.
+    // A removed member cannot be added again.
     one.transport.add_peer(two.id, &two.urls());
     one.transport.send(vec![message(MessageType::Heartbeat, one.id, two.id)]);
     assert_eq!(one.transport.active_since(two.id), None);
@@ -233,9 +233,9 @@ async fn a_removed_member_is_told_so_by_its_streams() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_remote_was_given_arrives_though_a_peer_takes_its_place() {
+async fn messages_queued_for_a_remote_arrive_after_it_becomes_a_peer() {
     let (one, mut two) = (Member::start(1).await, Member::start(2).await);
-    // Who asks for a stream and is no peer yet becomes a remote.
+    // A member that requests a stream before it is a peer becomes a remote.
     two.transport.add_peer(one.id, &one.urls());
     let heartbeat = message(MessageType::Heartbeat, one.id, two.id);
     eventually(|| {
@@ -243,11 +243,11 @@ async fn what_a_remote_was_given_arrives_though_a_peer_takes_its_place() {
         two.served("/raft") > 0
     })
     .await;
-    // More than the remote posts at a time.
+    // More messages than the remote posts concurrently.
     let sent: Vec<_> = (1..=32).map(|index| append(one.id, two.id, index, 1000)).collect();
     one.transport.send(sent.clone());
     one.transport.add_peer(two.id, &two.urls());
-    // Posts overtake each other.
+    // Posts may be reordered.
     let mut arrived = Vec::new();
     while arrived.len() < sent.len() {
         let message = two.next_message().await;
@@ -273,20 +273,20 @@ async fn members_of_other_clusters_get_no_connection() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unknown_sender_gets_answers_by_posts() {
+async fn unknown_sender_is_reached_through_the_pipeline() {
     let (mut one, mut two) = (Member::start(1).await, Member::start(2).await);
-    // One knows nothing of two, which tries to open streams and posts.
+    // Member 1 does not know member 2, which tries to open streams and posts.
     two.transport.add_peer(one.id, &one.urls());
     exchange(&two.transport, two.id, &mut one).await;
     exchange(&one.transport, one.id, &mut two).await;
-    // Once it is a peer, streams take over.
+    // Once member 2 is a peer, streams take over.
     one.transport.add_peer(two.id, &two.urls());
     eventually(|| one.transport.active_since(two.id).is_some()).await;
     exchange(&one.transport, one.id, &mut two).await;
 }
 
-/// Answers every request with a stream of these bytes.
-async fn answer_with(listener: TcpListener, bytes: Vec<u8>) {
+/// Responds to every request with a stream of these bytes.
+async fn respond_with(listener: TcpListener, bytes: Vec<u8>) {
     loop {
         let (mut stream, _) = listener.accept().await.unwrap();
         let bytes = bytes.clone();
@@ -298,18 +298,19 @@ async fn answer_with(listener: TcpListener, bytes: Vec<u8>) {
             let size = format!("{:x}\r\n", bytes.len());
             let all = [head.as_bytes(), size.as_bytes(), &bytes, b"\r\n"].concat();
             let _ = stream.write_all(&all).await;
-            // Kept open: the other end has to see by itself that this is no stream.
+            // Keep the connection open: the reader must detect the corruption itself.
             let _ = stream.read(&mut request).await;
         });
     }
 }
 
-/// The head of a stream.
+/// The response head of a stream.
 const STREAM_HEAD: &[u8] =
     b"HTTP/1.1 200 OK\r\nX-Server-Version: 3.5.16\r\nTransfer-Encoding: chunked\r\n\r\n";
 
-/// Answers every request with the head of a stream; hands out those for messages unanswered.
-async fn answer_with_silence(listener: TcpListener, streams: mpsc::Sender<TcpStream>) {
+/// Sends only a response head to every request, except message stream requests, which it passes to
+/// `streams` without responding.
+async fn respond_with_silence(listener: TcpListener, streams: mpsc::Sender<TcpStream>) {
     let mut others = Vec::new();
     loop {
         let (mut stream, _) = listener.accept().await.unwrap();
@@ -333,9 +334,9 @@ async fn a_silent_stream_is_replaced_before_it_counts_as_broken() {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let (sender, mut streams) = mpsc::channel(10);
-    let peer = tokio::spawn(answer_with_silence(listener, sender));
+    let peer = tokio::spawn(respond_with_silence(listener, sender));
     one.transport.add_peer(MemberId(2), &[url]);
-    let mut next = async || tokio::time::timeout(PATIENCE, streams.recv()).await.unwrap().unwrap();
+    let mut next = async || tokio::time::timeout(TIMEOUT, streams.recv()).await.unwrap().unwrap();
     let mut first = next().await;
     first.write_all(STREAM_HEAD).await.unwrap();
     let mut second = next().await;
@@ -351,33 +352,33 @@ async fn a_silent_stream_is_replaced_before_it_counts_as_broken() {
     chunk.extend(b"\r\n");
     second.write_all(&chunk).await.unwrap();
     assert_eq!(one.next_message().await, sent);
-    // The first is closed once the second is there.
+    // The first stream is closed once the second is open.
     let closed = async {
         first.readable().await.unwrap();
         first.try_read(&mut byte).unwrap()
     };
-    assert_eq!(tokio::time::timeout(PATIENCE, closed).await.unwrap(), 0);
+    assert_eq!(tokio::time::timeout(TIMEOUT, closed).await.unwrap(), 0);
     peer.abort();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn damage_on_the_wire_breaks_a_stream_and_nothing_else() {
+async fn corrupt_stream_does_not_affect_other_peers() {
     let (mut one, mut two) = (Member::start(1).await, Member::start(2).await);
     connect(&[&one, &two]).await;
-    let damaged: [&[u8]; 4] = [
+    let corrupt: [&[u8]; 4] = [
         &[0xff; 64],
         &[2, 0, 0, 0, 0, 0, 0, 0, 3, 0x0f, 0x0f, 0x0f],
         &[1, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0],
         &[0, 0, 0, 0, 0, 0, 0, 2, 0x08, 0xff],
     ];
-    for (position, bytes) in damaged.into_iter().enumerate() {
+    for (position, bytes) in corrupt.into_iter().enumerate() {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        tokio::spawn(answer_with(listener, bytes.to_vec()));
+        tokio::spawn(respond_with(listener, bytes.to_vec()));
         let bad = MemberId(10 + position as u64);
         one.transport.add_peer(bad, &[url]);
         let down = format!("etcd_network_disconnected_peers_total{{Local=\"1\",Remote=\"{bad}\"}}");
-        // It is tried again, and breaks again.
+        // The stream is redialed, and breaks again.
         eventually(|| one.metric(&down).is_some_and(|count| count >= 2.0)).await;
     }
     exchange(&one.transport.clone(), one.id, &mut two).await;
@@ -385,11 +386,11 @@ async fn damage_on_the_wire_breaks_a_stream_and_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stopped_transport_ends_its_queue_and_its_connections() {
+async fn stop_closes_the_inbound_queue_and_all_connections() {
     let (mut one, two) = (Member::start(1).await, Member::start(2).await);
     connect(&[&one, &two]).await;
     one.transport.stop();
-    while tokio::time::timeout(PATIENCE, one.inbound.next()).await.unwrap().is_some() {}
+    while tokio::time::timeout(TIMEOUT, one.inbound.next()).await.unwrap().is_some() {}
     assert_eq!(one.transport.active_since(two.id), None);
     eventually(|| two.transport.active_since(one.id).is_none()).await;
     one.transport.add_peer(MemberId(5), &two.urls());

@@ -1,4 +1,4 @@
-//! Members with nothing but a transport, each behind a listener on loopback.
+//! Test members that consist only of a transport and a loopback listener.
 
 #![allow(dead_code, reason = "each test file uses another part")]
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
@@ -14,7 +14,7 @@ use harness::Folder;
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use peer::client::{Answer, Client, Request};
+use peer::client::{Client, Request, Response};
 use peer::{Event, Inbound, Options, PeerUrl, Transport};
 use proto::raftpb::{Entry, Message, MessageType};
 use snap::Snapshots;
@@ -23,14 +23,14 @@ use tokio::net::{TcpListener, UnixListener};
 use tokio::task::{JoinHandle, JoinSet};
 use types::{ClusterId, MemberId};
 
-/// How long anything may take.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+/// The timeout of every wait in these tests.
+pub const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub const CLUSTER: ClusterId = ClusterId(0xc1);
 
 pub type Served = Arc<Mutex<Vec<String>>>;
 
-/// A member: a transport behind a listener.
+/// A transport with its listener.
 pub struct Member {
     pub id: MemberId,
     pub transport: Transport,
@@ -38,7 +38,7 @@ pub struct Member {
     pub registry: Registry,
     pub folder: Folder,
     pub address: SocketAddr,
-    /// Paths that were answered well, in order.
+    /// The paths that got a successful response, in order.
     pub served: Served,
     listener: Option<JoinHandle<()>>,
 }
@@ -83,25 +83,25 @@ impl Member {
         self.served.lock().unwrap().clear();
     }
 
-    /// How often a path was answered well.
+    /// The number of successful responses for a path.
     pub fn served(&self, path: &str) -> usize {
         self.served.lock().unwrap().iter().filter(|served| *served == path).count()
     }
 
-    /// Listens where it did before.
+    /// Listens on the previous address again.
     pub async fn listen_again(&mut self) {
         let listener = TcpListener::bind(self.address).await.unwrap();
         let served = Arc::clone(&self.served);
         self.listener = Some(tokio::spawn(serve_tcp(listener, self.transport.clone(), served)));
     }
 
-    /// The next event.
+    /// Waits for the next event.
     pub async fn next(&mut self) -> Event {
-        let event = tokio::time::timeout(PATIENCE, self.inbound.next()).await;
+        let event = tokio::time::timeout(TIMEOUT, self.inbound.next()).await;
         event.expect("an event in time").expect("the transport is not stopped")
     }
 
-    /// The next message; reports are passed over.
+    /// Waits for the next message, skipping reports.
     pub async fn next_message(&mut self) -> Message {
         loop {
             if let Event::Message(message) = self.next().await {
@@ -110,7 +110,7 @@ impl Member {
         }
     }
 
-    /// Waits for an event.
+    /// Waits for this event, skipping others.
     pub async fn wait_for(&mut self, wanted: &Event) {
         while self.next().await != *wanted {}
     }
@@ -151,20 +151,20 @@ pub async fn connect(members: &[&Member]) {
     }
 }
 
-/// Whether a peer has both of its streams from a member.
+/// Whether `peer` has opened both of its streams from `member`.
 pub fn has_streams(member: &Member, peer: MemberId) -> bool {
     let kinds = ["msgapp", "message"];
     kinds.iter().all(|kind| member.served(&format!("/raft/stream/{kind}/{peer}")) > 0)
 }
 
-/// Waits until something is so.
-pub async fn eventually(is_so: impl Fn() -> bool) {
+/// Waits until the condition holds.
+pub async fn eventually(condition: impl Fn() -> bool) {
     let waiting = async {
-        while !is_so() {
+        while !condition() {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, waiting).await.expect("it is not so in time");
+    tokio::time::timeout(TIMEOUT, waiting).await.expect("the condition holds in time");
 }
 
 async fn serve_tcp(listener: TcpListener, transport: Transport, served: Served) {
@@ -193,19 +193,19 @@ async fn serve_connection(
         let (transport, served) = (transport.clone(), Arc::clone(&served));
         let path = request.uri().path().to_owned();
         async move {
-            let answer = transport.serve(request).await;
-            if answer.status().is_success() {
+            let response = transport.serve(request).await;
+            if response.status().is_success() {
                 served.lock().unwrap().push(path);
             }
-            Ok::<_, Infallible>(answer)
+            Ok::<_, Infallible>(response)
         }
     });
     let connection = hyper::server::conn::http1::Builder::new();
-    // A test sees what it sees from the other end.
+    // Tests observe connection errors from the client side.
     let _ = connection.serve_connection(TokioIo::new(stream), service).await;
 }
 
-/// A message.
+/// An empty message in term 1.
 pub fn message(kind: MessageType, from: MemberId, to: MemberId) -> Message {
     Message { message_type: kind, from: from.get(), to: to.get(), term: 1, ..Message::default() }
 }
@@ -232,16 +232,16 @@ pub fn set(headers: &mut HeaderMap, name: &'static str, value: &str) {
     headers.insert(HeaderName::from_static(name), HeaderValue::from_str(value).unwrap());
 }
 
-/// Asks a member.
-pub async fn ask(
+/// Sends a request to a member and returns the response.
+pub async fn send_request(
     member: &Member,
     method: Method,
     path: &str,
     headers: HeaderMap,
     body: impl Into<Bytes>,
-) -> Answer {
+) -> Response {
     let url: PeerUrl = member.url().parse().unwrap();
-    let (body, timeout, answer_bytes_max) = (body.into(), PATIENCE, 1 << 20);
-    let request = Request { method, url: &url, path, headers, body, timeout, answer_bytes_max };
+    let (body, timeout, response_bytes_max) = (body.into(), TIMEOUT, 1 << 20);
+    let request = Request { method, url: &url, path, headers, body, timeout, response_bytes_max };
     Client::default().send(request).await.unwrap()
 }

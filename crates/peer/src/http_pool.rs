@@ -1,4 +1,4 @@
-//! Requests with short answers, over connections that are kept between them.
+//! HTTP requests with short responses, over connections that are reused between requests.
 
 use std::time::Duration;
 
@@ -10,30 +10,30 @@ use hyper::body::Incoming;
 use crate::address::PeerUrl;
 use crate::connect::{Connection, Error, RequestBody};
 use crate::headers::Incompatible;
-use crate::limits::ANSWER_BYTES_MAX;
+use crate::limits::RESPONSE_BYTES_MAX;
 use crate::shared::Shared;
 
-/// An answer, read to its end.
-pub(crate) struct Answer {
+/// A response whose body has been read completely.
+pub(crate) struct BufferedResponse {
     pub(crate) status: StatusCode,
     pub(crate) body: Bytes,
 }
 
-/// A connection that is kept between requests.
+/// Holds at most one idle connection between requests.
 #[derive(Default)]
-pub(crate) struct Kept {
+pub(crate) struct CachedConnection {
     idle: Option<(PeerUrl, Connection)>,
 }
 
-impl Kept {
-    /// Sends a request and waits for the whole answer. `make` may be asked for the request twice.
+impl CachedConnection {
+    /// Sends a request and waits for the whole response. `make` may be called twice, for a retry.
     pub(crate) async fn exchange(
         &mut self,
         shared: &Shared,
         url: &PeerUrl,
         timeout: Duration,
         make: impl Fn() -> Result<Request<RequestBody>, http::Error>,
-    ) -> Result<Answer, Error> {
+    ) -> Result<BufferedResponse, Error> {
         let exchange = async {
             let idle =
                 self.idle.take().filter(|(to, connection)| to == url && connection.is_usable());
@@ -41,8 +41,8 @@ impl Kept {
                 let request = make()?;
                 let may_repeat = request.method() == Method::GET;
                 match connection.send(request).await {
-                    Ok(answer) => return self.finish(url, connection, answer).await,
-                    // The other end closed it while it was idle.
+                    Ok(response) => return self.finish(url, connection, response).await,
+                    // The peer closed the connection while it was idle.
                     Err(error) if error.is_canceled() || error.is_closed() => {}
                     Err(error) if may_repeat && error.is_incomplete_message() => {}
                     Err(error) => return Err(error.into()),
@@ -50,8 +50,8 @@ impl Kept {
             }
             let mut connection =
                 Connection::open(&*shared.connector, url, shared.dial_timeout).await?;
-            let answer = connection.send(make()?).await?;
-            self.finish(url, connection, answer).await
+            let response = connection.send(make()?).await?;
+            self.finish(url, connection, response).await
         };
         let outcome = tokio::time::timeout(timeout, exchange).await;
         outcome.unwrap_or(Err(Error::Timeout { action: "wait for an answer" }))
@@ -61,22 +61,22 @@ impl Kept {
         &mut self,
         url: &PeerUrl,
         connection: Connection,
-        answer: hyper::Response<Incoming>,
-    ) -> Result<Answer, Error> {
-        let status = answer.status();
-        let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await;
+        response: hyper::Response<Incoming>,
+    ) -> Result<BufferedResponse, Error> {
+        let status = response.status();
+        let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await;
         let body = body.map_err(Error::Body)?.to_bytes();
         self.idle = Some((url.clone(), connection));
-        Ok(Answer { status, body })
+        Ok(BufferedResponse { status, body })
     }
 }
 
-/// A body that is here already.
-pub(crate) fn whole(bytes: Bytes) -> RequestBody {
+/// A request body that is already in memory.
+pub(crate) fn full_body(bytes: Bytes) -> RequestBody {
     Full::new(bytes).map_err(|error| match error {}).boxed_unsync()
 }
 
-/// Why a message that was posted is not with raft on the other side.
+/// Why a posted message did not reach the peer's raft.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PostError {
     #[error("no valid URL")]
@@ -95,16 +95,20 @@ pub(crate) enum PostError {
     Status { status: StatusCode, url: String },
 }
 
-/// What the answer to a posted message means.
-pub(crate) fn check_post(url: &PeerUrl, path: &str, answer: &Answer) -> Result<(), PostError> {
-    let text = || String::from_utf8_lossy(&answer.body).into_owned();
-    match answer.status {
+/// Interprets the response to a posted message.
+pub(crate) fn check_post(
+    url: &PeerUrl,
+    path: &str,
+    response: &BufferedResponse,
+) -> Result<(), PostError> {
+    let text = || String::from_utf8_lossy(&response.body).into_owned();
+    match response.status {
         StatusCode::NO_CONTENT => Ok(()),
-        StatusCode::PRECONDITION_FAILED => match Incompatible::of_answer(&answer.body) {
+        StatusCode::PRECONDITION_FAILED => match Incompatible::from_response(&response.body) {
             Some(reason) => Err(PostError::Incompatible(reason)),
             None => Err(PostError::Precondition(text())),
         },
-        // Go takes this for a removal as well, and stops a member that only called at a wrong URL.
+        // Go treats this as a removal too, and stops a member that merely dialed the wrong URL.
         StatusCode::FORBIDDEN if text().contains("mismatch member") => {
             Err(PostError::OtherMember(text()))
         }
@@ -118,12 +122,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_to_posts_are_understood() {
+    fn post_responses_map_to_errors() {
         let url: PeerUrl = "http://m1:2380".parse().unwrap();
         let check = |status: u16, body: &'static [u8]| {
             let status = StatusCode::from_u16(status).unwrap();
-            let answer = Answer { status, body: Bytes::from_static(body) };
-            check_post(&url, "/raft", &answer).map_err(|error| error.to_string())
+            let response = BufferedResponse { status, body: Bytes::from_static(body) };
+            check_post(&url, "/raft", &response).map_err(|error| error.to_string())
         };
         let removed = "the member has been permanently removed from the cluster";
         assert_eq!(check(204, b""), Ok(()));

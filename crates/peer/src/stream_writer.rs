@@ -1,10 +1,11 @@
-//! The sending side of a stream: the other member opened it, messages go out as its body.
+//! The sending side of a stream. The peer opens the stream, and messages go out as the response
+//! body.
 //!
-//! The connection's own task takes messages from the queue and encodes them when the socket has
-//! room, so that a slow peer costs nobody but itself.
+//! The connection's own task takes messages from the queue and encodes them when the socket is
+//! writable, so that a slow peer delays only itself.
 //!
-//! Invariants: an outlet has at most one stream, and a new one ends the old; a stream that takes
-//! nothing for the write timeout is lost, and what waited for it too.
+//! Invariants: a writer has at most one stream, and a new one closes the old; a stream that is
+//! blocked for the write timeout is dropped, along with its queued messages.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -21,18 +22,18 @@ use tokio::time::{Interval, MissedTickBehavior};
 
 use crate::append_stream;
 use crate::chunks::Chunks;
-use crate::contact::{Contact, Failure};
 use crate::limits::STREAM_MESSAGES_MAX;
 use crate::message_stream;
+use crate::peer_status::{Failure, PeerStatus};
 use crate::queue::{Offer, Queue};
 use crate::stream_kind::StreamKind;
 
-/// How many bytes are encoded before they are handed to the socket.
+/// The number of bytes to encode before handing them to the socket.
 const BATCH_BYTES: usize = 64 << 10;
 
 /// The sending side of the streams of one kind to one peer.
-pub(crate) struct Outlet {
-    contact: Arc<Contact>,
+pub(crate) struct StreamWriter {
+    peer_status: Arc<PeerStatus>,
     kind: StreamKind,
     slot: Mutex<Slot>,
 }
@@ -43,23 +44,23 @@ enum Slot {
     Stopped,
 }
 
-/// A stream that is open.
+/// An open stream.
 struct Attachment {
     queue: Queue,
-    /// When the socket last had room.
-    had_room: AtomicU64,
+    /// When the socket was last writable, in monotonic nanoseconds.
+    last_writable: AtomicU64,
 }
 
-impl Outlet {
-    pub(crate) fn new(contact: Arc<Contact>, kind: StreamKind) -> Arc<Self> {
-        Arc::new(Self { contact, kind, slot: Mutex::new(Slot::Empty) })
+impl StreamWriter {
+    pub(crate) fn new(peer_status: Arc<PeerStatus>, kind: StreamKind) -> Arc<Self> {
+        Arc::new(Self { peer_status, kind, slot: Mutex::new(Slot::Empty) })
     }
 
     pub(crate) fn kind(&self) -> StreamKind {
         self.kind
     }
 
-    /// Appends a message to the stream; refused as closed when there is none.
+    /// Queues a message; returns `Offer::Closed` if no stream is open.
     pub(crate) fn push(&self, message: Message) -> Offer {
         match &*self.slot() {
             Slot::Attached(attachment) => attachment.queue.push(message),
@@ -67,58 +68,58 @@ impl Outlet {
         }
     }
 
-    /// Begins a stream, whose bytes are those of the body; the one before ends.
+    /// Opens a stream and returns its body. Closes the previous stream, if any.
     pub(crate) fn attach(self: &Arc<Self>) -> StreamBody {
-        let shared = &self.contact.shared;
+        let shared = &self.peer_status.shared;
         let attachment = Arc::new(Attachment {
             queue: Queue::new(STREAM_MESSAGES_MAX),
-            had_room: AtomicU64::new(shared.now().0),
+            last_writable: AtomicU64::new(shared.now().0),
         });
         {
             let mut slot = self.slot();
             match std::mem::replace(&mut *slot, Slot::Attached(Arc::clone(&attachment))) {
                 Slot::Empty => {}
-                Slot::Attached(old) => self.end(&old),
+                Slot::Attached(old) => self.close(&old),
                 Slot::Stopped => {
                     attachment.queue.close();
                     *slot = Slot::Stopped;
                 }
             }
         }
-        self.contact.activate();
+        self.peer_status.activate();
         tracing::info!(
             "stream-writer-type" = %self.kind,
             "local-member-id" = %shared.local,
-            "remote-peer-id" = %self.contact.id,
+            "remote-peer-id" = %self.peer_status.id,
             "established TCP streaming connection with remote peer"
         );
-        shared.runtime.spawn(watch(Arc::clone(self), Arc::clone(&attachment)));
+        shared.runtime.spawn(watchdog(Arc::clone(self), Arc::clone(&attachment)));
         StreamBody::new(Arc::clone(self), attachment)
     }
 
-    /// Ends the stream; there will be no other.
+    /// Closes the current stream and refuses new ones.
     pub(crate) fn stop(&self) {
         let slot = std::mem::replace(&mut *self.slot(), Slot::Stopped);
         if let Slot::Attached(attachment) = slot {
-            self.end(&attachment);
+            self.close(&attachment);
         }
     }
 
-    /// Ends a stream on purpose.
-    fn end(&self, attachment: &Attachment) {
+    /// Closes a stream deliberately.
+    fn close(&self, attachment: &Attachment) {
         if attachment.queue.close() > 0 {
-            self.contact.report_unreachable();
+            self.peer_status.report_unreachable();
         }
         tracing::warn!(
             "stream-writer-type" = %self.kind,
-            "local-member-id" = %self.contact.shared.local,
-            "remote-peer-id" = %self.contact.id,
+            "local-member-id" = %self.peer_status.shared.local,
+            "remote-peer-id" = %self.peer_status.id,
             "closed TCP streaming connection with remote peer"
         );
     }
 
-    /// Gives a stream up that does not work any more, unless it was ended on purpose before.
-    fn lose(&self, attachment: &Arc<Attachment>, reason: &str) {
+    /// Drops a broken stream, unless it was already closed deliberately.
+    fn fail(&self, attachment: &Arc<Attachment>, reason: &str) {
         {
             let mut slot = self.slot();
             let is_current = |current: &Arc<Attachment>| Arc::ptr_eq(current, attachment);
@@ -128,21 +129,21 @@ impl Outlet {
             *slot = Slot::Empty;
         }
         if attachment.queue.close() > 0 {
-            self.contact.report_unreachable();
+            self.peer_status.report_unreachable();
         }
-        self.contact.deactivate(Failure { source: self.kind.name(), action: "write" }, reason);
-        self.contact.shared.metrics.sent_failure(self.contact.id);
+        self.peer_status.deactivate(Failure { source: self.kind.name(), action: "write" }, reason);
+        self.peer_status.shared.metrics.sent_failure(self.peer_status.id);
         tracing::warn!(
             "stream-writer-type" = %self.kind,
-            "local-member-id" = %self.contact.shared.local,
-            "remote-peer-id" = %self.contact.id,
+            "local-member-id" = %self.peer_status.shared.local,
+            "remote-peer-id" = %self.peer_status.id,
             "lost TCP streaming connection with remote peer"
         );
     }
 
-    /// How often something goes out even when there is nothing to say.
+    /// The interval between link heartbeats on an idle stream.
     fn heartbeat_interval(&self) -> Duration {
-        self.contact.shared.read_timeout / 3
+        self.peer_status.shared.read_timeout / 3
     }
 
     fn slot(&self) -> MutexGuard<'_, Slot> {
@@ -150,23 +151,24 @@ impl Outlet {
     }
 }
 
-/// Gives a stream up whose socket has no room for too long: an idle one has some at each heartbeat.
-async fn watch(outlet: Arc<Outlet>, attachment: Arc<Attachment>) {
-    let shared = &outlet.contact.shared;
-    let patience = shared.write_timeout + outlet.heartbeat_interval();
+/// Drops a stream whose socket is not writable for too long. An idle stream is writable at each
+/// heartbeat.
+async fn watchdog(writer: Arc<StreamWriter>, attachment: Arc<Attachment>) {
+    let shared = &writer.peer_status.shared;
+    let timeout = shared.write_timeout + writer.heartbeat_interval();
     while !attachment.queue.is_closed() {
-        let had_room = Monotonic(attachment.had_room.load(Ordering::Relaxed));
-        let stuck = shared.now().since(had_room);
-        if stuck >= patience {
-            return outlet.lose(&attachment, "i/o timeout");
+        let last_writable = Monotonic(attachment.last_writable.load(Ordering::Relaxed));
+        let stuck = shared.now().since(last_writable);
+        if stuck >= timeout {
+            return writer.fail(&attachment, "i/o timeout");
         }
-        tokio::time::sleep(patience - stuck).await;
+        tokio::time::sleep(timeout - stuck).await;
     }
 }
 
-/// The bytes of a stream.
+/// The HTTP response body that carries a stream.
 pub(crate) struct StreamBody {
-    outlet: Arc<Outlet>,
+    writer: Arc<StreamWriter>,
     attachment: Arc<Attachment>,
     encoder: Encoder,
     out: Chunks,
@@ -188,19 +190,19 @@ impl Encoder {
 }
 
 impl StreamBody {
-    fn new(outlet: Arc<Outlet>, attachment: Arc<Attachment>) -> Self {
-        let encoder = match outlet.kind {
+    fn new(writer: Arc<StreamWriter>, attachment: Arc<Attachment>) -> Self {
+        let encoder = match writer.kind {
             StreamKind::Appends => Encoder::Appends(append_stream::Encoder::default()),
             StreamKind::Messages => Encoder::Messages,
         };
-        let mut heartbeat = tokio::time::interval(outlet.heartbeat_interval());
+        let mut heartbeat = tokio::time::interval(writer.heartbeat_interval());
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         heartbeat.reset();
-        Self { outlet, attachment, encoder, out: Chunks::default(), heartbeat }
+        Self { writer, attachment, encoder, out: Chunks::default(), heartbeat }
     }
 
-    /// Encodes what waits, up to a batch; without anything, a heartbeat when it is time for one.
-    /// `None` when the stream has ended.
+    /// Encodes queued messages, up to one batch. If there are none, encodes a link heartbeat when
+    /// one is due. Returns `None` once the stream is closed.
     fn poll_batch(&mut self, context: &mut Context<'_>) -> Poll<Option<()>> {
         while self.out.len() < BATCH_BYTES {
             match self.attachment.queue.poll_pop(context) {
@@ -226,14 +228,14 @@ impl Body for StreamBody {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         let this = self.get_mut();
-        let contact = &this.outlet.contact;
-        this.attachment.had_room.store(contact.shared.now().0, Ordering::Relaxed);
+        let peer_status = &this.writer.peer_status;
+        this.attachment.last_writable.store(peer_status.shared.now().0, Ordering::Relaxed);
         if this.out.is_empty() && ready!(this.poll_batch(context)).is_none() {
             return Poll::Ready(None);
         }
         let chunk = this.out.pop();
         if let Some(chunk) = &chunk {
-            this.outlet.contact.sent_bytes.add(chunk.len() as u64);
+            this.writer.peer_status.sent_bytes.add(chunk.len() as u64);
         }
         Poll::Ready(chunk.map(|chunk| Ok(Frame::data(chunk))))
     }
@@ -241,6 +243,6 @@ impl Body for StreamBody {
 
 impl Drop for StreamBody {
     fn drop(&mut self) {
-        self.outlet.lose(&self.attachment, "connection closed");
+        self.writer.fail(&self.attachment, "connection closed");
     }
 }

@@ -1,5 +1,5 @@
-//! Idle connections to peers, for single requests. They stay until the peer or TCP keep-alive
-//! closes them, or newer ones displace them.
+//! The idle connections of the [`client`](crate::client). They stay until the peer or TCP
+//! keep-alive closes them, or newer ones displace them.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -1,4 +1,5 @@
-//! What all connections with one member share: its URLs, whether it is active, its credits.
+//! The state that all connections to one member share: its URLs, whether it is active, and its
+//! credits.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -11,11 +12,11 @@ use crate::address::PeerUrl;
 use crate::inbound::Credits;
 use crate::shared::Shared;
 
-/// How often the same complaint about one peer is logged.
-const COMPLAINT_INTERVAL: Duration = Duration::from_secs(1);
+/// The minimum interval between repeats of the same warning about one peer.
+const LOG_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What all connections with one member share.
-pub(crate) struct Contact {
+/// The state that all connections to one member share.
+pub(crate) struct PeerStatus {
     pub(crate) shared: Arc<Shared>,
     pub(crate) id: MemberId,
     urls: Mutex<Urls>,
@@ -23,36 +24,36 @@ pub(crate) struct Contact {
     pub(crate) credits: Credits,
     pub(crate) sent_bytes: Counter,
     pub(crate) received_bytes: Counter,
-    pub(crate) sending_full: Complaint,
-    pub(crate) receiving_full: Complaint,
+    pub(crate) sending_full: LogLimiter,
+    pub(crate) receiving_full: LogLimiter,
 }
 
-/// Whether a connection works.
+/// Whether the member is reachable and, if so, since when.
 #[derive(Clone, Copy)]
 enum Activity {
     Inactive,
     Active(Monotonic),
-    /// What its connections still say does not count.
+    /// The member is no longer tracked; late reports from its connections are ignored.
     Retired,
 }
 
-/// The URLs, of which one is used until it fails.
+/// The member's URLs. One is used until it fails.
 struct Urls {
     list: Vec<PeerUrl>,
     picked: usize,
 }
 
-/// What failed, for the log.
+/// Describes a failure for the log.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Failure {
-    /// Which connection.
+    /// The name of the connection.
     pub(crate) source: &'static str,
-    /// What was tried, as a verb.
+    /// The operation that failed, as a verb.
     pub(crate) action: &'static str,
 }
 
-impl Contact {
-    /// A member that has not been talked to.
+impl PeerStatus {
+    /// The status of a member that has not been contacted yet.
     pub(crate) fn new(shared: Arc<Shared>, id: MemberId, urls: Vec<PeerUrl>) -> Self {
         let sent_bytes = shared.metrics.sent_bytes(id);
         let received_bytes = shared.metrics.received_bytes(id);
@@ -64,8 +65,8 @@ impl Contact {
             credits: Credits::new(),
             sent_bytes,
             received_bytes,
-            sending_full: Complaint::default(),
-            receiving_full: Complaint::default(),
+            sending_full: LogLimiter::default(),
+            receiving_full: LogLimiter::default(),
         }
     }
 
@@ -75,7 +76,7 @@ impl Contact {
         urls.list.get(urls.picked).cloned()
     }
 
-    /// Goes on to the next URL if this is the one in use.
+    /// Switches to the next URL if `url` is the one in use.
     pub(crate) fn failed(&self, url: &PeerUrl) {
         let mut urls = self.urls();
         if urls.list.get(urls.picked) == Some(url) {
@@ -87,7 +88,7 @@ impl Contact {
         *self.urls() = Urls { list, picked: 0 };
     }
 
-    /// All URLs.
+    /// A copy of all the member's URLs.
     pub(crate) fn all_urls(&self) -> Vec<PeerUrl> {
         self.urls().list.clone()
     }
@@ -103,7 +104,7 @@ impl Contact {
         self.active_since().is_some()
     }
 
-    /// A connection works.
+    /// Marks the member as active, because a connection works.
     pub(crate) fn activate(&self) {
         let mut activity = self.activity();
         if matches!(*activity, Activity::Inactive) {
@@ -113,7 +114,7 @@ impl Contact {
         }
     }
 
-    /// A connection failed.
+    /// Marks the member as inactive, because a connection failed.
     pub(crate) fn deactivate(&self, failure: Failure, reason: &str) {
         let Failure { source, action } = failure;
         let error = format!("failed to {action} {} on {source} ({reason})", self.id);
@@ -132,7 +133,7 @@ impl Contact {
         self.shared.metrics.disconnected_peers.with(&[&local, &remote]).inc();
     }
 
-    /// It is talked to no more.
+    /// Stops tracking the member's activity.
     pub(crate) fn retire(&self) {
         let before = std::mem::replace(&mut *self.activity(), Activity::Retired);
         if matches!(before, Activity::Active(_)) {
@@ -140,7 +141,7 @@ impl Contact {
         }
     }
 
-    /// Messages to it were lost.
+    /// Reports to raft that messages to the member were lost.
     pub(crate) fn report_unreachable(&self) {
         self.shared.inbox.report_unreachable(self.id);
     }
@@ -153,7 +154,7 @@ impl Contact {
         self.urls.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// 1 while it is active.
+    /// The member's `etcd_network_active_peers` gauge, which is 1 while it is active.
     fn gauge(&self) -> Gauge {
         let (local, remote) = self.labels();
         self.shared.metrics.active_peers.with(&[&local, &remote])
@@ -164,19 +165,20 @@ impl Contact {
     }
 }
 
-/// Keeps a complaint that could come with every message from filling the log.
+/// Rate-limits a warning that could otherwise be logged for every message.
 #[derive(Default)]
-pub(crate) struct Complaint {
+pub(crate) struct LogLimiter {
     state: Mutex<(Option<Monotonic>, u64)>,
 }
 
-impl Complaint {
-    /// Counts one more; if it is time for a line, says how many there were since the last.
-    pub(crate) fn raise(&self, now: Monotonic) -> Option<u64> {
+impl LogLimiter {
+    /// Counts an occurrence. If a line is due, returns the number of occurrences since the last
+    /// line.
+    pub(crate) fn record(&self, now: Monotonic) -> Option<u64> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let (last, count) = &mut *state;
         *count += 1;
-        if last.is_some_and(|last| now.since(last) < COMPLAINT_INTERVAL) {
+        if last.is_some_and(|last| now.since(last) < LOG_INTERVAL) {
             return None;
         }
         *last = Some(now);
@@ -189,11 +191,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_complaint_is_logged_once_a_second_with_its_count() {
-        let complaint = Complaint::default();
+    fn log_limiter_allows_one_line_per_second_with_a_count() {
+        let limiter = LogLimiter::default();
         let at = |millis: u64| Monotonic(millis * 1_000_000);
         let times = [0, 1, 500, 999, 1000, 1001, 5000];
-        let raised = times.map(|millis| complaint.raise(at(millis)));
-        assert_eq!(raised, [Some(1), None, None, None, Some(4), None, Some(2)]);
+        let recorded = times.map(|millis| limiter.record(at(millis)));
+        assert_eq!(recorded, [Some(1), None, None, None, Some(4), None, Some(2)]);
     }
 }
