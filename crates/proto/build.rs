@@ -1,5 +1,5 @@
-//! Compiles the `.proto` files of `proto/` without protoc: the messages, the encoded descriptors,
-//! and the table of sub-message fields for `src/nesting.rs`.
+//! Compiles the `.proto` files in `proto/` without protoc. Generates the messages, the encoded
+//! descriptors, and the table of sub-message fields for `src/nesting.rs`.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
@@ -49,8 +49,8 @@ fn proto_files(folder: &Path) -> std::io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Gives `peerURLs` and `clientURLs` the Rust names `peer_urls` and `client_urls`; left alone they
-/// would become `peer_ur_ls`. Names are not on the wire.
+/// Gives `peerURLs` and `clientURLs` the Rust names `peer_urls` and `client_urls` instead of the
+/// default `peer_ur_ls`. Field names are not on the wire.
 fn rename_url_fields(descriptors: &mut FileDescriptorSet) {
     let messages = descriptors.file.iter_mut().flat_map(|file| &mut file.message_type);
     for field in messages.flat_map(|message| &mut message.field) {

@@ -1,4 +1,4 @@
-//! Writes, as Rust source, which fields messages have, and which of them are messages themselves.
+//! Generates Rust tables of each message's fields, and of which fields are sub-messages.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -8,17 +8,18 @@ use protox::prost_reflect::prost_types::{
     DescriptorProto, FieldDescriptorProto, FileDescriptorSet,
 };
 
-/// By full name (`etcdserverpb.TxnRequest`): numbers of the sub-message fields with the full names
-/// of what they hold.
+/// For each message's full name (`etcdserverpb.TxnRequest`): the numbers of its sub-message fields,
+/// with the full names of their types.
 type Fields = BTreeMap<String, BTreeMap<i32, String>>;
 
-/// By full name: numbers of all fields with the wire types that they may have, a bit for each.
+/// For each message's full name: the numbers of all its fields, with a bit mask of their allowed
+/// wire types.
 type Kinds = BTreeMap<String, BTreeMap<i32, u8>>;
 
-/// The source of two constants, sorted by the messages' names: `MESSAGES` and `KINDS`.
+/// The source of two constants, `MESSAGES` and `KINDS`, both sorted by message name.
 ///
-/// A row of the first is the message's full name and its sub-message fields as (number, row of the
-/// field's message); of the second, all fields as (number, wire types).
+/// A row of `MESSAGES` has a message's full name and its sub-message fields as (number, row of the
+/// field's type). A row of `KINDS` has all its fields as (number, wire types).
 pub fn render(descriptors: &FileDescriptorSet) -> String {
     let (mut fields, mut kinds) = (Fields::new(), Kinds::new());
     for file in &descriptors.file {
@@ -29,8 +30,8 @@ pub fn render(descriptors: &FileDescriptorSet) -> String {
     let mut source = String::from("const MESSAGES: &[(&str, &[(u32, usize)])] = &[\n");
     for (name, sub_messages) in &fields {
         write!(source, "    ({name:?}, &[").expect("writing to a string");
-        for (number, held) in sub_messages {
-            let row = fields.keys().position(|other| other == held).expect("a known message");
+        for (number, field_type) in sub_messages {
+            let row = fields.keys().position(|other| other == field_type).expect("a known message");
             write!(source, "({number}, {row}),").expect("writing to a string");
         }
         source.push_str("]),\n");
@@ -44,7 +45,7 @@ pub fn render(descriptors: &FileDescriptorSet) -> String {
     source
 }
 
-/// The wire types of a field. A list of numbers may come packed into bytes or one by one.
+/// The bit mask of a field's allowed wire types. A repeated number may be packed or unpacked.
 fn wire_types(field: &FieldDescriptorProto) -> u8 {
     let own = match field.r#type() {
         Type::Double | Type::Fixed64 | Type::Sfixed64 => 1 << 1,

@@ -1,10 +1,11 @@
-//! What a request touches: each read and write of keys, at any nesting of transactions.
+//! Enumerates the key reads and writes of a request, at any depth of nested transactions.
 //!
-//! One walk serves authorisation, quota, the overlap check, the read-only test and metrics, so that
-//! none of them can forget a place where a key is named. It does not know what is allowed.
+//! Authorization, quota, the overlap check, the read-only test and metrics all use this one
+//! traversal, so that none of them can miss a field that names a key. It makes no access decisions
+//! itself.
 //!
-//! Invariants: the walk needs no stack of the thread, so no nesting overflows it; every key field
-//! of a request that names stored keys is yielded.
+//! Invariants: the traversal is iterative, so no nesting overflows the stack; it yields every field
+//! of a request that names stored keys.
 
 use bytes::Bytes;
 use types::{KeyRange, LeaseId};
@@ -28,32 +29,32 @@ pub enum Op<'a> {
 /// One read or write.
 #[derive(Clone, Debug)]
 pub struct Access<'a> {
-    /// What is done.
+    /// The kind of access.
     pub kind: Kind<'a>,
-    /// To which keys.
+    /// The keys accessed.
     pub range: KeyRange,
-    /// How many transactions it lies in; 0 for a request by itself.
+    /// The number of enclosing transactions; 0 for a standalone request.
     pub txn_depth: usize,
 }
 
-/// What is done with a range of keys.
+/// How a range of keys is accessed.
 #[derive(Clone, Copy, Debug)]
 pub enum Kind<'a> {
     /// Keys are read.
     Range(&'a RangeRequest),
     /// Keys are compared.
     Compare(&'a Compare),
-    /// What a put or a delete replaces is answered (`prev_kv`).
+    /// A put or delete returns the previous key-values (`prev_kv`).
     PrevKv,
-    /// A key is written. `ignore_value` and `ignore_lease` keep what is there, but show nothing of
-    /// it: they are no read.
+    /// A key is written. `ignore_value` and `ignore_lease` keep existing data without revealing it,
+    /// so they do not count as reads.
     Put(&'a PutRequest),
     /// Keys are deleted.
     DeleteRange(&'a DeleteRangeRequest),
 }
 
 impl Access<'_> {
-    /// Whether state is changed; if not, it is shown.
+    /// Whether the access modifies state; otherwise it reveals state.
     #[must_use]
     pub const fn is_write(&self) -> bool {
         match self.kind {
@@ -62,7 +63,7 @@ impl Access<'_> {
         }
     }
 
-    /// The lease that a put attaches its key to; it has to exist.
+    /// The lease that a put attaches its key to, which must exist.
     #[must_use]
     pub fn lease(&self) -> Option<LeaseId> {
         match self.kind {
@@ -72,12 +73,12 @@ impl Access<'_> {
     }
 }
 
-/// A stage of the walk through a request.
+/// One step of the traversal of a request.
 #[derive(Clone, Debug)]
 pub enum Step<'a> {
     /// A read or write.
     Access(Access<'a>),
-    /// A transaction begins; its compares follow, then both branches.
+    /// A transaction starts; its compares follow, then both branches.
     Txn(&'a TxnRequest),
     /// The operations of the innermost open transaction's `success` follow.
     Success,
@@ -87,13 +88,13 @@ pub enum Step<'a> {
     End,
 }
 
-/// Every stage of the walk, in the order in which the parts stand in the request; accesses of one
-/// operation: what it does, then `prev_kv`.
+/// All steps of the traversal, in request order. An operation's own access comes before its
+/// `prev_kv` access.
 pub fn steps<'a>(op: impl Into<Op<'a>>) -> Steps<'a> {
     Steps { todo: vec![Todo::Op(op.into())], txn_depth: 0 }
 }
 
-/// Every read and write that the request names, whichever branches will run.
+/// Every read and write in the request, in both branches of each transaction.
 pub fn accesses<'a>(op: impl Into<Op<'a>>) -> impl Iterator<Item = Access<'a>> {
     steps(op).filter_map(|step| match step {
         Step::Access(access) => Some(access),
@@ -101,19 +102,20 @@ pub fn accesses<'a>(op: impl Into<Op<'a>>) -> impl Iterator<Item = Access<'a>> {
     })
 }
 
-/// Calls the function with every read and write that the request names.
+/// Calls `function` with every read and write in the request.
 pub fn for_each_access<'a>(op: impl Into<Op<'a>>, function: impl FnMut(Access<'a>)) {
     accesses(op).for_each(function);
 }
 
-/// Whether the request changes nothing, whichever branches run.
+/// Whether the request has no write in any branch.
 pub fn is_read_only<'a>(op: impl Into<Op<'a>>) -> bool {
     accesses(op).all(|access| !access.is_write())
 }
 
-/// Whether a member may answer from its own state: a range that says so, or a transaction of such
-/// ranges. As in Go one with a transaction inside never is; nor, other than in Go, one of compares
-/// alone, in which nothing says so.
+/// Whether a member may serve the request from its local state: a serializable range, or a
+/// transaction of only such ranges. As in Go, a transaction with a nested one never qualifies.
+/// Unlike in Go, neither does one with only compares, because nothing in it requests
+/// serializability.
 pub fn is_serializable<'a>(op: impl Into<Op<'a>>) -> bool {
     let (mut transactions, mut ranges) = (0, 0);
     let is_plain = steps(op).all(|step| match step {
@@ -131,16 +133,17 @@ pub fn is_serializable<'a>(op: impl Into<Op<'a>>) -> bool {
     is_plain && ranges > 0
 }
 
-/// How many ranges, puts and deletes the request holds, both branches counted.
+/// The number of ranges, puts and deletes in the request, counting both branches.
 pub fn op_count<'a>(op: impl Into<Op<'a>>) -> usize {
     accesses(op).filter(|access| !matches!(access.kind, Kind::Compare(_) | Kind::PrevKv)).count()
 }
 
-/// The largest sum of costs that one path through the branches can have.
+/// The largest total cost of any one path through the branches.
 ///
-/// With a put's cost this is how Go's quota counts a transaction.
+/// With the cost of a put, this is how Go's quota counts a transaction.
 pub fn largest_cost<'a>(op: impl Into<Op<'a>>, cost: impl Fn(&Access<'a>) -> u64) -> u64 {
-    /// Of an open transaction: `success` and `failure`, and the one that is being added up.
+    /// The costs of an open transaction: its finished `success` branch, and the branch being
+    /// summed.
     struct Branches {
         success: u64,
         current: u64,
@@ -163,12 +166,12 @@ pub fn largest_cost<'a>(op: impl Into<Op<'a>>, cost: impl Fn(&Access<'a>) -> u64
     open[0].current
 }
 
-/// The walk; see [`steps`].
+/// The iterator that [`steps`] returns.
 #[derive(Clone, Debug)]
 pub struct Steps<'a> {
-    /// What is still to come, the next one last.
+    /// The stack of remaining work; the next item is last.
     todo: Vec<Todo<'a>>,
-    /// How many transactions are open.
+    /// The number of open transactions.
     txn_depth: usize,
 }
 
@@ -257,7 +260,7 @@ impl<'a> Steps<'a> {
 }
 
 impl<'a> Op<'a> {
-    /// The operation of a transaction; `None` for one that is none.
+    /// Converts a transaction's operation; `None` if no request is set in it.
     #[must_use]
     pub fn of(op: &'a RequestOp) -> Option<Self> {
         op.request.as_ref().map(|request| match request {
@@ -268,7 +271,7 @@ impl<'a> Op<'a> {
         })
     }
 
-    /// The request about keys that an entry of the log carries, if it is about keys.
+    /// The key-value request in a raft log entry, if it has one.
     #[must_use]
     pub fn in_entry(request: &'a InternalRaftRequest) -> Option<Self> {
         let InternalRaftRequest { range, put, delete_range, txn, .. } = request;

@@ -1,4 +1,4 @@
-//! What the walk through a request yields, and what is told from it.
+//! Tests of the request traversal and the functions built on it.
 
 use super::*;
 use crate::etcdserverpb::compare::TargetUnion;
@@ -33,7 +33,7 @@ fn txn(success: Vec<Request>, failure: Vec<Request>) -> TxnRequest {
     TxnRequest { compare: Vec::new(), success: ops(success), failure: ops(failure) }
 }
 
-/// The walk as text: what a reader of the request would expect, in order.
+/// The steps of the traversal, as text.
 fn walk<'a>(op: impl Into<Op<'a>>) -> Vec<String> {
     let step = |step| match step {
         Step::Access(Access { kind, range, txn_depth }) => {
@@ -56,7 +56,7 @@ fn walk<'a>(op: impl Into<Op<'a>>) -> Vec<String> {
 }
 
 #[test]
-fn single_requests() {
+fn standalone_requests_yield_their_accesses() {
     assert_eq!(walk(&range("a", "c")), ["0 range 97-99"]);
     assert_eq!(walk(&put("a", "v")), ["0 put 97"]);
     let with_prev_kv = PutRequest { prev_kv: true, ..put("a", "v") };
@@ -66,7 +66,7 @@ fn single_requests() {
 }
 
 #[test]
-fn a_transaction_is_walked_in_order_and_to_the_ground() {
+fn nested_transactions_are_traversed_in_order() {
     let inner = TxnRequest {
         compare: vec![compare("c", "")],
         ..txn(vec![Request::RequestDeleteRange(delete("d", ""))], vec![])
@@ -100,14 +100,14 @@ fn a_transaction_is_walked_in_order_and_to_the_ground() {
 }
 
 #[test]
-fn an_operation_that_is_none_touches_nothing() {
+fn empty_operation_has_no_accesses() {
     let empty = TxnRequest { success: vec![RequestOp { request: None }], ..Default::default() };
     assert_eq!(walk(&empty), ["txn", "success", "failure", "end"]);
     assert_eq!(op_count(&empty), 0);
 }
 
 #[test]
-fn a_write_is_found_wherever_it_stands() {
+fn writes_are_found_at_any_depth() {
     let reads = || vec![Request::RequestRange(range("a", ""))];
     let read_only = txn(reads(), vec![Request::RequestTxn(txn(vec![], reads()))]);
     assert!(is_read_only(&read_only));
@@ -119,7 +119,7 @@ fn a_write_is_found_wherever_it_stands() {
 }
 
 #[test]
-fn only_plain_serializable_reads_are_answered_locally() {
+fn only_flat_serializable_reads_are_serializable() {
     let serializable = RangeRequest { serializable: true, ..range("a", "") };
     let read = || Request::RequestRange(serializable.clone());
     assert!(is_serializable(&serializable));
@@ -136,7 +136,7 @@ fn only_plain_serializable_reads_are_answered_locally() {
 }
 
 #[test]
-fn the_cost_of_a_transaction_is_that_of_its_dearest_path() {
+fn transaction_cost_is_that_of_its_most_expensive_path() {
     let size = |access: &Access<'_>| match access.kind {
         Kind::Put(put) => (put.key.len() + put.value.len()) as u64,
         _ => 0,
@@ -155,7 +155,7 @@ fn the_cost_of_a_transaction_is_that_of_its_dearest_path() {
 }
 
 #[test]
-fn leases_of_puts_are_told() {
+fn accesses_report_the_leases_of_puts() {
     let leased = PutRequest { lease: 7, prev_kv: true, ..put("a", "v") };
     let both = txn(vec![Request::RequestPut(leased), Request::RequestPut(put("b", ""))], vec![]);
     let leases: Vec<_> = accesses(&both).filter_map(|access| access.lease()).collect();
@@ -163,7 +163,7 @@ fn leases_of_puts_are_told() {
 }
 
 #[test]
-fn the_request_of_an_entry() {
+fn in_entry_extracts_the_key_value_request() {
     let request = InternalRaftRequest { put: Some(put("a", "v")), ..Default::default() };
     assert_eq!(walk(Op::in_entry(&request).unwrap()), ["0 put 97"]);
     assert!(Op::in_entry(&InternalRaftRequest::default()).is_none());

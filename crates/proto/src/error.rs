@@ -1,10 +1,9 @@
-//! The errors that a server answers with: one table of gRPC codes and exact texts
-//! (`compat/errors.tsv`).
+//! The errors that a server returns: one table of gRPC codes and exact texts.
 //!
-//! Knows no transport and no cause: who answers with which error is decided above.
+//! The module knows no transport and no causes; higher layers decide which error to return.
 //!
-//! Invariants: a text belongs to one code, which is the one on the wire; a text once in the table
-//! is never changed, since clients of every version compare it.
+//! Invariants: each text has one code, the one on the wire; a text in the table never changes,
+//! because clients of every version compare it.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -51,7 +50,7 @@ impl fmt::Display for Code {
 
 macro_rules! table {
     ($($(#[$doc:meta])* $variant:ident: $code:ident, $text:literal;)+) => {
-        /// An error with a text of its own. `Display` prints the text.
+        /// An etcd error with a fixed text, which `Display` prints.
         #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
         #[allow(missing_docs)]
         pub enum Error {
@@ -62,7 +61,7 @@ macro_rules! table {
             /// Every error, in the order of the table.
             pub const ALL: &[Self] = &[$(Self::$variant,)+];
 
-            /// The code that is on the wire.
+            /// The gRPC code on the wire.
             #[must_use]
             pub const fn code(self) -> Code {
                 match self {
@@ -70,7 +69,7 @@ macro_rules! table {
                 }
             }
 
-            /// The exact text.
+            /// The exact text, which clients compare.
             #[must_use]
             pub const fn text(self) -> &'static str {
                 match self {
@@ -78,7 +77,7 @@ macro_rules! table {
                 }
             }
 
-            /// The error with this text.
+            /// Looks up an error by its exact text.
             #[must_use]
             pub fn from_text(text: &str) -> Option<Self> {
                 match text {
@@ -92,7 +91,7 @@ macro_rules! table {
 
 table! {
     EmptyKey: InvalidArgument, "etcdserver: key is not provided";
-    /// Of an operation that is none, too.
+    /// Also returned for a transaction operation with no request set.
     KeyNotFound: InvalidArgument, "etcdserver: key not found";
     ValueProvided: InvalidArgument, "etcdserver: value is provided";
     LeaseProvided: InvalidArgument, "etcdserver: lease is provided";
@@ -111,14 +110,14 @@ table! {
     LeaseNotFound: NotFound, "etcdserver: requested lease not found";
     LeaseExist: FailedPrecondition, "etcdserver: lease already exists";
     LeaseTtlTooLarge: OutOfRange, "etcdserver: too large lease TTL";
-    /// Of a server that lost leadership while it answered for leases.
+    /// Returned by a server that lost leadership while it handled a lease request.
     NotPrimaryLessor: Unknown, "not a primary lessor";
 
     WatchCanceled: Canceled, "etcdserver: watch canceled";
 
     MemberExist: FailedPrecondition, "etcdserver: member ID already exist";
     PeerUrlExist: FailedPrecondition, "etcdserver: Peer URLs already exists";
-    /// `Unknown`, since Go's server answers with the client's form of this error, which has no code.
+    /// `Unknown`, because Go's server returns the client's form of this error, which has no code.
     MemberNotEnoughStarted: Unknown,
         "etcdserver: re-configuration failed due to not enough started members";
     MemberBadUrls: InvalidArgument, "etcdserver: given member URLs are invalid";
@@ -143,7 +142,8 @@ table! {
     RoleEmpty: InvalidArgument, "etcdserver: role name is empty";
     AuthFailed: InvalidArgument,
         "etcdserver: authentication failed, invalid user ID or password";
-    /// Of a password login as a user without one. Not in Go's mapping, hence code and prefix.
+    /// Returned for a password login as a user that has no password. It is not in Go's error
+    /// mapping, hence the code and the prefix.
     NoPasswordUser: Unknown,
         "auth: authentication failed, password was given for no password user";
     PermissionNotGiven: InvalidArgument, "etcdserver: permission not given";
@@ -186,9 +186,9 @@ table! {
 
     Canceled: Canceled, "etcdserver: request canceled";
     DeadlineExceeded: DeadlineExceeded, "etcdserver: context deadline exceeded";
-    /// Where Go passes its context's error through: the client gave up.
+    /// Go's context error, passed through: the client canceled the request.
     ContextCanceled: Canceled, "context canceled";
-    /// Where Go passes its context's error through: the client's deadline passed.
+    /// Go's context error, passed through: the client's deadline expired.
     ContextDeadlineExceeded: DeadlineExceeded, "context deadline exceeded";
     ClientClosing: Canceled, "the client connection is closing";
 
@@ -206,12 +206,12 @@ impl fmt::Display for Error {
 
 impl std::error::Error for Error {}
 
-/// What an RPC ends with when it fails: a code and a text.
+/// The status of a failed RPC: a code and a message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Status {
-    /// The code.
+    /// The gRPC status code.
     pub code: Code,
-    /// The text.
+    /// The error text that the client receives.
     pub message: Cow<'static, str>,
 }
 
@@ -222,14 +222,14 @@ impl Status {
         Self { code, message: message.into() }
     }
 
-    /// The same text without a code of its own, as the Lock and Election services answer: they are
-    /// clients inside Go's server, and a client's error carries no code.
+    /// The same text with the code `Unknown`, as the Lock and Election services return it. In Go's
+    /// server they are clients, and a client's error carries no code.
     #[must_use]
     pub fn into_unknown(self) -> Self {
         Self { code: Code::Unknown, ..self }
     }
 
-    /// For a request of `size` bytes where `limit` are allowed, in grpc-go's words.
+    /// grpc-go's status for a request of `size` bytes that exceeds `limit`.
     #[must_use]
     pub fn message_too_large(size: usize, limit: usize) -> Self {
         let text = format!("grpc: received message larger than max ({size} vs. {limit})");
@@ -243,7 +243,7 @@ impl From<Error> for Status {
     }
 }
 
-/// Prints as grpc-go does, which is also what some cancel reasons of watches are.
+/// Formats like grpc-go. Some watch cancel reasons use this format too.
 impl fmt::Display for Status {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "rpc error: code = {} desc = {}", self.code, self.message)
@@ -264,7 +264,7 @@ mod tests {
     ];
 
     #[test]
-    fn every_row_of_the_interface_is_in_the_table() {
+    fn table_covers_every_go_error() {
         let rows = include_str!("../testdata/errors.tsv").lines().skip(1);
         let mut checked = 0;
         for row in rows {
@@ -273,7 +273,8 @@ mod tests {
             if PLACEHOLDERS.contains(&text) || !last_version.is_empty() {
                 continue;
             }
-            let error = Error::from_text(text).unwrap_or_else(|| panic!("no error says: {text}"));
+            let error =
+                Error::from_text(text).unwrap_or_else(|| panic!("no error has the text: {text}"));
             let without_code = columns[7].contains("wire code is Unknown");
             let expected = if without_code { 2 } else { number.parse().unwrap() };
             assert_eq!(error.code().number(), expected, "{text}");
@@ -283,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_lead_back_to_their_errors() {
+    fn from_text_finds_every_error() {
         for error in Error::ALL {
             assert_eq!(Error::from_text(error.text()), Some(*error));
         }

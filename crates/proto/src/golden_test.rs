@@ -1,5 +1,5 @@
-//! The bytes of the real etcd (`testdata/golden.tsv`, taken from the archives in
-//! `testdata/golden/`): read, compared with an independent reader, and written again.
+//! Decodes bytes captured from Go etcd (`testdata/golden.tsv`, extracted from the archives in
+//! `testdata/golden/`), compares the result with an independent decoder, and re-encodes it.
 
 use std::collections::BTreeMap;
 
@@ -7,11 +7,9 @@ use bytes::Bytes;
 use prost::{Message as _, Name};
 
 use crate::testing::unhex;
-use crate::{
-    authpb, decode, etcdserverpb, leasepb, mvccpb, raftpb, reference, snappb, twin, walpb,
-};
+use crate::{authpb, decode, etcdserverpb, leasepb, mvccpb, raftpb, raw, reference, snappb, walpb};
 
-/// Field 9 of every message of 3.5's that has no snapshot: an empty one.
+/// The empty snapshot that 3.5 writes as field 9 of every message without a snapshot.
 const EMPTY_SNAPSHOT: &[u8] = &[0x4a, 0x0a, 0x12, 0x08, 0x0a, 0x02, 0x28, 0, 0x10, 0, 0x18, 0];
 
 fn rows(version: &str) -> impl Iterator<Item = (&'static str, Bytes)> {
@@ -22,27 +20,27 @@ fn rows(version: &str) -> impl Iterator<Item = (&'static str, Bytes)> {
     })
 }
 
-/// Reads and writes again.
-fn rewritten<M: prost::Message + Name + Default>(bytes: &Bytes) -> Vec<u8> {
+/// Decodes and re-encodes a message.
+fn reencoded<M: prost::Message + Name + Default>(bytes: &Bytes) -> Vec<u8> {
     decode::<M>(bytes.clone()).unwrap().encode_to_vec()
 }
 
-/// Reads and writes again a message of one of the kinds that are stored or proposed.
-fn rewritten_generated(kind: &str, bytes: &Bytes) -> Option<Vec<u8>> {
+/// Decodes and re-encodes one of the generated message types that are stored or proposed.
+fn reencoded_generated(kind: &str, bytes: &Bytes) -> Option<Vec<u8>> {
     Some(match kind {
-        "KeyValue" => rewritten::<mvccpb::KeyValue>(bytes),
-        "Lease" => rewritten::<leasepb::Lease>(bytes),
-        "User" => rewritten::<authpb::User>(bytes),
-        "Role" => rewritten::<authpb::Role>(bytes),
-        "AlarmMember" => rewritten::<etcdserverpb::AlarmMember>(bytes),
-        "Metadata" => rewritten::<etcdserverpb::Metadata>(bytes),
-        "Request" => rewritten::<etcdserverpb::Request>(bytes),
-        "InternalRaftRequest" => rewritten::<etcdserverpb::InternalRaftRequest>(bytes),
+        "KeyValue" => reencoded::<mvccpb::KeyValue>(bytes),
+        "Lease" => reencoded::<leasepb::Lease>(bytes),
+        "User" => reencoded::<authpb::User>(bytes),
+        "Role" => reencoded::<authpb::Role>(bytes),
+        "AlarmMember" => reencoded::<etcdserverpb::AlarmMember>(bytes),
+        "Metadata" => reencoded::<etcdserverpb::Metadata>(bytes),
+        "Request" => reencoded::<etcdserverpb::Request>(bytes),
+        "InternalRaftRequest" => reencoded::<etcdserverpb::InternalRaftRequest>(bytes),
         _ => return None,
     })
 }
 
-fn rewritten_by_hand(kind: &str, bytes: Bytes) -> Vec<u8> {
+fn reencoded_custom(kind: &str, bytes: Bytes) -> Vec<u8> {
     match kind {
         "Record" => walpb::Record::decode(bytes).unwrap().encode_to_vec(),
         "walSnapshot" => walpb::Snapshot::decode(bytes).unwrap().encode_to_vec(),
@@ -70,14 +68,14 @@ fn counted<'a>(kinds: impl Iterator<Item = &'a str>) -> BTreeMap<&'a str, usize>
 }
 
 #[test]
-fn bytes_of_3_5_are_written_again_to_the_letter() {
+fn bytes_of_3_5_round_trip_exactly() {
     for (kind, bytes) in rows("3.5.1") {
         let expected = match kind {
             "Message" => without_empty_snapshot(&bytes),
             _ => bytes.to_vec(),
         };
-        let again = rewritten_generated(kind, &bytes)
-            .unwrap_or_else(|| rewritten_by_hand(kind, bytes.clone()));
+        let again = reencoded_generated(kind, &bytes)
+            .unwrap_or_else(|| reencoded_custom(kind, bytes.clone()));
         assert_eq!(again, expected, "{kind} {bytes:02x?}");
     }
     let counts = counted(rows("3.5.1").map(|(kind, _)| kind));
@@ -86,10 +84,10 @@ fn bytes_of_3_5_are_written_again_to_the_letter() {
 }
 
 #[test]
-fn what_3_7_stores_and_proposes_is_written_again_to_the_letter() {
+fn stored_and_proposed_bytes_of_3_7_round_trip_exactly() {
     let mut checked = 0;
     for (kind, bytes) in rows("3.7.1") {
-        if let Some(again) = rewritten_generated(kind, &bytes) {
+        if let Some(again) = reencoded_generated(kind, &bytes) {
             assert_eq!(again, bytes, "{kind} {bytes:02x?}");
             checked += 1;
         }
@@ -97,9 +95,9 @@ fn what_3_7_stores_and_proposes_is_written_again_to_the_letter() {
     assert!(checked > 50, "{checked}");
 }
 
-/// 3.7 leaves out zero fields of raft's messages, so that its bytes differ from ours.
+/// 3.7 omits the zero fields of raft's messages, so its bytes differ from oxetcd's.
 #[test]
-fn raft_messages_of_3_7_are_read_as_the_reference_reads_them() {
+fn raft_messages_of_3_7_decode_like_the_reference() {
     let mut checked = 0;
     for (kind, bytes) in rows("3.7.1") {
         match kind {
@@ -131,23 +129,23 @@ fn raft_messages_of_3_7_are_read_as_the_reference_reads_them() {
 }
 
 #[test]
-fn stored_records_are_elements_of_answers() {
+fn stored_records_embed_in_raw_responses() {
     let kvs = || rows("3.5.1").filter(|(kind, _)| *kind == "KeyValue").map(|(_, bytes)| bytes);
-    let twin = twin::RangeResponse { kvs: kvs().collect(), ..Default::default() };
-    let real = etcdserverpb::RangeResponse::decode(&twin.encode_to_vec()[..]).unwrap();
+    let raw = raw::RangeResponse { kvs: kvs().collect(), ..Default::default() };
+    let generated = etcdserverpb::RangeResponse::decode(&raw.encode_to_vec()[..]).unwrap();
     let read: Vec<_> = kvs().map(|bytes| decode::<mvccpb::KeyValue>(bytes).unwrap()).collect();
-    assert_eq!(real.kvs, read);
-    assert_eq!(real.encode_to_vec(), twin.encode_to_vec());
+    assert_eq!(generated.kvs, read);
+    assert_eq!(generated.encode_to_vec(), raw.encode_to_vec());
 }
 
 #[test]
-fn an_empty_snapshot_is_none() {
+fn empty_snapshot_decodes_as_none() {
     let message = raftpb::Message::decode(Bytes::from_static(EMPTY_SNAPSHOT)).unwrap();
     assert_eq!(message, raftpb::Message::default());
 }
 
 #[test]
-fn stored_messages_leave_out_what_is_empty() {
+fn stored_messages_omit_empty_fields() {
     let tombstone = mvccpb::KeyValue { key: "a".into(), ..Default::default() };
     assert_eq!(tombstone.encode_to_vec(), unhex("0a0161"));
     let kv = mvccpb::KeyValue {
@@ -166,7 +164,7 @@ fn stored_messages_leave_out_what_is_empty() {
     assert_eq!(root.encode_to_vec(), unhex("0a04726f6f74"));
 }
 
-/// The hex strings of the section of `golden/vectors.txt` that begins so.
+/// The hex strings in the section of `golden/vectors.txt` with this heading.
 fn vectors(section: &str) -> Vec<&'static str> {
     let text = include_str!("../../../testdata/golden/vectors.txt");
     let (_, rest) = text.split_once(section).expect("the section is there");
@@ -177,7 +175,7 @@ fn vectors(section: &str) -> Vec<&'static str> {
 }
 
 #[test]
-fn one_message_of_each_type() {
+fn each_message_type_round_trips() {
     let vectors = vectors("message stream frames");
     for hex in &vectors {
         let bytes = Bytes::from(unhex(hex));
@@ -189,7 +187,7 @@ fn one_message_of_each_type() {
     assert_eq!(vectors.len(), 13);
 }
 
-/// A length as the log frames it: how many bytes of record and of padding follow.
+/// Decodes a WAL frame's length field into the sizes of the record and its padding.
 fn frame_lengths(field: [u8; 8]) -> (usize, usize) {
     let field = u64::from_le_bytes(field);
     let padding = if field >> 63 == 1 { field >> 56 & 7 } else { 0 };
@@ -197,7 +195,7 @@ fn frame_lengths(field: [u8; 8]) -> (usize, usize) {
 }
 
 #[test]
-fn the_head_of_a_log() {
+fn first_wal_records_round_trip() {
     let mut head = Bytes::from(unhex(vectors("WAL head")[0]));
     let mut types = Vec::new();
     while head.len() >= 8 {

@@ -1,23 +1,23 @@
-//! What a request in the log asks for, by name.
+//! The kinds of request in the raft log, with their names.
 
 use crate::etcdserverpb::InternalRaftRequest;
 
 macro_rules! kinds {
     ($( $name:ident: $field:ident; )*) => {
-        /// What a request in the log asks for, in the order in which etcd looks.
+        /// The kind of a request in the raft log, in the order in which etcd checks for them.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
         #[allow(missing_docs)]
         pub enum RequestKind {
             $($name,)*
-            /// Nothing that is known here.
+            /// No known request field is set.
             Unknown,
         }
 
         impl RequestKind {
-            /// All of them.
+            /// Every kind, including `Unknown`.
             pub const ALL: &[Self] = &[$(Self::$name,)* Self::Unknown];
 
-            /// What a request asks for.
+            /// The kind of a request, by its first field that is set.
             #[must_use]
             pub const fn of(request: &InternalRaftRequest) -> Self {
                 $(if request.$field.is_some() {
@@ -26,7 +26,7 @@ macro_rules! kinds {
                 Self::Unknown
             }
 
-            /// Its name in metrics.
+            /// The kind's name in metrics.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self {
@@ -35,7 +35,7 @@ macro_rules! kinds {
                 }
             }
 
-            /// The name of its field in the message.
+            /// The name of the kind's field in `InternalRaftRequest`.
             #[must_use]
             pub const fn field(self) -> &'static str {
                 match self {

@@ -1,24 +1,25 @@
-//! The etcd messages, spoken and stored, and the error table.
+//! etcd's wire and storage messages, and its error table.
 //!
-//! The client API, the stored messages and the requests in the log come from the `.proto` files in
-//! this crate's folder `proto/` (`../proto/proto` from another crate's build script, which can
-//! generate services with `extern_path` to the types here). Raft's messages, WAL records and
-//! snapshot files have codecs of their own, since their bytes have to be Go's to the letter.
+//! The client API, the stored messages and the requests in the raft log are generated from the
+//! `.proto` files in this crate's folder `proto/` (`../proto/proto` from another crate's build
+//! script, which can generate services with `extern_path` to the types here). Raft's messages, WAL
+//! records and snapshot files have custom codecs, because their bytes must match Go's exactly.
 //!
-//! Knows nothing of gRPC, files, threads or the meaning of a request.
+//! The crate knows nothing of gRPC, files, threads or the meaning of a request.
 //!
-//! Invariants: what is encoded for storage is byte-equal to what Go etcd writes; bytes from
-//! elsewhere never cause a panic, and never an allocation beyond their own size times a constant.
+//! Invariants: encodings for storage are byte-identical to Go etcd's; untrusted bytes never cause a
+//! panic, or an allocation larger than a constant multiple of their size.
 
 pub mod access;
 pub mod error;
 pub mod raftpb;
-pub mod shown;
+pub mod raw;
+pub mod redacted;
 pub mod snappb;
-pub mod twin;
 pub mod version;
 pub mod walpb;
 
+mod deprecated;
 mod kind;
 mod nesting;
 mod wire;
@@ -31,6 +32,8 @@ mod reference;
 #[cfg(test)]
 mod testing;
 
+#[allow(deprecated)]
+pub use deprecated::{shown, twin};
 pub use kind::RequestKind;
 pub use nesting::{NESTING_MAX, decode, decode_request};
 pub use wire::DecodeError;
@@ -50,22 +53,22 @@ package!(
     /// Users and roles as stored.
     authpb, "authpb");
 package!(
-    /// The client API and the requests in the log.
+    /// The client API and the requests in the raft log.
     etcdserverpb, "etcdserverpb");
 package!(
     /// Leases as stored.
     leasepb, "leasepb");
 package!(
-    /// The cluster's requests in the log.
+    /// Cluster membership requests in the raft log.
     membershippb, "membershippb");
 package!(
-    /// Keys as stored and as sent.
+    /// Key-values and events, as stored and as sent.
     mvccpb, "mvccpb");
 package!(
-    /// Elections.
+    /// The Election service.
     v3electionpb, "v3electionpb");
 package!(
-    /// Locks.
+    /// The Lock service.
     v3lockpb, "v3lockpb");
 
 /// gRPC's own packages.
@@ -73,7 +76,7 @@ pub mod grpc {
     /// gRPC's health check.
     pub mod health {
         package!(
-            /// Version 1.
+            /// Version 1 of the health checking protocol.
             v1, "grpc.health.v1");
     }
 }

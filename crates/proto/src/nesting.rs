@@ -1,16 +1,16 @@
-//! The guard before the generated decoders: how deep messages lie in each other is found out
-//! without recursion, so that no bytes from elsewhere can overflow a thread's stack.
+//! A depth check that runs before the generated decoders. It measures nesting without recursion, so
+//! that untrusted bytes cannot overflow a thread's stack.
 //!
-//! Two things in bytes make the generated code call itself: a sub-message, for each level, and a
-//! group, which no message here has but the decoder passes over with a call for each level, at one
-//! byte each. Both count as a level. The descriptors' table tells which fields are sub-messages;
-//! what looks like a message inside of a byte field is none.
+//! The generated code recurses in two cases: once per level of sub-message, and once per level of
+//! group. No message here has groups, but the decoder skips unknown ones recursively, at one input
+//! byte per level. Both count as a level. The table generated from the descriptors says which
+//! fields are sub-messages; a bytes field is never treated as one, whatever it contains.
 //!
-//! Does not check anything else: what passes may still be refused by the decoder.
+//! Nothing else is checked, so the decoder may still reject input that passes.
 //!
-//! Invariant: what [`decode`] gives is at most [`NESTING_MAX`] levels deep, so decoding, comparing,
-//! printing, encoding and dropping it fit into a stack of 2 MiB, in builds without optimisation
-//! too, with half of it to spare.
+//! Invariant: a message returned by [`decode`] is at most [`NESTING_MAX`] levels deep, so decoding,
+//! comparing, printing, encoding and dropping it fit in half of a 2 MiB stack, even in unoptimized
+//! builds.
 
 use bytes::Bytes;
 use prost::{Message, Name};
@@ -19,29 +19,27 @@ use crate::DecodeError;
 
 include!(concat!(env!("OUT_DIR"), "/field_table.rs"));
 
-/// How deep messages and groups may lie in each other, the outermost message included.
+/// The maximum nesting depth of messages and groups, including the outermost message.
 ///
-/// Go's limit comes from its count of operations: with `--max-txn-ops` at its default of 128 each
-/// nesting leaves one operation less to the next, so that 127 transactions may lie in a
-/// transaction, and one more only if it is empty. That is 257 levels, 258 in an entry of the log.
-/// Go allows more when that flag is raised; the limit here stays.
+/// Go's limit follows from its operation count. With `--max-txn-ops` at its default of 128, each
+/// level leaves one operation fewer for the next, so 127 transactions can be nested in a
+/// transaction, and one more only if it is empty. That is 257 levels, or 258 in a raft log entry.
+/// Go allows more when that flag is raised; this limit is fixed.
 pub const NESTING_MAX: u32 = 600;
 
-/// Reads a message from bytes that nobody has checked. Byte fields of the result share the memory
-/// of `bytes`.
+/// Decodes a message from untrusted bytes. The result's bytes fields share the memory of `bytes`.
 ///
 /// # Errors
-/// [`DecodeError::TooDeep`] if it is nested deeper than [`NESTING_MAX`]: deeper than the outermost
-/// transaction of any request that passes the check for too many operations. Another if the bytes
-/// are no such message.
+/// [`DecodeError::TooDeep`] if the nesting exceeds [`NESTING_MAX`], which is deeper than any
+/// request that passes the check for too many operations. Another error if the bytes are malformed.
 pub fn decode<M: Message + Name + Default>(bytes: impl Into<Bytes>) -> Result<M, DecodeError> {
     let bytes = bytes.into();
     check(&bytes, Row::<M>::INDEX)?;
     Ok(M::decode(bytes)?)
 }
 
-/// As [`decode`], for a caller's message: as in Go, a field of another type than the message's is
-/// one that nobody knows.
+/// Like [`decode`], for a client's request. As in Go, a field with the wrong wire type is treated
+/// as an unknown field.
 ///
 /// # Errors
 /// As [`decode`].
@@ -50,8 +48,8 @@ pub fn decode_request<M: Message + Name + Default>(
 ) -> Result<M, DecodeError> {
     let bytes = bytes.into();
     check(&bytes, Row::<M>::INDEX)?;
-    M::decode(bytes.clone()).or_else(|error| match disguise(&bytes, Row::<M>::INDEX) {
-        Some(disguised) => Ok(M::decode(disguised)?),
+    M::decode(bytes.clone()).or_else(|error| match renumber_mismatched(&bytes, Row::<M>::INDEX) {
+        Some(renumbered) => Ok(M::decode(renumbered)?),
         None => Err(error.into()),
     })
 }
@@ -59,7 +57,7 @@ pub fn decode_request<M: Message + Name + Default>(
 struct Row<M>(std::marker::PhantomData<M>);
 
 impl<M: Name> Row<M> {
-    /// Found by the compiler; a message outside the table does not compile.
+    /// Evaluated at compile time, so a message that is not in the table fails to compile.
     const INDEX: usize = row(M::PACKAGE, M::NAME);
 }
 
@@ -98,15 +96,16 @@ const fn is_full_name(full: &str, package: &str, name: &str) -> bool {
     true
 }
 
-/// A message or group that is being read.
+/// A message or group that is being scanned.
 struct Level {
     /// The message's row; `None` for a group, whose fields are all unknown.
     row: Option<usize>,
-    /// Where a message ends. A group ends with its own mark, but not behind the message around it.
+    /// The end offset of a message. A group ends at its end tag, but no later than the enclosing
+    /// message.
     end: usize,
 }
 
-/// Walks through the bytes as a message of this row, refusing what is too deep or ends early.
+/// Scans the bytes as a message of this row, rejecting excessive nesting and truncation.
 fn check(bytes: &[u8], row: usize) -> Result<(), DecodeError> {
     let mut scan = Scan { bytes, at: 0 };
     let mut levels = vec![Level { row: Some(row), end: bytes.len() }];
@@ -121,9 +120,9 @@ fn check(bytes: &[u8], row: usize) -> Result<(), DecodeError> {
         }
         match scan.field(end)? {
             Field::Plain => {}
-            Field::Bytes { number, end } => match row.and_then(|row| held(row, number)) {
+            Field::Bytes { number, end } => match row.and_then(|row| child_row(row, number)) {
                 None => scan.at = end,
-                held => levels.push(Level { row: held, end }),
+                child => levels.push(Level { row: child, end }),
             },
             Field::GroupBegin => levels.push(Level { row: None, end }),
             Field::GroupEnd if row.is_none() => _ = levels.pop(),
@@ -136,10 +135,10 @@ fn check(bytes: &[u8], row: usize) -> Result<(), DecodeError> {
     Ok(())
 }
 
-/// A copy of a message of this row, which has been checked, in which fields of another type than
-/// the message's have numbers that the message has not. `None` if it has no such fields, or one for
-/// which there is no such number.
-fn disguise(bytes: &[u8], row: usize) -> Option<Bytes> {
+/// Copies an already checked message of this row, renumbering each field with the wrong wire type
+/// to an unused field number. Returns `None` if there is no such field, or one cannot be
+/// renumbered.
+fn renumber_mismatched(bytes: &[u8], row: usize) -> Option<Bytes> {
     let mut copy = bytes.to_vec();
     let mut is_changed = false;
     let mut scan = Scan { bytes, at: 0 };
@@ -154,19 +153,19 @@ fn disguise(bytes: &[u8], row: usize) -> Option<Bytes> {
         let key = scan.varint(end).ok()?;
         let key_place = at..scan.at;
         scan.at = at;
-        let is_strange = row.is_some_and(|row| is_of_another_type(row, key));
-        if is_strange {
+        let is_mismatched = row.is_some_and(|row| has_wrong_wire_type(row, key));
+        if is_mismatched {
             write_key(&mut copy[key_place], row?, key & 7)?;
             is_changed = true;
         }
         match scan.field(end).ok()? {
             Field::Plain => {}
-            Field::Bytes { number, end } => match row.and_then(|row| held(row, number)) {
-                Some(held) if !is_strange => levels.push(Level { row: Some(held), end }),
+            Field::Bytes { number, end } => match row.and_then(|row| child_row(row, number)) {
+                Some(child) if !is_mismatched => levels.push(Level { row: Some(child), end }),
                 _ => scan.at = end,
             },
-            // The number at a group's end would have to change with the one at its beginning.
-            Field::GroupBegin if is_strange => return None,
+            // The group's end tag would have to be renumbered together with its start tag.
+            Field::GroupBegin if is_mismatched => return None,
             Field::GroupBegin => levels.push(Level { row: None, end }),
             Field::GroupEnd => _ = levels.pop(),
         }
@@ -174,14 +173,14 @@ fn disguise(bytes: &[u8], row: usize) -> Option<Bytes> {
     is_changed.then(|| copy.into())
 }
 
-fn is_of_another_type(row: usize, key: u64) -> bool {
+fn has_wrong_wire_type(row: usize, key: u64) -> bool {
     let known = KINDS[row].iter().find(|(number, _)| u64::from(*number) == key >> 3);
     known.is_some_and(|(_, kinds)| kinds & 1 << (key & 7) == 0)
 }
 
-/// Writes a key, as long as the one that was there, with a number that the message has not.
+/// Overwrites a tag with one of the same length that has an unused field number.
 fn write_key(place: &mut [u8], row: usize, kind: u64) -> Option<()> {
-    // A message has fewer fields than these numbers.
+    // Every message has fewer fields than these limits.
     let longest = if place.len() == 1 { 15 } else { 255 };
     let is_free = |number: &u64| KINDS[row].iter().all(|(known, _)| u64::from(*known) != *number);
     let mut rest = (1..=longest).rev().find(is_free)? << 3 | kind;
@@ -193,13 +192,13 @@ fn write_key(place: &mut [u8], row: usize, kind: u64) -> Option<()> {
     Some(())
 }
 
-/// The row of the message that a field holds; `None` if it holds no message or is unknown.
-fn held(row: usize, number: u32) -> Option<usize> {
+/// The row of a field's message type; `None` if the field is unknown or not a message.
+fn child_row(row: usize, number: u32) -> Option<usize> {
     MESSAGES[row].1.iter().find(|(field, _)| *field == number).map(|(_, row)| *row)
 }
 
 enum Field {
-    /// A number; it has been passed.
+    /// A scalar, which has been skipped.
     Plain,
     /// A length-delimited field whose content comes next.
     Bytes {
@@ -221,17 +220,17 @@ impl Scan<'_> {
         let number = u32::try_from(key >> 3).unwrap_or(u32::MAX);
         match key & 7 {
             0 => _ = self.varint(end)?,
-            1 => self.pass(8, end)?,
+            1 => self.skip(8, end)?,
             2 => {
                 let length = self.varint(end)?;
                 let at = self.at;
-                self.pass(length, end)?;
+                self.skip(length, end)?;
                 let content_end = std::mem::replace(&mut self.at, at);
                 return Ok(Field::Bytes { number, end: content_end });
             }
             3 => return Ok(Field::GroupBegin),
             4 => return Ok(Field::GroupEnd),
-            5 => self.pass(4, end)?,
+            5 => self.skip(4, end)?,
             _ => return Err(self.malformed("unknown wire type")),
         }
         Ok(Field::Plain)
@@ -252,7 +251,7 @@ impl Scan<'_> {
         Err(self.malformed("a number is longer than 10 bytes"))
     }
 
-    fn pass(&mut self, count: u64, end: usize) -> Result<(), DecodeError> {
+    fn skip(&mut self, count: u64, end: usize) -> Result<(), DecodeError> {
         if count > (end - self.at) as u64 {
             return Err(self.malformed("the message ends inside a field"));
         }

@@ -1,4 +1,4 @@
-//! What the guard lets through fits into a small stack; the rest it refuses.
+//! Tests that accepted messages fit in a small stack, and that deeper ones are rejected.
 
 use super::*;
 use crate::access;
@@ -11,7 +11,7 @@ use crate::etcdserverpb::{
 use crate::mvccpb::KeyValue;
 use crate::testing::{Random, for_each_seed};
 
-/// A put inside of so many transactions, encoded from the inside out.
+/// A put nested in `txns` transactions, encoded from the inside out.
 fn put_in_txns(txns: usize) -> Vec<u8> {
     let put = PutRequest { key: Bytes::from_static(b"k"), ..Default::default() };
     let mut bytes = RequestOp { request: Some(Request::RequestPut(put)) }.encode_to_vec();
@@ -35,7 +35,7 @@ fn on_small_stack<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
     std::thread::Builder::new().stack_size(1 << 20).spawn(work).unwrap().join().unwrap()
 }
 
-/// Does everything that walks a value by recursion, and the visitor, which does not.
+/// Runs every recursive operation on the value, and the iterative traversal.
 fn exercise(txn: &TxnRequest) -> usize {
     let copy = txn.clone();
     assert!(copy == *txn);
@@ -48,8 +48,8 @@ fn exercise(txn: &TxnRequest) -> usize {
 }
 
 #[test]
-fn what_go_accepts_fits_into_a_small_stack() {
-    // 127 inside the outermost one; Go refuses the 128th for too many operations.
+fn deepest_request_go_accepts_fits_in_a_small_stack() {
+    // 127 nested in the outermost one; Go rejects the 128th for too many operations.
     on_small_stack(|| {
         let txn: TxnRequest = decode(put_in_txns(128)).unwrap();
         assert_eq!(exercise(&txn), 1);
@@ -57,53 +57,53 @@ fn what_go_accepts_fits_into_a_small_stack() {
 }
 
 #[test]
-fn the_deepest_that_passes_fits_into_a_small_stack() {
+fn deepest_accepted_request_fits_in_a_small_stack() {
     on_small_stack(|| {
         let deepest = (1..).take_while(|txns| decode::<TxnRequest>(put_in_txns(*txns)).is_ok());
         let txns = deepest.last().unwrap();
         assert!(txns > 128, "{txns}");
         let txn: TxnRequest = decode(put_in_txns(txns - 1)).unwrap();
         assert_eq!(exercise(&txn), 1);
-        let refused = decode::<TxnRequest>(put_in_txns(txns + 1));
-        assert_eq!(refused, Err(DecodeError::TooDeep { limit: NESTING_MAX }));
+        let rejected = decode::<TxnRequest>(put_in_txns(txns + 1));
+        assert_eq!(rejected, Err(DecodeError::TooDeep { limit: NESTING_MAX }));
     });
 }
 
 #[test]
-fn a_request_full_of_nesting_is_refused() {
+fn too_deeply_nested_request_is_rejected() {
     // Go's own decoder stops at 5000 transactions.
     let bytes = put_in_txns(4000);
     on_small_stack(|| {
-        let refused = decode::<TxnRequest>(bytes);
-        assert_eq!(refused, Err(DecodeError::TooDeep { limit: NESTING_MAX }));
+        let rejected = decode::<TxnRequest>(bytes);
+        assert_eq!(rejected, Err(DecodeError::TooDeep { limit: NESTING_MAX }));
     });
 }
 
 #[test]
-fn groups_count_as_levels_wherever_they_stand() {
+fn groups_count_as_levels_at_any_depth() {
     on_small_stack(|| {
         let groups = vec![0x0b; 1 << 20];
         assert!(matches!(decode::<KeyValue>(groups.clone()), Err(DecodeError::TooDeep { .. })));
         let inside = delimited(0x0a, &groups);
         assert!(matches!(decode::<WatchRequest>(inside), Err(DecodeError::TooDeep { .. })));
-        // Field 1 of a KeyValue is bytes: whatever they look like, they are no groups.
+        // Field 1 of a KeyValue is bytes, so its content is not scanned for groups.
         let key: KeyValue = decode(delimited(0x0a, &groups)).unwrap();
         assert_eq!(key.key, groups);
     });
 }
 
 #[test]
-fn an_unknown_group_is_passed_over() {
+fn unknown_group_is_skipped() {
     // Group 9 with a number and a group 10 in it, then field 4 (version) = 7.
     let bytes = vec![0x4b, 0x08, 0x01, 0x53, 0x54, 0x4c, 0x20, 0x07];
     assert_eq!(decode::<KeyValue>(bytes).unwrap().version, 7);
-    for damaged in [vec![0x4b, 0x08, 0x01], vec![0x4c], vec![0x4b, 0x4c, 0x4c]] {
-        assert!(matches!(decode::<KeyValue>(damaged), Err(DecodeError::Malformed { .. })));
+    for corrupt in [vec![0x4b, 0x08, 0x01], vec![0x4c], vec![0x4b, 0x4c, 0x4c]] {
+        assert!(matches!(decode::<KeyValue>(corrupt), Err(DecodeError::Malformed { .. })));
     }
 }
 
 #[test]
-fn a_sub_message_ends_with_what_holds_it() {
+fn field_cannot_extend_past_its_enclosing_message() {
     // Field 1 (header) of 2 bytes whose own field claims 5.
     let bytes = vec![0x0a, 0x02, 0x0a, 0x05, 0x00, 0x00, 0x00, 0x00, 0x00];
     let error = decode::<WatchResponse>(bytes).unwrap_err();
@@ -111,7 +111,7 @@ fn a_sub_message_ends_with_what_holds_it() {
 }
 
 #[test]
-fn the_guard_refuses_nothing_that_the_decoder_takes() {
+fn depth_check_accepts_everything_the_decoder_accepts() {
     for_each_seed(300, |random| {
         let txn = txn_request(random, 0);
         let bytes = txn.encode_to_vec();
@@ -165,27 +165,27 @@ fn compare(random: &mut Random) -> Compare {
 }
 
 #[test]
-fn a_request_s_field_of_another_type_is_one_that_nobody_knows() {
+fn request_field_with_the_wrong_wire_type_is_ignored() {
     use crate::etcdserverpb::{RangeRequest, TxnRequest, WatchCreateRequest};
-    // A number where the key is; text where the limit is, behind and before what is right.
+    // A varint in the key field; a string in the limit field, between valid fields.
     let range = decode_request::<RangeRequest>(&b"\x08\x05"[..]).unwrap();
     assert_eq!(range, RangeRequest::default());
     let range = decode_request::<RangeRequest>(&b"\x0a\x01a\x1a\x02zz\x20\x07"[..]).unwrap();
     assert_eq!((&range.key[..], range.limit, range.revision), (&b"a"[..], 0, 7));
-    // The same key in more bytes than it needs.
+    // The same tag in an overlong encoding.
     let range = decode_request::<RangeRequest>(&b"\x9a\x80\x00\x02zz\x20\x07"[..]).unwrap();
     assert_eq!((range.limit, range.revision), (0, 7));
-    // Within a message; and a number where a message is.
+    // Inside a sub-message, and a varint in a message field.
     let range = [b"\x12\x09\x0a\x07".as_slice(), b"\x0a\x01a\x1a\x02zz"].concat();
     let txn = decode_request::<TxnRequest>([b"\x08\x05".as_slice(), &range].concat()).unwrap();
     assert!(txn.compare.is_empty());
     assert_eq!(txn.success.len(), 1);
     assert!(txn.success[0].request.is_some());
-    // Numbers of a list may come either way.
+    // Repeated numbers may be packed or unpacked.
     for bytes in [&b"\x2a\x02\x00\x01"[..], b"\x28\x00\x28\x01"] {
         assert_eq!(decode_request::<WatchCreateRequest>(bytes).unwrap().filters, [0, 1]);
     }
-    // What is stored is not read like that, and what is no message at all is refused.
+    // Stored messages are decoded strictly, and malformed bytes are always rejected.
     assert!(decode::<RangeRequest>(&b"\x08\x05"[..]).is_err());
     assert!(decode_request::<RangeRequest>(&b"\x08"[..]).is_err());
     assert!(decode_request::<RangeRequest>(&b"\x0b\x0c"[..]).is_err());

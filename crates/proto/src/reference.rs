@@ -1,4 +1,4 @@
-//! The generated codec of raft's messages, as an independent reader for tests.
+//! The generated codec of raft's messages, as an independent decoder for tests.
 
 use crate::{snappb as file, walpb as wal};
 
@@ -15,17 +15,17 @@ package!(raftpb);
 package!(walpb);
 package!(snappb);
 
-use crate::raftpb as ours;
+use crate::raftpb as custom;
 
-/// The variant with a number that is known to be one.
+/// Converts a number that is known to be a valid enum value.
 fn known<T>(from_number: impl Fn(u64) -> Option<T>, number: i32) -> T {
     from_number(number as u64).expect("a known number")
 }
 
-impl From<raftpb::Entry> for ours::Entry {
+impl From<raftpb::Entry> for custom::Entry {
     fn from(entry: raftpb::Entry) -> Self {
         Self {
-            entry_type: known(ours::EntryType::from_number, entry.r#type() as i32),
+            entry_type: known(custom::EntryType::from_number, entry.r#type() as i32),
             term: entry.term(),
             index: entry.index(),
             data: entry.data.unwrap_or_default(),
@@ -33,13 +33,13 @@ impl From<raftpb::Entry> for ours::Entry {
     }
 }
 
-impl From<raftpb::HardState> for ours::HardState {
+impl From<raftpb::HardState> for custom::HardState {
     fn from(state: raftpb::HardState) -> Self {
         Self { term: state.term(), vote: state.vote(), commit: state.commit() }
     }
 }
 
-impl From<raftpb::ConfState> for ours::ConfState {
+impl From<raftpb::ConfState> for custom::ConfState {
     fn from(state: raftpb::ConfState) -> Self {
         Self {
             auto_leave: state.auto_leave(),
@@ -51,7 +51,7 @@ impl From<raftpb::ConfState> for ours::ConfState {
     }
 }
 
-impl From<raftpb::SnapshotMetadata> for ours::SnapshotMetadata {
+impl From<raftpb::SnapshotMetadata> for custom::SnapshotMetadata {
     fn from(metadata: raftpb::SnapshotMetadata) -> Self {
         Self {
             index: metadata.index(),
@@ -61,7 +61,7 @@ impl From<raftpb::SnapshotMetadata> for ours::SnapshotMetadata {
     }
 }
 
-impl From<raftpb::Snapshot> for ours::Snapshot {
+impl From<raftpb::Snapshot> for custom::Snapshot {
     fn from(snapshot: raftpb::Snapshot) -> Self {
         Self {
             data: snapshot.data.unwrap_or_default(),
@@ -70,11 +70,11 @@ impl From<raftpb::Snapshot> for ours::Snapshot {
     }
 }
 
-impl From<raftpb::Message> for ours::Message {
+impl From<raftpb::Message> for custom::Message {
     fn from(message: raftpb::Message) -> Self {
-        let snapshot = message.snapshot.clone().map(ours::Snapshot::from);
+        let snapshot = message.snapshot.clone().map(custom::Snapshot::from);
         Self {
-            message_type: known(ours::MessageType::from_number, message.r#type() as i32),
+            message_type: known(custom::MessageType::from_number, message.r#type() as i32),
             to: message.to(),
             from: message.from(),
             term: message.term(),
@@ -92,29 +92,29 @@ impl From<raftpb::Message> for ours::Message {
     }
 }
 
-impl From<raftpb::ConfChange> for ours::ConfChange {
+impl From<raftpb::ConfChange> for custom::ConfChange {
     fn from(change: raftpb::ConfChange) -> Self {
         Self {
             id: change.id(),
-            change_type: known(ours::ConfChangeType::from_number, change.r#type() as i32),
+            change_type: known(custom::ConfChangeType::from_number, change.r#type() as i32),
             node_id: change.node_id(),
             context: change.context.unwrap_or_default(),
         }
     }
 }
 
-impl From<raftpb::ConfChangeSingle> for ours::ConfChangeSingle {
+impl From<raftpb::ConfChangeSingle> for custom::ConfChangeSingle {
     fn from(change: raftpb::ConfChangeSingle) -> Self {
-        let change_type = known(ours::ConfChangeType::from_number, change.r#type() as i32);
+        let change_type = known(custom::ConfChangeType::from_number, change.r#type() as i32);
         Self { change_type, node_id: change.node_id() }
     }
 }
 
-impl From<raftpb::ConfChangeV2> for ours::ConfChangeV2 {
+impl From<raftpb::ConfChangeV2> for custom::ConfChangeV2 {
     fn from(change: raftpb::ConfChangeV2) -> Self {
         let transition = change.transition() as i32;
         Self {
-            transition: known(ours::ConfChangeTransition::from_number, transition),
+            transition: known(custom::ConfChangeTransition::from_number, transition),
             changes: change.changes.into_iter().map(Into::into).collect(),
             context: change.context.unwrap_or_default(),
         }

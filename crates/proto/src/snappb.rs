@@ -1,6 +1,6 @@
-//! The frame of a `.snap` file (spec/snap.md 4.1).
+//! The envelope of a `.snap` file (`docs/formats/snapshot.md`).
 //!
-//! Knows its bytes; computes and checks no CRC.
+//! This module only encodes and decodes it; it neither computes nor checks the CRC.
 
 use bytes::Bytes;
 
@@ -10,7 +10,7 @@ use crate::wire::{Fields, Sink, Value, codec};
 /// A snapshot with its checksum. CRC 0 or no data means an empty snapshot.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Snapshot {
-    /// CRC-32C of `data`, not chained to anything.
+    /// The CRC-32C of `data` alone, not chained.
     pub crc: u32,
     /// An encoded [`raftpb::Snapshot`](crate::raftpb::Snapshot).
     pub data: Bytes,

@@ -5,13 +5,13 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use bytes::Bytes;
 use env::{Rng, SeededRng};
 
-/// How many seeds a property test runs: `PROTO_SEEDS`, else the number given.
+/// The seeds that a property test runs: `PROTO_SEEDS` of them, or `default`.
 pub fn seeds(default: u64) -> std::ops::Range<u64> {
     let wanted = std::env::var("PROTO_SEEDS").ok().and_then(|text| text.parse().ok());
     0..wanted.unwrap_or(default)
 }
 
-/// Runs a property for every seed and names the seed that fails.
+/// Runs a property for every seed and reports the seed that fails.
 pub fn for_each_seed(default: u64, property: impl Fn(&mut Random)) {
     for seed in seeds(default) {
         let one = AssertUnwindSafe(|| property(&mut Random(SeededRng::new(seed))));
@@ -19,7 +19,7 @@ pub fn for_each_seed(default: u64, property: impl Fn(&mut Random)) {
     }
 }
 
-/// Values that are often at an edge.
+/// Generates random values, biased towards edge cases.
 pub struct Random(SeededRng);
 
 impl Random {
@@ -31,7 +31,7 @@ impl Random {
         self.below(2) == 1
     }
 
-    /// Zero, small, or anything, with every length on the wire about as likely.
+    /// Zero, small, near the maximum, or of a roughly uniform encoded length.
     pub fn number(&mut self) -> u64 {
         match self.below(4) {
             0 => 0,
@@ -69,7 +69,7 @@ impl Random {
         (0..length).map(|_| make(self)).collect()
     }
 
-    /// The bytes with some of them changed, dropped, doubled or cut off.
+    /// A copy of the bytes with a few changed, dropped or inserted, or truncated.
     pub fn mutated(&mut self, bytes: &[u8]) -> Vec<u8> {
         let mut bytes = bytes.to_vec();
         for _ in 0..=self.below(3) {
@@ -87,7 +87,7 @@ impl Random {
     }
 }
 
-/// The bytes of a hexadecimal text; spaces are passed over.
+/// Decodes hexadecimal text, ignoring spaces.
 pub fn unhex(text: &str) -> Vec<u8> {
     let digits: Vec<u8> = text.bytes().filter(|byte| *byte != b' ').collect();
     let byte = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap();

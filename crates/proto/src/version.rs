@@ -1,37 +1,36 @@
-//! The versions that this server speaks, and etcd's way to write a version.
+//! The versions that this server implements, and etcd's version format.
 //!
-//! Knows no rule about which versions go together.
+//! Compatibility rules between versions are not in this module.
 
 use std::fmt;
 use std::str::FromStr;
 
-/// The server version that clients are told.
+/// The server version reported to clients.
 pub const SERVER: Version = Version::new(3, 7, 1);
 
-/// The lowest cluster version that this server works in, as it is told to peers. It means
-/// "undecided" as a cluster version.
+/// The minimum cluster version, as advertised to peers. As a cluster version, it means "undecided".
 pub const MIN_CLUSTER: Version = Version::new(3, 0, 0);
 
-/// The version of the client API: the server's without its patch.
+/// The client API version: the server version without its patch number.
 pub const API: &str = "3.7";
 
-/// The first version in which members may differ from each other in what they store.
+/// The first version in which members may differ in what they store.
 pub const V3_5: Version = Version::new(3, 5, 0);
 
-/// The first version with a storage version of its own.
+/// The first version that records a storage version.
 pub const V3_6: Version = Version::new(3, 6, 0);
 
-/// The level that is spoken here.
+/// The minor version that this server implements.
 pub const V3_7: Version = Version::new(3, 7, 0);
 
-/// A version such as `3.5.16`. Prints as Go's does.
+/// A version such as `3.5.16`. Formats like Go's.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash, Default)]
 pub struct Version {
-    /// Changes what is stored and spoken, incompatibly.
+    /// Increases with incompatible changes to storage or protocols.
     pub major: u64,
-    /// Changes what is stored and spoken.
+    /// Increases with changes to storage or protocols.
     pub minor: u64,
-    /// Changes neither.
+    /// Increases with changes that affect neither.
     pub patch: u64,
 }
 
@@ -42,7 +41,7 @@ impl Version {
         Self { major, minor, patch }
     }
 
-    /// The version with patch 0: cluster and storage versions have no other.
+    /// The version with patch 0, which cluster and storage versions always have.
     #[must_use]
     pub const fn without_patch(self) -> Self {
         Self { patch: 0, ..self }
@@ -55,15 +54,16 @@ impl fmt::Display for Version {
     }
 }
 
-/// A text is no version.
+/// The text is not a valid version.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{text} is not in dotted-tri format")]
 pub struct ParseError {
     text: String,
 }
 
-/// Takes what go-semver takes: three numbers with dots between, with or without a pre-release and
-/// build data behind (`3.6.0-rc.4+git`), which are dropped since no rule of etcd's looks at them.
+/// Accepts what go-semver accepts: three dot-separated numbers, optionally followed by a
+/// pre-release and build metadata (`3.6.0-rc.4+git`). Those are dropped, because no rule in etcd
+/// uses them.
 impl FromStr for Version {
     type Err = ParseError;
 
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn versions_read_and_print() {
+    fn versions_parse_and_format() {
         for text in ["3.5.0", "3.7.1", "0.0.0", "10.20.30"] {
             assert_eq!(text.parse::<Version>().unwrap().to_string(), text);
         }
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn other_texts_are_no_versions() {
+    fn invalid_versions_are_rejected() {
         let texts = [
             "",
             "3",

@@ -1,6 +1,7 @@
-//! Records of the write-ahead log (spec/wal.md 3.2).
+//! WAL records (`docs/formats/wal.md`).
 //!
-//! Knows the bytes of a record, not its frame, nor the CRC chain, nor what a type means.
+//! This module encodes and decodes a record. Framing, the CRC chain and the meaning of each type
+//! are handled elsewhere.
 
 use bytes::{BufMut, Bytes};
 
@@ -11,11 +12,11 @@ use crate::wire::{self, Fields, Sink, Value, codec};
 /// One record. Type and CRC are always written.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Record {
-    /// What `data` is: one of the constants here, or a value of a version to come.
+    /// The type of `data`: one of this type's constants, or a value from a future version.
     pub record_type: i64,
     /// CRC-32C over the data of all records up to and including this one.
     pub crc: u32,
-    /// The content. `None`, and only that, is left out of the encoding.
+    /// The payload. Only `None` is omitted from the encoding; empty data is written.
     pub data: Option<Bytes>,
 }
 
@@ -51,28 +52,28 @@ impl Fields for Record {
     }
 }
 
-/// A [`Record`] that is to be written and whose data is elsewhere.
+/// A [`Record`] for encoding that borrows its data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct BorrowedRecord<'a> {
-    /// As in [`Record`].
+    /// The type of `data`; see [`Record::record_type`].
     pub record_type: i64,
-    /// As in [`Record`].
+    /// The chained checksum; see [`Record::crc`].
     pub crc: u32,
-    /// As in [`Record`].
+    /// The payload; see [`Record::data`].
     pub data: Option<&'a [u8]>,
 }
 
 impl BorrowedRecord<'_> {
-    /// How many bytes [`encode`](Self::encode) writes.
+    /// The number of bytes that [`encode`](Self::encode) writes.
     #[must_use]
     pub fn encoded_len(&self) -> usize {
         wire::length_of(|out| self.write(out))
     }
 
-    /// Writes the record, byte for byte as Go does.
+    /// Encodes the record, byte for byte as Go does.
     ///
     /// # Panics
-    /// If the buffer neither has room nor grows. `Vec` and `BytesMut` grow.
+    /// If the buffer is too small and cannot grow. `Vec` and `BytesMut` can grow.
     pub fn encode(&self, out: &mut impl BufMut) {
         self.write(&mut wire::Encoder::new(out));
     }
@@ -86,7 +87,7 @@ impl BorrowedRecord<'_> {
     }
 }
 
-/// Says that a snapshot was taken at a position.
+/// Records in the WAL that a snapshot was taken at an index.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Snapshot {
     /// The last index that the snapshot covers.

@@ -1,43 +1,42 @@
-//! The protobuf wire format for the messages whose bytes have to be Go's to the letter.
+//! A protobuf codec for the messages whose bytes must match Go's exactly.
 //!
-//! A message describes itself twice: [`Fields::write`] names its fields in the order in which Go
-//! writes them, [`Fields::merge_field`] takes them in any order. Lengths, nesting, unknown fields
-//! and damaged bytes are dealt with here, once.
+//! Each message implements two methods: [`Fields::write`] emits its fields in Go's order, and
+//! [`Fields::merge_field`] accepts them in any order. This module handles lengths, nesting, unknown
+//! fields and malformed input for all of them, and defines no message itself.
 //!
-//! Does not know any message.
-//!
-//! Invariants: `encoded_len` is the length of what `encode` writes; a reader never looks beyond its
-//! end, and `at <= end <= bytes.len()`; decoding allocates for elements that are really there.
+//! Invariants: `encoded_len` equals the length that `encode` writes; a reader never reads past its
+//! end, and `at <= end <= bytes.len()`; decoding allocates only for elements that are present in
+//! the input.
 
 use bytes::{BufMut, Bytes};
 
-/// How deep messages may lie in each other. Raft's own never go beyond 6.
+/// The maximum nesting depth of messages. Raft's messages never exceed 6.
 const NESTING_MAX: u32 = 16;
 
-/// Why bytes are not the message that they should be.
+/// Why a message could not be decoded.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum DecodeError {
-    /// They don't follow the wire format, or a field has another type.
+    /// The bytes violate the wire format, or a field has the wrong wire type.
     #[error("malformed message at byte {offset}: {reason}")]
     Malformed {
-        /// Where, from the first byte of the outermost message.
+        /// The byte offset from the start of the outermost message.
         offset: usize,
-        /// What was found there.
+        /// What is wrong at that offset.
         reason: &'static str,
     },
-    /// Messages lie deeper in each other than is safe to read.
+    /// Messages are nested too deeply to decode safely.
     #[error("message is nested more than {limit} levels deep")]
     TooDeep {
-        /// How many levels are allowed, the outermost message included.
+        /// The maximum depth, including the outermost message.
         limit: u32,
     },
-    /// The generated decoder refused them.
+    /// The generated decoder rejected the bytes.
     #[error("{0}")]
     Refused(#[from] prost::DecodeError),
 }
 
 impl DecodeError {
-    /// Whether a text field holds what is no text.
+    /// Whether the error is invalid UTF-8 in a string field.
     #[must_use]
     pub fn is_of_text(&self) -> bool {
         matches!(self, Self::Refused(error) if error.to_string().contains("UTF-8"))
@@ -46,24 +45,24 @@ impl DecodeError {
 
 /// A message in this module's codec.
 pub(crate) trait Fields: Default {
-    /// Names every field that is to be written, in order.
+    /// Emits every field to be encoded, in order.
     fn write(&self, out: &mut impl Sink);
 
-    /// Takes a field; an unknown one is passed over. A message field that comes twice is merged, a
-    /// scalar one replaced.
+    /// Merges one field, skipping unknown ones. If a field occurs twice, a message is merged and a
+    /// scalar is replaced.
     fn merge_field(&mut self, number: u32, value: Value<'_>) -> Result<(), DecodeError>;
 
-    /// Called when all fields are in.
+    /// Called after the last field is merged.
     fn finish(&mut self) {}
 }
 
-/// Takes the fields of a message: to write them, or to add up their length.
+/// Receives the fields of a message, either to encode them or to sum their lengths.
 pub(crate) trait Sink {
     fn varint(&mut self, number: u32, value: u64);
     fn bytes(&mut self, number: u32, value: &[u8]);
     fn message(&mut self, number: u32, message: &impl Fields);
 
-    /// A field that is left out when there is nothing in it, as Go leaves out nil.
+    /// Emits a bytes field unless it is empty, as Go omits nil.
     fn nonempty_bytes(&mut self, number: u32, value: &[u8]) {
         if !value.is_empty() {
             self.bytes(number, value);
@@ -82,19 +81,19 @@ pub(crate) fn encoded_len(message: &impl Fields) -> usize {
     length_of(|length| message.write(length))
 }
 
-/// The length of what the function writes.
+/// The encoded length of the fields that `write` emits.
 pub(crate) fn length_of(write: impl FnOnce(&mut Length)) -> usize {
     let mut length = Length(0);
     write(&mut length);
     length.0
 }
 
-/// Writes a message. The buffer has to have room or to grow, else it panics.
+/// Encodes a message. Panics if the buffer is too small and cannot grow.
 pub(crate) fn encode(message: &impl Fields, out: &mut impl BufMut) {
     message.write(&mut Encoder::new(out));
 }
 
-/// Reads a message that fills the bytes exactly. Byte fields of the result share `bytes`.
+/// Decodes a message that spans all of `bytes`. The result's bytes fields share its memory.
 pub(crate) fn decode<M: Fields>(bytes: &Bytes) -> Result<M, DecodeError> {
     let mut message = M::default();
     let reader = Reader { bytes, at: 0, end: bytes.len(), nesting: 1 };
@@ -109,12 +108,12 @@ const GROUP_BEGIN: u32 = 3;
 const GROUP_END: u32 = 4;
 const FIXED32: u32 = 5;
 
-/// The length of a number's variable-length encoding: 1 to 10.
+/// The length of a varint: 1 to 10 bytes.
 pub(crate) const fn varint_len(value: u64) -> usize {
     (70 - (value | 1).leading_zeros() as usize) / 7
 }
 
-/// Adds up the length of fields.
+/// A sink that sums the encoded lengths of fields.
 pub(crate) struct Length(usize);
 
 impl Length {
@@ -141,7 +140,7 @@ impl Sink for Length {
     }
 }
 
-/// Writes fields.
+/// A sink that encodes fields into a buffer.
 pub(crate) struct Encoder<'a, B> {
     out: &'a mut B,
 }
@@ -183,7 +182,7 @@ impl<B: BufMut> Sink for Encoder<'_, B> {
     }
 }
 
-/// The value of a field as it stands on the wire.
+/// A field's undecoded value.
 pub(crate) enum Value<'a> {
     Varint {
         value: u64,
@@ -208,7 +207,7 @@ impl<'a> Value<'a> {
         Ok(self.varint()? != 0)
     }
 
-    /// A number that names something, through the function that knows the names.
+    /// Decodes an enum value with the given conversion.
     pub(crate) fn named<T>(self, known: impl Fn(u64) -> Option<T>) -> Result<T, DecodeError> {
         let offset = self.offset();
         known(self.varint()?).ok_or(DecodeError::Malformed { offset, reason: "unknown enum value" })
@@ -231,7 +230,7 @@ impl<'a> Value<'a> {
         Ok(message)
     }
 
-    /// An element of a repeated number, or several of them packed.
+    /// Appends one element of a repeated number, or several packed ones.
     pub(crate) fn push_varints(self, into: &mut Vec<u64>) -> Result<(), DecodeError> {
         match self {
             Self::Varint { value, .. } => into.push(value),
@@ -264,7 +263,7 @@ impl<'a> Value<'a> {
     }
 }
 
-/// A part of the input that is to be read.
+/// A cursor over a range of the input.
 pub(crate) struct Reader<'a> {
     bytes: &'a Bytes,
     at: usize,
@@ -345,8 +344,8 @@ impl<'a> Reader<'a> {
         Ok(Reader { bytes: self.bytes, at, end: self.at, nesting: self.nesting + 1 })
     }
 
-    /// Passes over a value of a type that no message here has; groups within groups are counted,
-    /// not descended into.
+    /// Skips a value of a wire type that no message here uses. Nested groups are counted instead of
+    /// recursed into.
     fn skip(&mut self, wire_type: u32) -> Result<(), DecodeError> {
         let mut open_groups = 0_usize;
         let mut wire_type = wire_type;
@@ -368,25 +367,25 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Gives a message its codec: `encoded_len`, `encode`, `encode_to_vec`, `decode`.
+/// Implements `encoded_len`, `encode`, `encode_to_vec` and `decode` for messages.
 macro_rules! codec {
     ($($message:ty),+ $(,)?) => {$(
         impl $message {
-            /// How many bytes [`encode`](Self::encode) writes.
+            /// The number of bytes that [`encode`](Self::encode) writes.
             #[must_use]
             pub fn encoded_len(&self) -> usize {
                 $crate::wire::encoded_len(self)
             }
 
-            /// Writes the message, byte for byte as Go does.
+            /// Encodes the message, byte for byte as Go does.
             ///
             /// # Panics
-            /// If the buffer neither has room nor grows. `Vec` and `BytesMut` grow.
+            /// If the buffer is too small and cannot grow. `Vec` and `BytesMut` can grow.
             pub fn encode(&self, out: &mut impl bytes::BufMut) {
                 $crate::wire::encode(self, out);
             }
 
-            /// The message in an allocation of exactly its size.
+            /// Encodes the message into an exactly sized allocation.
             #[must_use]
             pub fn encode_to_vec(&self) -> Vec<u8> {
                 let mut out = Vec::with_capacity(self.encoded_len());
@@ -394,12 +393,11 @@ macro_rules! codec {
                 out
             }
 
-            /// Reads a message that fills the bytes exactly. Fields may come in any order or be
-            /// missing; unknown ones are passed over. Byte fields of the result share the memory
-            /// of `bytes`.
+            /// Decodes a message that spans all of `bytes`. Fields may be in any order or missing;
+            /// unknown ones are skipped. The result's bytes fields share the memory of `bytes`.
             ///
             /// # Errors
-            /// If the bytes are no such message.
+            /// If the bytes are not a valid encoding of this message.
             pub fn decode(bytes: impl Into<bytes::Bytes>) -> Result<Self, $crate::DecodeError> {
                 $crate::wire::decode(&bytes.into())
             }
@@ -408,7 +406,7 @@ macro_rules! codec {
 }
 pub(crate) use codec;
 
-/// Gives an enum the function from its wire number.
+/// Implements `from_number` for an enum.
 macro_rules! from_number {
     ($name:ident { $($variant:ident),+ $(,)? }) => {
         impl $name {

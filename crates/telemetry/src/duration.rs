@@ -8,7 +8,7 @@ use std::time::Duration;
 pub struct GoDuration(pub i64);
 
 impl From<Duration> for GoDuration {
-    /// Durations beyond 292 years become the longest one.
+    /// Saturates at about 292 years.
     fn from(duration: Duration) -> Self {
         Self(i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX))
     }
@@ -30,7 +30,7 @@ impl fmt::Display for GoDuration {
     }
 }
 
-/// Hours and minutes where there are any, then seconds with their fraction.
+/// Writes hours and minutes, if any, then seconds with their fraction.
 fn write_clock(f: &mut fmt::Formatter<'_>, nanos: u64) -> fmt::Result {
     let seconds = nanos / 1_000_000_000;
     let (hours, minutes) = (seconds / 3600, seconds / 60 % 60);

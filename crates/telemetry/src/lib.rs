@@ -1,16 +1,16 @@
-//! Metrics and logs for every crate.
+//! Metrics and logging for every crate.
 //!
-//! [`Registry`] holds the metrics of one server and prints them as Prometheus text, with numbers
-//! written as Go writes them. [`Logger`] is a `tracing` layer that prints lines as zap does; crates
-//! log with `tracing`'s macros and know nothing of it.
+//! [`Registry`] holds the metrics of one server and renders them as Prometheus text, with numbers
+//! formatted as in Go. [`Logger`] is a `tracing` layer that prints lines as zap does; crates log
+//! with `tracing`'s macros and do not depend on the layer.
 //!
-//! Does not know: any clock (the binary hands in a [`TimeSource`]), any file (the binary hands in
-//! sinks), HTTP, or the names of etcd's metrics (each crate declares its own).
+//! The crate has no clock (the binary supplies a [`TimeSource`]), no files (the binary supplies
+//! sinks), no HTTP, and none of etcd's metric names (each crate declares its own).
 //!
-//! Log fields: names are etcd's, in quotes where they hold a dash
-//! (`tracing::info!("local-member-id" = %id, "published")`). A name that ends in `[]` carries JSON
-//! text that is printed as it stands (see [`json_strings`]). The field `zap-level` replaces the
-//! level's name (`tracing` has none above `error`).
+//! Log fields use etcd's names, quoted if they contain a dash (`tracing::info!("local-member-id" =
+//! %id, "published")`). A name that ends in `[]` carries JSON that is printed verbatim (see
+//! [`json_strings`]). The field `zap-level` overrides the level's name, because `tracing` has no
+//! level above `error`.
 
 mod duration;
 mod log;

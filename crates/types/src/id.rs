@@ -1,4 +1,4 @@
-//! Numbers with a meaning: raft positions, member, cluster and lease identities.
+//! Newtypes for raft indexes and terms, and for member, cluster and lease ids.
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ macro_rules! number {
         pub struct $name(pub $inner);
 
         impl $name {
-            /// The plain number.
+            /// The underlying number.
             #[must_use]
             pub const fn get(self) -> $inner {
                 self.0
@@ -39,7 +39,7 @@ macro_rules! decimal {
     };
 }
 
-/// Printed as etcd prints ids: lower-case hexadecimal without leading zeros.
+/// Formats ids as etcd does: lower-case hexadecimal without leading zeros.
 macro_rules! hexadecimal {
     ($name:ident) => {
         impl fmt::Display for $name {
@@ -61,7 +61,7 @@ number!(
 decimal!(Index);
 
 impl Index {
-    /// The position after this one.
+    /// The next index.
     ///
     /// # Panics
     /// At `u64::MAX`, which no log reaches.
@@ -77,25 +77,25 @@ number!(
 decimal!(Term);
 
 number!(
-    /// A member's identity in its cluster. 0 means "none".
+    /// A member's id within its cluster. 0 means "none".
     MemberId, u64);
 hexadecimal!(MemberId);
 
 number!(
-    /// A cluster's identity.
+    /// A cluster's id.
     ClusterId, u64);
 hexadecimal!(ClusterId);
 
 number!(
-    /// A lease's identity. 0 means "no lease".
+    /// A lease's id. 0 means "no lease".
     LeaseId, i64);
 hexadecimal!(LeaseId);
 
 impl LeaseId {
-    /// "No lease": what a key without one carries.
+    /// The lease id of a key that has no lease.
     pub const NONE: Self = Self(0);
 
-    /// Whether this names a lease at all.
+    /// Whether this is the id of a lease, as opposed to [`NONE`](Self::NONE).
     #[must_use]
     pub const fn is_some(self) -> bool {
         self.0 != 0

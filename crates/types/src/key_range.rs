@@ -2,15 +2,16 @@
 
 use bytes::Bytes;
 
-/// The keys that a request names.
+/// The keys that a request selects.
 ///
-/// etcd's rule (KV API): no `range_end` names one key; `range_end == "\0"` names every key from
-/// `key` on; `key == "\0"` with `range_end == "\0"` names all keys; else `[key, range_end)`.
+/// etcd's rule (KV API): an empty `range_end` selects one key; `range_end == "\0"` selects every
+/// key from `key` on; `key == "\0"` with `range_end == "\0"` selects all keys; otherwise the range
+/// is `[key, range_end)`.
 #[derive(Clone, PartialEq, Eq, Debug, Hash)]
 pub enum KeyRange {
     /// One key.
     Key(Bytes),
-    /// `[start, end)`; may be empty when `end <= start`.
+    /// `[start, end)`; empty if `end <= start`.
     Range(Bytes, Bytes),
     /// Every key at or after the start.
     From(Bytes),
@@ -19,7 +20,7 @@ pub enum KeyRange {
 }
 
 impl KeyRange {
-    /// Reads the wire's two fields.
+    /// Parses a request's `key` and `range_end` fields.
     #[must_use]
     pub fn parse(key: Bytes, range_end: Bytes) -> Self {
         match (&key[..], &range_end[..]) {
@@ -39,8 +40,8 @@ impl KeyRange {
         }
     }
 
-    /// The end (exclusive); `None` when there is none. For [`Key`](Self::Key) there is no bytes
-    /// form without an allocation: use [`contains`](Self::contains).
+    /// The exclusive end; `None` if the range is unbounded. Also `None` for [`Key`](Self::Key),
+    /// whose end would need an allocation; use [`contains`](Self::contains) instead.
     #[must_use]
     pub fn end(&self) -> Option<&[u8]> {
         match self {
@@ -49,7 +50,7 @@ impl KeyRange {
         }
     }
 
-    /// Whether the range names this key.
+    /// Whether `key` is in the range.
     #[must_use]
     pub fn contains(&self, key: &[u8]) -> bool {
         match self {
@@ -60,7 +61,7 @@ impl KeyRange {
         }
     }
 
-    /// Whether some key is named by both.
+    /// Whether the two ranges have a key in common.
     #[must_use]
     pub fn overlaps(&self, other: &Self) -> bool {
         match (self, other) {
@@ -72,7 +73,7 @@ impl KeyRange {
         }
     }
 
-    /// Whether every key that `other` names is named by `self`.
+    /// Whether every key in `other` is also in `self`.
     #[must_use]
     pub fn covers(&self, other: &Self) -> bool {
         match (self, other) {
@@ -83,7 +84,7 @@ impl KeyRange {
                     && match (self.end(), other.end()) {
                         (None, _) => true,
                         (Some(_), None) => false,
-                        (Some(mine), Some(its)) => its <= mine,
+                        (Some(own_end), Some(other_end)) => other_end <= own_end,
                     }
             }
         }
@@ -99,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn the_wire_forms() {
+    fn parse_handles_every_wire_form() {
         assert_eq!(parse("a", ""), KeyRange::Key(Bytes::from_static(b"a")));
         assert_eq!(parse("\0", ""), KeyRange::Key(Bytes::from_static(b"\0")));
         assert_eq!(parse("\0", "\0"), KeyRange::All);
@@ -131,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn covering() {
+    fn covers_requires_every_key_of_the_other_range() {
         assert!(parse("a", "c").covers(&parse("b", "c")));
         assert!(!parse("a", "c").covers(&parse("b", "\0")));
         assert!(parse("a", "\0").covers(&parse("b", "\0")));

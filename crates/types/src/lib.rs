@@ -1,9 +1,9 @@
-//! The identifiers and ranges that every layer speaks: newtypes without behaviour of their own.
+//! The ids and ranges that all layers share: newtypes with no behaviour of their own.
 //!
-//! Knows nothing of protobuf, files or threads.
+//! The crate knows nothing of protobuf, files or threads.
 //!
-//! Invariants: a [`KeyRange`] is parsed once at the edge ([`KeyRange::parse`]); nothing behind it
-//! sees raw `range_end` bytes.
+//! Invariant: a [`KeyRange`] is parsed once, at the API boundary ([`KeyRange::parse`]); no later
+//! layer sees raw `range_end` bytes.
 
 mod id;
 mod key_range;

@@ -1,4 +1,4 @@
-//! Revisions and their stored form (spec/schema.md 2.1).
+//! Revisions and their stored form (`docs/formats/schema.md`).
 
 use std::fmt;
 
@@ -7,9 +7,9 @@ use std::fmt;
 /// `main` starts at 1 for an empty store; the first write is `2_0`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Revision {
-    /// The transaction.
+    /// The revision of the transaction.
     pub main: i64,
-    /// The change inside the transaction, from 0, in the order of execution.
+    /// The position of the change within the transaction, from 0, in execution order.
     pub sub: i64,
 }
 
@@ -32,14 +32,14 @@ impl fmt::Debug for Revision {
 pub struct RecordKey {
     /// The record's revision.
     pub revision: Revision,
-    /// The record marks a deletion.
+    /// Whether the record marks a deletion.
     pub tombstone: bool,
 }
 
 impl RecordKey {
     /// Length of a stored key of a put: `u64 BE main, '_', u64 BE sub`.
     pub const PUT_LEN: usize = 17;
-    /// Length of a stored key of a tombstone: a put's with `'t'` behind.
+    /// Length of a stored key of a tombstone: a put's key followed by `'t'`.
     pub const TOMBSTONE_LEN: usize = 18;
 
     /// The 17 bytes of a revision, as stored (also the values of `scheduledCompactRev` and
@@ -52,7 +52,7 @@ impl RecordKey {
         bytes
     }
 
-    /// The stored bytes: an array whose first [`len`](Self::len) bytes count.
+    /// The stored bytes, in the first [`len`](Self::len) bytes of the array.
     #[must_use]
     pub fn to_bytes(self) -> [u8; Self::TOMBSTONE_LEN] {
         let mut bytes = [b't'; Self::TOMBSTONE_LEN];
@@ -60,14 +60,14 @@ impl RecordKey {
         bytes
     }
 
-    /// How many of [`to_bytes`](Self::to_bytes) count: 17, or 18 for a tombstone.
+    /// The length of the stored key: 17, or 18 for a tombstone.
     #[must_use]
     #[allow(clippy::len_without_is_empty)]
     pub const fn len(self) -> usize {
         if self.tombstone { Self::TOMBSTONE_LEN } else { Self::PUT_LEN }
     }
 
-    /// Reads a stored key; `None` if it is not one.
+    /// Parses a stored key; `None` if it is malformed.
     #[must_use]
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         let tombstone = match bytes.len() {
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn record_keys_read_back() {
+    fn record_keys_round_trip() {
         for tombstone in [false, true] {
             let key = RecordKey { revision: Revision::new(0x0102, 3), tombstone };
             let bytes = key.to_bytes();
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tombstone_sorts_behind_its_revision() {
+    fn tombstone_sorts_after_the_put_of_its_revision() {
         let put = RecordKey { revision: Revision::new(7, 1), tombstone: false };
         let tombstone = RecordKey { tombstone: true, ..put };
         assert!(put.to_bytes()[..17] < tombstone.to_bytes()[..18]);
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn other_bytes_are_no_record_key() {
+    fn malformed_record_keys_are_rejected() {
         let mut bytes = RecordKey { revision: Revision::new(7, 1), tombstone: true }.to_bytes();
         assert_eq!(RecordKey::parse(&bytes[..16]), None);
         bytes[17] = b'x';

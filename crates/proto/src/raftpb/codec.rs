@@ -1,8 +1,9 @@
-//! The bytes of raft's messages: those of Go 3.5 (spec/wal.md 3.2, spec/snap.md 4.1, spec/peer.md
-//! 5.4), with two differences that every version reads: a message has a snapshot field only when it
-//! has a snapshot (as 3.6 and 3.7), and a vote field only when that is not zero.
+//! The encoding of raft's messages. It matches etcd 3.5 (`docs/formats/wal.md`,
+//! `docs/formats/snapshot.md`, `docs/formats/peer.md`), with two differences that every version
+//! accepts: the snapshot field is written only if there is a snapshot (as in 3.6 and 3.7), and the
+//! vote field only if it is not zero.
 //!
-//! Invariant: scalar fields are always written, zero or not; byte fields only when not empty.
+//! Invariant: scalar fields are always written, even if zero; bytes fields only if not empty.
 
 use crate::DecodeError;
 use crate::wire::{Fields, Sink, Value, codec, from_number};

@@ -1,4 +1,4 @@
-//! Random, damaged and unusual bytes against the hand-written codec.
+//! Tests of the custom codec with random, corrupt and unusual input.
 
 use prost::Message as _;
 
@@ -84,7 +84,7 @@ fn record(random: &mut Random) -> walpb::Record {
     walpb::Record { record_type, crc, data: random.option(Random::bytes) }
 }
 
-/// Checks that a value is read back, and that the generated codec reads the same from its bytes.
+/// Checks that a value round-trips, and that the generated codec decodes the same value.
 macro_rules! assert_round_trip {
     ($value:expr, $type:ty, $reference:ty) => {{
         let value: $type = $value;
@@ -97,8 +97,9 @@ macro_rules! assert_round_trip {
     }};
 }
 
-/// Checks that damaged bytes are refused, or read as the generated codec reads them. That one also
-/// asks whether the ends of unknown groups bear the right numbers, which Go up to 3.6 does not.
+/// Checks that corrupt bytes are rejected, or decoded as the generated codec decodes them. The
+/// generated codec also checks the field numbers of unknown groups' end tags, which Go up to 3.6
+/// does not.
 macro_rules! assert_mutation {
     ($bytes:expr, $type:ty, $reference:ty, $random:expr) => {{
         let mutated = $random.mutated(&$bytes);
@@ -113,7 +114,7 @@ macro_rules! assert_mutation {
 }
 
 #[test]
-fn random_messages_are_read_back_and_damaged_ones_never_panic() {
+fn random_messages_round_trip_and_corrupt_ones_never_panic() {
     macro_rules! check {
         ($value:expr, $type:ty, $reference:ty, $random:expr) => {{
             let bytes = assert_round_trip!($value, $type, $reference);
@@ -149,13 +150,13 @@ fn zero_fields_are_written_and_empty_bytes_are_not() {
     assert_eq!(walpb::Record::default().encode_to_vec(), unhex("08001000"));
     let empty = walpb::Record { data: Some(Bytes::new()), ..Default::default() };
     assert_eq!(empty.encode_to_vec(), unhex("080010001a00"));
-    // Link heartbeat of the message stream, as 3.5 sends it but for the snapshot.
+    // The message stream's link heartbeat, as 3.5 sends it except for the snapshot field.
     let heartbeat = Message { message_type: MessageType::Heartbeat, ..Default::default() };
     assert_eq!(heartbeat.encode_to_vec(), unhex("080810001800200028003000400050005800"));
 }
 
 #[test]
-fn fields_come_in_any_order_with_strangers_between() {
+fn fields_decode_in_any_order_among_unknown_ones() {
     // Index, a group 15, a fixed32 16, a fixed64 17, bytes 18, then term twice.
     let bytes = unhex("1803 7b0801 7b7c 7c 850100000000 89010000000000000000 92010161 1001 1002");
     let expected = Entry { index: 3, term: 2, ..Default::default() };
@@ -163,7 +164,7 @@ fn fields_come_in_any_order_with_strangers_between() {
 }
 
 #[test]
-fn packed_numbers_are_read_too() {
+fn packed_numbers_are_decoded() {
     let state = ConfState::decode(unhex("0a03018002 0805 2801")).unwrap();
     let expected = ConfState { voters: vec![1, 256, 5], auto_leave: true, ..Default::default() };
     assert_eq!(state, expected);
@@ -178,7 +179,7 @@ fn a_message_field_that_comes_twice_is_merged() {
 }
 
 #[test]
-fn damaged_bytes_are_refused_with_their_place() {
+fn malformed_bytes_are_rejected_with_their_offset() {
     let cases = [
         ("08", 1, "ends inside"),
         ("0880", 2, "ends inside"),
@@ -204,7 +205,7 @@ fn damaged_bytes_are_refused_with_their_place() {
 }
 
 #[test]
-fn responses_within_responses_end_somewhere() {
+fn nesting_of_responses_is_limited() {
     let mut bytes = Message::default().encode_to_vec();
     for _ in 0..1000 {
         let mut outer = vec![0x72];
@@ -238,13 +239,13 @@ fn names_are_those_of_go() {
             kind = "";
         } else if let (false, Some((name, number))) = (kind.is_empty(), line.split_once(" = ")) {
             let number = number.trim_end_matches(';').parse().unwrap();
-            let ours = match kind {
+            let printed = match kind {
                 "EntryType" => EntryType::from_number(number).unwrap().to_string(),
                 "MessageType" => MessageType::from_number(number).unwrap().to_string(),
                 "ConfChangeType" => ConfChangeType::from_number(number).unwrap().to_string(),
                 _ => ConfChangeTransition::from_number(number).unwrap().to_string(),
             };
-            assert_eq!(ours, name);
+            assert_eq!(printed, name);
             checked += 1;
         }
     }

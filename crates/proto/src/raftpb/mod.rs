@@ -1,17 +1,17 @@
-//! Raft's messages and log entries (`compat/messages.tsv`, package `raftpb`).
+//! Raft's messages and log entries (package `raftpb`).
 //!
-//! Plain structures with a codec of their own, since Go's encoders before 3.7 write zero fields
-//! explicitly and stored bytes have to be equal to theirs.
+//! These are plain structs with a custom codec, because Go's encoders before 3.7 write zero fields
+//! explicitly, and the stored bytes must match theirs.
 
 mod codec;
 mod name;
 
 use bytes::Bytes;
 
-/// What an entry carries.
+/// The type of an entry's payload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Hash)]
 pub enum EntryType {
-    /// A request, or nothing (a leader's first entry of a term).
+    /// A request, or empty in a leader's first entry of its term.
     #[default]
     Normal = 0,
     /// A [`ConfChange`].
@@ -20,54 +20,54 @@ pub enum EntryType {
     ConfChangeV2 = 2,
 }
 
-/// One slot of the replicated log.
+/// One entry of the raft log.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Entry {
-    /// What `data` is.
+    /// The type of `data`.
     pub entry_type: EntryType,
-    /// The term in which it was proposed.
+    /// The term of the leader that appended the entry.
     pub term: u64,
-    /// Its position.
+    /// The entry's position in the log.
     pub index: u64,
-    /// The content; empty is left out of the encoding, as Go leaves out nil.
+    /// The payload. If empty it is omitted from the encoding, as Go omits nil.
     pub data: Bytes,
 }
 
-/// What a member has promised and knows to be committed; stored in the WAL.
+/// A member's persistent raft state, stored in the WAL.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct HardState {
     /// The latest term seen.
     pub term: u64,
-    /// Who got this member's vote in `term`; 0 for nobody.
+    /// The candidate that this member voted for in `term`; 0 for none.
     pub vote: u64,
     /// The highest index known to be committed.
     pub commit: u64,
 }
 
 impl HardState {
-    /// Whether there is nothing in it.
+    /// Whether all fields are zero.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 }
 
-/// Who takes part in consensus.
+/// The voters and learners of a cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ConfState {
     /// Voters of the incoming configuration, or of the only one.
     pub voters: Vec<u64>,
-    /// Learners.
+    /// Members that receive the log but do not count towards a quorum.
     pub learners: Vec<u64>,
     /// Voters of the outgoing configuration while it is joint.
     pub voters_outgoing: Vec<u64>,
     /// Outgoing voters that become learners when the joint configuration is left.
     pub learners_next: Vec<u64>,
-    /// The joint configuration is left without being asked.
+    /// Whether the leader leaves the joint configuration automatically.
     pub auto_leave: bool,
 }
 
-/// Where a snapshot stands in the log.
+/// A snapshot's position in the log, and the configuration there.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SnapshotMetadata {
     /// The configuration as of `index`.
@@ -78,12 +78,12 @@ pub struct SnapshotMetadata {
     pub term: u64,
 }
 
-/// A snapshot: etcd's data is the v2 membership JSON (spec/snap.md 4.2).
+/// A raft snapshot.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Snapshot {
-    /// The content.
+    /// The payload; in etcd, the v2 membership JSON (`docs/formats/snapshot.md`).
     pub data: Bytes,
-    /// Its position.
+    /// The snapshot's index, term and configuration.
     pub metadata: SnapshotMetadata,
 }
 
@@ -126,20 +126,20 @@ pub enum MessageType {
     ForgetLeader = 23,
 }
 
-/// A message between members, or inside one.
+/// A message between members, or a local one.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Message {
-    /// Its kind.
+    /// The message type.
     pub message_type: MessageType,
-    /// The receiver.
+    /// The recipient's member id.
     pub to: u64,
-    /// The sender.
+    /// The sender's member id.
     pub from: u64,
     /// The sender's term; 0 for local messages, proposals and read-index requests.
     pub term: u64,
     /// The term of the entry at `index`.
     pub log_term: u64,
-    /// A log position; its meaning depends on the kind.
+    /// A log index, whose meaning depends on the message type.
     pub index: u64,
     /// Log entries.
     pub entries: Vec<Entry>,
@@ -147,15 +147,15 @@ pub struct Message {
     pub commit: u64,
     /// A snapshot; one at index 0 is the same as none.
     pub snapshot: Option<Box<Snapshot>>,
-    /// A refusal.
+    /// Whether this response rejects the request.
     pub reject: bool,
-    /// On refusal of an append: where to try next.
+    /// In a rejected append: the index at which the leader should retry.
     pub reject_hint: u64,
-    /// Opaque content: a read-index request, the kind of a campaign.
+    /// Opaque data that identifies a read index request or the kind of a campaign.
     pub context: Bytes,
-    /// In a storage append: the vote to store.
+    /// In a `MsgStorageAppend`: the vote to persist.
     pub vote: u64,
-    /// In storage messages: what to send when the storage has done its part.
+    /// In storage messages: the messages to deliver once the operation completes.
     pub responses: Vec<Message>,
 }
 
@@ -167,7 +167,7 @@ pub enum ConfChangeType {
     AddNode = 0,
     /// Removes a member.
     RemoveNode = 1,
-    /// Changes a member's attributes; nothing for consensus.
+    /// Changes a member's attributes; has no effect on consensus.
     UpdateNode = 2,
     /// Adds a learner.
     AddLearnerNode = 3,
@@ -176,11 +176,11 @@ pub enum ConfChangeType {
 /// A change of one member.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ConfChange {
-    /// The request that waits for it.
+    /// The id of the request that waits for this change.
     pub id: u64,
-    /// What it does.
+    /// The operation.
     pub change_type: ConfChangeType,
-    /// To whom.
+    /// The id of the member to change.
     pub node_id: u64,
     /// The member as JSON.
     pub context: Bytes,
@@ -189,31 +189,31 @@ pub struct ConfChange {
 /// How a [`ConfChangeV2`] uses joint consensus.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Hash)]
 pub enum ConfChangeTransition {
-    /// Joint only when needed, left by itself.
+    /// Uses joint consensus only if needed, and leaves it automatically.
     #[default]
     Auto = 0,
-    /// Always joint, left by itself.
+    /// Always uses joint consensus, and leaves it automatically.
     JointImplicit = 1,
-    /// Always joint, left when asked.
+    /// Always uses joint consensus, and leaves it when the application proposes to.
     JointExplicit = 2,
 }
 
 /// One step of a [`ConfChangeV2`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ConfChangeSingle {
-    /// What it does.
+    /// The operation.
     pub change_type: ConfChangeType,
-    /// To whom.
+    /// The id of the member to change.
     pub node_id: u64,
 }
 
 /// A change of any number of members; an empty one leaves a joint configuration.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ConfChangeV2 {
-    /// How.
+    /// How the change uses joint consensus.
     pub transition: ConfChangeTransition,
-    /// What.
+    /// The steps of the change, in order.
     pub changes: Vec<ConfChangeSingle>,
-    /// Opaque content.
+    /// Opaque application data.
     pub context: Bytes,
 }

@@ -1,4 +1,4 @@
-//! Go's names of raft's enums, as they stand in logs and in etcd-raft's scripts.
+//! Go's names of raft's enum values, as used in log lines and etcd-raft's scripts.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use super::{ConfChangeTransition, ConfChangeType, EntryType, MessageType};
 macro_rules! display {
     ($name:ident { $($variant:ident = $text:literal),+ $(,)? }) => {
         impl $name {
-            /// Go's name.
+            /// The value's name in Go.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self {

@@ -5,7 +5,7 @@ use std::error::Error;
 use std::fmt;
 use tracing::field::{Field, Visit};
 
-/// How lines look.
+/// The format of log lines.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Format {
     /// One JSON object per line.
@@ -15,7 +15,7 @@ pub enum Format {
     Console,
 }
 
-/// A list of texts as JSON, for a field whose name ends in `[]`.
+/// Encodes strings as a JSON array, for a field whose name ends in `[]`.
 #[must_use]
 pub fn json_strings<T: AsRef<str>>(list: impl IntoIterator<Item = T>) -> String {
     let mut out = String::from("[");
@@ -32,7 +32,7 @@ pub fn json_strings<T: AsRef<str>>(list: impl IntoIterator<Item = T>) -> String 
 /// Collects the fields of one event.
 pub(super) struct Fields {
     spacing: Spacing,
-    /// `"name":value` pairs with commas between.
+    /// Comma-separated `"name":value` pairs.
     pairs: String,
     message: String,
     level: Option<String>,
@@ -45,7 +45,7 @@ enum Spacing {
     Spaces,
 }
 
-/// What stands before the fields.
+/// The parts of a line that precede the fields.
 pub(super) struct Head<'a> {
     pub time: Timestamp,
     pub level: Level,
@@ -62,7 +62,7 @@ impl Fields {
         Self { spacing, pairs: String::new(), message: String::new(), level: None }
     }
 
-    /// The line, with its end.
+    /// The finished line, including its newline.
     pub fn line(self, format: Format, head: &Head<'_>) -> String {
         match format {
             Format::Json => self.json(head),
@@ -70,7 +70,7 @@ impl Fields {
         }
     }
 
-    /// The level that the event asks for by its `zap-level` field, if it is one.
+    /// The level in the event's `zap-level` field, if that is set and valid.
     pub fn level(&self) -> Option<Level> {
         self.level.as_deref()?.parse().ok()
     }
@@ -113,7 +113,7 @@ impl Fields {
         self.pairs.push_str(colon);
     }
 
-    /// A value that JSON takes as it prints.
+    /// Writes a value that is valid JSON without quoting.
     fn plain(&mut self, name: &str, value: impl fmt::Display) {
         self.name(name);
         push(&mut self.pairs, format_args!("{value}"));
@@ -173,7 +173,7 @@ impl Visit for Fields {
         if value.is_finite() {
             self.plain(field.name(), value);
         } else {
-            // zap quotes what JSON has no number for.
+            // zap quotes NaN and the infinities, which JSON cannot represent.
             self.text(field.name(), format_args!("{}", crate::go_float(value)));
         }
     }
@@ -186,8 +186,8 @@ impl fmt::Display for Level {
 }
 
 fn push(out: &mut impl fmt::Write, text: fmt::Arguments<'_>) {
-    // A value's own formatting may fail; the line then ends early in it, which loses less than a
-    // panic in the middle of logging.
+    // A value's own formatting may fail. The value is then truncated, which loses less than a panic
+    // in the middle of logging.
     let _ = out.write_fmt(text);
 }
 
@@ -210,7 +210,7 @@ impl fmt::Write for Escaped<'_> {
                 '\r' => self.0.push_str("\\r"),
                 '\t' => self.0.push_str("\\t"),
                 '\0'..'\u{20}' => write!(self.0, "\\u{:04x}", character as u32)?,
-                // JSON allows these two, but zap's readers in JavaScript once did not.
+                // JSON allows these two, but older JavaScript parsers of zap's output do not.
                 '\u{2028}' => self.0.push_str("\\u2028"),
                 '\u{2029}' => self.0.push_str("\\u2029"),
                 other => self.0.push(other),

@@ -11,17 +11,17 @@ use tracing::subscriber::Interest;
 use tracing::{Event, Metadata, Subscriber};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
-/// What a logger needs from the binary.
+/// The configuration that the binary supplies for a [`Logger`].
 pub struct LoggerOptions {
-    /// How lines look.
+    /// The format of log lines.
     pub format: Format,
-    /// The least severe level that is printed at first.
+    /// The initial minimum level.
     pub level: Level,
-    /// Where times come from.
+    /// The source of timestamps.
     pub time: Box<dyn TimeSource>,
-    /// Where lines go; each line is one `write_all`, and a failed one is dropped.
+    /// The outputs. Each line is one `write_all`; write errors are ignored.
     pub sinks: Vec<Box<dyn Write + Send>>,
-    /// Crates whose events are printed from `warn` on only, whatever the level: libraries that
+    /// Crates whose events below `warn` are never printed, whatever the level. For libraries that
     /// trace every frame at `debug`.
     pub quiet: Vec<&'static str>,
 }
@@ -46,7 +46,7 @@ impl LevelHandle {
         LEVELS[usize::from(self.0.load(Ordering::Relaxed))]
     }
 
-    /// Changes it, for every event from now on.
+    /// Sets the minimum level for all later events.
     pub fn set(&self, level: Level) {
         self.0.store(level as u8, Ordering::Relaxed);
         tracing::callsite::rebuild_interest_cache();
@@ -54,7 +54,7 @@ impl LevelHandle {
 }
 
 impl Logger {
-    /// A logger, not yet in use.
+    /// Creates a logger without installing it.
     #[must_use]
     pub fn new(options: LoggerOptions) -> Self {
         let LoggerOptions { format, level, time, sinks, quiet } = options;
@@ -68,32 +68,33 @@ impl Logger {
         self.level.clone()
     }
 
-    /// Makes this the process's logger; later calls in the same process change nothing.
+    /// Installs this as the process's global logger. Later calls in the same process have no
+    /// effect.
     pub fn install(self) -> LevelHandle {
         let level = self.level();
         let subscriber = tracing_subscriber::registry().with(self);
-        // A second logger in one process is a test's affair; the first one stays.
+        // Only tests install a second logger in one process; the first one stays.
         let _ = tracing::subscriber::set_global_default(subscriber);
         level
     }
 
-    fn wants(&self, metadata: &Metadata<'_>) -> bool {
+    fn is_enabled(&self, metadata: &Metadata<'_>) -> bool {
         let target = metadata.target().split("::").next().unwrap_or_default();
         let least = if self.quiet.contains(&target) {
             self.level.get().tracing().min(tracing::Level::WARN)
         } else {
             self.level.get().tracing()
         };
-        // tracing orders levels by verbosity: ERROR is the smallest.
-        // What only asks whether lines are wanted is neither a span nor an event.
+        // `tracing` orders levels by verbosity: ERROR is the smallest. Test for spans rather than
+        // events, because the callsite of `enabled!` is neither.
         !metadata.is_span() && *metadata.level() <= least
     }
 }
 
 impl<S: Subscriber> Layer<S> for Logger {
     fn register_callsite(&self, metadata: &'static Metadata<'static>) -> Interest {
-        // Changing the level rebuilds this answer, so it need not be asked per event.
-        if self.wants(metadata) { Interest::always() } else { Interest::never() }
+        // Changing the level rebuilds the interest cache, so no per-event check is needed.
+        if self.is_enabled(metadata) { Interest::always() } else { Interest::never() }
     }
 
     fn max_level_hint(&self) -> Option<LevelFilter> {
@@ -101,7 +102,7 @@ impl<S: Subscriber> Layer<S> for Logger {
     }
 
     fn on_event(&self, event: &Event<'_>, _context: Context<'_, S>) {
-        if !self.wants(event.metadata()) {
+        if !self.is_enabled(event.metadata()) {
             return;
         }
         let mut fields = Fields::new(self.format);
@@ -120,7 +121,7 @@ impl<S: Subscriber> Layer<S> for Logger {
     }
 }
 
-/// `crate/file.rs:line`, the crate being the folder that holds `src`.
+/// Formats `crate/file.rs:line`, where the crate is the folder that contains `src`.
 fn caller(metadata: &Metadata<'_>) -> String {
     let Some(path) = metadata.file() else {
         return "undefined".to_owned();

@@ -1,4 +1,4 @@
-//! What a log line looks like.
+//! Tests of the log line formats and of level filtering.
 
 use super::*;
 use crate::{Timestamp, json_strings};
@@ -24,11 +24,11 @@ impl Sink {
     }
 }
 
-/// Held while a logger exists. A server has one, and `tracing` keeps one answer per call site
-/// for the whole process: beside a logger of another level, that would be the answer of both.
+/// Held while a logger exists. A server has only one, and `tracing` caches each callsite's interest
+/// for the whole process, so concurrent loggers of different levels would share it.
 static ONLY_LOGGER: Mutex<()> = Mutex::new(());
 
-/// What `log` prints, with line numbers in this file replaced by `N`.
+/// The output of `log`, with this file's line numbers replaced by `N`.
 fn printed(format: Format, level: Level, log: impl FnOnce(LevelHandle)) -> String {
     let _only = ONLY_LOGGER.lock().unwrap_or_else(PoisonError::into_inner);
     let sink = Sink::default();
@@ -87,7 +87,7 @@ fn a_console_line_has_tabs_and_spaces() {
 }
 
 #[test]
-fn levels_below_the_least_are_not_printed_and_it_can_change() {
+fn minimum_level_filters_events_and_can_change() {
     let text = printed(Format::Console, Level::Warn, |handle| {
         for round in 0..3 {
             tracing::debug!("debug {round}");
@@ -103,7 +103,7 @@ fn levels_below_the_least_are_not_printed_and_it_can_change() {
 }
 
 #[test]
-fn who_asks_whether_a_level_is_wanted_is_told() {
+fn enabled_macro_follows_the_current_level() {
     printed(Format::Json, Level::Info, |handle| {
         assert!(tracing::enabled!(tracing::Level::INFO));
         assert!(!tracing::enabled!(tracing::Level::DEBUG));
@@ -113,7 +113,7 @@ fn who_asks_whether_a_level_is_wanted_is_told() {
 }
 
 #[test]
-fn quiet_crates_are_heard_from_warn_on() {
+fn quiet_crates_log_only_warn_and_above() {
     let text = printed(Format::Console, Level::Debug, |_| {
         tracing::info!(target: "h2::codec", "frame");
         tracing::warn!(target: "h2::codec", "bad frame");

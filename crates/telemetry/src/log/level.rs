@@ -11,19 +11,19 @@ pub enum Level {
     Debug,
     /// Normal operation.
     Info,
-    /// Something to watch.
+    /// A possible problem.
     Warn,
-    /// A human must look.
+    /// A problem that needs an operator's attention.
     Error,
     /// A bug that a development build would panic on.
     DPanic,
-    /// Before a panic.
+    /// Logged before a panic.
     Panic,
-    /// Before the end of the process.
+    /// Logged before the process exits.
     Fatal,
 }
 
-/// All levels, by their number.
+/// All levels, indexed by their discriminant.
 pub const LEVELS: [Level; 7] = [
     Level::Debug,
     Level::Info,
@@ -34,7 +34,7 @@ pub const LEVELS: [Level; 7] = [
     Level::Fatal,
 ];
 
-/// A level's name that zap does not know; prints zap's own words.
+/// The error for a level name that zap does not know. `Display` prints zap's text.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct UnknownLevel(pub String);
 
@@ -61,8 +61,8 @@ impl Level {
         }
     }
 
-    /// The least severe `tracing` level that this one lets through. Events above `error` arrive as
-    /// errors with another name, so those must pass.
+    /// The least severe `tracing` level that passes this level's filter. Events above `error`
+    /// arrive as errors with a `zap-level` field, so errors must always pass.
     pub(super) const fn tracing(self) -> tracing::Level {
         match self {
             Self::Debug => tracing::Level::DEBUG,
@@ -87,7 +87,7 @@ impl From<tracing::Level> for Level {
 impl FromStr for Level {
     type Err = UnknownLevel;
 
-    /// Reads a name in any case; an empty one is `info`, as in zap.
+    /// Parses a name case-insensitively; the empty name is `info`, as in zap.
     fn from_str(name: &str) -> Result<Self, UnknownLevel> {
         let lower = name.to_ascii_lowercase();
         match lower.as_str() {

@@ -8,13 +8,13 @@ use std::fmt;
 pub struct Timestamp {
     /// Nanoseconds since 1970-01-01 UTC.
     pub unix_nanos: u64,
-    /// Seconds east of UTC; parts of a minute are not printed.
+    /// Seconds east of UTC; printed in whole minutes.
     pub offset_seconds: i32,
 }
 
-/// Where the logger gets the time from.
+/// The logger's source of timestamps.
 pub trait TimeSource: Send + Sync + 'static {
-    /// The time now.
+    /// The current time.
     fn now(&self) -> Timestamp;
 }
 
@@ -25,7 +25,7 @@ impl<F: Fn() -> Timestamp + Send + Sync + 'static> TimeSource for F {
 }
 
 impl Timestamp {
-    /// As Go's package `log` writes it: `2026/11/24 02:17:54`.
+    /// Formats like Go's package `log`: `2026/11/24 02:17:54`.
     #[must_use]
     pub fn to_the_second(&self) -> String {
         let ((year, month, day), [hour, minute, second]) = self.date_and_time();

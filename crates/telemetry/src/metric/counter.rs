@@ -1,19 +1,19 @@
-//! A number that only grows.
+//! A monotonically increasing metric.
 
-use super::shard::{Padded, SHARDS, mine};
+use super::shard::{Padded, SHARDS, current_shard};
 use super::text::Writer;
 use super::{Metric, Sealed};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// A number that only grows. Clones count together.
+/// A monotonically increasing metric. Clones share the value.
 #[derive(Clone, Default)]
 pub struct Counter {
     shards: Arc<[Padded; SHARDS]>,
 }
 
 impl Counter {
-    /// A counter that no registry prints.
+    /// An unregistered counter.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -26,10 +26,10 @@ impl Counter {
 
     /// Adds `count`.
     pub fn add(&self, count: u64) {
-        self.shards[mine(SHARDS)].0.fetch_add(count, Ordering::Relaxed);
+        self.shards[current_shard(SHARDS)].0.fetch_add(count, Ordering::Relaxed);
     }
 
-    /// The sum so far.
+    /// The current total.
     #[must_use]
     pub fn value(&self) -> u64 {
         self.shards.iter().map(|shard| shard.0.load(Ordering::Relaxed)).sum()

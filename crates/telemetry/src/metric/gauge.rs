@@ -1,4 +1,4 @@
-//! A number that goes up and down.
+//! A metric that can increase and decrease.
 
 use super::shard::add_float;
 use super::text::Writer;
@@ -6,14 +6,14 @@ use super::{Metric, Sealed};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A number that goes up and down. Clones are the same number.
+/// A metric that can increase and decrease. Clones share the value.
 #[derive(Clone, Default)]
 pub struct Gauge {
     bits: Arc<AtomicU64>,
 }
 
 impl Gauge {
-    /// A gauge at zero that no registry prints.
+    /// An unregistered gauge, at zero.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -29,17 +29,17 @@ impl Gauge {
         self.add(1.0);
     }
 
-    /// Takes one away.
+    /// Subtracts one.
     pub fn dec(&self) {
         self.add(-1.0);
     }
 
-    /// Adds, or takes away a negative value.
+    /// Adds `value`, which may be negative.
     pub fn add(&self, value: f64) {
         add_float(&self.bits, value);
     }
 
-    /// The value.
+    /// The current value.
     #[must_use]
     pub fn value(&self) -> f64 {
         f64::from_bits(self.bits.load(Ordering::Relaxed))

@@ -1,19 +1,19 @@
-//! How often values fell into which range.
+//! A metric that counts observations in buckets.
 
-use super::shard::{add_float, mine};
+use super::shard::{add_float, current_shard};
 use super::text::{Writer, go_float};
 use super::{Metric, Sealed};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Fewer than a counter's, since each shard holds every bucket.
+/// The number of shards: fewer than a counter's, because each shard holds every bucket.
 const SHARDS: usize = 4;
 
-/// Counts of values by upper bound, with their sum. Clones count together.
+/// Counts of values by upper bound, and their sum. Clones share the counts.
 ///
-/// Invariants: the bounds rise strictly and are finite; each shard has one bucket more than there
-/// are bounds, for values above the last.
+/// Invariants: the bounds are finite and strictly increasing; each shard has one bucket more than
+/// there are bounds, for values above the last.
 #[derive(Clone)]
 pub struct Histogram {
     inner: Arc<Inner>,
@@ -31,10 +31,10 @@ struct Shard {
 }
 
 impl Histogram {
-    /// A histogram that no registry prints.
+    /// An unregistered histogram.
     ///
     /// # Panics
-    /// If the bounds don't rise or are not finite.
+    /// If the bounds are not finite and strictly increasing.
     #[must_use]
     pub fn new(bounds: &[f64]) -> Self {
         assert!(bounds.iter().all(|bound| bound.is_finite()), "bounds are finite: {bounds:?}");
@@ -47,29 +47,29 @@ impl Histogram {
         Self { inner: Arc::new(Inner { bounds: bounds.into(), shards }) }
     }
 
-    /// Counts a value. A value equal to a bound belongs below it; NaN counts above all bounds.
+    /// Records a value. Upper bounds are inclusive; NaN counts as above all bounds.
     pub fn observe(&self, value: f64) {
         let bucket = match value.is_nan() {
             true => self.inner.bounds.len(),
             false => self.inner.bounds.partition_point(|bound| *bound < value),
         };
-        let shard = &self.inner.shards[mine(SHARDS)];
+        let shard = &self.inner.shards[current_shard(SHARDS)];
         shard.buckets[bucket].fetch_add(1, Ordering::Relaxed);
         add_float(&shard.sum, value);
     }
 
-    /// Counts a duration in seconds.
+    /// Records a duration in seconds.
     pub fn observe_duration(&self, duration: Duration) {
         self.observe(duration.as_secs_f64());
     }
 
-    /// How many values were counted.
+    /// The number of observations.
     #[must_use]
     pub fn count(&self) -> u64 {
         (0..=self.inner.bounds.len()).map(|bucket| self.bucket(bucket)).sum()
     }
 
-    /// The sum of the values counted.
+    /// The sum of all observations.
     #[must_use]
     pub fn sum(&self) -> f64 {
         let sum_of = |shard: &Shard| f64::from_bits(shard.sum.load(Ordering::Relaxed));
@@ -96,12 +96,13 @@ impl Sealed for Histogram {
             writer.sample(&bucket_name, &labels, below as f64);
         }
         writer.sample(&format!("{name}_sum"), labels, self.sum());
-        // The count is what the last bucket said, not a second reading of moving numbers.
+        // Reuse the last bucket's total: a second read could disagree with it under concurrent
+        // updates.
         writer.sample(&format!("{name}_count"), labels, below as f64);
     }
 }
 
-/// `count` bounds, the first `start`, each `factor` times the one before: what Prometheus calls
+/// `count` bounds that begin at `start` and grow by `factor`, like Prometheus's
 /// `ExponentialBuckets`.
 #[must_use]
 pub fn exponential_buckets(start: f64, factor: f64, count: usize) -> Vec<f64> {

@@ -1,24 +1,24 @@
-//! A family of metrics told apart by label values.
+//! A family of metrics distinguished by label values.
 
 use super::Metric;
 use super::text::{Writer, escape_label};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// How many sets of label values a family keeps. Further ones share one child whose values all read
-/// `overflow`, so that values chosen by clients can't exhaust memory.
+/// The maximum number of label sets in a family. Further ones share one child whose values are all
+/// `overflow`, so that values chosen by clients cannot exhaust memory.
 pub const CHILDREN_MAX: usize = 2048;
 
-/// A family of metrics told apart by label values.
+/// A family of metrics distinguished by label values.
 ///
-/// Invariants: at most [`CHILDREN_MAX`] + 1 children; each has a value per label.
+/// Invariants: at most [`CHILDREN_MAX`] + 1 children; each has one value per label.
 #[derive(Clone)]
 pub struct Labelled<M> {
     inner: Arc<Inner<M>>,
 }
 
 struct Inner<M> {
-    /// Sorted, with the position of each in the order in which values are given.
+    /// The label names, sorted, each with its position in the caller's list of values.
     labels: Vec<(&'static str, usize)>,
     make: Box<dyn Fn() -> M + Send + Sync>,
     children: Mutex<BTreeMap<Vec<String>, M>>,
@@ -36,10 +36,11 @@ impl<M: Metric> Labelled<M> {
         Self { inner: Arc::new(Inner { labels: sorted, make: Box::new(make), children }) }
     }
 
-    /// The child with these label values, in the order of the family's labels; made when missing.
+    /// The child with these label values, given in the order of the family's labels. It is created
+    /// if missing.
     ///
     /// # Panics
-    /// If the number of values is not that of the labels.
+    /// If the number of values differs from the number of labels.
     #[must_use]
     pub fn with(&self, values: &[&str]) -> M {
         assert_eq!(values.len(), self.inner.labels.len(), "one value per label: {values:?}");
@@ -52,14 +53,15 @@ impl<M: Metric> Labelled<M> {
         children.entry(key).or_insert_with(|| (self.inner.make)()).clone()
     }
 
-    /// Forgets the child with these label values; handles that are out go on counting unseen.
+    /// Removes the child with these label values. Existing handles keep working, but are no longer
+    /// rendered.
     pub fn remove(&self, values: &[&str]) {
         let sorted = self.inner.labels.iter().map(|(_, position)| values[*position].to_owned());
         let key: Vec<String> = sorted.collect();
         self.lock().remove(&key);
     }
 
-    /// Forgets every child: for families with one child that names a state.
+    /// Removes every child. For families whose single child names a state.
     pub fn clear(&self) {
         self.lock().clear();
     }

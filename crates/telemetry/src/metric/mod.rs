@@ -1,6 +1,6 @@
-//! The metrics of one server: handles that count, and the registry that prints them.
+//! The metrics of one server: handles that record values, and the registry that renders them.
 //!
-//! Handles are cheap to clone and never lock; labelled families lock only to find a child, so hot
+//! Handles are cheap to clone and lock-free. Labelled families lock only to look up a child, so hot
 //! paths keep the child.
 
 mod counter;
@@ -20,12 +20,12 @@ pub use text::go_float;
 
 use text::Writer;
 
-/// What a family can hold: [`Counter`], [`Gauge`], [`Histogram`].
+/// A metric type that a family can hold: [`Counter`], [`Gauge`] or [`Histogram`].
 pub trait Metric: Clone + Send + Sync + 'static + Sealed {}
 
-/// Keeps [`Metric`] closed.
+/// Prevents other crates from implementing [`Metric`].
 pub trait Sealed {
-    /// Prints the samples of one metric; `labels` is the inside of the braces.
+    /// Writes the samples of one metric; `labels` is the text between the braces.
     #[doc(hidden)]
     fn write(&self, writer: &mut Writer<'_>, name: &str, labels: &str);
 }

@@ -19,22 +19,22 @@ struct Family {
     print: Print,
 }
 
-/// Prints a family's head and samples.
+/// Writes a family's header and samples.
 type Print = Box<dyn Fn(&mut Writer<'_>, Head<'_>) + Send + Sync>;
 
-/// The two lines before a family's samples, printed only if there is a sample.
+/// The `HELP` and `TYPE` lines of a family, written only if it has a sample.
 struct Head<'a> {
     name: &'a str,
     help: &'a str,
     kind: Kind,
 }
 
-/// The type that the text format names.
+/// A metric's type in the text format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
-    /// Only grows.
+    /// Only increases.
     Counter,
-    /// Goes up and down.
+    /// Increases and decreases.
     Gauge,
     /// Counts by upper bound.
     Histogram,
@@ -53,7 +53,7 @@ impl Kind {
     }
 }
 
-/// What a collecting function gives: samples of one family, in print order.
+/// The samples of one family that a collector produces, in output order.
 #[derive(Default)]
 pub struct Samples {
     list: Vec<(&'static str, String, f64)>,
@@ -81,7 +81,7 @@ impl Registry {
     /// Registers a counter.
     ///
     /// # Panics
-    /// As all registrations: if the name is taken, since two owners of a name are a bug.
+    /// Like all registrations, if the name is taken: two owners of one name are a bug.
     #[must_use]
     pub fn counter(&self, name: &'static str, help: &'static str) -> Counter {
         self.single(name, help, Kind::Counter, Counter::new())
@@ -99,7 +99,7 @@ impl Registry {
         self.single(name, help, Kind::Histogram, Histogram::new(bounds))
     }
 
-    /// Registers a gauge whose value is asked for when the metrics are printed.
+    /// Registers a gauge whose value is computed when the metrics are rendered.
     pub fn gauge_fn(
         &self,
         name: &'static str,
@@ -109,7 +109,7 @@ impl Registry {
         self.collect(name, help, Kind::Gauge, move |samples| samples.add("", &[], value()));
     }
 
-    /// Registers a counter whose value is asked for when the metrics are printed.
+    /// Registers a counter whose value is computed when the metrics are rendered.
     pub fn counter_fn(
         &self,
         name: &'static str,
@@ -119,7 +119,7 @@ impl Registry {
         self.collect(name, help, Kind::Counter, move |samples| samples.add("", &[], value()));
     }
 
-    /// Registers counters told apart by labels; none exists before it is asked for.
+    /// Registers a labelled family of counters. Children are created on first use.
     #[must_use]
     pub fn counters(
         &self,
@@ -130,7 +130,7 @@ impl Registry {
         self.labelled(name, help, Kind::Counter, Labelled::new(labels, Counter::new))
     }
 
-    /// Registers gauges told apart by labels.
+    /// Registers a labelled family of gauges.
     #[must_use]
     pub fn gauges(
         &self,
@@ -141,7 +141,7 @@ impl Registry {
         self.labelled(name, help, Kind::Gauge, Labelled::new(labels, Gauge::new))
     }
 
-    /// Registers histograms told apart by labels.
+    /// Registers a labelled family of histograms.
     #[must_use]
     pub fn histograms(
         &self,
@@ -155,8 +155,8 @@ impl Registry {
         self.labelled(name, help, Kind::Histogram, family)
     }
 
-    /// Registers a family whose samples are asked for when the metrics are printed. The function
-    /// runs under the registry's lock: it must not use the registry.
+    /// Registers a family whose samples are collected when the metrics are rendered. `collect` runs
+    /// under the registry's lock, so it must not use the registry.
     pub fn collect(
         &self,
         name: &'static str,
@@ -177,7 +177,7 @@ impl Registry {
         });
     }
 
-    /// All metrics in Prometheus text format 0.0.4, families by name.
+    /// Renders all metrics in Prometheus text format 0.0.4, sorted by family name.
     #[must_use]
     pub fn render(&self) -> String {
         let mut out = String::new();

@@ -1,4 +1,4 @@
-//! What `/metrics` shows.
+//! Tests of the `/metrics` output.
 
 use super::*;
 use crate::{CHILDREN_MAX, exponential_buckets};
@@ -89,14 +89,14 @@ fn a_collector_can_give_a_summary() {
 
 #[test]
 #[should_panic(expected = "metric twice is registered twice")]
-fn a_name_has_one_owner() {
+fn registering_a_name_twice_panics() {
     let registry = Registry::new();
     let _first = registry.counter("twice", "");
     let _second = registry.gauge("twice", "");
 }
 
 #[test]
-fn threads_count_together() {
+fn concurrent_updates_are_all_counted() {
     let registry = Registry::new();
     let (counter, gauge) = (registry.counter("c", ""), registry.gauge("g", ""));
     let histogram = registry.histogram("h", "", &[0.5]);

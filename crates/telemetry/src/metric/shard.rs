@@ -3,26 +3,26 @@
 use std::cell::Cell;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-/// How many cache lines a counter uses.
+/// The number of shards of a counter.
 pub const SHARDS: usize = 8;
 
 static NEXT: AtomicUsize = AtomicUsize::new(0);
 
 thread_local! {
-    static MINE: Cell<usize> = Cell::new(NEXT.fetch_add(1, Ordering::Relaxed));
+    static THREAD_INDEX: Cell<usize> = Cell::new(NEXT.fetch_add(1, Ordering::Relaxed));
 }
 
-/// The shard of the calling thread, below `count`.
-pub fn mine(count: usize) -> usize {
-    MINE.with(Cell::get) % count
+/// The calling thread's shard index, less than `count`.
+pub fn current_shard(count: usize) -> usize {
+    THREAD_INDEX.with(Cell::get) % count
 }
 
-/// One number with its cache line (two, since processors fetch them in pairs).
+/// A number padded to two cache lines, because processors fetch them in pairs.
 #[derive(Default)]
 #[repr(align(128))]
 pub struct Padded(pub AtomicU64);
 
-/// Adds to a float that is kept as its bits.
+/// Atomically adds to an `f64` that is stored as its bits.
 pub fn add_float(cell: &AtomicU64, value: f64) {
     let mut bits = cell.load(Ordering::Relaxed);
     loop {

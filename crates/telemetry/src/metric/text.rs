@@ -33,7 +33,7 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// A label value between its quotes.
+/// Escapes a label value for use between quotes.
 pub fn escape_label(value: &str) -> Cow<'_, str> {
     if !value.contains(['\\', '\n', '"']) {
         return Cow::Borrowed(value);
@@ -41,8 +41,8 @@ pub fn escape_label(value: &str) -> Cow<'_, str> {
     Cow::Owned(value.replace('\\', "\\\\").replace('\n', "\\n").replace('"', "\\\""))
 }
 
-/// A float as Go's `strconv.FormatFloat(value, 'g', -1, 64)` prints it: the shortest digits that
-/// read back, with an exponent of at least two digits below 1e-4 and from 1e6 on (`1e+06`).
+/// Formats a float like Go's `strconv.FormatFloat(value, 'g', -1, 64)`: the shortest digits that
+/// round-trip, with an exponent of at least two digits below 1e-4 and from 1e6 on (`1e+06`).
 #[must_use]
 pub fn go_float(value: f64) -> String {
     if value.is_nan() {

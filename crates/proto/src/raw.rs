@@ -1,14 +1,15 @@
-//! Wire twins: the answers on the hot paths, with keys and events as bytes that are encoded
-//! already (design.md 3.1).
+//! Raw variants of the hot-path responses, which hold key-values and events as already encoded
+//! bytes.
 //!
-//! A stored record is an encoded `mvccpb.KeyValue`, and a field that holds encoded bytes looks on
-//! the wire like one that holds the message. So a twin encodes to the very bytes of its namesake in
-//! [`etcdserverpb`] or [`mvccpb`] without decoding a record.
+//! A stored record is an encoded `mvccpb.KeyValue`, and on the wire a bytes field is
+//! indistinguishable from a message field. A raw message therefore encodes to the same bytes as the
+//! generated message of the same name in [`etcdserverpb`] or [`mvccpb`], without decoding any
+//! record.
 //!
-//! Knows nothing of what is in the bytes: who builds a twin vouches for them.
+//! The bytes are not validated; the caller must supply valid encodings.
 //!
-//! Invariant: for every message `m`, `Twin::from(&m)` encodes to the bytes of `m`; and a twin
-//! decoded from those bytes encodes to them again.
+//! Invariant: for every generated message `m`, the raw message converted from `&m` encodes to the
+//! same bytes as `m`, and so does a raw message decoded from those bytes.
 
 use bytes::Bytes;
 use prost::{Message, Oneof};
@@ -16,35 +17,35 @@ use prost::{Message, Oneof};
 use crate::etcdserverpb::{self, ResponseHeader};
 use crate::mvccpb;
 
-/// Twin of [`etcdserverpb::RangeResponse`].
+/// The raw form of [`etcdserverpb::RangeResponse`].
 #[derive(Clone, PartialEq, Message)]
 pub struct RangeResponse {
-    /// As in the namesake.
+    /// The response header.
     #[prost(message, optional, tag = "1")]
     pub header: Option<ResponseHeader>,
     /// Encoded [`mvccpb::KeyValue`]s.
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub kvs: Vec<Bytes>,
-    /// As in the namesake.
+    /// Whether the range has more keys than were returned.
     #[prost(bool, tag = "3")]
     pub more: bool,
-    /// As in the namesake.
+    /// The total number of keys in the range.
     #[prost(int64, tag = "4")]
     pub count: i64,
 }
 
-/// Twin of [`etcdserverpb::RangeStreamResponse`].
+/// The raw form of [`etcdserverpb::RangeStreamResponse`].
 #[derive(Clone, PartialEq, Message)]
 pub struct RangeStreamResponse {
-    /// As in the namesake.
+    /// One chunk of the range.
     #[prost(message, optional, tag = "1")]
     pub range_response: Option<RangeResponse>,
 }
 
-/// Twin of [`etcdserverpb::PutResponse`].
+/// The raw form of [`etcdserverpb::PutResponse`].
 #[derive(Clone, PartialEq, Message)]
 pub struct PutResponse {
-    /// As in the namesake.
+    /// The response header.
     #[prost(message, optional, tag = "1")]
     pub header: Option<ResponseHeader>,
     /// An encoded [`mvccpb::KeyValue`].
@@ -52,13 +53,13 @@ pub struct PutResponse {
     pub prev_kv: Option<Bytes>,
 }
 
-/// Twin of [`etcdserverpb::DeleteRangeResponse`].
+/// The raw form of [`etcdserverpb::DeleteRangeResponse`].
 #[derive(Clone, PartialEq, Message)]
 pub struct DeleteRangeResponse {
-    /// As in the namesake.
+    /// The response header.
     #[prost(message, optional, tag = "1")]
     pub header: Option<ResponseHeader>,
-    /// As in the namesake.
+    /// The number of keys deleted.
     #[prost(int64, tag = "2")]
     pub deleted: i64,
     /// Encoded [`mvccpb::KeyValue`]s.
@@ -66,29 +67,29 @@ pub struct DeleteRangeResponse {
     pub prev_kvs: Vec<Bytes>,
 }
 
-/// Twin of [`etcdserverpb::TxnResponse`].
+/// The raw form of [`etcdserverpb::TxnResponse`].
 #[derive(Clone, PartialEq, Message)]
 pub struct TxnResponse {
-    /// As in the namesake.
+    /// The response header.
     #[prost(message, optional, tag = "1")]
     pub header: Option<ResponseHeader>,
-    /// As in the namesake.
+    /// Whether all compares held, so that the `success` branch ran.
     #[prost(bool, tag = "2")]
     pub succeeded: bool,
-    /// As in the namesake.
+    /// One response per operation of the branch that ran.
     #[prost(message, repeated, tag = "3")]
     pub responses: Vec<ResponseOp>,
 }
 
-/// Twin of [`etcdserverpb::ResponseOp`].
+/// The raw form of [`etcdserverpb::ResponseOp`].
 #[derive(Clone, PartialEq, Message)]
 pub struct ResponseOp {
-    /// As in the namesake.
+    /// The response to one operation of a transaction.
     #[prost(oneof = "Response", tags = "1, 2, 3, 4")]
     pub response: Option<Response>,
 }
 
-/// Twin of [`etcdserverpb::response_op::Response`].
+/// The raw form of [`etcdserverpb::response_op::Response`].
 #[derive(Clone, PartialEq, Oneof)]
 #[allow(missing_docs)]
 pub enum Response {
@@ -102,28 +103,28 @@ pub enum Response {
     ResponseTxn(TxnResponse),
 }
 
-/// Twin of [`etcdserverpb::WatchResponse`].
+/// The raw form of [`etcdserverpb::WatchResponse`].
 #[derive(Clone, PartialEq, Message)]
 pub struct WatchResponse {
-    /// As in the namesake.
+    /// The response header.
     #[prost(message, optional, tag = "1")]
     pub header: Option<ResponseHeader>,
-    /// As in the namesake.
+    /// The id of the watcher that this response is for.
     #[prost(int64, tag = "2")]
     pub watch_id: i64,
-    /// As in the namesake.
+    /// Whether this responds to a create request.
     #[prost(bool, tag = "3")]
     pub created: bool,
-    /// As in the namesake.
+    /// Whether the watcher is canceled.
     #[prost(bool, tag = "4")]
     pub canceled: bool,
-    /// As in the namesake.
+    /// The compact revision, if the watcher was canceled by compaction.
     #[prost(int64, tag = "5")]
     pub compact_revision: i64,
-    /// As in the namesake.
+    /// Why the watcher was canceled.
     #[prost(string, tag = "6")]
     pub cancel_reason: String,
-    /// As in the namesake.
+    /// Whether more fragments of this response follow.
     #[prost(bool, tag = "7")]
     pub fragment: bool,
     /// Encoded [`mvccpb::Event`]s, each encoded once for any number of watchers ([`Event`]).
@@ -131,10 +132,10 @@ pub struct WatchResponse {
     pub events: Vec<Bytes>,
 }
 
-/// Twin of [`mvccpb::Event`].
+/// The raw form of [`mvccpb::Event`].
 #[derive(Clone, PartialEq, Message)]
 pub struct Event {
-    /// As in the namesake.
+    /// Whether the event is a put or a delete.
     #[prost(enumeration = "mvccpb::event::EventType", tag = "1")]
     pub r#type: i32,
     /// An encoded [`mvccpb::KeyValue`].
@@ -150,80 +151,80 @@ fn encoded<M: Message>(message: &M) -> Bytes {
 }
 
 impl From<&etcdserverpb::RangeResponse> for RangeResponse {
-    fn from(real: &etcdserverpb::RangeResponse) -> Self {
-        let etcdserverpb::RangeResponse { header, kvs, more, count } = real;
+    fn from(generated: &etcdserverpb::RangeResponse) -> Self {
+        let etcdserverpb::RangeResponse { header, kvs, more, count } = generated;
         let kvs = kvs.iter().map(encoded).collect();
         Self { header: *header, kvs, more: *more, count: *count }
     }
 }
 
 impl From<&etcdserverpb::RangeStreamResponse> for RangeStreamResponse {
-    fn from(real: &etcdserverpb::RangeStreamResponse) -> Self {
-        Self { range_response: real.range_response.as_ref().map(Into::into) }
+    fn from(generated: &etcdserverpb::RangeStreamResponse) -> Self {
+        Self { range_response: generated.range_response.as_ref().map(Into::into) }
     }
 }
 
 impl From<&etcdserverpb::PutResponse> for PutResponse {
-    fn from(real: &etcdserverpb::PutResponse) -> Self {
-        Self { header: real.header, prev_kv: real.prev_kv.as_ref().map(encoded) }
+    fn from(generated: &etcdserverpb::PutResponse) -> Self {
+        Self { header: generated.header, prev_kv: generated.prev_kv.as_ref().map(encoded) }
     }
 }
 
 impl From<&etcdserverpb::DeleteRangeResponse> for DeleteRangeResponse {
-    fn from(real: &etcdserverpb::DeleteRangeResponse) -> Self {
-        let etcdserverpb::DeleteRangeResponse { header, deleted, prev_kvs } = real;
+    fn from(generated: &etcdserverpb::DeleteRangeResponse) -> Self {
+        let etcdserverpb::DeleteRangeResponse { header, deleted, prev_kvs } = generated;
         let prev_kvs = prev_kvs.iter().map(encoded).collect();
         Self { header: *header, deleted: *deleted, prev_kvs }
     }
 }
 
 impl From<&etcdserverpb::TxnResponse> for TxnResponse {
-    fn from(real: &etcdserverpb::TxnResponse) -> Self {
-        let etcdserverpb::TxnResponse { header, succeeded, responses } = real;
+    fn from(generated: &etcdserverpb::TxnResponse) -> Self {
+        let etcdserverpb::TxnResponse { header, succeeded, responses } = generated;
         let responses = responses.iter().map(Into::into).collect();
         Self { header: *header, succeeded: *succeeded, responses }
     }
 }
 
 impl From<&etcdserverpb::ResponseOp> for ResponseOp {
-    fn from(real: &etcdserverpb::ResponseOp) -> Self {
-        use etcdserverpb::response_op::Response as Real;
-        let response = real.response.as_ref().map(|response| match response {
-            Real::ResponseRange(range) => Response::ResponseRange(range.into()),
-            Real::ResponsePut(put) => Response::ResponsePut(put.into()),
-            Real::ResponseDeleteRange(delete) => Response::ResponseDeleteRange(delete.into()),
-            Real::ResponseTxn(txn) => Response::ResponseTxn(txn.into()),
+    fn from(generated: &etcdserverpb::ResponseOp) -> Self {
+        use etcdserverpb::response_op::Response as Generated;
+        let response = generated.response.as_ref().map(|response| match response {
+            Generated::ResponseRange(range) => Response::ResponseRange(range.into()),
+            Generated::ResponsePut(put) => Response::ResponsePut(put.into()),
+            Generated::ResponseDeleteRange(delete) => Response::ResponseDeleteRange(delete.into()),
+            Generated::ResponseTxn(txn) => Response::ResponseTxn(txn.into()),
         });
         Self { response }
     }
 }
 
 impl From<&etcdserverpb::WatchResponse> for WatchResponse {
-    fn from(real: &etcdserverpb::WatchResponse) -> Self {
-        let real = real.clone();
+    fn from(generated: &etcdserverpb::WatchResponse) -> Self {
+        let generated = generated.clone();
         Self {
-            header: real.header,
-            watch_id: real.watch_id,
-            created: real.created,
-            canceled: real.canceled,
-            compact_revision: real.compact_revision,
-            cancel_reason: real.cancel_reason,
-            fragment: real.fragment,
-            events: real.events.iter().map(encoded).collect(),
+            header: generated.header,
+            watch_id: generated.watch_id,
+            created: generated.created,
+            canceled: generated.canceled,
+            compact_revision: generated.compact_revision,
+            cancel_reason: generated.cancel_reason,
+            fragment: generated.fragment,
+            events: generated.events.iter().map(encoded).collect(),
         }
     }
 }
 
 impl From<&mvccpb::Event> for Event {
-    fn from(real: &mvccpb::Event) -> Self {
+    fn from(generated: &mvccpb::Event) -> Self {
         Self {
-            r#type: real.r#type,
-            kv: real.kv.as_ref().map(encoded),
-            prev_kv: real.prev_kv.as_ref().map(encoded),
+            r#type: generated.r#type,
+            kv: generated.kv.as_ref().map(encoded),
+            prev_kv: generated.prev_kv.as_ref().map(encoded),
         }
     }
 }
 
 #[cfg(test)]
-#[path = "twin_test.rs"]
+#[path = "raw_test.rs"]
 mod tests;

@@ -1,4 +1,4 @@
-//! Twins against their namesakes, with random contents.
+//! Compares raw messages with their generated counterparts, on random contents.
 
 use super::*;
 use crate::testing::{Random, for_each_seed};
@@ -53,13 +53,13 @@ fn txn(random: &mut Random) -> etcdserverpb::TxnResponse {
 }
 
 fn response_op(random: &mut Random) -> etcdserverpb::ResponseOp {
-    use etcdserverpb::response_op::Response as Real;
+    use etcdserverpb::response_op::Response as Generated;
     let response = match random.below(8) {
         0 => None,
-        1 => Some(Real::ResponseTxn(txn(random))),
-        2 | 3 => Some(Real::ResponseRange(range(random))),
-        4 | 5 => Some(Real::ResponsePut(put(random))),
-        _ => Some(Real::ResponseDeleteRange(delete_range(random))),
+        1 => Some(Generated::ResponseTxn(txn(random))),
+        2 | 3 => Some(Generated::ResponseRange(range(random))),
+        4 | 5 => Some(Generated::ResponsePut(put(random))),
+        _ => Some(Generated::ResponseDeleteRange(delete_range(random))),
     };
     etcdserverpb::ResponseOp { response }
 }
@@ -85,38 +85,38 @@ fn watch(random: &mut Random) -> etcdserverpb::WatchResponse {
     }
 }
 
-/// The twin has the bytes of its namesake and is read back from them.
-fn assert_twin<R, T>(real: &R)
+/// Checks that the raw message encodes like the generated one, and decodes from its bytes.
+fn assert_same_encoding<R, T>(generated: &R)
 where
     R: Message + std::fmt::Debug,
     T: Message + Default + PartialEq + for<'a> From<&'a R>,
 {
-    let bytes = real.encode_to_vec();
-    let twin = T::from(real);
-    assert_eq!(twin.encode_to_vec(), bytes, "{real:?}");
-    assert_eq!(twin.encoded_len(), bytes.len());
-    assert!(T::decode(&bytes[..]).unwrap() == twin);
+    let bytes = generated.encode_to_vec();
+    let raw = T::from(generated);
+    assert_eq!(raw.encode_to_vec(), bytes, "{generated:?}");
+    assert_eq!(raw.encoded_len(), bytes.len());
+    assert!(T::decode(&bytes[..]).unwrap() == raw);
 }
 
 #[test]
-fn twins_have_the_bytes_of_their_namesakes() {
+fn raw_messages_encode_like_generated_ones() {
     for_each_seed(500, |random| {
-        assert_twin::<_, RangeResponse>(&range(random));
+        assert_same_encoding::<_, RangeResponse>(&range(random));
         let range_response = random.option(range);
         let chunk = etcdserverpb::RangeStreamResponse { range_response };
-        assert_twin::<_, RangeStreamResponse>(&chunk);
-        assert_twin::<_, PutResponse>(&put(random));
-        assert_twin::<_, DeleteRangeResponse>(&delete_range(random));
-        assert_twin::<_, TxnResponse>(&txn(random));
-        assert_twin::<_, WatchResponse>(&watch(random));
-        assert_twin::<_, Event>(&event(random));
+        assert_same_encoding::<_, RangeStreamResponse>(&chunk);
+        assert_same_encoding::<_, PutResponse>(&put(random));
+        assert_same_encoding::<_, DeleteRangeResponse>(&delete_range(random));
+        assert_same_encoding::<_, TxnResponse>(&txn(random));
+        assert_same_encoding::<_, WatchResponse>(&watch(random));
+        assert_same_encoding::<_, Event>(&event(random));
     });
 }
 
 #[test]
 fn an_empty_record_is_an_empty_key_value() {
-    // `snapshot restore --bump-revision` leaves a record without any bytes.
-    let twin = RangeResponse { kvs: vec![Bytes::new()], ..Default::default() };
-    let real = etcdserverpb::RangeResponse::decode(&twin.encode_to_vec()[..]).unwrap();
-    assert_eq!(real.kvs, [mvccpb::KeyValue::default()]);
+    // `snapshot restore --bump-revision` writes an empty record.
+    let raw = RangeResponse { kvs: vec![Bytes::new()], ..Default::default() };
+    let generated = etcdserverpb::RangeResponse::decode(&raw.encode_to_vec()[..]).unwrap();
+    assert_eq!(generated.kvs, [mvccpb::KeyValue::default()]);
 }

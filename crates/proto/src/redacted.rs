@@ -1,7 +1,7 @@
-//! Requests as log lines show them: in etcd's text form, without values, passwords and hashes.
+//! Formats requests for log lines: in etcd's text format, without values, passwords or hashes.
 //!
-//! Invariants: the text of a request is at most [`SHOWN_BYTES_MAX`] bytes and a few more long; a
-//! transaction inside of another is shown by its numbers of operations, so nothing here recurses.
+//! Invariants: a request's text is at most [`REDACTED_BYTES_MAX`] bytes plus an ellipsis; a nested
+//! transaction is summarized by its operation counts, so nothing here recurses.
 
 use std::fmt::Write;
 
@@ -14,16 +14,22 @@ use crate::etcdserverpb::{
     TxnRequest,
 };
 
-/// How much of a request is shown.
-pub const SHOWN_BYTES_MAX: usize = 4096;
+/// The length at which a request's text is truncated, in bytes.
+pub const REDACTED_BYTES_MAX: usize = 4096;
 
-/// A request that can be shown.
-pub trait Shown {
-    /// The request's text.
-    fn shown(&self) -> String {
+/// A request that can be formatted for logging, without its secrets.
+pub trait Redacted {
+    /// The request as text, without values, passwords or hashes.
+    fn redacted(&self) -> String {
         let mut text = Text::default();
         self.show(&mut text);
         text.finish()
+    }
+
+    /// An alias of [`redacted`](Self::redacted).
+    #[deprecated(note = "renamed to `redacted`")]
+    fn shown(&self) -> String {
+        self.redacted()
     }
 
     /// Writes the request's text.
@@ -31,22 +37,22 @@ pub trait Shown {
     fn show(&self, text: &mut Text);
 }
 
-/// A text under way.
+/// The output buffer of [`Redacted`].
 #[derive(Default)]
 pub struct Text {
     text: String,
-    /// Something stands in the present bracket already.
+    /// True if a field was already written inside the current brackets.
     follows: bool,
 }
 
 impl Text {
     fn is_full(&self) -> bool {
-        self.text.len() >= SHOWN_BYTES_MAX
+        self.text.len() >= REDACTED_BYTES_MAX
     }
 
     fn finish(mut self) -> String {
         if self.is_full() {
-            let end = self.text.floor_char_boundary(SHOWN_BYTES_MAX);
+            let end = self.text.floor_char_boundary(REDACTED_BYTES_MAX);
             self.text.truncate(end);
             self.text.push_str("...");
         }
@@ -85,14 +91,14 @@ impl Text {
         }
     }
 
-    /// Bytes in quotes: what does not print in octal, as protobuf's text form has it.
+    /// Writes quoted bytes, with octal escapes for unprintable ones, as in protobuf's text format.
     fn bytes(&mut self, name: &str, bytes: &[u8]) {
         if bytes.is_empty() {
             return;
         }
         self.name(name);
         self.text.push('"');
-        for byte in bytes.iter().take(SHOWN_BYTES_MAX) {
+        for byte in bytes.iter().take(REDACTED_BYTES_MAX) {
             match byte {
                 b'"' => self.text.push_str("\\\""),
                 b'\\' => self.text.push_str("\\\\"),
@@ -116,7 +122,7 @@ impl Text {
     }
 }
 
-impl Shown for RangeRequest {
+impl Redacted for RangeRequest {
     fn show(&self, text: &mut Text) {
         text.bytes("key", &self.key);
         text.bytes("range_end", &self.range_end);
@@ -140,7 +146,7 @@ impl Shown for RangeRequest {
     }
 }
 
-impl Shown for PutRequest {
+impl Redacted for PutRequest {
     fn show(&self, text: &mut Text) {
         text.bytes("key", &self.key);
         text.always("value_size", self.value.len() as i64);
@@ -151,7 +157,7 @@ impl Shown for PutRequest {
     }
 }
 
-impl Shown for DeleteRangeRequest {
+impl Redacted for DeleteRangeRequest {
     fn show(&self, text: &mut Text) {
         text.bytes("key", &self.key);
         text.bytes("range_end", &self.range_end);
@@ -159,7 +165,7 @@ impl Shown for DeleteRangeRequest {
     }
 }
 
-impl Shown for Compare {
+impl Redacted for Compare {
     fn show(&self, text: &mut Text) {
         if self.result != 0 {
             let result = CompareResult::try_from(self.result);
@@ -182,7 +188,7 @@ impl Shown for Compare {
     }
 }
 
-impl Shown for TxnRequest {
+impl Redacted for TxnRequest {
     fn show(&self, text: &mut Text) {
         text.inside("compare", |text| {
             for compare in &self.compare {
@@ -220,7 +226,7 @@ fn show_ops(ops: &[RequestOp], text: &mut Text) {
     }
 }
 
-impl Shown for InternalRaftRequest {
+impl Redacted for InternalRaftRequest {
     fn show(&self, text: &mut Text) {
         if let Some(header) = &self.header {
             text.inside("header", |text| {
@@ -248,7 +254,7 @@ impl Shown for InternalRaftRequest {
 }
 
 impl InternalRaftRequest {
-    /// What tells one request from another where it is no name.
+    /// Writes the identifying fields of requests that are not identified by a name.
     fn show_number(&self, text: &mut Text) {
         if let Some(compaction) = &self.compaction {
             text.number("revision", compaction.revision);
@@ -267,7 +273,7 @@ impl InternalRaftRequest {
         }
     }
 
-    /// The user or role that a request is about.
+    /// The user or role that a request refers to; empty if there is none.
     fn user_or_role(&self) -> &str {
         macro_rules! first {
             ($($field:ident.$name:ident),*) => {
@@ -300,14 +306,14 @@ mod tests {
     use crate::etcdserverpb::{AuthUserAddRequest, RequestHeader};
 
     #[test]
-    fn values_and_passwords_are_not_shown() {
+    fn values_and_passwords_are_redacted() {
         let put = PutRequest {
             key: "a\u{1}\"é".into(),
             value: "secret".into(),
             lease: 7,
             ..PutRequest::default()
         };
-        assert_eq!(put.shown(), r#"key:"a\001\"\303\251" value_size:6 lease:7"#);
+        assert_eq!(put.redacted(), r#"key:"a\001\"\303\251" value_size:6 lease:7"#);
         let user = AuthUserAddRequest {
             name: "u".to_owned(),
             password: "secret".to_owned(),
@@ -321,7 +327,7 @@ mod tests {
             ..InternalRaftRequest::default()
         };
         assert_eq!(
-            request.shown(),
+            request.redacted(),
             r#"header:<ID:5 username:"root" auth_revision:2> auth_user_add:<name:"u">"#
         );
     }
@@ -350,7 +356,7 @@ mod tests {
             failure: vec![op(Request::RequestTxn(inner))],
         };
         assert_eq!(
-            txn.shown(),
+            txn.redacted(),
             "compare:<result:GREATER target:VALUE key:\"b\" value_size:6> \
              success:<request_range:<key:\"b\" sort_order:DESCEND sort_target:MOD keys_only:true>> \
              failure:<request_txn:<compares:1 success_ops:0 failure_ops:0>>"
@@ -358,12 +364,12 @@ mod tests {
     }
 
     #[test]
-    fn a_huge_request_is_cut() {
+    fn huge_request_is_truncated() {
         let delete = DeleteRangeRequest { key: vec![0; 1 << 20].into(), ..Default::default() };
         let op = RequestOp { request: Some(Request::RequestDeleteRange(delete)) };
         let txn = TxnRequest { success: vec![op; 128], ..TxnRequest::default() };
-        let text = txn.shown();
-        assert_eq!(text.len(), SHOWN_BYTES_MAX + 3);
+        let text = txn.redacted();
+        assert_eq!(text.len(), REDACTED_BYTES_MAX + 3);
         assert!(text.ends_with("..."));
     }
 }
