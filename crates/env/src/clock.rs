@@ -1,14 +1,14 @@
-//! Time: a monotonic clock for durations and deadlines, a wall clock for what people read.
+//! Clocks: a monotonic clock for durations and deadlines, and a wall clock for timestamps.
 
 use std::ops::{Add, Sub};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// A point of the monotonic clock, in nanoseconds since an arbitrary start.
+/// A reading of the monotonic clock, in nanoseconds since an arbitrary origin.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Monotonic(pub u64);
 
 impl Monotonic {
-    /// The time from `earlier` to this point; zero if `earlier` is later.
+    /// The time elapsed since `earlier`; zero if `earlier` is later.
     #[must_use]
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
@@ -32,7 +32,7 @@ impl Sub for Monotonic {
     }
 }
 
-/// A point of the wall clock, in nanoseconds since 1970-01-01 UTC.
+/// A reading of the wall clock, in nanoseconds since 1970-01-01 UTC.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct WallTime(pub u64);
 
@@ -52,21 +52,21 @@ impl WallTime {
 
 /// The source of time.
 pub trait Clock: Send + Sync + 'static {
-    /// Never goes back.
+    /// The monotonic time, which never decreases.
     fn now(&self) -> Monotonic;
 
-    /// May jump in either direction.
+    /// The wall-clock time, which may jump in either direction.
     fn wall(&self) -> WallTime;
 }
 
-/// The machine's clocks.
+/// The operating system's clocks.
 #[derive(Clone, Copy, Debug)]
 pub struct RealClock {
     start: Instant,
 }
 
 impl RealClock {
-    /// A clock whose monotonic zero is now.
+    /// Creates a clock whose monotonic time starts at zero now.
     #[must_use]
     pub fn new() -> Self {
         Self { start: Instant::now() }

@@ -1,8 +1,8 @@
-//! The file system as the layers above see it.
+//! The file system interface that the higher layers use.
 //!
-//! Media assumptions: a write may be torn at any 512-byte sector and reordered with any other until
-//! a sync of its file returns; a rename, creation or removal may be lost until the directory is
-//! synced; after a failed sync nothing is known of the writes before it.
+//! Assumptions about the storage: until a sync of its file returns, a write may be torn at any
+//! 512-byte sector and reordered with any other write; a rename, creation or removal may be lost
+//! until the directory is synced; after a failed sync, the state of earlier writes is unknown.
 
 use std::io::{self, IoSlice};
 use std::path::Path;
@@ -11,19 +11,19 @@ use std::sync::Arc;
 /// How to open a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OpenMode {
-    /// An existing file, to read.
+    /// Opens an existing file for reading.
     Read,
-    /// An existing file, to read and write.
+    /// Opens an existing file for reading and writing.
     Write,
-    /// To read and write; made with mode 0600 when absent.
+    /// Opens for reading and writing; creates the file with mode 0600 if it is missing.
     Create,
-    /// To read and write; made with mode 0600, an error when it exists.
+    /// Creates the file with mode 0600 for reading and writing; fails if it exists.
     CreateNew,
-    /// To read and write; made with mode 0600 or cut to nothing.
+    /// Opens for reading and writing; creates the file with mode 0600, or truncates it.
     Truncate,
 }
 
-/// The kinds of advisory lock that etcd's files carry (spec/backend-bbolt.md 1.2, spec/wal.md 3.1).
+/// The advisory locks that etcd takes on its files (docs/formats/bbolt.md, docs/formats/wal.md).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Lock {
     /// BSD `flock`, exclusive: the database file.
@@ -34,79 +34,80 @@ pub enum Lock {
     OfdExclusive,
 }
 
-/// What is known of a path.
+/// The size, type and permissions of a file or directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Metadata {
-    /// Bytes.
+    /// The size in bytes.
     pub len: u64,
-    /// It is a directory.
+    /// Whether the path is a directory.
     pub is_dir: bool,
     /// The permission bits (`0o777` part).
     pub mode: u32,
 }
 
-/// One name in a directory.
+/// A directory entry.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct DirEntry {
     /// The name, without the directory. Names that are not UTF-8 are not listed.
     pub name: String,
-    /// It is a directory.
+    /// Whether the entry is a directory.
     pub is_dir: bool,
 }
 
-/// Files and directories.
+/// A file system: the real one, or the simulator's.
 pub trait Disk: Send + Sync + 'static {
     /// Opens a file.
     ///
     /// # Errors
-    /// As the system says; `AlreadyExists` for [`OpenMode::CreateNew`].
+    /// Any OS error; `AlreadyExists` for [`OpenMode::CreateNew`].
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>>;
 
-    /// Makes a directory with mode 0700, and its parents; one that exists is left as it is.
+    /// Creates a directory and its parents with mode 0700. An existing directory is left unchanged.
     ///
     /// # Errors
-    /// As the system says.
+    /// Any OS error.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
 
-    /// Renames a file or directory, over an existing file.
+    /// Renames a file or directory, replacing an existing file. The rename is not durable until
+    /// [`sync_dir`](Self::sync_dir).
     ///
     /// # Errors
-    /// As the system says. Not durable before [`sync_dir`](Self::sync_dir).
+    /// Any OS error.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
     /// Removes a file.
     ///
     /// # Errors
-    /// As the system says.
+    /// Any OS error.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
 
-    /// Removes a directory with all that is in it.
+    /// Removes a directory and its contents.
     ///
     /// # Errors
-    /// As the system says.
+    /// Any OS error.
     fn remove_dir_all(&self, path: &Path) -> io::Result<()>;
 
-    /// The names in a directory, sorted.
+    /// Lists a directory, sorted by name.
     ///
     /// # Errors
-    /// As the system says; `NotFound` when there is no such directory.
+    /// Any OS error; `NotFound` if the directory does not exist.
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>>;
 
-    /// What a path is.
+    /// Returns the metadata of a path.
     ///
     /// # Errors
-    /// As the system says; `NotFound` when there is nothing.
+    /// Any OS error; `NotFound` if the path does not exist.
     fn metadata(&self, path: &Path) -> io::Result<Metadata>;
 
-    /// Makes the names in a directory durable. The empty path, which is the parent of a bare name,
-    /// is the working directory.
+    /// Makes the entries of a directory durable. The empty path, which is the parent of a bare file
+    /// name, means the working directory.
     ///
     /// # Errors
-    /// As the system says; final.
+    /// Any OS error. A failed sync must not be retried.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
 
-    /// Like [`sync_dir`](Self::sync_dir), for a directory that the operator owns. One that this process
-    /// may not read, or whose file system cannot sync it, is skipped.
+    /// Like [`sync_dir`](Self::sync_dir), for a directory that the operator owns. One that this
+    /// process may not read, or whose file system cannot sync it, is skipped.
     ///
     /// # Errors
     /// Any other error of the sync.
@@ -118,18 +119,18 @@ pub trait Disk: Send + Sync + 'static {
         })
     }
 
-    /// How many more bytes the file system of a path takes; `u64::MAX` where that is not known.
+    /// The bytes available on the file system that holds a path; `u64::MAX` if unknown.
     ///
     /// # Errors
-    /// As the system says.
+    /// Any OS error.
     fn available(&self, _path: &Path) -> io::Result<u64> {
         Ok(u64::MAX)
     }
 
-    /// Whether there is something at the path.
+    /// Whether the path exists.
     ///
     /// # Errors
-    /// As the system says, except `NotFound`.
+    /// Any OS error except `NotFound`.
     fn exists(&self, path: &Path) -> io::Result<bool> {
         match self.metadata(path) {
             Ok(_) => Ok(true),
@@ -139,39 +140,40 @@ pub trait Disk: Send + Sync + 'static {
     }
 }
 
-/// An open file. Closed, and its locks released, when the last reference goes.
+/// An open file. Dropping the last reference closes the file and releases its locks.
 pub trait File: Send + Sync + 'static {
-    /// Reads at an offset; returns how many bytes, fewer only at the end of the file.
+    /// Reads at an offset and returns the number of bytes read, which is short only at the end of
+    /// the file.
     ///
     /// # Errors
-    /// As the system says.
+    /// Any OS error.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
 
-    /// Writes all buffers, one behind the other, at an offset.
+    /// Writes all buffers contiguously, starting at an offset.
     ///
     /// # Errors
-    /// As the system says; any part may have been written.
+    /// Any OS error; any part of the data may have been written.
     fn write_vectored_at(&self, buffers: &[IoSlice<'_>], offset: u64) -> io::Result<()>;
 
-    /// Makes content (and the size) durable: `fdatasync`.
+    /// Makes the content and the size durable (`fdatasync`).
     ///
     /// # Errors
-    /// As the system says; final: never call it again on this file.
+    /// Any OS error. A failed sync must never be retried on this file.
     fn sync_data(&self) -> io::Result<()>;
 
-    /// Makes content and metadata durable: `fsync`.
+    /// Makes the content and the metadata durable (`fsync`).
     ///
     /// # Errors
-    /// As the system says; final.
+    /// Any OS error. A failed sync must never be retried on this file.
     fn sync_all(&self) -> io::Result<()>;
 
     /// The size in bytes.
     ///
     /// # Errors
-    /// As the system says.
+    /// Any OS error.
     fn len(&self) -> io::Result<u64>;
 
-    /// Whether there are no bytes.
+    /// Whether the file is empty.
     ///
     /// # Errors
     /// As [`len`](Self::len).
@@ -179,26 +181,26 @@ pub trait File: Send + Sync + 'static {
         Ok(self.len()? == 0)
     }
 
-    /// Cuts or extends (with zeros) to a size.
+    /// Truncates the file to `len` bytes, or extends it with zeros.
     ///
     /// # Errors
-    /// As the system says.
+    /// Any OS error.
     fn set_len(&self, len: u64) -> io::Result<()>;
 
-    /// Reserves space up to a size, which the file then has; new bytes read as zeros. Falls back to
-    /// [`set_len`](Self::set_len) where the file system has no such call.
+    /// Preallocates the first `len` bytes, extending the file if needed; new bytes read as zeros.
+    /// Falls back to [`set_len`](Self::set_len) if the file system does not support preallocation.
     ///
     /// # Errors
-    /// As the system says; `StorageFull` when there is no room.
+    /// Any OS error; `StorageFull` if there is not enough space.
     fn allocate(&self, len: u64) -> io::Result<()>;
 
-    /// Takes a lock without waiting; `false` if somebody else holds it.
+    /// Tries to take a lock without blocking; returns `false` if a conflicting lock is held.
     ///
     /// # Errors
-    /// As the system says.
+    /// Any OS error.
     fn try_lock(&self, lock: Lock) -> io::Result<bool>;
 
-    /// Tells the system that a range read once will not be needed again.
+    /// Advises the OS to drop a range from its page cache.
     fn forget_cached(&self, _offset: u64, _len: u64) {}
 
     /// Writes all bytes at an offset.
@@ -212,7 +214,7 @@ pub trait File: Send + Sync + 'static {
     /// Fills the buffer from an offset.
     ///
     /// # Errors
-    /// As [`read_at`](Self::read_at); `UnexpectedEof` when the file ends before.
+    /// As [`read_at`](Self::read_at); `UnexpectedEof` if the file is too short.
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
         if self.read_at(buffer, offset)? == buffer.len() {
             return Ok(());

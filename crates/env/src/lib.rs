@@ -1,13 +1,13 @@
-//! Everything a program takes from the machine: files, time, randomness, and tasks that go on beside
-//! each other.
+//! Interfaces to the environment: files, time, randomness and concurrent tasks.
 //!
-//! The only crate that touches them. The layers above speak to [`Disk`], [`Clock`], [`Rng`] and
-//! [`Tasks`], so that a simulator can put its own in their place. Blocking work that runs as a job
-//! talks only to [`Disk`].
+//! This is the only crate that accesses them directly. The higher layers use [`Disk`], [`Clock`],
+//! [`Rng`] and [`Tasks`], so that the simulator can substitute its own implementations. Blocking
+//! work that runs as a job uses only [`Disk`].
 //!
-//! Invariants: no call here retries a failed sync; an error from one is final for its file.
+//! Invariant: no call here retries a failed sync; a sync error is fatal for its file.
 
 mod clock;
+mod deprecated;
 mod disk;
 pub mod fail;
 pub mod marks;

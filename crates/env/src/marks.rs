@@ -1,11 +1,10 @@
-//! Marks: rare places of the program that tests must have reached before they prove anything about
-//! them.
+//! Coverage marks: rare code paths that tests must reach before they prove anything about them.
 //!
-//! Such a place says [`mark!`](crate::mark). Without the cargo feature `planted-bugs`, which builds of
-//! the simulator have, nothing of it is compiled; a name that is not in [`MARKS`] does not compile
-//! either way.
+//! Each such path calls [`cover!`](crate::cover). The macro generates code only with the cargo
+//! feature `planted-bugs`, which simulator builds enable. A name that is not in [`MARKS`] never
+//! compiles.
 //!
-//! Invariant: what is counted belongs to the thread that got there, and changes nothing but the count.
+//! Invariant: hit counts are per thread, and counting has no other effect.
 
 #[cfg(feature = "planted-bugs")]
 mod active;
@@ -13,13 +12,13 @@ mod active;
 #[cfg(feature = "planted-bugs")]
 pub use active::{reach, take};
 
-/// How often each of [`MARKS`] was reached.
+/// The hit count of each of [`MARKS`].
 pub type Reached = [u64; MARKS.len()];
 
-/// Whether this build counts.
+/// Whether this build counts hits.
 pub const ARE_COUNTED: bool = cfg!(feature = "planted-bugs");
 
-/// All marks, sorted.
+/// All coverage marks, sorted.
 pub const MARKS: [&str; 20] = [
     "apply: the write buffer is full",
     "compaction: found unfinished at a start",
@@ -43,10 +42,10 @@ pub const MARKS: [&str; 20] = [
     "watch: one behind finds no room",
 ];
 
-/// The place of a name in [`MARKS`].
+/// The index of a name in [`MARKS`].
 ///
 /// # Panics
-/// When there is no such name: while the program is compiled, as the macro uses it.
+/// If the name is unknown. The macro calls this in a constant, so the panic is a compile error.
 #[must_use]
 pub const fn number(name: &str) -> usize {
     let mut at = 0;
@@ -59,27 +58,27 @@ pub const fn number(name: &str) -> usize {
     panic!("there is no mark of this name");
 }
 
-/// Nothing: this build does not count.
+/// Returns zeros, because this build does not count hits.
 #[cfg(not(feature = "planted-bugs"))]
 #[must_use]
 pub const fn take() -> Reached {
     [0; MARKS.len()]
 }
 
-/// Counts that this place was reached.
+/// Counts a hit of the named coverage mark.
 #[cfg(feature = "planted-bugs")]
 #[macro_export]
-macro_rules! mark {
+macro_rules! cover {
     ($name:literal) => {{
         const NUMBER: usize = $crate::marks::number($name);
         $crate::marks::reach(NUMBER);
     }};
 }
 
-/// Counts that this place was reached: this build does not.
+/// Counts a hit of the named coverage mark. This build does not count, so only the name is checked.
 #[cfg(not(feature = "planted-bugs"))]
 #[macro_export]
-macro_rules! mark {
+macro_rules! cover {
     ($name:literal) => {{
         const _: usize = $crate::marks::number($name);
     }};
@@ -90,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_names_are_sorted_and_each_is_found() {
+    fn names_are_sorted_and_map_to_their_index() {
         assert!(MARKS.is_sorted_by(|one, next| one < next));
         for (at, name) in MARKS.iter().enumerate() {
             assert_eq!(number(name), at);
@@ -98,8 +97,8 @@ mod tests {
     }
 
     #[test]
-    fn each_thread_has_its_own_count_until_it_is_taken() {
-        crate::mark!("watch: a stream is full");
+    fn hit_counts_are_per_thread_and_reset_by_take() {
+        crate::cover!("watch: a stream is full");
         std::thread::spawn(|| assert_eq!(take(), [0; MARKS.len()])).join().unwrap();
         let reached = take()[number("watch: a stream is full")];
         assert_eq!(reached, u64::from(ARE_COUNTED));

@@ -1,8 +1,8 @@
 //! Planted bugs: known mistakes that a test build can switch on, to check that the tests find them.
 //!
-//! Each is a [`planted!`](crate::planted) statement after the correct code. Without the cargo feature
-//! `planted-bugs` the statement expands to nothing, and a release build refuses the feature. A name
-//! that is not in [`BUGS`] never compiles.
+//! Each is a [`planted!`](crate::planted) statement after the correct code. Without the cargo
+//! feature `planted-bugs` the statement expands to nothing, and a release build refuses the
+//! feature. A name that is not in [`BUGS`] never compiles.
 //!
 //! Invariant: at most one bug is planted at a time.
 
@@ -15,14 +15,15 @@ mod active;
 #[cfg(feature = "planted-bugs")]
 pub use active::{is_planted, plant};
 
-/// A mistake.
+/// A bug that can be planted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Bug {
-    /// Its name.
+    /// The name used in [`planted!`](crate::planted).
     pub name: &'static str,
-    /// Where it was made: issues of etcd, if nothing else is said; or what of etcd it breaks.
+    /// The source of the bug: an etcd issue unless stated otherwise, or the etcd rule that it
+    /// violates.
     pub origin: &'static str,
-    /// What is wrong with it.
+    /// What goes wrong while the bug is planted.
     pub mistake: &'static str,
 }
 
@@ -111,10 +112,10 @@ pub const BUGS: [Bug; 49] = [
     bug("watch-skips-compacted", "#17529", "what was compacted before a watch got it is left out"),
 ];
 
-/// The place of a name in [`BUGS`].
+/// The index of a name in [`BUGS`].
 ///
 /// # Panics
-/// When there is no such name: while the program is compiled, as the macro uses it.
+/// If the name is unknown. The macro calls this in a constant, so the panic is a compile error.
 #[must_use]
 pub const fn number(name: &str) -> usize {
     let mut at = 0;
@@ -156,8 +157,8 @@ macro_rules! planted {
     };
 }
 
-/// A statement that takes effect only while the named bug is planted. This build has no planted bugs,
-/// so only the name is checked.
+/// A statement that takes effect only while the named bug is planted. This build has no planted
+/// bugs, so only the name is checked.
 #[cfg(not(feature = "planted-bugs"))]
 #[macro_export]
 macro_rules! planted {
@@ -178,7 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_names_are_sorted_and_each_is_found() {
+    fn names_are_sorted_and_map_to_their_index() {
         assert!(BUGS.is_sorted_by(|one, next| one.name < next.name));
         for (at, bug) in BUGS.iter().enumerate() {
             assert_eq!(number(bug.name), at);

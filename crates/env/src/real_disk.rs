@@ -1,4 +1,4 @@
-//! [`Disk`] over the operating system's files.
+//! [`Disk`] implemented on the operating system's file system.
 
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, IoSlice};
@@ -10,10 +10,10 @@ use rustix::fs::{FallocateFlags, FlockOperation};
 
 use crate::disk::{DirEntry, Disk, File, Lock, Metadata, OpenMode};
 
-/// How many buffers one system call takes (`IOV_MAX` is 1024 on Linux).
+/// The maximum number of buffers per system call (`IOV_MAX` is 1024 on Linux).
 const BUFFERS_PER_CALL_MAX: usize = 1024;
 
-/// The machine's file system.
+/// The operating system's file system.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RealDisk;
 
@@ -60,8 +60,8 @@ impl Disk for RealDisk {
     }
 
     fn metadata(&self, path: &Path) -> io::Result<Metadata> {
-        let found = fs::metadata(path)?;
-        Ok(Metadata { len: found.len(), is_dir: found.is_dir(), mode: found.mode() & 0o777 })
+        let stat = fs::metadata(path)?;
+        Ok(Metadata { len: stat.len(), is_dir: stat.is_dir(), mode: stat.mode() & 0o777 })
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
@@ -70,10 +70,10 @@ impl Disk for RealDisk {
     }
 
     fn available(&self, path: &Path) -> io::Result<u64> {
-        let found = rustix::fs::statvfs(path)?;
-        // File systems without a bound of their own say that they have no blocks at all.
-        let is_known = found.f_blocks > 0;
-        Ok(if is_known { found.f_bavail.saturating_mul(found.f_frsize) } else { u64::MAX })
+        let stat = rustix::fs::statvfs(path)?;
+        // File systems without a size limit report zero blocks.
+        let is_known = stat.f_blocks > 0;
+        Ok(if is_known { stat.f_bavail.saturating_mul(stat.f_frsize) } else { u64::MAX })
     }
 }
 
@@ -148,18 +148,18 @@ impl File for RealFile {
 
     fn forget_cached(&self, offset: u64, len: u64) {
         let Some(len) = std::num::NonZeroU64::new(len) else { return };
-        // Advice only: a refusal changes nothing that anyone relies on.
+        // This is only advice, so a failure is harmless.
         let _ = rustix::fs::fadvise(&self.0, offset, Some(len), rustix::fs::Advice::DontNeed);
     }
 }
 
-/// Writes one call's worth of buffers; returns the offset behind them.
+/// Writes as many buffers as fit in one system call; returns the offset after them.
 fn write_group(file: &fs::File, group: &[IoSlice<'_>], mut offset: u64) -> io::Result<u64> {
     let total: usize = group.iter().map(|buffer| buffer.len()).sum();
     let end = offset + total as u64;
     let mut written = rustix::io::pwritev(file, group, offset)?;
     offset += written as u64;
-    // A short write is rare: what is left goes buffer by buffer.
+    // A short write is rare, so the remainder is written one buffer at a time.
     for buffer in group {
         if written >= buffer.len() {
             written -= buffer.len();
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn many_buffers_land_in_order() {
+    fn vectored_write_beyond_iov_max_keeps_buffer_order() {
         let dir = scratch("buffers");
         let file = RealDisk.open(&dir.join("file"), OpenMode::CreateNew).expect("open");
         let parts: Vec<Vec<u8>> = (0..2500u32).map(|n| n.to_le_bytes().to_vec()).collect();
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lock_keeps_others_out_until_its_file_is_closed() {
+    fn lock_is_exclusive_until_its_file_is_closed() {
         let dir = scratch("locks");
         for lock in [Lock::FlockExclusive, Lock::OfdExclusive] {
             let path = dir.join(format!("{lock:?}"));
@@ -226,7 +226,7 @@ mod tests {
             assert!(first.try_lock(lock).expect("lock"));
             assert!(!second.try_lock(lock).expect("try"));
             drop(first);
-            assert!(second.try_lock(lock).expect("lock at last"));
+            assert!(second.try_lock(lock).expect("lock after release"));
         }
         fs::remove_dir_all(dir).expect("clean up");
     }

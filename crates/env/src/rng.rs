@@ -1,6 +1,6 @@
-//! Randomness.
+//! Random number generators: the operating system's, and a seeded one.
 
-/// A source of random numbers. Not for secrets unless the implementation says so.
+/// A source of random numbers. Not suitable for secrets unless the implementation says so.
 pub trait Rng: Send + 'static {
     /// The next 64 random bits.
     fn next_u64(&mut self) -> u64;
@@ -11,7 +11,7 @@ pub trait Rng: Send + 'static {
         ((u128::from(self.next_u64()) * u128::from(bound)) >> 64) as u64
     }
 
-    /// Fills the buffer.
+    /// Fills the buffer with random bytes.
     fn fill(&mut self, buffer: &mut [u8]) {
         for chunk in buffer.chunks_mut(8) {
             let bytes = self.next_u64().to_le_bytes();
@@ -20,7 +20,7 @@ pub trait Rng: Send + 'static {
     }
 }
 
-/// The operating system's generator; good for secrets.
+/// The operating system's generator, suitable for secrets.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RealRng;
 
@@ -40,14 +40,14 @@ impl Rng for RealRng {
     }
 }
 
-/// A repeatable generator (SplitMix64, Steele et al. 2014); not for secrets.
+/// A deterministic generator (SplitMix64, Steele et al. 2014), not suitable for secrets.
 #[derive(Clone, Debug)]
 pub struct SeededRng {
     state: u64,
 }
 
 impl SeededRng {
-    /// The sequence that belongs to this seed.
+    /// Creates a generator. Equal seeds give equal sequences.
     #[must_use]
     pub const fn new(seed: u64) -> Self {
         Self { state: seed }
@@ -69,14 +69,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_repeats_its_sequence() {
+    fn equal_seeds_give_equal_sequences() {
         let mut one = SeededRng::new(42);
         let mut two = SeededRng::new(42);
         assert!((0..100).all(|_| one.next_u64() == two.next_u64()));
     }
 
     #[test]
-    fn below_stays_below() {
+    fn below_returns_values_under_the_bound() {
         let mut rng = SeededRng::new(1);
         assert!((0..1000).all(|_| rng.below(7) < 7));
         assert_eq!(rng.below(0), 0);

@@ -1,4 +1,4 @@
-//! Work that goes on beside the caller's, and waiting: what a runtime offers.
+//! The async runtime interface: spawning tasks, running blocking work, and sleeping.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -7,31 +7,32 @@ use std::time::Duration;
 
 use pin_project_lite::pin_project;
 
-/// Something that goes on by itself.
+/// A boxed future without a result.
 pub type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// Work that may block, and what is to be done with what came of it.
+/// Blocking work, which returns a completion callback that delivers its result.
 pub type Work = Box<dyn FnOnce() -> Box<dyn FnOnce() + Send> + Send>;
 
-/// A runtime, as the layers above see it.
+/// An async runtime: the real one, or the simulator's.
 pub trait Tasks: Send + Sync + 'static {
-    /// Lets a task go on beside the caller.
+    /// Runs a task concurrently with the caller.
     fn spawn(&self, task: Task);
 
-    /// Carries out work that may block for long, away from the tasks. It tells nobody of its outcome:
-    /// what it gives does, called when the work is over.
+    /// Runs work that may block for a long time, off the async threads. The work must not publish
+    /// its result itself: the callback that it returns does, and is called once the work has
+    /// finished.
     fn spawn_blocking(&self, work: Work);
 
-    /// Resolves after a while, counted from now.
+    /// Returns a future that resolves `duration` after this call.
     fn sleep(&self, duration: Duration) -> Task;
 }
 
-/// The time was up first.
+/// The timeout expired before the future resolved.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Elapsed;
 
 pin_project! {
-    /// See [`timeout`].
+    /// The future returned by [`timeout`].
     pub struct Timeout<F> {
         #[pin]
         future: F,
@@ -39,7 +40,7 @@ pin_project! {
     }
 }
 
-/// What a future resolves to, if it does within a time; else [`Elapsed`].
+/// Resolves to the output of `future`, or to [`Elapsed`] if `limit` passes first.
 pub fn timeout<F: Future>(tasks: &dyn Tasks, limit: Duration, future: F) -> Timeout<F> {
     Timeout { future, sleep: tasks.sleep(limit) }
 }

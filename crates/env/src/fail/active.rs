@@ -1,24 +1,25 @@
-//! The fail points of the running process.
+//! The fail point registry of the running process.
 //!
-//! Invariant: while somebody holds the guard of [`without_panics`], no point ends the process.
+//! Invariant: while the guard from [`without_panics`] is held, no fail point terminates the
+//! process.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use super::terms::{Order, Terms, Value};
+use super::terms::{Effect, Terms, Value};
 use super::{POINTS, Takes};
 use crate::rng::RealRng;
 
-/// Why something could not be done with a point, in gofail's words.
+/// Why a fail point operation failed. The messages match gofail's.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Failure {
-    /// There is none of that name.
+    /// No fail point has that name.
     NoExist,
-    /// It is told nothing.
+    /// The fail point is not enabled.
     Disabled,
-    /// What it is to be told cannot be read.
+    /// The terms cannot be parsed.
     BadParse,
-    /// A list of them cannot be read: the part.
+    /// A list of fail points cannot be parsed; holds the invalid item.
     BadList(String),
 }
 
@@ -36,25 +37,25 @@ impl std::fmt::Display for Failure {
 impl std::error::Error for Failure {}
 
 struct Point {
-    /// It is told something: looked at first, as that costs next to nothing.
+    /// Whether the point is enabled. Checked first, because it needs no lock.
     armed: AtomicBool,
-    told: Mutex<Option<Arc<Told>>>,
+    config: Mutex<Option<Arc<Config>>>,
 }
 
-struct Told {
+struct Config {
     terms: Mutex<Terms>,
-    /// Held by whoever carries out one of these terms: one after another, also where they sleep. Terms
-    /// that the point is told later do not wait for that.
-    turn: Mutex<()>,
+    /// Serializes the execution of these terms, including their sleeps. Terms that are set later
+    /// have their own lock and do not wait for this one.
+    executing: Mutex<()>,
 }
 
 static ACTIVE: [Point; POINTS.len()] =
-    [const { Point { armed: AtomicBool::new(false), told: Mutex::new(None) } }; POINTS.len()];
+    [const { Point { armed: AtomicBool::new(false), config: Mutex::new(None) } }; POINTS.len()];
 
-/// Ends the process; given what to say.
+/// A hook that terminates the process; receives the panic message.
 pub type PanicAction = fn(&str);
 
-/// Runs what may block its thread.
+/// A hook that runs a closure which may block its thread.
 pub type Blocking = fn(&mut dyn FnMut());
 
 static ON_PANIC: OnceLock<PanicAction> = OnceLock::new();
@@ -70,7 +71,7 @@ fn find(name: &str) -> Result<&'static Point, Failure> {
     Ok(&ACTIVE[at])
 }
 
-/// Tells a point what to do.
+/// Enables a fail point with the given terms.
 ///
 /// # Errors
 /// [`Failure::NoExist`], [`Failure::BadParse`].
@@ -80,15 +81,16 @@ pub fn enable(name: &str, terms: &str) -> Result<(), Failure> {
         println!("failed to enable \"{name}={terms}\" ({})", Failure::BadParse);
         return Err(Failure::BadParse);
     };
-    *locked(&point.told) = Some(Arc::new(Told { terms: Mutex::new(parsed), turn: Mutex::new(()) }));
+    *locked(&point.config) =
+        Some(Arc::new(Config { terms: Mutex::new(parsed), executing: Mutex::new(()) }));
     point.armed.store(true, Ordering::Release);
     Ok(())
 }
 
-/// Reads what several points are told: `name=terms;name=terms`.
+/// Parses a list of fail points: `name=terms;name=terms`.
 ///
 /// # Errors
-/// [`Failure::BadList`] for the first part that cannot be read.
+/// [`Failure::BadList`] for the first invalid item.
 pub fn parse_list(list: &str) -> Result<Vec<(&str, &str)>, Failure> {
     let parts = list.split(';').filter(|part| !part.is_empty());
     parts
@@ -99,56 +101,57 @@ pub fn parse_list(list: &str) -> Result<Vec<(&str, &str)>, Failure> {
         .collect()
 }
 
-/// Tells a point to do nothing.
+/// Disables a fail point.
 ///
 /// # Errors
 /// [`Failure::NoExist`], [`Failure::Disabled`].
 pub fn disable(name: &str) -> Result<(), Failure> {
     let point = find(name)?;
     point.armed.store(false, Ordering::Release);
-    locked(&point.told).take().map(drop).ok_or(Failure::Disabled)
+    locked(&point.config).take().map(drop).ok_or(Failure::Disabled)
 }
 
-/// What a point is told, and how often it has obeyed since.
+/// Returns a fail point's terms and how many times they have been executed.
 ///
 /// # Errors
 /// As [`disable`].
 pub fn status(name: &str) -> Result<(String, u64), Failure> {
-    let told = locked(&find(name)?.told).clone().ok_or(Failure::Disabled)?;
-    let terms = locked(&told.terms);
+    let config = locked(&find(name)?.config).clone().ok_or(Failure::Disabled)?;
+    let terms = locked(&config.terms);
     Ok((terms.text().to_owned(), terms.count()))
 }
 
-/// All points with what they are told, which may be nothing.
+/// Lists all fail points with their terms, which are empty for a disabled point.
 #[must_use]
 pub fn list() -> Vec<(&'static str, String)> {
-    let told = |name: &str| status(name).map_or_else(|_| String::new(), |(text, _)| text);
-    POINTS.iter().map(|(name, _)| (*name, told(name))).collect()
+    let terms_of = |name: &str| status(name).map_or_else(|_| String::new(), |(text, _)| text);
+    POINTS.iter().map(|(name, _)| (*name, terms_of(name))).collect()
 }
 
-/// Sets what a `panic` does before it unwinds its thread. For a process whose other threads would
-/// live on.
+/// Sets the hook that a `panic` term calls before it unwinds its thread. Needed in a process whose
+/// other threads would otherwise keep running.
 pub fn on_panic(action: PanicAction) {
-    // Who comes second wants the same.
+    // A later caller would set the same hook.
     let _ = ON_PANIC.set(action);
 }
 
-/// Sets by what terms are carried out. For a process whose threads are shared by many tasks, of which
-/// only the one is to sleep that has come to the point.
+/// Sets the hook that wraps the execution of terms. Needed when tasks share threads, so that a
+/// `sleep` blocks only the task that reached the fail point.
 pub fn block_by(blocking: Blocking) {
-    // Who comes second wants the same.
+    // A later caller would set the same hook.
     let _ = BLOCKING.set(blocking);
 }
 
-/// No point ends the process while the guard lives.
+/// Prevents fail points from terminating the process while the guard is held.
 pub fn without_panics() -> MutexGuard<'static, ()> {
     locked(&NO_PANICS)
 }
 
-/// Called by [`fail_point!`](crate::fail_point): the text of a `return` that fits the point.
+/// Executes the terms of a fail point; called by [`fail_point!`](crate::fail_point). Returns the
+/// text of a `return` term whose value has the type that the point accepts.
 ///
 /// # Panics
-/// When that is what the point is told.
+/// If the selected term is `panic`.
 #[must_use]
 pub fn evaluate(point: usize) -> Option<String> {
     let (name, takes) = POINTS[point];
@@ -156,36 +159,36 @@ pub fn evaluate(point: usize) -> Option<String> {
     if !point.armed.load(Ordering::Acquire) {
         return None;
     }
-    let told = locked(&point.told).clone()?;
+    let config = locked(&point.config).clone()?;
     let mut returned = None;
-    let mut carry_out = || returned = obey(name, takes, &told);
+    let mut run = || returned = execute(name, takes, &config);
     match BLOCKING.get() {
-        Some(blocking) => blocking(&mut carry_out),
-        None => carry_out(),
+        Some(blocking) => blocking(&mut run),
+        None => run(),
     }
     returned
 }
 
-fn obey(name: &str, takes: Takes, told: &Told) -> Option<String> {
-    let _turn = locked(&told.turn);
-    let order = locked(&told.terms).next(&mut RealRng);
-    match order {
-        Order::Nothing | Order::Return(Value::None) => {}
-        Order::Return(Value::Unit) if takes == Takes::Nothing => return Some(String::new()),
-        Order::Return(Value::Text(text)) if takes == Takes::Text => return Some(text),
-        Order::Return(value) => {
+fn execute(name: &str, takes: Takes, config: &Config) -> Option<String> {
+    let _executing = locked(&config.executing);
+    let effect = locked(&config.terms).next(&mut RealRng);
+    match effect {
+        Effect::Nothing | Effect::Return(Value::None) => {}
+        Effect::Return(Value::Unit) if takes == Takes::Nothing => return Some(String::new()),
+        Effect::Return(Value::Text(text)) if takes == Takes::Text => return Some(text),
+        Effect::Return(value) => {
             println!("failpoint: {name:?} got value {value}, which it cannot take")
         }
-        Order::Sleep(length) => std::thread::sleep(length),
-        Order::BadSleep(value) => println!("failpoint: ignoring sleep({value}) on {name}"),
-        Order::Panic(value) => end(name, &value),
-        Order::Break => println!("failpoint: there is no debugger for the break on {name}"),
-        Order::Print => println!("failpoint print: {name}"),
+        Effect::Sleep(length) => std::thread::sleep(length),
+        Effect::BadSleep(value) => println!("failpoint: ignoring sleep({value}) on {name}"),
+        Effect::Panic(value) => trigger_panic(name, &value),
+        Effect::Break => println!("failpoint: there is no debugger for the break on {name}"),
+        Effect::Print => println!("failpoint print: {name}"),
     }
     None
 }
 
-fn end(name: &str, value: &Value) {
+fn trigger_panic(name: &str, value: &Value) {
     let text = match value {
         Value::None => format!("failpoint panic: {name}"),
         value => format!("failpoint panic: {value}"),
@@ -211,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn a_point_does_what_it_is_told_until_it_is_told_nothing() {
+    fn fail_point_executes_its_terms_until_disabled() {
         let name = "walBeforeSync";
         assert_eq!(reach(name), None);
         assert_eq!(disable(name), Err(Failure::Disabled));
@@ -247,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_return_has_to_fit_its_point() {
+    fn return_value_of_the_wrong_type_is_ignored() {
         enable("defragdbFail", "return(\"text\")").unwrap();
         assert_eq!(reach("defragdbFail"), Some("text".to_owned()));
         enable("defragdbFail", "return").unwrap();
@@ -259,13 +262,13 @@ mod tests {
     }
 
     #[test]
-    fn a_list_is_read_whole_or_not_at_all() {
+    fn list_with_an_invalid_item_is_rejected() {
         let read = parse_list(";beforeCommit=off;;afterCommit=1*off;").unwrap();
         assert_eq!(read, [("beforeCommit", "off"), ("afterCommit", "1*off")]);
         let bad = |list| parse_list(list).unwrap_err().to_string();
         assert_eq!(bad("beforeCommit=off;afterCommit"), "bad failpoint \"afterCommit\"");
         assert_eq!(bad("beforeCommit=a=b"), "bad failpoint \"beforeCommit=a=b\"");
-        assert_eq!(enable("nobody", "off"), Err(Failure::NoExist));
+        assert_eq!(enable("unknown", "off"), Err(Failure::NoExist));
         assert_eq!(enable("beforeCommit", "what"), Err(Failure::BadParse));
     }
 }

@@ -1,9 +1,9 @@
-//! Durations as Go writes them.
+//! Parses Go's duration syntax.
 
 use std::time::Duration;
 
-/// Reads what Go's `time.ParseDuration` does; `None` where that gives an error. One below zero is
-/// no time at all.
+/// Parses like Go's `time.ParseDuration`; returns `None` where Go returns an error. A negative
+/// duration becomes zero.
 pub(crate) fn parse(text: &str) -> Option<Duration> {
     let (negative, mut rest) = match text.strip_prefix('-') {
         Some(rest) => (true, rest),
@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_reads_what_go_reads() {
+    fn parses_like_go_parse_duration() {
         let millis = |text| parse(text).map(|duration| duration.as_millis());
         assert_eq!(millis("1s"), Some(1000));
         assert_eq!(millis("1.5s"), Some(1500));

@@ -1,9 +1,9 @@
-//! Fail points: named places where a test can stop, slow or break the program.
+//! Fail points: named places where a test can crash, delay or fail the program.
 //!
-//! The names are etcd's (`server` of 3.7), and so is what can be told to them ([`terms`]), so that
-//! etcd's own robustness harness can drive this program. Without the cargo feature `failpoints`
-//! [`fail_point!`](crate::fail_point) expands to nothing; a name that is not in [`POINTS`] does not
-//! compile either way.
+//! The names are those of etcd 3.7's `server` module and the terms use gofail's syntax ([`terms`]),
+//! so that etcd's robustness tests can drive oxetcd. Without the cargo feature `failpoints`,
+//! [`fail_point!`](crate::fail_point) expands to nothing. A name that is not in [`POINTS`] never
+//! compiles.
 
 #[cfg(feature = "failpoints")]
 mod active;
@@ -18,16 +18,16 @@ pub use active::{
     parse_list, status, without_panics,
 };
 
-/// What a fail point makes of `return`.
+/// The value that a fail point accepts in a `return` term.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Takes {
-    /// Nothing, or with `return()` it takes another way.
+    /// No value: `return()` is ignored or selects an alternative code path.
     Nothing,
-    /// `return("text")` is its error.
+    /// A string: `return("text")` injects an error with that text.
     Text,
 }
 
-/// All fail points.
+/// All fail points, sorted by name.
 pub const POINTS: [(&str, Takes); 45] = [
     ("afterCommit", Takes::Nothing),
     ("afterIsMemberExist", Takes::Nothing),
@@ -76,10 +76,10 @@ pub const POINTS: [(&str, Takes); 45] = [
     ("walBeforeSync", Takes::Nothing),
 ];
 
-/// The place of a name in [`POINTS`].
+/// The index of a name in [`POINTS`].
 ///
 /// # Panics
-/// When there is no such name: while the program is compiled, as the macro uses it.
+/// If the name is unknown. The macro calls this in a constant, so the panic is a compile error.
 #[must_use]
 pub const fn point(name: &str) -> usize {
     let mut at = 0;
@@ -106,8 +106,8 @@ pub(crate) const fn is_same(one: &[u8], other: &[u8]) -> bool {
     true
 }
 
-/// Marks a fail point. With a closure behind the name, a `return` that fits the point makes the
-/// enclosing function return what the closure makes of its text.
+/// Declares a fail point. If a closure follows the name, a `return` term of the accepted type makes
+/// the enclosing function return the closure's result for the term's text.
 #[cfg(feature = "failpoints")]
 #[macro_export]
 macro_rules! fail_point {
@@ -123,7 +123,7 @@ macro_rules! fail_point {
     }};
 }
 
-/// Marks a fail point; this build has none.
+/// Declares a fail point. This build has none, so only the name is checked.
 #[cfg(not(feature = "failpoints"))]
 #[macro_export]
 macro_rules! fail_point {
@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_names_are_sorted_and_each_is_found() {
+    fn names_are_sorted_and_map_to_their_index() {
         assert!(POINTS.is_sorted_by(|one, next| one.0 < next.0));
         for (at, (name, _)) in POINTS.iter().enumerate() {
             assert_eq!(point(name), at);

@@ -1,4 +1,4 @@
-//! What a fail point is told to do, in gofail's language (v0.2.0).
+//! Fail point terms, in gofail's syntax (v0.2.0).
 //!
 //! ```text
 //! terms  = term *("->" term)
@@ -6,33 +6,34 @@
 //! action = "off" | "return" | "sleep" | "panic" | "break" | "print"
 //! value  = a quoted text | int | "true" | "false" | nothing
 //! ```
-//! Each time the point is reached, the first term that its modifiers let through is carried out. A
-//! percentage lets through at random and needs a decimal point (`50.0%`); a number so many times.
+//! Each time the fail point is reached, the first term that its modifiers allow is executed. A
+//! percentage allows the term at random and needs a decimal point (`50.0%`); a count allows it that
+//! many times.
 //!
-//! Knows nothing of points or processes: what it means to sleep is the caller's affair.
+//! This module only parses and selects terms. The caller performs the resulting effect.
 
 use std::time::Duration;
 
 use super::duration;
 use crate::rng::Rng;
 
-/// What is to be done now.
+/// The effect that the caller must perform for one hit of a fail point.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Order {
+pub(crate) enum Effect {
     Nothing,
     Return(Value),
     Sleep(Duration),
-    /// A length that is none was asked for.
+    /// A `sleep` whose argument is not a valid duration.
     BadSleep(Value),
     Panic(Value),
     Break,
     Print,
 }
 
-/// What stands in the parentheses.
+/// The argument of an action.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Value {
-    /// It cannot be read, or other terms follow at once.
+    /// The action is followed by something other than a parenthesis, such as the next term.
     None,
     Unit,
     Text(String),
@@ -55,7 +56,7 @@ impl std::fmt::Display for Value {
 #[derive(Clone, PartialEq, Debug)]
 enum Modifier {
     Times(u64),
-    /// Between 0 and 1.
+    /// A probability between 0 and 1.
     Chance(f64),
 }
 
@@ -68,7 +69,7 @@ impl Modifier {
                 true
             }
             Self::Chance(chance) => {
-                // 53 bits are what a double holds.
+                // An `f64` has 53 bits of precision.
                 let drawn = (rng.next_u64() >> 11) as f64 / (1u64 << 53) as f64;
                 drawn <= *chance
             }
@@ -102,7 +103,7 @@ struct Term {
     value: Value,
 }
 
-/// What a point was told, and how often it has obeyed.
+/// The terms of one fail point, and how many times they have been executed.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Terms {
     chain: Vec<Term>,
@@ -111,7 +112,7 @@ pub(crate) struct Terms {
 }
 
 impl Terms {
-    /// Reads terms; `None` when they are wrong.
+    /// Parses terms; returns `None` on a syntax error.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let mut chain = Vec::new();
         let mut rest = text;
@@ -126,37 +127,37 @@ impl Terms {
         (!chain.is_empty()).then(|| Self { chain, text: text.to_owned(), count: 0 })
     }
 
-    /// As it was written.
+    /// The source text of the terms.
     pub(crate) fn text(&self) -> &str {
         &self.text
     }
 
-    /// How often a term was carried out.
+    /// How many times a term has been executed.
     pub(crate) const fn count(&self) -> u64 {
         self.count
     }
 
-    /// The point is reached.
-    pub(crate) fn next(&mut self, rng: &mut dyn Rng) -> Order {
+    /// Selects the effect for one hit of the fail point.
+    pub(crate) fn next(&mut self, rng: &mut dyn Rng) -> Effect {
         for term in &mut self.chain {
             if term.modifiers.iter_mut().all(|modifier| modifier.allows(rng)) {
                 self.count += 1;
-                return term.order();
+                return term.effect();
             }
         }
-        Order::Nothing
+        Effect::Nothing
     }
 }
 
 impl Term {
-    fn order(&self) -> Order {
+    fn effect(&self) -> Effect {
         let value = self.value.clone();
         match self.action {
-            Action::Off => Order::Nothing,
-            Action::Return => Order::Return(value),
-            Action::Panic => Order::Panic(value),
-            Action::Break => Order::Break,
-            Action::Print => Order::Print,
+            Action::Off => Effect::Nothing,
+            Action::Return => Effect::Return(value),
+            Action::Panic => Effect::Panic(value),
+            Action::Break => Effect::Break,
+            Action::Print => Effect::Print,
             Action::Sleep => {
                 let length = match &value {
                     Value::Int(millis) => {
@@ -165,7 +166,7 @@ impl Term {
                     Value::Text(text) => duration::parse(text),
                     Value::None | Value::Unit | Value::Bool(_) => None,
                 };
-                length.map_or(Order::BadSleep(value), Order::Sleep)
+                length.map_or(Effect::BadSleep(value), Effect::Sleep)
             }
         }
     }
@@ -196,7 +197,7 @@ fn parse_modifiers(text: &str) -> Option<(Vec<Modifier>, &str)> {
     Some((modifiers, rest))
 }
 
-/// A value in parentheses, or none; `None` for one that is not closed or of no kind.
+/// Parses an optional value in parentheses; returns `None` if it is unclosed or of no known type.
 fn parse_value(text: &str) -> Option<(Value, &str)> {
     if text.is_empty() {
         return Some((Value::Unit, text));
@@ -216,7 +217,7 @@ fn parse_value(text: &str) -> Option<(Value, &str)> {
     Some((value, rest))
 }
 
-/// The text up to the closing quote, and what is behind that.
+/// Returns the unescaped text up to the closing quote, and the input after the quote.
 fn parse_quoted(text: &str) -> Option<(String, &str)> {
     let mut content = String::new();
     let mut characters = text.char_indices();
@@ -239,63 +240,64 @@ mod tests {
     use super::*;
     use crate::rng::SeededRng;
 
-    fn orders(text: &str, count: usize) -> Vec<Order> {
+    fn effects(text: &str, count: usize) -> Vec<Effect> {
         let mut terms = Terms::parse(text).unwrap();
         let mut rng = SeededRng::new(1);
         (0..count).map(|_| terms.next(&mut rng)).collect()
     }
 
     #[test]
-    fn a_term_is_carried_out_each_time() {
+    fn term_without_modifiers_is_executed_on_every_hit() {
         let text = |text: &str| Value::Text(text.to_owned());
         let cases = [
-            ("off", Order::Nothing),
-            ("return", Order::Return(Value::Unit)),
-            ("return()", Order::Return(Value::Unit)),
-            (r#"return("a \"b\"")"#, Order::Return(text("a \"b\""))),
-            ("return(-5)", Order::Return(Value::Int(-5))),
-            ("return(true)", Order::Return(Value::Bool(true))),
-            ("sleep(20)", Order::Sleep(Duration::from_millis(20))),
-            (r#"sleep("1.5s")"#, Order::Sleep(Duration::from_millis(1500))),
-            (r#"sleep("soon")"#, Order::BadSleep(text("soon"))),
-            ("sleep", Order::BadSleep(Value::Unit)),
-            ("panic", Order::Panic(Value::Unit)),
-            (r#"panic("why")"#, Order::Panic(text("why"))),
-            ("break", Order::Break),
-            ("print", Order::Print),
+            ("off", Effect::Nothing),
+            ("return", Effect::Return(Value::Unit)),
+            ("return()", Effect::Return(Value::Unit)),
+            (r#"return("a \"b\"")"#, Effect::Return(text("a \"b\""))),
+            ("return(-5)", Effect::Return(Value::Int(-5))),
+            ("return(true)", Effect::Return(Value::Bool(true))),
+            ("sleep(20)", Effect::Sleep(Duration::from_millis(20))),
+            (r#"sleep("1.5s")"#, Effect::Sleep(Duration::from_millis(1500))),
+            (r#"sleep("soon")"#, Effect::BadSleep(text("soon"))),
+            ("sleep", Effect::BadSleep(Value::Unit)),
+            ("panic", Effect::Panic(Value::Unit)),
+            (r#"panic("why")"#, Effect::Panic(text("why"))),
+            ("break", Effect::Break),
+            ("print", Effect::Print),
         ];
-        for (text, order) in cases {
-            assert_eq!(orders(text, 2), [order.clone(), order], "{text}");
+        for (text, effect) in cases {
+            assert_eq!(effects(text, 2), [effect.clone(), effect], "{text}");
         }
     }
 
     #[test]
-    fn a_number_lets_through_so_often_and_then_comes_the_next_term() {
-        let values: Vec<String> = orders(r#"2*return("a")->1*off->return("b")"#, 5)
+    fn exhausted_count_falls_through_to_the_next_term() {
+        let values: Vec<String> = effects(r#"2*return("a")->1*off->return("b")"#, 5)
             .into_iter()
-            .map(|order| match order {
-                Order::Return(value) => value.to_string(),
+            .map(|effect| match effect {
+                Effect::Return(value) => value.to_string(),
                 other => format!("{other:?}"),
             })
             .collect();
         assert_eq!(values, ["a", "a", "Nothing", "b", "b"]);
         let mut terms = Terms::parse("1*return->1*off").unwrap();
         (0..5).for_each(|_| drop(terms.next(&mut SeededRng::new(1))));
-        assert_eq!(terms.count(), 2, "only what was carried out counts");
+        assert_eq!(terms.count(), 2, "only executed terms are counted");
     }
 
     #[test]
-    fn a_percentage_lets_through_as_often() {
-        let of = |text| orders(text, 2000).iter().filter(|order| **order != Order::Nothing).count();
+    fn percentage_sets_the_execution_probability() {
+        let of =
+            |text| effects(text, 2000).iter().filter(|effect| **effect != Effect::Nothing).count();
         assert!((400..600).contains(&of("25.0%return")));
         assert_eq!(of("0.0%return"), 0);
         assert_eq!(of("100.0%return"), 2000);
-        assert_eq!(of("50.0%10*return"), 10, "both have to let through");
-        assert!(of("10*50.0%return") < 10, "the first is asked first");
+        assert_eq!(of("50.0%10*return"), 10, "both modifiers must allow the term");
+        assert!(of("10*50.0%return") < 10, "modifiers are evaluated in order");
     }
 
     #[test]
-    fn wrong_terms_are_refused() {
+    fn invalid_terms_are_rejected() {
         for text in [
             "",
             "x",

@@ -1,4 +1,4 @@
-//! The counts of each thread.
+//! Per-thread hit counts of the coverage marks.
 
 use std::cell::Cell;
 
@@ -8,12 +8,12 @@ thread_local! {
     static REACHED: [Cell<u64>; MARKS.len()] = const { [const { Cell::new(0) }; MARKS.len()] };
 }
 
-/// Called by [`mark!`](crate::mark).
+/// Counts a hit; called by [`cover!`](crate::cover).
 pub fn reach(number: usize) {
     REACHED.with(|reached| reached[number].set(reached[number].get() + 1));
 }
 
-/// What this thread has reached since it last asked.
+/// Returns this thread's hit counts and resets them.
 #[must_use]
 pub fn take() -> Reached {
     REACHED.with(|reached| reached.each_ref().map(|count| count.replace(0)))
