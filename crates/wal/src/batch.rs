@@ -1,13 +1,14 @@
-//! Records on their way to the file: encoded, chained by CRC, gathered until they are written with
-//! one call.
+//! The write buffer: encodes records, chains their CRCs, and collects them for one vectored write.
 //!
 //! ```text
 //! record = 08 type 10 varint(crc) [1a varint(len) data]
 //! ```
-//! The CRC is CRC-32C, running: each record's value covers the data of all records before it and
-//! its own (spec/wal.md 3.3). Type and CRC are written even when zero, as every etcd writes them.
+//! The CRC is a running CRC-32C: each record's value covers its own data and that of all earlier
+//! records (docs/formats/wal.md). Type and CRC are encoded even when zero, as every etcd version
+//! does.
 //!
-//! Knows nothing of files. Invariant: `len` is the sum of the pieces' lengths, a multiple of eight.
+//! This module does no I/O. Invariant: `len` is the sum of the pieces' lengths and a multiple of
+//! eight.
 
 use std::io::IoSlice;
 use std::ops::Range;
@@ -19,21 +20,21 @@ use proto::walpb;
 use crate::frame;
 use crate::kind::Kind;
 
-/// Entry data from this size on goes to the file from where it is; below, copying is cheaper than
-/// one more buffer in the system call.
+/// Entry data of at least this size is written without copying. Below it, a copy is cheaper than an
+/// extra buffer in the system call.
 const SHARED_BYTES_MIN: usize = 8 * 1024;
 
-/// What the copy buffer may keep allocated between batches.
+/// The maximum capacity that each buffer retains between batches.
 const KEPT_BYTES_MAX: usize = 1024 * 1024;
 
-/// Records to be written behind one another.
+/// Consecutive encoded records that have not been written yet.
 #[derive(Debug)]
 pub(crate) struct Batch {
     crc: u32,
     len: u64,
     copied: Vec<u8>,
-    /// Where in `copied` the bytes begin that no piece names yet.
-    unnamed: usize,
+    /// The offset in `copied` of the first byte that no piece covers yet.
+    unsealed: usize,
     pieces: Vec<Piece>,
     scratch: Vec<u8>,
 }
@@ -45,18 +46,18 @@ enum Piece {
 }
 
 impl Batch {
-    /// An empty batch behind a record with this running CRC.
+    /// Creates an empty batch that continues from the running CRC `crc`.
     pub(crate) fn new(crc: u32) -> Self {
         let (copied, pieces, scratch) = (Vec::new(), Vec::new(), Vec::new());
-        Self { crc, len: 0, copied, unnamed: 0, pieces, scratch }
+        Self { crc, len: 0, copied, unsealed: 0, pieces, scratch }
     }
 
-    /// The running CRC behind the last record.
+    /// The running CRC after the last record.
     pub(crate) const fn crc(&self) -> u32 {
         self.crc
     }
 
-    /// Bytes gathered.
+    /// The encoded size in bytes.
     pub(crate) const fn len(&self) -> u64 {
         self.len
     }
@@ -66,18 +67,18 @@ impl Batch {
         self.len == 0
     }
 
-    /// The first record of a segment: the running CRC of the one before.
+    /// Appends the CRC record that starts a segment and carries the previous segment's running CRC.
     pub(crate) fn push_crc(&mut self) {
         let record_len = self.begin(Kind::Crc, None);
         self.finish(record_len);
     }
 
-    /// The caller's metadata.
+    /// Appends a metadata record.
     pub(crate) fn push_metadata(&mut self, metadata: &[u8]) {
         self.push(Kind::Metadata, metadata);
     }
 
-    /// A hard state.
+    /// Appends a hard state record.
     pub(crate) fn push_state(&mut self, state: &HardState) {
         let mut scratch = std::mem::take(&mut self.scratch);
         scratch.clear();
@@ -86,7 +87,7 @@ impl Batch {
         self.scratch = scratch;
     }
 
-    /// A snapshot's position.
+    /// Appends a snapshot record.
     pub(crate) fn push_snapshot(&mut self, snapshot: &walpb::Snapshot) {
         let mut scratch = std::mem::take(&mut self.scratch);
         scratch.clear();
@@ -95,7 +96,8 @@ impl Batch {
         self.scratch = scratch;
     }
 
-    /// An entry. Its data is the last field of its encoding, so a large one need not be copied.
+    /// Appends an entry record. The data is the last encoded field, so large data need not be
+    /// copied.
     pub(crate) fn push_entry(&mut self, entry: &Entry) {
         if entry.data.len() < SHARED_BYTES_MIN {
             let mut scratch = std::mem::take(&mut self.scratch);
@@ -114,7 +116,7 @@ impl Batch {
         self.crc = crc32c::crc32c_append(self.crc, &entry.data);
         let record_len = self.begin(Kind::Entry, Some(head.len() + entry.data.len()));
         self.copied.extend_from_slice(&head);
-        self.name_copied();
+        self.seal_copied();
         self.pieces.push(Piece::Shared(entry.data.clone()));
         self.scratch = head;
         self.finish(record_len);
@@ -122,7 +124,7 @@ impl Batch {
 
     /// The buffers, in file order.
     pub(crate) fn slices(&mut self) -> Vec<IoSlice<'_>> {
-        self.name_copied();
+        self.seal_copied();
         self.pieces
             .iter()
             .map(|piece| match piece {
@@ -132,10 +134,10 @@ impl Batch {
             .collect()
     }
 
-    /// Forgets what was written; the CRC goes on.
+    /// Discards the buffered records but keeps the running CRC.
     pub(crate) fn clear(&mut self) {
         self.len = 0;
-        self.unnamed = 0;
+        self.unsealed = 0;
         self.pieces.clear();
         self.copied.clear();
         self.copied.shrink_to(KEPT_BYTES_MAX);
@@ -149,7 +151,8 @@ impl Batch {
         self.finish(record_len);
     }
 
-    /// Writes all of a record that stands before its data; returns the record's length.
+    /// Encodes the length field and the fields before the record's data; returns the record's
+    /// length.
     fn begin(&mut self, kind: Kind, data_len: Option<usize>) -> usize {
         let frame_at = self.copied.len();
         self.copied.extend_from_slice(&[0; frame::FRAME_BYTES]);
@@ -172,10 +175,10 @@ impl Batch {
         self.len += (frame::FRAME_BYTES + record_len + padding) as u64;
     }
 
-    fn name_copied(&mut self) {
-        if self.unnamed < self.copied.len() {
-            self.pieces.push(Piece::Copied(self.unnamed..self.copied.len()));
-            self.unnamed = self.copied.len();
+    fn seal_copied(&mut self) {
+        if self.unsealed < self.copied.len() {
+            self.pieces.push(Piece::Copied(self.unsealed..self.copied.len()));
+            self.unsealed = self.copied.len();
         }
     }
 }
@@ -196,9 +199,9 @@ mod tests {
         batch.slices().iter().flat_map(|slice| slice.to_vec()).collect()
     }
 
-    /// The first bytes of a log of the real etcd 3.5.1: golden/vectors.txt, "WAL head".
+    /// The expected bytes start a WAL written by etcd 3.5.1: golden/vectors.txt, "WAL head".
     #[test]
-    fn a_head_as_etcd_writes_it() {
+    fn segment_header_matches_etcd() {
         let metadata = [
             0x08, 0xa8, 0xfe, 0xa7, 0xf1, 0xf4, 0xbb, 0xdd, 0x97, 0x51, 0x10, 0xc8, 0xe1, 0xa7,
             0xee, 0x8f, 0xa8, 0xa2, 0xa5, 0x5a,
@@ -223,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn shared_data_gives_the_bytes_of_copied_data() {
+    fn zero_copy_entry_encodes_like_a_copied_one() {
         let entry = |len: usize| Entry {
             term: 3,
             index: 9,

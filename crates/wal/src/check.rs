@@ -1,7 +1,7 @@
-//! Looking through the segments for damage while the log is written, and letting go of damaged ones
-//! that nobody needs.
+//! Checks segments for corruption while the WAL is open, and sets aside corrupt segments that are
+//! no longer needed.
 //!
-//! Whoever opens a log reads all of its segments, also those that were released and wait to be purged.
+//! Released segments that await purging are checked too, because a restart reads all segments.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,25 +12,25 @@ use crate::error::{Context, Result};
 use crate::kind::Kind;
 use crate::log::Wal;
 use crate::name::{self, SegmentName};
-use crate::record::{End, Records};
+use crate::record::{Records, TailState};
 use crate::scan::open_sources;
 
-/// A look through one segment for damage: a job for another thread.
+/// A corruption check of one segment, to be run on another thread.
 pub struct CheckJob {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     name: SegmentName,
-    /// The one behind it, whose first record tells how this one ends.
+    /// The next segment, whose first record holds the final CRC of this one.
     next: Option<SegmentName>,
-    /// How far it is written, if it is the last.
+    /// The number of bytes written, used if this is the last segment.
     written: u64,
 }
 
 impl Wal {
-    /// Jobs that look through what is written of all segments.
+    /// Returns one job per segment; together they check everything written so far.
     #[must_use]
     pub fn check_jobs(&self) -> Vec<CheckJob> {
-        // If the directory cannot be read now, it can be the next time.
+        // If the directory cannot be listed now, a later check covers the released segments.
         let mut names = name::list(&*self.disk, &self.dir).unwrap_or_default();
         names.retain(|name| *name < self.segments[0].name);
         names.extend(self.segments.iter().map(|segment| segment.name));
@@ -44,17 +44,18 @@ impl Wal {
         names.iter().enumerate().map(job).collect()
     }
 
-    /// Renames a damaged segment, and all before it, to `<name>.broken`, if nobody needs it any more: a
-    /// log must have no gap. Returns their new names, or `None` if it is needed.
+    /// Renames a corrupt segment to `<name>.broken` if it has been released. All earlier segments
+    /// are renamed too, because the WAL must have no gap. Returns the new paths, or `None` if the
+    /// segment is still needed.
     ///
     /// # Errors
     /// [`Error::Io`](crate::Error::Io).
-    pub fn set_aside(&self, damaged: SegmentName) -> Result<Option<Vec<PathBuf>>> {
-        if damaged >= self.segments[0].name {
+    pub fn set_aside(&self, corrupt: SegmentName) -> Result<Option<Vec<PathBuf>>> {
+        if corrupt >= self.segments[0].name {
             return Ok(None);
         }
         let mut renamed = Vec::new();
-        for name in name::list(&*self.disk, &self.dir)?.iter().take_while(|name| **name <= damaged)
+        for name in name::list(&*self.disk, &self.dir)?.iter().take_while(|name| **name <= corrupt)
         {
             let path = self.dir.join(name.to_string());
             let broken = self.dir.join(format!("{name}.broken"));
@@ -67,14 +68,14 @@ impl Wal {
 }
 
 impl CheckJob {
-    /// The segment.
+    /// The name of the segment to check.
     #[must_use]
     pub const fn name(&self) -> SegmentName {
         self.name
     }
 
-    /// Reads the segment from the disk. One that cannot be opened is not damaged: it may have been
-    /// purged.
+    /// Reads the segment from disk and verifies it. A segment that cannot be opened passes, because
+    /// it may have been purged.
     ///
     /// # Errors
     /// [`Error::Corrupted`](crate::Error::Corrupted), [`Error::Io`](crate::Error::Io).
@@ -88,20 +89,21 @@ impl CheckJob {
                 source.len = self.written;
             }
         }
-        let mut records = Records::new(sources, End::Whole);
+        let mut records = Records::new(sources, TailState::Complete);
         while records.next()?.is_some() {}
-        let is_whole = match self.next {
+        let is_intact = match self.next {
             None => records.is_at_end(),
-            // It may go on with zeros, if its end was not synced. Damage there is for another job.
+            // The segment may have trailing zeros if its truncation was not synced. Corruption in
+            // the next segment is reported by that segment's job.
             Some(next) => self.first_crc(next).is_none_or(|crc| crc == records.crc()),
         };
-        if is_whole { Ok(()) } else { Err(records.early_end()) }
+        if is_intact { Ok(()) } else { Err(records.early_end()) }
     }
 
-    /// The running CRC with which a segment begins, if what follows fits it.
+    /// The running CRC that starts a segment, provided that the second record confirms it.
     fn first_crc(&self, segment: SegmentName) -> Option<u32> {
         let sources = open_sources(&*self.disk, &self.dir, &[segment]).ok()?;
-        let mut records = Records::new(sources, End::Whole);
+        let mut records = Records::new(sources, TailState::Complete);
         let first = records.next().ok()??;
         records.next().ok()??;
         (first.kind == Kind::Crc).then_some(first.crc)

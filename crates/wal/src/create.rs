@@ -1,8 +1,8 @@
 //! Creates a WAL, or replaces a corrupt one, inside its directory.
 //!
 //! The directory belongs to the operator: it may be a mount point or a symlink, have a read-only
-//! parent, and hold other files. It is never renamed or removed. The first segment is written under a
-//! temporary name and renamed, so a crash leaves either no WAL or one with a complete header.
+//! parent, and hold other files. It is never renamed or removed. The first segment is written under
+//! a temporary name and renamed, so a crash leaves either no WAL or one with a complete header.
 //!
 //! ```text
 //! create   write 0.tmp -> rename to the first segment
@@ -28,7 +28,7 @@ use crate::name::{self, SegmentName};
 use crate::options::Options;
 use crate::positions::Positions;
 use crate::segment::{self, Segment};
-use crate::{closing, marks};
+use crate::{clean_shutdown, durable_offsets};
 
 const FIRST: SegmentName = SegmentName { sequence: 0, first: Index(0) };
 /// A segment that is being written. etcd uses this name for the same purpose.
@@ -43,8 +43,8 @@ impl Wal {
     /// it is missing; its parent should exist and be durable. Other files in `dir` are left alone.
     ///
     /// # Errors
-    /// [`Error::Exists`] if there is a WAL already; [`Error::Locked`] if another process is creating
-    /// one; [`Error::DiskFull`], [`Error::Io`].
+    /// [`Error::Exists`] if there is a WAL already; [`Error::Locked`] if another process is
+    /// creating one; [`Error::DiskFull`], [`Error::Io`].
     pub fn create(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -57,7 +57,7 @@ impl Wal {
         // Another process may have finished before the staged segment was locked.
         refuse_existing(&*disk, dir)?;
         remove_side_files(&*disk, dir)?;
-        wal.marks = wal.options.opens_marks(&*disk, dir)?;
+        wal.durable_offsets = wal.options.open_durable_offsets(&*disk, dir)?;
         if wal.is_synced() {
             disk.sync_dir(dir).context("sync", dir)?;
             if let Some(parent) = dir.parent() {
@@ -73,7 +73,7 @@ impl Wal {
             })?;
         }
         wal.segments[0].path = path;
-        wal.note_end();
+        wal.record_durable_offset();
         Ok(wal)
     }
 
@@ -99,16 +99,16 @@ impl Wal {
             positions: Positions::default(),
             next: NextSegment::None,
             poisoned: false,
-            marks: None,
+            durable_offsets: None,
         };
-        wal.push_head();
+        wal.push_header();
         wal.save_snapshot(&walpb::Snapshot::default())?;
         Ok(wal)
     }
 }
 
-/// Replaces the WAL in `dir` by one that holds only `snapshot` and `hard_state`. The old segments are
-/// kept as `*.wal.damaged` until the next replacement. After a crash, [`finish_replace`] leaves
+/// Replaces the WAL in `dir` by one that holds only `snapshot` and `hard_state`. The old segments
+/// are kept as `*.wal.damaged` until the next replacement. After a crash, [`finish_replace`] leaves
 /// either the old WAL or the new one.
 ///
 /// # Errors
@@ -136,8 +136,8 @@ pub fn replace(
     finish_replace(&**disk, dir)
 }
 
-/// Completes a [`replace`] that was interrupted after its commit point; otherwise does nothing. Call
-/// it before anything else reads `dir`.
+/// Completes a [`replace`] that was interrupted after its commit point; otherwise does nothing.
+/// Call it before anything else reads `dir`.
 ///
 /// # Errors
 /// [`Error::Io`].
@@ -165,9 +165,10 @@ fn refuse_existing(disk: &dyn Disk, dir: &Path) -> Result<()> {
     if name::exists(disk, dir)? { Err(Error::Exists { dir: dir.to_path_buf() }) } else { Ok(()) }
 }
 
-/// Removes the files that record where an earlier WAL ended: they would make a new one look truncated.
+/// Removes the files that record where an earlier WAL ended: they would make a new one look
+/// truncated.
 fn remove_side_files(disk: &dyn Disk, dir: &Path) -> Result<()> {
-    [marks::NAME, closing::NAME]
+    [durable_offsets::NAME, clean_shutdown::NAME]
         .iter()
         .try_for_each(|name| remove_if_present(disk, &dir.join(name)))
 }

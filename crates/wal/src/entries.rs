@@ -1,4 +1,4 @@
-//! The entries that a scan of the log keeps: the newest, as many bytes of them as allowed.
+//! The entries that a WAL scan keeps in memory: the newest ones, up to a byte limit.
 //!
 //! Invariant: the kept entries are consecutive; the first one's index is `before.index + 1`.
 
@@ -10,60 +10,61 @@ use types::{Index, Term};
 /// A position in the raft log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct EntryId {
-    /// The index.
+    /// The entry's index.
     pub index: Index,
-    /// The term of that index.
+    /// The entry's term.
     pub term: Term,
 }
 
 impl EntryId {
-    /// Whether it is in a log that ends at `last`, and whose runs of equal terms begin at `terms`.
+    /// Whether this entry is in a raft log that ends at `last` and whose terms start at `terms`.
     pub(crate) fn is_among(self, terms: &[Self], last: Index) -> bool {
         let run = terms[..terms.partition_point(|run| run.index <= self.index)].last();
         self.index <= last && run.is_some_and(|run| run.term == self.term)
     }
 }
 
-/// The newest entries.
+/// A bounded buffer of the newest entries.
 #[derive(Debug)]
 pub(crate) struct Entries {
     before: EntryId,
     kept: VecDeque<Entry>,
     bytes: u64,
     bytes_max: u64,
-    /// For each run of equal terms: where it starts. The first is where the log was opened.
+    /// The first entry of each term. The first element is the snapshot at which the WAL was opened.
     terms: Vec<EntryId>,
 }
 
-/// What a scan kept of the entries.
+/// The entries that a finished scan kept.
 #[derive(Debug)]
 pub(crate) struct Kept {
-    /// What is before the first kept entry.
+    /// The position just before the first kept entry.
     pub(crate) before: EntryId,
-    /// The newest ones.
+    /// The newest entries, in order.
     pub(crate) entries: Vec<Entry>,
-    /// Of all: the first is where the log was opened.
+    /// The first entry of each term, including evicted entries. The first element is the snapshot
+    /// at which the WAL was opened.
     pub(crate) terms: Vec<EntryId>,
 }
 
 impl Entries {
-    /// None yet, behind a snapshot.
+    /// Creates an empty buffer that starts after the snapshot `before`.
     pub(crate) fn new(before: EntryId, bytes_max: u64) -> Self {
         Self { before, kept: VecDeque::new(), bytes: 0, bytes_max, terms: vec![before] }
     }
 
-    /// The newest index, or the snapshot's.
+    /// The last entry's index, or the snapshot's if there are no entries.
     pub(crate) fn last(&self) -> Index {
         self.kept.back().map_or(self.before.index, |entry| Index(entry.index))
     }
 
-    /// Whether an entry is among them, also among those that were left out.
+    /// Whether the log contains the entry, even if it was evicted from the buffer.
     pub(crate) fn has(&self, id: EntryId) -> bool {
         id.is_among(&self.terms, self.last())
     }
 
-    /// Adds an entry; it replaces one of its index and all behind that. `Err` if there is a gap
-    /// before it: the index that should come next. Entries up to the snapshot are left out.
+    /// Appends an entry, replacing any entries at or after its index. Entries that the snapshot
+    /// covers are ignored. If the entry would leave a gap, returns `Err` with the expected index.
     pub(crate) fn push(&mut self, entry: Entry) -> Result<(), Index> {
         let index = Index(entry.index);
         if index <= self.terms[0].index {
@@ -87,17 +88,17 @@ impl Entries {
         Ok(())
     }
 
-    /// What was found, with where each run of equal terms begins.
+    /// Returns the kept entries and the first entry of each term.
     pub(crate) fn finish(self) -> Kept {
         Kept { before: self.before, entries: self.kept.into(), terms: self.terms }
     }
 
-    /// Drops the entry of this index and all behind it.
+    /// Drops all entries at or after `index`.
     fn cut(&mut self, index: Index) {
         while let Some(entry) = self.kept.pop_back_if(|entry| entry.index >= index.0) {
             self.bytes -= size(&entry);
         }
-        // The first run is the snapshot's own, which no entry here replaces.
+        // The first element belongs to the snapshot, which no entry replaces.
         let runs = self.terms.partition_point(|run| run.index < index);
         self.terms.truncate(runs);
         if self.before.index >= index {
@@ -108,7 +109,7 @@ impl Entries {
     }
 }
 
-/// What an entry counts for in memory.
+/// The bytes that an entry counts against the memory limit.
 fn size(entry: &Entry) -> u64 {
     (size_of::<Entry>() + entry.data.len()) as u64
 }
@@ -125,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_kept_is_the_end_of_the_whole_list() {
+    fn kept_entries_are_a_suffix_of_the_log() {
         for seed in 0..300 {
             let mut rng = SeededRng::new(seed);
             let start = EntryId { index: Index(rng.below(5)), term: Term(1) };
@@ -161,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_is_refused_and_what_is_in_the_snapshot_left_out() {
+    fn gap_is_rejected_and_entries_in_the_snapshot_are_ignored() {
         let mut entries = Entries::new(EntryId { index: Index(5), term: Term(2) }, u64::MAX);
         assert_eq!(entries.push(entry(5, 2, 0)), Ok(()));
         assert_eq!(entries.push(entry(7, 2, 0)), Err(Index(6)));

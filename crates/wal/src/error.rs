@@ -1,132 +1,132 @@
-//! What can go wrong with a log.
+//! WAL errors.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use types::Index;
 
-/// A failure of the log.
+/// A WAL error.
 ///
-/// [`Io`](Self::Io), [`DiskFull`](Self::DiskFull) and [`Poisoned`](Self::Poisoned) are final: the
-/// process must stop without acknowledging anything that was not flushed before.
+/// [`Io`](Self::Io), [`DiskFull`](Self::DiskFull) and [`Poisoned`](Self::Poisoned) are fatal: the
+/// process must stop without acknowledging anything that was not already flushed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The system refused.
+    /// A system call failed.
     #[error("{action} {}: {source}", path.display())]
     Io {
-        /// What was tried, as a verb in the present tense.
+        /// The failed operation, as a verb in the present tense.
         action: &'static str,
         /// The file or directory.
         path: PathBuf,
-        /// The system's answer.
+        /// The OS error.
         source: io::Error,
     },
-    /// There is no room for the log to grow.
+    /// There is no disk space for the WAL to grow.
     #[error("{action} {}: no space left on device", path.display())]
     DiskFull {
-        /// What was tried, as a verb in the present tense.
+        /// The failed operation, as a verb in the present tense.
         action: &'static str,
         /// The file or directory.
         path: PathBuf,
     },
-    /// A write or sync failed before; nothing is known of the file any more.
+    /// An earlier write or sync failed, so the state of the file is unknown.
     #[error("wal: an earlier write failed; the log takes no more")]
     Poisoned,
-    /// A log is there already.
+    /// The directory already contains a WAL.
     #[error("wal: {} holds a log already", dir.display())]
     Exists {
-        /// The log's directory.
+        /// The WAL directory.
         dir: PathBuf,
     },
-    /// No segment can hold what comes behind the wanted snapshot.
+    /// No segment covers the entries after the requested snapshot.
     #[error("wal: file not found which matches the snapshot index '{index}' in {}", dir.display())]
     NotFound {
         /// The snapshot's index.
         index: Index,
-        /// The log's directory.
+        /// The WAL directory.
         dir: PathBuf,
     },
-    /// Another process, or another log of this one, has the segment.
+    /// Another process, or another [`Wal`](crate::Wal) in this process, has locked the segment.
     #[error("wal: {} is locked by another process", path.display())]
     Locked {
-        /// The segment.
+        /// The locked segment.
         path: PathBuf,
     },
-    /// The last record was not written whole; [`repair`](crate::repair) cuts it off.
+    /// The last record was only partly written; [`repair`](crate::repair) truncates it.
     #[error("wal: unexpected end in {} at offset {offset}", file.display())]
     Torn {
-        /// The segment.
+        /// The last segment.
         file: PathBuf,
-        /// Where the record starts: the end of what is good.
+        /// The offset of the torn record, which is the end of the valid records.
         offset: u64,
     },
-    /// The bytes are not what was written.
+    /// The bytes on disk differ from what was written.
     #[error("wal: {} is corrupted at offset {offset}: expected {expected}, found {found}", file.display())]
     Corrupted {
-        /// The segment.
+        /// The corrupt segment.
         file: PathBuf,
-        /// Where the record starts.
+        /// The offset of the corrupt record.
         offset: u64,
-        /// What should be there.
+        /// A description of what was expected.
         expected: String,
-        /// What is there.
+        /// A description of what was found.
         found: String,
     },
-    /// Entries are missing. So it is behind a snapshot that is older than one received from a peer:
-    /// the log does not bridge what that one has skipped.
+    /// Entries are missing. This happens when reading from a snapshot older than one received from
+    /// a peer, because the WAL lacks the entries that the received snapshot skipped.
     #[error("wal: slice bounds out of range: {} at offset {offset} has entry {found}, the next one is {expected}", file.display())]
     Gap {
-        /// The segment.
+        /// The segment that holds the entry after the gap.
         file: PathBuf,
-        /// Where the entry's record starts.
+        /// The offset of that entry's record.
         offset: u64,
-        /// The highest index that could stand there.
+        /// The highest index that would be valid there.
         expected: Index,
-        /// The index that stands there.
+        /// The index that was found.
         found: Index,
     },
-    /// A snapshot that was received from a peer took the place of the entries, which end before it or
-    /// were never committed. The log can be opened at that snapshot, and at no older one.
+    /// A snapshot received from a peer superseded the entries, which either end before it or were
+    /// never committed. The WAL can be opened at that snapshot, but not at an older one.
     #[error("wal: {} goes on at offset {offset} behind a snapshot at index {index}, whose file is missing or damaged", file.display())]
     Bypassed {
-        /// The segment.
+        /// The segment that holds the snapshot record.
         file: PathBuf,
-        /// Where the snapshot's record starts.
+        /// The offset of the snapshot record.
         offset: u64,
         /// The snapshot's index.
         index: Index,
     },
-    /// The log ends before what it is known to have held. Nothing of it was changed.
+    /// The WAL ends before an entry that it is known to have held. The WAL was not modified.
     #[error("wal: {} ends at offset {offset} with entry {last}, but entries up to {needed} were stored", file.display())]
     Short {
         /// The segment that ends too early.
         file: PathBuf,
-        /// Where.
+        /// The offset at which its records end.
         offset: u64,
-        /// The newest entry in the log.
+        /// The index of the last entry in the WAL.
         last: Index,
-        /// The newest that is known to have been there.
+        /// The highest index known to have been stored.
         needed: Index,
     },
-    /// The log has no record of the wanted snapshot.
+    /// The WAL has no record of the requested snapshot.
     #[error("wal: snapshot not found: {} ends at offset {offset} without a record of the one at index {index}", file.display())]
     SnapshotNotFound {
         /// The last segment.
         file: PathBuf,
-        /// Where its records end.
+        /// The offset at which its records end.
         offset: u64,
         /// The snapshot's index.
         index: Index,
     },
-    /// The log has a snapshot record of the same index, with another term.
+    /// The WAL has a snapshot record with the requested index but a different term.
     #[error("wal: snapshot mismatch: the record at offset {offset} of {} has another term", file.display())]
     SnapshotMismatch {
-        /// The segment.
+        /// The segment that holds the record.
         file: PathBuf,
-        /// Where the record begins.
+        /// The offset of the record.
         offset: u64,
     },
-    /// The entries asked for are not behind the snapshot at which the log was opened, or their
+    /// The requested entries are covered by the snapshot at which the WAL was opened, or their
     /// segments were released.
     #[error("wal: entries before {first} are gone")]
     Compacted {
@@ -135,11 +135,11 @@ pub enum Error {
     },
 }
 
-/// A result of this crate.
+/// The result of a WAL operation.
 pub type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
-    /// Whether something is not there, or not as it was written: what the log held is not known.
+    /// Whether data is missing or corrupt, so that the WAL's contents are unknown.
     #[must_use]
     pub const fn is_damage(&self) -> bool {
         matches!(
@@ -155,13 +155,13 @@ impl Error {
         )
     }
 
-    /// Whether the system did not give what is in a segment: it may the next time.
+    /// Whether reading a segment failed with an OS error. A retry may succeed.
     #[must_use]
     pub fn is_unreadable(&self) -> bool {
         matches!(self, Self::Io { action, .. } if *action == "read")
     }
 
-    /// Wraps the system's answer for an action on a path.
+    /// Wraps the OS error of an action on a path.
     pub(crate) fn io(action: &'static str, path: &Path, source: io::Error) -> Self {
         let path = path.to_path_buf();
         match source.kind() {
@@ -172,12 +172,12 @@ impl Error {
         }
     }
 
-    /// No segment in a directory can hold what comes behind an index.
+    /// The error for a directory in which no segment covers the entries after `index`.
     pub(crate) fn not_found(dir: &Path, index: Index) -> Self {
         Self::NotFound { index, dir: dir.to_path_buf() }
     }
 
-    /// Damage found in a record that starts at `offset`.
+    /// The error for corruption in the record at `offset`.
     pub(crate) fn corrupted(
         file: &Path,
         offset: u64,
@@ -189,7 +189,7 @@ impl Error {
     }
 }
 
-/// Turns a system call's failure into [`Error`], naming what was tried and where.
+/// Converts an OS error into an [`Error`] that names the operation and the path.
 pub(crate) trait Context<T> {
     fn context(self, action: &'static str, path: &Path) -> Result<T>;
 }

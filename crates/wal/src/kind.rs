@@ -1,38 +1,39 @@
-//! The kinds of records, and whether a record is of the kind that it names.
+//! Record types, and a plausibility check of a record's type field.
 //!
-//! A record's CRC covers its data and not its type (spec/wal.md 3.3), so the type is judged by the
-//! record's place and by the shape of its data. Knows nothing of other records.
+//! A record's CRC covers its data but not its type (docs/formats/wal.md), so the type is validated
+//! against the record's place in the segment and the shape of its data. Other records are not
+//! consulted.
 //!
-//! Invariant: no record that etcd writes fits a kind whose number is one bit off its own.
+//! Invariant: no record that etcd writes passes the check after one bit of its type is flipped.
 
 use bytes::Bytes;
 use proto::raftpb::{Entry, EntryType, HardState};
 use proto::walpb;
 
-/// The longest hard state: three keys, each with a number of ten bytes.
+/// The maximum size of an encoded hard state: three tags, each with a ten-byte varint.
 const STATE_BYTES_MAX: usize = 33;
 
-/// Where a record stands in its segment (spec/wal.md 3.4).
+/// The place of a record in its segment (docs/formats/wal.md).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Place {
-    /// At its beginning.
+    /// The first record.
     First,
-    /// Second, behind the running CRC.
-    BehindCrc,
-    /// Anywhere else.
+    /// The record directly after the CRC record.
+    AfterCrc,
+    /// Any later record.
     Later,
 }
 
-/// What a record is.
+/// The type of a record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
-    /// `etcdserverpb.Metadata`: whose log this is. At the head of each segment.
+    /// `etcdserverpb.Metadata`: the member and cluster IDs. Part of each segment's header.
     Metadata = walpb::Record::METADATA as isize,
     /// `raftpb.Entry`.
     Entry = walpb::Record::ENTRY as isize,
     /// `raftpb.HardState`.
     State = walpb::Record::STATE as isize,
-    /// The running CRC at the end of the segment before; no data.
+    /// The running CRC at the end of the previous segment. Has no data.
     Crc = walpb::Record::CRC as isize,
     /// `walpb.Snapshot`.
     Snapshot = walpb::Record::SNAPSHOT as isize,
@@ -45,11 +46,12 @@ impl Kind {
             .find(|kind| *kind as i64 == number)
     }
 
-    /// What a record at a place and with some data has to be, if it cannot be of this kind.
-    pub(crate) fn misfit(self, place: Place, data: &Bytes) -> Option<&'static str> {
+    /// If a record with this place and data cannot be of this type, describes what was expected
+    /// instead.
+    pub(crate) fn check_plausible(self, place: Place, data: &Bytes) -> Option<&'static str> {
         match (self, place) {
-            (Self::Metadata, Place::BehindCrc) => None,
-            (_, Place::BehindCrc) => Some("the metadata"),
+            (Self::Metadata, Place::AfterCrc) => None,
+            (_, Place::AfterCrc) => Some("the metadata"),
             (Self::Metadata, _) | (Self::Crc, Place::Later) => Some("no record of a head"),
             (Self::Snapshot, Place::First) if data.is_empty() => Some("the running crc"),
             (Self::State, _) if is_entry(data) => Some("an entry"),
@@ -59,8 +61,9 @@ impl Kind {
     }
 }
 
-/// Both begin with three numbers. A state has nothing else, and its first one, the term, is not 0; an
-/// entry's is its type, which is 0 unless data follows.
+/// Distinguishes an entry from a hard state; both start with three varints. A hard state has no
+/// other field, and its first varint, the term, is nonzero. An entry's first varint is its type,
+/// which is 0 unless data follows.
 fn is_entry(data: &Bytes) -> bool {
     Entry::decode(data.clone()).is_ok_and(|entry| {
         !entry.data.is_empty() || entry.entry_type == EntryType::Normal && entry.term != 0

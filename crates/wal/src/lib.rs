@@ -1,17 +1,18 @@
-//! The write-ahead log: etcd's segmented files of raft entries, hard states and snapshot positions,
-//! byte for byte as Go's etcd 3.4 to 3.7 writes and reads them (spec/wal.md).
+//! The write-ahead log: etcd's segmented files of raft entries, hard states and snapshot records,
+//! byte for byte compatible with Go etcd 3.4 to 3.7 (docs/formats/wal.md).
 //!
-//! * [`Wal`]: creates or opens a log, appends in batches, begins new segments, reads entries back.
-//! * [`read_only`], [`verify`], [`valid_snapshot_entries`], [`records`]: look without touching.
-//! * [`settle`], [`repair`], [`replace`], [`purge`], [`exists`]: the directory's upkeep.
+//! * [`Wal`]: creates or opens a WAL, appends in batches, cuts new segments and reads entries back.
+//! * [`read_only`], [`verify`], [`valid_snapshot_entries`], [`records`]: read-only access.
+//! * [`sync_and_evict_tail`], [`repair`], [`replace`], [`purge`], [`exists`]: directory
+//!   maintenance.
 //!
-//! Knows nothing of raft's rules beyond what must be synced, nothing of snapshots but their
-//! position, and nothing of threads: what may run elsewhere is a job ([`PrepareJob`], [`ReadJob`])
-//! that owns all it needs and talks only to [`env::Disk`].
+//! Of raft, this crate knows only what must be synced; of snapshots, only their position. It starts
+//! no threads: work that may run elsewhere is a job ([`PrepareJob`], [`ReadJob`]) that owns its
+//! inputs and uses only [`env::Disk`].
 //!
-//! Invariants: what [`Wal::flush`] has made durable is read back after any crash, in order, without
-//! a gap; after an error of a write or sync nothing more is written; no byte on the disk can make
-//! this crate panic or allocate more than the file is long.
+//! Invariants: records that [`Wal::flush`] made durable are read back after any crash, in order and
+//! without gaps; nothing is written after a write or sync error; no file content can make this
+//! crate panic or allocate more than the file's size.
 //!
 //! ```
 //! use std::sync::Arc;
@@ -38,15 +39,15 @@
 
 mod batch;
 mod check;
-mod closing;
+mod clean_shutdown;
 mod create;
+mod deprecated;
+mod durable_offsets;
 mod entries;
 mod error;
 mod frame;
 mod kind;
 mod log;
-mod marks;
-mod mend;
 mod name;
 mod open;
 mod options;
@@ -54,26 +55,29 @@ mod positions;
 mod purge;
 mod read;
 mod record;
+mod record_repair;
 mod repair;
 mod scan;
 mod segment;
 mod snapshots;
 
 pub use check::CheckJob;
-pub use closing::is_written_by_another;
+pub use clean_shutdown::is_written_by_another;
 pub use create::{finish_replace, replace};
+#[allow(deprecated)]
+pub use deprecated::{MARKS, settle};
+pub use durable_offsets::NAME as DURABLE_OFFSETS_FILE;
 pub use entries::EntryId;
 pub use error::{Error, Result};
 pub use kind::Kind;
 pub use log::{Flushed, Sync, Wal};
-pub use marks::NAME as MARKS;
-pub use mend::{Damaged, find_damaged};
 pub use name::{SegmentName, exists};
-pub use open::settle;
+pub use open::sync_and_evict_tail;
 pub use options::{Durability, Marking, Options};
 pub use purge::purge;
 pub use read::ReadJob;
 pub use record::{Position, Record, Records};
+pub use record_repair::{Damaged, find_damaged};
 pub use repair::{Repaired, repair};
 pub use scan::{Contents, find_metadata, read_only, records, verify};
 pub use segment::{Fill, PrepareJob, Prepared, SEGMENT_BYTES};

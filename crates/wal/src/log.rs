@@ -1,13 +1,13 @@
-//! The log as its owner writes it.
+//! The WAL writer.
 //!
-//! [`Wal::append`] only encodes; [`Wal::flush`] writes everything appended since the last one with
-//! one call and makes it durable with at most one sync. So one flush can serve many appends.
+//! [`Wal::append`] only encodes. [`Wal::flush`] writes everything appended since the last flush in
+//! one call and makes it durable with at most one sync, so one flush can serve many appends.
 //!
-//! Knows nothing of threads: it blocks in the disk's calls and nowhere else.
+//! The writer starts no threads and blocks only in disk calls.
 //!
-//! Invariants: `offset` is where the file's records end, the batch not counted; what is behind is
-//! zero; an error of a write or a sync is final; `segments` is never empty, its last is the tail,
-//! and all of them are locked.
+//! Invariants: `offset` is the end of the records in the tail file, excluding the batch; all bytes
+//! after it are zero; a write or sync error is fatal; `segments` is never empty, its last element
+//! is the tail, and all segments in it are locked.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -21,9 +21,9 @@ use proto::walpb;
 use types::Index;
 
 use crate::batch::Batch;
-use crate::closing;
+use crate::clean_shutdown;
+use crate::durable_offsets::{DurableOffset, DurableOffsets};
 use crate::error::{Context, Error, Result};
-use crate::marks::{Mark, Marks};
 use crate::options::{Durability, Options};
 use crate::positions::{self, Positions};
 use crate::record::Position;
@@ -32,27 +32,27 @@ use crate::segment::{Fill, PrepareJob, Prepared, Segment};
 /// Whether a flush has to make everything durable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Sync {
-    /// It has to, if only the commit index changed too.
+    /// Always sync, even if only the commit index changed.
     Required,
-    /// Only as far as raft needs it: a batch with entries, a new term or a new vote is made durable,
-    /// one with nothing but a commit index is just written (spec/wal.md 3.5).
+    /// Sync only when raft requires it: for entries, a new term or a new vote. A batch that changes
+    /// only the commit index is written without a sync (docs/formats/wal.md).
     Skippable,
 }
 
-/// What a flush did.
+/// Statistics of one flush.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Flushed {
     /// Bytes written.
     pub bytes: u64,
-    /// How long writing took; zero if nothing was written.
+    /// The duration of the writes; zero if nothing was written.
     pub write: Duration,
-    /// How long each sync took: none, one, or with a new segment several.
+    /// The duration of each sync. There is at most one, unless a new segment was cut.
     pub syncs: Vec<Duration>,
-    /// The segment that was begun, if one was.
+    /// The path of the new segment, if one was cut.
     pub new_segment: Option<PathBuf>,
 }
 
-/// A log open for writing.
+/// A WAL that is open for writing.
 pub struct Wal {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) dir: PathBuf,
@@ -61,58 +61,58 @@ pub struct Wal {
     pub(crate) segments: VecDeque<Segment>,
     pub(crate) offset: u64,
     pub(crate) batch: Batch,
-    /// The batch, or what was written and not synced, must be durable before it counts.
+    /// The batch or the unsynced writes contain records that raft requires to be durable.
     pub(crate) sync_due: bool,
-    /// Something was written and not synced.
+    /// Data was written since the last sync.
     pub(crate) unsynced: bool,
-    /// The newest appended.
+    /// The last appended hard state.
     pub(crate) hard_state: HardState,
-    /// The newest appended entry's, or a later snapshot's.
+    /// The index of the last appended entry, or of a later snapshot.
     pub(crate) last_index: Index,
     pub(crate) positions: Positions,
     pub(crate) next: NextSegment,
     pub(crate) poisoned: bool,
-    pub(crate) marks: Option<Marks>,
+    pub(crate) durable_offsets: Option<DurableOffsets>,
 }
 
-/// The next segment.
+/// The state of the preallocated next segment.
 pub(crate) enum NextSegment {
-    /// Nobody makes it.
+    /// No job has been started.
     None,
-    /// A job makes it.
-    UnderWay,
-    /// It is there.
+    /// A [`PrepareJob`] is running.
+    InProgress,
+    /// The segment is ready for use.
     Ready(Prepared),
 }
 
 impl Wal {
-    /// The metadata at the head of each segment.
+    /// The metadata in the header of each segment.
     #[must_use]
     pub fn metadata(&self) -> &Bytes {
         &self.metadata
     }
 
-    /// The index of the newest appended entry, or of a newer snapshot record.
+    /// The index of the last appended entry, or of a later snapshot record.
     #[must_use]
     pub const fn last_index(&self) -> Index {
         self.last_index
     }
 
-    /// The newest appended hard state.
+    /// The last appended hard state.
     #[must_use]
     pub const fn hard_state(&self) -> HardState {
         self.hard_state
     }
 
-    /// Takes entries, and then a hard state, into the next flush. An entry replaces one of its index
-    /// and all behind that. An empty hard state is the same as none.
+    /// Buffers entries, followed by a hard state, for the next flush. An entry replaces any entries
+    /// at or after its index. An empty hard state is ignored.
     ///
     /// # Errors
     /// [`Error::Poisoned`].
     ///
     /// # Panics
-    /// If the entries leave a gap between each other or behind the log: a log that cannot be read
-    /// again must not be acknowledged.
+    /// If the entries have a gap or leave one after the last index: a WAL that cannot be read back
+    /// must not be acknowledged.
     pub fn append(&mut self, hard_state: Option<HardState>, entries: &[Entry]) -> Result<()> {
         self.check()?;
         for entry in entries {
@@ -123,7 +123,7 @@ impl Wal {
                 self.last_index
             );
             let (position, crc_before) = (self.end(), self.batch.crc());
-            self.positions.push(positions::Mark {
+            self.positions.push(positions::SeekPoint {
                 index: Index(entry.index),
                 position,
                 crc_before,
@@ -141,26 +141,26 @@ impl Wal {
         Ok(())
     }
 
-    /// Writes what was appended, syncs where needed, and begins a new segment when this one is full.
+    /// Writes the buffered records, syncs if needed, and cuts a new segment if the tail is full.
     ///
     /// # Errors
     /// [`Error::DiskFull`], [`Error::Io`]: nothing appended since the last flush may be
-    /// acknowledged, and the log takes no more. [`Error::Poisoned`] after that.
+    /// acknowledged, and all later writes fail with [`Error::Poisoned`].
     pub fn flush(&mut self, sync: Sync) -> Result<Flushed> {
         let done = self.poisoning(|wal| wal.write_and_sync(sync))?;
-        self.note_end();
+        self.record_durable_offset();
         Ok(done)
     }
 
-    /// Notes a snapshot, and flushes with a sync. The snapshot's file must be there already, and a
-    /// hard state whose commit reaches the snapshot must be appended before it or flushed after it
-    /// (spec/wal.md 3.8).
+    /// Appends a snapshot record, flushes and syncs. The snapshot file must already exist, and a
+    /// hard state whose commit index reaches the snapshot must be appended before this call or
+    /// flushed after it (docs/formats/wal.md).
     ///
     /// # Errors
     /// As [`flush`](Self::flush).
     ///
     /// # Panics
-    /// If the configuration is missing: since 3.5 a log with such a record is refused.
+    /// If the conf state is missing: etcd 3.5 and later reject such a record.
     pub fn save_snapshot(&mut self, snapshot: &walpb::Snapshot) -> Result<Flushed> {
         self.check()?;
         assert!(
@@ -179,42 +179,42 @@ impl Wal {
             wal.sync(&mut done)?;
             Ok(done)
         })?;
-        self.note_end();
+        self.record_durable_offset();
         Ok(done)
     }
 
-    /// Lets go of segments that nobody needs who reads from `index` on; [`purge`](crate::purge) may
-    /// remove them then. Entries in them cannot be read back any more.
+    /// Unlocks the segments that are not needed to read from `index` onward, so that
+    /// [`purge`](crate::purge) can remove them. Their entries can no longer be read back.
     pub fn release_to(&mut self, index: Index) {
-        let behind = self.segments.iter().position(|segment| segment.name.first >= index);
-        let keep_from = behind.map_or(self.segments.len() - 1, |behind| behind.saturating_sub(1));
+        let first_after = self.segments.iter().position(|segment| segment.name.first >= index);
+        let keep_from = first_after.map_or(self.segments.len() - 1, |at| at.saturating_sub(1));
         self.segments.drain(..keep_from);
         self.positions.release(self.segments[0].name.sequence);
     }
 
-    /// The job that makes the next segment, if that is due. Its outcome goes to
-    /// [`accept`](Self::accept).
+    /// Returns a job that preallocates the next segment, unless one is ready or in progress. Pass
+    /// its result to [`accept`](Self::accept).
     pub fn prepare(&mut self) -> Option<PrepareJob> {
         if !matches!(self.next, NextSegment::None) {
             return None;
         }
-        self.next = NextSegment::UnderWay;
+        self.next = NextSegment::InProgress;
         Some(self.prepare_job("0.tmp", self.options.fill))
     }
 
-    /// Takes the outcome of [`prepare`](Self::prepare)'s job. After an error the log makes the
-    /// segment itself when it needs it.
+    /// Takes the result of the job from [`prepare`](Self::prepare). After an error, the WAL creates
+    /// the segment itself when it needs one.
     ///
     /// # Errors
-    /// The job's own.
+    /// The job's error.
     pub fn accept(&mut self, outcome: Result<Prepared>) -> Result<()> {
         self.next = NextSegment::None;
         self.next = NextSegment::Ready(outcome?);
         Ok(())
     }
 
-    /// Flushes with a sync, removes the segment made ahead and releases the locks. A job still under
-    /// way must be waited for and its outcome [discarded](Prepared::discard).
+    /// Flushes, syncs, removes the preallocated segment and releases the locks. If a prepare job is
+    /// still running, the caller must wait for it and [discard](Prepared::discard) its result.
     ///
     /// # Errors
     /// As [`flush`](Self::flush).
@@ -222,28 +222,28 @@ impl Wal {
         let done = self.flush(Sync::Required)?;
         match std::mem::replace(&mut self.next, NextSegment::None) {
             NextSegment::Ready(prepared) => prepared.discard()?,
-            NextSegment::None | NextSegment::UnderWay => {}
+            NextSegment::None | NextSegment::InProgress => {}
         }
-        if self.marks.is_some() {
-            // Without the note it is as after a kill, which is no reason to fail.
-            let _ = closing::note(&*self.disk, &self.dir, self.mark());
+        if self.durable_offsets.is_some() {
+            // A missing marker only looks like a kill, so this is no reason to fail.
+            let _ = clean_shutdown::write_marker(&*self.disk, &self.dir, self.end_with_crc());
         }
         Ok(done)
     }
 
-    /// Notes that all that was written is durable, if it is.
-    pub(crate) fn note_end(&mut self) {
-        let mark = self.mark();
-        if let Some(marks) = self.marks.as_mut().filter(|_| !self.unsynced) {
-            marks.note(mark);
+    /// Records the current end as a durable offset, unless there are unsynced writes.
+    pub(crate) fn record_durable_offset(&mut self) {
+        let durable = self.end_with_crc();
+        if let Some(durable_offsets) = self.durable_offsets.as_mut().filter(|_| !self.unsynced) {
+            durable_offsets.record(durable);
         }
     }
 
-    fn mark(&self) -> Mark {
-        Mark { end: self.end(), crc: self.batch.crc() }
+    fn end_with_crc(&self) -> DurableOffset {
+        DurableOffset { end: self.end(), crc: self.batch.crc() }
     }
 
-    /// Where the next record will be.
+    /// The position of the next record.
     pub(crate) fn end(&self) -> Position {
         let sequence = self.tail().name.sequence;
         Position { sequence, offset: self.offset + self.batch.len() }
@@ -271,7 +271,7 @@ impl Wal {
         Ok(())
     }
 
-    /// Makes durable what was written.
+    /// Syncs the tail if it has unsynced writes.
     pub(crate) fn sync(&mut self, done: &mut Flushed) -> Result<()> {
         self.sync_due = false;
         if !std::mem::take(&mut self.unsynced) || !self.is_synced() {
@@ -289,9 +289,11 @@ impl Wal {
         self.write(&mut done)?;
         if done.bytes > 0 && self.offset >= self.options.segment_bytes {
             self.cut(&mut done)?;
-        } else if env::planted!("ack-before-sync") && sync == Sync::Skippable {
             return Ok(done);
-        } else if sync == Sync::Required || self.sync_due {
+        }
+        let must_sync = sync == Sync::Required || self.sync_due;
+        env::planted!("ack-before-sync", must_sync = sync == Sync::Required);
+        if must_sync {
             env::fail_point!("walBeforeSync");
             self.sync(&mut done)?;
             env::fail_point!("walAfterSync");
@@ -299,8 +301,8 @@ impl Wal {
         Ok(done)
     }
 
-    /// Finishes the tail and begins the next segment. Whatever survives a crash in between, the log
-    /// goes on: the old tail is whole before the new one has its name, and the new one has its head.
+    /// Finishes the tail and starts the next segment. This is crash-safe: the new segment gets its
+    /// final name only after the old tail is complete and its own header is durable.
     fn cut(&mut self, done: &mut Flushed) -> Result<()> {
         let tail = self.tail();
         tail.file.set_len(self.offset).context("truncate", &tail.path)?;
@@ -314,11 +316,11 @@ impl Wal {
         name.first = Index(self.last_index.0.saturating_add(1));
         let path = self.dir.join(name.to_string());
         let prepared = self.take_next()?;
-        // Until it is renamed, messages name the file as it is.
+        // Until the rename, error messages use the temporary path.
         let file = Arc::clone(&prepared.file);
         self.segments.push_back(Segment { name, path: prepared.path.clone(), file });
         self.offset = 0;
-        self.push_head();
+        self.push_header();
         self.write(done)?;
         self.sync(done)?;
 
@@ -333,8 +335,8 @@ impl Wal {
         Ok(())
     }
 
-    /// The records that begin a segment which is not the log's first.
-    pub(crate) fn push_head(&mut self) {
+    /// Appends a segment header: the CRC record, the metadata and the hard state, if any.
+    pub(crate) fn push_header(&mut self) {
         self.batch.push_crc();
         self.batch.push_metadata(&self.metadata);
         if !self.hard_state.is_empty() {
@@ -342,8 +344,8 @@ impl Wal {
         }
     }
 
-    /// The next segment's file, made here if nobody has. A job still under way keeps its own name
-    /// and serves the segment after.
+    /// Returns the preallocated segment, or creates one if none is ready. A running prepare job
+    /// uses a different file name, and its result serves the segment after this one.
     fn take_next(&mut self) -> Result<Prepared> {
         match std::mem::replace(&mut self.next, NextSegment::None) {
             NextSegment::Ready(prepared) => Ok(prepared),
@@ -363,7 +365,7 @@ impl Wal {
         if self.poisoned { Err(Error::Poisoned) } else { Ok(()) }
     }
 
-    /// Runs what must not be tried again once it has failed.
+    /// Runs an operation that must not be retried, and poisons the WAL if it fails.
     fn poisoning<T>(&mut self, act: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         self.check()?;
         let outcome = act(self);
@@ -379,7 +381,7 @@ impl Wal {
         self.options.clock.now()
     }
 
-    /// The directory.
+    /// The WAL directory.
     #[must_use]
     pub fn dir(&self) -> &Path {
         &self.dir

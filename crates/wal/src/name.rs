@@ -1,7 +1,7 @@
-//! Names of segments, and which of a directory's segments belong to a log.
+//! Segment names, and the selection of a WAL's segments from a directory.
 //!
 //! A name is `%016x-%016x.wal`: the sequence number, and the first raft index that the segment may
-//! hold (spec/wal.md 3.1). What has another name is not a segment.
+//! hold (docs/formats/wal.md). Files with other names are not segments.
 
 use std::io;
 use std::path::Path;
@@ -11,17 +11,17 @@ use types::Index;
 
 use crate::error::{Context, Error, Result};
 
-/// What a segment's name says. Ordered by sequence number.
+/// A parsed segment name. Ordered by sequence number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct SegmentName {
-    /// Position among the segments; neighbours differ by one.
+    /// The sequence number; consecutive segments differ by one.
     pub sequence: u64,
     /// The first index that can be found in the segment.
     pub first: Index,
 }
 
 impl SegmentName {
-    /// Reads a file name; `None` if it is not a segment's.
+    /// Parses a file name; returns `None` if it is not a segment name.
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
         let (sequence, first) = name.strip_suffix(".wal")?.split_once('-')?;
@@ -40,8 +40,8 @@ fn hex16(digits: &str) -> Option<u64> {
     plain.then(|| u64::from_str_radix(digits, 16).ok())?
 }
 
-/// Whether the directory holds a log: any `*.wal` in it, as etcd decides between a new member and a
-/// restarting one.
+/// Whether the directory contains any `*.wal` file. etcd uses the same test to distinguish a
+/// restart from a new member.
 ///
 /// # Errors
 /// [`Error::Io`] other than a missing directory.
@@ -62,8 +62,8 @@ pub(crate) fn list(disk: &dyn Disk, dir: &Path) -> Result<Vec<SegmentName>> {
     Ok(names)
 }
 
-/// The segments that hold what comes behind `index`: from the last one that may start at or before
-/// it. Their sequence numbers must have no gap.
+/// The segments that hold the entries after `index`, starting with the last one whose first index
+/// is at most `index`. Their sequence numbers must be consecutive.
 pub(crate) fn select(disk: &dyn Disk, dir: &Path, index: Index) -> Result<Vec<SegmentName>> {
     let mut names = list(disk, dir)?;
     let start = names.iter().rposition(|name| name.first <= index);
@@ -72,7 +72,7 @@ pub(crate) fn select(disk: &dyn Disk, dir: &Path, index: Index) -> Result<Vec<Se
     Ok(names)
 }
 
-/// Refuses segments between which one is missing.
+/// Fails if a sequence number is missing between the segments.
 pub(crate) fn check_sequence(dir: &Path, names: &[SegmentName]) -> Result<()> {
     for pair in names.windows(2) {
         if pair[0].sequence.checked_add(1) != Some(pair[1].sequence) {
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_read_back() {
+    fn names_round_trip() {
         let name = SegmentName { sequence: 0x1f, first: Index(0xdead_beef) };
         assert_eq!(name.to_string(), "000000000000001f-00000000deadbeef.wal");
         assert_eq!(SegmentName::parse(&name.to_string()), Some(name));

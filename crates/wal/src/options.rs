@@ -1,4 +1,4 @@
-//! What a log can be told.
+//! WAL options.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -6,34 +6,34 @@ use std::sync::Arc;
 use env::{Clock, Disk};
 use types::Index;
 
+use crate::durable_offsets::DurableOffsets;
 use crate::error::Result;
-use crate::marks::Marks;
 use crate::segment::{Fill, SEGMENT_BYTES};
 
-/// Settings of a log. Shared by reference to the clock, cheap to clone.
+/// The settings of a WAL. Cheap to clone: the clock is shared.
 #[derive(Clone)]
 pub struct Options {
-    /// Measures writes and syncs; decides nothing.
+    /// Used only to time writes and syncs.
     pub clock: Arc<dyn Clock>,
-    /// The size at which a segment is finished, in bytes. Other than [`SEGMENT_BYTES`] in tests only.
+    /// The size in bytes at which a new segment is cut. Only tests change it from
+    /// [`SEGMENT_BYTES`].
     pub segment_bytes: u64,
-    /// What fills the segments made by [`PrepareJob`](crate::PrepareJob).
+    /// How [`PrepareJob`](crate::PrepareJob) preallocates segments.
     pub fill: Fill,
     /// Whether writes are made durable.
     pub durability: Durability,
-    /// How many bytes of entries [`Wal::open`](crate::Wal::open) may keep; older ones are left to
-    /// [`Wal::read`](crate::Wal::read).
+    /// The maximum bytes of entries that [`Wal::open`](crate::Wal::open) keeps in memory. Older
+    /// entries are available through [`Wal::read`](crate::Wal::read).
     pub entries_bytes_max: u64,
-    /// The newest entry that is known to have been in the log: a log that ends before it has lost
-    /// what was acknowledged, and [`Wal::open`](crate::Wal::open) leaves it as it is.
+    /// The highest index known to have been in the WAL. A WAL that ends before it has lost
+    /// acknowledged entries, and [`Wal::open`](crate::Wal::open) fails without modifying it.
     pub needed: Index,
-    /// Whether it is noted how far the log was durable, so that a lost end is told from one that was
-    /// never written whole.
+    /// Whether to record durable offsets, which distinguish a lost tail from a torn write.
     pub marks: Marking,
 }
 
 impl Options {
-    /// etcd's settings.
+    /// Returns etcd's settings.
     #[must_use]
     pub fn new(clock: Arc<dyn Clock>) -> Self {
         Self {
@@ -49,30 +49,34 @@ impl Options {
 }
 
 impl Options {
-    /// The marks of the log in a directory, if there are to be any.
-    pub(crate) fn opens_marks(&self, disk: &dyn Disk, dir: &Path) -> Result<Option<Marks>> {
+    /// Opens the durable offsets of the WAL in `dir`, if they are enabled.
+    pub(crate) fn open_durable_offsets(
+        &self,
+        disk: &dyn Disk,
+        dir: &Path,
+    ) -> Result<Option<DurableOffsets>> {
         let are_kept = self.marks == Marking::On && self.durability == Durability::Synced;
-        are_kept.then(|| Marks::open(disk, dir)).transpose()
+        are_kept.then(|| DurableOffsets::open(disk, dir)).transpose()
     }
 }
 
-/// Whether there is a file beside the segments that says how far they were durable.
+/// Whether a side file records how far the segments were synced.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Marking {
-    /// There is none, or it is not looked at.
+    /// The file is neither read nor written.
     #[default]
     Off,
-    /// There is, unless writes are not made durable.
+    /// The file is maintained, unless syncs are disabled.
     On,
 }
 
 /// Whether writes are made durable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Durability {
-    /// By a sync before anything is acknowledged.
+    /// Writes are synced before they are acknowledged.
     #[default]
     Synced,
-    /// Only written: what is flushed survives the end of the process, not that of the machine
+    /// Writes are never synced: flushed records survive a process crash but not a power loss
     /// (`--unsafe-no-fsync`).
     UnsafeNoSync,
 }

@@ -1,4 +1,4 @@
-//! Removing segments that nobody holds any more.
+//! Removes segments that are no longer locked.
 
 use std::path::{Path, PathBuf};
 
@@ -7,8 +7,8 @@ use env::{Disk, Lock, OpenMode};
 use crate::error::{Context, Result};
 use crate::name;
 
-/// Removes the oldest segments while there are more than `keep_max`, up to the first that is locked:
-/// a log holds the locks of those that it may still need. Returns what was removed.
+/// Removes the oldest segments until `keep_max` remain, stopping at the first locked one: an open
+/// WAL locks the segments that it may still need. Returns the removed paths.
 ///
 /// # Errors
 /// [`Error::Io`](crate::Error::Io).

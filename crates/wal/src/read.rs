@@ -1,7 +1,7 @@
-//! Reading entries back from the segments while the log is written.
+//! Reads entries back from the segments while the WAL is open for writing.
 //!
-//! So that a raft log in memory can be bounded: what it has dropped comes from here, by a job that
-//! talks only to the disk.
+//! This allows the in-memory raft log to be bounded: evicted entries are fetched by a job that only
+//! accesses the disk.
 
 use proto::raftpb::Entry;
 use types::Index;
@@ -9,47 +9,47 @@ use types::Index;
 use crate::error::{Context, Error, Result};
 use crate::kind::Kind;
 use crate::log::Wal;
-use crate::positions::Breaks;
-use crate::record::{End, Records, Source};
-use crate::scan::undecoded;
+use crate::positions::Truncations;
+use crate::record::{Records, Source, TailState};
+use crate::scan::decode_error;
 
-/// How far a finished segment is read.
+/// A length that means "read this finished segment to the end of the file".
 const TO_THE_END: u64 = u64::MAX;
 
-/// A range of entries to be read: a job for another thread. It keeps the segments that it needs,
-/// also from being purged.
+/// A read of a range of entries, to be run on another thread. The job keeps its segments open and
+/// locked, so they cannot be purged.
 pub struct ReadJob {
     sources: Vec<Source>,
     offset: u64,
     crc: u32,
-    breaks: Breaks,
+    truncations: Truncations,
     low: Index,
     high: Index,
     bytes_max: u64,
 }
 
 impl Wal {
-    /// A job that reads the entries in `low..high` as far as they are flushed, and no more than
-    /// `bytes_max` bytes of data; one entry is read however large it is.
+    /// Returns a job that reads the flushed entries in `low..high`, up to `bytes_max` bytes of
+    /// data. The first entry is read regardless of its size.
     ///
     /// # Errors
-    /// [`Error::Compacted`] if the first is not behind the snapshot at which the log was opened (or
-    /// a later one that the log has jumped to), or was released.
+    /// [`Error::Compacted`] if `low` was released, or is covered by the snapshot at which the WAL
+    /// was opened or by a later snapshot that the WAL skipped to.
     pub fn read(&self, low: Index, high: Index, bytes_max: u64) -> Result<ReadJob> {
-        let Some((mark, breaks)) = self.positions.find(low) else {
+        let Some((point, truncations)) = self.positions.find(low) else {
             if low > self.last_index {
                 return Ok(ReadJob::nothing());
             }
-            let behind = Index(self.last_index.0.saturating_add(1));
-            return Err(Error::Compacted { first: self.positions.first().unwrap_or(behind) });
+            let after = Index(self.last_index.0.saturating_add(1));
+            return Err(Error::Compacted { first: self.positions.first().unwrap_or(after) });
         };
         let tail = self.tail().name;
-        let needed = self.segments.iter().filter(|at| at.name.sequence >= mark.position.sequence);
+        let needed = self.segments.iter().filter(|at| at.name.sequence >= point.position.sequence);
         let sources = needed
             .map(|at| at.source(if at.name == tail { self.offset } else { TO_THE_END }))
             .collect();
-        let (offset, crc) = (mark.position.offset, mark.crc_before);
-        Ok(ReadJob { sources, offset, crc, breaks, low, high, bytes_max })
+        let (offset, crc) = (point.position.offset, point.crc_before);
+        Ok(ReadJob { sources, offset, crc, truncations, low, high, bytes_max })
     }
 }
 
@@ -59,14 +59,14 @@ impl ReadJob {
             sources: Vec::new(),
             offset: 0,
             crc: 0,
-            breaks: Breaks::default(),
+            truncations: Truncations::default(),
             low: Index(0),
             high: Index(0),
             bytes_max: 0,
         }
     }
 
-    /// Does the work: consecutive entries from the first one on.
+    /// Reads consecutive entries from the start of the range.
     ///
     /// # Errors
     /// [`Error::Corrupted`], [`Error::Io`].
@@ -74,7 +74,7 @@ impl ReadJob {
         for source in self.sources.iter_mut().filter(|source| source.len == TO_THE_END) {
             source.len = source.file.len().context("read the size of", &source.path)?;
         }
-        let mut records = Records::resume(self.sources, End::Whole, self.offset, self.crc);
+        let mut records = Records::resume(self.sources, TailState::Complete, self.offset, self.crc);
         let mut entries = Vec::new();
         let mut bytes = 0;
         let mut next = self.low.0;
@@ -88,9 +88,9 @@ impl ReadJob {
                 continue;
             }
             let position = record.position;
-            let entry =
-                Entry::decode(record.data).map_err(|error| undecoded(&records, "entry", &error))?;
-            if entry.index != next || !self.breaks.counts(Index(entry.index), position) {
+            let entry = Entry::decode(record.data)
+                .map_err(|error| decode_error(&records, "entry", &error))?;
+            if entry.index != next || !self.truncations.is_live(Index(entry.index), position) {
                 continue;
             }
             bytes += entry.data.len() as u64;

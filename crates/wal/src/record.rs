@@ -1,11 +1,11 @@
-//! Reading records one behind the other, across segments.
+//! Reads records sequentially across segments.
 //!
-//! [`Records`] checks framing, the CRC chain and each record's type, and tells a torn end from damage
-//! as etcd does (spec/wal.md 3.7). It does not know what the data of a record means.
+//! [`Records`] checks the framing, the CRC chain and each record's type, and distinguishes a torn
+//! tail from corruption as etcd does (docs/formats/wal.md). It does not interpret record data.
 //!
-//! Invariants: `offset` is the end of the last good record of the current segment; a record is
-//! handed out only if its stored CRC equals the running one; no allocation is larger than the file
-//! that it is read from.
+//! Invariants: `offset` is the end of the last valid record in the current segment; a record is
+//! returned only if its stored CRC equals the running CRC; no allocation is larger than the file
+//! being read.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,39 +18,39 @@ use crate::error::{Context, Error, Result};
 use crate::frame;
 use crate::kind::{Kind, Place};
 
-/// How many bytes one read of the file fetches.
+/// The size of the read buffer.
 const READ_BYTES: usize = 256 * 1024;
 
-/// A write that was cut short leaves sectors of this size unwritten.
+/// A torn write leaves whole sectors of this size unwritten.
 const SECTOR_BYTES: u64 = 512;
 
 const FRAME_LEN: u64 = frame::FRAME_BYTES as u64;
 
-/// How many bytes of a record come before its data at most: three keys, and numbers of one, five
-/// and ten bytes.
+/// The maximum size of a record before its data: three tags, and varints of one, five and ten
+/// bytes.
 const HEAD_BYTES_MAX: usize = 19;
 
-/// A place in the log. Ordered as records are.
+/// A position in the WAL. Positions sort in record order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct Position {
     /// The segment's sequence number.
     pub sequence: u64,
-    /// The byte in the segment.
+    /// The byte offset in the segment.
     pub offset: u64,
 }
 
-/// A good record.
+/// A record that passed validation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Record {
-    /// What it is.
+    /// The record type.
     pub kind: Kind,
-    /// Where it starts.
+    /// The position of the record's length field.
     pub position: Position,
-    /// The CRC stored in it.
+    /// The CRC stored in the record.
     pub crc: u32,
-    /// The running CRC before it.
+    /// The running CRC before the record.
     pub crc_before: u32,
-    /// Its content, an allocation of its own.
+    /// The payload, which shares no allocation with other records.
     pub data: Bytes,
 }
 
@@ -64,13 +64,13 @@ pub(crate) struct Source {
     pub(crate) len: u64,
 }
 
-/// Whether the last segment's end may be a write that never finished.
+/// Whether the last segment may end in an unfinished write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum End {
-    /// It may; that is [`Error::Torn`].
+pub(crate) enum TailState {
+    /// An incomplete last record is reported as [`Error::Torn`].
     MayBeTorn,
-    /// All that is read was flushed; a torn record is damage.
-    Whole,
+    /// All data being read was flushed, so an incomplete record is corruption.
+    Complete,
 }
 
 /// Reads records across segments.
@@ -78,32 +78,33 @@ pub struct Records {
     sources: Vec<Source>,
     current: usize,
     offset: u64,
-    /// Where the record handed out last starts.
+    /// The offset of the last returned record.
     record_at: u64,
-    /// That record is the running CRC.
-    is_behind_crc: bool,
+    /// Whether the last returned record was a CRC record.
+    is_after_crc: bool,
     crc: u32,
-    end: End,
+    end: TailState,
     buffer: Vec<u8>,
     /// The file offset of the buffer's first byte.
     buffer_at: u64,
 }
 
 impl Records {
-    /// From the start of the first segment.
-    pub(crate) fn new(sources: Vec<Source>, end: End) -> Self {
+    /// Starts reading at the beginning of the first segment.
+    pub(crate) fn new(sources: Vec<Source>, end: TailState) -> Self {
         Self::resume(sources, end, 0, 0)
     }
 
-    /// From a record in the middle of the first segment; `crc` is the running one before it.
-    pub(crate) fn resume(sources: Vec<Source>, end: End, offset: u64, crc: u32) -> Self {
+    /// Starts reading at the record at `offset` in the first segment; `crc` is the running CRC
+    /// before it.
+    pub(crate) fn resume(sources: Vec<Source>, end: TailState, offset: u64, crc: u32) -> Self {
         let (record_at, buffer, buffer_at) = (offset, Vec::new(), 0);
         Self {
             sources,
             current: 0,
             offset,
             record_at,
-            is_behind_crc: false,
+            is_after_crc: false,
             crc,
             end,
             buffer,
@@ -111,22 +112,22 @@ impl Records {
         }
     }
 
-    /// The end of the last record handed out, in the segment that it is in. After the last record:
-    /// where the log's next one belongs.
+    /// The end of the last returned record within its segment. At the end of the WAL, this is where
+    /// the next record belongs.
     pub(crate) const fn offset(&self) -> u64 {
         self.offset
     }
 
-    /// [`offset`](Self::offset) with the segment.
+    /// [`offset`](Self::offset) together with the segment's sequence number.
     pub(crate) fn end(&self) -> Position {
         Position { sequence: self.source().sequence, offset: self.offset }
     }
 
-    /// Where the next record stands in its segment.
+    /// The place of the next record in its segment.
     pub(crate) const fn place(&self) -> Place {
-        match (self.offset, self.is_behind_crc) {
+        match (self.offset, self.is_after_crc) {
             (0, _) => Place::First,
-            (_, true) => Place::BehindCrc,
+            (_, true) => Place::AfterCrc,
             (_, false) => Place::Later,
         }
     }
@@ -136,22 +137,22 @@ impl Records {
         self.crc
     }
 
-    /// The segment of the record handed out last.
+    /// The path of the segment that holds the last returned record.
     pub(crate) fn path(&self) -> &Path {
         &self.source().path
     }
 
-    /// The next record; `None` at the end of the log.
+    /// Returns the next record, or `None` at the end of the WAL.
     ///
     /// # Errors
     /// [`Error::Torn`] if the last segment ends inside a record, [`Error::Corrupted`] for any other
-    /// bytes that are not a record, [`Error::Io`]. The reader stands still after an error.
+    /// invalid bytes, [`Error::Io`]. The reader does not advance after an error.
     #[allow(clippy::should_implement_trait)]
     pub fn next(&mut self) -> Result<Option<Record>> {
         while self.current < self.sources.len() {
             if let Some((record_len, padding)) = self.length_field()? {
                 return match self.record(record_len, padding) {
-                    Err(Error::Torn { .. }) => Err(self.torn_or_damaged(record_len)?),
+                    Err(Error::Torn { .. }) => Err(self.torn_or_corrupt(record_len)?),
                     outcome => outcome.map(Some),
                 };
             }
@@ -172,7 +173,7 @@ impl Records {
             0 => Ok(None),
             frame::FRAME_BYTES => {
                 let decoded = frame::decode(field);
-                // A length field is written whole or not at all, so this is no torn one.
+                // A length field is written atomically, so an invalid one is corrupt, not torn.
                 if decoded.is_some_and(|(len, _)| frame::encode(len as usize) != field) {
                     let found = format!("{:#018x}", u64::from_le_bytes(field));
                     return Err(self.corrupted("a length with its padding", &found));
@@ -183,14 +184,14 @@ impl Records {
         }
     }
 
-    /// The record behind the length field at `offset`.
+    /// Reads the record whose length field is at `offset`.
     fn record(&mut self, record_len: u64, padding: u64) -> Result<Record> {
         let left = self.source().len - self.offset - frame::FRAME_BYTES as u64;
         if record_len.checked_add(padding).is_none_or(|len| len > left) {
             let expected = format!("a record of at most {left} bytes");
             return Err(self.torn(&expected, &format!("a length of {record_len}")));
         }
-        // Cannot truncate: the length is at most that of the file just read from.
+        // The cast cannot truncate: the length is at most the file size.
         let mut body = vec![0; (record_len + padding) as usize];
         let body_at = self.offset + frame::FRAME_BYTES as u64;
         if self.read(body_at, &mut body)? < body.len() {
@@ -203,7 +204,7 @@ impl Records {
         let record = self.check(decoded, &body)?;
         self.crc = record.crc;
         self.record_at = self.offset;
-        self.is_behind_crc = record.kind == Kind::Crc;
+        self.is_after_crc = record.kind == Kind::Crc;
         self.offset = body_at + record_len + padding;
         Ok(record)
     }
@@ -212,7 +213,7 @@ impl Records {
     fn check(&self, decoded: walpb::Record, body: &[u8]) -> Result<Record> {
         let crc_before = self.crc;
         let is_crc = decoded.record_type == Kind::Crc as i64;
-        // A reader that starts with this record has nothing to compare it with.
+        // A reader that starts at this record has no earlier CRC to compare with.
         let computed = match (is_crc, crc_before) {
             (true, 0) => decoded.crc,
             (true, crc) => crc,
@@ -221,7 +222,7 @@ impl Records {
         if computed != decoded.crc {
             let (expected, found) =
                 (format!("crc {:08x}", decoded.crc), format!("crc {computed:08x}"));
-            // The chain between segments was synced before the segment got its name.
+            // A CRC record cannot be torn: it was synced before its segment was named.
             return Err(match is_crc {
                 true => self.corrupted(&expected, &found),
                 false => self.bad_record(body, &expected, &found),
@@ -233,18 +234,17 @@ impl Records {
         })?;
         let position = Position { sequence: self.source().sequence, offset: self.offset };
         let data = decoded.data.unwrap_or_default();
-        if let Some(expected) = kind.misfit(self.place(), &data) {
+        if let Some(expected) = kind.check_plausible(self.place(), &data) {
             return Err(self.corrupted(expected, &format!("type {}", decoded.record_type)));
         }
         Ok(Record { kind, position, crc: decoded.crc, crc_before, data })
     }
 
-    /// What is wrong with a record that looks torn. A write that was cut short has lost a part of
-    /// the record: one that is there in full has a damaged length field, and what follows it is
-    /// still there, too.
-    fn torn_or_damaged(&mut self, record_len: u64) -> Result<Error> {
+    /// Classifies a record that looks torn. A torn write loses part of the record. If the record is
+    /// complete, its length field is corrupt instead, and the later records still exist.
+    fn torn_or_corrupt(&mut self, record_len: u64) -> Result<Error> {
         Ok(match self.record_without_length()? {
-            // The file may end in the zeros behind the record.
+            // With the right length, the file merely ends inside the record's padding.
             Some(len) if len != record_len => {
                 self.corrupted(&format!("a length of {len}"), &format!("a length of {record_len}"))
             }
@@ -252,12 +252,13 @@ impl Records {
         })
     }
 
-    /// Makes sure that no record follows the end of the last segment whose length field is zero.
+    /// Checks that no record follows the zero length field that ends the last segment.
     ///
-    /// That field may have been lost with a sector of its own; the bytes behind it were then never
-    /// acknowledged, and not damaged.
+    /// A length field at the end of a sector is exempt: that sector may have been lost in a torn
+    /// write, in which case the bytes after it were never acknowledged and are not corruption.
     fn check_end(&mut self) -> Result<()> {
-        if self.end == End::Whole || (self.offset + FRAME_LEN).is_multiple_of(SECTOR_BYTES) {
+        if self.end == TailState::Complete || (self.offset + FRAME_LEN).is_multiple_of(SECTOR_BYTES)
+        {
             return Ok(());
         }
         match self.record_without_length()? {
@@ -266,23 +267,24 @@ impl Records {
         }
     }
 
-    /// Whether the segment was read to its end. Where that was written, an earlier one is damage.
+    /// Whether the segment was read to its full length. If all of it was written, stopping earlier
+    /// means corruption.
     pub(crate) fn is_at_end(&self) -> bool {
         self.offset >= self.source().len
     }
 
-    /// The damage where the segment ends too early.
+    /// The corruption error for a segment that ends too early.
     pub(crate) fn early_end(&self) -> Error {
         self.corrupted("another record", "the end")
     }
 
-    /// The length of the record behind the length field at `offset`, from its own fields: if its
-    /// type is known and its CRC right.
+    /// Derives the length of the record at `offset` from its own fields, ignoring its length field.
+    /// Returns `None` unless the type is known and the CRC matches.
     fn record_without_length(&mut self) -> Result<Option<u64>> {
         let body_at = self.offset + FRAME_LEN;
         let mut head = [0; HEAD_BYTES_MAX];
-        let there = self.read(body_at, &mut head)?;
-        let Some(head) = Head::parse(&head[..there]) else { return Ok(None) };
+        let available = self.read(body_at, &mut head)?;
+        let Some(head) = Head::parse(&head[..available]) else { return Ok(None) };
         let left = self.source().len.saturating_sub(body_at + head.len);
         let Some(data_len) = head.data_len.filter(|len| *len <= left) else {
             // Only the first record of a segment has no data.
@@ -290,20 +292,20 @@ impl Records {
             let is_crc = head.kind == Kind::Crc as u64 && head.data_len.is_none();
             return Ok((is_crc && chained).then_some(head.len));
         };
-        // Cannot truncate: the length is at most that of the file.
+        // The cast cannot truncate: the length is at most the file size.
         let mut data = vec![0; data_len as usize];
         let whole = self.read(body_at + head.len, &mut data)? == data.len();
-        let right = crc32c::crc32c_append(self.crc, &data) == head.crc;
-        Ok((whole && right && head.kind != Kind::Crc as u64).then_some(head.len + data_len))
+        let crc_matches = crc32c::crc32c_append(self.crc, &data) == head.crc;
+        Ok((whole && crc_matches && head.kind != Kind::Crc as u64).then_some(head.len + data_len))
     }
 
-    /// Fills `out` from the current segment; returns how many bytes there were.
+    /// Fills `out` from the current segment; returns the number of bytes read.
     fn read(&mut self, at: u64, out: &mut [u8]) -> Result<usize> {
         let source = &self.sources[self.current];
-        let there = source.len.saturating_sub(at).min(out.len() as u64) as usize;
-        let out = &mut out[..there];
+        let available = source.len.saturating_sub(at).min(out.len() as u64) as usize;
+        let out = &mut out[..available];
         let buffered = self.buffer_at..self.buffer_at + self.buffer.len() as u64;
-        if !(buffered.contains(&at) && at + there as u64 <= buffered.end) {
+        if !(buffered.contains(&at) && at + available as u64 <= buffered.end) {
             if out.len() >= READ_BYTES {
                 return source.file.read_at(out, at).context("read", &source.path);
             }
@@ -328,7 +330,7 @@ impl Records {
         self.current + 1 == self.sources.len()
     }
 
-    /// The record at `offset` does not decode, or its CRC does not match.
+    /// The error for a record at `offset` that does not decode or whose CRC does not match.
     fn bad_record(&self, body: &[u8], expected: &str, found: &str) -> Error {
         if has_empty_sector(body, self.offset + frame::FRAME_BYTES as u64) {
             return self.torn(expected, found);
@@ -337,54 +339,54 @@ impl Records {
     }
 
     fn torn(&self, expected: &str, found: &str) -> Error {
-        if self.end == End::MayBeTorn && self.is_last() {
+        if self.end == TailState::MayBeTorn && self.is_last() {
             return Error::Torn { file: self.source().path.clone(), offset: self.offset };
         }
         self.corrupted(expected, found)
     }
 
-    /// Damage in the record handed out last.
+    /// A corruption error for the last returned record.
     pub(crate) fn corrupted_record(&self, expected: &str, found: &str) -> Error {
         Error::corrupted(&self.source().path, self.record_at, expected, found)
     }
 
-    /// Damage in the record at `offset`.
+    /// A corruption error for the record at `offset`.
     fn corrupted(&self, expected: &str, found: &str) -> Error {
         Error::corrupted(&self.source().path, self.offset, expected, found)
     }
 }
 
-/// A record's fields but for its data, as every writer lays them out ([`crate::batch`]).
+/// The fields before a record's data, in the layout that every writer uses ([`crate::batch`]).
 struct Head {
     kind: u64,
     crc: u32,
-    /// `None` without data.
+    /// `None` if the record has no data.
     data_len: Option<u64>,
-    /// Bytes before the data.
+    /// The number of bytes before the data.
     len: u64,
 }
 
 impl Head {
-    /// `None` if the bytes do not begin as a record of a known type does.
+    /// Returns `None` if the bytes do not start like a record of a known type.
     fn parse(bytes: &[u8]) -> Option<Self> {
         let mut rest = bytes;
-        let kind = number_behind(&mut rest, 0x08)?;
+        let kind = take_varint_field(&mut rest, 0x08)?;
         Kind::from_number(i64::try_from(kind).ok()?)?;
-        let crc = u32::try_from(number_behind(&mut rest, 0x10)?).ok()?;
+        let crc = u32::try_from(take_varint_field(&mut rest, 0x10)?).ok()?;
         let without_data = rest.len();
-        let data_len = number_behind(&mut rest, 0x1a);
+        let data_len = take_varint_field(&mut rest, 0x1a);
         let left = if data_len.is_some() { rest.len() } else { without_data };
         Some(Self { kind, crc, data_len, len: (bytes.len() - left) as u64 })
     }
 }
 
-/// The varint behind a field's key at the start of the bytes, which then begin behind it.
-fn number_behind(bytes: &mut &[u8], key: u8) -> Option<u64> {
+/// Consumes the tag `key` and a varint from the start of `bytes`, and returns the varint.
+fn take_varint_field(bytes: &mut &[u8], key: u8) -> Option<u64> {
     let mut rest = bytes.strip_prefix(&[key])?;
     let mut number = 0u64;
     for shift in (0..u64::BITS).step_by(7) {
-        let (byte, behind) = rest.split_first()?;
-        rest = behind;
+        let (byte, tail) = rest.split_first()?;
+        rest = tail;
         number |= u64::from(byte & 0x7f).checked_shl(shift)?;
         if byte & 0x80 == 0 {
             *bytes = rest;
@@ -394,8 +396,8 @@ fn number_behind(bytes: &mut &[u8], key: u8) -> Option<u64> {
     None
 }
 
-/// Whether some part of the bytes that fills a sector, as far as the bytes reach into it, is all
-/// zero: such a sector was probably never written.
+/// Whether the part of `bytes` within some sector is all zeros, which suggests that the sector was
+/// never written.
 fn has_empty_sector(bytes: &[u8], offset: u64) -> bool {
     let first = (SECTOR_BYTES - offset % SECTOR_BYTES) as usize;
     let (head, rest) = bytes.split_at(first.min(bytes.len()));

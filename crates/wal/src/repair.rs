@@ -1,4 +1,4 @@
-//! Cutting off a record that was not written whole (spec/wal.md 3.7).
+//! Truncates a torn record at the end of the WAL (docs/formats/wal.md).
 
 use std::path::{Path, PathBuf};
 
@@ -7,34 +7,34 @@ use types::Index;
 
 use crate::error::{Context, Error, Result};
 use crate::name;
-use crate::record::{End, Records};
+use crate::record::{Records, TailState};
 use crate::segment::Segment;
 
-/// How many bytes one step of copying moves.
+/// The size of the copy buffer.
 const COPY_BYTES: usize = 1024 * 1024;
 
-/// What a repair did.
+/// The result of a repair.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Repaired {
-    /// The segment.
+    /// The truncated segment.
     pub file: PathBuf,
-    /// Where it ends now.
+    /// The segment's new length.
     pub offset: u64,
-    /// What it was before.
+    /// The path of the backup made before truncating.
     pub broken: PathBuf,
 }
 
-/// Cuts the last segment off behind its last whole record, if its end is torn; the segment as it was
-/// is kept as `<name>.broken`. `None` if there is nothing to repair.
+/// If the last segment has a torn tail, truncates it after its last complete record and keeps a
+/// copy of the original as `<name>.broken`. Returns `None` if there is nothing to repair.
 ///
 /// # Errors
-/// [`Error::Corrupted`] for damage that is no torn end; [`Error::Locked`]; [`Error::NotFound`]
-/// without segments; [`Error::DiskFull`], [`Error::Io`].
+/// [`Error::Corrupted`] for corruption other than a torn tail; [`Error::Locked`];
+/// [`Error::NotFound`] without segments; [`Error::DiskFull`], [`Error::Io`].
 pub fn repair(disk: &dyn Disk, dir: &Path) -> Result<Option<Repaired>> {
     let last = name::list(disk, dir)?.pop().ok_or_else(|| Error::not_found(dir, Index(0)))?;
     let segment = Segment::open(disk, dir, last)?;
     let len = segment.file.len().context("read the size of", &segment.path)?;
-    let mut records = Records::new(vec![segment.source(len)], End::MayBeTorn);
+    let mut records = Records::new(vec![segment.source(len)], TailState::MayBeTorn);
     let offset = loop {
         match records.next() {
             Ok(Some(_)) => {}

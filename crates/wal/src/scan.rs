@@ -1,7 +1,7 @@
-//! Reading a log from a snapshot on: what the records mean together (spec/wal.md 3.6).
+//! Replays the records after a snapshot into entries and a hard state (docs/formats/wal.md).
 //!
-//! Knows nothing of writing. Invariants: all metadata records are equal; entries have no gap; an
-//! entry record replaces earlier ones of its index and behind; the last hard state wins.
+//! This module never writes. Invariants: all metadata records are equal; entries have no gaps; an
+//! entry record replaces earlier records at or after its index; the last hard state wins.
 
 use std::path::{Path, PathBuf};
 
@@ -11,45 +11,44 @@ use proto::raftpb::{Entry, HardState};
 use proto::walpb;
 use types::{Index, Term};
 
+use crate::durable_offsets::OffsetCheck;
 use crate::entries::{Entries, EntryId, Kept};
 use crate::error::{Context, Error, Result};
 use crate::kind::Kind;
-use crate::marks::Check;
 use crate::name::{self, SegmentName};
-use crate::positions::{Mark, Positions};
-use crate::record::{End, Position, Record, Records, Source};
+use crate::positions::{Positions, SeekPoint};
+use crate::record::{Position, Record, Records, Source, TailState};
 use crate::snapshots;
 
-/// What a log holds behind a snapshot.
+/// The contents of a WAL after a snapshot.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Contents {
-    /// What [`Wal::create`](crate::Wal::create) was given.
+    /// The metadata passed to [`Wal::create`](crate::Wal::create).
     pub metadata: Bytes,
-    /// The newest one; empty if there is none.
+    /// The last hard state; empty if there is none.
     pub hard_state: HardState,
     /// The term of the first vote in the segments that were read.
     pub first_vote: Option<Term>,
-    /// What is right before the first of `entries`: the snapshot, or, where the limit on memory has
-    /// left out older entries, the last of those.
+    /// The position just before the first of `entries`: the snapshot, or the last entry evicted by
+    /// the memory limit.
     pub before: EntryId,
-    /// Consecutive entries up to the end of the log. Those above `hard_state.commit` may be replaced
-    /// later, but have to be kept.
+    /// Consecutive entries up to the end of the WAL. Entries above `hard_state.commit` may be
+    /// replaced later, but must be kept.
     pub entries: Vec<Entry>,
-    /// Where each run of equal terms begins, from the snapshot on, the entries that were left out
-    /// included.
+    /// The first entry of each term from the snapshot onward, including evicted entries.
     pub terms: Vec<EntryId>,
 }
 
 impl Contents {
-    /// Whether an entry is in the log, or the snapshot's last. The record of a later snapshot stands for
-    /// none.
+    /// Whether `id` is an entry of the log or the position of the starting snapshot. Records of
+    /// later snapshots do not count.
     #[must_use]
     pub fn has(&self, id: EntryId) -> bool {
         let last = self.entries.last().map_or(self.before.index, |entry| Index(entry.index));
         id.is_among(&self.terms, last)
     }
 
-    /// Forgets the entries behind an index that is not before the snapshot's.
+    /// Drops the entries after `last`, which must not precede the snapshot.
     pub fn truncate(&mut self, last: Index) {
         self.entries.truncate(self.entries.partition_point(|entry| entry.index <= last.get()));
         let snapshot = 1;
@@ -61,28 +60,28 @@ impl Contents {
     }
 }
 
-/// What a scan has found so far.
+/// The state of a scan in progress.
 pub(crate) struct Scan {
     at: EntryId,
     metadata: Option<Bytes>,
     hard_state: HardState,
     first_vote: Option<Term>,
     snapshot_found: bool,
-    /// Segment and byte of a record with that snapshot's index and another term.
+    /// The segment and offset of a record with the starting snapshot's index but a different term.
     mismatch: Option<(PathBuf, u64)>,
-    /// The snapshots behind that one that the log has gone on from, each with the segment and the byte
-    /// of its record.
+    /// The later snapshots that the WAL continued from, each with the segment and offset of its
+    /// record.
     later_snapshots: Vec<(EntryId, PathBuf, u64)>,
     entries: Entries,
     pub(crate) positions: Positions,
-    /// The index of the last entry record, or of a snapshot record behind it if that is higher.
+    /// The index of the last entry record, or of a later snapshot record if that is higher.
     pub(crate) last_index: Index,
-    /// Where the records end: segment and byte.
+    /// The segment and offset at which the records end.
     end: (PathBuf, u64),
 }
 
 impl Scan {
-    /// Before the first record.
+    /// Creates a scan that starts at the snapshot `at`.
     pub(crate) fn new(at: &walpb::Snapshot, entries_bytes_max: u64) -> Self {
         let at = EntryId { index: Index(at.index), term: Term(at.term) };
         Self {
@@ -100,13 +99,17 @@ impl Scan {
         }
     }
 
-    /// Reads to the end, which must not be before the newest mark.
-    pub(crate) fn run(&mut self, records: &mut Records, marks: &mut Check) -> Result<()> {
-        let outcome = self.read(records, marks);
+    /// Reads to the end of the WAL, which must not precede the newest durable offset.
+    pub(crate) fn run(
+        &mut self,
+        records: &mut Records,
+        durable_offsets: &mut OffsetCheck,
+    ) -> Result<()> {
+        let outcome = self.read(records, durable_offsets);
         self.end = (records.path().to_path_buf(), records.offset());
-        match (outcome, marks.missing()) {
-            (Ok(()) | Err(Error::Torn { .. }), Some(mark)) => {
-                let Position { sequence, offset } = mark.end;
+        match (outcome, durable_offsets.missing()) {
+            (Ok(()) | Err(Error::Torn { .. }), Some(durable)) => {
+                let Position { sequence, offset } = durable.end;
                 let expected = format!("records up to byte {offset} of segment {sequence}");
                 Err(Error::corrupted(records.path(), records.offset(), expected, "their end"))
             }
@@ -114,16 +117,16 @@ impl Scan {
         }
     }
 
-    fn read(&mut self, records: &mut Records, marks: &mut Check) -> Result<()> {
+    fn read(&mut self, records: &mut Records, durable_offsets: &mut OffsetCheck) -> Result<()> {
         while let Some(record) = records.next()? {
             self.step(records, record)?;
-            marks.pass(records);
+            durable_offsets.pass(records);
         }
         Ok(())
     }
 
-    /// Refuses a log that ends before an entry that is known to have been in it, or that its own
-    /// hard state says to be committed; and one whose entries up to there are not the committed ones.
+    /// Fails if the WAL ends before `needed` or its own commit index, or if its entries up to there
+    /// are not the committed ones.
     pub(crate) fn check_reaches(&self, needed: Index) -> Result<()> {
         let needed = needed.max(Index(self.hard_state.commit));
         if self.last_index < needed {
@@ -137,14 +140,15 @@ impl Scan {
         }
     }
 
-    /// The newest hard state.
+    /// The last hard state read.
     pub(crate) const fn hard_state(&self) -> HardState {
         self.hard_state
     }
 
-    /// The record of the snapshot that the scan started from, if it stands in a segment before those
-    /// that were read. So it does where the entries came in the snapshot's place, and filled a segment.
-    pub(crate) fn look_back(
+    /// Looks for the starting snapshot's record in the segments before those that were scanned. It
+    /// can be there if the member received the entries instead of the snapshot and they filled a
+    /// segment.
+    pub(crate) fn find_earlier_snapshot(
         &mut self,
         disk: &dyn Disk,
         dir: &Path,
@@ -155,7 +159,7 @@ impl Scan {
         Ok(record)
     }
 
-    /// What was found. The log must hold the record of the snapshot that the scan started from.
+    /// Returns the result of the scan. Fails unless the starting snapshot's record was found.
     pub(crate) fn finish(self) -> Result<(Contents, Positions, Index)> {
         let (file, offset) = self.end;
         if !self.snapshot_found {
@@ -198,8 +202,8 @@ impl Scan {
     }
 
     fn on_state(&mut self, records: &Records, record: Record) -> Result<()> {
-        let state =
-            HardState::decode(record.data).map_err(|error| undecoded(records, "state", &error))?;
+        let state = HardState::decode(record.data)
+            .map_err(|error| decode_error(records, "state", &error))?;
         if state.term < self.hard_state.term {
             let expected = format!("a state of term {} or later", self.hard_state.term);
             let found = format!("one of term {}", state.term);
@@ -212,7 +216,7 @@ impl Scan {
 
     fn on_entry(&mut self, records: &Records, record: &Record) -> Result<()> {
         let entry = Entry::decode(record.data.clone())
-            .map_err(|error| undecoded(records, "entry", &error))?;
+            .map_err(|error| decode_error(records, "entry", &error))?;
         let index = Index(entry.index);
         self.entries.push(entry).map_err(|expected| Error::Gap {
             file: records.path().to_path_buf(),
@@ -221,26 +225,27 @@ impl Scan {
             found: index,
         })?;
         if index <= self.last_index {
-            // What a snapshot covers is committed, and not written again once that was taken up.
+            // Entries that an installed snapshot covers are committed and never rewritten, so
+            // snapshots at or after this index were not installed.
             self.later_snapshots.retain(|(id, ..)| id.index < index);
         }
         self.last_index = index;
         if index > self.at.index {
             let (position, crc_before) = (record.position, record.crc_before);
-            self.positions.push(Mark { index, position, crc_before });
+            self.positions.push(SeekPoint { index, position, crc_before });
         }
         Ok(())
     }
 
     fn on_snapshot(&mut self, records: &Records, record: Record) -> Result<()> {
         let snapshot = walpb::Snapshot::decode(record.data)
-            .map_err(|error| undecoded(records, "snapshot", &error))?;
+            .map_err(|error| decode_error(records, "snapshot", &error))?;
         let id = EntryId { index: Index(snapshot.index), term: Term(snapshot.term) };
         let (file, offset) = (records.path().to_path_buf(), record.position.offset);
         if id == self.at {
             self.snapshot_found = true;
         } else if id.index == self.at.index {
-            // It may be of a history that was left, beside the right one.
+            // The record may belong to an abandoned history, and the matching one may still exist.
             self.mismatch = Some((file, offset));
         } else if id.index > self.at.index {
             self.later_snapshots.push((id, file, offset));
@@ -250,12 +255,12 @@ impl Scan {
     }
 }
 
-/// A record whose CRC is right, but whose data is not what its type says.
-pub(crate) fn undecoded(records: &Records, what: &str, error: &proto::DecodeError) -> Error {
+/// The error for a record whose CRC matches but whose data does not decode as its type.
+pub(crate) fn decode_error(records: &Records, what: &str, error: &proto::DecodeError) -> Error {
     records.corrupted_record(what, &error.to_string())
 }
 
-/// Opens segments to read them, without locks.
+/// Opens segments for reading, without locking them.
 pub(crate) fn open_sources(
     disk: &dyn Disk,
     dir: &Path,
@@ -272,7 +277,7 @@ pub(crate) fn open_sources(
         .collect()
 }
 
-/// Reads a log without taking its locks or changing anything. A torn end is where it ends.
+/// Reads a WAL without locking or modifying it. Reading stops at a torn tail.
 ///
 /// # Errors
 /// As [`Wal::open`](crate::Wal::open), except [`Error::Torn`] and [`Error::Locked`].
@@ -281,8 +286,8 @@ pub fn read_only(disk: &dyn Disk, dir: &Path, at: &walpb::Snapshot) -> Result<Co
     Ok(scan.finish()?.0)
 }
 
-/// Reads through a log and checks it: framing, CRC chain, metadata, entry order, and that the
-/// snapshot's record is there. Returns the newest hard state. A torn end is where it ends.
+/// Verifies a WAL's framing, CRC chain, metadata and entry order, and that it has a record of the
+/// snapshot. Returns the last hard state. Reading stops at a torn tail.
 ///
 /// # Errors
 /// As [`read_only`].
@@ -293,7 +298,7 @@ pub fn verify(disk: &dyn Disk, dir: &Path, at: &walpb::Snapshot) -> Result<HardS
     Ok(hard_state)
 }
 
-/// Refuses a log that is not whole up to an entry that is known to have been in it.
+/// Fails unless the WAL is intact up to the entry `needed`.
 pub(crate) fn check_reaches(
     disk: &dyn Disk,
     dir: &Path,
@@ -310,23 +315,23 @@ fn scan_read_only(
     entries_bytes_max: u64,
 ) -> Result<Scan> {
     let names = name::select(disk, dir, Index(at.index))?;
-    let mut records = Records::new(open_sources(disk, dir, &names)?, End::MayBeTorn);
+    let mut records = Records::new(open_sources(disk, dir, &names)?, TailState::MayBeTorn);
     let mut scan = Scan::new(at, entries_bytes_max);
-    match scan.run(&mut records, &mut Check::default()) {
-        Ok(()) | Err(Error::Torn { .. }) => scan.look_back(disk, dir, at).map(|_| scan),
+    match scan.run(&mut records, &mut OffsetCheck::default()) {
+        Ok(()) | Err(Error::Torn { .. }) => scan.find_earlier_snapshot(disk, dir, at).map(|_| scan),
         Err(error) => Err(error),
     }
 }
 
-/// What the log was created with, as any segment says: also if there is damage elsewhere. The newest
-/// segment is asked first.
+/// Returns the WAL's metadata from any segment with a readable header, even if there is corruption
+/// elsewhere. The newest segment is tried first.
 ///
 /// # Errors
 /// [`Error::Io`].
 pub fn find_metadata(disk: &dyn Disk, dir: &Path) -> Result<Option<Bytes>> {
     for name in name::list(disk, dir)?.iter().rev() {
         let source = open_sources(disk, dir, std::slice::from_ref(name))?;
-        let mut records = Records::new(source, End::MayBeTorn);
+        let mut records = Records::new(source, TailState::MayBeTorn);
         while let Ok(Some(record)) = records.next() {
             match record.kind {
                 Kind::Crc => {}
@@ -349,5 +354,5 @@ pub fn records(disk: &dyn Disk, dir: &Path) -> Result<Records> {
         return Err(Error::not_found(dir, Index(0)));
     }
     name::check_sequence(dir, &names)?;
-    Ok(Records::new(open_sources(disk, dir, &names)?, End::MayBeTorn))
+    Ok(Records::new(open_sources(disk, dir, &names)?, TailState::MayBeTorn))
 }

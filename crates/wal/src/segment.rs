@@ -1,9 +1,10 @@
-//! Segments as the writer holds them, and making the next one ahead of time.
+//! Open segments, and preallocation of the next one.
 //!
-//! A finished segment ends with its last record; the tail is as long as a segment is to become, so
-//! that appending does not change its size. The next tail waits as `0.tmp` or `1.tmp`.
+//! A finished segment ends with its last record. The tail is preallocated to the full segment size,
+//! so that appending does not change the file size. The next tail waits as `0.tmp` or `1.tmp`.
 //!
-//! Knows files, not records. Invariant: a segment in a writer's hands is locked.
+//! This module handles files, not records. Invariant: every segment that the writer holds is
+//! locked.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,21 +15,21 @@ use crate::error::{Context, Error, Result};
 use crate::name::SegmentName;
 use crate::record::Source;
 
-/// The size of a segment: 64 * 1000 * 1000 bytes, as etcd has it.
+/// The size of a segment: 64 * 1000 * 1000 bytes, as in etcd.
 pub const SEGMENT_BYTES: u64 = 64_000_000;
 
-/// How many zeros one write lays down.
+/// The size of the buffer used to write or compare zeros.
 const ZEROS_BYTES: usize = 1024 * 1024;
 
-/// What fills a segment that is made ahead of time.
+/// How a segment is preallocated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Fill {
-    /// Reserved space, as etcd does it. The first sync after a write into it has to record that the
-    /// space is used now.
+    /// Reserve the space, as etcd does. The first sync after a write to reserved space must also
+    /// persist the file system metadata that marks it as used.
     #[default]
     Reserve,
-    /// Zeros that were really written: each byte of the log is written twice, but a sync of the log
-    /// needs no change of metadata and takes about half the time.
+    /// Write zeros. Each byte of the WAL is then written twice, but a WAL sync changes no metadata
+    /// and takes about half the time.
     Zeros,
 }
 
@@ -40,7 +41,7 @@ pub(crate) struct Segment {
 }
 
 impl Segment {
-    /// Opens and locks a segment that is there.
+    /// Opens and locks an existing segment.
     pub(crate) fn open(disk: &dyn Disk, dir: &Path, name: SegmentName) -> Result<Self> {
         let path = dir.join(name.to_string());
         let file = disk.open(&path, OpenMode::Write).context("open", &path)?;
@@ -48,7 +49,7 @@ impl Segment {
         Ok(Self { name, path, file })
     }
 
-    /// The segment as something to read, up to `len`.
+    /// Returns a source that reads the first `len` bytes of the segment.
     pub(crate) fn source(&self, len: u64) -> Source {
         let (path, file) = (self.path.clone(), Arc::clone(&self.file));
         Source { path, sequence: self.name.sequence, file, len }
@@ -63,7 +64,7 @@ pub(crate) fn lock(file: &dyn File, path: &Path) -> Result<()> {
     Err(Error::Locked { path: path.to_path_buf() })
 }
 
-/// Makes the next segment: a job for another thread. It talks only to the disk.
+/// Preallocates the next segment, to be run on another thread. The job only accesses the disk.
 pub struct PrepareJob {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) path: PathBuf,
@@ -72,19 +73,19 @@ pub struct PrepareJob {
 }
 
 impl PrepareJob {
-    /// Does the work.
+    /// Creates, locks and preallocates the file.
     ///
     /// # Errors
-    /// [`Error::DiskFull`], [`Error::Io`], [`Error::Locked`]. Nothing is lost by it: the log makes
-    /// the segment itself when it needs it.
+    /// [`Error::DiskFull`], [`Error::Io`], [`Error::Locked`]. No data is lost: the WAL creates the
+    /// segment itself when it needs one.
     pub fn run(self) -> Result<Prepared> {
-        // A crash can leave half a segment under this name, hence Truncate.
+        // Truncate, because a crash can leave a partial segment under this name.
         let file = self.disk.open(&self.path, OpenMode::Truncate).context("create", &self.path)?;
         let prepared = Prepared { disk: self.disk, path: self.path, file };
         match prepare(&prepared, self.len, self.fill) {
             Ok(()) => Ok(prepared),
             Err(error) => {
-                // The error says more than a second one about the remains would.
+                // The original error is more useful than one from the cleanup.
                 let _ = prepared.discard();
                 Err(error)
             }
@@ -92,7 +93,7 @@ impl PrepareJob {
     }
 }
 
-/// A segment made ahead of time, for [`Wal::accept`](crate::Wal::accept).
+/// A preallocated segment, to be passed to [`Wal::accept`](crate::Wal::accept).
 pub struct Prepared {
     disk: Arc<dyn Disk>,
     pub(crate) path: PathBuf,
@@ -126,9 +127,9 @@ fn prepare(prepared: &Prepared, len: u64, fill: Fill) -> Result<()> {
     Ok(())
 }
 
-/// Makes sure that everything behind `offset` is zero, and that the file is as long as a segment is
-/// to become. Remains of a write that never finished must not meet the records to come: half
-/// overwritten, they would look like damage. Not synced.
+/// Zeroes everything after `offset` and extends the file to the full segment size, without syncing.
+/// Leftovers of a torn write must not stay, because they would look like corruption once new
+/// records partly overwrite them.
 pub(crate) fn clear_tail(file: &dyn File, path: &Path, offset: u64, len_min: u64) -> Result<()> {
     let len = file.len().context("read the size of", path)?;
     let mut wanted = len;
@@ -141,7 +142,7 @@ pub(crate) fn clear_tail(file: &dyn File, path: &Path, offset: u64, len_min: u64
     }
     if dirty || wanted > len {
         match file.allocate(wanted).context("allocate", path) {
-            // The records to come may still fit.
+            // New records may still fit on a full disk.
             Ok(()) | Err(Error::DiskFull { .. }) => {}
             Err(error) => return Err(error),
         }

@@ -1,10 +1,11 @@
-//! The records of snapshots in all segments of a log, and which of them a start may go by.
+//! Lists the snapshot records of all segments and determines which ones a restart may use.
 //!
-//! The record of a received snapshot is synced before the hard state that commits it, so a kill may
-//! leave one that was never taken up. The log then goes on with entries that it covers: the same
-//! ones, or after `--force-new-cluster` others.
+//! The record of a received snapshot is synced before the hard state that commits it, so a kill can
+//! leave the record of a snapshot that was never installed. The WAL then continues with entries at
+//! the indexes that the snapshot covers: the same entries, or different ones after
+//! `--force-new-cluster`.
 //!
-//! Knows nothing of snapshots' files.
+//! This module does not read snapshot files.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -15,22 +16,23 @@ use proto::walpb::Snapshot;
 
 use crate::error::{Error, Result};
 use crate::kind::Kind;
-use crate::scan::{records, undecoded};
+use crate::scan::{decode_error, records};
 
-/// What has become of a snapshot, as the log behind its record tells.
+/// The status of a snapshot, as derived from the records after its own.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Standing {
-    /// It is committed, and stands for the entries that it covers.
+    /// The snapshot is committed and replaces the entries that it covers.
     TakenUp,
-    /// It is committed because its entries have come since. Its database was never installed.
+    /// The snapshot is committed because its entries arrived later. Its database was never
+    /// installed.
     Overtaken,
-    /// It is not committed, or of another history.
+    /// The snapshot is not committed, or belongs to a different history.
     Unused,
 }
 
-/// The snapshot records that are not newer than the newest hard state's commit, in file order. A
-/// snapshot beyond was announced, but what it stands on may never have been stored. One that the log
-/// has gone on below counts only if its last entry has come since.
+/// Returns the snapshot records at or below the last commit index, in file order. The data of a
+/// snapshot beyond the commit index may never have been stored. If entries at or below a snapshot's
+/// index follow its record, it is valid only if its last entry is among them.
 ///
 /// # Errors
 /// [`Error::NotFound`] without segments; [`Error::Corrupted`], [`Error::Io`].
@@ -42,7 +44,7 @@ pub fn valid_snapshot_entries(disk: &dyn Disk, dir: &Path) -> Result<Vec<Snapsho
         .collect())
 }
 
-/// The valid record with this index and term, in whichever segment.
+/// Searches all segments for a valid snapshot record with the index and term of `at`.
 pub(crate) fn find(disk: &dyn Disk, dir: &Path, at: &Snapshot) -> Result<Option<Snapshot>> {
     let mut valid = valid_snapshot_entries(disk, dir)?.into_iter();
     Ok(valid.find(|record| (record.index, record.term) == (at.index, at.term)))
@@ -55,7 +57,7 @@ pub(crate) fn find(disk: &dyn Disk, dir: &Path, at: &Snapshot) -> Result<Option<
 pub fn snapshot_entries(disk: &dyn Disk, dir: &Path) -> Result<Vec<(Snapshot, Standing)>> {
     let mut records = records(disk, dir)?;
     let mut snapshots: Vec<Snapshot> = Vec::new();
-    // By index and place in `snapshots`: what it is if it is committed.
+    // The status that each snapshot has if committed, keyed by index and position in `snapshots`.
     let mut standings = BTreeMap::new();
     let mut commit = 0;
     loop {
@@ -64,30 +66,30 @@ pub fn snapshot_entries(disk: &dyn Disk, dir: &Path) -> Result<Vec<(Snapshot, St
             Ok(None) | Err(Error::Torn { .. }) => break,
             Err(error) => return Err(error),
         };
-        let damaged = |what, error| undecoded(&records, what, &error);
+        let corrupt = |what, error| decode_error(&records, what, &error);
         match record.kind {
             Kind::Snapshot => {
-                let snapshot = Snapshot::decode(record.data).map_err(|e| damaged("snapshot", e))?;
+                let snapshot = Snapshot::decode(record.data).map_err(|e| corrupt("snapshot", e))?;
                 standings.insert((snapshot.index, snapshots.len()), Standing::TakenUp);
                 snapshots.push(snapshot);
             }
             Kind::Entry => {
-                let entry = Entry::decode(record.data).map_err(|e| damaged("entry", e))?;
-                for (&(index, place), standing) in standings.range_mut((entry.index, 0)..) {
-                    let is_last = (index, snapshots[place].term) == (entry.index, entry.term);
+                let entry = Entry::decode(record.data).map_err(|e| corrupt("entry", e))?;
+                for (&(index, number), standing) in standings.range_mut((entry.index, 0)..) {
+                    let is_last = (index, snapshots[number].term) == (entry.index, entry.term);
                     *standing = if is_last { Standing::Overtaken } else { Standing::Unused };
                 }
             }
             Kind::State => {
-                commit = HardState::decode(record.data).map_err(|e| damaged("state", e))?.commit;
+                commit = HardState::decode(record.data).map_err(|e| corrupt("state", e))?.commit;
             }
             Kind::Metadata | Kind::Crc => {}
         }
     }
-    let judge = |(place, snapshot): (usize, Snapshot)| {
-        let standing = standings[&(snapshot.index, place)];
+    let classify = |(number, snapshot): (usize, Snapshot)| {
+        let standing = standings[&(snapshot.index, number)];
         let standing = if snapshot.index <= commit { standing } else { Standing::Unused };
         (snapshot, standing)
     };
-    Ok(snapshots.into_iter().enumerate().map(judge).collect())
+    Ok(snapshots.into_iter().enumerate().map(classify).collect())
 }

@@ -1,4 +1,4 @@
-//! Crashes at every write and every sync: what was acknowledged is there afterwards, in order.
+//! Crashes at every write and sync: all acknowledged records survive, in order.
 //!
 //! `WAL_CRASH_SEEDS` sets the number of workloads (default 6).
 
@@ -23,14 +23,14 @@ fn options() -> Options {
     Options { segment_bytes: 4096, ..Options::new(Arc::new(RealClock::new())) }
 }
 
-/// A disk with a durable directory for the log's own to be made in.
+/// A disk on which the parent of the WAL directory is durable.
 fn data_disk() -> SimDisk {
     let disk = SimDisk::new();
     disk.put_dir(Path::new("/data"));
     disk
 }
 
-/// The log as it should be read.
+/// The expected contents of the WAL.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct Model {
     entries: Vec<Entry>,
@@ -48,11 +48,11 @@ impl Model {
     }
 }
 
-/// A log on a disk, and its model after each record.
+/// A WAL on a simulated disk, and its model after each record.
 struct Workload {
     disk: SimDisk,
     wal: Option<Wal>,
-    /// The model after each record appended, from none on.
+    /// The model after each appended record, starting with the empty WAL.
     steps: Vec<Model>,
 }
 
@@ -70,11 +70,11 @@ impl Workload {
     }
 
     fn wal(&mut self) -> &mut Wal {
-        self.wal.as_mut().expect("it is only away while it is opened again")
+        self.wal.as_mut().expect("the WAL is open except during a restart")
     }
 
-    /// The process ends, but not the machine. What was flushed is there, and since it is read now,
-    /// it may no longer go away.
+    /// Restarts the process without a power loss. Flushed records are read back, and from then on
+    /// must be durable.
     fn restart(&mut self) {
         self.wal = None;
         let newest = self.steps.len() - 1;
@@ -82,7 +82,7 @@ impl Workload {
         self.disk.mark(newest as u64);
     }
 
-    /// Appends random records and flushes; afterwards notes what is acknowledged.
+    /// Appends random records, flushes, and marks the acknowledged step on the disk.
     fn step(&mut self, rng: &mut SeededRng) {
         let mut model = self.newest();
         for _ in 0..=rng.below(3) {
@@ -102,7 +102,7 @@ impl Workload {
         {
             self.wal().accept(job.run()).expect("prepare a segment");
         }
-        // Snapshots are of committed entries, which nothing replaces.
+        // Snapshots cover only committed entries, which are never replaced.
         let commit = model.hard_state.commit;
         let done = match rng.below(6) {
             0 => self.wal().flush(Sync::Required),
@@ -123,7 +123,7 @@ impl Workload {
     }
 }
 
-/// Entries that may step back behind the commit index, and a hard state.
+/// Random entries, which may overwrite uncommitted ones, and a hard state.
 fn random_records(rng: &mut SeededRng, model: &Model) -> (Vec<Entry>, Option<HardState>) {
     let old = model.hard_state;
     let last = model.entries.len() as u64;
@@ -135,7 +135,7 @@ fn random_records(rng: &mut SeededRng, model: &Model) -> (Vec<Entry>, Option<Har
         let len = if rng.below(10) == 0 { 10_000 } else { rng.below(900) };
         let mut data = vec![0; len as usize];
         rng.fill(&mut data);
-        // Zeros inside an entry must not be taken for a sector that was never written.
+        // Zeros inside an entry must not be mistaken for an unwritten sector.
         if rng.below(4) == 0 {
             data.fill(0);
         }
@@ -149,8 +149,8 @@ fn random_records(rng: &mut SeededRng, model: &Model) -> (Vec<Entry>, Option<Har
     (entries, (rng.below(3) > 0 && state != old).then_some(state))
 }
 
-/// Opens the log after a crash: exactly the records up to some point must be there, and that point
-/// is not before the last acknowledged one.
+/// Opens the WAL after a crash and checks that it holds a prefix of the records that includes all
+/// acknowledged ones.
 fn reopen(disk: &SimDisk, steps: &[Model], acknowledged: usize, what: &str) -> (Wal, usize) {
     let at = Snapshot::default();
     let opened = Wal::recover(Arc::new(disk.clone()), Path::new(DIR), &at, options());
@@ -169,7 +169,7 @@ fn reopen(disk: &SimDisk, steps: &[Model], acknowledged: usize, what: &str) -> (
     (wal, found)
 }
 
-/// Nothing unsynced, everything, and some by chance.
+/// Crash images that keep none, all, and random subsets of the unsynced writes.
 fn images(crash: &Crash, sampled: usize, rng: &mut SeededRng) -> Vec<SimDisk> {
     let mut images = vec![crash.nothing(), crash.everything()];
     images.extend((0..sampled).map(|_| crash.sampled(rng)));
@@ -177,7 +177,7 @@ fn images(crash: &Crash, sampled: usize, rng: &mut SeededRng) -> Vec<SimDisk> {
 }
 
 #[test]
-fn what_was_acknowledged_survives_a_crash_at_any_point() {
+fn acknowledged_records_survive_a_crash_at_any_point() {
     let mut crashes = 0;
     for seed in 0..seeds() {
         let mut rng = SeededRng::new(seed);
@@ -187,15 +187,15 @@ fn what_was_acknowledged_survives_a_crash_at_any_point() {
         }
         for (count, crash) in work.disk.crashes().enumerate() {
             for (number, disk) in images(&crash, 3, &mut rng).into_iter().enumerate() {
-                let what = format!("seed {seed}, crash behind operation {count}, image {number}");
+                let what = format!("seed {seed}, crash after operation {count}, image {number}");
                 crashes += 1;
-                if crash.mark().is_none() && !wal::exists(&disk, Path::new(DIR)).expect("look") {
+                if crash.mark().is_none() && !wal::exists(&disk, Path::new(DIR)).expect("check") {
                     continue;
                 }
                 let acknowledged = crash.mark().unwrap_or(0) as usize;
                 let (wal, found) = reopen(&disk, &work.steps, acknowledged, &what);
                 if number > 1 && rng.below(8) == 0 {
-                    go_on(wal, &disk, &work.steps[found], &mut rng, &what);
+                    continue_and_crash(wal, &disk, &work.steps[found], &mut rng, &what);
                 }
             }
         }
@@ -203,8 +203,8 @@ fn what_was_acknowledged_survives_a_crash_at_any_point() {
     println!("{crashes} crashes");
 }
 
-/// Works on with a recovered log, and lets it crash again.
-fn go_on(wal: Wal, disk: &SimDisk, from: &Model, rng: &mut SeededRng, what: &str) {
+/// Continues the workload on a recovered WAL and crashes it again.
+fn continue_and_crash(wal: Wal, disk: &SimDisk, from: &Model, rng: &mut SeededRng, what: &str) {
     disk.mark(0);
     let mut work = Workload { disk: disk.clone(), wal: Some(wal), steps: vec![from.clone()] };
     for _ in 0..3 {
@@ -214,18 +214,18 @@ fn go_on(wal: Wal, disk: &SimDisk, from: &Model, rng: &mut SeededRng, what: &str
         let count = rng.below(work.disk.operations() as u64 + 1) as usize;
         let crash = work.disk.crash(count);
         let again = crash.sampled(rng);
-        // Before the note, opening had not finished: nothing more can be said than that the log is
-        // still there.
+        // Before the disk mark, the open had not finished, so only the WAL's existence is
+        // guaranteed.
         if let Some(mark) = crash.mark() {
-            let what = format!("{what}, then behind {count}");
+            let what = format!("{what}, then after {count}");
             reopen(&again, &work.steps, mark as usize, &what);
         }
     }
 }
 
-/// Each operation fails once, with each kind of error; whatever the answer was, it holds.
+/// Fails each disk operation once with each kind of error; acknowledged records must survive.
 #[test]
-fn a_failing_disk_loses_nothing_acknowledged_and_is_not_asked_again() {
+fn disk_error_poisons_the_wal_and_keeps_acknowledged_records() {
     for (seed, kind) in [(1, std::io::ErrorKind::StorageFull), (2, std::io::ErrorKind::Other)] {
         let length = {
             let mut rng = SeededRng::new(seed);
@@ -270,9 +270,10 @@ fn fail_at(seed: u64, at: usize, kind: std::io::ErrorKind) {
     }
     let Workload { disk, wal, steps } = work;
     drop(wal);
-    let at = steps.iter().rposition(|step| *step == acknowledged).expect("it is one of them");
+    let at =
+        steps.iter().rposition(|step| *step == acknowledged).expect("the acknowledged step exists");
     let (mut wal, found) = reopen(&disk, &steps, at, &what);
-    // What was read counts as stored from then on, like what is acknowledged behind it.
+    // Records that were read back count as persisted, like those acknowledged after them.
     let mut model = steps[found].clone();
     let (term, index) = (model.hard_state.term, model.entries.len() as u64 + 1);
     let entry = Entry { term, index, ..Entry::default() };
@@ -284,10 +285,10 @@ fn fail_at(seed: u64, at: usize, kind: std::io::ErrorKind) {
     reopen(&after, &[model], 0, &format!("{what}, then a power cut"));
 }
 
-/// After a failed sync the system shows records that it will never write: nobody may go on behind
-/// them.
+/// After a failed sync, the page cache shows records that will never reach the disk. The WAL must
+/// not append after them.
 #[test]
-fn a_log_does_not_go_on_behind_what_a_failed_sync_lost() {
+fn wal_does_not_append_after_records_lost_by_a_failed_sync() {
     let mut kept = [0, 0];
     for seed in 0..20 {
         let disk = data_disk();
@@ -321,7 +322,7 @@ fn a_log_does_not_go_on_behind_what_a_failed_sync_lost() {
     assert!(kept[0] > 0 && kept[1] > 0, "{kept:?}");
 }
 
-/// As [`Workload::step`] for one append; whether it was made durable.
+/// Like [`Workload::step`] for one append; returns whether the flush synced.
 fn try_step(work: &mut Workload, rng: &mut SeededRng) -> Result<bool, Error> {
     let mut model = work.newest();
     let (entries, state) = random_records(rng, &model);
@@ -337,19 +338,19 @@ fn try_step(work: &mut Workload, rng: &mut SeededRng) -> Result<bool, Error> {
     Ok(!work.wal().flush(Sync::Required)?.syncs.is_empty())
 }
 
-/// Creation fails at each operation: there is no log then, or one that opens.
+/// Fails each disk operation of a creation: no WAL is left, and a retry succeeds.
 #[test]
-fn a_failing_disk_leaves_no_half_log() {
+fn failed_creation_leaves_no_partial_wal() {
     for kind in [std::io::ErrorKind::StorageFull, std::io::ErrorKind::Other] {
         for at in 0.. {
             let disk = data_disk();
             disk.fail_after(at, kind);
             let created = Wal::create(Arc::new(disk.clone()), Path::new(DIR), METADATA, options());
             if created.is_ok() {
-                assert!(disk.fails(), "creation went on over an error at {at}");
+                assert!(disk.fails(), "creation ignored an error at {at}");
                 break;
             }
-            assert!(!wal::exists(&disk, Path::new(DIR)).expect("look"), "{kind:?} at {at}");
+            assert!(!wal::exists(&disk, Path::new(DIR)).expect("check"), "{kind:?} at {at}");
             Wal::create(Arc::new(disk), Path::new(DIR), METADATA, options()).expect("try again");
         }
     }

@@ -1,4 +1,4 @@
-//! The logs of the real etcd: every record of them, read, opened, and written again.
+//! WALs written by Go etcd: every record is read, and each WAL is opened and rewritten.
 
 #[path = "support/golden.rs"]
 mod golden;
@@ -17,7 +17,7 @@ fn options() -> Options {
     Options::new(Arc::new(RealClock::new()))
 }
 
-/// A fresh folder for one test.
+/// A fresh directory for one test.
 fn scratch(name: &str) -> PathBuf {
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}-{}", std::process::id()));
     let _ = fs::remove_dir_all(&dir);
@@ -25,7 +25,7 @@ fn scratch(name: &str) -> PathBuf {
     dir
 }
 
-/// A log of the golden data and the independent dump of it, where there is one.
+/// A WAL from the golden data, and its independently produced dump if there is one.
 struct Log {
     name: String,
     dir: PathBuf,
@@ -46,8 +46,7 @@ fn logs(folder: &str) -> Vec<Log> {
     logs
 }
 
-/// The text that `dump.py` made of a log. Members of a cluster have theirs in an archive of their
-/// own.
+/// The output of `dump.py` for a WAL. The dumps of cluster members are in a separate archive.
 fn dump(folder: &str, archive: &str, unpacked: &Path) -> Option<String> {
     let path = match archive.rsplit_once("-m") {
         Some((cluster, member)) => golden::unpack(folder, &format!("{cluster}-expected"))
@@ -84,9 +83,9 @@ impl<'a> Line<'a> {
         Some(Self { offset, kind, crc, rest: words.next().unwrap_or_default() })
     }
 
-    /// A number behind a name; one that is left out is 0.
+    /// The number after `name`; 0 if the field is omitted.
     fn number(&self, name: &str) -> u64 {
-        let digits = self.rest.split_once(name).map_or("", |(_, behind)| behind);
+        let digits = self.rest.split_once(name).map_or("", |(_, after)| after);
         let end = digits.find(|char: char| !char.is_ascii_digit()).unwrap_or(digits.len());
         digits[..end].parse().unwrap_or(0)
     }
@@ -110,11 +109,11 @@ fn id(entry: &Entry) -> (u64, u64, u64) {
     (entry.term, entry.index, entry.entry_type as u64)
 }
 
-/// Each record, in order, with its place and its CRC, and with that its content.
+/// Compares each record's offset, type, CRC and content with the dump, in order.
 fn check_records(log: &Log, lines: &[Line<'_>]) {
     let mut records = wal::records(&RealDisk, &log.dir).expect("open");
     for line in lines {
-        let record = records.next().expect("read").expect("a record more");
+        let record = records.next().expect("read").expect("another record");
         let read = (record.position.offset, record.kind, record.crc);
         assert_eq!(read, (line.offset, line.kind, line.crc), "{}", log.name);
         match record.kind {
@@ -136,7 +135,7 @@ fn check_records(log: &Log, lines: &[Line<'_>]) {
     assert_eq!(records.next().expect("read"), None, "{}", log.name);
 }
 
-/// From each valid snapshot on: the entries and the state that the dump has behind it.
+/// Compares the entries and hard state read from each valid snapshot with the dump.
 fn check_contents(log: &Log, lines: &[Line<'_>]) {
     let state = lines.iter().rev().find(|line| line.kind == Kind::State).map(Line::hard_state);
     let state = state.unwrap_or_default();
@@ -154,24 +153,24 @@ fn check_contents(log: &Log, lines: &[Line<'_>]) {
             }
         }
         let contents = wal::read_only(&RealDisk, &log.dir, at);
-        // A member that got a snapshot from its leader has none of the entries in between.
+        // A member that received a snapshot from its leader lacks the entries in between.
         if entries.iter().zip(at.index + 1..).any(|(entry, index)| entry.1 != index) {
-            assert!(matches!(contents, Err(Error::Gap { .. })), "{} behind {}", log.name, at.index);
+            assert!(matches!(contents, Err(Error::Gap { .. })), "{} after {}", log.name, at.index);
             continue;
         }
         let contents = contents.expect("read");
         assert_eq!(contents.hard_state, state, "{}", log.name);
         let found: Vec<_> = contents.entries.iter().map(id).collect();
-        assert_eq!(found, entries, "{} behind {}", log.name, at.index);
+        assert_eq!(found, entries, "{} after {}", log.name, at.index);
         assert_eq!(wal::verify(&RealDisk, &log.dir, at).expect("verify"), state);
     }
 }
 
-/// Held while a log is open or a child is made: a child holds its parent's locks until it runs its
-/// own program.
+/// Held while a WAL is open or a child process is spawned, because a child holds its parent's file
+/// locks until it calls `exec`.
 static LOCKS: Mutex<()> = Mutex::new(());
 
-/// A copy of the log opens for writing, goes on, and opens again.
+/// Checks that a copy of the WAL can be opened, appended to and reopened.
 fn check_writing(log: &Log, scratch: &Path) {
     let _held = LOCKS.lock().unwrap_or_else(PoisonError::into_inner);
     let dir = scratch.join("copy");
@@ -198,24 +197,24 @@ fn check_writing(log: &Log, scratch: &Path) {
     assert_eq!(again.entries.split_last(), Some((&entry, &before.entries[..])), "{}", log.name);
 }
 
-/// What the log says, written by ours, is the same files: byte for byte where `exact`, else (3.7
-/// leaves out fields that are zero) the same records.
+/// Checks that oxetcd writes the same files for the same records: byte for byte if `exact`, and
+/// otherwise with the same contents (etcd 3.7 omits zero fields).
 fn check_rewriting(log: &Log, scratch: &Path, exact: bool) {
     let dir = scratch.join("again");
     let _ = fs::remove_dir_all(&dir);
     rewrite(log, &dir);
-    let (theirs, ours) = (golden::files(&log.dir, ".wal"), golden::files(&dir, ".wal"));
+    let (expected, actual) = (golden::files(&log.dir, ".wal"), golden::files(&dir, ".wal"));
     let name = |path: &PathBuf| path.file_name().expect("a name").to_owned();
     assert_eq!(
-        ours.iter().map(name).collect::<Vec<_>>(),
-        theirs.iter().map(name).collect::<Vec<_>>(),
+        actual.iter().map(name).collect::<Vec<_>>(),
+        expected.iter().map(name).collect::<Vec<_>>(),
         "{}",
         log.name
     );
     if exact {
-        for (ours, theirs) in ours.iter().zip(&theirs) {
-            let same = fs::read(ours).expect("read") == fs::read(theirs).expect("read");
-            assert!(same, "{}: {} differs", log.name, ours.display());
+        for (actual, expected) in actual.iter().zip(&expected) {
+            let same = fs::read(actual).expect("read") == fs::read(expected).expect("read");
+            assert!(same, "{}: {} differs", log.name, actual.display());
         }
         return;
     }
@@ -228,13 +227,13 @@ fn check_rewriting(log: &Log, scratch: &Path, exact: bool) {
     assert_eq!(decoded(&dir), decoded(&log.dir), "{}", log.name);
 }
 
-/// Appends to a new log what the records of another say.
+/// Appends the records of one WAL to a new WAL.
 fn rewrite(log: &Log, dir: &Path) {
     let mut records = wal::records(&RealDisk, &log.dir).expect("open");
     let mut writer: Option<Wal> = None;
     let mut entries: Vec<Entry> = Vec::new();
-    // The records at the head of a segment are the writer's own business.
-    let mut in_head = true;
+    // The writer generates segment headers itself.
+    let mut in_header = true;
     while let Some(record) = records.next().expect("read") {
         match (record.kind, &mut writer) {
             (Kind::Crc, None) => {}
@@ -245,13 +244,13 @@ fn rewrite(log: &Log, dir: &Path) {
             (Kind::Crc, Some(wal)) => {
                 wal.append(None, &std::mem::take(&mut entries)).expect("append");
                 wal.flush(Sync::Skippable).expect("flush");
-                in_head = true;
+                in_header = true;
             }
             (Kind::Entry, _) => {
                 entries.push(Entry::decode(record.data).expect("an entry"));
-                in_head = false;
+                in_header = false;
             }
-            (Kind::State | Kind::Snapshot, _) if in_head => in_head = false,
+            (Kind::State | Kind::Snapshot, _) if in_header => in_header = false,
             (Kind::State, Some(wal)) => {
                 let state = HardState::decode(record.data).expect("a state");
                 wal.append(Some(state), &std::mem::take(&mut entries)).expect("append");
@@ -289,16 +288,16 @@ fn check_all(folder: &str, exact: bool, logs_min: usize) {
 }
 
 #[test]
-fn the_logs_of_3_5_1() {
+fn etcd_3_5_1_wals_round_trip() {
     check_all("", true, 13);
 }
 
 #[test]
-fn the_logs_of_3_6_14() {
+fn etcd_3_6_14_wals_round_trip() {
     check_all("v3.6.14", true, 2);
 }
 
 #[test]
-fn the_logs_of_3_7_1() {
+fn etcd_3_7_1_wals_round_trip() {
     check_all("v3.7.1", false, 12);
 }

@@ -1,4 +1,5 @@
-//! A WAL is created and replaced inside its directory, and a crash at any point leaves one that opens.
+//! A WAL is created and replaced inside its directory, and a crash at any point leaves one that
+//! opens.
 #![allow(clippy::unwrap_used)]
 
 use std::io::ErrorKind;
@@ -24,7 +25,8 @@ fn options() -> Options {
     Options { segment_bytes: 4096, marks: Marking::On, ..Options::new(Arc::new(RealClock::new())) }
 }
 
-/// A disk with other files in and next to the WAL directory, where nothing outside of it may change.
+/// A disk with other files in and next to the WAL directory, where nothing outside of it may
+/// change.
 fn operators_disk() -> SimDisk {
     let disk = SimDisk::new();
     for file in FOREIGN.map(Path::new) {

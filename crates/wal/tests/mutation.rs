@@ -1,6 +1,6 @@
-//! Damaged logs: whatever the bytes, reading and opening end with an answer.
+//! Randomly corrupted WALs: reading and opening never panic or hang.
 //!
-//! `WAL_MUTATIONS` sets the number of damaged logs (default 1500).
+//! `WAL_MUTATIONS` sets the number of corrupted WALs (default 1500).
 
 use std::path::Path;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ fn options() -> Options {
     Options { segment_bytes: 2048, ..Options::new(Arc::new(RealClock::new())) }
 }
 
-/// A log of several segments.
+/// A WAL of several segments.
 fn log() -> SimDisk {
     let disk = SimDisk::new();
     let mut wal =
@@ -37,18 +37,18 @@ fn log() -> SimDisk {
     disk
 }
 
-/// A few random changes to random segments.
-fn damage(disk: &SimDisk, rng: &mut SeededRng) {
+/// Makes a few random changes to random segments.
+fn corrupt(disk: &SimDisk, rng: &mut SeededRng) {
     let names = disk.list(Path::new(DIR)).expect("list");
     for _ in 0..=rng.below(3) {
         let name = &names[rng.below(names.len() as u64) as usize].name;
         let path = Path::new(DIR).join(name);
         let file = disk.open(&path, OpenMode::Write).expect("open");
-        damage_file(&*file, rng);
+        corrupt_file(&*file, rng);
     }
 }
 
-fn damage_file(file: &dyn File, rng: &mut SeededRng) {
+fn corrupt_file(file: &dyn File, rng: &mut SeededRng) {
     let len = file.len().expect("a size");
     let at = rng.below(len.max(1));
     let mut byte = [0];
@@ -80,14 +80,14 @@ fn consecutive(contents: &Contents) -> bool {
 }
 
 #[test]
-fn any_damage_is_answered() {
+fn random_corruption_yields_an_error_or_a_usable_wal() {
     let count = std::env::var("WAL_MUTATIONS").ok().and_then(|text| text.parse().ok());
     let whole = log();
     let (mut opened, mut refused) = (0, 0);
     for seed in 0..count.unwrap_or(1500) {
         let mut rng = SeededRng::new(seed);
         let disk = whole.crash(whole.operations()).everything();
-        damage(&disk, &mut rng);
+        corrupt(&disk, &mut rng);
         let dir = Path::new(DIR);
         let at = Snapshot { index: rng.below(4) * 10, term: 1, conf_state: None };
         let at = if at.index == 0 { Snapshot::default() } else { at };
@@ -102,7 +102,7 @@ fn any_damage_is_answered() {
         };
         opened += 1;
         assert!(consecutive(&contents), "seed {seed}");
-        // What opens can be written, and opens again with what was written.
+        // A WAL that opens must accept an append and return it after reopening.
         let index = contents.before.index.0 + contents.entries.len() as u64 + 1;
         if wal.last_index().0 + 1 == index {
             let entry = Entry { term: 9, index, ..Entry::default() };

@@ -1,7 +1,7 @@
-//! A log on a real disk: what is synced when, segments, locks, release and purge, reading back.
+//! The WAL on a real disk: sync rules, segments, locks, release and purge, and reading back.
 
-#[path = "support/place.rs"]
-mod place;
+#[path = "support/test_dir.rs"]
+mod test_dir;
 
 use std::fs;
 use std::io;
@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use env::{Disk, File, OpenMode, RealDisk, Rng, SeededRng};
-use place::{Place, SEGMENT_BYTES, entry, options, put, records};
 use proto::raftpb::{ConfState, Entry, HardState};
 use proto::walpb::Snapshot;
+use test_dir::{SEGMENT_BYTES, TestDir, entry, options, put, records};
 use types::{Index, Term};
 use wal::{Contents, Durability, Error, Fill, Options, Sync, Wal};
 
@@ -24,7 +24,7 @@ fn snapshot(index: u64, term: u64) -> Snapshot {
     Snapshot { index, term, conf_state }
 }
 
-/// The real disk, on which no more room can be reserved.
+/// The real disk, except that preallocation fails with `StorageFull`.
 struct FullDisk;
 
 struct FullFile(Arc<dyn File>);
@@ -83,25 +83,26 @@ impl File for FullFile {
     }
 }
 
-/// A full disk is no reason not to start: what is there can be read, and a little may still fit.
+/// A full disk must not prevent a start: existing records are readable, and small appends may still
+/// fit.
 #[test]
-fn a_log_opens_on_a_full_disk() {
-    let place = Place::new("full");
-    let mut wal = place.create();
+fn wal_opens_on_a_full_disk() {
+    let dir = TestDir::new("full");
+    let mut wal = dir.create();
     put(&mut wal, entry(1, 1, 10));
     drop(wal);
-    let (file, _) = records(&place);
+    let (file, _) = records(&dir);
     fs::OpenOptions::new().write(true).open(file).expect("open").set_len(600).expect("cut");
     let (mut wal, contents) =
-        Wal::open(Arc::new(FullDisk), &place.wal(), &Snapshot::default(), options()).expect("open");
+        Wal::open(Arc::new(FullDisk), &dir.wal(), &Snapshot::default(), options()).expect("open");
     assert_eq!(contents.entries, [entry(1, 1, 10)]);
     put(&mut wal, entry(2, 1, 10));
     drop(wal);
-    assert_eq!(place.open().expect("open").1.entries.len(), 2);
+    assert_eq!(dir.open().expect("open").1.entries.len(), 2);
 }
 
 #[test]
-fn the_log_and_its_jobs_go_to_other_threads() {
+fn wal_and_its_jobs_are_send() {
     fn is_send<T: Send + 'static>() {}
     is_send::<Wal>();
     is_send::<wal::PrepareJob>();
@@ -110,9 +111,9 @@ fn the_log_and_its_jobs_go_to_other_threads() {
 }
 
 #[test]
-fn only_what_raft_needs_is_synced_unless_asked_for() {
-    let place = Place::new("sync");
-    let mut wal = place.create();
+fn flush_syncs_only_when_raft_or_the_caller_requires_it() {
+    let dir = TestDir::new("sync");
+    let mut wal = dir.create();
     let mut syncs = |state: Option<HardState>, entries: &[Entry], sync: Sync| {
         wal.append(state, entries).expect("append");
         wal.flush(sync).expect("flush").syncs.len()
@@ -124,13 +125,13 @@ fn only_what_raft_needs_is_synced_unless_asked_for() {
     assert_eq!(syncs(Some(state(1, 7, 1)), &[], Sync::Skippable), 0, "a commit index");
     assert_eq!(syncs(None, &[], Sync::Required), 1, "what was written before");
     assert_eq!(syncs(Some(state(1, 7, 1)), &[], Sync::Required), 1, "a commit index, on demand");
-    assert_eq!(syncs(Some(state(0, 0, 0)), &[], Sync::Required), 0, "an empty state is none");
+    assert_eq!(syncs(Some(state(0, 0, 0)), &[], Sync::Required), 0, "an empty state is ignored");
 }
 
 #[test]
 fn many_appends_are_one_write_and_one_sync() {
-    let place = Place::new("group");
-    let mut wal = place.create();
+    let dir = TestDir::new("group");
+    let mut wal = dir.create();
     for index in 1..=40 {
         wal.append(Some(state(1, 7, index - 1)), &[entry(index, 1, 20)]).expect("append");
     }
@@ -138,48 +139,47 @@ fn many_appends_are_one_write_and_one_sync() {
     assert_eq!(done.syncs.len(), 1);
     assert_eq!(done.new_segment, None);
     drop(wal);
-    let (_wal, contents) = place.open().expect("open");
+    let (_wal, contents) = dir.open().expect("open");
     assert_eq!(contents.entries.len(), 40);
     assert_eq!(contents.hard_state, state(1, 7, 39));
 }
 
 #[test]
-fn without_syncs_everything_is_still_written() {
-    let place = Place::new("unsafe");
+fn unsafe_no_sync_still_writes_all_records() {
+    let dir = TestDir::new("unsafe");
     let options = Options { durability: Durability::UnsafeNoSync, ..options() };
-    let mut wal = Wal::create(Arc::new(RealDisk), &place.wal(), b"meta", options).expect("create");
+    let mut wal = Wal::create(Arc::new(RealDisk), &dir.wal(), b"meta", options).expect("create");
     for index in 1..=20 {
         wal.append(Some(state(1, 7, index)), &[entry(index, 1, 1000)]).expect("append");
         assert_eq!(wal.flush(Sync::Required).expect("flush").syncs, []);
     }
-    // The process is gone without another word.
+    // Simulate a process crash: no `close`.
     drop(wal);
-    assert_eq!(place.open().expect("open").1.entries.len(), 20);
+    assert_eq!(dir.open().expect("open").1.entries.len(), 20);
 }
 
 #[test]
 fn a_full_segment_is_cut_and_the_next_one_named_by_the_next_index() {
-    let place = Place::new("cut");
-    let mut wal = place.create();
+    let dir = TestDir::new("cut");
+    let mut wal = dir.create();
     wal.append(Some(state(1, 7, 0)), &[entry(1, 1, 5000)]).expect("append");
     wal.flush(Sync::Skippable).expect("flush");
     wal.append(None, &[entry(2, 1, 5001)]).expect("append");
     let done = wal.flush(Sync::Skippable).expect("flush");
     let new = "0000000000000001-0000000000000003.wal";
-    assert_eq!(done.new_segment, Some(place.wal().join(new)));
-    assert_eq!(place.names(), ["0000000000000000-0000000000000000.wal", new]);
-    let len = |name: &str| fs::metadata(place.wal().join(name)).expect("stat").len();
+    assert_eq!(done.new_segment, Some(dir.wal().join(new)));
+    assert_eq!(dir.names(), ["0000000000000000-0000000000000000.wal", new]);
+    let len = |name: &str| fs::metadata(dir.wal().join(name)).expect("stat").len();
     let finished = len("0000000000000000-0000000000000000.wal");
     assert!((10_001..10_200).contains(&finished), "{finished}: no tail of zeros");
     assert_eq!(len(new), SEGMENT_BYTES);
 
-    // A new segment begins with the state, so nobody has to read the one before to know it.
+    // A new segment starts with the hard state, so the previous segment need not be read.
     put(&mut wal, entry(3, 1, 10));
     wal.save_snapshot(&snapshot(2, 1)).expect("save");
     drop(wal);
     let at = snapshot(2, 1);
-    let (_wal, contents) =
-        Wal::open(Arc::new(RealDisk), &place.wal(), &at, options()).expect("open");
+    let (_wal, contents) = Wal::open(Arc::new(RealDisk), &dir.wal(), &at, options()).expect("open");
     assert_eq!(contents.entries, [entry(3, 1, 10)]);
     assert_eq!(contents.hard_state, state(1, 7, 0));
     assert_eq!(contents.metadata, "meta");
@@ -187,49 +187,49 @@ fn a_full_segment_is_cut_and_the_next_one_named_by_the_next_index() {
 }
 
 #[test]
-fn segments_made_ahead_are_used_whenever_they_come() {
-    let place = Place::new("ahead");
+fn preallocated_segments_may_be_early_late_or_fail() {
+    let dir = TestDir::new("ahead");
     for fill in [Fill::Reserve, Fill::Zeros] {
-        let _ = fs::remove_dir_all(place.wal());
+        let _ = fs::remove_dir_all(dir.wal());
         let options = Options { fill, ..options() };
         let mut wal =
-            Wal::create(Arc::new(RealDisk), &place.wal(), b"meta", options).expect("create");
+            Wal::create(Arc::new(RealDisk), &dir.wal(), b"meta", options).expect("create");
         let job = wal.prepare().expect("the first job");
         assert!(wal.prepare().is_none(), "one at a time");
         wal.accept(job.run()).expect("prepare");
         assert!(wal.prepare().is_none(), "there is one already");
-        assert_eq!(fs::metadata(place.wal().join("0.tmp")).expect("stat").len(), SEGMENT_BYTES);
+        assert_eq!(fs::metadata(dir.wal().join("0.tmp")).expect("stat").len(), SEGMENT_BYTES);
         put(&mut wal, entry(1, 1, 9000));
-        assert!(!place.names().contains(&"0.tmp".to_owned()), "it is a segment now");
+        assert!(!dir.names().contains(&"0.tmp".to_owned()), "it is a segment now");
 
-        // The job is slower than the log.
+        // A job that finishes after the WAL needed the segment.
         let late = wal.prepare().expect("another job");
         put(&mut wal, entry(2, 1, 9000));
         put(&mut wal, entry(3, 1, 9000));
         wal.accept(late.run()).expect("prepare");
         put(&mut wal, entry(4, 1, 9000));
 
-        // And one that fails.
+        // A job that fails.
         let failing = wal.prepare().expect("a third job");
-        fs::create_dir(place.wal().join("0.tmp")).expect("stand in its way");
+        fs::create_dir(dir.wal().join("0.tmp")).expect("block the path");
         assert!(matches!(wal.accept(failing.run()), Err(Error::Io { .. })));
         put(&mut wal, entry(5, 1, 9000));
-        fs::remove_dir(place.wal().join("0.tmp")).expect("step aside");
+        fs::remove_dir(dir.wal().join("0.tmp")).expect("unblock the path");
 
         let job = wal.prepare().expect("a fourth job");
         wal.accept(job.run()).expect("prepare");
         wal.close().expect("close");
-        assert_eq!(place.names().len(), 6, "an orderly end leaves segments only");
-        assert_eq!(place.open().expect("open").1.entries.len(), 5);
+        assert_eq!(dir.names().len(), 6, "a clean shutdown leaves segments only");
+        assert_eq!(dir.open().expect("open").1.entries.len(), 5);
     }
 }
 
 #[test]
-fn remains_of_an_earlier_process_are_no_part_of_a_new_segment() {
-    let place = Place::new("remains");
-    let mut wal = place.create();
+fn stale_temporary_files_do_not_leak_into_new_segments() {
+    let dir = TestDir::new("remains");
+    let mut wal = dir.create();
     for name in ["0.tmp", "1.tmp"] {
-        fs::write(place.wal().join(name), vec![0xff; 3 * SEGMENT_BYTES as usize]).expect("write");
+        fs::write(dir.wal().join(name), vec![0xff; 3 * SEGMENT_BYTES as usize]).expect("write");
     }
     let job = wal.prepare().expect("a job");
     wal.accept(job.run()).expect("prepare");
@@ -237,38 +237,38 @@ fn remains_of_an_earlier_process_are_no_part_of_a_new_segment() {
     put(&mut wal, entry(2, 1, 9000));
     put(&mut wal, entry(3, 1, 1));
     drop(wal);
-    fs::write(place.wal().join("0.tmp"), "left behind").expect("write");
-    assert_eq!(place.open().expect("open").1.entries.len(), 3);
-    assert!(!place.names().contains(&"0.tmp".to_owned()));
+    fs::write(dir.wal().join("0.tmp"), "left behind").expect("write");
+    assert_eq!(dir.open().expect("open").1.entries.len(), 3);
+    assert!(!dir.names().contains(&"0.tmp".to_owned()));
 }
 
 #[test]
-fn a_log_has_one_writer() {
-    let place = Place::new("lock");
-    let mut wal = place.create();
+fn second_writer_is_locked_out() {
+    let dir = TestDir::new("lock");
+    let mut wal = dir.create();
     put(&mut wal, entry(1, 1, 1));
-    assert!(matches!(place.open(), Err(Error::Locked { .. })));
-    let created = Wal::create(Arc::new(RealDisk), &place.wal(), b"meta", options());
+    assert!(matches!(dir.open(), Err(Error::Locked { .. })));
+    let created = Wal::create(Arc::new(RealDisk), &dir.wal(), b"meta", options());
     assert!(matches!(created, Err(Error::Exists { .. })));
-    let read = wal::read_only(&RealDisk, &place.wal(), &Snapshot::default()).expect("read");
+    let read = wal::read_only(&RealDisk, &dir.wal(), &Snapshot::default()).expect("read");
     assert_eq!(read.entries.len(), 1, "readers need no lock");
     drop(wal);
-    assert!(place.open().is_ok());
+    assert!(dir.open().is_ok());
 }
 
 #[test]
-fn released_segments_and_no_others_are_purged() {
-    let place = Place::new("purge");
-    let mut wal = place.create();
+fn only_released_segments_are_purged() {
+    let dir = TestDir::new("purge");
+    let mut wal = dir.create();
     for index in 1..=8 {
         put(&mut wal, entry(index, 1, 5000));
     }
     // Segments begin at 0, 3, 5, 7 and 9.
     wal.save_snapshot(&snapshot(6, 1)).expect("save");
-    let purge = || wal::purge(&RealDisk, &place.wal(), 2).expect("purge").len();
+    let purge = || wal::purge(&RealDisk, &dir.wal(), 2).expect("purge").len();
     assert_eq!(purge(), 0, "all are locked");
     wal.release_to(Index(6));
-    assert_eq!(place.names().len(), 5);
+    assert_eq!(dir.names().len(), 5);
     assert_eq!(
         purge(),
         2,
@@ -282,34 +282,34 @@ fn released_segments_and_no_others_are_purged() {
     assert_eq!(read.len(), 4);
     drop(wal);
     let at = snapshot(6, 1);
-    let (_wal, contents) =
-        Wal::open(Arc::new(RealDisk), &place.wal(), &at, options()).expect("open");
+    let (_wal, contents) = Wal::open(Arc::new(RealDisk), &dir.wal(), &at, options()).expect("open");
     assert_eq!(contents.entries.len(), 2);
-    let beginning = place.open();
+    let beginning = dir.open();
     assert!(matches!(beginning, Err(Error::Locked { .. } | Error::NotFound { .. })));
 }
 
 #[test]
-fn a_reader_keeps_its_segments() {
-    let place = Place::new("reader");
-    let mut wal = place.create();
+fn read_job_protects_its_segments_from_purging() {
+    let dir = TestDir::new("reader");
+    let mut wal = dir.create();
     for index in 1..=8 {
         put(&mut wal, entry(index, 1, 5000));
     }
     let job = wal.read(Index(2), Index(4), u64::MAX).expect("a job");
     wal.release_to(Index(9));
-    assert_eq!(wal::purge(&RealDisk, &place.wal(), 1).expect("purge"), [] as [PathBuf; 0]);
+    assert_eq!(wal::purge(&RealDisk, &dir.wal(), 1).expect("purge"), [] as [PathBuf; 0]);
     assert_eq!(job.run().expect("read"), [entry(2, 1, 5000), entry(3, 1, 5000)]);
-    assert_eq!(wal::purge(&RealDisk, &place.wal(), 1).expect("purge").len(), 3);
+    assert_eq!(wal::purge(&RealDisk, &dir.wal(), 1).expect("purge").len(), 3);
 }
 
-/// Random runs with steps back, over many segments: any range read back is what a plain list has.
+/// After random appends and overwrites across many segments, any range read back matches a plain
+/// list.
 #[test]
-fn ranges_read_back_as_they_were_written_last() {
+fn range_reads_return_the_latest_version_of_each_entry() {
     for seed in 0..20 {
-        let place = Place::new("ranges");
+        let dir = TestDir::new("ranges");
         let mut rng = SeededRng::new(seed);
-        let mut wal = place.create();
+        let mut wal = dir.create();
         let mut model: Vec<Entry> = Vec::new();
         for _ in 0..60 {
             let back = if rng.below(5) == 0 { rng.below(model.len().min(9) as u64 + 1) } else { 0 };
@@ -324,7 +324,7 @@ fn ranges_read_back_as_they_were_written_last() {
             wal.flush(Sync::Skippable).expect("flush");
             if rng.below(15) == 0 {
                 drop(wal);
-                wal = place.open().expect("open").0;
+                wal = dir.open().expect("open").0;
             }
         }
         for _ in 0..40 {
@@ -350,16 +350,16 @@ fn ranges_read_back_as_they_were_written_last() {
 }
 
 #[test]
-fn a_log_larger_than_memory_comes_in_parts() {
-    let place = Place::new("parts");
-    let mut wal = place.create();
+fn entries_beyond_the_memory_limit_are_read_in_batches() {
+    let dir = TestDir::new("parts");
+    let mut wal = dir.create();
     for index in 1..=100 {
         put(&mut wal, entry(index, 1 + index / 30, 1000));
     }
     drop(wal);
     let options = Options { entries_bytes_max: 20_000, ..options() };
     let at = Snapshot::default();
-    let opened = Wal::open(Arc::new(RealDisk), &place.wal(), &at, options).expect("open");
+    let opened = Wal::open(Arc::new(RealDisk), &dir.wal(), &at, options).expect("open");
     let (wal, contents) = opened;
     assert!((10..20).contains(&contents.entries.len()), "{}", contents.entries.len());
     let before = contents.before;
@@ -377,7 +377,7 @@ fn a_log_larger_than_memory_comes_in_parts() {
     let starts_of_terms: Vec<u64> = starts(&contents);
     assert_eq!(starts_of_terms, [0, 1, 30, 60, 90]);
 
-    // What is cut off may be more than is in memory.
+    // A truncation may reach below the entries held in memory.
     let mut cut = contents.clone();
     cut.truncate(Index(95));
     let last = |contents: &Contents| contents.entries.last().map(|entry| entry.index);
@@ -390,9 +390,9 @@ fn a_log_larger_than_memory_comes_in_parts() {
 }
 
 #[test]
-fn a_snapshot_beyond_the_log_starts_it_anew() {
-    let place = Place::new("jump");
-    let mut wal = place.create();
+fn snapshot_beyond_the_last_index_restarts_the_log() {
+    let dir = TestDir::new("jump");
+    let mut wal = dir.create();
     put(&mut wal, entry(1, 1, 10));
     wal.save_snapshot(&snapshot(50, 3)).expect("save");
     wal.append(Some(state(3, 0, 50)), &[entry(51, 3, 10)]).expect("append");
@@ -401,35 +401,34 @@ fn a_snapshot_beyond_the_log_starts_it_anew() {
     let read = wal.read(Index(51), Index(52), 1).expect("a job").run().expect("read");
     assert_eq!(read, [entry(51, 3, 10)]);
     drop(wal);
-    let beginning = place.open();
+    let beginning = dir.open();
     assert!(matches!(beginning, Err(Error::Gap { expected: Index(2), found: Index(51), .. })));
     let at = snapshot(50, 3);
-    let (_wal, contents) =
-        Wal::open(Arc::new(RealDisk), &place.wal(), &at, options()).expect("open");
+    let (_wal, contents) = Wal::open(Arc::new(RealDisk), &dir.wal(), &at, options()).expect("open");
     assert_eq!(contents.entries, [entry(51, 3, 10)]);
-    let valid = wal::valid_snapshot_entries(&RealDisk, &place.wal()).expect("list");
+    let valid = wal::valid_snapshot_entries(&RealDisk, &dir.wal()).expect("list");
     assert_eq!(valid, [Snapshot::default(), snapshot(50, 3)]);
 }
 
 #[test]
 fn a_snapshot_that_was_never_committed_is_not_valid() {
-    let place = Place::new("invalid");
-    let mut wal = place.create();
+    let dir = TestDir::new("invalid");
+    let mut wal = dir.create();
     wal.append(Some(state(1, 1, 2)), &[entry(1, 1, 1), entry(2, 1, 1), entry(3, 1, 1)])
         .expect("append");
     wal.save_snapshot(&snapshot(2, 1)).expect("save");
     wal.save_snapshot(&snapshot(3, 1)).expect("save");
-    let valid = wal::valid_snapshot_entries(&RealDisk, &place.wal()).expect("list");
+    let valid = wal::valid_snapshot_entries(&RealDisk, &dir.wal()).expect("list");
     assert_eq!(valid, [Snapshot::default(), snapshot(2, 1)]);
 }
 
 #[test]
-fn a_snapshot_that_the_log_does_not_know_is_refused() {
-    let place = Place::new("unknown");
-    let mut wal = place.create();
+fn snapshot_without_a_matching_record_is_rejected() {
+    let dir = TestDir::new("unknown");
+    let mut wal = dir.create();
     put(&mut wal, entry(1, 1, 1));
     wal.save_snapshot(&snapshot(1, 1)).expect("save");
-    let verify = |at| wal::verify(&RealDisk, &place.wal(), &at);
+    let verify = |at| wal::verify(&RealDisk, &dir.wal(), &at);
     assert!(verify(snapshot(1, 1)).is_ok());
     assert!(matches!(verify(snapshot(1, 2)), Err(Error::SnapshotMismatch { .. })));
     assert!(matches!(verify(snapshot(2, 1)), Err(Error::SnapshotNotFound { index: Index(2), .. })));
@@ -437,7 +436,7 @@ fn a_snapshot_that_the_log_does_not_know_is_refused() {
 
 #[test]
 #[should_panic(expected = "leaves a gap")]
-fn a_gap_is_never_written() {
-    let place = Place::new("gap");
-    let _ = place.create().append(None, &[entry(2, 1, 1)]);
+fn appending_with_a_gap_panics() {
+    let dir = TestDir::new("gap");
+    let _ = dir.create().append(None, &[entry(2, 1, 1)]);
 }

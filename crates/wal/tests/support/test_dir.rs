@@ -1,4 +1,4 @@
-//! A folder for a test's log, and what goes into one.
+//! A temporary directory for a test's WAL, and helpers to fill it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,10 +12,10 @@ use wal::{Contents, Error, Options, Sync, Wal};
 
 pub const SEGMENT_BYTES: u64 = 8192;
 
-/// A folder of its own for a test, removed when the test is over.
-pub struct Place(PathBuf);
+/// A directory private to one test, removed on drop.
+pub struct TestDir(PathBuf);
 
-impl Place {
+impl TestDir {
     pub fn new(name: &str) -> Self {
         let name = format!("wal-{name}-{}", std::process::id());
         let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
@@ -45,7 +45,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for TestDir {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.0);
     }
@@ -65,12 +65,12 @@ pub fn put(wal: &mut Wal, entry: Entry) {
     wal.flush(Sync::Skippable).expect("flush");
 }
 
-/// The file of the only segment, and where each record starts.
-pub fn records(place: &Place) -> (PathBuf, Vec<u64>) {
-    let mut records = wal::records(&RealDisk, &place.wal()).expect("open");
+/// The path of the only segment, and the offset of each record.
+pub fn records(dir: &TestDir) -> (PathBuf, Vec<u64>) {
+    let mut records = wal::records(&RealDisk, &dir.wal()).expect("open");
     let mut offsets = Vec::new();
     while let Some(record) = records.next().expect("read") {
         offsets.push(record.position.offset);
     }
-    (place.wal().join(&place.names()[0]), offsets)
+    (dir.wal().join(&dir.names()[0]), offsets)
 }

@@ -1,7 +1,7 @@
-//! Mending a record that is damaged, when somebody else has the entry that it held.
+//! Repairs a corrupt record in place, using a copy of its entry from another member.
 //!
-//! The running CRC proves that it is the same: with the right entry in its place the record that
-//! follows, or the mark of the log's end, fits again. Whatever does not fit is not written.
+//! The running CRC proves that the copy is identical: with the right entry in place, the next
+//! record or the newest durable offset matches again. Entries that do not match are not written.
 
 use std::path::{Path, PathBuf};
 
@@ -11,26 +11,27 @@ use proto::walpb;
 use types::Index;
 
 use crate::batch::Batch;
+use crate::durable_offsets::{DurableOffset, DurableOffsets};
 use crate::error::{Context, Error, Result};
 use crate::kind::Kind;
-use crate::marks::{Mark, Marks};
 use crate::name;
-use crate::record::{End, Position, Records, Source};
+use crate::record::{Position, Records, Source, TailState};
 use crate::scan::open_sources;
 
-/// The first place at which a log cannot be read.
+/// The first corrupt record of a WAL.
 pub struct Damaged {
-    /// The damaged segment and those behind it.
+    /// The corrupt segment and all later ones.
     sources: Vec<Source>,
     offset: u64,
     crc: u32,
-    /// The end of the log, if that is known.
-    end: Option<Mark>,
-    /// The entry that stood there, unless it was one of a later leader, or no entry.
+    /// The newest durable offset, if known.
+    end: Option<DurableOffset>,
+    /// The index of the lost entry, unless the record was not an entry or was an overwrite by a
+    /// later leader.
     index: Index,
 }
 
-/// Looks for damage to a log; a torn end is none.
+/// Finds the first corrupt record of a WAL. A torn tail does not count as corruption.
 ///
 /// # Errors
 /// [`Error::NotFound`] without segments, [`Error::Corrupted`] if one is missing, [`Error::Io`].
@@ -38,13 +39,14 @@ pub fn find_damaged(disk: &dyn Disk, dir: &Path) -> Result<Option<Damaged>> {
     let names = name::list(disk, dir)?;
     name::check_sequence(dir, &names)?;
     let sources = open_sources(disk, dir, &names)?;
-    let marks = Marks::open(disk, dir)?;
-    let (mut records, mut check) = (Records::new(sources.clone(), End::MayBeTorn), marks.check());
-    let (mut last, mut behind) = (Index(0), Position::default());
-    let is_damaged = loop {
+    let durable_offsets = DurableOffsets::open(disk, dir)?;
+    let (mut records, mut check) =
+        (Records::new(sources.clone(), TailState::MayBeTorn), durable_offsets.check());
+    let (mut last, mut valid_end) = (Index(0), Position::default());
+    let is_corrupt = loop {
         match records.next() {
             Ok(Some(record)) => {
-                behind = records.end();
+                valid_end = records.end();
                 last = match record.kind {
                     Kind::Entry => {
                         Entry::decode(record.data).map_or(last, |entry| Index(entry.index))
@@ -60,44 +62,46 @@ pub fn find_damaged(disk: &dyn Disk, dir: &Path) -> Result<Option<Damaged>> {
             Err(error) => return Err(error),
         }
     };
-    let Position { sequence, offset } = beginning(&sources, behind, records.end());
+    let Position { sequence, offset } = corruption_start(&sources, valid_end, records.end());
     let sources = sources.into_iter().filter(|source| source.sequence >= sequence).collect();
     let (crc, end, index) = (records.crc(), check.newest(), last.next());
-    Ok(is_damaged.then_some(Damaged { sources, offset, crc, end, index }))
+    Ok(is_corrupt.then_some(Damaged { sources, offset, crc, end, index }))
 }
 
-/// Where damage begins that was found behind the last good record. Where a length became zero, the segment
-/// seems to end there, and it is the next one that does not fit.
-fn beginning(sources: &[Source], good: Position, found: Position) -> Position {
+/// Where the corruption starts, given the end of the last valid record and the position of the
+/// error. A zeroed length field makes a segment appear to end early, so the error surfaces in the
+/// next segment.
+fn corruption_start(sources: &[Source], good: Position, found: Position) -> Position {
     let segment = sources.iter().find(|source| source.sequence == good.sequence);
     let ends_early = segment.is_some_and(|segment| good.offset < segment.len);
     if found.offset == 0 && ends_early { good } else { found }
 }
 
 impl Damaged {
-    /// The first entry to be tried; those behind it may be damaged as well.
+    /// The index of the first entry to try; later entries may be corrupt too.
     #[must_use]
     pub const fn index(&self) -> Index {
         self.index
     }
 
-    /// The segment.
+    /// The path of the corrupt segment.
     #[must_use]
     pub fn file(&self) -> PathBuf {
         self.sources[0].path.clone()
     }
 
-    /// Where in the segment the damaged record begins.
+    /// The offset of the corrupt record in the segment.
     #[must_use]
     pub const fn offset(&self) -> u64 {
         self.offset
     }
 
-    /// Writes entries in the place of what is damaged, durably, if they are what stood there.
+    /// Overwrites the corrupt records with `entries` and syncs, provided that the running CRC shows
+    /// them to be the original entries. Returns whether they were written.
     ///
     /// # Errors
     /// [`Error::DiskFull`], [`Error::Io`].
-    pub fn mend(&self, disk: &dyn Disk, entries: &[Entry]) -> Result<bool> {
+    pub fn repair(&self, disk: &dyn Disk, entries: &[Entry]) -> Result<bool> {
         let mut batch = Batch::new(self.crc);
         entries.iter().for_each(|entry| batch.push_entry(entry));
         let end = self.offset + batch.len();
@@ -111,14 +115,15 @@ impl Damaged {
         Ok(true)
     }
 
-    /// Whether the log goes on at a byte with a running CRC, or is known to end so.
+    /// Whether the WAL continues at offset `end` with the running CRC `crc`, or is known to end
+    /// there.
     fn fits(&self, end: u64, crc: u32) -> bool {
         let Source { sequence, len, .. } = self.sources[0];
-        let here = Mark { end: Position { sequence, offset: end }, crc };
+        let here = DurableOffset { end: Position { sequence, offset: end }, crc };
         if self.end == Some(here) {
             return true;
         }
-        let mut behind = Records::resume(self.sources.clone(), End::Whole, end, crc);
-        end <= len && matches!(behind.next(), Ok(Some(_)))
+        let mut following = Records::resume(self.sources.clone(), TailState::Complete, end, crc);
+        end <= len && matches!(following.next(), Ok(Some(_)))
     }
 }
