@@ -1,10 +1,12 @@
-//! Databases received from a peer: `.snap.db` files (spec/snap.md 4.4), and the directory's upkeep.
+//! Databases received from a peer (`.snap.db` files, docs/formats/snapshot.md), and directory
+//! cleanup.
 //!
-//! A database goes to a `tmp*` file piece by piece, and gets its name when it is whole and durable.
-//! Knows nothing of what is in it.
+//! A database is streamed into a `tmp*` file and renamed once it is complete and durable. Its
+//! contents are not interpreted.
 //!
-//! Invariant: before it gets its name, a receipt with its CRC is durable; it is installed only as it was
-//! received. One without a receipt is etcd's, and is taken as it is.
+//! Invariant: a receipt with the database's CRC is durable before the rename, and the database is
+//! installed only if it still matches. A database without a receipt was received by Go etcd and is
+//! installed unchecked.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError};
@@ -17,30 +19,31 @@ use crate::error::{Context, Error, Result};
 use crate::name;
 use crate::snapshots::Snapshots;
 
-/// How many unfinished databases may lie in the directory at once.
+/// The maximum number of unfinished databases in the directory at once.
 const UNFINISHED_MAX: u32 = 1000;
 
-/// After as many bytes they are made durable: who shares the disk would else have to wait until all
-/// of them are, which takes seconds for a large database.
+/// Sync after this many bytes. One sync of a large database would stall other users of the disk for
+/// seconds.
 const SYNC_BYTES: u64 = 16 << 20;
 
-/// How many bytes are read at once to compare a database with its receipt.
+/// The buffer size for checking a database against its receipt.
 const READ_BYTES: usize = 256 << 10;
 
-/// What receiving did, for metrics.
+/// Statistics of a received database, for metrics.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Received {
-    /// The file.
+    /// The path of the `.snap.db` file.
     pub path: PathBuf,
     /// Bytes received.
     pub bytes: u64,
-    /// How long the syncs took.
+    /// The total duration of the syncs.
     pub sync: Duration,
-    /// How long all of it took, from the writer's creation.
+    /// The time from the writer's creation to completion.
     pub total: Duration,
 }
 
-/// Takes a database in pieces. Dropped before [`finish`](Self::finish), it removes its file.
+/// Writes a received database chunk by chunk. Dropping the writer before [`finish`](Self::finish)
+/// removes its file.
 pub struct DatabaseWriter {
     snapshots: Snapshots,
     file: Arc<dyn File>,
@@ -48,7 +51,7 @@ pub struct DatabaseWriter {
     index: Index,
     bytes: u64,
     crc: u32,
-    /// How many bytes are durable, and how long that took.
+    /// The number of bytes synced so far.
     synced: u64,
     sync: Duration,
     started: Monotonic,
@@ -56,7 +59,7 @@ pub struct DatabaseWriter {
 }
 
 impl Snapshots {
-    /// Begins to receive the database that belongs to the snapshot at `index`.
+    /// Starts receiving the database of the snapshot at `index`.
     ///
     /// # Errors
     /// [`Error::DiskFull`], [`Error::Io`].
@@ -76,7 +79,7 @@ impl Snapshots {
         })
     }
 
-    /// Where the database received at `index` is.
+    /// The path of the database received at `index`.
     ///
     /// # Errors
     /// [`Error::NoDatabase`], [`Error::Io`].
@@ -88,10 +91,11 @@ impl Snapshots {
         Err(Error::NoDatabase { index })
     }
 
-    /// Makes the database received at `index` the live one, `db`, in place of what is there.
+    /// Renames the database received at `index` to `db`, replacing the live database.
     ///
     /// # Errors
-    /// [`Error::NoDatabase`], [`Error::Io`]; [`Error::Corrupted`] when it is not what was received.
+    /// [`Error::NoDatabase`], [`Error::Io`]; [`Error::Corrupted`] if the file does not match its
+    /// receipt.
     pub fn install_database(&self, index: Index) -> Result<PathBuf> {
         let from = self.database(index)?;
         self.check_received(&from, index)?;
@@ -110,7 +114,8 @@ impl Snapshots {
         self.receipts(of)?.iter().try_for_each(|name| self.remove(name).map(drop))
     }
 
-    /// There may be several receipts: two members' files of the same index differ.
+    /// Checks a database against its receipts. There may be several, because different members send
+    /// different files for the same index.
     fn check_received(&self, path: &Path, index: Index) -> Result<()> {
         let receipts = self.receipts(|at| at == index)?;
         let Some(receipt) = receipts.first() else { return Ok(()) };
@@ -126,8 +131,8 @@ impl Snapshots {
         Err(Error::corrupted(path, format!("the crc in {receipt}"), format!("crc {crc:08x}")))
     }
 
-    /// Removes received databases of an index below `index`: the member has applied that one, and so
-    /// they will never be installed. Returns which.
+    /// Removes received databases below the applied index `index`, which will never be installed.
+    /// Returns the removed paths.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -139,18 +144,18 @@ impl Snapshots {
         Ok(removed)
     }
 
-    /// Removes what an earlier process left unfinished: received databases (`tmp*`), defragmentations
-    /// and receipts for nothing (`db.tmp*`). Only before anything of this process is under way. Returns
-    /// which.
+    /// Removes an earlier process's leftovers: partly received databases (`tmp*`), and unfinished
+    /// defragmentations and orphaned receipts (`db.tmp*`). Call it only before this process starts
+    /// such work. Returns the removed paths.
     ///
     /// # Errors
     /// [`Error::Io`].
     pub fn clean(&self) -> Result<Vec<PathBuf>> {
-        let is_left = |name: &str| match name::parse_receipt(name) {
+        let is_leftover = |name: &str| match name::parse_receipt(name) {
             Some(index) => matches!(self.database(index), Err(Error::NoDatabase { .. })),
             None => name.starts_with("tmp") || name.starts_with("db.tmp"),
         };
-        self.names(is_left)?.iter().map(|name| self.remove(name)).collect()
+        self.names(is_leftover)?.iter().map(|name| self.remove(name)).collect()
     }
 
     fn create_temporary(&self, index: Index) -> Result<(PathBuf, Arc<dyn File>)> {
@@ -167,14 +172,14 @@ impl Snapshots {
 }
 
 impl DatabaseWriter {
-    /// Appends a piece.
+    /// Appends a chunk.
     ///
     /// # Errors
-    /// [`Error::DiskFull`], [`Error::Io`]; the writer is of no more use then.
-    pub fn write(&mut self, piece: &[u8]) -> Result<()> {
-        self.file.write_at(piece, self.bytes).context("write", &self.temporary)?;
-        self.bytes += piece.len() as u64;
-        self.crc = crc32c::crc32c_append(self.crc, piece);
+    /// [`Error::DiskFull`], [`Error::Io`]; the writer must not be used afterwards.
+    pub fn write(&mut self, chunk: &[u8]) -> Result<()> {
+        self.file.write_at(chunk, self.bytes).context("write", &self.temporary)?;
+        self.bytes += chunk.len() as u64;
+        self.crc = crc32c::crc32c_append(self.crc, chunk);
         if self.bytes >= self.synced + SYNC_BYTES {
             self.sync(|file| file.sync_data())?;
         }
@@ -189,15 +194,15 @@ impl DatabaseWriter {
         Ok(())
     }
 
-    /// Bytes so far.
+    /// The number of bytes written so far.
     #[must_use]
     pub const fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Makes the database durable under its name. One that is there already is kept, and this one
-    /// dropped: they are of the same index, and of the same history if each start has called
-    /// [`Snapshots::discard_behind`].
+    /// Makes the database durable under its final name. If that file already exists, it is kept and
+    /// this one is discarded: both have the same index, and the same history provided that every
+    /// start calls [`Snapshots::discard_after`].
     ///
     /// # Errors
     /// [`Error::DiskFull`], [`Error::Io`].
@@ -206,7 +211,7 @@ impl DatabaseWriter {
         let disk = Arc::clone(&self.snapshots.disk);
         let dir = &self.snapshots.dir;
         let path = dir.join(name::database(self.index));
-        let _naming = self.snapshots.naming.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.snapshots.rename_lock.lock().unwrap_or_else(PoisonError::into_inner);
         if !disk.exists(&path).context("look for", &path)? {
             let receipt = dir.join(name::receipt(self.index, self.crc));
             disk.open(&receipt, OpenMode::Create).context("create", &receipt)?;
@@ -214,7 +219,7 @@ impl DatabaseWriter {
             disk.rename(&self.temporary, &path).context("rename", &self.temporary)?;
             self.finished = true;
         }
-        // Who named the one that is there may have failed to sync that.
+        // Sync even if the file existed: its writer may have failed to sync the directory.
         disk.sync_dir(dir).context("sync", dir)?;
         let total = self.snapshots.clock.now().since(self.started);
         Ok(Received { path, bytes: self.bytes, sync: self.sync, total })
@@ -224,7 +229,7 @@ impl DatabaseWriter {
 impl Drop for DatabaseWriter {
     fn drop(&mut self) {
         if !self.finished {
-            // What stays behind is removed by the next start.
+            // If this fails, the next start removes the file.
             let _ = self.snapshots.disk.remove_file(&self.temporary);
         }
     }

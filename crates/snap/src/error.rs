@@ -1,52 +1,52 @@
-//! What can go wrong with snapshots.
+//! Snapshot directory errors.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use types::Index;
 
-/// A failure of the snapshot directory.
+/// A failed operation on the snapshot directory.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The system refused.
+    /// A system call failed.
     #[error("{action} {}: {source}", path.display())]
     Io {
-        /// What was tried, as a verb in the present tense.
+        /// The failed operation, as a verb in the present tense.
         action: &'static str,
         /// The file or directory.
         path: PathBuf,
-        /// The system's answer.
+        /// The OS error.
         source: io::Error,
     },
-    /// There is no room.
+    /// There is no disk space left.
     #[error("{action} {}: no space left on device", path.display())]
     DiskFull {
-        /// What was tried, as a verb in the present tense.
+        /// The failed operation, as a verb in the present tense.
         action: &'static str,
         /// The file or directory.
         path: PathBuf,
     },
-    /// There is no database received at this index.
+    /// No database was received at this index.
     #[error("snap: snapshot file doesn't exist")]
     NoDatabase {
-        /// The index.
+        /// The snapshot's index.
         index: Index,
     },
-    /// The bytes are not what was written.
+    /// The bytes differ from what was written.
     #[error("snap: {} is corrupted at offset {offset}: expected {expected}, found {found}", file.display())]
     Corrupted {
-        /// The file; empty for bytes that came from elsewhere.
+        /// The corrupt file; empty if the bytes did not come from a file.
         file: PathBuf,
-        /// The byte.
+        /// The byte offset in the file.
         offset: u64,
-        /// What should be there.
+        /// A description of what was expected.
         expected: String,
-        /// What is there.
+        /// A description of what was found.
         found: String,
     },
 }
 
-/// A result of this crate.
+/// The result of a snapshot operation.
 pub type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
@@ -70,7 +70,7 @@ impl Error {
     }
 }
 
-/// Turns a system call's failure into [`Error`], naming what was tried and where.
+/// Converts an OS error into an [`Error`] that names the operation and the path.
 pub(crate) trait Context<T> {
     fn context(self, action: &'static str, path: &Path) -> Result<T>;
 }

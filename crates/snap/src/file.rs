@@ -1,9 +1,9 @@
-//! `.snap` files: a raft snapshot with a checksum (spec/snap.md 4.1).
+//! `.snap` files: a raft snapshot with a checksum (docs/formats/snapshot.md).
 //!
 //! ```text
 //! 08 varint(crc) 12 varint(len) raftpb.Snapshot
 //! ```
-//! The CRC is CRC-32C of the snapshot's bytes, chained to nothing.
+//! The CRC is a plain, unchained CRC-32C of the encoded snapshot.
 
 use std::path::Path;
 
@@ -13,7 +13,7 @@ use proto::snappb;
 
 use crate::error::{Error, Result};
 
-/// The bytes of the file.
+/// Encodes a snapshot as the contents of a `.snap` file.
 pub(crate) fn encode(snapshot: &Snapshot) -> Vec<u8> {
     let mut data = Vec::with_capacity(snapshot.encoded_len());
     snapshot.encode(&mut data);
@@ -23,10 +23,10 @@ pub(crate) fn encode(snapshot: &Snapshot) -> Vec<u8> {
     bytes
 }
 
-/// Reads the bytes of the file at `path`.
+/// Decodes the contents of the file at `path`.
 ///
 /// # Errors
-/// [`Error::Corrupted`], also for an empty snapshot: etcd never writes one.
+/// [`Error::Corrupted`], also for an empty snapshot, which etcd never writes.
 pub(crate) fn decode(path: &Path, bytes: Bytes) -> Result<Snapshot> {
     let file = snappb::Snapshot::decode(bytes)
         .map_err(|error| Error::corrupted(path, "a snapshot file", error.to_string()))?;
@@ -56,14 +56,14 @@ mod tests {
     }
 
     #[test]
-    fn snapshots_read_back() {
+    fn snapshots_round_trip() {
         let read = decode(Path::new("x"), encode(&snapshot()).into()).expect("decode");
         assert_eq!(read, snapshot());
     }
 
-    /// Each changed bit is found or, like one above the 32nd of the CRC, without effect.
+    /// Each bit flip is detected or has no effect, like one above bit 32 of the CRC varint.
     #[test]
-    fn a_changed_bit_is_noticed() {
+    fn bit_flips_and_truncation_are_detected() {
         let whole = encode(&snapshot());
         for at in 0..whole.len() {
             for bit in 0..8 {
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn random_bytes_are_refused_in_peace() {
+    fn random_bytes_are_rejected_without_a_panic() {
         let mut rng = SeededRng::new(3);
         for _ in 0..2000 {
             let mut bytes = vec![0; rng.below(80) as usize];

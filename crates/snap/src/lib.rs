@@ -1,16 +1,18 @@
-//! The snapshot directory of a member (spec/snap.md): `.snap` files, the membership in the data of a
-//! raft snapshot, and databases received from a peer.
+//! A member's snapshot directory (docs/formats/snapshot.md): `.snap` files, the membership stored
+//! in a raft snapshot's data, and databases received from a peer.
 //!
-//! * [`Snapshots`]: saves and finds `.snap` files, receives and installs `.snap.db` files, purges.
-//! * [`v2store`]: the membership as JSON, as etcd 3.5 and 3.6 want it.
+//! * [`Snapshots`]: saves and loads `.snap` files, receives and installs `.snap.db` files, and
+//!   purges both.
+//! * [`v2store`]: the membership as JSON, as etcd 3.5 and 3.6 expect it.
 //!
-//! Knows nothing of raft, of the log, or of what is in a database.
+//! This crate is independent of raft, the WAL and the database format.
 //!
-//! Invariants: a file under a final name is whole and durable when the call that made it returns;
-//! a database is never held in memory; damaged bytes are an error or a `.broken` file, never a
-//! panic.
+//! Invariants: a file under its final name is complete and durable when the call that created it
+//! returns; a database is never held in memory; corrupt bytes cause an error or a `.broken` file,
+//! never a panic.
 
 mod database;
+mod deprecated;
 mod error;
 mod file;
 mod name;

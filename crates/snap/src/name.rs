@@ -1,19 +1,19 @@
-//! Names in the snapshot directory (spec/snap.md 4): `%016x-%016x.snap` is term and index,
-//! `%016x.snap.db` is an index.
+//! File names in the snapshot directory (docs/formats/snapshot.md): `%016x-%016x.snap` holds the
+//! term and index, and `%016x.snap.db` the index.
 
 use types::{Index, Term};
 
-/// What the name of a `.snap` file says. Ordered as etcd looks for the newest: by term, then index.
+/// A parsed `.snap` file name. Ordered by term and then index, as etcd picks the newest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct SnapName {
-    /// The term of the index.
+    /// The term of the entry at `index`.
     pub term: Term,
     /// The last index that the snapshot covers.
     pub index: Index,
 }
 
 impl SnapName {
-    /// Reads a file name; `None` if it is not a snapshot's.
+    /// Parses a file name; returns `None` if it is not a snapshot name.
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
         let (term, index) = name.strip_suffix(".snap")?.split_once('-')?;
@@ -37,8 +37,9 @@ pub(crate) fn parse_database(name: &str) -> Option<Index> {
     hex16(name.strip_suffix(".snap.db")?).map(Index)
 }
 
-/// The name of an empty file that says what was received at an index, by its CRC-32C. etcd removes
-/// `db.tmp*` when it starts, so that none is there for what it has received itself.
+/// The name of a receipt: an empty file whose name holds the index and CRC-32C of a received
+/// database. Go etcd removes `db.tmp*` at startup, so no receipt exists for a database that it
+/// received itself.
 pub(crate) fn receipt(index: Index, crc: u32) -> String {
     format!("db.tmp-{:016x}-{crc:08x}.crc", index.0)
 }
@@ -59,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_read_back() {
+    fn names_round_trip() {
         let name = SnapName { term: Term(2), index: Index(0x99) };
         assert_eq!(name.to_string(), "0000000000000002-0000000000000099.snap");
         assert_eq!(SnapName::parse(&name.to_string()), Some(name));

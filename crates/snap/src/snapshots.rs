@@ -1,6 +1,7 @@
-//! The directory's `.snap` files: saving, finding the newest, purging.
+//! Saves, loads and purges `.snap` files.
 //!
-//! Does not know the log: which snapshots are valid is told by the log's snapshot records.
+//! This module does not read the WAL. The caller passes the WAL's snapshot records, which determine
+//! the valid snapshots.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -23,14 +24,14 @@ pub struct Snapshots {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) dir: PathBuf,
-    /// Held by who gives a received database its name: none takes the place of one that is in use.
-    pub(crate) naming: Arc<Mutex<()>>,
+    /// Held while a received database is renamed, so that it never replaces one that is in use.
+    pub(crate) rename_lock: Arc<Mutex<()>>,
 }
 
-/// What saving did, for metrics.
+/// Statistics of a saved snapshot, for metrics.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Saved {
-    /// The file.
+    /// The path of the `.snap` file.
     pub path: PathBuf,
     /// Bytes written.
     pub bytes: u64,
@@ -38,48 +39,48 @@ pub struct Saved {
     pub encode: Duration,
     /// How long writing and syncing took.
     pub sync: Duration,
-    /// How long all of it took.
+    /// The total duration of the save.
     pub total: Duration,
 }
 
-/// What a search for a snapshot found.
+/// The result of loading a snapshot.
 #[derive(Debug)]
 pub struct Loaded {
-    /// The newest snapshot asked for that could be read.
+    /// The newest readable snapshot that matches the request.
     pub snapshot: Option<Snapshot>,
-    /// Newer files that could not be read. They are called `<name>.broken` now.
+    /// Newer files that were corrupt and have been renamed to `<name>.broken`.
     pub broken: Vec<Broken>,
 }
 
-/// A file that is no snapshot though it has the name of one.
+/// A corrupt `.snap` file.
 #[derive(Debug)]
 pub struct Broken {
-    /// What it was called.
+    /// The path before the rename.
     pub path: PathBuf,
-    /// What is wrong with it.
+    /// Why the file could not be decoded.
     pub reason: Error,
 }
 
 /// Which files to purge.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Purge {
-    /// `.snap`, up to this index.
+    /// `.snap` files up to and including this index.
     Snapshots(Index),
-    /// `.snap.db`, up to this index.
+    /// `.snap.db` files up to and including this index.
     Databases(Index),
 }
 
 impl Snapshots {
-    /// The snapshots in a directory, which must exist when it is used.
+    /// Creates a handle for `dir`, which must exist by the time it is used.
     #[must_use]
     pub fn new(disk: Arc<dyn Disk>, clock: Arc<dyn Clock>, dir: &Path) -> Self {
-        Self { disk, clock, dir: dir.to_path_buf(), naming: Arc::default() }
+        Self { disk, clock, dir: dir.to_path_buf(), rename_lock: Arc::default() }
     }
 
-    /// Writes a snapshot and makes it durable under its name. The log's snapshot record comes after.
+    /// Writes a snapshot durably. The WAL's snapshot record must be written afterwards.
     ///
-    /// The file is written aside and renamed: a snapshot that is there already under this name is
-    /// never lost.
+    /// The file is written under a temporary name and renamed, so an existing snapshot of the same
+    /// name is never lost.
     ///
     /// # Errors
     /// [`Error::DiskFull`], [`Error::Io`].
@@ -96,7 +97,7 @@ impl Snapshots {
         let renamed = written
             .and_then(|()| self.disk.rename(&temporary, &path).context("rename", &temporary));
         if renamed.is_err() {
-            // The error says more than a second one about the remains would.
+            // The original error is more useful than one from the cleanup.
             let _ = self.disk.remove_file(&temporary);
         }
         renamed?;
@@ -111,7 +112,7 @@ impl Snapshots {
         })
     }
 
-    /// The newest snapshot.
+    /// Loads the newest snapshot.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -119,21 +120,21 @@ impl Snapshots {
         self.load(|_| true)
     }
 
-    /// The newest snapshot that one of the log's records names by index and term.
+    /// Loads the newest snapshot whose index and term match one of the WAL's snapshot records.
     ///
     /// # Errors
     /// [`Error::Io`].
     pub fn load_newest_of(&self, records: &[walpb::Snapshot]) -> Result<Loaded> {
         self.load(|snapshot| {
             let metadata = &snapshot.metadata;
-            let is_it = |record: &walpb::Snapshot| {
+            let is_match = |record: &walpb::Snapshot| {
                 (record.index, record.term) == (metadata.index, metadata.term)
             };
-            records.iter().any(is_it)
+            records.iter().any(is_match)
         })
     }
 
-    /// Removes the oldest files of a kind while there are more than `keep_max`; returns which.
+    /// Removes the oldest matching files until `keep_max` remain. Returns the removed paths.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -146,11 +147,12 @@ impl Snapshots {
         names[..excess].iter().map(|name| self.remove(name)).collect()
     }
 
-    /// Removes the documents and the received databases behind an index, durably; returns which.
+    /// Durably removes the `.snap` files and received databases with an index above `index`.
+    /// Returns the removed paths.
     ///
     /// # Errors
     /// [`Error::Io`].
-    pub fn discard_behind(&self, index: Index) -> Result<Vec<PathBuf>> {
+    pub fn discard_after(&self, index: Index) -> Result<Vec<PathBuf>> {
         let index_of =
             |name: &str| SnapName::parse(name).map(|name| name.index).or(parse_database(name));
         let names = self.names(|name| index_of(name).is_some_and(|at| at > index))?;
@@ -162,14 +164,15 @@ impl Snapshots {
         Ok(removed)
     }
 
-    /// The names that a test accepts, sorted.
+    /// The file names that satisfy `accept`, sorted.
     pub(crate) fn names(&self, accept: impl Fn(&str) -> bool) -> Result<Vec<String>> {
         let mut entries = self.disk.list(&self.dir).context("list", &self.dir)?;
         entries.retain(|entry| !entry.is_dir && accept(&entry.name));
         Ok(entries.into_iter().map(|entry| entry.name).collect())
     }
 
-    /// Removes a file that was listed. Another thread may have listed and removed it, too.
+    /// Removes a listed file. A missing file is not an error, because another thread may have
+    /// removed it.
     pub(crate) fn remove(&self, name: &str) -> Result<PathBuf> {
         let path = self.dir.join(name);
         match self.disk.remove_file(&path) {
@@ -190,8 +193,8 @@ impl Snapshots {
                 }
                 Ok(_) => {}
                 Err(reason @ Error::Corrupted { .. }) => {
-                    let aside = self.dir.join(format!("{name}.broken"));
-                    self.disk.rename(&path, &aside).context("rename", &path)?;
+                    let renamed = self.dir.join(format!("{name}.broken"));
+                    self.disk.rename(&path, &renamed).context("rename", &path)?;
                     broken.push(Broken { path, reason });
                 }
                 Err(error) => return Err(error),

@@ -1,13 +1,13 @@
-//! The membership as etcd's v2 store tells it, in JSON: the data of a raft snapshot (spec/snap.md
-//! 4.2).
+//! The membership as the JSON of etcd's v2 store, which is the data of a raft snapshot
+//! (docs/formats/snapshot.md).
 //!
-//! 3.5 takes the members of a cluster from it; 3.6 still reads it; 3.7 writes it only. The writer
-//! gives what 3.6 and 3.7 give for the same members in the same order, byte for byte: a store in
-//! which each member was created, its attributes set, and so on, each step with the next index.
-//! Readers of other makes depend on parts of it that have no meaning here, such as the thousand
-//! slots of the event queue.
+//! etcd 3.5 recovers the cluster's members from it, 3.6 still reads it, and 3.7 only writes it. For
+//! the same members in the same order, the encoder matches 3.6 and 3.7 byte for byte: it builds a
+//! store in which each member was created, had its attributes set, and so on, each step at the next
+//! index. Other readers depend on parts that oxetcd does not use, such as the 1000 slots of the
+//! event queue.
 //!
-//! Knows nothing of raft or of the membership's rules.
+//! This module is independent of raft and of the membership rules.
 
 mod read;
 mod write;
@@ -17,37 +17,39 @@ use types::MemberId;
 pub use read::decode;
 pub use write::encode;
 
-/// A member, as the v2 store has it.
+/// A member as stored in the v2 store.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Member {
-    /// Its identity.
+    /// The member ID.
     pub id: MemberId,
-    /// Where its peers reach it.
+    /// The advertised peer URLs.
     pub peer_urls: Vec<String>,
-    /// It has no vote.
+    /// Whether the member is a non-voting learner.
     pub is_learner: bool,
-    /// Empty until it was started.
+    /// The member name; empty until the member has started.
     pub name: String,
-    /// Where clients reach it. Empty until it was started; then name and client URLs are left out.
+    /// The advertised client URLs; empty until the member has started. If empty, the name and
+    /// client URLs are omitted from the JSON.
     pub client_urls: Vec<String>,
 }
 
 /// The members of a cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Membership {
-    /// The members. Written in this order; read in the order of their printed identities.
+    /// The members. They are encoded in this order, and decoded in the order of their hexadecimal
+    /// ID strings.
     pub members: Vec<Member>,
-    /// The identities that were removed and must not come back.
+    /// The IDs of removed members, which must not be reused.
     pub removed: Vec<MemberId>,
     /// The cluster version, such as `3.5.0`.
     pub version: Option<String>,
 }
 
-/// What a v2 store holds.
+/// The decoded contents of a v2 store.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Stored {
-    /// The membership.
+    /// The members, removed members and cluster version.
     pub membership: Membership,
-    /// There are v2 keys or v2 users in it. Since 3.6 etcd refuses such a store.
+    /// Whether the store contains v2 keys or v2 users. etcd 3.6 and later reject such a store.
     pub custom_content: bool,
 }

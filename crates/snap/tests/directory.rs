@@ -1,4 +1,4 @@
-//! The snapshot directory under crashes and failures, and its upkeep.
+//! The snapshot directory under crashes and disk errors, and its cleanup.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -47,15 +47,15 @@ fn read(disk: &SimDisk, path: &Path) -> Vec<u8> {
     bytes
 }
 
-/// Nothing unsynced, everything, and some by chance.
+/// Crash images that keep none, all, and random subsets of the unsynced writes.
 fn images(crash: &Crash, rng: &mut SeededRng) -> Vec<SimDisk> {
     let mut images = vec![crash.nothing(), crash.everything()];
     images.extend((0..3).map(|_| crash.sampled(rng)));
     images
 }
 
-/// Snapshots are saved, one of them twice: after a crash at any point the newest saved one loads,
-/// and nothing is broken.
+/// Saves several snapshots, one of them twice. After a crash at any point, the newest saved one
+/// loads and no file is corrupt.
 #[test]
 fn a_saved_snapshot_survives_a_crash_at_any_point() {
     let mut rng = SeededRng::new(7);
@@ -74,19 +74,19 @@ fn a_saved_snapshot_survives_a_crash_at_any_point() {
             let snapshots = on(&after);
             snapshots.clean().expect("clean");
             let loaded = snapshots.load_newest().expect("load");
-            assert!(loaded.broken.is_empty(), "behind operation {count}, image {number}");
+            assert!(loaded.broken.is_empty(), "after operation {count}, image {number}");
             let found = loaded.snapshot.map(|found| saved.iter().rposition(|at| *at == found));
             match (found, mark) {
                 (None, None) => {}
                 (Some(Some(found)), mark) => assert!(Some(found) >= mark, "{count}, {number}"),
-                other => panic!("behind operation {count}, image {number}: {other:?}"),
+                other => panic!("after operation {count}, image {number}: {other:?}"),
             }
         }
     }
 }
 
-/// The names, of which each received database has one more: its receipt.
-fn but_receipts(disk: &SimDisk) -> Vec<String> {
+/// The file names except receipts. Checks that there is one receipt per received database.
+fn names_except_receipts(disk: &SimDisk) -> Vec<String> {
     let (receipts, others): (Vec<_>, Vec<_>) =
         names(disk).into_iter().partition(|name| name.starts_with("db.tmp-"));
     assert_eq!(receipts.len(), others.iter().filter(|name| name.ends_with(".snap.db")).count());
@@ -99,8 +99,8 @@ fn a_received_database_survives_a_crash_at_any_point() {
     let disk = disk();
     let data = random_bytes(&mut rng, 10_000);
     let mut writer = on(&disk).receive(Index(0x21)).expect("begin");
-    for piece in data.chunks(1500) {
-        writer.write(piece).expect("write");
+    for chunk in data.chunks(1500) {
+        writer.write(chunk).expect("write");
     }
     assert_eq!(writer.bytes(), 10_000);
     let received = writer.finish().expect("finish");
@@ -113,13 +113,15 @@ fn a_received_database_survives_a_crash_at_any_point() {
         for (number, after) in images(&crash, &mut rng).into_iter().enumerate() {
             let mark = crash.mark();
             on(&after).clean().expect("clean");
-            let found: Vec<PathBuf> =
-                but_receipts(&after).iter().map(|name| Path::new(DIR).join(name)).collect();
+            let found: Vec<PathBuf> = names_except_receipts(&after)
+                .iter()
+                .map(|name| Path::new(DIR).join(name))
+                .collect();
             assert!(found.len() <= 1, "{found:?}");
             if let Some(path) = found.first() {
-                assert!(read(&after, path) == data, "behind operation {count}, image {number}");
+                assert!(read(&after, path) == data, "after operation {count}, image {number}");
             }
-            assert!(!found.is_empty() || mark.is_none(), "behind operation {count}: it is gone");
+            assert!(!found.is_empty() || mark.is_none(), "after operation {count}: it is gone");
             if mark == Some(2) {
                 assert_eq!(found, [Path::new("/snap/db")]);
             }
@@ -128,7 +130,7 @@ fn a_received_database_survives_a_crash_at_any_point() {
 }
 
 #[test]
-fn a_failing_disk_is_told_and_leaves_no_name() {
+fn disk_error_is_reported_and_leaves_no_temporary_file() {
     for (kind, full) in [(ErrorKind::StorageFull, true), (ErrorKind::Other, false)] {
         for at in 0.. {
             let disk = disk();
@@ -140,12 +142,11 @@ fn a_failing_disk_is_told_and_leaves_no_name() {
                 writer.finish().map(drop)
             });
             let Err(error) = outcome else {
-                assert!(disk.fails(), "an error at {at} went by");
+                assert!(disk.fails(), "an error at {at} was ignored");
                 break;
             };
             assert_eq!(matches!(error, Error::DiskFull { .. }), full, "{error}");
-            // What could not be done is not there to be read, but for what only its directory's sync
-            // did not confirm.
+            // A failed save leaves no snapshot, unless only the directory sync failed.
             if let Some(found) = on(&disk).load_newest().expect("load").snapshot {
                 assert_eq!(found, snapshot(5, b"data"));
             }
@@ -155,7 +156,7 @@ fn a_failing_disk_is_told_and_leaves_no_name() {
 }
 
 #[test]
-fn a_database_that_is_not_finished_leaves_nothing() {
+fn unfinished_database_leaves_no_file() {
     let disk = disk();
     let mut first = on(&disk).receive(Index(3)).expect("begin");
     let mut second = on(&disk).receive(Index(3)).expect("begin another");
@@ -169,11 +170,11 @@ fn a_database_that_is_not_finished_leaves_nothing() {
     third.write(b"three").expect("write");
     let received = third.finish().expect("finish");
     assert_eq!(read(&disk, &received.path), b"two", "the first to finish stays");
-    assert_eq!(but_receipts(&disk), ["0000000000000003.snap.db"]);
+    assert_eq!(names_except_receipts(&disk), ["0000000000000003.snap.db"]);
 }
 
 #[test]
-fn a_database_that_comes_again_is_durable_though_the_first_ones_name_was_not() {
+fn receiving_a_duplicate_database_makes_the_existing_name_durable() {
     let disk = disk();
     let first = disk.open(&Path::new(DIR).join("0000000000000003.snap.db"), OpenMode::Create);
     first.expect("create").sync_data().expect("sync");
@@ -184,7 +185,7 @@ fn a_database_that_comes_again_is_durable_though_the_first_ones_name_was_not() {
 }
 
 #[test]
-fn old_files_go_and_new_ones_stay() {
+fn cleanup_removes_old_files_and_keeps_new_ones() {
     let disk = disk();
     let snapshots = on(&disk);
     for index in 1..=7 {
@@ -209,26 +210,26 @@ fn old_files_go_and_new_ones_stay() {
     expected
         .extend(["db", "other", "0000000000000001-0000000000000000.snap.broken"].map(String::from));
     expected.sort();
-    assert_eq!(but_receipts(&disk), expected);
+    assert_eq!(names_except_receipts(&disk), expected);
 }
 
 #[test]
-fn discarded_databases_stay_away_after_a_power_cut() {
+fn discarded_databases_stay_removed_after_a_power_loss() {
     let disk = disk();
     for index in 4..=6 {
         on(&disk).receive(Index(index)).expect("begin").finish().expect("finish");
     }
-    on(&disk).discard_behind(Index(4)).expect("discard");
+    on(&disk).discard_after(Index(4)).expect("discard");
     let after = disk.crash(disk.operations()).nothing();
     on(&after).clean().expect("clean");
     for disk in [disk, after] {
-        assert_eq!(but_receipts(&disk), ["0000000000000004.snap.db"]);
+        assert_eq!(names_except_receipts(&disk), ["0000000000000004.snap.db"]);
     }
 }
 
-/// The log thread and the commit thread both let go of old databases.
+/// The WAL thread and the commit thread both release old databases.
 #[test]
-fn what_another_thread_has_removed_meanwhile_is_removed() {
+fn concurrent_removal_is_not_an_error() {
     let disk = disk();
     let snapshots = on(&disk);
     snapshots.receive(Index(3)).expect("begin").finish().expect("finish");

@@ -1,4 +1,4 @@
-//! The snapshots of the real etcd: read, and written again byte for byte.
+//! Snapshots written by Go etcd: each is read and rewritten byte for byte.
 
 #[path = "../../wal/tests/support/golden.rs"]
 mod golden;
@@ -16,7 +16,7 @@ use serde_json::Value;
 use snap::{Snapshots, v2store};
 use types::MemberId;
 
-/// A folder of its own, empty.
+/// An empty directory private to one test.
 fn scratch(name: &str) -> PathBuf {
     let name = format!("snap-{name}-{}", std::process::id());
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
@@ -36,21 +36,21 @@ fn snapshots(folder: &str) -> Vec<(PathBuf, String)> {
     found
 }
 
-/// The independent dump of a snapshot: the members of a cluster have theirs in an archive of their
-/// own. `None` where there is none.
+/// The independently produced dump of a snapshot, if there is one. The dumps of cluster members are
+/// in a separate archive.
 fn dump(folder: &str, archive: &str, file: &Path) -> Option<String> {
     let name = file.file_name()?.to_str()?;
-    let (from, ending) = match archive.rsplit_once("-m") {
+    let (from, suffix) = match archive.rsplit_once("-m") {
         Some((cluster, member)) => (
             golden::unpack(folder, &format!("{cluster}-expected")),
             format!("/m{member}.{name}.txt"),
         ),
         None => (golden::unpack(folder, archive), format!("/{name}.txt")),
     };
-    Some(fs::read_to_string(golden::files(&from, &ending).first()?).expect("read the dump"))
+    Some(fs::read_to_string(golden::files(&from, &suffix).first()?).expect("read the dump"))
 }
 
-/// Reads a snapshot as a start does, from a folder of its own; writes it again, and compares.
+/// Loads a snapshot from a scratch directory as a restart would, saves it again, and compares.
 fn read_and_rewrite(file: &Path, scratch: &Path, exact: bool) -> Snapshot {
     let bytes = fs::read(file).expect("read");
     let name = file.file_name().expect("a name");
@@ -68,7 +68,7 @@ fn read_and_rewrite(file: &Path, scratch: &Path, exact: bool) -> Snapshot {
     snapshot
 }
 
-/// Position and members as the dump has them.
+/// Compares the position and the store's tree with the dump.
 fn check_dump(snapshot: &Snapshot, dump: &str) {
     let metadata = &snapshot.metadata;
     let position = format!("'index': {}, 'term': {}}}", metadata.index, metadata.term);
@@ -78,7 +78,7 @@ fn check_dump(snapshot: &Snapshot, dump: &str) {
     assert!(dump.contains(tree), "the tree is not that of the dump");
 }
 
-/// The members are those of the configuration.
+/// Checks that the members match the conf state.
 fn check_members(snapshot: &Snapshot) -> v2store::Membership {
     let stored = v2store::decode(&snapshot.data).expect("decode");
     assert!(!stored.custom_content);
@@ -94,7 +94,7 @@ fn check_members(snapshot: &Snapshot) -> v2store::Membership {
     stored.membership
 }
 
-/// The index at which a node of the tree was made.
+/// The index at which a node of the tree was created.
 fn created(data: &Bytes, path: &[&str]) -> u64 {
     let value: Value = serde_json::from_slice(data).expect("JSON");
     let node = path.iter().fold(&value["Root"], |node, name| &node["Children"][name]);
@@ -105,7 +105,7 @@ fn check_all(folder: &str, same_json: bool, snapshots_min: usize, dumps_min: usi
     let scratch = scratch(&folder.replace('/', "_"));
     let (mut count, mut dumps) = (0, 0);
     for (file, archive) in snapshots(folder) {
-        // The tool of 3.7 leaves out a field of the configuration that is false, the server does not.
+        // etcdutl 3.7 omits a conf state field that is false; the server does not.
         let exact = !(folder == "v3.7.1" && archive.starts_with("etcdutl"));
         let snapshot = read_and_rewrite(&file, &scratch, exact);
         if let Some(dump) = dump(folder, &archive, &file) {
@@ -115,7 +115,7 @@ fn check_all(folder: &str, same_json: bool, snapshots_min: usize, dumps_min: usi
         let mut membership = check_members(&snapshot);
         let data = &snapshot.data;
         if same_json {
-            // Go goes through its members in any order; which, the indexes tell.
+            // Go iterates over the members in random order, which the created indexes reveal.
             let member = |id: MemberId| created(data, &["0", "members", &id.to_string()]);
             membership.members.sort_by_key(|at| member(at.id));
             let removed = |id: &MemberId| created(data, &["0", "removed_members", &id.to_string()]);
@@ -133,23 +133,23 @@ fn check_all(folder: &str, same_json: bool, snapshots_min: usize, dumps_min: usi
 }
 
 #[test]
-fn the_snapshots_of_3_5_1() {
+fn etcd_3_5_1_snapshots_round_trip() {
     check_all("", false, 30, 30);
 }
 
 #[test]
-fn the_snapshots_of_3_6_14() {
+fn etcd_3_6_14_snapshots_round_trip() {
     check_all("v3.6.14", true, 6, 6);
 }
 
 #[test]
-fn the_snapshots_of_3_7_1() {
+fn etcd_3_7_1_snapshots_round_trip() {
     check_all("v3.7.1", true, 30, 30);
 }
 
-/// The newest that the log knows, past a newer one and a broken one.
+/// Loading skips newer snapshots that the WAL does not record, and corrupt ones.
 #[test]
-fn the_newest_snapshot_that_the_log_names_is_found() {
+fn newest_snapshot_recorded_in_the_wal_is_loaded() {
     let scratch = scratch("newest");
     let golden = golden::unpack("", "single-sigterm");
     let files = golden::files(&golden, ".snap");

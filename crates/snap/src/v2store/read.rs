@@ -1,4 +1,4 @@
-//! Reading the v2 store.
+//! Decodes the v2 store.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,8 +9,8 @@ use types::MemberId;
 use super::{Member, Membership, Stored};
 use crate::error::{Error, Result};
 
-/// The store, as far as it is looked at. As in Go, what is missing is empty and what is unknown is
-/// passed over.
+/// The parts of the store that are decoded. As in Go, missing fields are empty and unknown fields
+/// are ignored.
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "PascalCase", default)]
 struct Store {
@@ -40,10 +40,10 @@ struct Attributes {
     client_urls: Option<Vec<String>>,
 }
 
-/// Reads the data of a raft snapshot. No data at all is an empty store.
+/// Decodes the data of a raft snapshot. Empty data is an empty store.
 ///
 /// # Errors
-/// [`Error::Corrupted`] if it is not JSON, or a member is not one.
+/// [`Error::Corrupted`] if the data is not JSON or a member is malformed.
 pub fn decode(json: &[u8]) -> Result<Stored> {
     if json.is_empty() {
         return Ok(Stored::default());
@@ -66,8 +66,8 @@ pub fn decode(json: &[u8]) -> Result<Stored> {
     Ok(Stored { membership, custom_content: has_custom_content(&root) })
 }
 
-/// Whether there is anything in the store that is not the cluster's own. `/2` holds the users of v2:
-/// its own directories may be there as long as they are empty.
+/// Whether the store contains anything besides cluster metadata. `/2` holds the v2 users; its
+/// directories may exist as long as they are empty.
 fn has_custom_content(root: &Node) -> bool {
     root.visible().any(|(name, node)| match name {
         "0" => false,
@@ -116,7 +116,7 @@ impl Node {
         self.children.as_ref()?.get(name)
     }
 
-    /// The children that a v2 read would show: a leading underscore hides.
+    /// The children that a v2 read would list: names with a leading underscore are hidden.
     fn visible(&self) -> impl Iterator<Item = (&str, &Self)> {
         let all = self.children.iter().flatten().map(|(name, node)| (name.as_str(), node));
         all.filter(|(name, _)| !name.starts_with('_'))
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_membership_reads_back() {
+    fn membership_round_trips() {
         let unstarted = Member { name: String::new(), client_urls: Vec::new(), ..member(4) };
         let membership = Membership {
             members: vec![member(1), member(2), member(3), unstarted],
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn what_go_refuses_is_refused() {
+    fn stores_that_go_rejects_are_rejected() {
         for (json, part) in [
             ("{", "EOF"),
             (
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn deep_nesting_is_refused_in_peace() {
+    fn deep_nesting_is_rejected_without_a_stack_overflow() {
         let mut json = String::from(r#"{"Root":"#);
         json.push_str(&r#"{"Children":{"a":"#.repeat(100_000));
         assert!(decode(json.as_bytes()).is_err());

@@ -1,4 +1,4 @@
-//! Writing the v2 store.
+//! Encodes the v2 store.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -8,10 +8,10 @@ use types::MemberId;
 
 use super::{Member, Membership};
 
-/// How many events the store remembers, and slots it writes.
+/// The capacity of the event history, all slots of which are encoded.
 const EVENTS_MAX: u64 = 1000;
 
-/// "Never", as Go prints its zero time.
+/// Go's zero time, which means that a node never expires.
 const NO_EXPIRY: &str = "0001-01-01T00:00:00Z";
 
 #[derive(Serialize)]
@@ -24,7 +24,7 @@ struct Store {
     current_version: u32,
 }
 
-/// A directory has children, if only none; a leaf has `null`.
+/// A directory has a map of children, possibly empty; a leaf has `null`.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Node {
@@ -50,7 +50,7 @@ struct EventHistory {
     last_index: u64,
 }
 
-/// A ring: `events` by slot, the oldest at `front`, the next one's slot at `back`.
+/// A ring buffer: the oldest event is at `front`, and the next one goes to `back`.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Queue {
@@ -114,7 +114,7 @@ struct Attributes<'a> {
     client_urls: &'a [String],
 }
 
-/// The membership as JSON, as 3.6 and 3.7 write it.
+/// Encodes the membership as JSON, as etcd 3.6 and 3.7 do.
 #[must_use]
 pub fn encode(membership: &Membership) -> Bytes {
     let mut builder = Builder::new();
@@ -141,7 +141,7 @@ struct Builder {
 impl Builder {
     fn new() -> Self {
         let mut root = Node::dir("/", 0);
-        // The store looks for members before it is filled, and counts that it found none.
+        // etcd looks up the members before it fills the store, which counts as one failed get.
         let stats = Stats { gets_fail: 1, ..Stats::default() };
         for name in ["0", "1"] {
             root.entry(name, 0);
@@ -187,7 +187,7 @@ impl Builder {
         let front = if self.index > EVENTS_MAX { back } else { 0 };
         let mut events: Vec<Option<Event>> = self.events.into_iter().map(Some).collect();
         events.resize_with(EVENTS_MAX as usize, || None);
-        // Cannot truncate: it is below the number of slots.
+        // The cast cannot truncate: `front` is below the number of slots.
         events.rotate_right(front as usize);
         let queue = Queue { events, size, front, back, capacity: EVENTS_MAX };
         let event_history = EventHistory { queue, start_index, last_index: self.index };
@@ -213,7 +213,7 @@ impl Node {
         }
     }
 
-    /// The child of this name, made as a directory if it is not there.
+    /// Returns the child `name`, creating it as a directory if it is missing.
     fn entry(&mut self, name: &str, index: u64) -> &mut Self {
         let path = format!("{}/{name}", self.path.trim_end_matches('/'));
         let children = self.children.get_or_insert_default();
@@ -225,8 +225,8 @@ pub(super) fn member_path(id: MemberId) -> String {
     format!("/0/members/{id}")
 }
 
-/// JSON as Go prints it: some characters that mean something in HTML or JavaScript are escaped too.
-/// They can only stand inside strings.
+/// Serializes like Go, which also escapes some characters that are special in HTML or JavaScript.
+/// They can occur only inside strings.
 fn json(value: &impl Serialize) -> String {
     let plain = serde_json::to_string(value).expect("strings, numbers and string-keyed maps only");
     let mut escaped = String::with_capacity(plain.len());
@@ -263,9 +263,9 @@ mod tests {
         assert_eq!(decode(text.as_bytes()).expect("decode").membership, Membership::default());
     }
 
-    /// More events than slots: the ring holds the newest thousand, the oldest of them at its front.
+    /// With more events than slots, the ring holds the newest 1000, with the oldest at its front.
     #[test]
-    fn the_event_ring_turns() {
+    fn event_ring_wraps_around() {
         let removed = (1..=1203).map(MemberId).collect();
         let membership = Membership { removed, ..Membership::default() };
         let value: serde_json::Value =
