@@ -1,6 +1,6 @@
-//! Times of the usual work on a file of a million records, for comparison between versions:
-//! `cargo run --release -p bolt --example figures -- <folder>`.
-#![allow(clippy::unwrap_used, reason = "a failure ends the program")]
+//! Times common operations on a file of a million records, to compare versions: `cargo run
+//! --release -p bolt --example figures -- <folder>`.
+#![allow(clippy::unwrap_used, reason = "a failure should abort the example")]
 
 use std::path::Path;
 use std::time::Instant;
@@ -106,10 +106,10 @@ fn main() {
         writer.commit().unwrap();
     });
     timed("check", || assert!(bolt::check(writer.view()).unwrap().is_empty()));
-    let aside = path.with_extension("compact");
+    let copy_path = path.with_extension("compact");
     timed("compaction copy", || {
-        bolt::compact_to(&view, &RealDisk, &aside, &Options::default()).unwrap();
+        bolt::compact_to(&view, &RealDisk, &copy_path, &Options::default()).unwrap();
     });
-    RealDisk.remove_file(&aside).unwrap();
+    RealDisk.remove_file(&copy_path).unwrap();
     RealDisk.remove_file(path).unwrap();
 }

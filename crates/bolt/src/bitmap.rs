@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use crate::page::PageId;
 
-/// Which pages below a high-water mark are in a set.
+/// A set of page IDs below a high-water mark.
 #[derive(Clone, Debug)]
 pub(crate) struct Bitmap {
     bits: Vec<u64>,
@@ -14,7 +14,7 @@ pub(crate) struct Bitmap {
 }
 
 impl Bitmap {
-    /// No page of `pages`.
+    /// Creates an empty set for the page IDs below `pages`.
     pub(crate) fn new(pages: u64) -> Self {
         Self { bits: vec![0; (pages / 64 + 1) as usize], pages }
     }
@@ -26,7 +26,7 @@ impl Bitmap {
     /// Adds `count` pages from `start`.
     ///
     /// # Errors
-    /// The first of them that was there already or is not below the high-water mark.
+    /// The first page that is already in the set or is not below the high-water mark.
     pub(crate) fn add(&mut self, start: PageId, count: u64) -> Result<(), PageId> {
         for id in (start.0..start.0.saturating_add(count)).map(PageId) {
             if id.0 >= self.pages || self.contains(id) {
@@ -37,10 +37,10 @@ impl Bitmap {
         Ok(())
     }
 
-    /// Adds all pages of another set with as many pages.
+    /// Adds all pages of another set with the same high-water mark.
     ///
     /// # Errors
-    /// A page that is in both.
+    /// A page that is in both sets.
     pub(crate) fn add_all(&mut self, other: &Self) -> Result<(), PageId> {
         for (index, (mine, theirs)) in self.bits.iter_mut().zip(&other.bits).enumerate() {
             let both = *mine & *theirs;
@@ -52,7 +52,7 @@ impl Bitmap {
         Ok(())
     }
 
-    /// The runs of pages from `from` on that are not in the set, ascending.
+    /// The runs of pages at or after `from` that are not in the set, ascending.
     pub(crate) fn gaps(&self, from: u64) -> impl Iterator<Item = Range<u64>> + '_ {
         let mut next = from;
         std::iter::from_fn(move || {
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn gaps_are_what_was_not_added() {
+    fn gaps_are_the_pages_not_added() {
         let mut set = Bitmap::new(200);
         for (start, count) in [(0, 2), (5, 60), (66, 1), (190, 10)] {
             set.add(PageId(start), count).unwrap();
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn sets_that_share_a_page_do_not_join() {
+    fn union_of_overlapping_sets_fails() {
         let mut one = Bitmap::new(100);
         let mut two = Bitmap::new(100);
         one.add(PageId(70), 2).unwrap();

@@ -1,8 +1,8 @@
-//! Buckets: what the root tree's values say.
+//! Buckets, which are the values of the root tree.
 //!
-//! A value is a 16-byte header (root page, sequence), followed by a whole leaf page when the root
-//! page is 0: an inline bucket (spec/backend-bbolt.md 1.1). Buckets inside buckets, which the format
-//! allows and etcd never makes, are refused as damage.
+//! A value is a 16-byte header (root page, sequence). If the root page is 0, the bucket is inline
+//! and a whole leaf page follows the header (docs/formats/bbolt.md). Nested buckets, which the
+//! format allows but etcd never creates, are rejected as corruption.
 
 use std::sync::{Arc, OnceLock};
 
@@ -16,18 +16,18 @@ use crate::page::{BUCKET_HEADER_BYTES, Page, PageId, u64_at};
 #[derive(Debug)]
 pub(crate) struct Bucket {
     pub(crate) root: Root,
-    /// Kept as found: etcd never uses it.
+    /// Preserved unchanged; etcd never uses it.
     pub(crate) sequence: u64,
-    /// The root page, once it was read: every lookup begins there.
+    /// The root page, cached after its first read because every lookup starts there.
     top: OnceLock<Arc<Page>>,
 }
 
-/// Where a bucket's tree begins.
+/// The location of a bucket's root page.
 #[derive(Clone, Debug)]
 pub(crate) enum Root {
-    /// In a page of its own.
+    /// A separate page of the file.
     Page(PageId),
-    /// In the bucket's value. The page has id 0.
+    /// Inline in the bucket's value. The page has ID 0.
     Inline(Arc<Page>),
 }
 
@@ -36,7 +36,7 @@ impl Bucket {
         Self { root, sequence, top: OnceLock::new() }
     }
 
-    /// Reads the value of an element of the root tree.
+    /// Parses the value of an element of the root tree.
     pub(crate) fn parse(value: &[u8]) -> Result<Self, Fault> {
         if value.len() < BUCKET_HEADER_BYTES {
             let found = format!("{} bytes", value.len());
@@ -47,7 +47,7 @@ impl Bucket {
         if id.0 != 0 {
             return Ok(Self::new(Root::Page(id), sequence));
         }
-        // A copy: the value is a slice of a page that this bucket must not keep in memory.
+        // Copy the value, so that the bucket does not keep the enclosing page in memory.
         let bytes = Bytes::copy_from_slice(&value[BUCKET_HEADER_BYTES..]);
         let page = Page::parse(bytes, PageId(0))?;
         if !page.is_leaf() {
@@ -56,7 +56,7 @@ impl Bucket {
         Ok(Self::new(Root::Inline(Arc::new(page)), sequence))
     }
 
-    /// The root page.
+    /// Returns the root page, loading it on first use.
     pub(crate) fn top(&self, file: &PageFile, high_water: u64) -> Result<&Arc<Page>> {
         if let Some(page) = self.top.get() {
             return Ok(page);
@@ -69,7 +69,7 @@ impl Bucket {
     }
 }
 
-/// The first bytes of a bucket's value.
+/// Encodes the header of a bucket's value.
 pub(crate) fn header(root: PageId, sequence: u64) -> [u8; BUCKET_HEADER_BYTES] {
     let mut bytes = [0; BUCKET_HEADER_BYTES];
     bytes[..8].copy_from_slice(&root.0.to_le_bytes());

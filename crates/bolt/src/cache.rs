@@ -1,11 +1,11 @@
-//! Pages in memory, bounded in bytes.
+//! The page cache, bounded in bytes.
 //!
-//! A clock with credits: a page that is used gets its credits back, a branch page more of them than
-//! a leaf, and the hand takes one each time it passes. Knows no file: who reuses a page id forgets
-//! the page first ([`Cache::forget`]).
+//! Eviction uses the CLOCK algorithm with credits: an access restores a page's credits, more for a
+//! branch than for a leaf, and the hand takes one credit on each pass. The cache does no I/O;
+//! before a page ID is reused, the caller must invalidate it ([`Cache::forget`]).
 //!
-//! Invariants: `bytes(shard) <= capacity(shard)`; a page is in at most one slot; the content kept
-//! for an id is the one that every view able to reach that id sees.
+//! Invariants: `bytes(shard) <= capacity(shard)`; a page is in at most one slot; the content cached
+//! for an ID is correct for every view that can reach that ID.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
@@ -16,12 +16,12 @@ use crate::page::{Page, PageId};
 const SHARDS_MAX: usize = 16;
 /// No shard is smaller than this unless the whole cache is.
 const SHARD_BYTES_MIN: usize = 256 << 10;
-/// Memory of a cached page beside its bytes: slot, map entry, page and reference counts.
+/// The memory overhead of a cached page: slot, map entry, page struct and reference counts.
 const OVERHEAD_BYTES: usize = 192;
 const LEAF_CREDITS: u8 = 1;
 const BRANCH_CREDITS: u8 = 6;
 
-/// The pages that are kept.
+/// A sharded cache of parsed pages.
 pub(crate) struct Cache {
     shards: Vec<Mutex<Shard>>,
 }
@@ -35,7 +35,7 @@ impl Cache {
 
     fn shard(&self, id: PageId) -> MutexGuard<'_, Shard> {
         let index = (spread(id.0) >> 32) as usize % self.shards.len();
-        // A thread that panics holding this lock leaves at worst a page that is not kept.
+        // A panic under this lock can at worst leave a page uncached.
         self.shards[index].lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -43,12 +43,12 @@ impl Cache {
         self.shard(id).get(id)
     }
 
-    /// Keeps a page, unless it is too big for its share of the cache.
+    /// Caches a page, unless it is too large for its shard.
     pub(crate) fn insert(&self, page: &Arc<Page>) {
         self.shard(page.id()).insert(page);
     }
 
-    /// Drops a page whose id gets a new content.
+    /// Invalidates a page whose ID is about to be reused.
     pub(crate) fn forget(&self, id: PageId) {
         self.shard(id).remove(id);
     }
@@ -93,7 +93,7 @@ impl Shard {
     }
 
     fn insert(&mut self, page: &Arc<Page>) {
-        // One long value must not push out everything else.
+        // One large value must not evict everything else.
         if charge(page) > self.bytes_max / 4 {
             return;
         }
@@ -116,7 +116,7 @@ impl Shard {
         self.bytes += charge(page);
     }
 
-    /// Moves the hand until a page is gone. There is one: the bytes are not zero.
+    /// Advances the hand until a page is evicted. Terminates because the shard is not empty.
     fn evict_one(&mut self) {
         loop {
             self.hand = (self.hand + 1) % self.slots.len();
@@ -140,7 +140,7 @@ impl Shard {
     }
 }
 
-/// Spreads neighbouring page ids (Fibonacci hashing, Knuth vol. 3, 6.4).
+/// Scatters consecutive page IDs (Fibonacci hashing, Knuth vol. 3, 6.4).
 const fn spread(id: u64) -> u64 {
     let product = id.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     product ^ (product >> 29)
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_stay_below_the_bound() {
+    fn cache_stays_within_its_capacity() {
         for bytes_max in [0, 5_000, 100_000, 3 << 20] {
             let cache = Cache::new(bytes_max);
             for id in 2..3000 {
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_forgotten_page_is_gone_and_can_come_back() {
+    fn invalidated_page_is_removed_and_can_be_reinserted() {
         let cache = Cache::new(1 << 20);
         for _ in 0..3 {
             cache.insert(&page(9, Kind::Leaf));

@@ -1,6 +1,6 @@
-//! The whole file against the rules of the format (spec/backend-bbolt.md 1.4).
+//! Checks a whole file against the rules of the format (docs/formats/bbolt.md).
 //!
-//! Reads every page that the state reaches, past the cache, and goes on after damage where it can.
+//! Reads every reachable page, bypassing the cache, and continues after corruption where possible.
 //! Invariant: every page below the high-water mark is visited at most once.
 
 use crate::bitmap::Bitmap;
@@ -13,12 +13,12 @@ use crate::page::{Page, PageId};
 use crate::view::View;
 use crate::writer::Writer;
 
-/// A rule that a file breaks.
+/// A violation of the file format.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Problem {
-    /// The page where it shows.
+    /// The page in which the violation was found.
     pub page: PageId,
-    /// What is wrong, in words.
+    /// A description of the violation.
     pub text: String,
 }
 
@@ -28,25 +28,25 @@ impl std::fmt::Display for Problem {
     }
 }
 
-/// The most problems that are listed; a damaged page can bring many.
+/// The maximum number of problems reported; one corrupt page can cause many.
 const PROBLEMS_MAX: usize = 1000;
 
-/// Lists the rules that the state of a view breaks; empty when the file is sound.
+/// Lists the format violations in the state of a view; empty if the file is valid.
 ///
 /// # Errors
-/// When the file cannot be read. Damage is no error here.
+/// If the file cannot be read. Corruption is reported as a problem, not as an error.
 pub fn check(view: &View) -> Result<Vec<Problem>> {
     let mut check =
         Check { view, reached: Bitmap::new(view.meta().high_water), problems: Vec::new() };
     check.reach(PageId(0), 2);
-    check.visit(view.meta().root, Place::top(true))?;
+    check.visit(view.meta().root, Constraints::top(true))?;
     check.visit_freelist()?;
     Ok(check.problems)
 }
 
 impl Writer {
-    /// Lists what is wrong with the newest committed state, and every page that is not exactly one
-    /// of reachable, free, or kept for an older view. For tests: it reads the whole file.
+    /// Lists the violations in the newest committed state, and every page that is not exactly one
+    /// of reachable, free, or held for an older view. Meant for tests: it reads the whole file.
     ///
     /// # Errors
     /// As [`check`].
@@ -62,8 +62,8 @@ impl Writer {
             problems: Vec::new(),
         };
         check.reach(PageId(0), 2);
-        check.visit(self.view.meta().root, Place::top(true))?;
-        // A list that the file came with is in use until the first commit.
+        check.visit(self.view.meta().root, Constraints::top(true))?;
+        // The pages of a persisted freelist stay in use until the first commit.
         if let Some(list) = persisted_list(&self.view)? {
             check.reach(list.run.start, list.run.pages);
         }
@@ -87,16 +87,16 @@ struct Check<'a> {
     problems: Vec<Problem>,
 }
 
-/// What a page has to be, from the pages above it.
+/// The constraints that a page's ancestors impose on it.
 #[derive(Clone, Copy)]
-struct Place<'a> {
+struct Constraints<'a> {
     depth: usize,
     lower: &'a [u8],
     upper: Option<&'a [u8]>,
     over_buckets: bool,
 }
 
-impl Place<'_> {
+impl Constraints<'_> {
     const fn top(over_buckets: bool) -> Self {
         Self { depth: 0, lower: &[], upper: None, over_buckets }
     }
@@ -109,8 +109,8 @@ impl Check<'_> {
         }
     }
 
-    /// Keeps damage as a problem; gives other errors on.
-    fn sound<T>(&mut self, page: PageId, result: Result<T>) -> Result<Option<T>> {
+    /// Records a corruption error as a problem, and propagates other errors.
+    fn report_if_corrupt<T>(&mut self, page: PageId, result: Result<T>) -> Result<Option<T>> {
         match result {
             Ok(value) => Ok(Some(value)),
             Err(error @ Error::Corrupted { .. }) => {
@@ -129,25 +129,30 @@ impl Check<'_> {
         added.is_ok()
     }
 
-    fn visit(&mut self, id: PageId, place: Place<'_>) -> Result<()> {
+    fn visit(&mut self, id: PageId, constraints: Constraints<'_>) -> Result<()> {
         let read = self.view.file().read(id, self.view.meta().high_water);
-        let Some(page) = self.sound(id, read)? else { return Ok(()) };
+        let Some(page) = self.report_if_corrupt(id, read)? else { return Ok(()) };
         if !self.reach(id, page.pages()) {
             return Ok(());
         }
-        let keys = descent::check_keys(self.view.file(), place.lower, place.upper, &page);
-        self.sound(id, keys)?;
+        let keys =
+            descent::check_keys(self.view.file(), constraints.lower, constraints.upper, &page);
+        self.report_if_corrupt(id, keys)?;
         if page.is_leaf() {
-            return self.visit_leaf(&page, place.over_buckets);
+            return self.visit_leaf(&page, constraints.over_buckets);
         }
-        if place.depth >= DEPTH_MAX {
+        if constraints.depth >= DEPTH_MAX {
             self.report(id, descent::too_deep(self.view.file(), &page));
             return Ok(());
         }
         for index in 0..page.count() {
-            let upper = (index + 1 < page.count()).then(|| page.key(index + 1)).or(place.upper);
-            let depth = place.depth + 1;
-            self.visit(page.child(index), Place { depth, lower: page.key(index), upper, ..place })?;
+            let upper =
+                (index + 1 < page.count()).then(|| page.key(index + 1)).or(constraints.upper);
+            let depth = constraints.depth + 1;
+            self.visit(
+                page.child(index),
+                Constraints { depth, lower: page.key(index), upper, ..constraints },
+            )?;
         }
         Ok(())
     }
@@ -162,17 +167,17 @@ impl Check<'_> {
                 continue;
             }
             let bucket = Entry::new(page, index).bucket(self.view.file());
-            let Some(bucket) = self.sound(page.id(), bucket)? else { continue };
+            let Some(bucket) = self.report_if_corrupt(page.id(), bucket)? else { continue };
             match bucket.root {
-                Root::Page(root) => self.visit(root, Place::top(false))?,
+                Root::Page(root) => self.visit(root, Constraints::top(false))?,
                 Root::Inline(inline) => self.visit_leaf(&inline, false)?,
             }
         }
         Ok(())
     }
 
-    /// What bbolt relies on when it writes to a tree, though its check does not look at it: a branch
-    /// has two children or more, and each separator is the first key of its child.
+    /// Checks what bbolt relies on when it writes to a tree, although its own check does not verify
+    /// it: a branch has at least two children, and each separator is the first key of its child.
     fn visit_shape(&mut self, page: &Page) -> Result<()> {
         if page.is_leaf() {
             return Ok(());
@@ -182,7 +187,7 @@ impl Check<'_> {
         }
         for index in 0..page.count() {
             let read = self.view.file().read(page.child(index), self.view.meta().high_water);
-            let Some(child) = self.sound(page.child(index), read)? else { continue };
+            let Some(child) = self.report_if_corrupt(page.child(index), read)? else { continue };
             if child.first_key() != Some(page.key(index)) {
                 self.report(child.id(), "a first key other than its separator");
             }
@@ -191,11 +196,11 @@ impl Check<'_> {
         Ok(())
     }
 
-    /// A list that is part of the file has to name exactly the pages that nothing reaches.
+    /// Checks that a persisted freelist lists exactly the unreachable pages.
     fn visit_freelist(&mut self) -> Result<()> {
         let Some(id) = self.view.meta().freelist else { return Ok(()) };
         let read = persisted_list(self.view);
-        let Some(Some(list)) = self.sound(id, read)? else { return Ok(()) };
+        let Some(Some(list)) = self.report_if_corrupt(id, read)? else { return Ok(()) };
         self.reach(list.run.start, list.run.pages);
         let mut free = Bitmap::new(self.view.meta().high_water);
         for page in list.free {

@@ -1,10 +1,11 @@
-//! The two halves of a commit.
+//! The two phases of a commit.
 //!
-//! Order on the disk: grow, pages in ascending order, sync, their checksums, meta page, sync. Between the syncs a
-//! crash keeps the old state; a meta page is never written before all it names is durable.
+//! The order on disk is: grow the file, write the pages in ascending order, sync, store their
+//! checksums, write the meta page, sync. A crash between the syncs keeps the old state, because a
+//! meta page is never written before everything it references is durable.
 //!
-//! Invariants: transactions are counted up; the meta page written is the one that does not hold the
-//! base state.
+//! Invariants: transaction IDs increase; a commit writes the meta page that does not hold its base
+//! state.
 
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -17,22 +18,22 @@ use crate::free_pages;
 use crate::meta::Meta;
 use crate::options::{Fill, Sync};
 use crate::page::{Page, PageId, Txid};
-use crate::sums;
-use crate::sweep::Run;
-use crate::transaction::{Edit, Fresh, Transaction};
+use crate::page_checksums;
+use crate::scan::Run;
+use crate::transaction::{DirtyRun, Edit, Transaction};
 use crate::view::{Buckets, View};
 use crate::writer::{Change, Phase, Writer};
 
-/// How much a file grows beyond what is needed, so that not every commit has to
-/// (bbolt `DefaultAllocSize`).
+/// How far the file grows beyond what is needed, so that not every commit has to grow it (bbolt
+/// `DefaultAllocSize`).
 pub(crate) const GROWTH_BYTES: u64 = 16 << 20;
 
-/// A commit whose pages are on the disk and whose meta page is not. Dropped unfinished it leaves
-/// the file as it was and the writer useless.
+/// A commit whose pages are on disk but whose meta page is not. Dropping it leaves the committed
+/// state unchanged and poisons the writer.
 #[must_use = "nothing is committed before `finish`"]
 #[derive(Debug)]
 pub struct Prepared {
-    /// `None`: nothing changes.
+    /// `None` if the commit changes nothing.
     state: Option<NewState>,
 }
 
@@ -40,7 +41,7 @@ pub struct Prepared {
 struct NewState {
     meta: Meta,
     buckets: Buckets,
-    /// Branch pages, to be found in the cache by the first readers.
+    /// The new branch pages, which are inserted into the cache for the first readers.
     branches: Vec<Arc<Page>>,
     allocated: Vec<PageId>,
     freed: Vec<Run>,
@@ -53,39 +54,39 @@ impl Prepared {
             return Ok(Self { state: None });
         }
         free_pages::find(writer)?;
-        let Some((mut state, fresh)) = build(writer)? else {
+        let Some((mut state, dirty)) = build(writer)? else {
             return Ok(Self { state: None });
         };
-        state.branches = parse_branches(writer, &fresh)?;
+        state.branches = parse_branches(writer, &dirty)?;
         grow(writer, state.meta.high_water)?;
         let base = take_over(writer)?;
-        write_pages(writer, &fresh)?;
-        if env::planted!("pages-after-meta") {
+        write_pages(writer, &dirty)?;
+        env::planted!("pages-after-meta", {
             return Ok(Self { state: Some(state) });
-        }
+        });
         if writer.sync == Sync::Required {
             writer.file.sync()?;
         }
         if let Some(sums) = writer.file.sums() {
-            sums.store(base.seal(), state.meta.seal())?;
+            sums.store(base.state_id(), state.meta.state_id())?;
         }
         Ok(Self { state: Some(state) })
     }
 
-    /// The transaction that this becomes; `None` when nothing changes.
+    /// The ID of the prepared transaction; `None` if it changes nothing.
     #[must_use]
     pub fn txid(&self) -> Option<Txid> {
         self.state.as_ref().map(|state| state.meta.txid)
     }
 
-    /// The second half: writes the meta page and syncs it. With the writer that prepared it.
+    /// The second phase: writes and syncs the meta page.
     ///
     /// # Errors
-    /// When the file cannot be written or synced: it may then hold either state, and the writer is
-    /// of no use.
+    /// If the file cannot be written or synced. It may then hold either state, and the writer is
+    /// poisoned.
     ///
     /// # Panics
-    /// With another writer.
+    /// If `writer` did not prepare this commit.
     pub fn finish(self, writer: &mut Writer) -> Result<View> {
         assert!(writer.phase == Phase::Committing, "a commit is finished by its own writer");
         let Some(state) = self.state else {
@@ -110,17 +111,19 @@ fn write_meta(writer: &Writer, meta: &Meta) -> Result<()> {
     Ok(())
 }
 
-/// Writes another program's state to both meta pages under guarded numbers, as two commits that change
-/// nothing: the checksums then name no state that it could make again of other rows. Gives the newest.
+/// Rewrites a state committed by another program to both meta pages with guarded transaction IDs,
+/// as two empty commits. The checksums then refer to no state that the other program could
+/// reproduce with different rows. Returns the newest meta.
 fn take_over(writer: &Writer) -> Result<Meta> {
     let mut base = *writer.view.meta();
     let found = base.txid.0;
-    let Some(sums) = writer.file.sums().filter(|_| sums::UNGUARDED.contains(&found)) else {
+    let Some(sums) = writer.file.sums().filter(|_| page_checksums::UNGUARDED.contains(&found))
+    else {
         return Ok(base);
     };
     for txid in [found - 1, found] {
-        let next = Meta { txid: Txid(sums::guarded(txid)), ..base };
-        sums.store(base.seal(), next.seal())?;
+        let next = Meta { txid: Txid(page_checksums::guarded(txid)), ..base };
+        sums.store(base.state_id(), next.state_id())?;
         write_meta(writer, &next)?;
         base = next;
     }
@@ -129,7 +132,7 @@ fn take_over(writer: &Writer) -> Result<Meta> {
 
 fn next_txid(base: &View) -> Txid {
     let next = base.txid().0 + 1;
-    Txid(if base.file().sums().is_some() { sums::guarded(next) } else { next })
+    Txid(if base.file().sums().is_some() { page_checksums::guarded(next) } else { next })
 }
 
 /// Makes the committed state the newest one.
@@ -153,8 +156,8 @@ fn publish(writer: &mut Writer, state: NewState) -> Result<View> {
     Ok(view)
 }
 
-/// Merges the changes into the trees; `None` if they change nothing.
-fn build(writer: &mut Writer) -> Result<Option<(NewState, Vec<Fresh>)>> {
+/// Merges the changes into the trees; returns `None` if they have no effect.
+fn build(writer: &mut Writer) -> Result<Option<(NewState, Vec<DirtyRun>)>> {
     let base = writer.view.clone();
     let Some(freelist) = &mut writer.freelist else { return Ok(None) };
     freelist.release(&base.file().live()).map_err(|page| free_pages::freed_twice(&base, page))?;
@@ -177,14 +180,15 @@ fn build(writer: &mut Writer) -> Result<Option<(NewState, Vec<Fresh>)>> {
         return Ok(None);
     };
     let root = transaction.write_tree(node, Fill::HALF)?;
-    let Transaction { high_water, fresh, mut freed, .. } = transaction;
+    let Transaction { high_water, dirty, mut freed, .. } = transaction;
     freed.extend(free_pages::persisted_list(&base)?.map(|list| list.run));
     let meta = Meta { root, freelist: None, high_water, txid: next_txid(&base), ..*base.meta() };
-    let allocated = fresh.iter().map(|fresh| fresh.id).collect();
-    Ok(Some((NewState { meta, buckets, branches: Vec::new(), allocated, freed }, fresh)))
+    let allocated = dirty.iter().map(|dirty| dirty.id).collect();
+    Ok(Some((NewState { meta, buckets, branches: Vec::new(), allocated, freed }, dirty)))
 }
 
-/// What the root tree is to say of a bucket, if that changes: its new value, or that it is gone.
+/// The change to a bucket's entry in the root tree: `None` if unchanged, `Some(None)` if deleted,
+/// and otherwise its new value.
 type Outcome = Option<Option<(Bytes, Arc<Bucket>)>>;
 
 fn rebuild(
@@ -215,8 +219,8 @@ fn rebuild(
     let Some(node) = transaction.update(top, &edits, fill)? else { return Ok(None) };
     if node.fits_inline(base.page_size()) {
         let value = node.encode_inline(sequence);
-        let bucket =
-            Bucket::parse(&value).map_err(|fault| base.file().damaged(base.meta().root, fault))?;
+        let bucket = Bucket::parse(&value)
+            .map_err(|fault| base.file().corrupted(base.meta().root, fault))?;
         return Ok(Some(Some((value, Arc::new(bucket)))));
     }
     let root = transaction.write_tree(node, fill)?;
@@ -225,12 +229,13 @@ fn rebuild(
     Ok(Some(Some((value, Arc::new(bucket)))))
 }
 
-/// Parsing what was just made also proves it well-formed before anything of it is written.
-fn parse_branches(writer: &Writer, fresh: &[Fresh]) -> Result<Vec<Arc<Page>>> {
+/// Returns the new branch pages. Parsing every new page also validates it before anything is
+/// written.
+fn parse_branches(writer: &Writer, dirty: &[DirtyRun]) -> Result<Vec<Arc<Page>>> {
     let mut branches = Vec::new();
-    for run in fresh {
+    for run in dirty {
         let page = Page::parse(run.bytes.clone(), run.id)
-            .map_err(|fault| writer.file.damaged(run.id, fault))?;
+            .map_err(|fault| writer.file.corrupted(run.id, fault))?;
         if !page.is_leaf() {
             branches.push(Arc::new(page));
         }
@@ -247,12 +252,12 @@ fn grow(writer: &mut Writer, high_water: u64) -> Result<()> {
     Ok(())
 }
 
-/// Writes the runs in ascending order, neighbours with one call.
-fn write_pages(writer: &Writer, fresh: &[Fresh]) -> Result<()> {
-    let mut runs: Vec<&Fresh> = fresh.iter().collect();
+/// Writes the runs in ascending order, with one call for adjacent runs.
+fn write_pages(writer: &Writer, dirty: &[DirtyRun]) -> Result<()> {
+    let mut runs: Vec<&DirtyRun> = dirty.iter().collect();
     runs.sort_by_key(|run| run.id);
     let page_size = writer.file.page_size() as u64;
-    let end = |run: &Fresh| run.id.0 + run.bytes.len() as u64 / page_size;
+    let end = |run: &DirtyRun| run.id.0 + run.bytes.len() as u64 / page_size;
     for group in runs.chunk_by(|run, next| end(run) == next.id.0) {
         let buffers: Vec<IoSlice<'_>> = group.iter().map(|run| IoSlice::new(&run.bytes)).collect();
         writer.file.write(group[0].id, &buffers)?;

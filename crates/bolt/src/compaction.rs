@@ -1,10 +1,10 @@
-//! A copy of a state into a new file without free pages: the work of a defragmentation.
+//! Copies a state into a new file without free pages, for defragmentation.
 //!
-//! Goes bucket by bucket in key order, in transactions of bounded size, so that it can be done in
-//! steps between other work. Knows nothing of what happens to the source meanwhile: whoever swaps
-//! the files brings later changes over first.
+//! The copy proceeds bucket by bucket in key order, in transactions of bounded size, so that it can
+//! be interleaved with other work. Later commits to the source are not tracked: the caller must
+//! copy them before it swaps the files.
 //!
-//! Invariant: memory stays below a transaction's bytes and the window of one sweep.
+//! Invariant: memory use is bounded by one transaction plus the read-ahead window of one scan.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -16,16 +16,16 @@ use crate::error::{Error, Result};
 use crate::open::open;
 use crate::options::{Checksums, Fill, Options, Sync};
 use crate::page::Page;
-use crate::sweep::{Footprint, Sweep};
+use crate::scan::{Footprint, LeafScan};
 use crate::view::View;
 use crate::writer::Writer;
 
-/// Keys of a transaction (etcd `defragLimit`).
+/// The number of keys per transaction (etcd `defragLimit`).
 const KEYS_PER_STEP: usize = 10_000;
-/// Bytes of a transaction, unless a single page run has more.
+/// The number of bytes per transaction, unless a single page run is larger.
 const BYTES_PER_STEP: usize = 8 << 20;
-/// After as many bytes they are made durable: who shares the disk would else have to wait until the
-/// whole copy is, which takes seconds for a large one.
+/// Sync after this many bytes. One sync of a large copy would stall other users of the disk for
+/// seconds.
 const SYNC_BYTES: usize = 16 << 20;
 
 /// Whether there is more to copy.
@@ -33,30 +33,31 @@ const SYNC_BYTES: usize = 16 << 20;
 pub enum Progress {
     /// Call [`Compaction::step`] again.
     More,
-    /// All is copied.
+    /// The copy is complete.
     Done,
 }
 
-/// A copy under way.
+/// A copy in progress.
 pub struct Compaction {
     source: View,
     writer: Writer,
     sync: Sync,
     /// Bytes copied since the last sync.
     unsynced: usize,
-    /// Buckets to come, the next one last.
+    /// The remaining buckets, in reverse order.
     names: Vec<Bytes>,
-    current: Option<(Bytes, Sweep)>,
-    /// What was read so far: a page met twice is damage, and must not become two sound ones.
+    current: Option<(Bytes, LeafScan)>,
+    /// The pages read so far. A page referenced twice is corruption and must not be copied into two
+    /// valid pages.
     footprint: Footprint,
 }
 
 impl Compaction {
-    /// Begins a copy of a state at a path; a file that is there is removed. The file is whole on
-    /// the disk only after [`finish`](Self::finish).
+    /// Starts copying a state to `path`, removing any existing file there. The copy is durable only
+    /// after [`finish`](Self::finish).
     ///
     /// # Errors
-    /// When the new file cannot be made.
+    /// If the new file cannot be created.
     pub fn start(source: View, disk: &dyn Disk, path: &Path, options: &Options) -> Result<Self> {
         let failed = |source| Error::io(path, "remove", source);
         if disk.exists(path).map_err(failed)? {
@@ -64,7 +65,7 @@ impl Compaction {
         }
         let checksums = match options.checksums {
             Checksums::Off => Checksums::Off,
-            // The file beside the source is of that one.
+            // The checksum file belongs to the source.
             Checksums::InMemory | Checksums::At(_) => Checksums::InMemory,
         };
         let unsynced = Options { sync: Sync::Off, checksums, ..options.clone() };
@@ -78,7 +79,7 @@ impl Compaction {
     /// Copies one transaction's worth of keys.
     ///
     /// # Errors
-    /// When the source cannot be read or is damaged, or the copy cannot be written.
+    /// If the source cannot be read or is corrupt, or the copy cannot be written.
     pub fn step(&mut self) -> Result<Progress> {
         let (mut keys, mut bytes) = (0, 0);
         while keys < KEYS_PER_STEP && bytes < BYTES_PER_STEP {
@@ -111,27 +112,28 @@ impl Compaction {
 
     fn next_leaf(&mut self) -> Result<Option<(Bytes, Arc<Page>)>> {
         loop {
-            if let Some((name, sweep)) = &mut self.current {
-                if let Some(leaf) = sweep.next()? {
+            if let Some((name, scan)) = &mut self.current {
+                if let Some(leaf) = scan.next()? {
                     self.footprint.add(&self.source, leaf.run())?;
                     return Ok(Some((name.clone(), leaf)));
                 }
-                self.footprint.add_branches(&self.source, sweep)?;
+                self.footprint.add_branches(&self.source, scan)?;
                 self.current = None;
             }
             let Some(name) = self.names.pop() else { return Ok(None) };
             let sequence = self.source.buckets().get(&name).map_or(0, |bucket| bucket.sequence);
             self.writer.create_bucket_at(&name, sequence)?;
             self.writer.set_fill(&name, Fill::SEQUENTIAL);
-            let sweep = Sweep::of_bucket(&self.source, &name)?;
-            self.current = Some((name, sweep));
+            let scan = LeafScan::of_bucket(&self.source, &name)?;
+            self.current = Some((name, scan));
         }
     }
 
-    /// Makes the copy durable and hands it over. Its writer splits pages as a new one does.
+    /// Syncs the copy and returns its writer and view. The writer's fill factors are reset to the
+    /// default.
     ///
     /// # Errors
-    /// When the copy cannot be synced.
+    /// If the copy cannot be synced.
     pub fn finish(mut self) -> Result<(Writer, View)> {
         self.sync()?;
         let mut writer = self.writer;
@@ -142,7 +144,7 @@ impl Compaction {
     }
 }
 
-/// Copies a state into a new file in one go: [`Compaction`] step by step.
+/// Copies a state into a new file by running a [`Compaction`] to completion.
 ///
 /// # Errors
 /// As [`Compaction::step`].

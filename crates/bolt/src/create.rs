@@ -1,12 +1,12 @@
-//! The first bytes of a new file, in place at once or not at all.
+//! Creates a new file atomically.
 //!
-//! bbolt writes the first four pages where they belong; a power loss in between leaves a file that
-//! neither it nor anyone opens (etcd #16596). Here they are written and synced under another name
-//! and renamed, so that the path shows nothing, an empty file or a whole one. A file that such a
-//! torn first write of another program left behind is recognised and made again: every sector of it
-//! is either zero or what the first write has there, so nothing was ever committed to it.
+//! bbolt writes the first four pages in place, so a power loss can leave a file that no program can
+//! open (etcd #16596). oxetcd writes and syncs them under a temporary name and renames the file, so
+//! the path holds no file, an empty file or a complete one. A torn initial write by another program
+//! is recognized and the file is recreated: each of its sectors is either zero or matches the
+//! initial write, so nothing was ever committed to it.
 //!
-//! Invariant: a file that holds anything else is never written over.
+//! Invariant: a file with any other content is never overwritten.
 
 use std::ffi::OsString;
 use std::io;
@@ -20,13 +20,13 @@ use crate::meta::Meta;
 use crate::options::{Options, Sync};
 use crate::page::{Header, Kind, PageId, Txid};
 
-/// What a device writes whole.
+/// The unit that a device writes atomically.
 const SECTOR_BYTES: usize = 512;
 const FREELIST_PAGE: PageId = PageId(2);
 const ROOT_PAGE: PageId = PageId(3);
 const FIRST_PAGES: u64 = 4;
 
-/// The content of a file to which nothing was committed, as bbolt makes it.
+/// The initial content of a file, identical to bbolt's.
 fn first_pages(page_size: usize) -> Vec<u8> {
     let meta = |txid| Meta {
         page_size: page_size as u32,
@@ -45,7 +45,7 @@ fn first_pages(page_size: usize) -> Vec<u8> {
     [meta(0).page(), meta(1).page(), freelist, root].concat()
 }
 
-/// Whether a file is empty or holds a part of its first write.
+/// Whether a file is empty or holds only part of the initial write.
 pub(crate) fn is_unfinished(file: &dyn File, page_size: usize) -> io::Result<bool> {
     let first = first_pages(page_size);
     let len = file.len()?;
@@ -62,32 +62,34 @@ pub(crate) fn is_unfinished(file: &dyn File, page_size: usize) -> io::Result<boo
     Ok(torn && !whole)
 }
 
-/// Makes a new file at a path where there is none or an unfinished one; returns it locked.
+/// Creates the file at a path that has no file or an unfinished one, and returns it locked.
 pub(crate) fn create(disk: &dyn Disk, path: &Path, options: &Options) -> Result<Arc<dyn File>> {
-    let aside = aside(path);
+    let temporary_path = temporary_path(path);
     let failed = |action| move |source| Error::io(path, action, source);
-    let file = disk.open(&aside, OpenMode::Create).map_err(failed("create"))?;
+    let file = disk.open(&temporary_path, OpenMode::Create).map_err(failed("create"))?;
     if !file.try_lock(Lock::FlockExclusive).map_err(failed("lock"))? {
         return Err(Error::Locked { file: path.to_path_buf() });
     }
-    // Between the first look at the path and the lock another process may have made the file; the
-    // one opened here may even be that one, under its former name.
-    if is_made(disk, path, options).map_err(failed("look at"))? {
+    // Another process may have created the file between the first check and the lock. The file
+    // opened here may even be that one, opened before it was renamed.
+    if is_initialized(disk, path, options).map_err(failed("look at"))? {
         return Err(Error::Locked { file: path.to_path_buf() });
     }
     file.set_len(0).map_err(failed("create"))?;
     file.write_at(&first_pages(options.page_size), 0).map_err(failed("write"))?;
-    if options.sync == Sync::Required && !env::planted!("database-made-in-place") {
+    let must_sync = options.sync == Sync::Required;
+    env::planted!("database-made-in-place", must_sync = false);
+    if must_sync {
         file.sync_all().map_err(failed("sync"))?;
     }
-    disk.rename(&aside, path).map_err(failed("rename"))?;
+    disk.rename(&temporary_path, path).map_err(failed("rename"))?;
     if let (Sync::Required, Some(dir)) = (options.sync, path.parent()) {
         disk.sync_dir(dir).map_err(failed("sync the directory of"))?;
     }
     Ok(file)
 }
 
-fn is_made(disk: &dyn Disk, path: &Path, options: &Options) -> io::Result<bool> {
+fn is_initialized(disk: &dyn Disk, path: &Path, options: &Options) -> io::Result<bool> {
     match disk.open(path, OpenMode::Read) {
         Ok(file) => Ok(!is_unfinished(&*file, options.page_size)?),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
@@ -95,8 +97,8 @@ fn is_made(disk: &dyn Disk, path: &Path, options: &Options) -> io::Result<bool> 
     }
 }
 
-/// Where a new file is written first. etcd removes `db.tmp*` when it starts.
-fn aside(path: &Path) -> PathBuf {
+/// The temporary path of a new file. etcd removes `db.tmp*` at startup.
+fn temporary_path(path: &Path) -> PathBuf {
     let mut name = OsString::from(path);
     name.push(".tmp.init");
     name.into()
@@ -107,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_pages_are_bbolts() {
+    fn initial_pages_match_bbolt() {
         let first = first_pages(4096);
         assert_eq!(first.len(), 16384);
         let metas = [&first[..], &first[4096..]].map(|page| Meta::parse(page).unwrap());

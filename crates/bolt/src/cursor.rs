@@ -1,10 +1,10 @@
-//! A place in the ordered keys of one bucket of a view.
+//! A cursor over the ordered keys of one bucket of a view.
 //!
-//! Reads through the page cache and checks every page against those above it (module `descent`).
-//! Knows no edits: what it shows is the committed state of its view.
+//! Reads through the page cache and validates each page against its ancestors (module `descent`).
+//! It sees only the committed state of its view, not uncommitted edits.
 //!
 //! Invariants: the frames are a path from the root; all but the last are branches; the last one, if
-//! there is any, is a leaf and its index is below its count.
+//! any, is a leaf and its index is below its count.
 
 use std::sync::Arc;
 
@@ -17,33 +17,33 @@ use crate::file::PageFile;
 use crate::page::Page;
 use crate::view::View;
 
-/// Walks a bucket in the order of its keys. Made by [`View::cursor`]; holds the view.
+/// Iterates over a bucket in key order. Created by [`View::cursor`]; keeps the view alive.
 ///
-/// A new cursor stands before the first key. After an error it stands there again.
+/// A new cursor is positioned before the first key, and an error resets it to that position.
 pub struct Cursor {
     view: View,
-    /// The elements are buckets: the cursor walks the root tree.
+    /// Whether the cursor iterates over the root tree, whose elements are buckets.
     over_buckets: bool,
     root: Option<Arc<Page>>,
     frames: Vec<Frame<Arc<Page>>>,
     edge: Edge,
 }
 
-/// Where a cursor without a path stands.
+/// The position of a cursor that has no frames.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Edge {
     BeforeFirst,
     AfterLast,
 }
 
-/// Which way to go, and so at which end a subtree is entered.
+/// The direction of movement, which also determines the end at which a subtree is entered.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Direction {
     Forward,
     Backward,
 }
 
-/// A key and its value where they lie: in a page that the cursor holds.
+/// A key and value, borrowed from a page that the cursor holds.
 #[derive(Clone, Copy)]
 pub struct Entry<'a> {
     page: &'a Page,
@@ -55,13 +55,13 @@ impl<'a> Entry<'a> {
         Self { page, index }
     }
 
-    /// The key.
+    /// The key, borrowed from the page.
     #[must_use]
     pub fn key(&self) -> &'a [u8] {
         self.page.key(self.index)
     }
 
-    /// The value.
+    /// The value, borrowed from the page.
     #[must_use]
     pub fn value(&self) -> &'a [u8] {
         self.page.value(self.index)
@@ -71,7 +71,7 @@ impl<'a> Entry<'a> {
     pub(crate) fn bucket(&self, file: &PageFile) -> Result<Bucket> {
         Bucket::parse(self.value()).map_err(|mut fault| {
             fault.offset += self.page.value_offset(self.index);
-            file.damaged(self.page.id(), fault)
+            file.corrupted(self.page.id(), fault)
         })
     }
 
@@ -95,15 +95,15 @@ impl Cursor {
         Self { view, over_buckets, root, frames: Vec::new(), edge: Edge::BeforeFirst }
     }
 
-    /// Goes to the first key.
+    /// Moves to the first key.
     ///
     /// # Errors
-    /// When a page cannot be read or is damaged; so for every move.
+    /// If a page cannot be read or is corrupt. This applies to every move.
     pub fn first(&mut self) -> Result<Option<Entry<'_>>> {
         self.move_by(|cursor| cursor.go_to_end(Direction::Forward))
     }
 
-    /// Goes to the last key.
+    /// Moves to the last key.
     ///
     /// # Errors
     /// As [`first`](Self::first).
@@ -111,8 +111,8 @@ impl Cursor {
         self.move_by(|cursor| cursor.go_to_end(Direction::Backward))
     }
 
-    /// Goes to the first key that is not below the given one. Pages on the way that the cursor
-    /// already holds are not looked up again, so that seeking ascending keys visits each page once.
+    /// Moves to the first key at or after `key`. Pages already on the cursor's path are reused, so
+    /// seeking ascending keys visits each page once.
     ///
     /// # Errors
     /// As [`first`](Self::first).
@@ -120,7 +120,7 @@ impl Cursor {
         self.move_by(|cursor| cursor.go_to(key))
     }
 
-    /// Goes to the next key; from before the first key to the first one.
+    /// Moves to the next key, or to the first key if the cursor is before it.
     ///
     /// # Errors
     /// As [`first`](Self::first).
@@ -129,7 +129,7 @@ impl Cursor {
         self.move_by(|cursor| cursor.step(Direction::Forward))
     }
 
-    /// Goes to the key before; from behind the last key to the last one.
+    /// Moves to the previous key, or to the last key if the cursor is after it.
     ///
     /// # Errors
     /// As [`first`](Self::first).
@@ -137,7 +137,7 @@ impl Cursor {
         self.move_by(|cursor| cursor.step(Direction::Backward))
     }
 
-    /// The key and value where the cursor stands.
+    /// The entry at the current position.
     #[must_use]
     pub fn entry(&self) -> Option<Entry<'_>> {
         self.frames.last().map(|frame| Entry::new(&frame.page, frame.index))
@@ -208,7 +208,7 @@ impl Cursor {
         }
     }
 
-    /// From a leaf, possibly past its keys, to the next key in a direction.
+    /// If the cursor is past the keys of its leaf, moves to the next key in `direction`.
     fn skip_empty(&mut self, direction: Direction) -> Result<()> {
         match self.frames.last() {
             Some(leaf) if leaf.index >= leaf.page.count() => {
@@ -219,7 +219,7 @@ impl Cursor {
         }
     }
 
-    /// From a branch whose current child is done to the next key in a direction.
+    /// Moves from a branch whose current child is exhausted to the next key in `direction`.
     fn climb(&mut self, direction: Direction) -> Result<()> {
         while let Some(branch) = self.frames.last_mut() {
             if !advance(branch, direction) {
@@ -239,7 +239,7 @@ impl Cursor {
         Ok(())
     }
 
-    /// Goes down to a leaf along one side.
+    /// Descends to a leaf along the first or last children.
     fn enter(&mut self, direction: Direction) -> Result<()> {
         while self.frames.last().is_some_and(|frame| !frame.page.is_leaf()) {
             self.push_child(direction)?;
@@ -264,7 +264,7 @@ impl Cursor {
     }
 }
 
-/// Moves to the neighbouring element of the same page; `false` if there is none.
+/// Moves to the adjacent element of the same page; returns `false` if there is none.
 fn advance(frame: &mut Frame<Arc<Page>>, direction: Direction) -> bool {
     match direction {
         Direction::Forward if frame.index + 1 < frame.page.count() => frame.index += 1,

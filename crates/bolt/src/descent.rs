@@ -1,7 +1,8 @@
-//! The rules that a child page has to keep towards the pages above it.
+//! Validates a child page against its ancestors.
 //!
-//! Checked at every step down, so that a damaged file can send no one in circles: with disjoint
-//! key ranges a page with keys cannot be met twice on one level, and the depth is bounded.
+//! The checks run at every step down, so that a corrupt file cannot cause an infinite loop: key
+//! ranges are disjoint, so a non-empty page cannot be reached twice on one level, and the depth is
+//! bounded.
 //!
 //! Invariants: `separator <= first key`, `last key < next separator`, `depth <= DEPTH_MAX`.
 
@@ -12,14 +13,14 @@ use crate::page::Page;
 /// More levels than any tree has: with two children per branch this would be 2^48 leaves.
 pub(crate) const DEPTH_MAX: usize = 48;
 
-/// A branch page and the child that was taken.
+/// A page on the path from the root, and the selected index in it.
 #[derive(Clone, Debug)]
 pub(crate) struct Frame<P> {
     pub(crate) page: P,
     pub(crate) index: usize,
 }
 
-/// The first key that no longer belongs below the last of these frames.
+/// The exclusive upper bound of the keys under the last frame.
 pub(crate) fn upper_bound<P: AsRef<Page>>(frames: &[Frame<P>]) -> Option<&[u8]> {
     frames.iter().rev().find_map(|frame| {
         let page = frame.page.as_ref();
@@ -27,7 +28,7 @@ pub(crate) fn upper_bound<P: AsRef<Page>>(frames: &[Frame<P>]) -> Option<&[u8]> 
     })
 }
 
-/// Checks a child that was read for the last of the frames.
+/// Validates the child that the last frame selects.
 pub(crate) fn check<P: AsRef<Page>>(
     file: &PageFile,
     frames: &[Frame<P>],
@@ -40,7 +41,7 @@ pub(crate) fn check<P: AsRef<Page>>(
     check_keys(file, frame.page.as_ref().key(frame.index), upper_bound(frames), child)
 }
 
-/// Checks a page's keys against the range that its parents give it.
+/// Checks that a page's keys lie in the range that its ancestors allow.
 pub(crate) fn check_keys(
     file: &PageFile,
     lower: &[u8],
@@ -51,28 +52,28 @@ pub(crate) fn check_keys(
     if first < lower {
         let found = "a first key below it";
         let fault = Fault::new(Page::element_offset(0), "keys from the parent's separator", found);
-        return Err(file.damaged(child.id(), fault));
+        return Err(file.corrupted(child.id(), fault));
     }
     if upper.is_some_and(|upper| last >= upper) {
         let element = Page::element_offset(child.count() - 1);
         let fault = Fault::new(element, "keys below the next separator", "a last key not below it");
-        return Err(file.damaged(child.id(), fault));
+        return Err(file.corrupted(child.id(), fault));
     }
     Ok(())
 }
 
-/// The error for a path that is too long.
+/// The error for a tree deeper than [`DEPTH_MAX`].
 pub(crate) fn too_deep(file: &PageFile, page: &Page) -> Error {
     let expected = format!("a tree of at most {DEPTH_MAX} levels");
-    file.damaged(page.id(), Fault::new(0, expected, "more"))
+    file.corrupted(page.id(), Fault::new(0, expected, "more"))
 }
 
-/// The error for an element that is a bucket where a value is expected, or the other way round.
+/// The error for a bucket where a value is expected, or vice versa.
 pub(crate) fn wrong_element(file: &PageFile, page: &Page, index: usize) -> Error {
     let (expected, found) = if page.is_bucket(index) {
         ("a value", "a bucket inside a bucket")
     } else {
         ("a bucket", "a value among the buckets")
     };
-    file.damaged(page.id(), Fault::new(Page::element_offset(index), expected, found))
+    file.corrupted(page.id(), Fault::new(Page::element_offset(index), expected, found))
 }

@@ -1,97 +1,96 @@
-//! What can go wrong with a file.
+//! Errors of the storage engine.
 //!
-//! Knows no page layout. Invariant: bytes read from a file never end in a panic; they end in
-//! [`Error::Corrupted`].
+//! Invariant: invalid bytes in a file never cause a panic; they cause [`Error::Corrupted`].
 
 use std::borrow::Cow;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Results of this crate.
+/// The result of a file operation.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// Why an operation on a file failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The system refused. After a failed write or sync the [`Writer`](crate::Writer) is of no use
-    /// any more and the process has to stop (etcd ends the same way).
+    /// A system call failed. After a failed write or sync, the [`Writer`](crate::Writer) is
+    /// poisoned and the process must exit, as etcd does.
     #[error("{action} {}: {source}", file.display())]
     Io {
-        /// The file.
+        /// The affected file.
         file: PathBuf,
-        /// What was tried, in the present tense.
+        /// The failed operation, as a verb in the present tense.
         action: &'static str,
-        /// The system's word.
+        /// The OS error.
         source: io::Error,
     },
-    /// Another process (or another handle of this one) holds the lock. The caller waits and tries
-    /// again: each [`open`](crate::open) is one attempt.
+    /// Another process, or another handle in this process, holds the lock. Each
+    /// [`open`](crate::open) tries once, so the caller must wait and retry.
     #[error("the file {} is locked by another process", file.display())]
     Locked {
-        /// The file.
+        /// The locked file.
         file: PathBuf,
     },
-    /// The file holds bytes that no writer leaves behind.
+    /// The file contains bytes that no correct writer produces.
     #[error("{} is corrupted at offset {offset}: expected {expected}, found {found}", file.display())]
     Corrupted {
-        /// The file.
+        /// The corrupt file.
         file: PathBuf,
-        /// Where, in bytes from the start of the file.
+        /// The byte offset in the file.
         offset: u64,
-        /// What the format asks for.
+        /// A description of what the format requires.
         expected: Cow<'static, str>,
-        /// What is there.
+        /// A description of what was found.
         found: String,
     },
-    /// An earlier write or sync failed, or a prepared commit was never finished: nothing is known
-    /// of the writer's state.
+    /// An earlier write or sync failed, or a prepared commit was never finished, so the writer's
+    /// state is unknown.
     #[error("the writer failed before and takes nothing more")]
     Poisoned,
     /// There is no such bucket.
     #[error("bucket {0:?} not found")]
     BucketNotFound(String),
-    /// A key or bucket name has no bytes, or more than [`KEY_BYTES_MAX`](crate::KEY_BYTES_MAX).
+    /// A key or bucket name is empty or longer than [`KEY_BYTES_MAX`](crate::KEY_BYTES_MAX).
     #[error("a key of {0} bytes cannot be stored")]
     KeySize(usize),
     /// A value has more than [`VALUE_BYTES_MAX`](crate::VALUE_BYTES_MAX) bytes.
     #[error("a value of {0} bytes cannot be stored")]
     ValueSize(usize),
-    /// [`Options::page_size`](crate::Options::page_size) is no power of two that the format knows.
+    /// [`Options::page_size`](crate::Options::page_size) is not a supported power of two.
     #[error("{0} is no page size")]
     PageSize(usize),
 }
 
 impl Error {
-    /// Whether the file is damaged, and reading it again would not help.
+    /// Whether the file is corrupt, so that a retry cannot help.
     #[must_use]
     pub const fn is_damage(&self) -> bool {
         matches!(self, Self::Corrupted { .. })
     }
 
-    /// Whether the system did not give what is in the file: it may the next time.
+    /// Whether reading the file failed with an OS error. A retry may succeed.
     #[must_use]
     pub fn is_unreadable(&self) -> bool {
         matches!(self, Self::Io { action, .. } if *action == "read")
     }
 
     /// Whether the disk is full.
-    pub(crate) fn is_for_want_of_room(&self) -> bool {
+    pub(crate) fn is_disk_full(&self) -> bool {
         use io::ErrorKind::{QuotaExceeded, StorageFull};
         matches!(self, Self::Io { source, .. } if matches!(source.kind(), StorageFull | QuotaExceeded))
     }
 
-    /// The error of a system call on a file.
+    /// Wraps the OS error of an action on a file.
     pub(crate) fn io(file: &Path, action: &'static str, source: io::Error) -> Self {
         Self::Io { file: file.to_path_buf(), action, source }
     }
 
-    /// The error of a bucket that is not there.
+    /// The error for a missing bucket.
     pub(crate) fn no_bucket(name: &[u8]) -> Self {
         Self::BucketNotFound(String::from_utf8_lossy(name).into_owned())
     }
 }
 
-/// Damage inside a page, before it is known where the page lies.
+/// Corruption inside a page, not yet associated with a file offset.
 #[derive(Debug)]
 pub(crate) struct Fault {
     /// Bytes from the start of the page.
@@ -110,7 +109,7 @@ impl Fault {
         Self { offset, expected: expected.into(), found: found.to_string() }
     }
 
-    /// The error for a page that starts at an offset of a file.
+    /// Converts the fault into an error, given the page's offset in the file.
     pub(crate) fn at(self, file: &Path, page_offset: u64) -> Error {
         Error::Corrupted {
             file: file.to_path_buf(),

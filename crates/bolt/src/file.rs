@@ -1,9 +1,10 @@
-//! An open file as a row of pages, shared by its writer and its views.
+//! An open file as an array of pages, shared by its writer and its views.
 //!
-//! Knows the page cache and which transactions are still being read, not what the pages mean.
+//! Owns the page cache and the set of transactions still being read. It does not interpret the
+//! trees.
 //!
-//! Invariants: a page below a view's high-water mark that the view can reach never changes while
-//! the view is in [`PageFile::live`].
+//! Invariant: a page that a view can reach below its high-water mark never changes while the view
+//! is in [`PageFile::live`].
 
 use std::collections::BTreeSet;
 use std::io::IoSlice;
@@ -14,26 +15,25 @@ use bytes::Bytes;
 
 use crate::cache::Cache;
 use crate::error::{Error, Fault, Result};
-use crate::found::Found;
 use crate::page::{Header, Page, PageId, Txid};
-use crate::sums::Sums;
+use crate::page_checksums::PageChecksums;
+use crate::raw_file::RawFile;
 
-/// The file and what is remembered of it.
+/// An open file with its page cache, live views and checksums.
 pub(crate) struct PageFile {
     file: Arc<dyn env::File>,
     path: PathBuf,
     page_size: usize,
     cache: Cache,
     live: Mutex<BTreeSet<Txid>>,
-    sums: Option<Sums>,
-    /// The first page that was found to have other bytes than were written: the file answers nothing
-    /// any more.
-    damage: OnceLock<Damage>,
+    sums: Option<PageChecksums>,
+    /// The first checksum mismatch. Once it is set, page loads fail.
+    corruption: OnceLock<Mismatch>,
 }
 
-/// A page that does not have its checksum.
+/// A page whose checksum does not match.
 #[derive(Clone, Copy, Debug)]
-struct Damage {
+struct Mismatch {
     page: PageId,
     expected: u32,
     found: u32,
@@ -45,19 +45,19 @@ impl PageFile {
         path: PathBuf,
         page_size: usize,
         cache_bytes: usize,
-        sums: Option<Sums>,
+        sums: Option<PageChecksums>,
     ) -> Self {
-        let (cache, damage) = (Cache::new(cache_bytes), OnceLock::new());
-        Self { file, path, page_size, cache, live: Mutex::default(), sums, damage }
+        let (cache, corruption) = (Cache::new(cache_bytes), OnceLock::new());
+        Self { file, path, page_size, cache, live: Mutex::default(), sums, corruption }
     }
 
-    pub(crate) const fn sums(&self) -> Option<&Sums> {
+    pub(crate) const fn sums(&self) -> Option<&PageChecksums> {
         self.sums.as_ref()
     }
 
-    /// As whoever opened it now would find it.
-    pub(crate) fn found(&self) -> Result<Found<'_>> {
-        Found::of(&*self.file, &self.path)
+    /// Reads the meta pages from the file, as a fresh open would.
+    pub(crate) fn raw(&self) -> Result<RawFile<'_>> {
+        RawFile::of(&*self.file, &self.path)
     }
 
     pub(crate) const fn page_size(&self) -> usize {
@@ -72,9 +72,9 @@ impl PageFile {
         &self.cache
     }
 
-    /// The transactions that some view shows.
+    /// The transaction IDs of the live views.
     pub(crate) fn live(&self) -> MutexGuard<'_, BTreeSet<Txid>> {
-        // The set is never left half changed.
+        // A panic cannot leave the set inconsistent.
         self.live.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -82,14 +82,14 @@ impl PageFile {
         id.0 * self.page_size as u64
     }
 
-    /// The error for damage inside a page.
-    pub(crate) fn damaged(&self, id: PageId, fault: Fault) -> Error {
+    /// The error for corruption inside a page.
+    pub(crate) fn corrupted(&self, id: PageId, fault: Fault) -> Error {
         fault.at(&self.path, id.0.saturating_mul(self.page_size as u64))
     }
 
-    /// The tree page with an id, from the cache or the file.
+    /// Loads a tree page through the cache.
     pub(crate) fn load(&self, id: PageId, high_water: u64) -> Result<Arc<Page>> {
-        self.check_sound()?;
+        self.check_not_corrupt()?;
         if let Some(page) = self.cache.get(id) {
             return Ok(page);
         }
@@ -98,7 +98,7 @@ impl PageFile {
         Ok(page)
     }
 
-    /// The tree page with an id, past the cache except that a page in it is taken from there.
+    /// Loads a tree page, using the cache if the page is there but not adding it.
     pub(crate) fn load_once(&self, id: PageId, high_water: u64) -> Result<Arc<Page>> {
         match self.cache.get(id) {
             Some(page) => Ok(page),
@@ -106,24 +106,24 @@ impl PageFile {
         }
     }
 
-    /// The tree page with an id, from the file.
+    /// Reads a tree page from the file.
     pub(crate) fn read(&self, id: PageId, high_water: u64) -> Result<Page> {
         let bytes = self.read_run(id, high_water)?;
-        Page::parse(bytes, id).map_err(|fault| self.damaged(id, fault))
+        Page::parse(bytes, id).map_err(|fault| self.corrupted(id, fault))
     }
 
-    /// A page of any kind with its overflow pages.
+    /// Reads a page of any kind, with its overflow pages.
     pub(crate) fn read_run(&self, id: PageId, high_water: u64) -> Result<Bytes> {
         self.check_inside(id, 1, high_water)?;
         let mut first = vec![0; self.page_size];
         self.read_bytes(id, self.offset(id), &mut first)?;
-        self.check_sums(id, &first)?;
+        self.verify_checksums(id, &first)?;
         self.complete_run(first.into(), id, high_water)
     }
 
-    /// Adds the overflow pages to a page's first bytes.
+    /// Reads the overflow pages that follow the page `first` and returns the whole run.
     pub(crate) fn complete_run(&self, first: Bytes, id: PageId, high_water: u64) -> Result<Bytes> {
-        let header = Header::parse(&first, id).map_err(|fault| self.damaged(id, fault))?;
+        let header = Header::parse(&first, id).map_err(|fault| self.corrupted(id, fault))?;
         if header.overflow == 0 {
             return Ok(first);
         }
@@ -134,58 +134,60 @@ impl PageFile {
         run.resize(pages as usize * self.page_size, 0);
         let rest = self.offset(id) + self.page_size as u64;
         self.read_bytes(id, rest, &mut run[self.page_size..])?;
-        self.check_sums(PageId(id.0 + 1), &run[self.page_size..])?;
+        self.verify_checksums(PageId(id.0 + 1), &run[self.page_size..])?;
         Ok(run.into())
     }
 
-    /// Whether a page was found damaged.
+    /// Whether a checksum mismatch was detected.
     pub(crate) fn is_damaged(&self) -> bool {
-        self.damage.get().is_some()
+        self.corruption.get().is_some()
     }
 
-    /// Refuses everything once a page was found damaged.
-    fn check_sound(&self) -> Result<()> {
-        let Some(Damage { page, expected, found }) = self.damage.get() else { return Ok(()) };
+    /// Fails if a checksum mismatch was detected.
+    fn check_not_corrupt(&self) -> Result<()> {
+        let Some(Mismatch { page, expected, found }) = self.corruption.get() else { return Ok(()) };
         let expected = format!("a page with checksum {expected:08x}");
-        Err(self.damaged(*page, Fault::new(0, expected, format!("{found:08x}"))))
+        Err(self.corrupted(*page, Fault::new(0, expected, format!("{found:08x}"))))
     }
 
-    /// Compares pages that somebody reaches with what was written.
-    pub(crate) fn check_sums(&self, first: PageId, bytes: &[u8]) -> Result<()> {
+    /// Verifies the checksums of reachable pages, and remembers the first mismatch.
+    pub(crate) fn verify_checksums(&self, first: PageId, bytes: &[u8]) -> Result<()> {
         let mismatch = self.sums.as_ref().and_then(|sums| sums.mismatch(first.0, bytes));
         if let Some((page, expected, found)) = mismatch {
-            let damage = Damage { page: PageId(page), expected, found };
-            self.damage.get_or_init(|| damage);
+            let corruption = Mismatch { page: PageId(page), expected, found };
+            self.corruption.get_or_init(|| corruption);
         }
-        self.check_sound()
+        self.check_not_corrupt()
     }
 
-    /// Lets pages be read from the disk the next time.
+    /// Evicts pages from the OS page cache, so that the next read goes to the disk.
     pub(crate) fn forget_cached(&self, first: PageId, len: u64) {
         self.file.forget_cached(self.offset(first), len);
     }
 
-    /// Reads pages that may be free, or are perhaps being written, and compares them with what was.
+    /// Reads pages that may be free or concurrently written. Verifies their checksums once the free
+    /// pages are known.
     pub(crate) fn read_any(&self, first: PageId, bytes: &mut [u8]) -> Result<()> {
-        let _still = self.sums.as_ref().map(Sums::still);
+        let _guard = self.sums.as_ref().map(PageChecksums::block_writes);
         self.read_bytes(first, self.offset(first), bytes)?;
-        if self.sums.as_ref().is_some_and(Sums::is_settled) {
-            return self.check_sums(first, bytes);
+        if self.sums.as_ref().is_some_and(PageChecksums::knows_free_pages) {
+            return self.verify_checksums(first, bytes);
         }
         Ok(())
     }
 
-    /// The high-water mark bounds every run, and with it every allocation, by the file's size.
+    /// Checks that a run lies below the high-water mark, which bounds every allocation by the file
+    /// size.
     fn check_inside(&self, id: PageId, pages: u64, high_water: u64) -> Result<()> {
         if id.0 < 2 || id.0.checked_add(pages).is_none_or(|end| end > high_water) {
             let expected = format!("pages from 2 up to {high_water}");
             let found = format!("{pages} pages from {id}");
-            return Err(self.damaged(id, Fault::new(12, expected, found)));
+            return Err(self.corrupted(id, Fault::new(12, expected, found)));
         }
         Ok(())
     }
 
-    /// Fills the buffer from an offset; a file that ends before is damaged.
+    /// Fills the buffer from an offset. A short read is reported as corruption.
     pub(crate) fn read_bytes(&self, id: PageId, offset: u64, buffer: &mut [u8]) -> Result<()> {
         let read = self
             .file
@@ -198,7 +200,7 @@ impl PageFile {
         Ok(())
     }
 
-    /// Writes buffers that lie one behind the other from a page on.
+    /// Writes buffers contiguously, starting at page `id`.
     pub(crate) fn write(&self, id: PageId, buffers: &[IoSlice<'_>]) -> Result<()> {
         let write = || self.file.write_vectored_at(buffers, self.offset(id));
         let written = match &self.sums {
@@ -213,7 +215,7 @@ impl PageFile {
         self.file.sync_data().map_err(|source| Error::io(&self.path, "sync", source))
     }
 
-    /// Grows the file to `wanted` bytes, or where that fails to the `needed` ones.
+    /// Grows the file to `wanted` bytes, or to `needed` bytes if that fails.
     pub(crate) fn grow(&self, needed: u64, wanted: u64) -> Result<()> {
         let grown = self.file.set_len(wanted).or_else(|_| self.file.set_len(needed));
         grown.map_err(|source| Error::io(&self.path, "grow", source))

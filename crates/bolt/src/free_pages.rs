@@ -1,28 +1,30 @@
-//! Finding the pages that nothing uses.
+//! Computes the free pages of a file.
 //!
-//! etcd's files do not write their free pages down (`NoFreelistSync`); every page below the
-//! high-water mark that no tree reaches is free. A list that another program wrote is read for the
-//! check only: the walk is the stronger source, and heals what such a list has lost.
+//! etcd does not persist the freelist (`NoFreelistSync`): every page below the high-water mark that
+//! no tree reaches is free. A freelist persisted by another program is read only for the
+//! consistency check. Walking the trees is more reliable, and recovers pages that such a list has
+//! leaked.
 //!
-//! Invariant: a page met twice on the walk is damage, so that no page is ever free and in use.
+//! Invariant: a page reached twice during the walk is corruption, so no page is ever both free and
+//! in use.
 
 use crate::bitmap::Bitmap;
 use crate::error::{Error, Fault, Result};
 use crate::file::PageFile;
 use crate::freelist::Freelist;
 use crate::page::{HEADER_BYTES, Header, Kind, PageId, u64_at};
+use crate::scan::{Footprint, LeafScan, Run, referenced_twice};
 use crate::spans::Spans;
-use crate::sweep::{Footprint, Run, Sweep, met_twice};
 use crate::view::View;
 use crate::writer::Writer;
 
 impl Writer {
-    /// Finds the free pages of a file just opened, by a walk over all buckets whose footprint was
-    /// not [learned](Self::learn). The first commit does it where nobody did before; later calls
+    /// Computes the free pages of a newly opened file by walking every bucket whose footprint was
+    /// not [supplied](Self::learn). The first commit does this if it has not been done; later calls
     /// do nothing.
     ///
     /// # Errors
-    /// When the file cannot be read or is damaged; it can be tried again.
+    /// If the file cannot be read or is corrupt. The call can be retried.
     pub fn find_free_pages(&mut self) -> Result<()> {
         find(self)
     }
@@ -40,7 +42,7 @@ pub(crate) fn find(writer: &mut Writer) -> Result<()> {
     }
     writer.view.set_free_pages(free.pages());
     if let Some(sums) = writer.file.sums() {
-        sums.settle(free.iter());
+        sums.set_free_pages(free.iter());
     }
     writer.freelist = Some(Freelist::new(free));
     writer.footprints = Vec::new();
@@ -50,30 +52,30 @@ pub(crate) fn find(writer: &mut Writer) -> Result<()> {
 /// All pages that a state uses.
 fn used_pages(view: &View, footprints: &[Footprint]) -> Result<Bitmap> {
     let mut used = Footprint::new(view);
-    used.pages.add(PageId(0), 2).map_err(|page| met_twice(view, page))?;
+    used.pages.add(PageId(0), 2).map_err(|page| referenced_twice(view, page))?;
     if let Some(list) = persisted_list(view)? {
         used.add(view, list.run)?;
     }
-    add_tree(&mut used, view, Sweep::of_root(view)?)?;
+    add_tree(&mut used, view, LeafScan::of_root(view)?)?;
     for name in view.bucket_names() {
         match footprints.iter().find(|footprint| footprint.bucket == name[..]) {
             Some(known) => {
-                used.pages.add_all(&known.pages).map_err(|page| met_twice(view, page))?;
+                used.pages.add_all(&known.pages).map_err(|page| referenced_twice(view, page))?;
             }
-            None => add_tree(&mut used, view, Sweep::of_bucket(view, name)?)?,
+            None => add_tree(&mut used, view, LeafScan::of_bucket(view, name)?)?,
         }
     }
     Ok(used.pages)
 }
 
-fn add_tree(used: &mut Footprint, view: &View, mut sweep: Sweep) -> Result<()> {
-    while let Some(leaf) = sweep.next()? {
+fn add_tree(used: &mut Footprint, view: &View, mut scan: LeafScan) -> Result<()> {
+    while let Some(leaf) = scan.next()? {
         used.add(view, leaf.run())?;
     }
-    used.add_branches(view, &sweep)
+    used.add_branches(view, &scan)
 }
 
-/// Forgets what is known of pages that nothing reaches any more: what becomes of them harms nobody.
+/// Drops the checksums of newly freed pages, because corruption in them is harmless.
 pub(crate) fn forget_released(file: &PageFile, freelist: &mut Freelist) {
     let released = freelist.take_released();
     if let Some(sums) = file.sums() {
@@ -81,13 +83,13 @@ pub(crate) fn forget_released(file: &PageFile, freelist: &mut Freelist) {
     }
 }
 
-/// The error for a page that became free while it was.
+/// The error for a page that is freed twice.
 pub(crate) fn freed_twice(view: &View, page: PageId) -> Error {
     let found = "one that is free already";
-    view.file().damaged(page, Fault::new(0, "a page in use", found))
+    view.file().corrupted(page, Fault::new(0, "a page in use", found))
 }
 
-/// A list of free pages that is part of a file.
+/// A freelist that is persisted in the file.
 #[derive(Debug)]
 pub(crate) struct PersistedList {
     /// The pages of the list itself.
@@ -95,24 +97,24 @@ pub(crate) struct PersistedList {
     pub(crate) free: Vec<PageId>,
 }
 
-/// Reads the list, in either encoding; `None` when the file has none.
+/// Reads the persisted freelist in either encoding; returns `None` if the file has none.
 pub(crate) fn persisted_list(view: &View) -> Result<Option<PersistedList>> {
     let Some(id) = view.meta().freelist else { return Ok(None) };
     let bytes = view.file().read_run(id, view.meta().high_water)?;
-    let damaged = |fault| view.file().damaged(id, fault);
-    let header = Header::parse(&bytes, id).map_err(damaged)?;
+    let corrupted = |fault| view.file().corrupted(id, fault);
+    let header = Header::parse(&bytes, id).map_err(corrupted)?;
     if header.kind != Kind::Freelist {
         let found = format!("{:?}", header.kind);
-        return Err(damaged(Fault::new(8, "a freelist page", found)));
+        return Err(corrupted(Fault::new(8, "a freelist page", found)));
     }
-    // A count of 0xFFFF stands for a longer one, which is then the first number.
+    // A count of 0xFFFF means that the real count is stored in the first element.
     let (start, count) = match header.count {
         u16::MAX => (HEADER_BYTES + 8, u64_at(&bytes, HEADER_BYTES)),
         count => (HEADER_BYTES, u64::from(count)),
     };
     let room = (bytes.len() - start) as u64 / 8;
     if count > room {
-        return Err(damaged(Fault::new(10, format!("at most {room} free pages"), count)));
+        return Err(corrupted(Fault::new(10, format!("at most {room} free pages"), count)));
     }
     let free = bytes[start..start + count as usize * 8].chunks_exact(8);
     let free = free.map(|word| PageId(u64_at(word, 0))).collect();

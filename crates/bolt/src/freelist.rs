@@ -1,32 +1,32 @@
-//! Which pages the next commit may write over.
+//! The freelist: the pages that the next commit may overwrite.
 //!
-//! A page allocated by transaction A and freed by F is seen by the views of A to F - 1. It is free
-//! again when none of those is left, even while an older view lives: bbolt keeps such pages for as
-//! long as any older reader (design: backend contract). Knows page numbers only.
+//! A page allocated by transaction A and freed by F is visible to the views of A to F - 1. It
+//! becomes reusable when none of those views is left, even if an older view is still live; bbolt
+//! holds such pages until all older readers finish. This module handles only page IDs.
 //!
 //! Invariants: a page is in at most one of `free`, `held` and the tree of the newest state; every
-//! held run is filed under a view that sees it, the newest such one when it was filed.
+//! held run is stored under the newest view that could see it when it was stored.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
 
 use crate::page::{PageId, Txid};
+use crate::scan::Run;
 use crate::spans::Spans;
-use crate::sweep::Run;
 
-/// Free pages, and freed ones that views still see.
+/// Free pages, and freed pages that are still visible to views.
 #[derive(Debug)]
 pub(crate) struct Freelist {
     free: Spans,
-    /// What became free since somebody last took this.
+    /// The runs that became free since the last call of `take_released`.
     released: Vec<Range<u64>>,
-    /// By the view that keeps them.
+    /// Freed runs, by the view that holds them.
     held: BTreeMap<Txid, Vec<Held>>,
     held_pages: u64,
-    /// Who allocated a run, by its first page; a page that is not here is older than all views.
-    /// Only looked up, never iterated.
+    /// The transaction that allocated each run, by its first page. A run that is missing is older
+    /// than all views. Only looked up, never iterated.
     allocated: HashMap<PageId, Txid>,
-    /// The same by transaction, to forget what has become older than all views.
+    /// The inverse of `allocated`, used to prune allocations that are older than all views.
     allocated_by: BTreeMap<Txid, Vec<PageId>>,
 }
 
@@ -49,7 +49,7 @@ impl Held {
 }
 
 impl Freelist {
-    /// The list of a file whose free pages are known and which has one view.
+    /// Creates the freelist of a file that has a single view.
     pub(crate) fn new(free: Spans) -> Self {
         Self {
             free,
@@ -61,25 +61,25 @@ impl Freelist {
         }
     }
 
-    /// Pages that can be taken now.
+    /// The number of pages available for allocation.
     pub(crate) const fn free_pages(&self) -> u64 {
         self.free.pages()
     }
 
-    /// Takes consecutive pages, if there are as many.
+    /// Allocates `pages` consecutive pages, if possible.
     pub(crate) fn take(&mut self, pages: u64) -> Option<PageId> {
         self.free.take(pages)
     }
 
-    /// Puts pages back that were taken and not used.
+    /// Returns pages that were allocated but not used.
     ///
     /// # Errors
-    /// A page that is free already.
+    /// A page that is already free.
     pub(crate) fn give_back(&mut self, run: Run) -> Result<(), PageId> {
         self.free.add(run.start.0..run.start.0 + run.pages)
     }
 
-    /// The pages that nothing reaches any more since the last call.
+    /// The runs that became free since the last call.
     pub(crate) fn take_released(&mut self) -> Vec<Range<u64>> {
         std::mem::take(&mut self.released)
     }
@@ -93,7 +93,7 @@ impl Freelist {
     /// Takes back the runs that a committed transaction made unreachable.
     ///
     /// # Errors
-    /// A page that is free already.
+    /// A page that is already free.
     pub(crate) fn freed(
         &mut self,
         by: Txid,
@@ -102,30 +102,30 @@ impl Freelist {
     ) -> Result<(), PageId> {
         for run in runs {
             let allocated = self.allocated.remove(&run.start).unwrap_or(Txid(0));
-            self.file(Held { run, allocated, freed: by }, live)?;
+            self.hold_or_free(Held { run, allocated, freed: by }, live)?;
         }
         Ok(())
     }
 
-    /// Frees what no view sees any more.
+    /// Frees the held runs that no live view can see.
     ///
     /// # Errors
-    /// A page that is free already.
+    /// A page that is already free.
     pub(crate) fn release(&mut self, live: &BTreeSet<Txid>) -> Result<(), PageId> {
         let gone: Vec<Txid> =
             self.held.keys().filter(|view| !live.contains(view)).copied().collect();
         for view in gone {
             for held in self.held.remove(&view).unwrap_or_default() {
                 self.held_pages -= held.run.pages;
-                self.file(held, live)?;
+                self.hold_or_free(held, live)?;
             }
         }
         self.forget_allocations(live);
         Ok(())
     }
 
-    /// Puts a run under the view that keeps it, or among the free ones.
-    fn file(&mut self, held: Held, live: &BTreeSet<Txid>) -> Result<(), PageId> {
+    /// Stores a run under the view that holds it, or frees it if there is none.
+    fn hold_or_free(&mut self, held: Held, live: &BTreeSet<Txid>) -> Result<(), PageId> {
         match held.holder(live) {
             Some(view) => {
                 self.held_pages += held.run.pages;
@@ -140,8 +140,8 @@ impl Freelist {
         }
     }
 
-    /// What was allocated no later than the oldest view is seen by it: for such a run any older
-    /// transaction stands as well.
+    /// Prunes allocations made no later than the oldest view. For such a run, any older transaction
+    /// ID gives the same result.
     fn forget_allocations(&mut self, live: &BTreeSet<Txid>) {
         let Some(oldest) = live.first() else { return };
         while let Some(entry) = self.allocated_by.first_entry() {
@@ -164,9 +164,9 @@ impl Freelist {
         self.held_pages
     }
 
-    /// Runs for the allocating transaction of which something is remembered.
+    /// The number of runs whose allocating transaction is tracked.
     #[cfg(test)]
-    pub(crate) fn remembered(&self) -> usize {
+    pub(crate) fn tracked_allocations(&self) -> usize {
         self.allocated.len()
     }
 
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_freed_page_waits_for_the_views_that_see_it() {
+    fn freed_page_is_held_while_a_view_can_see_it() {
         let mut list = Freelist::new(Spans::default());
         list.freed(Txid(5), vec![run(10, 2)], &live(&[2, 4, 5])).unwrap();
         list.release(&live(&[2, 5])).unwrap();
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_that_came_and_went_between_two_views_is_free() {
+    fn page_allocated_and_freed_between_two_views_is_reusable() {
         let mut list = Freelist::new(Spans::default());
         list.allocated(Txid(7), vec![PageId(10)]);
         list.release(&live(&[2, 7])).unwrap();
@@ -218,7 +218,7 @@ mod tests {
         for txid in 3..50 {
             list.allocated(Txid(txid), vec![PageId(txid), PageId(txid + 100)]);
             list.release(&live(&[txid - 1, txid])).unwrap();
-            assert!(list.remembered() <= 4, "{}", list.remembered());
+            assert!(list.tracked_allocations() <= 4, "{}", list.tracked_allocations());
         }
     }
 

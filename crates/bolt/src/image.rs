@@ -1,9 +1,9 @@
-//! A consistent copy of the file, read while others write it.
+//! A consistent copy of the file, readable while commits continue.
 //!
-//! The two meta pages are made up: page 0 with the view's transaction, page 1 with the one before,
-//! so that any reader starts at the view's state (bbolt `Tx.WriteTo`, spec/snap.md 4.5). The rest is
-//! read as it is: pages of the view don't change while it lives, and what the others hold then no
-//! reader of the copy can reach.
+//! The two meta pages are synthesized: page 0 has the view's transaction ID and page 1 the previous
+//! one, so that any reader opens the view's state (bbolt `Tx.WriteTo`, docs/formats/snapshot.md).
+//! The other pages are copied as they are: the view's pages do not change while it is live, and the
+//! rest are unreachable in the copy.
 //!
 //! Invariant: `position <= len == high water * page size`.
 
@@ -12,13 +12,13 @@ use crate::meta::Meta;
 use crate::page::{PageId, Txid};
 use crate::view::View;
 
-/// How much is read at once.
+/// The size of one read.
 const BLOCK_BYTES: usize = 256 << 10;
 
-/// The bytes of a consistent copy, in order. Made by [`View::image`]; holds the view.
+/// A sequential reader of a consistent copy. Created by [`View::image`]; keeps the view alive.
 pub struct Image {
     view: View,
-    /// Whole pages, the made-up ones at first, and where they begin.
+    /// The buffered pages, initially the synthesized meta pages. They start at offset `block_at`.
     block: Vec<u8>,
     block_at: u64,
     position: u64,
@@ -32,13 +32,13 @@ impl Image {
         Self { view, block: metas, block_at: 0, position: 0 }
     }
 
-    /// How many bytes there are in all: [`View::size_bytes`].
+    /// The total size in bytes, equal to [`View::size_bytes`].
     #[must_use]
     pub fn len(&self) -> u64 {
         self.view.size_bytes()
     }
 
-    /// Never: a file has at least its meta pages.
+    /// Always `false`: a file has at least its meta pages.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
@@ -50,20 +50,21 @@ impl Image {
         self.len() - self.position
     }
 
-    /// Goes on from another byte. The made-up meta pages are given out only before any others.
+    /// Moves to a byte offset. The synthesized meta pages are returned only if no later page has
+    /// been read yet.
     ///
     /// # Panics
-    /// Behind the end.
+    /// If `position` is beyond the end.
     pub fn seek(&mut self, position: u64) {
         assert!(position <= self.len(), "byte {position} of {}", self.len());
         self.position = position;
     }
 
-    /// Fills the buffer with the next bytes and returns how many: fewer than asked for only where a
-    /// block of pages and the copy end, 0 behind it.
+    /// Reads the next bytes and returns their number. A read is short only at the end of a block or
+    /// of the copy, and returns 0 after the end.
     ///
     /// # Errors
-    /// When the file cannot be read, is damaged or ends too early.
+    /// If the file cannot be read, is corrupt or is too short.
     pub fn read(&mut self, buffer: &mut [u8]) -> Result<usize> {
         let is_here =
             |at: u64| (self.block_at..self.block_at + self.block.len() as u64).contains(&at);
@@ -77,7 +78,7 @@ impl Image {
         Ok(count)
     }
 
-    /// Reads the pages from that of the position on; none at the end.
+    /// Buffers the block that starts with the page at `position`; empty at the end.
     fn next_block(&mut self) -> Result<()> {
         let file = self.view.file();
         let page_size = file.page_size() as u64;
@@ -89,7 +90,7 @@ impl Image {
         if bytes == 0 {
             return Ok(());
         }
-        // After an error nothing of it may be given out.
+        // Discard the block after an error, so that none of it is returned.
         file.read_any(PageId(first), &mut self.block).inspect_err(|_| self.block.clear())
     }
 }

@@ -1,15 +1,16 @@
-//! The file format of bbolt, read and written by an engine of our own.
+//! A storage engine that reads and writes bbolt's file format.
 //!
-//! A file is a copy-on-write B+tree of buckets. One [`Writer`] changes it, any number of [`View`]s
-//! read committed states of it, each stable for as long as it lives. Go's etcd opens what this
-//! crate writes and the other way round (format version 2, spec/backend-bbolt.md).
+//! A file is a copy-on-write B+tree of buckets. One [`Writer`] modifies it, and any number of
+//! [`View`]s read committed states, each stable for its lifetime. Go etcd opens the files that this
+//! crate writes, and vice versa (format version 2, docs/formats/bbolt.md).
 //!
-//! Knows no bucket and no value of etcd's, no thread and no clock; touches files through
-//! [`env::Disk`] only. Pages are read, not mapped, into a cache bounded in bytes.
+//! The crate is independent of etcd's schema, uses no threads or clocks, and accesses files only
+//! through [`env::Disk`]. Pages are not memory-mapped but read into a cache that is bounded in
+//! bytes.
 //!
-//! Invariants: no page that a live view or the newest committed state reaches is written over; a
-//! meta page is written after everything it names is durable; bytes from the file never panic,
-//! never send a reader in circles and never cost more memory than the file is long.
+//! Invariants: no page reachable from a live view or the newest committed state is overwritten; a
+//! meta page is written only after everything it references is durable; no file content can cause a
+//! panic, an infinite loop, or an allocation larger than the file.
 //!
 //! ```
 //! # fn main() -> bolt::Result<()> {
@@ -33,14 +34,15 @@ mod bitmap;
 mod bucket;
 mod cache;
 mod check;
+mod checksum_swap;
 mod commit;
 mod compaction;
 mod create;
 mod cursor;
+mod deprecated;
 mod descent;
 mod error;
 mod file;
-mod found;
 mod free_pages;
 mod freelist;
 mod image;
@@ -49,25 +51,27 @@ mod node;
 mod open;
 mod options;
 mod page;
-mod settle;
+mod page_checksums;
+mod raw_file;
+mod rebalance;
+mod scan;
 mod spans;
-mod succession;
-mod sums;
-mod sweep;
 mod transaction;
 mod view;
 mod writer;
 
 pub use check::{Problem, check};
+pub use checksum_swap::{discard_checksums, stage_checksums};
 pub use commit::Prepared;
 pub use compaction::{Compaction, Progress, compact_to};
 pub use cursor::{Cursor, Entry};
+#[allow(deprecated)]
+pub use deprecated::announce;
 pub use error::{Error, Result};
 pub use image::Image;
 pub use open::{open, open_read_only};
 pub use options::{CACHE_BYTES_DEFAULT, Checksums, Fill, Options, PAGE_SIZE_DEFAULT, Sync};
 pub use page::{KEY_BYTES_MAX, PageId, Txid, VALUE_BYTES_MAX};
-pub use succession::{announce, discard_checksums};
-pub use sweep::Footprint;
+pub use scan::Footprint;
 pub use view::View;
 pub use writer::Writer;

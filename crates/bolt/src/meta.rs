@@ -1,31 +1,32 @@
-//! The two meta pages: where the newest committed state begins.
+//! The two meta pages, which point to the root of a committed state.
 //!
-//! Knows the 64 bytes of the record and its checksum, not which of two records to trust (that is
-//! `open`). Invariants of a valid meta: `root < high water`, `freelist < high water` or absent.
+//! This module encodes and validates the 64-byte record and its checksum; `raw_file` chooses
+//! between the two records. Invariants of a valid meta: `root < high water`, and `freelist < high
+//! water` or absent.
 
 use crate::error::Fault;
 use crate::page::{HEADER_BYTES, Header, Kind, PageId, Txid, u32_at, u64_at};
 
 const MAGIC: u32 = 0xED0C_DAED;
 const VERSION: u32 = 2;
-/// The freelist page of a file whose free pages are not written down.
+/// The freelist page ID of a file that does not persist its freelist.
 const NO_FREELIST: u64 = u64::MAX;
 /// Bytes of the record, checksum included.
 const RECORD_BYTES: usize = 64;
-/// Bytes at the start of a meta page that matter.
+/// The number of significant bytes at the start of a meta page.
 pub(crate) const META_BYTES: usize = HEADER_BYTES + RECORD_BYTES;
-/// The smallest and the largest page size that bbolt looks for.
+/// The page sizes that bbolt probes for.
 pub(crate) const PAGE_SIZES: std::ops::RangeInclusive<usize> = 1024..=(1024 << 14);
 
 /// The content of a meta page.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Meta {
     pub(crate) page_size: u32,
-    /// The root of the bucket of buckets.
+    /// The root page of the root bucket, which holds all other buckets.
     pub(crate) root: PageId,
-    /// Sequence of the root bucket; kept as found.
+    /// The sequence of the root bucket, preserved unchanged.
     pub(crate) sequence: u64,
-    /// The page with the list of free pages; `None` when it is to be found by a walk.
+    /// The page of the persisted freelist; `None` if free pages must be found by walking the trees.
     pub(crate) freelist: Option<PageId>,
     /// The first page never allocated.
     pub(crate) high_water: u64,
@@ -40,7 +41,7 @@ fn checksum(bytes: &[u8]) -> u64 {
 }
 
 impl Meta {
-    /// Reads the record of a meta page; `page` has at least [`META_BYTES`].
+    /// Parses a meta page; `page` must have at least [`META_BYTES`] bytes.
     pub(crate) fn parse(page: &[u8]) -> Result<Self, Fault> {
         let body = &page[HEADER_BYTES..META_BYTES];
         if u32_at(body, 0) != MAGIC {
@@ -67,7 +68,7 @@ impl Meta {
         Ok(meta)
     }
 
-    /// Refuses what no writer can mean, checksum or not.
+    /// Rejects values that no writer produces, even if the checksum matches.
     fn check(&self) -> Result<(), Fault> {
         let size = self.page_size as usize;
         if !is_page_size(size) {
@@ -88,22 +89,22 @@ impl Meta {
         Ok(())
     }
 
-    /// The transaction, and the checksum that its meta page has.
-    pub(crate) fn seal(&self) -> (u64, u64) {
+    /// Identifies the state by its transaction ID and its meta page's checksum.
+    pub(crate) fn state_id(&self) -> (u64, u64) {
         (self.txid.0, u64_at(&self.page(), HEADER_BYTES + 56))
     }
 
-    /// The page that this transaction writes.
+    /// The meta page that this transaction writes: 0 or 1.
     pub(crate) const fn page_id(&self) -> PageId {
         PageId(self.txid.0 % 2)
     }
 
-    /// The whole meta page at its position.
+    /// Encodes the meta page for its own page ID.
     pub(crate) fn page(&self) -> Vec<u8> {
         self.page_at(self.page_id())
     }
 
-    /// The whole meta page with a given id.
+    /// Encodes the meta page with the given page ID.
     pub(crate) fn page_at(&self, id: PageId) -> Vec<u8> {
         let mut page = vec![0; self.page_size as usize];
         Header { id, kind: Kind::Meta, count: 0, overflow: 0 }.write(&mut page);
@@ -123,7 +124,7 @@ impl Meta {
     }
 }
 
-/// Whether the format knows pages of this many bytes.
+/// Whether the format supports this page size.
 pub(crate) fn is_page_size(bytes: usize) -> bool {
     bytes.is_power_of_two() && PAGE_SIZES.contains(&bytes)
 }
@@ -149,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_meta_page_reads_back() {
+    fn meta_page_round_trips() {
         for freelist in [None, Some(PageId(2))] {
             let meta = Meta { freelist, ..META };
             assert_eq!(Meta::parse(&meta.page()).unwrap(), meta);
@@ -158,12 +159,12 @@ mod tests {
     }
 
     #[test]
-    fn any_flipped_bit_of_the_record_is_noticed() {
+    fn any_bit_flip_in_the_meta_record_is_detected() {
         let page = META.page();
         for bit in HEADER_BYTES * 8..META_BYTES * 8 {
-            let mut damaged = page.clone();
-            damaged[bit / 8] ^= 1 << (bit % 8);
-            assert!(Meta::parse(&damaged).is_err(), "bit {bit}");
+            let mut corrupted = page.clone();
+            corrupted[bit / 8] ^= 1 << (bit % 8);
+            assert!(Meta::parse(&corrupted).is_err(), "bit {bit}");
         }
     }
 

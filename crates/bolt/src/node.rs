@@ -1,7 +1,7 @@
-//! A node of the tree on its way to pages: how big it is, where it is cut, how it is written.
+//! In-memory tree nodes: their size, how they are split into pages, and their encoding.
 //!
-//! Knows no file. Invariants of what [`encode`] writes: spec/backend-bbolt.md 1.1; a run has one
-//! page, or begins with an entry that does not fit one, or is a branch of few long keys.
+//! This module does no I/O. Invariants: [`Node::encode`] follows docs/formats/bbolt.md; a run is a
+//! single page, or starts with an entry larger than a page, or is a branch with a few long keys.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -11,8 +11,8 @@ use bytes::Bytes;
 use crate::bucket;
 use crate::page::{ELEMENT_BYTES, ELEMENTS_MAX, HEADER_BYTES, Header, Kind, Page, PageId};
 
-/// A run of pages that holds several entries past the fill limit is at most this long: more would
-/// make reading a short value as dear as reading the long one beside it.
+/// The maximum length of a run in which other entries follow an oversized one. In a longer run,
+/// reading a short value would cost as much as reading the large one.
 const SHARED_RUN_PAGES_MAX: usize = 4;
 
 /// A key and value of a leaf.
@@ -23,7 +23,7 @@ pub(crate) struct Item {
     pub(crate) is_bucket: bool,
 }
 
-/// A separator and the page below it.
+/// A separator key and its child page.
 #[derive(Clone, Debug)]
 pub(crate) struct Link {
     pub(crate) key: Bytes,
@@ -38,7 +38,7 @@ pub(crate) enum Node {
 }
 
 impl Node {
-    /// The node that a page holds. Keys and values are slices of the page.
+    /// Builds a node from a page. Keys and values are slices of the page.
     pub(crate) fn of_page(page: &Page) -> Self {
         if page.is_leaf() {
             Self::Leaf((0..page.count()).map(|index| Item::of_page(page, index)).collect())
@@ -86,12 +86,12 @@ impl Node {
         HEADER_BYTES + range.map(|index| self.entry_bytes(index)).sum::<usize>()
     }
 
-    /// Bytes that the node takes in one page, header included.
+    /// The encoded size of the node, including the page header.
     pub(crate) fn bytes(&self) -> usize {
         self.range_bytes(0..self.len())
     }
 
-    /// Puts the entries of the right neighbour behind these. Both are of one kind.
+    /// Appends the entries of the right sibling, which must be of the same kind.
     pub(crate) fn append(&mut self, right: Self) {
         match (self, right) {
             (Self::Leaf(items), Self::Leaf(more)) => items.extend(more),
@@ -100,7 +100,7 @@ impl Node {
         }
     }
 
-    /// Where to cut the node into pages that are filled up to `split_bytes`.
+    /// Splits the node into ranges of entries that fill pages up to `split_bytes`.
     pub(crate) fn pieces(&self, page_size: usize, split_bytes: usize) -> Vec<Range<usize>> {
         if self.bytes() <= page_size && self.len() <= ELEMENTS_MAX {
             return std::iter::once(0..self.len()).collect();
@@ -111,7 +111,7 @@ impl Node {
         for index in 0..self.len() {
             let entry = self.entry_bytes(index);
             let is_full = bytes + entry > split_bytes || index - start >= ELEMENTS_MAX;
-            if is_full && self.may_cut(index - start, bytes, bytes + entry, page_size) {
+            if is_full && self.may_split(index - start, bytes, bytes + entry, page_size) {
                 pieces.push(start..index);
                 start = index;
                 bytes = HEADER_BYTES;
@@ -123,11 +123,11 @@ impl Node {
         pieces
     }
 
-    /// Whether a piece of so many entries and bytes may end before an entry that brings it to
-    /// `with_next` bytes. A branch needs two children, or no level would be smaller than the one
-    /// below; a leaf takes a second entry where its page has room for it, and where it overflows
-    /// the page anyway.
-    fn may_cut(&self, entries: usize, bytes: usize, with_next: usize, page_size: usize) -> bool {
+    /// Whether a piece of `entries` entries and `bytes` bytes may end before an entry that would
+    /// grow it to `with_next` bytes. A branch needs two children, or the levels would not shrink
+    /// towards the root. A leaf takes a second entry if its page has room, or if it overflows the
+    /// page anyway.
+    fn may_split(&self, entries: usize, bytes: usize, with_next: usize, page_size: usize) -> bool {
         match self {
             Self::Branch(_) => entries >= 2,
             Self::Leaf(_) if entries == 1 && bytes > page_size => {
@@ -137,8 +137,8 @@ impl Node {
         }
     }
 
-    /// Spares a last page with little in it where the one before has room, and a last branch with a
-    /// single child always.
+    /// Merges the last piece into the previous one if both fit in a page, or if it is a branch with
+    /// a single child.
     fn join_tail(&self, pieces: &mut Vec<Range<usize>>, page_size: usize) {
         let [.., before, last] = pieces.as_slice() else { return };
         let joined = before.start..last.end;
@@ -155,7 +155,7 @@ impl Node {
         self.range_bytes(piece).div_ceil(page_size)
     }
 
-    /// The pages of a piece that begin at a page id.
+    /// Encodes a piece as a run of pages starting at page `id`.
     pub(crate) fn encode(&self, piece: Range<usize>, id: PageId, page_size: usize) -> Vec<u8> {
         let pages = self.piece_pages(piece.clone(), page_size);
         let mut bytes = Vec::with_capacity(pages * page_size);
@@ -164,7 +164,7 @@ impl Node {
         bytes
     }
 
-    /// The value of the inline bucket that holds this leaf.
+    /// Encodes this leaf as the value of an inline bucket.
     pub(crate) fn encode_inline(&self, sequence: u64) -> Bytes {
         let mut bytes = bucket::header(PageId(0), sequence).to_vec();
         bytes.reserve_exact(self.bytes());
@@ -172,7 +172,7 @@ impl Node {
         bytes.into()
     }
 
-    /// Writes header, elements, keys and values at the end of a buffer.
+    /// Appends the header, elements, keys and values to a buffer.
     fn encode_onto(&self, bytes: &mut Vec<u8>, piece: Range<usize>, id: PageId, pages: usize) {
         let kind = if self.is_leaf() { Kind::Leaf } else { Kind::Branch };
         let count = u16::try_from(piece.len()).expect("a piece has at most 0xFFFE entries");
@@ -194,7 +194,7 @@ impl Node {
         }
     }
 
-    /// The 16 bytes of an element whose key lies `position` bytes behind its start.
+    /// Encodes an element whose key starts `position` bytes after the start of the element.
     fn element(&self, index: usize, position: u32) -> [u8; ELEMENT_BYTES] {
         let mut element = [0; ELEMENT_BYTES];
         let key = (self.key(index).len() as u32).to_le_bytes();
@@ -214,7 +214,7 @@ impl Node {
         element
     }
 
-    /// Whether a bucket with this leaf alone is kept inside its value (spec 1.1).
+    /// Whether a bucket that consists of this leaf is stored inline (docs/formats/bbolt.md).
     pub(crate) fn fits_inline(&self, page_size: usize) -> bool {
         self.is_leaf() && self.bytes() <= page_size / 4 && self.len() <= ELEMENTS_MAX
     }

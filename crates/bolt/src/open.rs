@@ -1,7 +1,7 @@
-//! Opening a file: lock, page size, the newer valid meta page.
+//! Opens a file: takes the lock, detects the page size and selects the newer valid meta page.
 //!
-//! There is no log to replay: a commit that did not come to its end left the older meta page valid,
-//! and that is the whole recovery (spec/backend-bbolt.md 1.2). Knows no trees beyond the root's.
+//! There is no log to replay. An unfinished commit leaves the older meta page valid, and recovery
+//! consists of using it (docs/formats/bbolt.md). Only the root tree is read.
 //!
 //! Invariant of an opened file: `high water * page size <= file size`.
 
@@ -11,26 +11,26 @@ use std::sync::Arc;
 
 use env::{Disk, File, Lock, OpenMode};
 
+use crate::checksum_swap;
 use crate::create::{create, is_unfinished};
 use crate::error::{Error, Fault, Result};
 use crate::file::PageFile;
-use crate::found::Found;
 use crate::meta::{PAGE_SIZES, is_page_size};
 use crate::options::{Checksums, Options, Sync};
 use crate::page::HEADER_BYTES;
-use crate::succession;
-use crate::sums::{Bond, Sums};
+use crate::page_checksums::{ChecksumState, PageChecksums};
+use crate::raw_file::RawFile;
 use crate::view::View;
 use crate::writer::Writer;
 
-/// Opens a file to read and write, or makes it where there is none (or an empty one).
+/// Opens a file for reading and writing, creating it if it is missing or empty.
 ///
-/// Takes the exclusive `flock` that Go's etcd takes, without waiting: on [`Error::Locked`] the
-/// caller tries again later, each time by a new call. Reads two meta pages and the root tree.
+/// Takes the same exclusive `flock` as Go etcd, without blocking: on [`Error::Locked`], the caller
+/// must retry later. Reads the two meta pages and the root tree.
 ///
 /// # Errors
-/// [`Error::Locked`]; [`Error::Corrupted`] when there is no valid meta page, the file is shorter
-/// than its meta page says, or the root tree is damaged; [`Error::PageSize`]; [`Error::Io`].
+/// [`Error::Locked`]; [`Error::Corrupted`] if there is no valid meta page, the file is shorter than
+/// its meta page says, or the root tree is corrupt; [`Error::PageSize`]; [`Error::Io`].
 pub fn open(disk: &dyn Disk, path: &Path, options: &Options) -> Result<(Writer, View)> {
     if !is_page_size(options.page_size) {
         return Err(Error::PageSize(options.page_size));
@@ -42,10 +42,10 @@ pub fn open(disk: &dyn Disk, path: &Path, options: &Options) -> Result<(Writer, 
     Ok((writer, view))
 }
 
-/// Opens an existing file to read. Takes the shared `flock`, without waiting.
+/// Opens an existing file for reading. Takes a shared `flock`, without blocking.
 ///
 /// # Errors
-/// As [`open`]; [`Error::Io`] with `NotFound` when there is no file.
+/// As [`open`]; [`Error::Io`] with `NotFound` if the file does not exist.
 pub fn open_read_only(disk: &dyn Disk, path: &Path, options: &Options) -> Result<View> {
     let failed = |action| move |source| Error::io(path, action, source);
     let file = disk.open(path, OpenMode::Read).map_err(failed("open"))?;
@@ -65,87 +65,95 @@ fn open_or_create(disk: &dyn Disk, path: &Path, options: &Options) -> Result<Arc
     let file = match disk.open(path, OpenMode::Write) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return create_anew(disk, path, options);
+            return create_with_fresh_checksums(disk, path, options);
         }
         Err(error) => return Err(Error::io(path, "open", error)),
     };
     lock(&*file, path, Lock::FlockExclusive)?;
     let unfinished = is_unfinished(&*file, options.page_size);
     if unfinished.map_err(|source| Error::io(path, "read", source))? {
-        return create_anew(disk, path, options);
+        return create_with_fresh_checksums(disk, path, options);
     }
     if options.sync == Sync::Required {
-        settle(&*file).map_err(|source| Error::io(path, "sync", source))?;
+        sync_and_evict_metas(&*file).map_err(|source| Error::io(path, "sync", source))?;
     }
     Ok(file)
 }
 
-/// To the checksums of a file that is gone, an empty one may look like a state before their own.
-fn create_anew(disk: &dyn Disk, path: &Path, options: &Options) -> Result<Arc<dyn File>> {
+/// Creates the file after discarding its predecessor's checksums, which could make the new, empty
+/// file look rolled back.
+fn create_with_fresh_checksums(
+    disk: &dyn Disk,
+    path: &Path,
+    options: &Options,
+) -> Result<Arc<dyn File>> {
     if let Checksums::At(checksums) = &options.checksums {
-        succession::discard_checksums(disk, checksums)?;
+        checksum_swap::discard_checksums(disk, checksums)?;
     }
     create(disk, path, options)
 }
 
-/// Lets the meta pages be read from the disk and not from the system's memory of it.
+/// Syncs the file and evicts the meta pages from the OS page cache, so that they are read from
+/// disk.
 ///
-/// An earlier process may have written one and not lived to sync it, or ended because that failed:
-/// then the system takes it for written, and no later sync writes it. Behind a meta page that the
-/// disk never had, the next commit would use the pages that the older one needs.
-fn settle(file: &dyn File) -> io::Result<()> {
-    // Only what is written can be forgotten.
+/// An earlier process may have written a meta page and crashed before syncing it, or exited because
+/// the sync failed. After a failed sync the kernel marks the page clean, and no later sync writes
+/// it. A commit based on a meta page that never reached the disk would reuse pages that the older
+/// meta page still needs.
+fn sync_and_evict_metas(file: &dyn File) -> io::Result<()> {
+    // Only clean pages can be evicted.
     file.sync_data()?;
     file.forget_cached(0, 2 * *PAGE_SIZES.end() as u64);
     Ok(())
 }
 
-/// Reads the newest state. Checksums are kept where there is a disk to keep them on.
+/// Reads the newest state. Checksums are enabled only if `disk` is given, that is, for a writer.
 fn read(
     file: Arc<dyn File>,
     path: &Path,
     options: &Options,
     disk: Option<&dyn Disk>,
 ) -> Result<View> {
-    let shown = options.reported_path.as_deref().unwrap_or(path);
-    let found = Found::of(&*file, shown)?;
-    let (meta, page_size) = (found.meta, found.meta.page_size as usize);
+    let error_path = options.reported_path.as_deref().unwrap_or(path);
+    let raw = RawFile::of(&*file, error_path)?;
+    let (meta, page_size) = (raw.meta, raw.meta.page_size as usize);
     let sums = match (disk, &options.checksums) {
-        (Some(disk), Checksums::At(beside)) if options.sync == Sync::Required => {
-            succession::settle(disk, path, beside, &found)?;
-            Some(checksums(disk, beside, &found)?)
+        (Some(disk), Checksums::At(side_path)) if options.sync == Sync::Required => {
+            checksum_swap::recover(disk, path, side_path, &raw)?;
+            Some(checksums(disk, side_path, &raw)?)
         }
-        (Some(_), Checksums::InMemory) => Some(Sums::new(page_size)),
+        (Some(_), Checksums::InMemory) => Some(PageChecksums::new(page_size)),
         _ => None,
     };
-    let pages = PageFile::new(file, shown.to_path_buf(), page_size, options.cache_bytes, sums);
+    let pages = PageFile::new(file, error_path.to_path_buf(), page_size, options.cache_bytes, sums);
     View::read(&Arc::new(pages), meta)
 }
 
-/// The checksums at a path, made anew from the pages as far as they are not there.
-fn checksums(disk: &dyn Disk, path: &Path, found: &Found<'_>) -> Result<Sums> {
-    let Found { meta, shown, .. } = found;
-    let (sums, bond) = Sums::open(disk, path, found)?;
+/// Opens the checksum file, and recomputes missing checksums from the pages.
+fn checksums(disk: &dyn Disk, path: &Path, raw: &RawFile<'_>) -> Result<PageChecksums> {
+    let RawFile { meta, error_path, .. } = raw;
+    let (sums, status) = PageChecksums::open(disk, path, raw)?;
     let page_size = u64::from(meta.page_size);
-    let is_foreign = bond == Bond::Foreign;
-    let missing = match bond {
-        Bond::Right { is_whole: true, .. } => return Ok(sums),
-        Bond::Right { missing, .. } => missing,
-        Bond::Foreign => std::iter::once(0..meta.high_water).collect(),
-        Bond::Back(newer) => {
+    let is_stale = status == ChecksumState::Stale;
+    let missing = match status {
+        ChecksumState::Valid { is_intact: true, .. } => return Ok(sums),
+        ChecksumState::Valid { missing, .. } => missing,
+        ChecksumState::Stale => std::iter::once(0..meta.high_water).collect(),
+        ChecksumState::RolledBack(newer) => {
             let expected = format!("the meta page of transaction {newer}");
             let fault = Fault::new(HEADER_BYTES + 48, expected, "an older one");
-            return Err(fault.at(shown, newer % 2 * page_size));
+            return Err(fault.at(error_path, newer % 2 * page_size));
         }
     };
     for pages in missing {
-        found.read(pages, |first, bytes| sums.believe(first, bytes))?;
+        raw.read(pages, |first, bytes| sums.adopt(first, bytes))?;
     }
-    if is_foreign {
-        sums.keep(disk, path, found)?;
+    if is_stale {
+        sums.persist_unless_disk_full(disk, path, raw)?;
     } else {
-        // Without the file, damage that was not met yet would be believed by the next who opens it.
-        sums.store(meta.seal(), meta.seal())?;
+        // Persist them now. Otherwise the next open would accept corruption that has not been
+        // detected yet.
+        sums.store(meta.state_id(), meta.state_id())?;
     }
     Ok(sums)
 }

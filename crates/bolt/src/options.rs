@@ -1,13 +1,13 @@
-//! How a file is opened.
+//! Options for opening a file and filling its pages.
 
 use std::path::PathBuf;
 
-/// The page cache's size when nothing else is asked for: design budget for a million keys.
+/// The default page cache size, budgeted for a million keys.
 pub const CACHE_BYTES_DEFAULT: usize = 32 << 20;
-/// The page size of a new file when nothing else is asked for.
+/// The default page size of a new file.
 pub const PAGE_SIZE_DEFAULT: usize = 4096;
 
-/// Whether commits wait until the device has the bytes.
+/// Whether commits are synced to the device.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Sync {
     /// Every commit survives a power loss.
@@ -17,33 +17,33 @@ pub enum Sync {
     Off,
 }
 
-/// Whether damage to pages that are still well-formed is noticed.
+/// Whether page checksums detect corruption that leaves a page well-formed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub enum Checksums {
-    /// It is not.
+    /// No checksums are kept.
     #[default]
     Off,
-    /// While the file is open, for the pages that were written since.
+    /// Checksums are kept in memory, for the pages written since the file was opened.
     InMemory,
-    /// Always: the checksums are in a file of their own, at this path. Not with [`Sync::Off`]: a
-    /// power loss would make sound pages look damaged.
+    /// Checksums of all pages are persisted in a side file at this path. Ignored with
+    /// [`Sync::Off`], where a power loss would make valid pages look corrupt.
     At(PathBuf),
 }
 
 /// How a file is opened.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Bytes of a page, for a file that is made now; an existing file says it itself. A power of
-    /// two from 1024 to 16 MiB.
+    /// The page size of a new file; an existing file keeps its own. A power of two from 1024 to 16
+    /// MiB.
     pub page_size: usize,
-    /// The most bytes of pages kept in memory, shared by the views and the writer of the file.
+    /// The capacity of the page cache in bytes, shared by the file's views and writer.
     pub cache_bytes: usize,
     /// Whether commits are synced.
     pub sync: Sync,
     /// Whether pages have checksums.
     pub checksums: Checksums,
-    /// The path that errors name, for a file that will be renamed to it; `None`: the path it is
-    /// opened by.
+    /// The path to report in errors, for a file that will be renamed to it. `None` reports the path
+    /// that was opened.
     pub reported_path: Option<PathBuf>,
 }
 
@@ -59,7 +59,8 @@ impl Default for Options {
     }
 }
 
-/// How full pages are made when a node is split: the rest is left for later insertions.
+/// The fill factor: how full pages are left when a node is split. The rest is reserved for later
+/// insertions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Fill {
     percent: u8,
@@ -68,17 +69,18 @@ pub struct Fill {
 impl Fill {
     /// Half full: for keys that arrive in any order (bbolt's default).
     pub const HALF: Self = Self { percent: 50 };
-    /// Nine tenths: for keys that arrive in ascending order, as etcd asks for in bucket `key` and
-    /// when it defragments.
+    /// 90% full: for keys that arrive in ascending order. etcd uses this for the `key` bucket and
+    /// for defragmentation.
     pub const SEQUENTIAL: Self = Self { percent: 90 };
 
-    /// A node is split so that no page has more than this, unless it has one entry.
+    /// The split threshold: after a split, no page is larger than this unless it has a single
+    /// entry.
     pub(crate) const fn split_bytes(self, page_size: usize) -> usize {
         page_size * self.percent as usize / 100
     }
 
-    /// A node that lost keys and has at most this is merged with a neighbour (half of what a split
-    /// leaves, as in bbolt).
+    /// The merge threshold: a node that lost keys and is no larger than this is merged with a
+    /// sibling. It is half the split threshold, as in bbolt.
     pub(crate) const fn merge_bytes(self, page_size: usize) -> usize {
         page_size * self.percent as usize / 200
     }

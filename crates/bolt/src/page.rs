@@ -1,7 +1,7 @@
-//! A page of the tree: its bytes, checked once, then read without further doubt.
+//! Tree pages, validated once when parsed and then read without further checks.
 //!
-//! The layout is spec/backend-bbolt.md 1.1: a 16-byte header, an array of 16-byte elements, then the
-//! keys and values. Knows no file and no cache.
+//! The layout (docs/formats/bbolt.md) is a 16-byte header, an array of 16-byte elements, then the
+//! keys and values. This module does no I/O or caching.
 //!
 //! Invariants of every [`Page`]: `elements end <= key start`, `key start + key + value <= run
 //! length`, `0 < key length <= 32768`, `key(i) < key(i + 1)`.
@@ -14,7 +14,7 @@ use crate::error::Fault;
 
 /// Bytes of a page's header.
 pub(crate) const HEADER_BYTES: usize = 16;
-/// Bytes of an element, of a leaf as of a branch.
+/// The size of a leaf or branch element.
 pub(crate) const ELEMENT_BYTES: usize = 16;
 /// Bytes of the header that every bucket's value starts with: root page and sequence.
 pub(crate) const BUCKET_HEADER_BYTES: usize = 16;
@@ -22,7 +22,7 @@ pub(crate) const BUCKET_HEADER_BYTES: usize = 16;
 pub const KEY_BYTES_MAX: usize = 32_768;
 /// The longest value (bbolt `MaxValueSize`).
 pub const VALUE_BYTES_MAX: usize = (1 << 31) - 2;
-/// The most elements of one page: the count has 16 bits, and 0xFFFF has a meaning of its own.
+/// The maximum number of elements in a page: the count has 16 bits, and 0xFFFF is reserved.
 pub(crate) const ELEMENTS_MAX: usize = 0xFFFE;
 
 /// The number of a page: its offset divided by the page size.
@@ -35,8 +35,8 @@ impl std::fmt::Display for PageId {
     }
 }
 
-/// The number of a transaction. A new file has 0 and 1; each commit takes the next, but that the first
-/// one with checksums skips 2^32.
+/// A transaction ID. A new file has 0 and 1, and each commit takes the next ID, except that the
+/// first commit with checksums adds 2^32.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Txid(pub u64);
 
@@ -46,7 +46,7 @@ impl std::fmt::Display for Txid {
     }
 }
 
-/// What a page is.
+/// The type of a page.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
     Branch,
@@ -82,12 +82,12 @@ pub(crate) struct Header {
     pub(crate) id: PageId,
     pub(crate) kind: Kind,
     pub(crate) count: u16,
-    /// Pages that follow this one and belong to it.
+    /// The number of overflow pages that follow this one.
     pub(crate) overflow: u32,
 }
 
 impl Header {
-    /// Reads the header; `bytes` has at least [`HEADER_BYTES`].
+    /// Parses the header; `bytes` must have at least [`HEADER_BYTES`] bytes.
     pub(crate) fn parse(bytes: &[u8], id: PageId) -> Result<Self, Fault> {
         let found = PageId(u64_at(bytes, 0));
         if found != id {
@@ -100,7 +100,7 @@ impl Header {
         Ok(Self { id, kind, count: u16_at(bytes, 10), overflow: u32_at(bytes, 12) })
     }
 
-    /// Writes the header over the first bytes.
+    /// Writes the header to the start of `bytes`.
     pub(crate) fn write(self, bytes: &mut [u8]) {
         bytes[0..8].copy_from_slice(&self.id.0.to_le_bytes());
         bytes[8..10].copy_from_slice(&self.kind.bits().to_le_bytes());
@@ -125,7 +125,7 @@ pub(crate) fn u64_at(bytes: &[u8], at: usize) -> u64 {
     u64::from_le_bytes(word)
 }
 
-/// A branch or leaf page, whole with its overflow pages, or the page inside an inline bucket.
+/// A branch or leaf page with its overflow pages, or the page of an inline bucket.
 #[derive(Debug)]
 pub(crate) struct Page {
     header: Header,
@@ -134,7 +134,7 @@ pub(crate) struct Page {
 }
 
 impl Page {
-    /// Checks the bytes of the page with this id. `bytes` is the whole run.
+    /// Validates the page `id`. `bytes` is the whole run.
     pub(crate) fn parse(bytes: Bytes, id: PageId) -> Result<Self, Fault> {
         if bytes.len() < HEADER_BYTES {
             let found = format!("{} bytes", bytes.len());
@@ -177,9 +177,9 @@ impl Page {
         Ok(())
     }
 
-    /// Checks an element whose key must start at `free`; returns where its value ends. All writers
-    /// put keys and values behind the elements, one behind the other without a gap: so a wrong
-    /// count of elements or a wrong length shows itself, too.
+    /// Validates an element whose key must start at `free`, and returns the end of its value. All
+    /// writers pack keys and values after the elements without gaps, so this also detects a wrong
+    /// element count or length.
     fn check_element(&self, element: usize, free: u64) -> Result<u64, Fault> {
         let (position, key_bytes, value_bytes) = self.sizes(element);
         let start = element as u64 + position;
@@ -224,17 +224,17 @@ impl Page {
         self.header.count as usize
     }
 
-    /// Pages of the run, at least 1.
+    /// The number of pages in the run, at least 1.
     pub(crate) const fn pages(&self) -> u64 {
         self.header.overflow as u64 + 1
     }
 
-    /// Bytes of memory that hold the run.
+    /// The size of the run in bytes.
     pub(crate) const fn len(&self) -> usize {
         self.bytes.len()
     }
 
-    /// Bytes that the elements take, header included.
+    /// The bytes used by the header, elements, keys and values.
     pub(crate) fn used(&self) -> usize {
         let mut used = HEADER_BYTES + self.count() * ELEMENT_BYTES;
         for index in 0..self.count() {
@@ -294,7 +294,7 @@ impl Page {
         self.count().checked_sub(1).map(|last| self.key(last))
     }
 
-    /// Where the key is, or the index at which it would be.
+    /// Binary search: the index of the key, or the index at which it would be inserted.
     pub(crate) fn search(&self, key: &[u8]) -> Result<usize, usize> {
         let (mut low, mut high) = (0, self.count());
         while low < high {

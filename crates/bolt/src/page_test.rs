@@ -1,4 +1,4 @@
-//! Pages with wrong bytes are refused, and what passes can be read without a panic.
+//! Invalid pages are rejected, and accepted pages can be read without a panic.
 
 use bytes::Bytes;
 use env::{Rng, SeededRng};
@@ -22,7 +22,7 @@ fn branch_bytes() -> Vec<u8> {
 }
 
 #[test]
-fn a_leaf_reads_back() {
+fn leaf_round_trips() {
     let page = Page::parse(leaf_bytes().into(), PageId(7)).unwrap();
     let rows: Vec<_> = (0..page.count()).map(|i| (page.key(i), page.value(i))).collect();
     assert_eq!(rows, [(&b"a"[..], &b"1"[..]), (b"bb", b""), (b"c", b"three")]);
@@ -32,7 +32,7 @@ fn a_leaf_reads_back() {
 }
 
 #[test]
-fn a_branch_reads_back() {
+fn branch_round_trips() {
     let page = Page::parse(branch_bytes().into(), PageId(8)).unwrap();
     assert_eq!((page.child(0), page.child(1)), (PageId(9), PageId(12)));
     let children = [&b"A"[..], b"a", b"b", b"m", b"z"].map(|key| page.child_for(key));
@@ -40,17 +40,17 @@ fn a_branch_reads_back() {
 }
 
 #[test]
-fn the_bytes_of_a_leaf_are_bbolts() {
+fn leaf_encoding_matches_bbolt() {
     let bytes = leaf_bytes();
     assert_eq!(bytes[..16], [7, 0, 0, 0, 0, 0, 0, 0, 2, 0, 3, 0, 0, 0, 0, 0]);
-    // The first key follows the three elements, 48 bytes behind the first of them.
+    // The first key follows the three elements, 48 bytes after the start of the first.
     assert_eq!(bytes[16..32], [0, 0, 0, 0, 48, 0, 0, 0, 1, 0, 0, 0, 1, 0, 0, 0]);
     assert_eq!(bytes[32..48], [0, 0, 0, 0, 34, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0]);
     assert_eq!(&bytes[64..74], b"a1bbcthree");
 }
 
 #[test]
-fn wrong_bytes_are_refused_where_they_are() {
+fn invalid_bytes_are_rejected_with_their_offset() {
     let refused = |at: usize, byte: u8| {
         let mut bytes = leaf_bytes();
         bytes[at] = byte;
@@ -62,13 +62,13 @@ fn wrong_bytes_are_refused_where_they_are() {
     assert_eq!(refused(11, 1), 10, "more elements than fit");
     assert_eq!(refused(16, 2), 16, "unknown element flags");
     assert_eq!(refused(20, 40), 16, "a key among the elements");
-    assert_eq!(refused(47, 1), 32, "a value behind the end");
+    assert_eq!(refused(47, 1), 32, "a value past the end");
     assert_eq!(refused(24, 0), 16, "a key without bytes");
     assert_eq!(refused(64, b'c'), 32, "keys out of order");
 }
 
 #[test]
-fn no_bytes_panic() {
+fn mutated_pages_never_panic() {
     let mut rng = SeededRng::new(3);
     for original in [leaf_bytes(), branch_bytes()] {
         let id = PageId(u64_at(&original, 0));

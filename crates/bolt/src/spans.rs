@@ -1,7 +1,7 @@
 //! Runs of free pages.
 //!
-//! Invariants: spans neither overlap nor touch; both maps hold the same spans; `pages` is the sum of
-//! their lengths.
+//! Invariants: spans neither overlap nor touch; both maps hold the same spans; `pages` is the sum
+//! of their lengths.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -32,7 +32,7 @@ impl Spans {
     /// Adds pages.
     ///
     /// # Errors
-    /// One of them is there already.
+    /// A page that is already in the set.
     pub(crate) fn add(&mut self, run: Range<u64>) -> Result<(), PageId> {
         if run.is_empty() {
             return Ok(());
@@ -56,8 +56,8 @@ impl Spans {
         Ok(())
     }
 
-    /// Takes `count` consecutive pages: a single one from the lowest span, so that the pages of a
-    /// commit lie together and at the front of the file; more from the tightest span.
+    /// Allocates `count` consecutive pages. A single page comes from the lowest span, so that a
+    /// commit's pages are adjacent and near the start of the file; longer runs use best fit.
     pub(crate) fn take(&mut self, count: u64) -> Option<PageId> {
         let (start, length) = if count == 1 {
             self.by_start.first_key_value().map(|(start, length)| (*start, *length))?
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn neighbours_join() {
+    fn adjacent_spans_are_merged() {
         let mut spans = Spans::default();
         for run in [10..12, 14..15, 12..14, 20..21, 19..20] {
             spans.add(run).unwrap();
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_is_not_free_twice() {
+    fn adding_a_page_twice_fails() {
         let mut spans = Spans::default();
         spans.add(10..20).unwrap();
         for run in [10..11, 19..25, 5..11, 5..30, 12..13] {

@@ -1,14 +1,14 @@
-//! One commit's new pages: edits are merged into the tree from the leaves up.
+//! Builds the new pages of a commit by merging edits into the tree from the leaves up.
 //!
-//! Each leaf that an edit falls into is rebuilt once, however many edits there are; nodes that lost
-//! keys are merged with a neighbour (module `settle`), full ones are cut, and every page of a level
-//! is numbered and written to memory before the level above is built. Pages of the base state are
-//! never touched: they are listed as freed. Knows no file but to read, and nothing of meta pages.
+//! Each edited leaf is rebuilt once, however many edits it has. Nodes that lost keys are merged
+//! with a sibling (module `rebalance`) and full ones are split. Every page of a level is allocated
+//! and encoded in memory before the level above is built. Pages of the base state are never
+//! modified, only listed as freed. This module only reads the file and does not handle meta pages.
 //!
-//! Invariants of the trees that are written: all leaves lie at one depth; a branch has at least two
+//! Invariants of the resulting trees: all leaves are at the same depth; a branch has at least two
 //! children; a separator is the first key of its child; keys ascend strictly along every level; a
-//! page is freed at most once. bbolt ends with a failed assertion when it writes to a tree that
-//! breaks the second or third (node.go, `rebalance`), though it can read it.
+//! page is freed at most once. bbolt can read a tree that violates the second or third rule, but
+//! fails an assertion when it writes to it (node.go, `rebalance`).
 
 use std::sync::Arc;
 
@@ -21,11 +21,11 @@ use crate::freelist::Freelist;
 use crate::node::{Item, Link, Node};
 use crate::options::Fill;
 use crate::page::{Page, PageId};
-use crate::settle::{Settled, Shaped, Slot};
-use crate::sweep::{Run, Sweep};
+use crate::rebalance::{Rebalanced, Rebuilt, Slot};
+use crate::scan::{LeafScan, Run};
 use crate::view::View;
 
-/// What becomes of one key.
+/// A put or delete of one key.
 #[derive(Clone, Debug)]
 pub(crate) struct Edit {
     pub(crate) key: Bytes,
@@ -36,28 +36,28 @@ pub(crate) struct Edit {
 
 /// A run of pages to be written.
 #[derive(Debug)]
-pub(crate) struct Fresh {
+pub(crate) struct DirtyRun {
     pub(crate) id: PageId,
     pub(crate) bytes: Bytes,
 }
 
-/// The pages that a commit takes and gives back.
+/// The pages that a commit allocates and frees.
 pub(crate) struct Transaction<'a> {
     pub(crate) base: &'a View,
     freelist: &'a mut Freelist,
     pub(crate) high_water: u64,
-    pub(crate) fresh: Vec<Fresh>,
+    pub(crate) dirty: Vec<DirtyRun>,
     pub(crate) freed: Vec<Run>,
 }
 
 impl<'a> Transaction<'a> {
     pub(crate) fn new(base: &'a View, freelist: &'a mut Freelist) -> Self {
         let high_water = base.meta().high_water;
-        Self { base, freelist, high_water, fresh: Vec::new(), freed: Vec::new() }
+        Self { base, freelist, high_water, dirty: Vec::new(), freed: Vec::new() }
     }
 
-    /// Merges edits, sorted by key, into a bucket's tree (`None`: into an empty one). Returns the
-    /// new top, or `None` if nothing changes.
+    /// Merges edits, sorted by key, into the tree under `top`, or into an empty tree for `None`.
+    /// Returns the new root node, or `None` if nothing changes.
     pub(crate) fn update(
         &mut self,
         top: Option<&Arc<Page>>,
@@ -68,11 +68,11 @@ impl<'a> Transaction<'a> {
             let items = edits.iter().filter_map(Edit::item).collect();
             return Ok(Some(Node::Leaf(items)));
         };
-        let shaped = self.apply(top, &mut Vec::new(), edits, fill)?;
-        Ok(shaped.map(|shaped| shaped.node))
+        let rebuilt = self.apply(top, &mut Vec::new(), edits, fill)?;
+        Ok(rebuilt.map(|rebuilt| rebuilt.node))
     }
 
-    /// Writes the pages of a tree whose top is this node; returns the root page.
+    /// Writes the pages of the root node `top`, adding levels as needed; returns the root page.
     pub(crate) fn write_tree(&mut self, top: Node, fill: Fill) -> Result<PageId> {
         let mut node = top;
         loop {
@@ -90,13 +90,13 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    /// Gives back all pages of a bucket.
+    /// Frees all pages of a bucket.
     pub(crate) fn free_bucket(&mut self, bucket: &[u8]) -> Result<()> {
-        let mut sweep = Sweep::of_bucket(self.base, bucket)?;
-        while let Some(leaf) = sweep.next()? {
+        let mut scan = LeafScan::of_bucket(self.base, bucket)?;
+        while let Some(leaf) = scan.next()? {
             self.free(&leaf);
         }
-        self.freed.extend_from_slice(sweep.branches());
+        self.freed.extend_from_slice(scan.branches());
         Ok(())
     }
 
@@ -106,7 +106,7 @@ impl<'a> Transaction<'a> {
         path: &mut Vec<Frame<Arc<Page>>>,
         edits: &[Edit],
         fill: Fill,
-    ) -> Result<Option<Shaped>> {
+    ) -> Result<Option<Rebuilt>> {
         if page.is_leaf() {
             Ok(self.apply_leaf(page, edits))
         } else {
@@ -115,7 +115,7 @@ impl<'a> Transaction<'a> {
     }
 
     /// Merges sorted edits into a leaf.
-    fn apply_leaf(&mut self, page: &Page, edits: &[Edit]) -> Option<Shaped> {
+    fn apply_leaf(&mut self, page: &Page, edits: &[Edit]) -> Option<Rebuilt> {
         let mut items = Vec::with_capacity(page.count() + edits.len());
         let (mut changed, mut shrunk) = (false, false);
         let mut index = 0;
@@ -139,17 +139,17 @@ impl<'a> Transaction<'a> {
             return None;
         }
         self.free(page);
-        Some(Shaped::new(Node::Leaf(items), shrunk))
+        Some(Rebuilt::new(Node::Leaf(items), shrunk))
     }
 
-    /// Hands the edits to the children in whose ranges they fall, and rebuilds the branch.
+    /// Distributes the edits to the children by key range, and rebuilds the branch.
     fn apply_branch(
         &mut self,
         page: &Arc<Page>,
         path: &mut Vec<Frame<Arc<Page>>>,
         edits: &[Edit],
         fill: Fill,
-    ) -> Result<Option<Shaped>> {
+    ) -> Result<Option<Rebuilt>> {
         if path.len() >= DEPTH_MAX {
             return Err(descent::too_deep(self.base.file(), page));
         }
@@ -162,21 +162,21 @@ impl<'a> Transaction<'a> {
             let mine = if is_last { rest.len() } else { below(rest, page.key(index + 1)) };
             let (mine, others) = rest.split_at(mine);
             rest = others;
-            let shaped = self.apply_child(page.child(index), index, path, mine, fill)?;
-            changed |= shaped.is_some();
+            let rebuilt = self.apply_child(page.child(index), index, path, mine, fill)?;
+            changed |= rebuilt.is_some();
             let kept = || Link { key: page.shared_key(index), child: page.child(index) };
-            slots.push(shaped.map_or_else(|| Slot::Kept(kept()), Slot::New));
+            slots.push(rebuilt.map_or_else(|| Slot::Kept(kept()), Slot::New));
         }
         path.pop();
         if !changed {
             return Ok(None);
         }
         self.free(page);
-        match self.settle(slots, fill)? {
-            Settled::Lone(shaped) => Ok(Some(shaped)),
-            Settled::Links(links) => {
+        match self.rebalance(slots, fill)? {
+            Rebalanced::Lone(rebuilt) => Ok(Some(rebuilt)),
+            Rebalanced::Links(links) => {
                 let shrunk = links.len() < page.count();
-                Ok(Some(Shaped::new(Node::Branch(links), shrunk)))
+                Ok(Some(Rebuilt::new(Node::Branch(links), shrunk)))
             }
         }
     }
@@ -188,7 +188,7 @@ impl<'a> Transaction<'a> {
         path: &mut Vec<Frame<Arc<Page>>>,
         edits: &[Edit],
         fill: Fill,
-    ) -> Result<Option<Shaped>> {
+    ) -> Result<Option<Rebuilt>> {
         if edits.is_empty() {
             return Ok(None);
         }
@@ -200,16 +200,16 @@ impl<'a> Transaction<'a> {
         self.apply(&child, path, edits, fill)
     }
 
-    /// Cuts a node into pages and writes them to memory.
+    /// Splits a node into pages, allocates them and encodes them in memory.
     pub(crate) fn write(&mut self, node: &Node, fill: Fill) -> Result<Vec<Link>> {
         let page_size = self.base.page_size();
         let mut links = Vec::new();
         for piece in node.pieces(page_size, fill.split_bytes(page_size)) {
             let pages = node.piece_pages(piece.clone(), page_size) as u64;
             let id = self.allocate(pages)?;
-            // Only an empty root leaf has no key, and no branch names that.
+            // Only an empty root leaf has no key, and no branch references it.
             let key = if piece.is_empty() { Bytes::new() } else { node.key(piece.start).clone() };
-            self.fresh.push(Fresh { id, bytes: node.encode(piece, id, page_size).into() });
+            self.dirty.push(DirtyRun { id, bytes: node.encode(piece, id, page_size).into() });
             links.push(Link { key, child: id });
         }
         Ok(links)
@@ -224,12 +224,12 @@ impl<'a> Transaction<'a> {
                 id
             }
         };
-        // From here on the id means something else than what may still be kept of it.
+        // The ID is being reused, so any cached page for it is stale.
         self.base.file().cache().forget(id);
         Ok(id)
     }
 
-    /// The high-water mark with more pages.
+    /// The high-water mark after adding `pages` pages.
     fn grown(&self, pages: u64) -> Result<u64> {
         let high_water = self.high_water + pages;
         match high_water.checked_mul(self.base.page_size() as u64) {
@@ -241,17 +241,17 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    /// The node of a page that is to be written anew: one of the base state, or one that this
-    /// transaction wrote already, whose pages can be taken again at once.
+    /// Returns the node of a page that will be rewritten, and frees the page. A page that this
+    /// transaction wrote, unlike one of the base state, can be reused immediately.
     pub(crate) fn reopen(&mut self, id: PageId) -> Result<Node> {
-        let Some(index) = self.fresh.iter().position(|fresh| fresh.id == id) else {
+        let Some(index) = self.dirty.iter().position(|dirty| dirty.id == id) else {
             let page = self.read(id)?;
             self.free(&page);
             return Ok(Node::of_page(&page));
         };
-        let fresh = self.fresh.swap_remove(index);
+        let dirty = self.dirty.swap_remove(index);
         let file = self.base.file();
-        let page = Page::parse(fresh.bytes, id).map_err(|fault| file.damaged(id, fault))?;
+        let page = Page::parse(dirty.bytes, id).map_err(|fault| file.corrupted(id, fault))?;
         let given_back = self.freelist.give_back(page.run());
         given_back.map_err(|page| freed_twice(self.base, page))?;
         Ok(Node::of_page(&page))

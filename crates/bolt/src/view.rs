@@ -1,8 +1,8 @@
-//! A committed state, readable for as long as somebody holds it.
+//! A read-only view of a committed state, valid for as long as it is held.
 //!
-//! Knows nothing of the writer but the promise that pages reachable from a live view stay as they
-//! are. Invariants: one `Snapshot` per transaction, in `PageFile::live` from before it is published
-//! until it is dropped.
+//! Views rely only on the writer's guarantee that pages reachable from a live view do not change.
+//! Invariant: there is one `Snapshot` per transaction, and it is in `PageFile::live` from before it
+//! is published until it is dropped.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -17,15 +17,15 @@ use crate::file::PageFile;
 use crate::image::Image;
 use crate::meta::Meta;
 use crate::page::{Page, PageId, Txid};
-use crate::sweep::{Footprint, Sweep};
+use crate::scan::{Footprint, LeafScan};
 
-/// A stable state of the file: that of one committed transaction.
+/// A stable view of the file as of one committed transaction.
 ///
-/// Cheap to clone and good for any thread. It stays readable whatever is committed later, and keeps
-/// the pages that it can reach from being used again: hold it no longer than its use takes. The
-/// file stays open, and its lock held, until the writer and the last view are gone.
+/// Cheap to clone and usable from any thread. A view stays readable regardless of later commits and
+/// prevents reuse of the pages that it can reach, so hold it no longer than needed. The file stays
+/// open and locked until the writer and the last view are dropped.
 ///
-/// A bucket that is not there reads as an empty one.
+/// A missing bucket reads as empty.
 #[derive(Clone)]
 pub struct View {
     state: Arc<Snapshot>,
@@ -48,14 +48,14 @@ impl Drop for Snapshot {
 }
 
 impl View {
-    /// The view of a state whose buckets are known.
+    /// Creates the view of a state whose buckets are already known.
     pub(crate) fn new(file: Arc<PageFile>, meta: Meta, buckets: Buckets) -> Self {
         file.live().insert(meta.txid);
         let free_pages = OnceLock::new();
         Self { state: Arc::new(Snapshot { file, meta, buckets, free_pages }) }
     }
 
-    /// The view of the state that a meta page describes: reads the root tree.
+    /// Creates the view of the state that a meta page describes, by reading the root tree.
     pub(crate) fn read(file: &Arc<PageFile>, meta: Meta) -> Result<Self> {
         let bare = Self::new(Arc::clone(file), meta, Buckets::new());
         let mut cursor = bare.root_cursor()?;
@@ -65,7 +65,8 @@ impl View {
             let bucket = entry.bucket(file)?;
             buckets.insert(name, Arc::new(bucket));
         }
-        // The registration of the first snapshot goes with it; this one is made after that.
+        // Dropping the temporary view unregisters its transaction ID, so drop it before creating
+        // the real one.
         drop(cursor);
         drop(bare);
         Ok(Self::new(Arc::clone(file), meta, buckets))
@@ -99,37 +100,37 @@ impl View {
         bucket.top(&self.state.file, self.state.meta.high_water).map(Some)
     }
 
-    /// The transaction that this is the state of.
+    /// The ID of the transaction that committed this state.
     #[must_use]
     pub fn txid(&self) -> Txid {
         self.state.meta.txid
     }
 
-    /// Bytes of a page.
+    /// The page size in bytes.
     #[must_use]
     pub fn page_size(&self) -> usize {
         self.state.file.page_size()
     }
 
-    /// Bytes up to the high-water mark: exactly what [`image`](Self::image) gives. The file may be
-    /// longer.
+    /// The size up to the high-water mark, which is exactly the length of the
+    /// [`image`](Self::image). The file may be longer.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
         self.state.meta.high_water * self.page_size() as u64
     }
 
-    /// [`size_bytes`](Self::size_bytes) without the pages that were free for the next commit. Until
-    /// the free pages of a file just opened have been looked for
-    /// ([`Writer::find_free_pages`](crate::Writer::find_free_pages)) it is all of the bytes.
+    /// [`size_bytes`](Self::size_bytes) minus the pages that were free for the next commit. For a
+    /// newly opened file it equals the full size until
+    /// [`Writer::find_free_pages`](crate::Writer::find_free_pages) has run.
     #[must_use]
     pub fn size_in_use(&self) -> u64 {
         let free = self.state.free_pages.get().copied().unwrap_or(0);
         self.size_bytes().saturating_sub(free * self.page_size() as u64)
     }
 
-    /// Remembers how many pages are free, the first time it is known.
+    /// Records the number of free pages, unless it is already set.
     pub(crate) fn set_free_pages(&self, pages: u64) {
-        // Known from before: the number of a state does not change.
+        // The first value wins, so that the size of a state never changes.
         let _ = self.state.free_pages.set(pages);
     }
 
@@ -144,11 +145,11 @@ impl View {
         self.state.buckets.contains_key(bucket)
     }
 
-    /// The value of a key, as a slice of its page without a copy. It keeps that page (a long value:
-    /// its whole run of pages) in memory: copy it where it outlives the request.
+    /// Returns the value of a key as a zero-copy slice of its page. The slice keeps the page, or
+    /// the whole run of a large value, in memory: copy it if it outlives the request.
     ///
     /// # Errors
-    /// When a page cannot be read or is damaged.
+    /// If a page cannot be read or is corrupt.
     pub fn get(&self, bucket: &[u8], key: &[u8]) -> Result<Option<Bytes>> {
         let Some(top) = self.top(bucket)? else { return Ok(None) };
         let mut frames: Vec<Frame<Arc<Page>>> = Vec::new();
@@ -167,60 +168,60 @@ impl View {
         Ok(Some(page.shared_value(index)))
     }
 
-    /// A cursor before the first key of a bucket.
+    /// Returns a cursor positioned before the first key of a bucket.
     ///
     /// # Errors
-    /// When the root page cannot be read or is damaged.
+    /// If the root page cannot be read or is corrupt.
     pub fn cursor(&self, bucket: &[u8]) -> Result<Cursor> {
         let root = self.top(bucket)?.cloned();
         Ok(Cursor::new(self.clone(), root, false))
     }
 
-    /// Shows every key and value of a bucket in order, reading its leaves past the page cache in
-    /// big, mostly sequential reads: for start-up and hashes. Memory stays below a few MiB and one
-    /// page run. Stops at the first error of the visitor.
+    /// Calls `visit` for every key and value of a bucket in order, and stops at its first error.
+    /// Leaves are fetched in large, mostly sequential reads that bypass the page cache, which suits
+    /// startup and hashing. Memory use stays below a few MiB plus one page run.
     ///
-    /// The footprint that comes back spares
-    /// [`Writer::find_free_pages`](crate::Writer::find_free_pages) the way through this bucket.
+    /// The returned footprint lets [`Writer::find_free_pages`](crate::Writer::find_free_pages) skip
+    /// this bucket.
     ///
     /// # Errors
-    /// When a page cannot be read or is damaged, or as the visitor says.
+    /// If a page cannot be read or is corrupt, or `visit` fails.
     pub fn scan<E: From<crate::Error>>(
         &self,
         bucket: &[u8],
         mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), E>,
     ) -> Result<Footprint, E> {
         let mut footprint = Footprint::new(self);
-        let mut sweep = Sweep::of_bucket(self, bucket)?;
-        while let Some(leaf) = sweep.next()? {
+        let mut scan = LeafScan::of_bucket(self, bucket)?;
+        while let Some(leaf) = scan.next()? {
             footprint.add(self, leaf.run())?;
             for index in 0..leaf.count() {
                 visit(leaf.key(index), leaf.value(index))?;
             }
         }
-        footprint.add_branches(self, &sweep)?;
+        footprint.add_branches(self, &scan)?;
         footprint.set_bucket(bucket);
         Ok(footprint)
     }
 
-    /// Whether the checksums were damaged or outdated when the file was opened, and made anew from its
-    /// pages.
+    /// Whether the checksums were corrupt or stale when the file was opened, and were recomputed
+    /// from its pages.
     #[must_use]
     pub fn had_lost_checksums(&self) -> bool {
         self.file().sums().is_some_and(|sums| sums.were_lost)
     }
 
-    /// Whether a page was found that has other bytes than were written: nothing more is read then.
+    /// Whether a checksum mismatch was detected. Further page loads then fail.
     #[must_use]
     pub fn is_damaged(&self) -> bool {
         self.file().is_damaged()
     }
 
-    /// Reads some pages from the disk, whether anything reaches them or not, and compares them with
-    /// their checksums; the page to go on with, or `None` at the end.
+    /// Reads `pages` pages from the disk, reachable or not, and verifies their checksums. Returns
+    /// the page to continue from, or `None` at the end.
     ///
     /// # Errors
-    /// When a page cannot be read or is damaged.
+    /// If a page cannot be read or is corrupt.
     pub fn scrub(&self, from: PageId, pages: u64) -> Result<Option<PageId>> {
         let (file, page_size) = (self.file(), self.page_size() as u64);
         let first = from.0.max(2);

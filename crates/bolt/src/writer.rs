@@ -1,11 +1,11 @@
-//! The one who changes a file.
+//! The single writer of a file.
 //!
-//! Edits are collected in memory, the last one of a key wins, and go into the file with the next
-//! commit. A commit has two halves: all pages written and synced, then the meta page (spec/
-//! backend-bbolt.md 1.3), so that the caller can wait for something in between.
+//! Edits are buffered in memory, where the last edit of a key wins, and are written by the next
+//! commit. A commit has two phases, so that the caller can wait in between: first all pages are
+//! written and synced, then the meta page (docs/formats/bbolt.md).
 //!
-//! Knows no values' meaning. Invariants: no page reachable from a live view or from the newest
-//! committed state is written over; after a failed write or sync nothing more is written.
+//! Values are not interpreted. Invariants: no page reachable from a live view or from the newest
+//! committed state is overwritten; nothing is written after a failed write or sync.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -14,29 +14,29 @@ use std::sync::Arc;
 use bytes::Bytes;
 use env::Disk;
 
+use crate::checksum_swap;
 use crate::commit::Prepared;
 use crate::error::{Error, Fault, Result};
 use crate::file::PageFile;
 use crate::freelist::Freelist;
 use crate::options::{Fill, Sync};
 use crate::page::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use crate::succession;
-use crate::sweep::Footprint;
+use crate::scan::Footprint;
 use crate::view::View;
 
-/// The only writer of an open file. Made by [`open`](crate::open).
+/// The only writer of an open file. Created by [`open`](crate::open).
 ///
-/// Nothing it takes is in the file before [`commit`](Self::commit), or [`prepare`](Self::prepare)
-/// and [`Prepared::finish`], came back without an error. After an error of the environment or of
-/// damage from one of these it answers [`Error::Poisoned`] to everything; the process has to stop.
+/// Edits are not in the file until [`commit`](Self::commit), or [`prepare`](Self::prepare) and
+/// [`Prepared::finish`], have succeeded. If one of these fails with an I/O or corruption error, all
+/// later writes return [`Error::Poisoned`] and the process must exit.
 pub struct Writer {
     pub(crate) file: Arc<PageFile>,
     pub(crate) sync: Sync,
     /// The newest committed state.
     pub(crate) view: View,
-    /// Bytes of the file, written to or not.
+    /// The file size, including space that was never written.
     pub(crate) file_bytes: u64,
-    /// `None` until the free pages were looked for.
+    /// `None` until the free pages have been computed.
     pub(crate) freelist: Option<Freelist>,
     pub(crate) footprints: Vec<Footprint>,
     pub(crate) changes: BTreeMap<Bytes, Change>,
@@ -44,23 +44,24 @@ pub struct Writer {
     pub(crate) phase: Phase,
 }
 
-/// What the writer may be asked.
+/// Which operations the writer accepts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Phase {
-    /// Everything.
+    /// All operations.
     Open,
-    /// To finish what is prepared. A commit that fails leaves the writer here for good.
+    /// Only finishing the prepared commit. A failed commit leaves the writer in this phase
+    /// permanently.
     Committing,
 }
 
-/// What is to become of a bucket.
+/// The uncommitted changes of a bucket.
 #[derive(Debug, Default)]
 pub(crate) struct Change {
-    /// The committed bucket goes, whether or not a new one takes its name.
+    /// Whether the committed bucket is deleted, even if a new one takes its name.
     pub(crate) drops_committed: bool,
-    /// There is such a bucket.
+    /// Whether the bucket exists after these changes.
     pub(crate) exists: bool,
-    /// The sequence of a bucket that is new.
+    /// The sequence of a newly created bucket.
     pub(crate) sequence: u64,
     /// Last value per key; `None` deletes.
     pub(crate) edits: BTreeMap<Bytes, Option<Bytes>>,
@@ -87,7 +88,7 @@ impl Writer {
         &self.view
     }
 
-    /// Makes a bucket; one that is there stays as it is.
+    /// Creates a bucket, unless it exists.
     ///
     /// # Errors
     /// [`Error::KeySize`] for the name; [`Error::Poisoned`].
@@ -95,7 +96,7 @@ impl Writer {
         self.create_bucket_at(name, 0)
     }
 
-    /// Makes a bucket with a sequence number.
+    /// Creates a bucket with the given sequence number.
     pub(crate) fn create_bucket_at(&mut self, name: &[u8], sequence: u64) -> Result<()> {
         self.check_open()?;
         check_key(name)?;
@@ -108,7 +109,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Removes a bucket with all that is in it.
+    /// Deletes a bucket and its contents.
     ///
     /// # Errors
     /// [`Error::BucketNotFound`]; [`Error::Poisoned`].
@@ -129,13 +130,13 @@ impl Writer {
         self.changes.get(name).map_or_else(|| self.view.has_bucket(name), |change| change.exists)
     }
 
-    /// How full the pages of a bucket are made from now on; [`Fill::HALF`] unless set.
+    /// Sets the fill factor of a bucket for future commits. The default is [`Fill::HALF`].
     pub fn set_fill(&mut self, bucket: &[u8], fill: Fill) {
         self.fills.insert(Bytes::copy_from_slice(bucket), fill);
     }
 
-    /// Sets the value of a key. Key and value are kept until the commit as they are given: a slice
-    /// of something bigger holds that as long.
+    /// Sets the value of a key. The key and value are held without copying until the commit, so a
+    /// slice keeps its whole allocation alive until then.
     ///
     /// # Errors
     /// [`Error::BucketNotFound`], [`Error::KeySize`], [`Error::ValueSize`], which change nothing;
@@ -149,7 +150,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Removes a key, if it is there.
+    /// Deletes a key, if it exists.
     ///
     /// # Errors
     /// [`Error::BucketNotFound`]; [`Error::Poisoned`].
@@ -158,10 +159,11 @@ impl Writer {
         Ok(())
     }
 
-    /// The value of a key, uncommitted changes included. As for slices: [`View::get`].
+    /// Returns the value of a key, including uncommitted changes. The result may pin a page, as in
+    /// [`View::get`].
     ///
     /// # Errors
-    /// When a page cannot be read or is damaged.
+    /// If a page cannot be read or is corrupt.
     pub fn get(&self, bucket: &[u8], key: &[u8]) -> Result<Option<Bytes>> {
         let Some(change) = self.changes.get(bucket) else { return self.view.get(bucket, key) };
         match change.edits.get(key) {
@@ -171,25 +173,24 @@ impl Writer {
         }
     }
 
-    /// Whether anything would be committed.
+    /// Whether there are uncommitted changes.
     #[must_use]
     pub fn has_changes(&self) -> bool {
         !self.changes.is_empty()
     }
 
-    /// Writes everything and makes it durable; returns the new state. Without changes nothing is
-    /// written and the newest state is returned.
+    /// Writes all changes durably and returns the new state. Without changes, writes nothing and
+    /// returns the newest state.
     ///
     /// # Errors
-    /// When the file cannot be read, written or synced, or is damaged. The writer is of no use
-    /// afterwards.
+    /// If the file cannot be read, written or synced, or is corrupt. The writer is then poisoned.
     pub fn commit(&mut self) -> Result<View> {
         self.prepare()?.finish(self)
     }
 
-    /// The first half of a commit: writes all pages but the meta page, and syncs them. Until
-    /// [`Prepared::finish`] a crash leaves the state before, and the writer answers
-    /// [`Error::Poisoned`] to everything else.
+    /// The first phase of a commit: writes and syncs all pages except the meta page. Until
+    /// [`Prepared::finish`], a crash leaves the previous state, and other writes return
+    /// [`Error::Poisoned`].
     ///
     /// # Errors
     /// As [`commit`](Self::commit).
@@ -200,45 +201,47 @@ impl Writer {
         Ok(prepared)
     }
 
-    /// Takes a footprint learned by a scan, so that
-    /// [`find_free_pages`](Self::find_free_pages) need not walk that bucket again. One of another
-    /// state of the file, or that comes too late, is of no use and is dropped.
+    /// Accepts the footprint from a scan, so that [`find_free_pages`](Self::find_free_pages) need
+    /// not walk that bucket again. The footprint is ignored if it belongs to another state or the
+    /// free pages are already known.
     pub fn learn(&mut self, footprint: Footprint) {
         if self.freelist.is_none() && footprint.txid == self.view.txid() {
             self.footprints.push(footprint);
         }
     }
 
-    /// As [`announce`](crate::announce), by what was written to this file. Does nothing for a file
-    /// without checksums.
+    /// Like [`stage_checksums`](crate::stage_checksums), but uses the checksums recorded while this
+    /// file was written. Does nothing for a file without checksums.
     ///
     /// # Errors
-    /// When they cannot be written; [`Error::Corrupted`] when the file has lost its last commit.
-    pub fn announce(&self, disk: &dyn Disk, checksums: &Path) -> Result<()> {
+    /// If the checksums cannot be written; [`Error::Corrupted`] if the file has lost its last
+    /// commit.
+    pub fn stage_checksums(&self, disk: &dyn Disk, checksums: &Path) -> Result<()> {
         let Some(sums) = self.file.sums() else { return Ok(()) };
-        let (found, meta) = (self.file.found()?, self.view.meta());
-        if found.meta.seal() != meta.seal() {
+        let (raw, meta) = (self.file.raw()?, self.view.meta());
+        if raw.meta.state_id() != meta.state_id() {
             let fault = Fault::new(0, "the meta page of the last commit", "another one");
-            return Err(self.file.damaged(meta.page_id(), fault));
+            return Err(self.file.corrupted(meta.page_id(), fault));
         }
-        sums.attach(disk, &succession::waiting(checksums), &found)
+        sums.attach(disk, &checksum_swap::staged_path(checksums), &raw)
     }
 
-    /// Keeps the checksums that were [announced](Self::announce) at `checksums` from now on: the file
-    /// has taken the other one's place, and that is durable.
+    /// Moves the [staged](Self::stage_checksums) checksums to `checksums`. Call it once this file
+    /// has durably replaced the previous database.
     ///
     /// # Errors
-    /// When they cannot be renamed.
-    pub fn succeed(&self, disk: &dyn Disk, checksums: &Path) -> Result<()> {
+    /// If the checksum file cannot be renamed.
+    pub fn promote_checksums(&self, disk: &dyn Disk, checksums: &Path) -> Result<()> {
         let Some(sums) = self.file.sums() else { return Ok(()) };
         sums.moved_to(checksums);
-        succession::promote(disk, checksums)
+        checksum_swap::promote(disk, checksums)
     }
 
-    /// Gives up a file that was [announced](Self::announce) and does not take the other one's place.
-    pub fn withdraw(self, disk: &dyn Disk, checksums: &Path) {
-        // What stays is removed by the next who opens the other one.
-        let _ = disk.remove_file(&succession::waiting(checksums));
+    /// Abandons a file that will not replace the current database, and removes its
+    /// [staged](Self::stage_checksums) checksums.
+    pub fn unstage_checksums(self, disk: &dyn Disk, checksums: &Path) {
+        // If this fails, the next open of the current database removes them.
+        let _ = disk.remove_file(&checksum_swap::staged_path(checksums));
     }
 
     fn change(&mut self, bucket: &[u8]) -> Result<&mut Change> {

@@ -1,4 +1,4 @@
-//! What of the writer shows in the file's structure only.
+//! Writer behaviour that is visible only in the structure of the file.
 
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
@@ -10,7 +10,7 @@ use crate::bucket::Root;
 use crate::options::{Checksums, Options};
 use crate::page::PageId;
 
-/// A folder that goes with the test.
+/// A temporary directory, removed on drop.
 struct Folder(PathBuf);
 
 impl Folder {
@@ -40,7 +40,7 @@ fn key(number: u32) -> Bytes {
 }
 
 #[test]
-fn a_bucket_moves_between_its_value_and_a_page() {
+fn bucket_switches_between_inline_and_paged_storage() {
     let folder = Folder::new("inline");
     let (mut writer, _) = folder.open();
     writer.create_bucket_at(b"key", 77).unwrap();
@@ -68,7 +68,7 @@ fn a_bucket_moves_between_its_value_and_a_page() {
 }
 
 #[test]
-fn a_view_that_is_dropped_keeps_nothing() {
+fn dropping_the_last_clone_unregisters_a_view() {
     let folder = Folder::new("live");
     let (mut writer, first) = folder.open();
     writer.create_bucket(b"key").unwrap();
@@ -82,7 +82,7 @@ fn a_view_that_is_dropped_keeps_nothing() {
 }
 
 #[test]
-fn damage_to_pages_that_nothing_reaches_is_none() {
+fn corruption_of_free_pages_is_ignored() {
     let folder = Folder::new("unreached");
     let (path, checksums) = (folder.0.join("db"), Checksums::InMemory);
     let options = Options { checksums, ..Options::default() };
@@ -94,15 +94,16 @@ fn damage_to_pages_that_nothing_reaches_is_none() {
         }
         writer.commit().unwrap();
     }
-    // It uses few of the pages that the one before has left.
+    // This commit reuses only a few of the pages that the previous one freed.
     writer.put(b"key", key(0), Bytes::new()).unwrap();
     writer.commit().unwrap();
     let freelist = writer.freelist.as_ref().unwrap();
-    // The free ones come before those that some view may still see.
+    // Free pages are listed before those held for a view.
     let free = freelist.unreachable().into_iter().flatten().take(freelist.free_pages() as usize);
     let file = std::fs::OpenOptions::new().write(true).open(&path).unwrap();
-    let damaged = free.map(|page| file.write_all_at(b"damage", page * 4096 + 100).unwrap()).count();
-    assert!(damaged > 5, "{damaged} pages are free");
+    let corrupted =
+        free.map(|page| file.write_all_at(b"damage", page * 4096 + 100).unwrap()).count();
+    assert!(corrupted > 5, "{corrupted} pages are free");
     let view = writer.view();
     assert_eq!(view.scrub(PageId(0), u64::from(u32::MAX)).unwrap(), None);
     let (mut image, mut piece) = (view.image(), vec![0; 1 << 20]);

@@ -1,5 +1,5 @@
-//! Checksums beside a file: damage to pages that are still well-formed is noticed, and nothing else is
-//! taken for damage, whatever a power loss or another program has left.
+//! Page checksums detect corruption of well-formed pages, and give no false alarm after a power
+//! loss or writes by another program.
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
@@ -46,7 +46,7 @@ fn change(writer: &mut Writer, rng: &mut SeededRng) -> View {
     writer.commit().unwrap()
 }
 
-/// A disk with a file of some commits, and what is in it.
+/// A disk with a file of several commits, and the file's contents.
 fn filled(seed: u64) -> (SimDisk, support::Model) {
     let (disk, mut rng) = (new_disk(), SeededRng::new(seed));
     let mut writer = open(&disk).unwrap();
@@ -66,12 +66,12 @@ fn read_image(view: &View) -> bolt::Result<Vec<u8>> {
     }
 }
 
-/// Every byte of the newest state is read back as it was written, or not at all.
+/// Every byte of the newest state is read back as written, or the read fails.
 #[test]
-fn a_flipped_bit_is_never_given_out() {
+fn bit_flip_is_never_returned_as_data() {
     let (disk, model) = filled(1);
     let content = disk.content(Path::new(PATH)).unwrap();
-    let mut noticed = 0;
+    let mut detected = 0;
     let mut rng = SeededRng::new(2);
     for _ in 0..400 * scale() {
         let disk = disk.killed(disk.operations());
@@ -84,20 +84,20 @@ fn a_flipped_bit_is_never_given_out() {
             Ok(read)
         });
         match read {
-            // Nothing reaches most of the pages.
+            // Most pages are unreachable.
             Ok(read) => assert_eq!(read, model, "byte {at}"),
             Err(Error::Corrupted { offset, .. }) => {
-                assert_eq!(offset / PAGE, at / PAGE, "byte {at} was said to be at {offset}");
-                noticed += 1;
+                assert_eq!(offset / PAGE, at / PAGE, "byte {at} was reported at {offset}");
+                detected += 1;
             }
             Err(error) => panic!("byte {at}: {error}"),
         }
     }
-    assert!(noticed >= 50, "{noticed}");
+    assert!(detected >= 50, "{detected}");
 }
 
 #[test]
-fn a_file_with_a_damaged_page_answers_nothing_any_more() {
+fn reads_fail_after_a_checksum_mismatch() {
     let (disk, _) = filled(3);
     let mut writer = open(&disk).unwrap();
     writer.find_free_pages().unwrap();
@@ -111,9 +111,9 @@ fn a_file_with_a_damaged_page_answers_nothing_any_more() {
     }
 }
 
-/// After any power loss all pages are sound, and the file can be read and written again.
+/// After any power loss, all pages verify and the file can be read and written again.
 #[test]
-fn a_power_loss_is_no_damage() {
+fn power_loss_causes_no_checksum_mismatch() {
     for seed in 0..4 * scale() {
         let (disk, _) = filled(seed);
         let mut rng = SeededRng::new(seed);
@@ -136,9 +136,9 @@ fn a_power_loss_is_no_damage() {
     }
 }
 
-/// A program that knows nothing of the checksums may write between two of our starts.
+/// A program that is unaware of the checksums may write between two starts of oxetcd.
 #[test]
-fn what_others_wrote_is_believed_and_guarded_from_then_on() {
+fn foreign_writes_are_accepted_and_then_checksummed() {
     let (disk, _) = filled(4);
     let mut rng = SeededRng::new(4);
     for commits in 1..4 {
@@ -158,9 +158,9 @@ fn what_others_wrote_is_believed_and_guarded_from_then_on() {
     }
 }
 
-/// What was known of the pages before must not be taken for what is known of them now.
+/// Old checksums must not be mistaken for those of the current pages.
 #[test]
-fn a_power_loss_while_what_others_wrote_is_first_believed_is_no_damage() {
+fn power_loss_while_recomputing_checksums_causes_no_mismatch() {
     let (disk, _) = filled(7);
     let mut rng = SeededRng::new(7);
     let (mut other, _) = bolt::open(&disk, Path::new(PATH), &options(Checksums::Off)).unwrap();
@@ -178,11 +178,11 @@ fn a_power_loss_while_what_others_wrote_is_first_believed_is_no_damage() {
     }
 }
 
-/// A write that the disk said it had made, and had not.
+/// Simulates a lost write: one that the disk acknowledged but did not perform.
 #[test]
-fn pages_as_they_were_earlier_are_damage() {
+fn lost_writes_are_detected() {
     let (disk, model) = filled(5);
-    let (mut noticed, mut rng) = (0, SeededRng::new(5));
+    let (mut detected, mut rng) = (0, SeededRng::new(5));
     let sectors = disk.content(Path::new(PATH)).unwrap().len() as u64 / 512;
     for sector in (0..sectors).step_by(2) {
         let earlier = disk.earlier(Path::new(PATH), sector);
@@ -193,17 +193,17 @@ fn pages_as_they_were_earlier_are_damage() {
         disk.damage(Path::new(PATH), sector * 512, stale);
         match open(&disk).and_then(|writer| read_all(writer.view())) {
             Ok(read) if sector >= 4 => assert_eq!(read, model, "sector {sector}"),
-            // The state before the last commit is a whole one, and what followed is in the log.
+            // The state before the last commit is consistent, and the later entries are in the WAL.
             Ok(_) => {}
-            Err(Error::Corrupted { .. }) => noticed += 1,
+            Err(Error::Corrupted { .. }) => detected += 1,
             Err(error) => panic!("sector {sector}: {error}"),
         }
     }
-    assert!(noticed > 20, "{noticed}");
+    assert!(detected > 20, "{detected}");
 }
 
-/// Whether a flipped bit is.
-fn is_noticed(disk: &SimDisk, at: u64) -> bool {
+/// Whether a bit flip at offset `at` is detected.
+fn is_detected(disk: &SimDisk, at: u64) -> bool {
     let disk = disk.killed(disk.operations());
     let byte = disk.content(Path::new(PATH)).unwrap()[at as usize];
     disk.damage(Path::new(PATH), at, &[byte ^ 1]);
@@ -211,60 +211,60 @@ fn is_noticed(disk: &SimDisk, at: u64) -> bool {
     matches!(read, Err(Error::Corrupted { .. }))
 }
 
-/// The last byte of a page in use: only its checksum tells when that changes.
+/// The last byte of a page in use, where only the checksum can detect a change.
 fn byte_in_use(disk: &SimDisk) -> u64 {
-    (3..100).map(|page| page * PAGE - 1).find(|at| is_noticed(disk, *at)).unwrap()
+    (3..100).map(|page| page * PAGE - 1).find(|at| is_detected(disk, *at)).unwrap()
 }
 
 #[test]
-fn a_flipped_bit_in_each_sector_of_the_checksums_loses_nothing() {
+fn single_bit_flips_in_checksum_sectors_are_corrected() {
     let (disk, model) = filled(6);
     let (at, sums) = (byte_in_use(&disk), disk.content(Path::new(SUMS)).unwrap());
     for byte in [20, 512 + 40, 1024 + at / PAGE * 4] {
         disk.damage(Path::new(SUMS), byte, &[sums[byte as usize] ^ 4]);
     }
-    assert!(is_noticed(&disk, at));
+    assert!(is_detected(&disk, at));
     assert_eq!(read_all(open(&disk).unwrap().view()).unwrap(), model);
 }
 
 #[test]
-fn a_torn_sector_of_the_checksums_still_guards_its_pages() {
+fn torn_checksum_sector_still_protects_its_pages() {
     let (disk, model) = filled(6);
     let (at, earlier) = (byte_in_use(&disk), disk.earlier(Path::new(SUMS), 2));
     disk.damage(Path::new(SUMS), 1024 + 500, &earlier.last().unwrap()[500..]);
-    assert!(is_noticed(&disk, at));
+    assert!(is_detected(&disk, at));
     assert_eq!(read_all(open(&disk).unwrap().view()).unwrap(), model);
 }
 
-/// Without the head of the checksums nothing would guard the pages.
+/// Losing both header copies would leave the pages unprotected.
 #[test]
-fn either_copy_of_the_head_is_enough() {
+fn either_header_copy_is_sufficient() {
     let (disk, _) = filled(6);
     let at = byte_in_use(&disk);
     let lose = |disk: &SimDisk, copy: u64| disk.damage(Path::new(SUMS), copy * 512, &[0; 512]);
     for copy in [0, 1_u64] {
         let disk = disk.killed(disk.operations());
         lose(&disk, copy);
-        assert!(is_noticed(&disk, at), "without copy {copy}");
-        // With the start the copy is there again.
+        assert!(is_detected(&disk, at), "without copy {copy}");
+        // Opening the file restores the lost copy.
         drop(open(&disk).unwrap());
         lose(&disk, 1 - copy);
-        assert!(is_noticed(&disk, at), "without copy {copy}, then without the other");
+        assert!(is_detected(&disk, at), "without copy {copy}, then without the other");
     }
 }
 
 #[test]
-fn checksums_that_are_lost_are_told_once() {
+fn lost_checksums_are_reported_once() {
     for (sectors, is_lost) in [(0..1, false), (0..2, true), (2..3, true)] {
         let (disk, _) = filled(6);
         sectors.for_each(|sector| disk.damage(Path::new(SUMS), sector * 512, &[0; 512]));
-        let told = [(); 2].map(|()| open(&disk).unwrap().view().had_lost_checksums());
-        assert_eq!(told, [is_lost, false]);
+        let reported = [(); 2].map(|()| open(&disk).unwrap().view().had_lost_checksums());
+        assert_eq!(reported, [is_lost, false]);
     }
 }
 
 #[test]
-fn checksums_with_stale_heads_are_told_to_be_lost() {
+fn checksums_with_stale_headers_are_reported_as_lost() {
     let (disk, _) = filled(6);
     let stale = disk.content(Path::new(SUMS)).unwrap();
     change(&mut open(&disk).unwrap(), &mut SeededRng::new(1));
@@ -273,7 +273,7 @@ fn checksums_with_stale_heads_are_told_to_be_lost() {
 }
 
 #[test]
-fn a_file_that_another_program_has_defragmented_twice_is_not_taken_for_damaged() {
+fn file_recreated_by_another_program_is_not_reported_corrupt() {
     let write = |mut writer: Writer, value: u8, commits: u8| {
         writer.create_bucket(b"key").unwrap();
         for commit in 0..commits {
@@ -281,11 +281,13 @@ fn a_file_that_another_program_has_defragmented_twice_is_not_taken_for_damaged()
             writer.commit().unwrap();
         }
     };
-    for (ours, theirs) in (1..5).flat_map(|ours| (1..5).map(move |theirs| (ours, theirs))) {
+    for (own_commits, theirs) in
+        (1..5).flat_map(|own_commits| (1..5).map(move |theirs| (own_commits, theirs)))
+    {
         let disk = new_disk();
         let other = || bolt::open(&disk, Path::new(PATH), &options(Checksums::Off)).unwrap().0;
         write(other(), 1, 1);
-        write(open(&disk).unwrap(), 2, ours);
+        write(open(&disk).unwrap(), 2, own_commits);
         env::Disk::remove_file(&disk, Path::new(PATH)).unwrap();
         write(other(), 3, theirs);
         assert_eq!(open(&disk).unwrap().view().get(b"key", b"k").unwrap().unwrap()[0], 3);
@@ -293,7 +295,7 @@ fn a_file_that_another_program_has_defragmented_twice_is_not_taken_for_damaged()
 }
 
 #[test]
-fn another_programs_file_stays_guarded_wherever_the_first_commits_are_cut_short() {
+fn foreign_file_keeps_its_checksums_if_the_first_commits_are_interrupted() {
     for (commits, is_image) in [(1, false), (2, false), (2, true), (3, true)] {
         let (disk, mut rng) = (new_disk(), SeededRng::new(commits));
         let (mut other, _) = bolt::open(&disk, Path::new(PATH), &options(Checksums::Off)).unwrap();
@@ -318,7 +320,7 @@ fn another_programs_file_stays_guarded_wherever_the_first_commits_are_cut_short(
 }
 
 #[test]
-fn a_stale_meta_page_beside_a_damaged_one_is_not_taken_for_another_programs_work() {
+fn stale_and_corrupt_meta_pages_are_not_mistaken_for_foreign_writes() {
     let (disk, _) = filled(8);
     let stale = disk.earlier(Path::new(PATH), 0);
     disk.damage(Path::new(PATH), 0, &stale[stale.len() - 2]);
@@ -326,9 +328,9 @@ fn a_stale_meta_page_beside_a_damaged_one_is_not_taken_for_another_programs_work
     assert!(matches!(open(&disk), Err(Error::Corrupted { .. })));
 }
 
-/// A commit that was cut short has written over the state that the older meta page shows.
+/// An interrupted commit has overwritten pages of the state in the older meta page.
 #[test]
-fn pages_that_were_used_anew_are_not_taken_for_those_of_the_state_before() {
+fn reused_pages_are_not_read_as_the_previous_state() {
     let (disk, mut rng) = (new_disk(), SeededRng::new(9));
     let mut writer = open(&disk).unwrap();
     writer.create_bucket(b"key").unwrap();

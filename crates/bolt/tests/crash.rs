@@ -1,5 +1,5 @@
-//! Power losses and failing disks: whatever is lost, a file shows the last finished commit or the
-//! one that was under way, whole, and can be written to again.
+//! Power losses and disk errors: the file holds exactly the last finished commit or the one in
+//! progress, and remains writable.
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
@@ -44,10 +44,11 @@ fn change(writer: &mut Writer, model: &mut Model, rng: &mut SeededRng) {
     }
 }
 
-/// A disk with the commits made on it, and after how many operations each was finished.
+/// Runs commits on a new disk; returns the disk, and the operation count and model after each
+/// commit.
 fn workload(rng: &mut SeededRng, commits: usize) -> (SimDisk, Vec<(usize, Model)>) {
     let disk = SimDisk::new();
-    // Without the usual growth the many copies of the disk stay small.
+    // Limiting file growth keeps the many disk copies small.
     disk.set_len_max(8 << 20);
     let mut writer = open(&disk).unwrap();
     let mut model = Model::new();
@@ -89,7 +90,7 @@ fn a_power_loss_leaves_the_last_commit_or_the_next() {
 }
 
 #[test]
-fn two_losses_in_a_row_are_no_worse() {
+fn repeated_power_losses_leave_a_committed_state() {
     for seed in 100..100 + 20 * scale() {
         let mut rng = SeededRng::new(seed);
         let mut disk = SimDisk::new();
@@ -104,7 +105,7 @@ fn two_losses_in_a_row_are_no_worse() {
             let at = before + rng.below((disk.operations() - before) as u64 + 1) as usize;
             drop(writer);
             let left = disk.crash(at).sampled(&mut rng);
-            // What the disk holds when it starts again is all it has: later losses can't undo it.
+            // After a restart, the disk's content is durable: later power losses cannot undo it.
             let content = left.content(Path::new(PATH)).unwrap();
             disk = SimDisk::new();
             disk.put_file(Path::new(PATH), &content);
@@ -118,8 +119,9 @@ fn two_losses_in_a_row_are_no_worse() {
     }
 }
 
-/// Goes on with what a process left in its machine's memory, and loses power at any point of that.
-fn go_on_and_lose_power(disk: &SimDisk, known: &[&Model], rng: &mut SeededRng, what: &str) {
+/// Resumes from the OS page cache that a crashed process left, and loses power after each
+/// operation.
+fn resume_and_lose_power(disk: &SimDisk, known: &[&Model], rng: &mut SeededRng, what: &str) {
     let mut writer = open(disk).unwrap_or_else(|error| panic!("{what}: {error}"));
     let found = read_all(writer.view()).unwrap();
     assert!(known.contains(&&found), "{what}");
@@ -132,19 +134,19 @@ fn go_on_and_lose_power(disk: &SimDisk, known: &[&Model], rng: &mut SeededRng, w
         let left = crash.sampled(rng);
         left.set_len_max(8 << 20);
         let opened = open(&left);
-        let writer = opened.unwrap_or_else(|error| panic!("{what}, then behind {at}: {error}"));
+        let writer = opened.unwrap_or_else(|error| panic!("{what}, then after {at}: {error}"));
         let left = read_all(writer.view()).unwrap();
         let allowed = match crash.mark() {
             None => known.contains(&&left),
             Some(0) => left == found || left == next,
             Some(_) => left == next,
         };
-        assert!(allowed, "{what}, then behind {at}");
+        assert!(allowed, "{what}, then after {at}");
     }
 }
 
 #[test]
-fn a_commit_behind_one_that_was_only_in_memory_survives_a_power_loss() {
+fn commit_after_an_unsynced_commit_survives_a_power_loss() {
     for seed in 0..4 * scale() {
         let mut rng = SeededRng::new(seed);
         let (disk, history) = workload(&mut rng, 6);
@@ -157,14 +159,14 @@ fn a_commit_behind_one_that_was_only_in_memory_survives_a_power_loss() {
         drop(writer);
         for at in start..=disk.operations() {
             let left = disk.killed(at);
-            let what = format!("seed {seed}, the process ended behind {at}");
-            go_on_and_lose_power(&left, &[before, &after], &mut rng, &what);
+            let what = format!("seed {seed}, the process was killed after {at}");
+            resume_and_lose_power(&left, &[before, &after], &mut rng, &what);
         }
     }
 }
 
 #[test]
-fn a_commit_behind_one_whose_sync_failed_survives_a_power_loss() {
+fn commit_after_a_failed_sync_survives_a_power_loss() {
     let mut failed = 0;
     for seed in 0..20 * scale() {
         let mut rng = SeededRng::new(seed);
@@ -182,13 +184,13 @@ fn a_commit_behind_one_whose_sync_failed_survives_a_power_loss() {
         drop(writer);
         let what = format!("seed {seed}");
         let rest = disk.killed(disk.operations());
-        go_on_and_lose_power(&rest, &[before, &after], &mut rng, &what);
+        resume_and_lose_power(&rest, &[before, &after], &mut rng, &what);
     }
     assert!(failed > 10, "only {failed} commits failed");
 }
 
 #[test]
-fn the_first_write_is_all_or_nothing() {
+fn file_creation_is_atomic() {
     let made = SimDisk::new();
     drop(open(&made).unwrap());
     let whole = made.content(Path::new(PATH)).unwrap();
@@ -196,7 +198,8 @@ fn the_first_write_is_all_or_nothing() {
         let mut rng = SeededRng::new(seed);
         for at in 0..=made.operations() {
             let left = made.crash(at).sampled(&mut rng);
-            // Also for a program that knows no unfinished files: none, or empty, or whole.
+            // The file must be missing or complete, even for a program that cannot recover a torn
+            // initial write.
             let content = left.content(Path::new(PATH));
             assert!(content.is_none_or(|bytes| bytes == whole), "seed {seed}, operation {at}");
             assert!(open(&left).unwrap().view().bucket_names().next().is_none());
@@ -206,7 +209,7 @@ fn the_first_write_is_all_or_nothing() {
 }
 
 #[test]
-fn a_torn_first_write_of_another_program_is_made_again() {
+fn file_with_a_torn_initial_write_is_recreated() {
     let made = SimDisk::new();
     drop(open(&made).unwrap());
     let whole = made.content(Path::new(PATH)).unwrap();
@@ -229,7 +232,7 @@ fn a_torn_first_write_of_another_program_is_made_again() {
 }
 
 #[test]
-fn a_small_file_with_other_content_is_not_written_over() {
+fn small_file_with_other_content_is_not_overwritten() {
     let mut rng = SeededRng::new(8);
     for len in [1, 500, 2048, 4096] {
         let content = fill(&mut rng, len).to_vec();
@@ -243,7 +246,7 @@ fn a_small_file_with_other_content_is_not_written_over() {
 }
 
 #[test]
-fn a_failing_disk_poisons_the_writer_and_spares_the_state() {
+fn disk_error_poisons_the_writer_and_keeps_the_committed_state() {
     for operations in 0..4 {
         let mut rng = SeededRng::new(operations);
         let (disk, history) = workload(&mut rng, 3);
@@ -251,7 +254,8 @@ fn a_failing_disk_poisons_the_writer_and_spares_the_state() {
         let view = writer.view().clone();
         let mut model = history.last().unwrap().1.clone();
         change(&mut writer, &mut model, &mut rng);
-        // A commit of this size writes pages (one or more calls), syncs, writes the meta page, syncs.
+        // A commit of this size writes pages (one or more calls), syncs, writes the meta page,
+        // syncs.
         disk.fail_after(operations, std::io::ErrorKind::Other);
         assert!(matches!(writer.commit(), Err(Error::Io { .. })), "{operations}");
         let put = writer.put(b"key", Bytes::from("a"), Bytes::new());
@@ -265,7 +269,7 @@ fn a_failing_disk_poisons_the_writer_and_spares_the_state() {
 }
 
 #[test]
-fn a_prepared_commit_is_not_there_before_it_is_finished() {
+fn prepared_commit_is_invisible_until_finished() {
     let mut rng = SeededRng::new(1);
     let (disk, history) = workload(&mut rng, 3);
     let before = &history.last().unwrap().1;
@@ -308,7 +312,7 @@ fn pages_are_written_in_order_with_few_calls() {
 }
 
 #[test]
-fn a_full_disk_gets_a_file_no_longer_than_needed() {
+fn file_grows_only_as_needed_on_a_nearly_full_disk() {
     let disk = SimDisk::new();
     let mut writer = open(&disk).unwrap();
     writer.create_bucket(b"key").unwrap();
@@ -336,7 +340,7 @@ fn a_full_disk_gets_a_file_no_longer_than_needed() {
 }
 
 #[test]
-fn one_opener_at_a_time() {
+fn file_is_locked_until_the_writer_and_all_views_are_dropped() {
     let disk = SimDisk::new();
     let writer = open(&disk).unwrap();
     assert!(matches!(open(&disk), Err(Error::Locked { .. })));
@@ -350,17 +354,17 @@ fn one_opener_at_a_time() {
 }
 
 #[test]
-fn a_file_being_made_by_another_is_locked() {
+fn file_being_created_by_another_process_is_locked() {
     let disk = SimDisk::new();
-    let aside = disk.open(Path::new("/db.tmp.init"), OpenMode::Create).unwrap();
-    assert!(aside.try_lock(env::Lock::FlockExclusive).unwrap());
+    let temporary = disk.open(Path::new("/db.tmp.init"), OpenMode::Create).unwrap();
+    assert!(temporary.try_lock(env::Lock::FlockExclusive).unwrap());
     assert!(matches!(open(&disk), Err(Error::Locked { .. })));
-    drop(aside);
+    drop(temporary);
     open(&disk).unwrap();
 }
 
 #[test]
-fn without_syncs_nothing_is_synced() {
+fn sync_off_issues_no_syncs() {
     let disk = SimDisk::new();
     let options = Options { sync: bolt::Sync::Off, ..options() };
     let (mut writer, _) = bolt::open(&disk, Path::new(PATH), &options).unwrap();

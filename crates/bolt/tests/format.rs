@@ -1,4 +1,4 @@
-//! The shapes that a file can take, copies of it, and what may be asked wrongly.
+//! File layouts, copies of a file, and invalid arguments.
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
@@ -22,7 +22,7 @@ fn row(number: u64) -> Bytes {
     Bytes::from(number.to_be_bytes().to_vec())
 }
 
-/// A file with some of everything.
+/// A file with small, empty and large buckets and values of many sizes.
 fn mixed(disk: &SimDisk, options: &Options) -> (Writer, Model) {
     let (mut writer, _) = open(disk, options);
     let mut rng = SeededRng::new(11);
@@ -47,14 +47,14 @@ fn mixed(disk: &SimDisk, options: &Options) -> (Writer, Model) {
 }
 
 #[test]
-fn every_page_size_holds_the_same() {
+fn contents_round_trip_at_every_page_size() {
     for shift in [10, 12, 13, 16] {
         let options = Options { page_size: 1 << shift, ..Options::default() };
         let disk = SimDisk::new();
         let (writer, model) = mixed(&disk, &options);
         assert_eq!(read_all(writer.view()).unwrap(), model, "{}", options.page_size);
         drop(writer);
-        // The page size is the file's own, whatever is asked for.
+        // The file's page size overrides the option.
         let (mut writer, view) = open(&disk, &Options::default());
         assert_eq!(view.page_size(), options.page_size);
         assert_eq!(scan_all(&view).unwrap(), model);
@@ -69,7 +69,7 @@ fn every_page_size_holds_the_same() {
 }
 
 #[test]
-fn an_image_is_a_file_of_the_views_state() {
+fn image_is_a_valid_file_with_the_views_state() {
     let disk = SimDisk::new();
     let (mut writer, model) = mixed(&disk, &Options::default());
     let view = writer.view().clone();
@@ -96,7 +96,7 @@ fn an_image_is_a_file_of_the_views_state() {
     writer.find_free_pages().unwrap();
     assert_eq!(writer.check_invariants().unwrap(), []);
     drop((writer, found));
-    // The second meta page is that of the transaction before, with the same content.
+    // The second meta page has the previous transaction ID and the same content.
     copy[16] ^= 1;
     let other = SimDisk::new();
     other.put_file(Path::new(PATH), &copy);
@@ -106,7 +106,7 @@ fn an_image_is_a_file_of_the_views_state() {
 }
 
 #[test]
-fn a_compaction_copy_is_small_and_equal() {
+fn compacted_copy_is_smaller_and_has_the_same_contents() {
     let disk = SimDisk::new();
     let (mut writer, mut model) = mixed(&disk, &Options::default());
     for number in 0..20_000 {
@@ -120,15 +120,15 @@ fn a_compaction_copy_is_small_and_equal() {
         model.get_mut(&b"a"[..]).unwrap().insert(row(number), Bytes::new());
     }
     let view = writer.commit().unwrap();
-    let aside = Path::new("/db.tmp.1");
-    // What an earlier, broken attempt left there is of no consequence.
-    disk.put_file(aside, &[1; 100]);
+    let copy_path = Path::new("/db.tmp.1");
+    // A leftover from an earlier failed attempt is harmless.
+    disk.put_file(copy_path, &[1; 100]);
     let options = Options { reported_path: Some(PATH.into()), ..Options::default() };
-    let mut compaction = Compaction::start(view.clone(), &disk, aside, &options).unwrap();
+    let mut compaction = Compaction::start(view.clone(), &disk, copy_path, &options).unwrap();
     let mut steps = 1;
     while compaction.step().unwrap() == Progress::More {
         steps += 1;
-        // The source may be written on meanwhile.
+        // The source may be written during the copy.
         writer.put(b"key", row(steps), Bytes::from_static(b"later")).unwrap();
         writer.commit().unwrap();
     }
@@ -139,7 +139,7 @@ fn a_compaction_copy_is_small_and_equal() {
     assert_eq!(read_all(&copy).unwrap(), model);
     assert_eq!(compacted.check_invariants().unwrap(), []);
     assert!(copy.size_bytes() < view.size_bytes() / 2);
-    disk.rename(aside, Path::new(PATH)).unwrap();
+    disk.rename(copy_path, Path::new(PATH)).unwrap();
     compacted.put(b"key", row(1), Bytes::from_static(b"on it goes")).unwrap();
     compacted.commit().unwrap();
     assert_eq!(syncs(&disk), before + 3);
@@ -147,9 +147,9 @@ fn a_compaction_copy_is_small_and_equal() {
     assert_eq!(read_all(&view).unwrap(), model);
 }
 
-/// Whoever shares the disk waits for no more than is written between two syncs.
+/// Bounds the bytes per sync, and so how long other users of the disk can stall.
 #[test]
-fn a_compaction_copy_is_synced_piece_by_piece() {
+fn compacted_copy_is_synced_incrementally() {
     let disk = SimDisk::new();
     let (mut writer, _) = open(&disk, &Options::default());
     writer.create_bucket(b"key").unwrap();
@@ -188,8 +188,8 @@ fn sequential_keys_fill_their_pages() {
         }
         writer.commit().unwrap();
         writer.put(b"key", row(rows), Bytes::new()).unwrap();
-        // A record takes 16 bytes beside its key and value; the rest is metas, branches, the root,
-        // and what the last commit replaced.
+        // A record has 16 bytes of overhead. The 20 pages cover the meta pages, branches, the root,
+        // and the pages that the last commit replaced.
         let pages = writer.commit().unwrap().size_in_use() - 20 * 4096;
         pages as f64 / (rows as f64 * 124.0)
     };
@@ -217,7 +217,7 @@ fn a_long_reader_does_not_make_the_file_grow() {
         }
         writer.commit().unwrap();
     }
-    // Every page of the old state was replaced once; what came after that could be used again.
+    // Each page of the old state was replaced once; later versions of the pages were reused.
     assert!(writer.view().size_bytes() < held.size_bytes() * 5 / 2);
     assert_eq!(read_all(&held).unwrap(), model);
     assert_eq!(writer.check_invariants().unwrap(), []);
@@ -231,7 +231,7 @@ fn a_long_reader_does_not_make_the_file_grow() {
 }
 
 #[test]
-fn deleting_gives_the_pages_back() {
+fn deleting_frees_pages() {
     let disk = SimDisk::new();
     let (mut writer, _) = open(&disk, &Options::default());
     writer.create_bucket(b"key").unwrap();
@@ -257,7 +257,7 @@ fn deleting_gives_the_pages_back() {
 }
 
 #[test]
-fn what_cannot_be_stored_is_refused_and_changes_nothing() {
+fn invalid_writes_are_rejected_and_change_nothing() {
     let disk = SimDisk::new();
     let (mut writer, _) = open(&disk, &Options::default());
     let value = Bytes::from_static(b"v");
@@ -281,7 +281,7 @@ fn what_cannot_be_stored_is_refused_and_changes_nothing() {
 }
 
 #[test]
-fn the_writer_reads_what_it_was_told() {
+fn writer_reads_its_uncommitted_changes() {
     let disk = SimDisk::new();
     let (mut writer, _) = open(&disk, &Options::default());
     writer.create_bucket(b"key").unwrap();
@@ -310,7 +310,7 @@ fn a_commit_without_changes_writes_nothing() {
     let view = writer.commit().unwrap();
     let operations = disk.operations();
     assert_eq!(writer.commit().unwrap().txid(), view.txid());
-    // Neither do changes that change nothing.
+    // Edits without an effect write nothing either.
     writer.put(b"key", row(1), Bytes::from("v")).unwrap();
     writer.delete(b"key", row(2)).unwrap();
     writer.create_bucket(b"key").unwrap();
@@ -321,7 +321,7 @@ fn a_commit_without_changes_writes_nothing() {
 }
 
 #[test]
-fn a_scan_ends_with_its_visitors_error() {
+fn scan_stops_at_the_visitors_error() {
     #[derive(Debug)]
     struct Stop(u64);
     impl From<Error> for Stop {
@@ -340,7 +340,7 @@ fn a_scan_ends_with_its_visitors_error() {
 }
 
 #[test]
-fn a_cursor_goes_both_ways_and_over_the_ends() {
+fn cursor_moves_in_both_directions_and_past_the_ends() {
     let disk = SimDisk::new();
     let (mut writer, _) = open(&disk, &Options::default());
     writer.create_bucket(b"key").unwrap();
@@ -374,7 +374,7 @@ fn a_cursor_goes_both_ways_and_over_the_ends() {
 }
 
 #[test]
-fn views_are_read_by_many_threads_while_commits_go_on() {
+fn views_are_readable_from_many_threads_during_commits() {
     let disk = SimDisk::new();
     let options = Options { cache_bytes: 1 << 20, ..Options::default() };
     let (mut writer, _) = open(&disk, &options);
@@ -412,7 +412,7 @@ fn views_are_read_by_many_threads_while_commits_go_on() {
 
 /// A list of more than 65,534 free pages has its length in the first entry.
 #[test]
-fn a_long_list_of_free_pages_is_read() {
+fn freelist_with_an_extended_count_is_read() {
     const PAGE: usize = 1024;
     const LIST_PAGES: u64 = 600;
     const HIGH_WATER: u64 = 71_000;
@@ -420,7 +420,8 @@ fn a_long_list_of_free_pages_is_read() {
     let options = Options { page_size: PAGE, ..Options::default() };
     drop(open(&disk, &options));
     let mut first = disk.content(Path::new(PATH)).unwrap();
-    // Page 2 and what follows the list up to the mark is free; the list begins behind the root.
+    // Page 2 and the pages from the end of the list to the high-water mark are free. The list
+    // follows the root.
     let free: Vec<u64> = std::iter::once(2).chain(4 + LIST_PAGES..HIGH_WATER).collect();
     let mut list = [&4u64.to_le_bytes()[..], &[0x10, 0, 0xff, 0xff]].concat();
     list.extend_from_slice(&(LIST_PAGES as u32 - 1).to_le_bytes());
@@ -451,7 +452,7 @@ fn a_long_list_of_free_pages_is_read() {
     let after = writer.commit().unwrap();
     assert_eq!(writer.check_invariants().unwrap(), []);
     assert_eq!(after.size_bytes(), view.size_bytes());
-    // A number of free pages that the run has no room for is damage.
+    // A count that does not fit in the list's run is corruption.
     drop((writer, view, after));
     let file = RealDisk.open(&path, OpenMode::Write).unwrap();
     file.write_at(&first, 0).unwrap();

@@ -1,4 +1,4 @@
-//! Files that the real etcd and bbolt wrote.
+//! Files written by Go etcd and bbolt.
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
@@ -31,7 +31,7 @@ fn open(content: Vec<u8>) -> (SimDisk, View) {
     (disk, view)
 }
 
-/// Maintenance.Hash: spec/schema.md 2.7.
+/// Computes `Maintenance.Hash` (docs/formats/schema.md).
 fn hash(view: &View) -> u32 {
     let mut hash = 0;
     for name in view.bucket_names() {
@@ -48,7 +48,7 @@ fn hash(view: &View) -> u32 {
     hash
 }
 
-/// The number behind a name in a JSON text.
+/// The numeric value of a field in JSON text.
 fn number(json: &[u8], name: &str) -> u32 {
     let json = String::from_utf8_lossy(json);
     let (_, rest) = json.split_once(&format!("\"{name}\": ")).expect("the name is there");
@@ -57,7 +57,7 @@ fn number(json: &[u8], name: &str) -> u32 {
 }
 
 #[test]
-fn etcds_files_hash_as_etcd_says() {
+fn hash_of_etcd_files_matches_etcd() {
     for version in ["", "v3.6.14", "v3.7.1"] {
         let archive = PathBuf::from(version).join("single-sigterm.tar.gz");
         let archive = archive.to_str().unwrap();
@@ -69,7 +69,7 @@ fn etcds_files_hash_as_etcd_says() {
     }
 }
 
-/// The keys of each bucket and the number of free pages, from the text of an independent reader.
+/// Parses the keys of each bucket and the number of free pages from an independent reader's dump.
 fn dumped(text: &str) -> (Vec<(String, Vec<String>)>, u64) {
     let mut buckets: Vec<(String, Vec<String>)> = Vec::new();
     let mut free = 0;
@@ -101,7 +101,7 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 #[test]
-fn keys_and_free_pages_are_those_of_an_independent_reader() {
+fn keys_and_free_pages_match_an_independent_reader() {
     for name in ["single-sigterm", "single-sigkill", "single-sigkill-lagging"] {
         let archive = format!("{name}.tar.gz");
         let disk = SimDisk::new();
@@ -134,7 +134,7 @@ fn a_saved_snapshot_opens_and_its_image_is_the_same_file() {
     for version in ["", "v3.7.1"] {
         let path = golden().join(version).join("etcdctl-snapshot-save.db.gz");
         let output = Command::new("gzip").arg("-dc").arg(&path).output().expect("run gzip");
-        // Behind the pages a saved snapshot has the SHA-256 of them.
+        // A saved snapshot ends with the SHA-256 of its pages.
         let (pages, sum) = output.stdout.split_at(output.stdout.len() - 32);
         assert_eq!(sum.len(), 32);
         let (_disk, view) = open(output.stdout.clone());
@@ -155,7 +155,7 @@ fn a_saved_snapshot_opens_and_its_image_is_the_same_file() {
 }
 
 #[test]
-fn a_file_with_a_list_of_free_pages_is_taken_over() {
+fn file_with_a_persisted_freelist_is_readable_and_writable() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/go-freelist.db");
     let disk = SimDisk::new();
     disk.put_file(Path::new(PATH), &std::fs::read(path).unwrap());
@@ -182,7 +182,7 @@ fn a_file_with_a_list_of_free_pages_is_taken_over() {
 }
 
 #[test]
-fn etcds_file_can_be_written_on() {
+fn etcd_file_is_writable() {
     let content = unpack("single-sigterm.tar.gz", "single-sigterm/data/member/snap/db");
     let disk = SimDisk::new();
     disk.put_file(Path::new(PATH), &content);

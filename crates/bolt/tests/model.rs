@@ -1,5 +1,5 @@
-//! Random work against a model of sorted maps: every view shows its own transaction, for as long as
-//! it lives, and every page is in use, kept for a view, or free.
+//! Random operations checked against a model of sorted maps: every view shows its own transaction
+//! for its lifetime, and every page is in use, held for a view, or free.
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
@@ -77,7 +77,7 @@ impl Run {
         Bytes::from(format!("{number:04}{:pad$}", ""))
     }
 
-    /// Work on one bucket, of one kind for a while, as real work comes.
+    /// Runs a burst of similar operations on one bucket, as real workloads do.
     fn work(&mut self, operations: u64) {
         let name = BUCKETS[self.rng.below(4) as usize];
         let kind = self.rng.below(4);
@@ -179,8 +179,8 @@ fn views_show_their_own_transaction() {
     }
 }
 
-/// Few children per branch, and whole subtrees deleted: what is left has to be joined over several
-/// levels.
+/// With few children per branch and whole subtrees deleted, the remaining nodes must be merged
+/// across several levels.
 #[test]
 fn deep_trees_keep_their_shape() {
     for seed in 0..8 * scale() {

@@ -1,4 +1,4 @@
-//! What the tests of this crate share.
+//! Helpers shared by this crate's tests.
 #![allow(dead_code, reason = "each test program uses a part of it")]
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
@@ -13,17 +13,17 @@ use simenv::{Operation, SimDisk};
 /// The buckets and rows that a file is expected to have.
 pub type Model = BTreeMap<Bytes, BTreeMap<Bytes, Bytes>>;
 
-/// How much longer than by default the randomized tests run: `BOLT_TEST_SCALE`.
+/// The multiplier for the length of randomized tests, from `BOLT_TEST_SCALE`.
 pub fn scale() -> u64 {
     std::env::var("BOLT_TEST_SCALE").ok().and_then(|text| text.parse().ok()).unwrap_or(1)
 }
 
-/// Where the golden data of the real etcd lies.
+/// The directory of Go etcd's golden data.
 pub fn golden() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testdata/golden")
 }
 
-/// All that a view shows, by its cursors.
+/// Reads a whole view with cursors.
 pub fn read_all(view: &View) -> bolt::Result<Model> {
     let mut model = Model::new();
     for name in view.bucket_names() {
@@ -38,7 +38,7 @@ pub fn read_all(view: &View) -> bolt::Result<Model> {
     Ok(model)
 }
 
-/// All that a view shows, by its scans.
+/// Reads a whole view with scans.
 pub fn scan_all(view: &View) -> bolt::Result<Model> {
     let mut model = Model::new();
     for name in view.bucket_names() {
@@ -52,7 +52,7 @@ pub fn scan_all(view: &View) -> bolt::Result<Model> {
     Ok(model)
 }
 
-/// Bytes that no other call gives.
+/// A value of `len` bytes with a random prefix.
 pub fn fill(rng: &mut SeededRng, len: usize) -> Bytes {
     let mut bytes = vec![rng.next_u64() as u8; len];
     let head = len.min(16);
@@ -60,7 +60,7 @@ pub fn fill(rng: &mut SeededRng, len: usize) -> Bytes {
     bytes.into()
 }
 
-/// A length that is mostly small and now and then many pages.
+/// A random length that is usually small and occasionally spans many pages.
 pub fn value_len(rng: &mut SeededRng) -> usize {
     let bound = match rng.below(100) {
         0 => 200_000,
@@ -72,7 +72,7 @@ pub fn value_len(rng: &mut SeededRng) -> usize {
     rng.below(bound) as usize
 }
 
-/// How many syncs of files there were.
+/// The number of file syncs so far.
 pub fn syncs(disk: &SimDisk) -> u64 {
     disk.counts().of(Operation::Sync)
 }

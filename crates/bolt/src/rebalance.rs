@@ -1,12 +1,12 @@
-//! The children of one branch before they are written: which of them become one.
+//! Rebalances the children of a branch before they are written.
 //!
-//! Empty nodes go, small ones join a neighbour. A branch may not keep a single child, so one that
-//! has no more always joins a neighbour; where it has none beside it under the same parent it takes
-//! the parent's place, one level up, and is grafted into the edge of a neighbour's subtree there.
-//! Knows nodes and pages, no edits.
+//! Empty nodes are dropped and small ones are merged with a sibling. A branch must not have a
+//! single child, so such a branch is always merged. If it has no sibling, it replaces its parent
+//! one level up, where it is grafted onto the edge of a sibling's subtree. This module handles
+//! nodes and pages, not edits.
 //!
-//! Invariants of what is written: a branch has at least two children; all leaves below a branch lie
-//! at one depth.
+//! Invariants of the output: a branch has at least two children; all leaves under a branch are at
+//! the same depth.
 
 use std::sync::Arc;
 
@@ -17,29 +17,29 @@ use crate::page::Page;
 use crate::transaction::Transaction;
 
 /// A rebuilt node.
-pub(crate) struct Shaped {
+pub(crate) struct Rebuilt {
     pub(crate) node: Node,
-    /// It lost keys, so it may be too small.
+    /// Whether the node lost keys and so may be underfull.
     shrunk: bool,
-    /// By how many levels it is lower than the nodes beside it.
+    /// How many levels lower the node's subtree is than those of its siblings.
     lower_by: usize,
 }
 
 /// A child of a branch that is being rebuilt.
 pub(crate) enum Slot {
     Kept(Link),
-    New(Shaped),
+    New(Rebuilt),
 }
 
-/// What the children of a branch became.
-pub(crate) enum Settled {
-    /// Pages, written.
+/// The result of rebalancing the children of a branch.
+pub(crate) enum Rebalanced {
+    /// Links to the written child pages.
     Links(Vec<Link>),
-    /// A branch with one child and nothing beside it, to stand where its parent stood.
-    Lone(Shaped),
+    /// A branch with one child and no siblings, which replaces its parent.
+    Lone(Rebuilt),
 }
 
-impl Shaped {
+impl Rebuilt {
     pub(crate) const fn new(node: Node, shrunk: bool) -> Self {
         Self { node, shrunk, lower_by: 0 }
     }
@@ -50,12 +50,12 @@ impl Shaped {
 }
 
 impl Transaction<'_> {
-    /// Turns the children of one branch into pages: drops empty ones, merges small ones, cuts full
-    /// ones.
-    pub(crate) fn settle(&mut self, slots: Vec<Slot>, fill: Fill) -> Result<Settled> {
+    /// Turns the children of one branch into pages: drops empty nodes, merges small ones and splits
+    /// full ones.
+    pub(crate) fn rebalance(&mut self, slots: Vec<Slot>, fill: Fill) -> Result<Rebalanced> {
         let mut merged: Vec<Slot> = Vec::with_capacity(slots.len());
         for slot in slots {
-            if matches!(&slot, Slot::New(shaped) if shaped.node.len() == 0) {
+            if matches!(&slot, Slot::New(rebuilt) if rebuilt.node.len() == 0) {
                 continue;
             }
             let rest = match merged.pop() {
@@ -71,7 +71,7 @@ impl Transaction<'_> {
         if merged.len() == 1 {
             match merged.pop() {
                 Some(Slot::New(lone)) if lone.is_lone() => {
-                    return Ok(Settled::Lone(Shaped { lower_by: lone.lower_by + 1, ..lone }));
+                    return Ok(Rebalanced::Lone(Rebuilt { lower_by: lone.lower_by + 1, ..lone }));
                 }
                 only => merged.extend(only),
             }
@@ -80,15 +80,15 @@ impl Transaction<'_> {
         for slot in merged {
             match slot {
                 Slot::Kept(link) => links.push(link),
-                Slot::New(shaped) => links.extend(self.write(&shaped.node, fill)?),
+                Slot::New(rebuilt) => links.extend(self.write(&rebuilt.node, fill)?),
             }
         }
-        Ok(Settled::Links(links))
+        Ok(Rebalanced::Links(links))
     }
 
-    /// Merges two neighbours where one of them cannot stand alone, or where that saves a page: both
-    /// are rebuilt anyway, one lost keys, and together they leave room for what comes; or one of
-    /// them is too small and both fit a page. Else gives both back.
+    /// Merges two siblings if one of them cannot be written alone, or if that saves a page: either
+    /// one is underfull and both fit in a page, or both are rebuilt anyway, one lost keys, and the
+    /// result leaves room for insertions. Otherwise returns both.
     fn merge(&mut self, left: Slot, right: Slot, fill: Fill) -> Result<(Slot, Option<Slot>)> {
         if left.lower_by() != right.lower_by() {
             return Ok((self.graft_slots(left, right, fill)?, None));
@@ -112,10 +112,10 @@ impl Transaction<'_> {
         let node = self.open(left)?;
         let more = self.open(right)?;
         let node = self.join(node, more)?;
-        Ok((Slot::New(Shaped { node, shrunk: true, lower_by }), None))
+        Ok((Slot::New(Rebuilt { node, shrunk: true, lower_by }), None))
     }
 
-    /// Puts the lower one of two neighbours into the subtree of the higher one.
+    /// Grafts the lower of two siblings into the subtree of the higher one.
     fn graft_slots(&mut self, left: Slot, right: Slot, fill: Fill) -> Result<Slot> {
         let (left_by, right_by) = (left.lower_by(), right.lower_by());
         let (left, right) = (self.open(left)?, self.open(right)?);
@@ -124,10 +124,10 @@ impl Transaction<'_> {
         } else {
             self.graft(right, left, left_by - right_by, Edge::First, fill)?
         };
-        Ok(Slot::New(Shaped { node, shrunk: true, lower_by: left_by.min(right_by) }))
+        Ok(Slot::New(Rebuilt { node, shrunk: true, lower_by: left_by.min(right_by) }))
     }
 
-    /// Joins a node with the one at its level at an edge of a higher node's subtree.
+    /// Joins `low` with the node of the same height at one edge of the subtree of `high`.
     fn graft(
         &mut self,
         high: Node,
@@ -152,7 +152,7 @@ impl Transaction<'_> {
         Ok(Node::Branch(links))
     }
 
-    /// One node of two neighbours.
+    /// Concatenates two adjacent nodes.
     fn join(&self, mut left: Node, right: Node) -> Result<Node> {
         if left.is_leaf() != right.is_leaf() {
             return Err(self.uneven());
@@ -160,7 +160,7 @@ impl Transaction<'_> {
         if left.last_key() >= right.first_key() {
             let found = "a last key that is not below the next page's first";
             let fault = Fault::new(0, "keys in strict order from page to page", found);
-            return Err(self.base.file().damaged(self.base.meta().root, fault));
+            return Err(self.base.file().corrupted(self.base.meta().root, fault));
         }
         left.append(right);
         Ok(left)
@@ -168,10 +168,10 @@ impl Transaction<'_> {
 
     fn uneven(&self) -> Error {
         let fault = Fault::new(0, "a tree with all leaves at one depth", "another");
-        self.base.file().damaged(self.base.meta().root, fault)
+        self.base.file().corrupted(self.base.meta().root, fault)
     }
 
-    /// The page behind a kept child.
+    /// Reads the page of an unchanged child.
     fn kept_page(&self, slot: &Slot) -> Result<Option<Arc<Page>>> {
         match slot {
             Slot::Kept(link) => self.read(link.child).map(Some),
@@ -179,16 +179,16 @@ impl Transaction<'_> {
         }
     }
 
-    /// The node of a child that will be written anew.
+    /// Returns the node of a child that will be rewritten.
     fn open(&mut self, slot: Slot) -> Result<Node> {
         match slot {
-            Slot::New(shaped) => Ok(shaped.node),
+            Slot::New(rebuilt) => Ok(rebuilt.node),
             Slot::Kept(link) => self.reopen(link.child),
         }
     }
 }
 
-/// The end of a subtree that a neighbour is joined to.
+/// The edge of a subtree at which a sibling is grafted.
 #[derive(Clone, Copy)]
 enum Edge {
     First,
@@ -198,24 +198,24 @@ enum Edge {
 impl Slot {
     const fn lower_by(&self) -> usize {
         match self {
-            Self::New(shaped) => shaped.lower_by,
+            Self::New(rebuilt) => rebuilt.lower_by,
             Self::Kept(_) => 0,
         }
     }
 
-    /// A rebuilt node that cannot be written as it is.
+    /// Whether this is a rebuilt node that must be merged before it can be written.
     const fn is_lone(&self) -> bool {
-        matches!(self, Self::New(shaped) if shaped.is_lone())
+        matches!(self, Self::New(rebuilt) if rebuilt.is_lone())
     }
 
-    /// A rebuilt node that lost keys and has few left.
+    /// Whether this is a rebuilt node that lost keys and has at most `limit` bytes.
     fn is_shrunk_to(&self, limit: usize) -> bool {
-        matches!(self, Self::New(shaped) if shaped.shrunk && shaped.node.bytes() <= limit)
+        matches!(self, Self::New(rebuilt) if rebuilt.shrunk && rebuilt.node.bytes() <= limit)
     }
 
     fn bytes(&self, page: Option<&Page>) -> usize {
         match self {
-            Self::New(shaped) => shaped.node.bytes(),
+            Self::New(rebuilt) => rebuilt.node.bytes(),
             Self::Kept(_) => page.map_or(0, Page::used),
         }
     }

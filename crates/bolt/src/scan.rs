@@ -1,9 +1,9 @@
-//! All leaves of a tree in key order, read in few big reads past the page cache.
+//! Scans all leaves of a tree in key order, with a few large reads that bypass the page cache.
 //!
-//! The lowest branches name the leaves ahead; a window of them is read in the order in which they
-//! lie in the file. Only branch pages go through the cache. Knows no keys' meaning.
+//! The lowest branches list the upcoming leaves, and a window of them is read in file order. Only
+//! branch pages go through the cache. Keys are not interpreted.
 //!
-//! Invariants: all leaves lie at one depth; every page is checked against those above it; the
+//! Invariants: all leaves are at the same depth; every page is validated against its ancestors; the
 //! window's buffers hold at most `WINDOW_BYTES` (or sixteen pages, if that is more).
 
 use std::collections::VecDeque;
@@ -19,7 +19,7 @@ use crate::view::View;
 
 /// How far leaves are read ahead.
 const WINDOW_BYTES: usize = 2 << 20;
-/// Foreign pages between two leaves that are read over rather than around.
+/// The largest gap between two leaves that one read spans instead of starting a new read.
 const GAP_PAGES_MAX: u64 = 8;
 
 /// Consecutive pages of the file.
@@ -35,44 +35,44 @@ impl Page {
     }
 }
 
-/// A walk over the leaves of one tree.
-pub(crate) struct Sweep {
+/// An iterator over the leaves of one tree.
+pub(crate) struct LeafScan {
     view: View,
     over_buckets: bool,
-    /// The path to the lowest branch in hand, or the root alone before the start.
+    /// The path to the current lowest branch; only the root before the first leaf.
     frames: Vec<Frame<Arc<Page>>>,
     /// How many levels of branches there are.
     branch_levels: usize,
     ahead: VecDeque<Ahead>,
     branches: Vec<Run>,
-    /// The root, while it is a leaf and was not given out.
+    /// The root, if it is a leaf that has not been returned yet.
     only_leaf: Option<Arc<Page>>,
 }
 
-/// A leaf that will be given out.
+/// A leaf in the read-ahead window.
 struct Ahead {
     id: PageId,
     lower: Bytes,
     upper: Option<Bytes>,
-    /// Its first page.
+    /// The leaf's first page.
     bytes: Bytes,
 }
 
-impl Sweep {
-    /// The leaves of a bucket; none if there is no such bucket.
+impl LeafScan {
+    /// Scans the leaves of a bucket; yields none if the bucket does not exist.
     pub(crate) fn of_bucket(view: &View, bucket: &[u8]) -> Result<Self> {
         let root = view.top(bucket)?.cloned();
         Self::new(view, root, false)
     }
 
-    /// The leaves of the root tree.
+    /// Scans the leaves of the root tree.
     pub(crate) fn of_root(view: &View) -> Result<Self> {
         let root = view.load(view.meta().root)?;
         Self::new(view, Some(root), true)
     }
 
     fn new(view: &View, root: Option<Arc<Page>>, over_buckets: bool) -> Result<Self> {
-        let mut sweep = Self {
+        let mut scan = Self {
             view: view.clone(),
             over_buckets,
             frames: Vec::new(),
@@ -82,17 +82,17 @@ impl Sweep {
             only_leaf: None,
         };
         match root {
-            Some(root) if root.is_leaf() => sweep.only_leaf = Some(root),
+            Some(root) if root.is_leaf() => scan.only_leaf = Some(root),
             Some(root) => {
-                sweep.branch_levels = sweep.count_levels(&root)?;
-                sweep.push(root)?;
+                scan.branch_levels = scan.count_levels(&root)?;
+                scan.push(root)?;
             }
             None => {}
         }
-        Ok(sweep)
+        Ok(scan)
     }
 
-    /// Levels of branches along the left edge.
+    /// Counts the levels of branches along the left edge.
     fn count_levels(&self, root: &Arc<Page>) -> Result<usize> {
         let mut page = Arc::clone(root);
         for level in 1..=DEPTH_MAX {
@@ -106,12 +106,12 @@ impl Sweep {
         Err(descent::too_deep(self.view.file(), &page))
     }
 
-    /// The branch pages that were passed so far. Inline pages are none.
+    /// The branch pages visited so far. Inline pages are never among them.
     pub(crate) fn branches(&self) -> &[Run] {
         &self.branches
     }
 
-    /// The next leaf. An inline bucket's has id 0.
+    /// Returns the next leaf. The leaf of an inline bucket has ID 0.
     pub(crate) fn next(&mut self) -> Result<Option<Arc<Page>>> {
         let leaf = match self.only_leaf.take() {
             Some(leaf) => leaf,
@@ -134,7 +134,7 @@ impl Sweep {
         let Some(next) = self.ahead.pop_front() else { return Ok(None) };
         let file = self.view.file();
         let bytes = file.complete_run(next.bytes, next.id, self.view.meta().high_water)?;
-        let leaf = Page::parse(bytes, next.id).map_err(|fault| file.damaged(next.id, fault))?;
+        let leaf = Page::parse(bytes, next.id).map_err(|fault| file.corrupted(next.id, fault))?;
         if !leaf.is_leaf() {
             return Err(self.uneven(next.id, "a leaf", "a branch"));
         }
@@ -168,7 +168,8 @@ impl Sweep {
         Ok(())
     }
 
-    /// Reads the pages from `first` to `last` at once and hands them to the leaves in them.
+    /// Reads the pages from `first` to `last` in one call and assigns them to the leaves in
+    /// `group`.
     fn read_group(&mut self, group: &[usize], first: PageId, last: PageId) -> Result<()> {
         let page_size = self.view.page_size();
         let file = self.view.file();
@@ -176,7 +177,7 @@ impl Sweep {
         if first.0 < 2 || last.0 >= high_water {
             let wrong = if first.0 < 2 { first } else { last };
             let expected = format!("a child page from 2 up to {high_water}");
-            return Err(file.damaged(wrong, Fault::new(0, expected, wrong)));
+            return Err(file.corrupted(wrong, Fault::new(0, expected, wrong)));
         }
         let mut buffer = vec![0; (last.0 - first.0 + 1) as usize * page_size];
         file.read_bytes(first, file.offset(first), &mut buffer)?;
@@ -185,12 +186,12 @@ impl Sweep {
             let leaf = &mut self.ahead[*index];
             let start = (leaf.id.0 - first.0) as usize * page_size;
             leaf.bytes = buffer.slice(start..start + page_size);
-            file.check_sums(leaf.id, &leaf.bytes)?;
+            file.verify_checksums(leaf.id, &leaf.bytes)?;
         }
         Ok(())
     }
 
-    /// Takes the next leaf's place from the branches; `false` at the end.
+    /// Adds the next leaf's page ID and key range to the window; returns `false` at the end.
     fn collect(&mut self) -> Result<bool> {
         while let Some(frame) = self.frames.last() {
             if frame.index >= frame.page.count() {
@@ -229,11 +230,11 @@ impl Sweep {
 
     fn uneven(&self, id: PageId, expected: &'static str, found: &str) -> Error {
         let expected = format!("{expected}, as the tree is elsewhere at this depth");
-        self.view.file().damaged(id, Fault::new(8, expected, found))
+        self.view.file().corrupted(id, Fault::new(8, expected, found))
     }
 }
 
-/// The pages that a bucket takes, learned on the way by [`View::scan`].
+/// The pages that a bucket occupies, collected by [`View::scan`].
 #[derive(Clone, Debug)]
 pub struct Footprint {
     pub(crate) txid: crate::Txid,
@@ -251,20 +252,21 @@ impl Footprint {
         self.bucket = bucket.to_vec();
     }
 
-    /// Adds a run; a page met twice is damage. An inline page (id 0) takes none.
+    /// Adds a run; a page that is added twice is corruption. An inline page (ID 0) occupies no
+    /// page.
     pub(crate) fn add(&mut self, view: &View, run: Run) -> Result<()> {
         if run.start.0 == 0 {
             return Ok(());
         }
-        self.pages.add(run.start, run.pages).map_err(|twice| met_twice(view, twice))
+        self.pages.add(run.start, run.pages).map_err(|twice| referenced_twice(view, twice))
     }
 
-    pub(crate) fn add_branches(&mut self, view: &View, sweep: &Sweep) -> Result<()> {
-        sweep.branches().iter().try_for_each(|run| self.add(view, *run))
+    pub(crate) fn add_branches(&mut self, view: &View, scan: &LeafScan) -> Result<()> {
+        scan.branches().iter().try_for_each(|run| self.add(view, *run))
     }
 }
 
-/// The error for a page that two parents name.
-pub(crate) fn met_twice(view: &View, id: PageId) -> Error {
-    view.file().damaged(id, Fault::new(0, "a page with one parent", "a second one"))
+/// The error for a page that has two parents.
+pub(crate) fn referenced_twice(view: &View, id: PageId) -> Error {
+    view.file().corrupted(id, Fault::new(0, "a page with one parent", "a second one"))
 }

@@ -1,4 +1,4 @@
-//! Damaged files: whatever the bytes, every call comes back, with what it read or with an error.
+//! Corrupt files: for any bytes, every call returns data or an error, without a panic or hang.
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
@@ -21,7 +21,7 @@ fn options() -> Options {
 }
 
 /// A file with three levels, overflow pages, inline buckets and free pages.
-fn sound_file() -> Vec<u8> {
+fn valid_file() -> Vec<u8> {
     let disk = SimDisk::new();
     disk.set_len_max(1 << 30);
     let (mut writer, _) = bolt::open(&disk, Path::new(PATH), &options()).unwrap();
@@ -50,16 +50,16 @@ fn sound_file() -> Vec<u8> {
     content
 }
 
-/// Whether an error is one that damage may bring.
-fn is_damage(error: &Error) -> bool {
+/// Whether an error reports corruption.
+fn is_corruption(error: &Error) -> bool {
     matches!(error, Error::Corrupted { .. })
 }
 
-fn expect_damage<T>(result: bolt::Result<T>) -> Option<T> {
+fn ok_or_corrupt<T>(result: bolt::Result<T>) -> Option<T> {
     match result {
         Ok(value) => Some(value),
         Err(error) => {
-            assert!(is_damage(&error), "{error}");
+            assert!(is_corruption(&error), "{error}");
             None
         }
     }
@@ -78,7 +78,7 @@ fn backward(view: &View) -> bolt::Result<usize> {
     Ok(rows)
 }
 
-fn write_on(writer: &mut Writer) -> bolt::Result<()> {
+fn write_more(writer: &mut Writer) -> bolt::Result<()> {
     for number in (0..1000).step_by(37) {
         let key = Bytes::from(format!("{number:020}"));
         writer.create_bucket(b"key")?;
@@ -97,23 +97,23 @@ fn write_on(writer: &mut Writer) -> bolt::Result<()> {
     Ok(())
 }
 
-/// Tries everything; returns whether any call noticed the damage.
+/// Runs every operation; returns whether any of them detected the corruption.
 fn use_all(content: Vec<u8>) -> bool {
     let size = content.len();
     let disk = SimDisk::new();
     disk.set_len_max(8 << 20);
     disk.put_file(Path::new(PATH), &content);
     let opened = bolt::open(&disk, Path::new(PATH), &options());
-    let Some((mut writer, view)) = expect_damage(opened) else { return true };
+    let Some((mut writer, view)) = ok_or_corrupt(opened) else { return true };
     let problems = bolt::check(&view).unwrap();
-    let read = expect_damage(read_all(&view));
-    let scanned = expect_damage(scan_all(&view));
+    let read = ok_or_corrupt(read_all(&view));
+    let scanned = ok_or_corrupt(scan_all(&view));
     if let (Some(read), Some(scanned)) = (&read, &scanned) {
         assert_eq!(read, scanned);
-        assert_eq!(expect_damage(backward(&view)), Some(read.values().map(|r| r.len()).sum()));
+        assert_eq!(ok_or_corrupt(backward(&view)), Some(read.values().map(|r| r.len()).sum()));
     }
     for number in (0..1000).step_by(53) {
-        expect_damage(view.get(b"key", format!("{number:020}").as_bytes()));
+        ok_or_corrupt(view.get(b"key", format!("{number:020}").as_bytes()));
     }
     let mut image = view.image();
     let mut copy = vec![0; size + PAGE];
@@ -121,30 +121,30 @@ fn use_all(content: Vec<u8>) -> bool {
     while let Ok(count @ 1..) = image.read(&mut copy[at..]) {
         at += count;
     }
-    let aside = Path::new("/copy");
-    let compacted = bolt::compact_to(&view, &disk, aside, &options());
-    if let Some((_, copy)) = expect_damage(compacted) {
+    let copy_path = Path::new("/copy");
+    let compacted = bolt::compact_to(&view, &disk, copy_path, &options());
+    if let Some((_, copy)) = ok_or_corrupt(compacted) {
         assert_eq!(Some(read_all(&copy).unwrap()), scanned);
     }
-    let found = expect_damage(writer.find_free_pages()).is_none();
-    let written = expect_damage(write_on(&mut writer)).is_none();
+    let found = ok_or_corrupt(writer.find_free_pages()).is_none();
+    let written = ok_or_corrupt(write_more(&mut writer)).is_none();
     found || written || !problems.is_empty() || read.is_none()
 }
 
 #[test]
 fn flipped_bytes_never_panic() {
-    let sound = sound_file();
-    assert!(!use_all(sound.clone()));
-    let pages = (sound.len() / PAGE) as u64;
-    let mut noticed = 0;
+    let valid = valid_file();
+    assert!(!use_all(valid.clone()));
+    let pages = (valid.len() / PAGE) as u64;
+    let mut detected = 0;
     let rounds = 200 * scale();
     let started = Instant::now();
     for seed in 0..rounds {
         let mut rng = SeededRng::new(seed);
-        let mut content = sound.clone();
+        let mut content = valid.clone();
         for _ in 0..=rng.below(4) {
             let page = rng.below(pages) as usize * PAGE;
-            // Most of what can go wrong is in the headers and elements.
+            // Corruption matters most in the headers and elements.
             let bound = if rng.below(4) == 0 { PAGE } else { 80 };
             let at = page + rng.below(bound as u64) as usize;
             content[at] = match rng.below(3) {
@@ -154,19 +154,19 @@ fn flipped_bytes_never_panic() {
             };
         }
         println!("seed {seed}");
-        noticed += u64::from(use_all(content));
+        detected += u64::from(use_all(content));
     }
-    assert!(noticed > rounds / 4, "{noticed} of {rounds}");
-    assert!(started.elapsed().as_secs() < 60 * scale(), "some damage sent a reader in circles");
+    assert!(detected > rounds / 4, "{detected} of {rounds}");
+    assert!(started.elapsed().as_secs() < 60 * scale(), "corruption caused a reader to loop");
 }
 
 #[test]
-fn pages_in_wrong_places_never_panic() {
-    let sound = sound_file();
-    let pages = (sound.len() / PAGE) as u64;
+fn misdirected_pages_never_panic() {
+    let valid = valid_file();
+    let pages = (valid.len() / PAGE) as u64;
     for seed in 0..100 * scale() {
         let mut rng = SeededRng::new(seed);
-        let mut content = sound.clone();
+        let mut content = valid.clone();
         for _ in 0..=rng.below(3) {
             let from = rng.below(pages) as usize * PAGE;
             let to = (2 + rng.below(pages - 2)) as usize;
@@ -187,16 +187,16 @@ fn pages_in_wrong_places_never_panic() {
 
 /// Points children of branches at other pages: cycles, pages with two parents.
 #[test]
-fn crossed_links_never_send_a_reader_in_circles() {
-    let sound = sound_file();
-    let pages = (sound.len() / PAGE) as u64;
+fn corrupt_child_pointers_never_cause_an_infinite_loop() {
+    let valid = valid_file();
+    let pages = (valid.len() / PAGE) as u64;
     let branches: Vec<usize> = (2..pages as usize)
-        .filter(|page| sound[page * PAGE + 8..page * PAGE + 10] == [1, 0])
+        .filter(|page| valid[page * PAGE + 8..page * PAGE + 10] == [1, 0])
         .collect();
     assert!(branches.len() > 3);
     for seed in 0..150 * scale() {
         let mut rng = SeededRng::new(seed);
-        let mut content = sound.clone();
+        let mut content = valid.clone();
         for _ in 0..=rng.below(3) {
             let branch = branches[rng.below(branches.len() as u64) as usize];
             let count = u64::from(content[branch * PAGE + 10]);
@@ -213,44 +213,44 @@ fn crossed_links_never_send_a_reader_in_circles() {
 }
 
 #[test]
-fn a_branch_below_itself_ends_in_an_error() {
-    let sound = sound_file();
-    let mut noticed = 0;
-    for page in 2..sound.len() / PAGE {
-        if sound[page * PAGE + 8] != 1 {
+fn branch_that_is_its_own_child_is_an_error() {
+    let valid = valid_file();
+    let mut detected = 0;
+    for page in 2..valid.len() / PAGE {
+        if valid[page * PAGE + 8] != 1 {
             continue;
         }
-        // One child, the branch itself: its keys keep to their range at every level.
-        let mut content = sound.clone();
+        // Make the branch its own only child, so that its keys are in range at every level.
+        let mut content = valid.clone();
         content[page * PAGE + 10..page * PAGE + 12].copy_from_slice(&1u16.to_le_bytes());
         let child = page * PAGE + 24;
         content[child..child + 8].copy_from_slice(&(page as u64).to_le_bytes());
-        noticed += usize::from(use_all(content));
+        detected += usize::from(use_all(content));
     }
-    assert!(noticed > 3);
+    assert!(detected > 3);
 }
 
-/// A page that counts one element too few, or whose last value is too short, hides what was stored:
-/// a branch that lost its last child lost all of the newest rows.
+/// A page with too low an element count, or too short a last value, hides stored data: a branch
+/// that loses its last child loses all of the newest rows.
 #[test]
-fn a_wrong_count_or_length_of_elements_is_noticed() {
-    let sound = sound_file();
+fn wrong_element_count_or_length_is_detected() {
+    let valid = valid_file();
     let (mut counts, mut lengths) = (0, 0);
-    for page in 2..sound.len() / PAGE {
+    for page in 2..valid.len() / PAGE {
         let at = page * PAGE;
-        let count = u16::from_le_bytes([sound[at + 10], sound[at + 11]]);
-        let mut content = sound.clone();
-        // Whether the page is in use at all.
+        let count = u16::from_le_bytes([valid[at + 10], valid[at + 11]]);
+        let mut content = valid.clone();
+        // Corrupt the page ID to find out whether the page is in use.
         content[at] ^= 1;
         if count < 2 || !use_all(content) {
             continue;
         }
-        let mut content = sound.clone();
+        let mut content = valid.clone();
         content[at + 10..at + 12].copy_from_slice(&(count - 1).to_le_bytes());
         assert!(use_all(content), "page {page} with one element less");
         counts += 1;
-        if sound[at + 8] == 2 {
-            let mut content = sound.clone();
+        if valid[at + 8] == 2 {
+            let mut content = valid.clone();
             // The length of the first value.
             content[at + 28] ^= 1;
             assert!(use_all(content), "page {page} with another length");
@@ -261,10 +261,10 @@ fn a_wrong_count_or_length_of_elements_is_noticed() {
 }
 
 #[test]
-fn every_truncation_is_noticed() {
-    let sound = sound_file();
-    for len in (0..sound.len()).step_by(509) {
-        let mut content = sound.clone();
+fn every_truncation_is_detected() {
+    let valid = valid_file();
+    for len in (0..valid.len()).step_by(509) {
+        let mut content = valid.clone();
         content.truncate(len);
         let disk = SimDisk::new();
         disk.set_len_max(8 << 20);
@@ -272,14 +272,14 @@ fn every_truncation_is_noticed() {
         let opened = bolt::open(&disk, Path::new(PATH), &options());
         match opened {
             Ok((_, view)) => assert!(len == 0 && view.bucket_names().next().is_none(), "{len}"),
-            Err(error) => assert!(is_damage(&error), "{len}: {error}"),
+            Err(error) => assert!(is_corruption(&error), "{len}: {error}"),
         }
     }
 }
 
 #[test]
-fn an_error_names_the_file_and_the_place() {
-    let mut content = sound_file();
+fn corruption_error_names_the_file_and_offset() {
+    let mut content = valid_file();
     for page in content.chunks_mut(PAGE).skip(4) {
         if page[8] == 2 && page[10] > 3 {
             page[16] = 9;
@@ -299,22 +299,22 @@ fn an_error_names_the_file_and_the_place() {
 }
 
 #[test]
-fn a_damaged_meta_page_leaves_the_other_one() {
-    let sound = sound_file();
-    let newest = (0..2).max_by_key(|page| sound[page * PAGE + 64]).unwrap();
+fn corrupt_meta_page_falls_back_to_the_other() {
+    let valid = valid_file();
+    let newest = (0..2).max_by_key(|page| valid[page * PAGE + 64]).unwrap();
     for (page, txid) in [(newest, 4), (1 - newest, 5)] {
-        let mut content = sound.clone();
+        let mut content = valid.clone();
         content[page * PAGE + 40] ^= 1;
         let disk = SimDisk::new();
         disk.put_file(Path::new(PATH), &content);
         let view = bolt::open_read_only(&disk, Path::new(PATH), &options()).unwrap();
         assert_eq!(view.txid().0, txid);
     }
-    let mut content = sound;
+    let mut content = valid;
     content[40] ^= 1;
     content[PAGE + 40] ^= 1;
     let disk = SimDisk::new();
     disk.put_file(Path::new(PATH), &content);
     let opened = bolt::open_read_only(&disk, Path::new(PATH), &options());
-    assert!(opened.is_err_and(|error| is_damage(&error)));
+    assert!(opened.is_err_and(|error| is_corruption(&error)));
 }

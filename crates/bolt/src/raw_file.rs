@@ -1,4 +1,4 @@
-//! A file as it is found: its meta pages, and its other pages as bytes. Knows no trees.
+//! Raw access to a file: its meta pages, and its other pages as bytes, without interpreting trees.
 //!
 //! Invariant: `high water * page size <= file size`.
 
@@ -14,38 +14,40 @@ use crate::page::PageId;
 /// How many pages are read at once.
 const PAGES_AT_ONCE: usize = 256;
 
-/// See the module.
-pub(crate) struct Found<'a> {
+/// A file whose meta pages have been read and validated.
+pub(crate) struct RawFile<'a> {
     file: &'a dyn File,
-    /// Its name in errors.
-    pub(crate) shown: &'a Path,
-    /// The newest state.
+    /// The path to report in errors.
+    pub(crate) error_path: &'a Path,
+    /// The newest valid meta page.
     pub(crate) meta: Meta,
-    /// What the file would show without that one's meta page; the same, if nothing.
+    /// The other meta page, or a copy of `meta` if the other one is invalid.
     pub(crate) older: Meta,
 }
 
-impl<'a> Found<'a> {
-    pub(crate) fn of(file: &'a dyn File, shown: &'a Path) -> Result<Self> {
-        let (meta, older) = metas(file, shown)?;
+impl<'a> RawFile<'a> {
+    pub(crate) fn of(file: &'a dyn File, error_path: &'a Path) -> Result<Self> {
+        let (meta, older) = metas(file, error_path)?;
         let page_size = u64::from(meta.page_size);
-        let len = file.len().map_err(|source| Error::io(shown, "look up the size of", source))?;
+        let len =
+            file.len().map_err(|source| Error::io(error_path, "look up the size of", source))?;
         if meta.high_water * page_size > len {
             let expected = format!("{} pages of {page_size} bytes", meta.high_water);
             let fault = Fault::new(0, expected, format!("a file of {len} bytes"));
-            return Err(fault.at(shown, meta.page_id().0 * page_size));
+            return Err(fault.at(error_path, meta.page_id().0 * page_size));
         }
-        Ok(Self { file, shown, meta, older })
+        Ok(Self { file, error_path, meta, older })
     }
 
-    /// Whether the meta pages are as commits leave them: one transaction apart, or two where the first
-    /// commit to an [`Image`](crate::Image) has written over its newer one.
+    /// Whether both meta pages are as commits leave them: one transaction apart, or two if the
+    /// first commit to an [`Image`](crate::Image) overwrote its newer meta page.
     pub(crate) const fn has_both_metas(&self) -> bool {
         matches!(self.meta.txid.0 - self.older.txid.0, 1 | 2)
     }
 
-    /// Shows pages, as far as they are below the high-water mark, in runs: the first id, the bytes.
-    pub(crate) fn read(&self, pages: Range<u64>, mut look: impl FnMut(u64, &[u8])) -> Result<()> {
+    /// Reads the given pages, up to the high-water mark, in batches. Passes each batch's first page
+    /// ID and bytes to `visit`.
+    pub(crate) fn read(&self, pages: Range<u64>, mut visit: impl FnMut(u64, &[u8])) -> Result<()> {
         let (page_size, end) =
             (u64::from(self.meta.page_size), pages.end.min(self.meta.high_water));
         let mut buffer = Vec::new();
@@ -53,14 +55,15 @@ impl<'a> Found<'a> {
             let count = (end - first).min(PAGES_AT_ONCE as u64);
             buffer.resize((count * page_size) as usize, 0);
             let read = self.file.read_exact_at(&mut buffer, first * page_size);
-            read.map_err(|source| Error::io(self.shown, "read", source))?;
-            look(first, &buffer);
+            read.map_err(|source| Error::io(self.error_path, "read", source))?;
+            visit(first, &buffer);
         }
         Ok(())
     }
 }
 
-/// The valid meta page with the higher transaction, and the other one; the same twice if that is none.
+/// Returns the valid meta page with the higher transaction ID, and the other one. If only one is
+/// valid, it is returned twice.
 fn metas(file: &dyn File, path: &Path) -> Result<(Meta, Meta)> {
     let first = read_meta(file, path, 0)?;
     let second = match &first {
@@ -78,7 +81,7 @@ fn metas(file: &dyn File, path: &Path) -> Result<(Meta, Meta)> {
     }
 }
 
-/// Looks for the second meta page where no first one tells the page size.
+/// Finds the second meta page by trying each page size, for when the first one is invalid.
 fn find_second(file: &dyn File, path: &Path) -> Result<Option<Meta>> {
     let mut page_size = *PAGE_SIZES.start();
     while page_size <= *PAGE_SIZES.end() {
@@ -93,7 +96,7 @@ fn find_second(file: &dyn File, path: &Path) -> Result<Option<Meta>> {
     Ok(None)
 }
 
-/// Reads the meta page at an offset; the inner error says why it is none.
+/// Reads the meta page at an offset. The inner error explains why it is invalid.
 fn read_meta(file: &dyn File, path: &Path, offset: u64) -> Result<Result<Meta, Fault>> {
     let mut page = [0; META_BYTES];
     let read = file.read_at(&mut page, offset).map_err(|source| Error::io(path, "read", source))?;
@@ -102,8 +105,8 @@ fn read_meta(file: &dyn File, path: &Path, offset: u64) -> Result<Result<Meta, F
     }
     let meta = Meta::parse(&page);
     let expected = |meta: &Meta| PageId(offset / u64::from(meta.page_size));
-    // The page id is outside of the checksum; a meta page that says it is another one was copied
-    // here or written over in part.
+    // The checksum does not cover the page header. A meta page with the wrong ID was misdirected or
+    // partly overwritten.
     Ok(meta.and_then(|meta| {
         let header = crate::page::Header::parse(&page, expected(&meta))?;
         match header.kind {
