@@ -1,11 +1,12 @@
-//! The side of the apply thread: the write buffers, what is being committed, and what is committed.
+//! The apply thread's side of the backend: the active write buffer, the frozen buffer being
+//! committed, and the committed state.
 //!
-//! Knows nothing of raft or of what rows mean. Does no I/O after [`open`](crate::open) but for
-//! [`get`](Backend::get) and [`rows`](Backend::rows), which are for the start.
+//! This module is independent of raft and does not interpret rows. After [`open`](crate::open) it
+//! does I/O only in [`get`](Backend::get) and [`rows`](Backend::rows), which are meant for startup.
 //!
-//! Invariants: at most one buffer is frozen; the records of file, frozen and active buffer ascend
-//! in that order and are disjoint; `committed.index <= frozen.index <= index of what is active`;
-//! a view, once taken, never changes.
+//! Invariants: at most one buffer is frozen; the records of the file, the frozen buffer and the
+//! active buffer are disjoint and ascend in that order; `committed.index <= frozen.index <= index
+//! of the active buffer`; a view never changes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,20 +21,20 @@ use crate::rows::Rows;
 use crate::schema::{self, Bucket};
 use crate::{Options, Position, Result, Sizes, View};
 
-/// The store's buckets, as the one who writes them has them. Owned by the apply thread.
+/// The write handle to the store's buckets. Owned by the apply thread.
 pub struct Backend {
     active: Active,
     frozen: Option<Arc<Frozen>>,
     committed: Committed,
-    /// The newest record ever put or found: the next must be above it.
+    /// The highest record key written or loaded; the next one must be greater.
     last_record: Option<RecordKey>,
-    waiting: Vec<TicketId>,
-    next_ticket: u64,
+    pending_requests: Vec<SnapshotRequestId>,
+    next_request_id: u64,
     bounds: Bounds,
     sizes: Sizes,
 }
 
-/// When a buffer is due, and when it is at its bound.
+/// The thresholds at which a commit is due and at which the active buffer is full.
 #[derive(Clone, Copy)]
 struct Bounds {
     operations_due: usize,
@@ -42,10 +43,10 @@ struct Bounds {
     bytes_max: usize,
 }
 
-/// The buffer that takes writes.
+/// The buffer that receives writes.
 #[derive(Default)]
 struct Active {
-    /// How many were frozen before it: tells marks of different buffers apart.
+    /// The number of buffers frozen before this one, which ties a savepoint to its buffer.
     number: u64,
     records: Records,
     rows: Rows,
@@ -58,27 +59,27 @@ impl Active {
     }
 }
 
-/// A point in the active buffer's records to which they can be cut back.
+/// A point to which the active buffer's records can be rolled back.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Mark {
+pub struct Savepoint {
     number: u64,
     length: Length,
     operations: usize,
     last_record: Option<RecordKey>,
 }
 
-/// Names a [`Ticket`] before it is resolved.
+/// Identifies a request for a [`CommittedSnapshot`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct TicketId(u64);
+pub struct SnapshotRequestId(u64);
 
-/// A resolved wish for a committed state: everything written before [`Backend::freeze_now`] is in
-/// it, and exactly what was applied up to its position; its members are the rows of
-/// [`Bucket::Members`].
+/// The committed state that fulfils a [`Backend::request_snapshot`]. It contains every write made
+/// before the request, and exactly the entries applied up to its position. Its membership is in the
+/// rows of [`Bucket::Members`].
 #[derive(Clone)]
-pub struct Ticket {
-    /// Which wish.
-    pub id: TicketId,
-    /// The state.
+pub struct CommittedSnapshot {
+    /// The request that this snapshot fulfils.
+    pub id: SnapshotRequestId,
+    /// The committed state, which pins its pages while it is held.
     pub state: Committed,
 }
 
@@ -99,18 +100,18 @@ impl Backend {
             frozen: None,
             committed,
             last_record,
-            waiting: Vec::new(),
-            next_ticket: 0,
+            pending_requests: Vec::new(),
+            next_request_id: 0,
             bounds,
             sizes,
         })
     }
 
-    /// Appends a record to the bucket `key`. `value` is an encoded `mvccpb.KeyValue` and is kept as
-    /// it is: hand over an allocation of its own, not a slice of a larger one.
+    /// Appends a record to the `key` bucket. `value` is an encoded `mvccpb.KeyValue` and is not
+    /// copied, so pass a separate allocation rather than a slice of a larger one.
     ///
     /// # Panics
-    /// When the key is not above every record's before it.
+    /// If the key is not greater than all earlier record keys.
     pub fn put_record(&mut self, key: RecordKey, value: Bytes) {
         assert!(self.last_record < Some(key), "record {key:?} after {:?}", self.last_record);
         self.active.records.push(key, value);
@@ -126,7 +127,7 @@ impl Backend {
         self.set_row(bucket, key.into(), Some(value.into()));
     }
 
-    /// Deletes a row of any bucket but `key`, whether it is there or not.
+    /// Deletes a row of any bucket but `key`. The row need not exist.
     ///
     /// # Panics
     /// As [`put`](Self::put).
@@ -146,10 +147,10 @@ impl Backend {
         self.sizes.set_buffered(self.buffered_bytes());
     }
 
-    /// The present end of the records, before a transaction that may fail.
+    /// Takes a savepoint before a transaction that may fail.
     #[must_use]
-    pub fn mark(&self) -> Mark {
-        Mark {
+    pub fn savepoint(&self) -> Savepoint {
+        Savepoint {
             number: self.active.number,
             length: self.active.records.length(),
             operations: self.active.operations,
@@ -157,25 +158,26 @@ impl Backend {
         }
     }
 
-    /// Takes back the records put after the mark. Rows stay: a transaction writes its rows when it
-    /// can no longer fail.
+    /// Discards the records written after the savepoint. Rows are not rolled back: a transaction
+    /// writes its rows only once it can no longer fail.
     ///
     /// # Panics
-    /// When the mark is of a buffer that was frozen since.
-    pub fn rollback(&mut self, mark: Mark) {
-        assert!(mark.number == self.active.number, "the buffer of {mark:?} was frozen");
-        let cut = self.active.records.prefix().len() - mark.length.records();
-        self.active.records.truncate(mark.length);
-        self.active.operations -= cut;
-        self.last_record = mark.last_record;
+    /// If the savepoint's buffer has been frozen since.
+    pub fn rollback(&mut self, savepoint: Savepoint) {
+        assert!(savepoint.number == self.active.number, "the buffer of {savepoint:?} was frozen");
+        let removed = self.active.records.prefix().len() - savepoint.length.records();
+        self.active.records.truncate(savepoint.length);
+        self.active.operations -= removed;
+        self.last_record = savepoint.last_record;
         self.sizes.set_buffered(self.buffered_bytes());
     }
 
-    /// The present state, for readers: O(1). Publish one per batch of entries, and one whenever
-    /// [`committed`](Self::committed) was called, so that an idle node pins no old pages.
+    /// Returns a view of the current state for readers, in O(1). Publish one per batch of entries,
+    /// and one after each call of [`committed`](Self::committed), so that an idle member pins no
+    /// old pages.
     #[must_use]
     pub fn view(&self) -> View {
-        // Where nothing was written, etcd has nothing to write back.
+        // etcd reaches these fail points only if there are writes to write back.
         let is_written = self.active.operations > 0;
         if is_written {
             env::fail_point!("beforeWritebackBuf");
@@ -188,10 +190,10 @@ impl Backend {
         view
     }
 
-    /// Reads a row through buffers and file; may do I/O.
+    /// Reads a row from the buffers or the file; may do I/O.
     ///
     /// # Errors
-    /// When the file cannot be read.
+    /// If the file cannot be read.
     pub fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Bytes>> {
         for rows in self.buffered_rows() {
             if let Some(row) = rows.get(bucket, key) {
@@ -201,11 +203,11 @@ impl Backend {
         self.committed.get(bucket, key)
     }
 
-    /// All rows of a bucket in the order of their keys, through buffers and file; may do I/O. Not
-    /// for [`Bucket::Key`]: see [`Committed::scan_records`] and [`View::records`].
+    /// All rows of a bucket in key order, merged from the buffers and the file; may do I/O. Not for
+    /// [`Bucket::Key`]: see [`Committed::scan_records`] and [`View::records`].
     ///
     /// # Errors
-    /// When the file cannot be read.
+    /// If the file cannot be read.
     pub fn rows(&self, bucket: Bucket) -> Result<Vec<(Bytes, Bytes)>> {
         let mut rows: BTreeMap<Bytes, Bytes> = self.committed.rows(bucket)?.into_iter().collect();
         let older_first = self.frozen.iter().map(|job| &job.rows).chain([&self.active.rows]);
@@ -223,53 +225,53 @@ impl Backend {
         [&self.active.rows].into_iter().chain(self.frozen.iter().map(|job| &job.rows))
     }
 
-    /// How many writes wait to be frozen.
+    /// The number of writes in the active buffer.
     #[must_use]
     pub const fn pending_operations(&self) -> usize {
         self.active.operations
     }
 
-    /// A commit should not wait for its timer: as many operations or bytes as a batch may have, or
-    /// somebody waits for a ticket.
+    /// Whether to commit without waiting for the batch interval: the batch has reached its
+    /// operation or byte limit, or a snapshot request is pending.
     #[must_use]
     pub fn is_commit_due(&self) -> bool {
         self.active.operations >= self.bounds.operations_due
             || self.active.bytes() >= self.bounds.bytes_due
-            || !self.waiting.is_empty()
+            || !self.pending_requests.is_empty()
     }
 
-    /// The active buffer is at its bound: nothing more is applied before [`freeze`](Self::freeze).
+    /// Whether the active buffer is full, so that apply must pause until [`freeze`](Self::freeze).
     #[must_use]
     pub const fn is_full(&self) -> bool {
         self.active.operations >= self.bounds.operations_max
             || self.active.bytes() >= self.bounds.bytes_max
     }
 
-    /// No buffer is frozen, so [`freeze`](Self::freeze) may be called.
+    /// Whether no buffer is frozen, so that [`freeze`](Self::freeze) may be called.
     #[must_use]
     pub const fn can_freeze(&self) -> bool {
         self.frozen.is_none()
     }
 
-    /// Wishes for a committed state that has all writes up to now. The next
-    /// [`freeze`](Self::freeze) carries the wish, and the [`committed`](Self::committed) that
-    /// belongs to it resolves it. While a buffer is frozen the state will be one after it, later
-    /// than now.
-    pub fn freeze_now(&mut self) -> TicketId {
-        let id = TicketId(self.next_ticket);
-        self.next_ticket += 1;
-        self.waiting.push(id);
+    /// Requests a committed state that contains all writes so far. The next
+    /// [`freeze`](Self::freeze) carries the request, and the matching call of
+    /// [`committed`](Self::committed) fulfils it. If a buffer is already frozen, the request waits
+    /// for the following commit, whose state may include later writes.
+    pub fn request_snapshot(&mut self) -> SnapshotRequestId {
+        let id = SnapshotRequestId(self.next_request_id);
+        self.next_request_id += 1;
+        self.pending_requests.push(id);
         id
     }
 
-    /// Freezes what was written, as of `position`: the last entry applied. Between entries only.
-    /// The job goes to the commit thread; its result comes back through
+    /// Freezes the active buffer as of `position`, the last applied entry. Call it only between
+    /// entries. Send the job to the commit thread and pass its result to
     /// [`committed`](Self::committed).
     ///
     /// A job without writes whose position is already in the file writes nothing.
     ///
     /// # Panics
-    /// When a buffer is frozen already, and when the position is before the one in the file.
+    /// If a buffer is already frozen, or the position precedes the one in the file.
     #[must_use]
     pub fn freeze(&mut self, position: Position) -> CommitJob {
         assert!(self.can_freeze(), "a buffer is frozen already");
@@ -284,31 +286,38 @@ impl Backend {
             bytes: active.records.bytes(),
         });
         self.frozen = Some(Arc::clone(&frozen));
-        CommitJob::new(frozen, position, std::mem::take(&mut self.waiting))
+        CommitJob::new(frozen, position, std::mem::take(&mut self.pending_requests))
     }
 
-    /// Takes the result of a job of the commit thread, in the order in which the jobs ended, and
-    /// gives back the tickets that it resolves. Views taken from now on have the new state.
+    /// Accepts the result of a commit thread job and returns the snapshots that it fulfils. Results
+    /// must be passed in the order in which the jobs finished. Later views see the new state.
     ///
     /// # Panics
-    /// When the result is of a commit that was not frozen here.
-    pub fn committed(&mut self, done: Done) -> Vec<Ticket> {
-        let Done { state, frozen, tickets } = done;
+    /// If the result belongs to a buffer that this backend did not freeze.
+    pub fn committed(&mut self, done: Done) -> Vec<CommittedSnapshot> {
+        let Done { state, frozen, requests } = done;
         if let Some(number) = frozen {
-            let mine = self.frozen.take().map(|job| job.number);
-            assert!(mine == Some(number), "buffer {number} was committed, frozen is {mine:?}");
+            let expected = self.frozen.take().map(|job| job.number);
+            assert!(
+                expected == Some(number),
+                "buffer {number} was committed, frozen is {expected:?}"
+            );
         }
         let before = (self.committed.generation(), self.committed.position().index);
         let after = (state.generation(), state.position().index);
         assert!(before.0 <= after.0 && before.1 <= after.1, "{after:?} follows {before:?}");
-        // In this order nobody sees what was committed twice, and takes the database for full.
+        // In this order, no reader counts the committed bytes twice and concludes that the database
+        // is full.
         self.sizes.set_buffered(self.buffered_bytes());
         self.sizes.set_committed(state.size(), state.size_in_use());
         self.committed = state;
-        tickets.into_iter().map(|id| Ticket { id, state: self.committed.clone() }).collect()
+        requests
+            .into_iter()
+            .map(|id| CommittedSnapshot { id, state: self.committed.clone() })
+            .collect()
     }
 
-    /// The newest committed state that this side knows.
+    /// The newest committed state known to the apply thread.
     #[must_use]
     pub const fn last_committed(&self) -> &Committed {
         &self.committed
@@ -320,16 +329,17 @@ impl Backend {
         self.sizes.clone()
     }
 
-    /// What the quota is compared with: [`Sizes::size`].
+    /// The size that is compared with the quota: [`Sizes::size`].
     #[must_use]
     pub fn size(&self) -> u64 {
         self.sizes.size()
     }
 
-    /// The version of the file's schema (spec/schema.md 2.2); reads a row.
+    /// The storage schema version (docs/formats/schema.md); reads one row.
     ///
     /// # Errors
-    /// When the file cannot be read. Inside: that the version cannot be detected.
+    /// The outer error if the file cannot be read; the inner error if the version cannot be
+    /// detected.
     pub fn schema_version(
         &self,
     ) -> Result<Result<proto::version::Version, schema::migration::Error>> {
@@ -337,7 +347,7 @@ impl Backend {
         Ok(schema::migration::detect(stored.as_deref(), self.committed.position().term))
     }
 
-    /// Carries out steps of a migration: writes or deletes the storage version.
+    /// Applies migration steps, each of which writes or deletes the storage version.
     pub fn migrate(&mut self, steps: &[schema::migration::Step]) {
         for step in steps {
             match step.storage_version() {

@@ -1,4 +1,4 @@
-//! A committed state of the file: what a ticket resolves to.
+//! A committed state of the database file.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,90 +10,90 @@ use types::{RecordKey, Revision};
 use crate::schema::{self, Bucket, Malformed};
 use crate::{Error, Generation, Position, Result};
 
-/// How much is read at a time to look for damage.
+/// The number of bytes that one scrub step reads.
 const SCRUB_BYTES: usize = 256 << 10;
 
-/// A committed state: its rows are exactly those of the entries up to [`position`](Self::position).
+/// A committed state: it holds exactly the effects of the entries up to
+/// [`position`](Self::position).
 ///
-/// Stays readable whatever is committed or defragmented later, and keeps the pages (after a
-/// defragmentation the whole old file) that it needs: hold it no longer than its use takes. Cheap
-/// to clone, for any thread; reading may do I/O.
+/// It stays readable regardless of later commits and defragmentations, and pins the pages that it
+/// needs (after a defragmentation, the whole old file), so hold it no longer than needed. Cheap to
+/// clone and usable from any thread; reads may do I/O.
 #[derive(Clone)]
 pub struct Committed {
     view: bolt::View,
-    about: Arc<About>,
+    info: Arc<StateInfo>,
 }
 
-/// Which pages a scan has met: what the writer needs to know before its first commit.
-type Learned = Arc<Mutex<Option<bolt::Footprint>>>;
+/// The pages that a scan visited, which the writer needs before its first commit.
+type SharedFootprint = Arc<Mutex<Option<bolt::Footprint>>>;
 
-/// What is known beside the pages.
+/// Metadata of a committed state.
 #[derive(Clone)]
-struct About {
+struct StateInfo {
     path: Arc<Path>,
     position: Position,
     generation: Generation,
-    /// How often records were deleted since the start.
+    /// The number of commits that deleted records since the file was opened.
     deletions: u64,
-    learned: Learned,
+    footprint: SharedFootprint,
 }
 
 impl Committed {
-    /// The state of a file as it is found: the position is read from its rows.
-    pub(crate) fn found(view: bolt::View, path: Arc<Path>, generation: Generation) -> Result<Self> {
-        let about = About {
+    /// Loads the state of a newly opened file, reading the position from its rows.
+    pub(crate) fn load(view: bolt::View, path: Arc<Path>, generation: Generation) -> Result<Self> {
+        let info = StateInfo {
             path,
             position: Position::default(),
             generation,
             deletions: 0,
-            learned: Learned::default(),
+            footprint: SharedFootprint::default(),
         };
-        let unread = Self { view, about: Arc::new(about) };
+        let unread = Self { view, info: Arc::new(info) };
         let position = unread.read_position()?;
         Ok(unread.followed_by(unread.view.clone(), position))
     }
 
-    /// The state after this one in the same file.
+    /// The next state in the same file.
     pub(crate) fn followed_by(&self, view: bolt::View, position: Position) -> Self {
-        self.with(view, |about| about.position = position)
+        self.with(view, |info| info.position = position)
     }
 
-    /// The state after this one, with records deleted.
+    /// The next state after a commit that deleted records.
     pub(crate) fn compacted_to(&self, view: bolt::View) -> Self {
-        self.with(view, |about| about.deletions += 1)
+        self.with(view, |info| info.deletions += 1)
     }
 
-    /// The same state in the file that replaces this one.
+    /// The same state in the defragmented file.
     pub(crate) fn moved_to(&self, view: bolt::View) -> Self {
-        self.with(view, |about| about.generation = about.generation.next())
+        self.with(view, |info| info.generation = info.generation.next())
     }
 
-    fn with(&self, view: bolt::View, change: impl FnOnce(&mut About)) -> Self {
-        let mut about = About::clone(&self.about);
-        change(&mut about);
-        Self { view, about: Arc::new(about) }
+    fn with(&self, view: bolt::View, change: impl FnOnce(&mut StateInfo)) -> Self {
+        let mut info = StateInfo::clone(&self.info);
+        change(&mut info);
+        Self { view, info: Arc::new(info) }
     }
 
-    /// Whether this is a state of the same file as `earlier`, or that one itself, and no records
-    /// were deleted in between.
-    pub(crate) fn has_grown_only_since(&self, earlier: &Self) -> bool {
-        let (mine, its) = (&self.about, &earlier.about);
-        (mine.generation, mine.deletions) == (its.generation, its.deletions)
+    /// Whether this state is in the same file as `earlier`, with no records deleted in between.
+    pub(crate) fn is_append_only_since(&self, earlier: &Self) -> bool {
+        let (current, previous) = (&self.info, &earlier.info);
+        (current.generation, current.deletions) == (previous.generation, previous.deletions)
     }
 
-    /// The last log entry whose effects are in this state.
+    /// The last raft entry whose effects are in this state.
     #[must_use]
     pub fn position(&self) -> &Position {
-        &self.about.position
+        &self.info.position
     }
 
-    /// Which file it is of.
+    /// The generation of the file that holds this state.
     #[must_use]
     pub fn generation(&self) -> Generation {
-        self.about.generation
+        self.info.generation
     }
 
-    /// Bytes up to the high-water mark: what a snapshot of this state has, exactly.
+    /// The size up to the high-water mark, which is exactly the size of a snapshot of this state.
     #[must_use]
     pub fn size(&self) -> u64 {
         self.view.size_bytes()
@@ -108,38 +108,38 @@ impl Committed {
     /// Reads a row.
     ///
     /// # Errors
-    /// When the file cannot be read.
+    /// If the file cannot be read.
     pub fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Bytes>> {
         Ok(self.view.get(bucket.as_bytes(), key)?)
     }
 
-    /// Whether the checksums were damaged or outdated when the file was opened, and made anew from its
-    /// pages.
+    /// Whether the checksums were corrupt or stale when the file was opened, and were recomputed
+    /// from its pages.
     #[must_use]
     pub fn had_lost_checksums(&self) -> bool {
         self.view.had_lost_checksums()
     }
 
-    /// Whether the file was found damaged, and answers nothing any more.
+    /// Whether a checksum mismatch was detected, after which reads fail.
     #[must_use]
     pub fn is_damaged(&self) -> bool {
         self.view.is_damaged()
     }
 
-    /// Reads a piece of the file from the disk, from a page on, and compares it with its checksums;
-    /// where to go on, or `None` at the end.
+    /// Reads a chunk of the file from disk, starting at page `from`, and verifies its checksums.
+    /// Returns the page to continue from, or `None` at the end.
     ///
     /// # Errors
-    /// When the file cannot be read or is damaged.
+    /// If the file cannot be read or is corrupt.
     pub fn scrub(&self, from: PageId) -> Result<Option<PageId>> {
         Ok(self.view.scrub(from, (SCRUB_BYTES / self.view.page_size()).max(1) as u64)?)
     }
 
-    /// All rows of a bucket in the order of their keys. Not for [`Bucket::Key`], which is read by
+    /// All rows of a bucket in key order. Not for [`Bucket::Key`], which is read by
     /// [`scan_records`](Self::scan_records).
     ///
     /// # Errors
-    /// When the file cannot be read.
+    /// If the file cannot be read.
     pub fn rows(&self, bucket: Bucket) -> Result<Vec<(Bytes, Bytes)>> {
         let mut rows = Vec::new();
         let mut cursor = self.view.cursor(bucket.as_bytes())?;
@@ -149,37 +149,37 @@ impl Committed {
         Ok(rows)
     }
 
-    /// Shows every record to `visit`, in the order of revisions, in one sequential pass that leaves
-    /// the page cache alone: for the start. Stops at the first error.
+    /// Calls `visit` for every record in revision order, in one sequential pass that bypasses the
+    /// page cache. Meant for startup. Stops at the first error.
     ///
-    /// A whole pass also learns which pages the records take, for
+    /// A complete pass also records which pages the records occupy, for
     /// [`Committer::find_free_pages`](crate::Committer::find_free_pages).
     ///
     /// # Errors
-    /// When the file cannot be read, a key is no record's, or `visit` fails.
+    /// If the file cannot be read, a key is not a record key, or `visit` fails.
     pub fn scan_records(
         &self,
         mut visit: impl FnMut(RecordKey, &[u8]) -> Result<()>,
     ) -> Result<()> {
         let bucket = Bucket::Key.as_bytes();
         let footprint = self.view.scan(bucket, |key, value| visit(self.record_key(key)?, value))?;
-        *self.learned() = Some(footprint);
+        *self.footprint() = Some(footprint);
         Ok(())
     }
 
-    /// What the last scan learned, once.
+    /// Takes the footprint of the last scan.
     pub(crate) fn take_footprint(&self) -> Option<bolt::Footprint> {
-        self.learned().take()
+        self.footprint().take()
     }
 
-    fn learned(&self) -> MutexGuard<'_, Option<bolt::Footprint>> {
-        // A footprint is put there whole or not at all.
-        self.about.learned.lock().unwrap_or_else(PoisonError::into_inner)
+    fn footprint(&self) -> MutexGuard<'_, Option<bolt::Footprint>> {
+        // A panic cannot leave a partial footprint.
+        self.info.footprint.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reads a key of the bucket `key`.
+    /// Parses a key of the `key` bucket.
     pub(crate) fn record_key(&self, key: &[u8]) -> Result<RecordKey> {
-        // As bytes a negative revision would sort behind all others, as a number before them.
+        // A negative revision would sort last as bytes but first as a number.
         RecordKey::parse(key)
             .filter(|key| key.revision.main >= 0 && key.revision.sub >= 0)
             .ok_or_else(|| {
@@ -187,10 +187,10 @@ impl Committed {
             })
     }
 
-    /// The error for a row of this file that cannot be read.
+    /// The error for a malformed row of this file.
     #[must_use]
     pub fn corrupted(&self, row: Malformed) -> Error {
-        Error::Corrupted { file: self.about.path.to_path_buf(), row }
+        Error::Corrupted { file: self.info.path.to_path_buf(), row }
     }
 
     /// The newest record's key.
@@ -211,7 +211,7 @@ impl Committed {
         Ok(self.records_from(from)?.skip_while(skip))
     }
 
-    /// The records from a revision on, in order.
+    /// The records at or after a revision, in order.
     pub(crate) fn records_from(
         &self,
         from: Revision,
@@ -227,7 +227,7 @@ impl Committed {
         }))
     }
 
-    /// Reads what a move of a cursor over the records came to.
+    /// Converts the result of a cursor move into a record.
     pub(crate) fn read_record(
         &self,
         row: bolt::Result<Option<bolt::Entry<'_>>>,
@@ -245,7 +245,7 @@ impl Committed {
     }
 
     pub(crate) fn path(&self) -> &Arc<Path> {
-        &self.about.path
+        &self.info.path
     }
 
     fn read_position(&self) -> Result<Position> {

@@ -1,14 +1,14 @@
-//! The side of the commit thread: the only writer of the file.
+//! The commit thread's side of the backend: the only writer of the file.
 //!
-//! Takes jobs one after another and gives each one's result back for
-//! [`Backend::committed`](crate::Backend::committed). Talks only to the disk.
+//! It runs jobs in order and returns each result for
+//! [`Backend::committed`](crate::Backend::committed). It only accesses the disk.
 //!
-//! Knows nothing of the log: between [`prepare`](Committer::prepare) and
-//! [`finish`](Committer::finish) its caller waits until the log has synced entries and commit index
-//! up to the job's position, so that the file is never ahead of the log.
+//! It is independent of the WAL. Between [`prepare`](Committer::prepare) and
+//! [`finish`](Committer::finish), the caller waits until the WAL has synced the entries and the
+//! commit index up to the job's position, so that the file is never ahead of the WAL.
 //!
-//! Invariants: rows and position of a job reach the file in one transaction, or not at all; the
-//! position in the file never goes back; after an error nothing more is written.
+//! Invariants: a job's rows and position are committed in one transaction; the position in the file
+//! never decreases; nothing is written after an error.
 
 use std::sync::Arc;
 
@@ -17,60 +17,61 @@ use bytes::Bytes;
 use env::Disk;
 use types::{Index, RecordKey, Term};
 
-use crate::backend::TicketId;
+use crate::backend::SnapshotRequestId;
 use crate::committed::Committed;
 use crate::records::Prefix;
 use crate::rows::Rows;
 use crate::schema::{self, Bucket};
 use crate::{Position, Result};
 
-/// A buffer that takes no more writes. Shared by the job that commits it and the views that read it
-/// until then.
+/// An immutable write buffer, shared by the job that commits it and the views that read it until
+/// then.
 pub(crate) struct Frozen {
     pub(crate) number: u64,
     pub(crate) records: Prefix,
     pub(crate) rows: Rows,
-    /// What the records take in the file.
+    /// The size that the records will take in the file.
     pub(crate) bytes: usize,
 }
 
-/// What [`Backend::freeze`](crate::Backend::freeze) made: a buffer, the position as of which it was
-/// frozen, and the tickets that wait for it.
+/// The result of [`Backend::freeze`](crate::Backend::freeze): a buffer, the position at which it
+/// was frozen, and the snapshot requests that wait for its commit.
 pub struct CommitJob {
     frozen: Arc<Frozen>,
     position: Position,
-    tickets: Vec<TicketId>,
+    requests: Vec<SnapshotRequestId>,
 }
 
 impl CommitJob {
     pub(crate) const fn new(
         frozen: Arc<Frozen>,
         position: Position,
-        tickets: Vec<TicketId>,
+        requests: Vec<SnapshotRequestId>,
     ) -> Self {
-        Self { frozen, position, tickets }
+        Self { frozen, position, requests }
     }
 
-    /// The position that will stand in the file: how far the log must be synced before
+    /// The position that the job commits. The WAL must be synced up to it before
     /// [`Committer::finish`].
     #[must_use]
     pub const fn position(&self) -> &Position {
         &self.position
     }
 
-    /// Whether there is nothing to write but perhaps the position.
+    /// Whether the job has no records or rows. It may still advance the position.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.frozen.records.len() == 0 && self.frozen.rows.is_empty()
     }
 }
 
-/// What a job of the commit thread gives back to [`Backend::committed`](crate::Backend::committed).
+/// The result of a commit thread job, to be passed to
+/// [`Backend::committed`](crate::Backend::committed).
 pub struct Done {
     pub(crate) state: Committed,
-    /// The number of the buffer that was committed; none for maintenance.
+    /// The number of the committed buffer; `None` for a maintenance job.
     pub(crate) frozen: Option<u64>,
-    pub(crate) tickets: Vec<TicketId>,
+    pub(crate) requests: Vec<SnapshotRequestId>,
 }
 
 impl Done {
@@ -89,16 +90,16 @@ pub struct Committer {
     /// The state after the last job.
     state: Committed,
     prepared: Option<Prepared>,
-    /// It is not known which file stands at the path: nothing more is written.
+    /// Set when it is unknown which file a crash would leave at the path. All later writes fail.
     stopped: bool,
 }
 
-/// A job whose pages are written and synced, and which nothing points to yet.
+/// A job whose pages are written and synced, but whose meta page is not.
 struct Prepared {
     number: u64,
     position: Position,
-    tickets: Vec<TicketId>,
-    /// `None`: nothing had to be written, the state is as before.
+    requests: Vec<SnapshotRequestId>,
+    /// `None` if the job changes nothing.
     pages: Option<bolt::Prepared>,
 }
 
@@ -120,34 +121,35 @@ impl Committer {
         &self.options
     }
 
-    /// The first half of a commit: writes and syncs the job's pages. A crash now leaves the file as
-    /// it was before.
+    /// The first phase of a commit: writes and syncs the job's pages. A crash at this point leaves
+    /// the previous state.
     ///
     /// # Errors
-    /// When the file cannot be read or written. Final: nothing more is written after.
+    /// If the file cannot be read or written. The error is fatal: nothing is written afterwards.
     ///
     /// # Panics
-    /// When a prepared job was not finished.
+    /// If a prepared job was not finished.
     pub fn prepare(&mut self, job: CommitJob) -> Result<()> {
         assert!(self.prepared.is_none(), "a prepared commit was not finished");
         self.check_running()?;
-        let CommitJob { frozen, position, tickets } = job;
+        let CommitJob { frozen, position, requests } = job;
         let unchanged = frozen.records.len() == 0
             && frozen.rows.is_empty()
             && position == *self.state.position();
-        if !tickets.is_empty() {
-            // Copies of the file are checked page by page, which free ones would fail after a crash.
-            self.learn();
+        if !requests.is_empty() {
+            // A copy of the file verifies every page. After a crash, free pages would fail that
+            // check unless they are known to be free.
+            self.pass_footprint();
             self.writer.find_free_pages()?;
         }
         let pages = if unchanged { None } else { Some(self.write(&frozen, &position)?) };
-        self.prepared = Some(Prepared { number: frozen.number, position, tickets, pages });
+        self.prepared = Some(Prepared { number: frozen.number, position, requests, pages });
         Ok(())
     }
 
     fn write(&mut self, frozen: &Frozen, position: &Position) -> Result<bolt::Prepared> {
         env::fail_point!("beforeStartDBTxn");
-        self.learn();
+        self.pass_footprint();
         env::fail_point!("afterStartDBTxn");
         for (key, value) in frozen.records.iter() {
             self.writer.put(Bucket::Key.as_bytes(), stored_key(*key), value.clone())?;
@@ -165,25 +167,26 @@ impl Committer {
         Ok(self.writer.prepare()?)
     }
 
-    /// Writes the rows of the position. Index and term 0 and an empty configuration are never
-    /// written; a configuration only when it differs from the one that the file has, as Go does.
+    /// Writes the position rows. As in Go, index 0, term 0 and an empty conf state are never
+    /// written, and the conf state is written only if it changed.
     fn write_position(&mut self, position: &Position) -> Result<()> {
         if position.index == Index(0) {
             return Ok(());
         }
-        let is_ahead = env::planted!("index-ahead-of-entry");
-        let index = if is_ahead { position.index.next() } else { position.index };
+        let index = position.index;
+        env::planted!("index-ahead-of-entry", index = index.next());
         self.put_meta(schema::consistent_index::KEY, &schema::consistent_index::encode(index))?;
         if position.term > Term(0) {
             self.put_meta(schema::term::KEY, &schema::term::encode(position.term))?;
         }
         let conf_state = &position.conf_state;
         if *conf_state != self.state.position().conf_state && !conf_state.voters.is_empty() {
-            let mut stored = conf_state.clone();
-            if env::planted!("conf-state-without-learners") {
+            self.put_meta(schema::conf_state::KEY, &schema::conf_state::encode(conf_state))?;
+            env::planted!("conf-state-without-learners", {
+                let mut stored = conf_state.clone();
                 stored.learners.clear();
-            }
-            self.put_meta(schema::conf_state::KEY, &schema::conf_state::encode(&stored))?;
+                self.put_meta(schema::conf_state::KEY, &schema::conf_state::encode(&stored))?;
+            });
         }
         Ok(())
     }
@@ -193,14 +196,14 @@ impl Committer {
         Ok(self.writer.put(Bucket::Meta.as_bytes(), Bytes::from_static(key), value)?)
     }
 
-    /// The second half: makes the prepared job the file's state, durably. To be called when the log
-    /// has synced entries and commit index up to the job's position.
+    /// The second phase: durably commits the prepared job. Call it once the WAL has synced the
+    /// entries and the commit index up to the job's position.
     ///
     /// # Errors
-    /// When the file cannot be written. Final.
+    /// If the file cannot be written. The error is fatal.
     ///
     /// # Panics
-    /// When no job is prepared.
+    /// If no job is prepared.
     pub fn finish(&mut self) -> Result<Done> {
         let job = self.prepared.take().expect("finish follows prepare");
         if let Some(pages) = job.pages {
@@ -208,26 +211,26 @@ impl Committer {
             env::fail_point!("afterCommit");
             self.state = self.state.followed_by(view, job.position);
         }
-        Ok(Done { state: self.state.clone(), frozen: Some(job.number), tickets: job.tickets })
+        Ok(Done { state: self.state.clone(), frozen: Some(job.number), requests: job.requests })
     }
 
-    /// Finds the pages of a file just opened that nothing uses. The first commit would do it, and
-    /// until then [`Sizes::in_use`](crate::Sizes::in_use) takes all pages for used. After
-    /// [`Committed::scan_records`] it reads only the small buckets.
+    /// Computes the free pages of a newly opened file. The first commit would do this otherwise,
+    /// and until then [`Sizes::in_use`](crate::Sizes::in_use) counts all pages as used. After
+    /// [`Committed::scan_records`], only the small buckets need to be read.
     ///
     /// # Errors
-    /// When the file cannot be read.
+    /// If the file cannot be read.
     ///
     /// # Panics
-    /// Between the halves of a commit.
+    /// If a commit is prepared but not finished.
     pub fn find_free_pages(&mut self) -> Result<Done> {
-        self.learn();
+        self.pass_footprint();
         self.writer().find_free_pages()?;
-        Ok(self.maintained())
+        Ok(self.maintenance_done())
     }
 
-    /// Hands what a scan has learned to the writer.
-    fn learn(&mut self) {
+    /// Passes the footprint of the last scan to the writer.
+    fn pass_footprint(&mut self) {
         if let Some(footprint) = self.state.take_footprint() {
             self.writer.learn(footprint);
         }
@@ -240,24 +243,24 @@ impl Committer {
     }
 }
 
-/// For the jobs of maintenance beside this module.
+/// Helpers for compaction and defragmentation.
 impl Committer {
-    /// The writer, between commits.
+    /// Returns the writer. No commit may be prepared.
     pub(crate) fn writer(&mut self) -> &mut Writer {
         assert!(self.prepared.is_none(), "a prepared commit was not finished");
         &mut self.writer
     }
 
-    /// Commits deletions of records; the position stays.
+    /// Commits record deletions without changing the position.
     pub(crate) fn commit_deletions(&mut self) -> Result<Done> {
         self.check_running()?;
-        self.learn();
+        self.pass_footprint();
         let view = self.writer.commit()?;
         self.state = self.state.compacted_to(view);
-        Ok(self.maintained())
+        Ok(self.maintenance_done())
     }
 
-    /// Writes nothing any more.
+    /// Poisons the committer, so that later commits fail.
     pub(crate) const fn stop(&mut self) {
         self.stopped = true;
     }
@@ -266,15 +269,15 @@ impl Committer {
         if self.stopped { Err(bolt::Error::Poisoned.into()) } else { Ok(()) }
     }
 
-    /// Goes on in another file.
+    /// Switches to another file.
     pub(crate) fn swap(&mut self, writer: Writer, state: Committed) {
         *self.writer() = writer;
         self.state = state;
     }
 
-    /// The result of maintenance: the present state.
-    pub(crate) fn maintained(&self) -> Done {
-        Done { state: self.state.clone(), frozen: None, tickets: Vec::new() }
+    /// The result of a maintenance job: the current state.
+    pub(crate) fn maintenance_done(&self) -> Done {
+        Done { state: self.state.clone(), frozen: None, requests: Vec::new() }
     }
 }
 

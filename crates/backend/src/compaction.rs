@@ -1,10 +1,10 @@
-//! The physical part of compaction: deleting records in batches, on the commit thread.
+//! Physical compaction: deletes records in batches on the commit thread.
 //!
-//! Knows nothing of the key index: whether a record survives is asked of the caller. Its steps
-//! write no position: the file keeps the last applied one.
+//! This module is independent of the key index: the caller decides which records to keep. Its steps
+//! write no position, so the file keeps the last applied one.
 //!
-//! Invariants: only records at or below the compact revision go; each step is one transaction; the
-//! finished mark comes in the transaction of the last deletions.
+//! Invariants: only records at or below the compact revision are deleted; each step is one
+//! transaction; `finishedCompactRev` is written in the same transaction as the last deletions.
 
 use types::{RecordKey, Revision};
 
@@ -15,29 +15,29 @@ use crate::schema::{self, Bucket};
 /// One batch of a compaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CompactionStep {
-    /// Where to go on: the first step starts at the default, each further one at
-    /// [`Compacted::next`].
+    /// The revision to start from: the default for the first step, and [`Compacted::next`]
+    /// afterwards.
     pub from: Revision,
-    /// The main revision compacted at: later records are not touched.
+    /// The main revision to compact at. Later records are not touched.
     pub compact_revision: i64,
-    /// How many records are visited at most (`--compaction-batch-limit`); at least 1.
+    /// The maximum number of records to visit (`--compaction-batch-limit`); at least 1.
     pub batch_records: usize,
 }
 
-/// What becomes of a record.
+/// Whether compaction keeps a record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fate {
-    /// It stays.
+pub enum Retention {
+    /// Keep the record.
     Keep,
-    /// It goes.
+    /// Delete the record.
     Delete,
 }
 
 /// The result of a [`CompactionStep`].
 pub struct Compacted {
-    /// For [`Backend::committed`](crate::Backend::committed).
+    /// The job result, to be passed to [`Backend::committed`](crate::Backend::committed).
     pub done: Done,
-    /// Where the next step goes on; `None` after the last one.
+    /// The start of the next step; `None` after the last step.
     pub next: Option<Revision>,
     /// How many records were visited.
     pub visited: usize,
@@ -46,28 +46,29 @@ pub struct Compacted {
 }
 
 impl Committer {
-    /// Carries out one step: shows records from `step.from` on to `visit` and deletes those that it
-    /// says. `visit` sees each record at or below the compact revision once over all steps, in
-    /// order, so that it can hash them too.
+    /// Runs one step: calls `visit` for the records from `step.from` onward and deletes those that
+    /// it rejects. Over all steps, `visit` sees each record at or below the compact revision once
+    /// and in order, so it can also hash them.
     ///
-    /// The scheduled mark must be in the file before the first step, and with it every record at or
-    /// below the compact revision: the first step follows a ticket of
-    /// [`Backend::freeze_now`](crate::Backend::freeze_now) taken after the mark was put.
+    /// Before the first step, `scheduledCompactRev` must be committed, and with it every record at
+    /// or below the compact revision. So the first step must wait for a
+    /// [`Backend::request_snapshot`](crate::Backend::request_snapshot) made after that row was
+    /// written.
     ///
     /// # Errors
-    /// When the file cannot be read or written, or `visit` fails. Final.
+    /// If the file cannot be read or written, or `visit` fails. The error is fatal.
     ///
     /// # Panics
-    /// Between the halves of a commit.
+    /// If a commit is prepared but not finished.
     pub fn compact(
         &mut self,
         step: &CompactionStep,
-        mut visit: impl FnMut(RecordKey, &[u8]) -> Result<Fate>,
+        mut visit: impl FnMut(RecordKey, &[u8]) -> Result<Retention>,
     ) -> Result<Compacted> {
         env::fail_point!("compactAfterAcquiredBatchTxLock");
         let end = Revision::new(step.compact_revision.saturating_add(1), 0);
         let (mut visited, mut next) = (0, None);
-        let mut doomed = Vec::new();
+        let mut to_delete = Vec::new();
         for record in self.state().records_from(step.from)? {
             let (key, value) = record?;
             if key.revision >= end {
@@ -78,21 +79,22 @@ impl Committer {
                 break;
             }
             visited += 1;
-            if visit(key, &value)? == Fate::Delete {
-                doomed.push(key);
+            if visit(key, &value)? == Retention::Delete {
+                to_delete.push(key);
             }
         }
-        let deleted = doomed.len();
-        let done = self.delete_records(&doomed, next.is_none().then_some(step.compact_revision))?;
+        let deleted = to_delete.len();
+        let done =
+            self.delete_records(&to_delete, next.is_none().then_some(step.compact_revision))?;
         Ok(Compacted { done, next, visited, deleted })
     }
 
-    /// Deletes records and, behind the last of a compaction, writes the mark that it has ended.
-    fn delete_records(&mut self, doomed: &[RecordKey], finished: Option<i64>) -> Result<Done> {
-        if doomed.is_empty() && finished.is_none() {
-            return Ok(self.maintained());
+    /// Deletes records. In the last step of a compaction, also writes `finishedCompactRev`.
+    fn delete_records(&mut self, to_delete: &[RecordKey], finished: Option<i64>) -> Result<Done> {
+        if to_delete.is_empty() && finished.is_none() {
+            return Ok(self.maintenance_done());
         }
-        for key in doomed {
+        for key in to_delete {
             self.writer().delete(Bucket::Key.as_bytes(), stored_key(*key))?;
         }
         if let Some(main) = finished {

@@ -1,13 +1,14 @@
-//! Defragmentation: the file copied into a new one without holes while commits go on, then put in
-//! its place.
+//! Online defragmentation: copies the database into a new file without free pages while commits
+//! continue, then swaps the files.
 //!
-//! The bulk is copied in steps that may run on any thread. Records are only ever appended meanwhile,
-//! so that the copy catches up from the last revision it has; the other buckets are small and are
-//! compared row by row. The end of the catching up and the swap are done on the commit thread.
-//! Compaction stands still in between; a copy that missed a deletion is refused.
+//! The bulk copy runs in steps on any thread. Records are only appended meanwhile, so the copy
+//! catches up from its last revision; the other buckets are small and are compared row by row. The
+//! final catch-up and the swap run on the commit thread. Compaction is paused throughout, and a
+//! copy that missed a deletion is rejected.
 //!
-//! Invariants: until the rename the file in use is untouched, and any failure leaves it in use;
-//! after the rename both name and rows are durable before anything is written to the new file.
+//! Invariants: until the rename, the live file is untouched and stays in use after any failure;
+//! after the rename, both the name and the rows are durable before anything is written to the new
+//! file.
 
 use std::cmp::Ordering;
 use std::io;
@@ -23,44 +24,44 @@ use crate::committer::{Committer, Done, stored_key};
 use crate::schema::Bucket;
 use crate::{Error, Result};
 
-/// How the names of unfinished copies begin; etcd removes such files too.
+/// The name prefix of unfinished copies. etcd removes such files too.
 const LEFTOVER_PREFIX: &str = "db.tmp.";
-/// How many rows one transaction of catching up has at most.
+/// The maximum number of rows in a catch-up transaction.
 const TRANSACTION_ROWS: usize = 10_000;
-/// How many bytes one transaction of catching up has at most, beside its last row.
+/// The maximum size of a catch-up transaction, not counting its last row.
 const TRANSACTION_BYTES: usize = 8 << 20;
-/// How much room a copy leaves to the log and the file in use, which end the member when they find
-/// none: so much, and for small databases, which are copied soon, a part of their size.
+/// The disk space that a copy leaves for the WAL and the live file, because the member exits if
+/// they run out. Small databases are copied quickly and reserve only a fraction of their size.
 const RESERVE_BYTES: u64 = 256 << 20;
 const RESERVE_PART: u64 = 4;
 
-/// A copy in the making: see [`Committer::start_defrag`]. Dropping it removes its file.
+/// A defragmentation in progress; see [`Committer::start_defrag`]. Dropping it removes its file.
 pub struct Defrag {
-    /// What the copy has, or will have when the bulk is through.
+    /// The state that the copy holds, or will hold once the bulk copy finishes.
     source: Committed,
     stage: Stage,
     file: CopyFile,
-    /// How much room there must be for a step of the bulk.
-    room: u64,
+    /// The free disk space required for a bulk copy step.
+    space_needed: u64,
 }
 
-/// How far the copy is.
+/// The progress of the copy.
 enum Stage {
-    /// The bulk is being copied.
+    /// The bulk copy is in progress.
     Bulk(Box<Compaction>),
-    /// The copy has all of its source.
+    /// The copy matches its source state.
     Copied(Box<Writer>),
-    /// A step failed: nothing more is to be had.
+    /// A step failed, and the copy is unusable.
     Failed,
 }
 
-/// Whether a copy has all of its source.
+/// Whether the bulk copy is complete.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DefragProgress {
     /// Not yet: call [`Defrag::step`] again.
     More,
-    /// It has. To go on: [`Defrag::catch_up`] with a newer state if much was committed since, else
-    /// [`Committer::finish_defrag`].
+    /// The copy is complete. Call [`Defrag::catch_up`] with a newer state if much was committed
+    /// since, and otherwise [`Committer::finish_defrag`].
     Copied,
 }
 
@@ -68,12 +69,12 @@ impl Defrag {
     /// Copies one transaction's worth of rows.
     ///
     /// # Errors
-    /// [`Error::Defrag`]: the file in use is as before.
+    /// [`Error::Defrag`]; the live file is unchanged.
     pub fn step(&mut self) -> Result<DefragProgress> {
         env::fail_point!("defragdbFail", |text| Err(Error::Defrag(text)));
         match std::mem::replace(&mut self.stage, Stage::Failed) {
             Stage::Bulk(mut bulk) => {
-                self.file.check_room(self.room)?;
+                self.file.check_space(self.space_needed)?;
                 if bulk.step().map_err(failed)? == Progress::More {
                     self.stage = Stage::Bulk(bulk);
                     return Ok(DefragProgress::More);
@@ -91,34 +92,35 @@ impl Defrag {
         }
     }
 
-    /// Brings the copy to a newer state of the same file, and gives how many transactions that took
-    /// beside the bulk: one if little was committed since.
+    /// Updates the copy to a newer state of the same file. Returns the number of transactions
+    /// needed beyond the bulk copy, which is one if little was committed since.
     ///
     /// # Errors
-    /// [`Error::Stale`] when records were deleted since the copy began, else [`Error::Defrag`]: the
-    /// file in use is as before.
+    /// [`Error::Stale`] if records were deleted since the copy started, and otherwise
+    /// [`Error::Defrag`]. The live file is unchanged.
     pub fn catch_up(&mut self, state: &Committed) -> Result<usize> {
-        if !state.has_grown_only_since(&self.source) {
+        if !state.is_append_only_since(&self.source) {
             return Err(Error::Stale);
         }
         while self.step()? == DefragProgress::More {}
         let Stage::Copied(writer) = &mut self.stage else { return Ok(0) };
-        let transactions = bring_over(writer, &self.source, state).map_err(failed)?;
+        let transactions = copy_changes(writer, &self.source, state).map_err(failed)?;
         self.source = state.clone();
         Ok(transactions)
     }
 }
 
 impl Committer {
-    /// Begins a copy of the present state. Its steps may run on any thread, beside commits, and
-    /// [`finish_defrag`](Self::finish_defrag) ends it. No compaction until then.
+    /// Starts copying the current state. The steps may run on any thread, concurrently with
+    /// commits, and [`finish_defrag`](Self::finish_defrag) completes the copy. No compaction may
+    /// run until then.
     ///
     /// # Errors
-    /// [`Error::Defrag`]: the file in use is as before.
+    /// [`Error::Defrag`]; the live file is unchanged.
     pub fn start_defrag(&self) -> Result<Defrag> {
         env::fail_point!("defragOpenFileError", |text| Err(Error::Defrag(text)));
         let source = self.state().clone();
-        // No other copy's name begins with this one.
+        // This name is not a prefix of any other copy's name.
         let name = format!("{LEFTOVER_PREFIX}{}.copy", source.generation().next());
         let path = source.path().with_file_name(name);
         let mut options = self.bolt_options().clone();
@@ -128,8 +130,8 @@ impl Committer {
         let pages = source.pages().clone();
         let bulk = Compaction::start(pages, &*file.disk, &file.path, &options).map_err(failed);
         env::fail_point!("defragBeforeCopy");
-        let room = room_for(source.size_in_use());
-        Ok(Defrag { stage: Stage::Bulk(Box::new(bulk?)), source, file, room })
+        let space_needed = space_needed_for(source.size_in_use());
+        Ok(Defrag { stage: Stage::Bulk(Box::new(bulk?)), source, file, space_needed })
     }
 
     fn checksums(&self) -> Option<PathBuf> {
@@ -139,15 +141,15 @@ impl Committer {
         }
     }
 
-    /// Brings a copy to the present state and puts it in the file's place; the state's generation
-    /// goes up. States and views of before keep the old file until they are dropped.
+    /// Updates a copy to the current state and renames it over the live file, which increments the
+    /// generation. Earlier states and views keep the old file open until they are dropped.
     ///
     /// # Errors
-    /// [`Error::Defrag`] and [`Error::Stale`]: the file in use is as before, and stays in use. Any
-    /// other is final.
+    /// After [`Error::Defrag`] or [`Error::Stale`], the live file is unchanged and stays in use.
+    /// Any other error is fatal.
     ///
     /// # Panics
-    /// Between the halves of a commit.
+    /// If a commit is prepared but not finished.
     pub fn finish_defrag(&mut self, mut defrag: Defrag) -> Result<Done> {
         defrag.catch_up(self.state())?;
         let Stage::Copied(writer) = std::mem::replace(&mut defrag.stage, Stage::Failed) else {
@@ -156,10 +158,10 @@ impl Committer {
         env::fail_point!("defragBeforeRename");
         let path = Arc::clone(self.state().path());
         let (disk, checksums) = (Arc::clone(self.disk()), self.checksums());
-        let announced = checksums.as_ref().map_or(Ok(()), |at| writer.announce(&*disk, at));
-        if let Err(error) = announced.map_err(failed).and_then(|()| defrag.file.rename_to(&path)) {
+        let staged = checksums.as_ref().map_or(Ok(()), |at| writer.stage_checksums(&*disk, at));
+        if let Err(error) = staged.map_err(failed).and_then(|()| defrag.file.rename_to(&path)) {
             if let Some(at) = &checksums {
-                writer.withdraw(&*disk, at);
+                writer.unstage_checksums(&*disk, at);
             }
             return Err(error);
         }
@@ -167,25 +169,26 @@ impl Committer {
         self.swap(*writer, state);
         let dir = path.parent().unwrap_or(Path::new("."));
         if let Err(source) = self.disk().sync_dir(dir) {
-            // A crash may show the old file again: nothing may be written that only the new has.
+            // A crash may bring the old file back, so nothing may be written to the new file alone.
             self.stop();
             return Err(Error::Io { doing: "sync the directory", path: dir.to_path_buf(), source });
         }
         if let Some(at) = &checksums {
-            self.writer().succeed(&*disk, at)?;
+            self.writer().promote_checksums(&*disk, at)?;
         }
-        Ok(self.maintained())
+        Ok(self.maintenance_done())
     }
 }
 
-/// How much room there must be for one step of a copy of so many bytes, and for others meanwhile.
-fn room_for(bytes: u64) -> u64 {
+/// The free space required for one step of copying `bytes` bytes, plus the reserve for other
+/// writers.
+fn space_needed_for(bytes: u64) -> u64 {
     bytes.min(TRANSACTION_BYTES as u64) + (bytes / RESERVE_PART).min(RESERVE_BYTES)
 }
 
-/// Puts into a copy what a state has and an earlier one, which the copy has, did not have; gives how
-/// many transactions that took.
-fn bring_over(writer: &mut Writer, earlier: &Committed, state: &Committed) -> Result<usize> {
+/// Applies the changes between `earlier` and `state` to a copy of `earlier`; returns the number of
+/// transactions used.
+fn copy_changes(writer: &mut Writer, earlier: &Committed, state: &Committed) -> Result<usize> {
     let mut batch = Batch { writer, rows: 0, bytes: 0, transactions: 0 };
     for record in state.records_after(earlier.last_record()?)? {
         let (key, value) = record?;
@@ -193,9 +196,10 @@ fn bring_over(writer: &mut Writer, earlier: &Committed, state: &Committed) -> Re
         batch.set(Bucket::Key.as_bytes(), stored_key(key), Some(value))?;
     }
     for name in state.pages().bucket_names() {
-        let is_left = env::planted!("defrag-keeps-old-index") && name == Bucket::Meta.as_bytes();
-        if name != Bucket::Key.as_bytes() && !is_left {
-            bring_rows_over(&mut batch, name, earlier.pages(), state.pages())?;
+        let skip = name == Bucket::Key.as_bytes();
+        env::planted!("defrag-keeps-old-index", skip = skip || name == Bucket::Meta.as_bytes());
+        if !skip {
+            copy_changed_rows(&mut batch, name, earlier.pages(), state.pages())?;
         }
     }
     batch.commit()?;
@@ -203,7 +207,7 @@ fn bring_over(writer: &mut Writer, earlier: &Committed, state: &Committed) -> Re
 }
 
 /// Writes the rows of one bucket that differ, walking both states side by side.
-fn bring_rows_over(
+fn copy_changed_rows(
     batch: &mut Batch<'_>,
     bucket: &[u8],
     earlier: &View,
@@ -239,12 +243,12 @@ fn bring_rows_over(
     }
 }
 
-/// Changes of a copy, committed whenever they are as many as a transaction may have.
+/// Changes to a copy, committed whenever they reach the transaction limits.
 struct Batch<'a> {
     writer: &'a mut Writer,
     rows: usize,
     bytes: usize,
-    /// How many were committed.
+    /// The number of transactions committed so far.
     transactions: usize,
 }
 
@@ -270,7 +274,7 @@ impl Batch<'_> {
     }
 }
 
-/// The new file, removed unless it took the other's place.
+/// The new file, which is removed on drop unless it replaced the live file.
 struct CopyFile {
     disk: Arc<dyn Disk>,
     path: PathBuf,
@@ -278,9 +282,9 @@ struct CopyFile {
 }
 
 impl CopyFile {
-    /// Refuses to go on where less room than that is left.
-    fn check_room(&self, needed: u64) -> Result<()> {
-        // Who cannot tell how much there is need not be full.
+    /// Fails if less than `needed` bytes of disk space are available.
+    fn check_space(&self, needed: u64) -> Result<()> {
+        // A failed query does not mean that the disk is full.
         let left = self.disk.available(&self.path).unwrap_or(u64::MAX);
         if left >= needed {
             return Ok(());
@@ -305,23 +309,23 @@ impl Drop for CopyFile {
     fn drop(&mut self) {
         if !self.replaced {
             let name = self.path.file_name().unwrap_or_default().to_string_lossy();
-            // Its first pages may have been written under a longer name. What cannot be removed now is
-            // removed at the next start.
-            let _ = remove_beside(&*self.disk, &self.path, &name);
+            // The initial pages may be under a longer temporary name. Files that cannot be removed
+            // now are removed at the next start.
+            let _ = remove_siblings(&*self.disk, &self.path, &name);
         }
     }
 }
 
-/// Removes the copies that defragmentations left beside a file.
+/// Removes the copies that earlier defragmentations left next to a file.
 ///
 /// # Errors
-/// As the disk says.
+/// If the directory cannot be listed or a file cannot be removed.
 pub(crate) fn remove_leftovers(disk: &dyn Disk, path: &Path) -> Result<()> {
-    remove_beside(disk, path, LEFTOVER_PREFIX)
+    remove_siblings(disk, path, LEFTOVER_PREFIX)
 }
 
-/// Removes the files beside another one whose names begin so.
-fn remove_beside(disk: &dyn Disk, path: &Path, prefix: &str) -> Result<()> {
+/// Removes the files in the directory of `path` whose names start with `prefix`.
+fn remove_siblings(disk: &dyn Disk, path: &Path, prefix: &str) -> Result<()> {
     let dir = path.parent().unwrap_or(Path::new("."));
     let failed = |doing, path: &Path| {
         let path = path.to_path_buf();
@@ -331,7 +335,8 @@ fn remove_beside(disk: &dyn Disk, path: &Path, prefix: &str) -> Result<()> {
         if entry.name.starts_with(prefix) && !entry.is_dir {
             let leftover = dir.join(entry.name);
             match disk.remove_file(&leftover) {
-                // A defragmentation of the file before this one has ended meanwhile, and removed it.
+                // A defragmentation of the previous database finished concurrently and removed the
+                // file.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 removed => removed.map_err(failed("remove", &leftover))?,
             }
@@ -340,7 +345,7 @@ fn remove_beside(disk: &dyn Disk, path: &Path, prefix: &str) -> Result<()> {
     Ok(())
 }
 
-/// Marks an error as one that leaves the file in use.
+/// Converts an error into a non-fatal one, after which the live file stays in use.
 fn failed(error: impl Into<Error>) -> Error {
     match error.into() {
         error @ (Error::Stale | Error::Defrag(_)) => error,

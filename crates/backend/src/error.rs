@@ -1,43 +1,43 @@
-//! What can go wrong with the file.
+//! Backend errors.
 
 use std::io;
 use std::path::PathBuf;
 
 use crate::schema::Malformed;
 
-/// Why the file could not be read or written. All but [`Stale`](Error::Stale),
-/// [`Defrag`](Error::Defrag) and [`Locked`](Error::Locked) are final: the process ends with the
-/// reason.
+/// Why the file could not be read or written. All errors except [`Stale`](Error::Stale),
+/// [`Defrag`](Error::Defrag) and [`Locked`](Error::Locked) are fatal: the process reports them and
+/// exits.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The file cannot be read or written, or its pages are damaged.
+    /// The file cannot be read or written, or its pages are corrupt.
     #[error(transparent)]
     File(bolt::Error),
-    /// A file beside the database cannot be handled.
+    /// An operation on the database's directory or on another file in it failed.
     #[error("{doing} {}: {source}", path.display())]
     Io {
-        /// What was being done, in the present tense.
+        /// The failed operation, as a verb in the present tense.
         doing: &'static str,
-        /// To which file.
+        /// The affected file or directory.
         path: PathBuf,
-        /// The system's answer.
+        /// The OS error.
         source: io::Error,
     },
-    /// A row is not what its bucket holds.
+    /// A row is malformed for its bucket.
     #[error("{}: {row}", file.display())]
     Corrupted {
-        /// The file.
+        /// The database file.
         file: PathBuf,
         /// The row and what is wrong with it.
         row: Malformed,
     },
-    /// Another process holds the file; to be tried again.
+    /// Another process has locked the file; the caller should retry.
     #[error("{} is locked by another process", .0.display())]
     Locked(PathBuf),
-    /// Records were deleted while a defragmentation copied them; to be started again.
+    /// Records were deleted during a defragmentation, which must be restarted.
     #[error("records were deleted while the file was being defragmented")]
     Stale,
-    /// A defragmentation could not be carried out; the file is as before.
+    /// A defragmentation failed; the live file is unchanged.
     #[error("{0}")]
     Defrag(String),
 }
@@ -51,5 +51,5 @@ impl From<bolt::Error> for Error {
     }
 }
 
-/// The result of the crate's calls.
+/// The result of a backend operation.
 pub type Result<T, E = Error> = std::result::Result<T, E>;

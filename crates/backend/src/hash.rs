@@ -1,20 +1,20 @@
-//! Maintenance.Hash: one number over everything in the file (spec/schema.md 2.7).
+//! `Maintenance.Hash`: a hash of the whole database (docs/formats/schema.md).
 
 use crate::Result;
 use crate::committed::Committed;
 use crate::schema::{self, Bucket};
 
-/// Rows of `meta` that members of one cluster may have differently.
+/// Rows of `meta` that may differ between the members of a cluster.
 const IGNORED: [&[u8]; 3] =
     [schema::consistent_index::KEY, schema::term::KEY, schema::storage_version::KEY];
 
 impl Committed {
-    /// CRC-32C over all buckets in the order of their names: the name, then key and value of each
-    /// row, but for index, term and storage version. Reads the whole file past the page cache; a
-    /// job, not for a thread that others wait for.
+    /// CRC-32C over all buckets in name order: the name, then the key and value of each row, except
+    /// the index, term and storage version. Reads the whole file, bypassing the page cache, so run
+    /// it as a background job.
     ///
     /// # Errors
-    /// When the file cannot be read.
+    /// If the file cannot be read.
     pub fn hash(&self) -> Result<u32> {
         let mut hash = 0;
         for name in self.pages().bucket_names() {

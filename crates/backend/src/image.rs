@@ -1,18 +1,18 @@
-//! A committed state as a file: what Maintenance.Snapshot and a follower are sent
-//! (spec/snap.md 4.4, 4.5).
+//! A committed state as a database file, as sent by `Maintenance.Snapshot` and to followers
+//! (docs/formats/snapshot.md).
 
 use crate::Result;
 use crate::committed::Committed;
 
-/// The bytes of a consistent copy of the file, in order: exactly [`Committed::size`] of them.
+/// A sequential reader of a consistent copy of the file, exactly [`Committed::size`] bytes long.
 ///
-/// Keeps the state's pages from being used again: its reader has to make progress or drop it.
+/// It prevents reuse of the state's pages, so its owner must make progress or drop it.
 pub struct Image {
     inner: bolt::Image,
 }
 
 impl Committed {
-    /// A copy of the file as of this state, readable while commits go on.
+    /// A copy of the file as of this state, readable while commits continue.
     #[must_use]
     pub fn image(&self) -> Image {
         Image { inner: self.pages().image() }
@@ -20,13 +20,13 @@ impl Committed {
 }
 
 impl Image {
-    /// How many bytes there are in all.
+    /// The total size in bytes.
     #[must_use]
     pub fn len(&self) -> u64 {
         self.inner.len()
     }
 
-    /// Never: a file has at least its meta pages.
+    /// Always `false`: a file has at least its meta pages.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.inner.is_empty()
@@ -38,19 +38,19 @@ impl Image {
         self.inner.remaining()
     }
 
-    /// Goes on from another byte.
+    /// Moves to a byte offset.
     ///
     /// # Panics
-    /// Behind the end.
+    /// If `position` is beyond the end.
     pub fn seek(&mut self, position: u64) {
         self.inner.seek(position);
     }
 
-    /// Fills the buffer with the next bytes, past the page cache, and returns how many: fewer than
-    /// fit only at the end.
+    /// Fills the buffer with the next bytes, bypassing the page cache, and returns their number. A
+    /// read is short only at the end.
     ///
     /// # Errors
-    /// When the file cannot be read.
+    /// If the file cannot be read.
     pub fn read(&mut self, buffer: &mut [u8]) -> Result<usize> {
         let mut filled = 0;
         while filled < buffer.len() {

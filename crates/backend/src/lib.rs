@@ -1,19 +1,20 @@
-//! The buckets of etcd's database file: writes collected in memory and committed in batches, and
-//! stable views for readers.
+//! The buckets of etcd's database file: writes are buffered in memory and committed in batches, and
+//! readers get stable views.
 //!
-//! Three parties, each on its own thread, none waiting for another:
-//! - the **apply** thread owns the [`Backend`]. It puts records and rows, takes a [`View`] per batch
-//!   of entries for the readers, and freezes what it wrote ([`Backend::freeze`]) into a
-//!   [`CommitJob`] whenever a commit is due and none is on its way;
-//! - the **commit** thread owns the [`Committer`]. It writes jobs into the file:
-//!   [`Committer::prepare`], then the caller waits for the log, then [`Committer::finish`]. Each
-//!   job's [`Done`] goes back to [`Backend::committed`];
-//! - **readers** hold [`View`]s and [`Committed`] states, on any thread.
+//! There are three roles, on separate threads that do not wait for each other:
+//! - The **apply** thread owns the [`Backend`]. It puts records and rows, takes a [`View`] for
+//!   readers after each batch of entries, and freezes its writes into a [`CommitJob`]
+//!   ([`Backend::freeze`]) whenever a commit is due and none is in flight.
+//! - The **commit** thread owns the [`Committer`]. It writes each job to the file: it calls
+//!   [`Committer::prepare`], waits for the WAL, and calls [`Committer::finish`]. Each job's
+//!   [`Done`] is passed back to [`Backend::committed`].
+//! - **Readers** hold [`View`]s and [`Committed`] states, on any thread.
 //!
-//! Knows nothing of raft, the log, or what keys and values mean; reads no clock.
+//! This crate is independent of raft and the WAL, does not interpret keys and values, and reads no
+//! clock.
 //!
-//! Invariants: rows, applied index, term and configuration reach the file together or not at all;
-//! the file is never ahead of the log (the caller's wait between the halves of a commit); a view
+//! Invariants: rows, applied index, term and conf state are committed atomically; the file is never
+//! ahead of the WAL, which the caller ensures by waiting between the phases of a commit; a view
 //! never changes.
 
 mod backend;
@@ -32,17 +33,17 @@ pub mod schema;
 mod sizes;
 mod view;
 
-pub use backend::{Backend, Mark, Ticket, TicketId};
+pub use backend::{Backend, CommittedSnapshot, Savepoint, SnapshotRequestId};
 pub use bolt::{KEY_BYTES_MAX, PageId, Sync};
 pub use committed::Committed;
 pub use committer::{CommitJob, Committer, Done};
-pub use compaction::{Compacted, CompactionStep, Fate};
+pub use compaction::{Compacted, CompactionStep, Retention};
 pub use defrag::{Defrag, DefragProgress};
 pub use error::{Error, Result};
 pub use image::Image;
 pub use open::{
-    BATCH_BYTES, BATCH_OPERATIONS, BUFFER_BYTES_MAX, CACHE_BYTES, Options, announce,
-    discard_checksums, open, open_read_only,
+    BATCH_BYTES, BATCH_OPERATIONS, BUFFER_BYTES_MAX, CACHE_BYTES, Options, discard_checksums, open,
+    open_read_only, stage_checksums,
 };
 pub use position::{Generation, Position};
 pub use schema::Bucket;

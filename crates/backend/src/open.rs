@@ -1,4 +1,4 @@
-//! Opening the file.
+//! Opens the database file.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,41 +10,41 @@ use crate::committed::Committed;
 use crate::schema::Bucket;
 use crate::{Backend, Committer, Generation, Result, Sizes, defrag};
 
-/// How many operations a batch has before it is committed early (`--backend-batch-limit`).
+/// The number of operations at which a batch is committed early (`--backend-batch-limit`).
 pub const BATCH_OPERATIONS: usize = 10_000;
-/// How many bytes a batch has before it is committed early.
+/// The number of bytes at which a batch is committed early.
 pub const BATCH_BYTES: usize = 2 << 20;
-/// How many bytes the active buffer holds at most before apply has to wait for its freeze. Up to as
-/// many again are frozen. Only large values come to so much, as operations are bounded too: a commit
-/// takes several syncs, during which a slow disk should not stop them at once. A member that catches up
-/// holds all of it beside its log.
+/// The size of the active buffer at which apply pauses until the buffer is frozen. The frozen
+/// buffer can be equally large. Only large values reach this limit, because operations are bounded
+/// too. The headroom keeps a slow disk from stalling such writes immediately during a commit's
+/// several syncs. A member that is catching up holds all of it in addition to its raft log.
 pub const BUFFER_BYTES_MAX: usize = 8 << 20;
-/// How many bytes of pages are kept in memory.
+/// The default capacity of the page cache in bytes.
 pub const CACHE_BYTES: usize = 32 << 20;
 
 /// How to open the file.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The file: `<data-dir>/member/snap/db`. Its directory exists.
+    /// The database file, `<data-dir>/member/snap/db`. Its directory must exist.
     pub path: PathBuf,
-    /// Bounds the page cache.
+    /// The capacity of the page cache in bytes.
     pub cache_bytes: usize,
-    /// Operations after which a commit is due; twice as many stop apply.
+    /// The number of operations at which a commit is due. Twice as many pause apply.
     pub batch_operations: usize,
-    /// Bytes in the active buffer after which a commit is due.
+    /// The size of the active buffer at which a commit is due.
     pub batch_bytes: usize,
-    /// Bytes in the active buffer at which apply stops.
+    /// The size of the active buffer at which apply pauses.
     pub buffer_bytes_max: usize,
-    /// Whether commits wait until the disk has them.
+    /// Whether commits are synced.
     pub sync: Sync,
-    /// Where the checksums of the file's pages are kept; `None` for none. Not in the same directory:
-    /// etcd looks at that.
+    /// The path of the page checksum file; `None` disables checksums. It must not be in the
+    /// database's directory, which etcd inspects.
     pub checksums: Option<PathBuf>,
-    /// Which file this is at its path: [`Generation::next`] of the one that it replaces, when a
-    /// snapshot was installed over that.
+    /// The generation of the file. After a snapshot is installed, use [`Generation::next`] of the
+    /// replaced file's generation.
     pub generation: Generation,
-    /// Where the sizes are told: those of the file that it replaces, so that who looks at them goes
-    /// on seeing the present ones.
+    /// The handle to which sizes are published. Pass that of the replaced file, so that its holders
+    /// keep seeing current sizes.
     pub sizes: Sizes,
 }
 
@@ -66,13 +66,13 @@ impl Options {
     }
 }
 
-/// Opens the file, making it with its ten buckets when there is none, and removes what a
-/// defragmentation that was cut off has left beside it. The [`Backend`] goes to the apply thread,
-/// the [`Committer`] to the commit thread.
+/// Opens the file, creating it and its ten buckets if needed, and removes leftovers of interrupted
+/// defragmentations. The [`Backend`] is for the apply thread and the [`Committer`] for the commit
+/// thread.
 ///
 /// # Errors
-/// [`Error::Locked`](crate::Error::Locked) while another process has the file: the caller waits and
-/// tries again. Else as the disk says, or when the file is damaged.
+/// [`Error::Locked`](crate::Error::Locked) while another process holds the file; the caller should
+/// wait and retry. Otherwise I/O errors and corruption.
 pub fn open(disk: Arc<dyn Disk>, options: Options) -> Result<(Backend, Committer)> {
     let path: Arc<Path> = options.path.clone().into();
     let checksums = match (options.sync, &options.checksums) {
@@ -89,39 +89,41 @@ pub fn open(disk: Arc<dyn Disk>, options: Options) -> Result<(Backend, Committer
     writer.set_fill(Bucket::Key.as_bytes(), Fill::SEQUENTIAL);
     defrag::remove_leftovers(&*disk, &path)?;
     create_buckets(&mut writer)?;
-    let state = Committed::found(writer.view().clone(), path, options.generation)?;
+    let state = Committed::load(writer.view().clone(), path, options.generation)?;
     let backend = Backend::new(&options, state.clone())?;
     Ok((backend, Committer::new(disk, bolt_options, writer, state)))
 }
 
-/// Opens an existing file to look at it: for tools, and for decisions before a node starts. Takes
-/// the lock that only writers are kept out by.
+/// Opens an existing file read-only, for tools and for decisions before a member starts. Takes a
+/// shared lock, which excludes only writers.
 ///
 /// # Errors
-/// As [`open`]; [`Error::File`](crate::Error::File) when there is no file.
+/// As [`open`]; [`Error::File`](crate::Error::File) if the file does not exist.
 pub fn open_read_only(disk: &dyn Disk, path: &Path) -> Result<Committed> {
     let view = bolt::open_read_only(disk, path, &bolt::Options::default())?;
-    Committed::found(view, path.into(), Generation::default())
+    Committed::load(view, path.into(), Generation::default())
 }
 
-/// Makes durable checksums of a file that is about to take the place of the one with those at
-/// `checksums`. Whichever of the two [`open`] finds there is guarded by its own.
+/// Durably stages checksums for `successor`, which is about to replace the database whose checksums
+/// are at `checksums`. Whichever of the two files [`open`] finds is then verified with its own
+/// checksums.
 ///
 /// # Errors
-/// As the disk says, or when the file is none of a database.
-pub fn announce(disk: &dyn Disk, successor: &Path, checksums: &Path) -> Result<()> {
-    Ok(bolt::announce(disk, successor, checksums)?)
+/// On an I/O error, or if `successor` is not a database file.
+pub fn stage_checksums(disk: &dyn Disk, successor: &Path, checksums: &Path) -> Result<()> {
+    Ok(bolt::stage_checksums(disk, successor, checksums)?)
 }
 
-/// Removes the checksums at a path: [`open`] makes them anew, from the file as it is then.
+/// Removes the checksums at a path, so that [`open`] recomputes them from the file's current
+/// content.
 ///
 /// # Errors
-/// As the disk says.
+/// On an I/O error.
 pub fn discard_checksums(disk: &dyn Disk, checksums: &Path) -> Result<()> {
     Ok(bolt::discard_checksums(disk, checksums)?)
 }
 
-/// Creates the buckets that are not there, in one transaction.
+/// Creates the missing buckets in one transaction.
 fn create_buckets(writer: &mut Writer) -> Result<()> {
     for bucket in Bucket::ALL {
         writer.create_bucket(bucket.as_bytes())?;

@@ -1,14 +1,13 @@
-//! The write buffer of the `key` bucket: records in the order of their revisions, appended only.
+//! The write buffer of the `key` bucket: an append-only list of records in revision order.
 //!
-//! Records lie in chunks of write-once slots that the buffer and its readers share. Appending fills
-//! the next slot; a reader holds the list of chunks and a length, so that publishing a state is a
-//! new length, and what a reader has never changes under it. The list is copied only when a chunk
-//! is added. Cutting the end off again copies the one chunk that the cut goes through, since
-//! readers may still hold it.
+//! Records are stored in chunks of write-once slots, which the buffer shares with its readers. An
+//! append fills the next slot. A reader holds the chunk list and a length, so publishing a state
+//! only takes a new length, and a reader's records never change. The list is copied only when a
+//! chunk is added. Truncation copies the chunk that it splits, because readers may still hold it.
 //!
-//! Knows nothing of the file.
+//! This module does no I/O.
 //!
-//! Invariants: keys strictly ascend; slots `0..len` of a prefix are filled and stay as they are;
+//! Invariants: keys strictly ascend; slots `0..len` of a prefix are filled and never change;
 //! `chunks.len() == len.div_ceil(CHUNK_RECORDS)`.
 
 use std::sync::{Arc, OnceLock};
@@ -19,8 +18,7 @@ use types::{RecordKey, Revision};
 /// Records per chunk.
 const CHUNK_RECORDS: usize = 256;
 
-/// What a row costs in the file beside its key and value: a leaf element
-/// (spec/backend-bbolt.md 1.1).
+/// The per-row overhead in the file: one leaf element (docs/formats/bbolt.md).
 pub(crate) const ROW_OVERHEAD_BYTES: usize = 16;
 
 /// A record: its key and its encoded `mvccpb.KeyValue`.
@@ -48,7 +46,8 @@ impl Chunk {
     }
 }
 
-/// A stable state of the buffer: its first `len` records. Cheap to clone, for any thread.
+/// An immutable snapshot of the buffer: its first `len` records. Cheap to clone and usable from any
+/// thread.
 #[derive(Clone, Default)]
 pub(crate) struct Prefix {
     chunks: Arc<Vec<Arc<Chunk>>>,
@@ -56,7 +55,7 @@ pub(crate) struct Prefix {
 }
 
 impl Prefix {
-    /// How many records.
+    /// The number of records.
     pub(crate) const fn len(&self) -> usize {
         self.len
     }
@@ -92,7 +91,7 @@ impl Prefix {
         low
     }
 
-    /// The record of a key.
+    /// The value of the record with this key.
     pub(crate) fn get(&self, key: RecordKey) -> Option<&Bytes> {
         let mut position = self.position(key.revision);
         while let Some((found, value)) = self.at(position) {
@@ -113,14 +112,14 @@ impl Prefix {
     }
 }
 
-/// The buffer itself, with one owner.
+/// The mutable buffer, which has a single owner.
 #[derive(Default)]
 pub(crate) struct Records {
     prefix: Prefix,
     bytes: usize,
 }
 
-/// A length to cut back to.
+/// A length to which the buffer can be truncated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Length {
     records: usize,
@@ -128,17 +127,17 @@ pub(crate) struct Length {
 }
 
 impl Length {
-    /// How many records.
+    /// The number of records.
     pub(crate) const fn records(self) -> usize {
         self.records
     }
 }
 
 impl Records {
-    /// Adds a record behind the others.
+    /// Appends a record.
     ///
     /// # Panics
-    /// When the key is not above the last one: revisions never go back.
+    /// If the key is not greater than the last one: revisions never decrease.
     pub(crate) fn push(&mut self, key: RecordKey, value: Bytes) {
         assert!(self.prefix.last() < Some(key), "record {key:?} does not follow {:?}", self.last());
         let bytes = row_bytes(key.len(), value.len());
@@ -156,7 +155,7 @@ impl Records {
         self.bytes += bytes;
     }
 
-    /// A stable state: what is in the buffer now.
+    /// The current contents as an immutable prefix.
     pub(crate) fn prefix(&self) -> &Prefix {
         &self.prefix
     }
@@ -166,20 +165,20 @@ impl Records {
         self.prefix.last()
     }
 
-    /// What the records take in the file, without pages' own overhead.
+    /// The size that the records take in the file, excluding page overhead.
     pub(crate) const fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// The present length, for [`truncate`](Self::truncate).
+    /// The current length, for [`truncate`](Self::truncate).
     pub(crate) const fn length(&self) -> Length {
         Length { records: self.prefix.len, bytes: self.bytes }
     }
 
-    /// Cuts off what came after `length`. Readers keep what they have.
+    /// Removes the records after `length`. Existing readers are unaffected.
     ///
     /// # Panics
-    /// When the buffer is shorter: the length was not taken from it.
+    /// If the buffer is shorter, which means that `length` was not taken from it.
     pub(crate) fn truncate(&mut self, length: Length) {
         assert!(length.records <= self.prefix.len, "cut to {length:?} of {}", self.prefix.len);
         if length.records == self.prefix.len {
@@ -196,7 +195,7 @@ impl Records {
     }
 }
 
-/// What a row takes in the file.
+/// The size that a row takes in the file.
 pub(crate) const fn row_bytes(key_len: usize, value_len: usize) -> usize {
     key_len + value_len + ROW_OVERHEAD_BYTES
 }

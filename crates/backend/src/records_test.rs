@@ -1,4 +1,4 @@
-//! States of the buffer stay as they were taken; revisions never go back.
+//! Prefixes of the buffer never change, and revisions never decrease.
 
 use env::{Rng, SeededRng};
 
@@ -13,7 +13,7 @@ fn value(number: u64) -> Bytes {
 }
 
 #[test]
-fn states_taken_earlier_survive_appends_and_cuts() {
+fn prefixes_are_unchanged_by_appends_and_truncation() {
     for seed in 0..12 {
         let mut rng = SeededRng::new(seed);
         let mut records = Records::default();
@@ -67,7 +67,7 @@ fn states_taken_earlier_survive_appends_and_cuts() {
 
 #[test]
 #[should_panic(expected = "does not follow")]
-fn revisions_never_go_back() {
+fn decreasing_revision_panics() {
     let mut records = Records::default();
     records.push(key(3, 0, false), Bytes::new());
     records.push(key(2, 9, false), Bytes::new());

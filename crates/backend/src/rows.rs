@@ -1,7 +1,7 @@
-//! The write buffer of all buckets but `key`: the last write of each row, deletions included.
+//! The write buffer of all buckets but `key`: the last write of each row, including deletions.
 //!
-//! Never read through views: whoever owns these rows has them in memory in a form of its own, and
-//! reads them here at start only.
+//! Views never read it: the components that own these rows keep their own in-memory state and read
+//! the rows only at startup.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -36,7 +36,7 @@ impl Rows {
         }
     }
 
-    /// What the buffer says of a row: nothing, its deletion, or its value.
+    /// Looks up a row: `None` if it is not buffered, `Some(None)` if it was deleted.
     pub(crate) fn get(&self, bucket: Bucket, key: &[u8]) -> Option<Option<&Bytes>> {
         // The map's keys own their bytes, so a look-up needs an owned key too; rows are small and
         // read at start only.
@@ -56,12 +56,12 @@ impl Rows {
             .map(|((_, key), value)| (key, value.as_ref()))
     }
 
-    /// What the rows take in the file, without pages' own overhead.
+    /// The size that the rows take in the file, excluding page overhead.
     pub(crate) const fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Whether there is none.
+    /// Whether no rows are buffered.
     pub(crate) fn is_empty(&self) -> bool {
         self.map.is_empty()
     }
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_write_of_a_row_counts_and_deletions_stay() {
+    fn last_write_of_a_row_wins_and_deletions_are_kept() {
         let mut rows = Rows::default();
         rows.set(Bucket::Meta, bytes("a"), Some(bytes("1")));
         rows.set(Bucket::Meta, bytes("a"), None);

@@ -1,11 +1,11 @@
-//! The sizes that quota and status ask for, readable from any thread.
+//! The database sizes used for the quota and the status, readable from any thread.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A handle to the sizes; the [`Backend`](crate::Backend) that it came from keeps them up to date.
+/// A handle to the sizes, which the originating [`Backend`](crate::Backend) keeps up to date.
 ///
-/// The three numbers are read one by one: a reader may see one of them a write later than another.
+/// The three values are separate atomics, so a reader may see one of them a write ahead of another.
 #[derive(Clone, Default, Debug)]
 pub struct Sizes {
     numbers: Arc<Numbers>,
@@ -19,21 +19,20 @@ struct Numbers {
 }
 
 impl Sizes {
-    /// Bytes of the file up to its high-water mark, or up to where it will be with what waits to be
-    /// committed: that takes the free pages first. What the quota is compared with.
+    /// The size that is compared with the quota: the high-water mark in bytes, as projected after
+    /// the buffered writes are committed. Those writes use free pages first.
     #[must_use]
     pub fn size(&self) -> u64 {
         self.committed().max(self.in_use() + self.numbers.buffered.load(Ordering::Relaxed))
     }
 
-    /// Bytes of the file up to its high-water mark, as of the last commit: whole pages.
+    /// The high-water mark in bytes as of the last commit, a multiple of the page size.
     #[must_use]
     pub fn committed(&self) -> u64 {
         self.numbers.committed.load(Ordering::Relaxed)
     }
 
-    /// Bytes of the file that hold something: without its free pages and without what waits to be
-    /// committed.
+    /// The committed size minus the free pages. Buffered writes are not included.
     #[must_use]
     pub fn in_use(&self) -> u64 {
         self.numbers.in_use.load(Ordering::Relaxed)

@@ -1,9 +1,9 @@
-//! What readers see: a committed state, the frozen buffer and a stable prefix of the active one.
+//! Read views: a committed state, the frozen buffer and an immutable prefix of the active buffer.
 //!
-//! Knows only the bucket `key`: other rows are never read through views.
+//! Views cover only the `key` bucket.
 //!
-//! Invariants: a view never changes; the records of file, frozen and active part ascend in that
-//! order and are disjoint.
+//! Invariants: a view never changes; the records of the file, the frozen buffer and the active
+//! buffer are disjoint and ascend in that order.
 
 use bytes::Bytes;
 use types::{RecordKey, Revision};
@@ -12,10 +12,10 @@ use crate::committed::Committed;
 use crate::records::Prefix;
 use crate::{Generation, Result};
 
-/// A state of the records. Cheap to clone, for any thread; reading may do I/O.
+/// An immutable view of the records. Cheap to clone and usable from any thread; reads may do I/O.
 ///
-/// Holds back the reuse of pages (after a defragmentation: of the whole old file), so it is kept no
-/// longer than the read that it is for, and never across a wait for a client.
+/// A view prevents reuse of its pages (after a defragmentation, it pins the whole old file). Hold
+/// it only for one read, and never while waiting for a client.
 #[derive(Clone)]
 pub struct View {
     committed: Committed,
@@ -28,7 +28,7 @@ impl View {
         Self { committed, frozen, active }
     }
 
-    /// Which file the committed part is of.
+    /// The generation of the file that holds the committed part.
     #[must_use]
     pub fn generation(&self) -> Generation {
         self.committed.generation()
@@ -40,11 +40,11 @@ impl View {
         &self.committed
     }
 
-    /// The value that was put at a revision: an encoded `mvccpb.KeyValue`. Tombstones are not
-    /// found: ask for them by key.
+    /// The value that was put at a revision, as an encoded `mvccpb.KeyValue`. Tombstones are not
+    /// returned; look them up by key.
     ///
     /// # Errors
-    /// When the file cannot be read.
+    /// If the file cannot be read.
     pub fn record(&self, revision: Revision) -> Result<Option<Bytes>> {
         self.record_by_key(RecordKey { revision, tombstone: false })
     }
@@ -52,7 +52,7 @@ impl View {
     /// The value of a record.
     ///
     /// # Errors
-    /// When the file cannot be read.
+    /// If the file cannot be read.
     pub fn record_by_key(&self, key: RecordKey) -> Result<Option<Bytes>> {
         match self.buffer_of(key.revision) {
             Some(buffer) => Ok(buffer.get(key).cloned()),
@@ -66,7 +66,7 @@ impl View {
     /// The newest record's key.
     ///
     /// # Errors
-    /// When the file cannot be read.
+    /// If the file cannot be read.
     pub fn last(&self) -> Result<Option<RecordKey>> {
         match self.active.last().or_else(|| self.frozen.last()) {
             Some(key) => Ok(Some(key)),
@@ -81,22 +81,22 @@ impl View {
         Records { view: self, from, to, stage: Stage::Start }
     }
 
-    /// What was put at each of the revisions, in their order: `None` where there is nothing. The
-    /// revisions ascend; one forward cursor visits each page once.
+    /// Yields the value put at each revision, or `None` if there is none. The revisions must
+    /// ascend, so that one forward cursor visits each page once.
     #[must_use]
     pub fn fetch<'a>(&'a self, revisions: &'a [Revision]) -> Fetch<'a> {
         debug_assert!(revisions.is_sorted(), "revisions to fetch do not ascend");
         Fetch { view: self, revisions: revisions.iter(), cursor: None }
     }
 
-    /// The buffer that would have a revision; `None` for the file.
+    /// The buffer that covers a revision; `None` if the file does.
     fn buffer_of(&self, revision: Revision) -> Option<&Prefix> {
         let covers = |buffer: &&Prefix| buffer.first().is_some_and(|key| key.revision <= revision);
         [&self.active, &self.frozen].into_iter().find(covers)
     }
 }
 
-/// Where an iteration stands.
+/// The position of an iteration.
 enum Stage {
     /// Nothing was read yet.
     Start,
@@ -106,11 +106,11 @@ enum Stage {
     Frozen(usize),
     /// At this position of the active buffer.
     Active(usize),
-    /// At the end, or behind an error.
+    /// At the end, or after an error.
     End,
 }
 
-/// The records of a range of revisions, in order: see [`View::records`]. Ends after an error.
+/// An iterator over a range of revisions; see [`View::records`]. It stops after an error.
 pub struct Records<'a> {
     view: &'a View,
     from: Revision,
@@ -119,7 +119,7 @@ pub struct Records<'a> {
 }
 
 impl Records<'_> {
-    /// Goes on until a record or the end is found.
+    /// Advances to the next record in the range, or to the end.
     fn advance(&mut self) -> Result<Option<(RecordKey, Bytes)>> {
         loop {
             let found = match &mut self.stage {
@@ -137,7 +137,8 @@ impl Records<'_> {
                 Stage::End => return Ok(None),
             };
             if let Some((key, value)) = found {
-                // What is above the range here can only be followed by what is further above.
+                // Records ascend across the stages, so the first one beyond the range ends the
+                // iteration.
                 if key.revision < self.to {
                     return Ok(Some((key, value)));
                 }
@@ -155,7 +156,7 @@ impl Records<'_> {
     }
 }
 
-/// The record at a position, which then moves on.
+/// Returns the record at `position` and increments `position`.
 fn step(buffer: &Prefix, position: &mut usize) -> Option<(RecordKey, Bytes)> {
     let record = buffer.at(*position).cloned();
     *position += 1;
@@ -174,7 +175,7 @@ impl Iterator for Records<'_> {
     }
 }
 
-/// What was put at each of some revisions: see [`View::fetch`].
+/// An iterator over the values at given revisions; see [`View::fetch`].
 pub struct Fetch<'a> {
     view: &'a View,
     revisions: std::slice::Iter<'a, Revision>,

@@ -1,4 +1,4 @@
-//! Opening, bounds, tickets, sizes, schema versions: what the other tests do not touch.
+//! Opening, buffer limits, snapshot requests, sizes and schema versions.
 
 mod support;
 
@@ -35,7 +35,11 @@ fn position(index: u64) -> Position {
     Position { index: Index(index), term: Term(1), conf_state }
 }
 
-fn commit(backend: &mut Backend, committer: &mut Committer, index: u64) -> Vec<backend::Ticket> {
+fn commit(
+    backend: &mut Backend,
+    committer: &mut Committer,
+    index: u64,
+) -> Vec<backend::CommittedSnapshot> {
     committer.prepare(backend.freeze(position(index))).expect("prepare");
     backend.committed(committer.finish().expect("finish"))
 }
@@ -53,7 +57,7 @@ fn a_new_file_has_the_ten_buckets_and_no_position() {
     drop((backend, committer));
     let before = disk.operations();
     backend::open(Arc::new(disk.clone()), options()).expect("open again");
-    assert_eq!(disk.operations(), before + 1, "only the sync of what may be there");
+    assert_eq!(disk.operations(), before + 1, "reopening only syncs the file");
 }
 
 #[test]
@@ -80,7 +84,7 @@ fn leftovers_of_a_defragmentation_are_removed_at_the_start() {
 }
 
 #[test]
-fn a_damaged_row_names_file_and_row() {
+fn malformed_row_error_names_the_file_and_row() {
     let (disk, mut backend, mut committer) = new();
     backend.put(Bucket::Meta, &b"term"[..], &b"123"[..]);
     committer.prepare(backend.freeze(Position::default())).expect("prepare");
@@ -94,17 +98,17 @@ fn a_damaged_row_names_file_and_row() {
 }
 
 #[test]
-fn commits_are_due_and_buffers_full_at_their_bounds() {
+fn limits_trigger_commit_due_and_buffer_full() {
     let disk = support::disk();
     let bounds =
         Options { batch_operations: 3, batch_bytes: 500, buffer_bytes_max: 1000, ..options() };
     let (mut backend, mut committer) = backend::open(Arc::new(disk), bounds).expect("open");
     put(&mut backend, 2, "a");
     put(&mut backend, 3, "b");
-    let mark = backend.mark();
+    let savepoint = backend.savepoint();
     put(&mut backend, 4, "c");
     assert!(backend.is_commit_due());
-    backend.rollback(mark);
+    backend.rollback(savepoint);
     assert!(!backend.is_commit_due());
     assert_eq!(backend.pending_operations(), 2);
     put(&mut backend, 4, "c");
@@ -126,10 +130,10 @@ fn commits_are_due_and_buffers_full_at_their_bounds() {
 }
 
 #[test]
-fn large_values_find_room_while_a_commit_is_under_way() {
+fn large_values_are_buffered_while_a_commit_is_in_flight() {
     let (_, mut backend, _committer) = new();
     put(&mut backend, 2, "a");
-    let _under_way = backend.freeze(position(1));
+    let _in_flight = backend.freeze(position(1));
     for lease in 0..5_u8 {
         assert!(!backend.is_full(), "after {lease} values");
         backend.put(Bucket::Lease, vec![lease], vec![0; 3 << 19]);
@@ -138,51 +142,51 @@ fn large_values_find_room_while_a_commit_is_under_way() {
 }
 
 #[test]
-fn a_ticket_taken_while_a_buffer_is_frozen_waits_for_the_next() {
+fn snapshot_requested_while_a_buffer_is_frozen_waits_for_the_next_commit() {
     let (_, mut backend, mut committer) = new();
     put(&mut backend, 2, "a");
-    let first = backend.freeze_now();
+    let first = backend.request_snapshot();
     assert!(backend.is_commit_due());
     let job = backend.freeze(position(5));
     put(&mut backend, 3, "b");
-    let second = backend.freeze_now();
+    let second = backend.request_snapshot();
     committer.prepare(job).expect("prepare");
-    let tickets = backend.committed(committer.finish().expect("finish"));
-    assert_eq!(tickets.iter().map(|ticket| ticket.id).collect::<Vec<_>>(), [first]);
-    assert_eq!(tickets[0].state.position(), &position(5));
-    assert_eq!(State::read(&tickets[0].state).records.len(), 1);
-    let tickets = commit(&mut backend, &mut committer, 9);
-    assert_eq!(tickets.iter().map(|ticket| ticket.id).collect::<Vec<_>>(), [second]);
-    assert_eq!(tickets[0].state.position(), &position(9));
-    assert_eq!(State::read(&tickets[0].state).records.len(), 2);
+    let snapshots = backend.committed(committer.finish().expect("finish"));
+    assert_eq!(snapshots.iter().map(|snapshot| snapshot.id).collect::<Vec<_>>(), [first]);
+    assert_eq!(snapshots[0].state.position(), &position(5));
+    assert_eq!(State::read(&snapshots[0].state).records.len(), 1);
+    let snapshots = commit(&mut backend, &mut committer, 9);
+    assert_eq!(snapshots.iter().map(|snapshot| snapshot.id).collect::<Vec<_>>(), [second]);
+    assert_eq!(snapshots[0].state.position(), &position(9));
+    assert_eq!(State::read(&snapshots[0].state).records.len(), 2);
 }
 
 #[test]
-fn a_commit_of_nothing_writes_nothing_and_resolves_its_tickets() {
+fn empty_commit_writes_nothing_and_fulfils_snapshot_requests() {
     let (disk, mut backend, mut committer) = new();
     put(&mut backend, 2, "a");
     commit(&mut backend, &mut committer, 4);
     let before = disk.operations();
-    let id = backend.freeze_now();
-    let tickets = commit(&mut backend, &mut committer, 4);
-    assert_eq!((tickets[0].id, tickets[0].state.position()), (id, &position(4)));
+    let id = backend.request_snapshot();
+    let snapshots = commit(&mut backend, &mut committer, 4);
+    assert_eq!((snapshots[0].id, snapshots[0].state.position()), (id, &position(4)));
     assert_eq!(disk.operations(), before);
     commit(&mut backend, &mut committer, 5);
     assert!(disk.operations() > before, "an index alone is written too");
 }
 
 #[test]
-fn the_size_counts_what_waits_to_be_committed() {
+fn size_includes_buffered_writes() {
     let (_, mut backend, mut committer) = new();
     let sizes = backend.sizes();
     assert_eq!(sizes.size(), backend.last_committed().size());
     let empty = sizes.in_use();
     backend.put(Bucket::Cluster, &b"12345"[..], vec![0; 100_000]);
     assert_eq!(sizes.size(), empty + 100_000 + 5 + 16);
-    let mark = backend.mark();
+    let savepoint = backend.savepoint();
     put(&mut backend, 2, "0123456789");
     assert_eq!(sizes.size(), empty + 100_000 + 5 + 16 + 10 + 17 + 16);
-    backend.rollback(mark);
+    backend.rollback(savepoint);
     let job = backend.freeze(position(1));
     assert_eq!(sizes.size(), empty + 100_000 + 5 + 16);
     committer.prepare(job).expect("prepare");
@@ -191,9 +195,9 @@ fn the_size_counts_what_waits_to_be_committed() {
     assert!(sizes.size() >= empty + 100_000 && sizes.in_use() <= sizes.size());
 }
 
-/// Else a database with plenty of room would be taken for full.
+/// Otherwise a database with plenty of free pages would be considered full.
 #[test]
-fn the_size_does_not_grow_by_what_free_pages_take() {
+fn size_does_not_grow_while_writes_fit_in_free_pages() {
     let (_, mut backend, mut committer) = new();
     for main in 2..3000 {
         put(&mut backend, main, "a value that will be deleted, of a length that makes pages");
@@ -201,9 +205,10 @@ fn the_size_does_not_grow_by_what_free_pages_take() {
     commit(&mut backend, &mut committer, 4);
     let from = Revision::default();
     let step = backend::CompactionStep { from, compact_revision: 2900, batch_records: 10_000 };
-    let compacted = committer.compact(&step, |_, _| Ok(backend::Fate::Delete)).expect("compact");
+    let compacted =
+        committer.compact(&step, |_, _| Ok(backend::Retention::Delete)).expect("compact");
     backend.committed(compacted.done);
-    // Pages are free when no state has them any more.
+    // Pages become free once no state references them.
     for index in 5..8 {
         commit(&mut backend, &mut committer, index);
     }
@@ -212,7 +217,7 @@ fn the_size_does_not_grow_by_what_free_pages_take() {
     assert!(free > 100_000, "{free} bytes are free");
     backend.put(Bucket::Lease, &b"a"[..], vec![0; free / 2]);
     assert_eq!(sizes.size(), size);
-    // Neither while they are being committed nor after.
+    // The size does not grow during or after the commit either.
     committer.prepare(backend.freeze(position(8))).expect("prepare");
     assert_eq!(sizes.size(), size);
     backend.committed(committer.finish().expect("finish"));
@@ -223,7 +228,7 @@ fn the_size_does_not_grow_by_what_free_pages_take() {
 
 #[test]
 #[should_panic(expected = "is before")]
-fn the_position_never_goes_back() {
+fn decreasing_position_panics() {
     let (_, mut backend, mut committer) = new();
     commit(&mut backend, &mut committer, 4);
     let _ = backend.freeze(position(3));
@@ -231,7 +236,7 @@ fn the_position_never_goes_back() {
 
 #[test]
 #[should_panic(expected = "after")]
-fn a_revision_in_the_file_is_not_written_again() {
+fn rewriting_a_committed_revision_panics() {
     let (disk, mut backend, mut committer) = new();
     put(&mut backend, 7, "a");
     commit(&mut backend, &mut committer, 4);
@@ -258,7 +263,7 @@ fn conf_state_and_term_are_written_as_go_does() {
 }
 
 #[test]
-fn the_schema_goes_up_and_down() {
+fn schema_upgrades_and_downgrades() {
     let (_, mut backend, mut committer) = new();
     let version = |backend: &Backend| backend.schema_version().expect("rows");
     assert_eq!(version(&backend), Err(schema::migration::Error::Undetected));
@@ -275,17 +280,17 @@ fn the_schema_goes_up_and_down() {
 }
 
 #[test]
-fn a_snapshot_is_the_state_of_its_ticket() {
+fn image_matches_its_committed_snapshot_despite_later_commits() {
     let (_, mut backend, mut committer) = new();
     for main in 2..500 {
         put(&mut backend, main, "a value of some length");
     }
-    backend.freeze_now();
-    let ticket = commit(&mut backend, &mut committer, 4).remove(0);
+    backend.request_snapshot();
+    let snapshot = commit(&mut backend, &mut committer, 4).remove(0);
     for main in 500..900 {
         put(&mut backend, main, "later");
     }
-    let mut image = ticket.state.image();
+    let mut image = snapshot.state.image();
     let size = image.len();
     let mut copy = Vec::new();
     let mut chunk = vec![0; 1000];
@@ -295,22 +300,22 @@ fn a_snapshot_is_the_state_of_its_ticket() {
         if read < chunk.len() {
             break;
         }
-        // The file goes on changing under the copy.
+        // The file keeps changing during the copy.
         put(&mut backend, 1000 + index as i64, "while it is copied");
         commit(&mut backend, &mut committer, index);
     }
-    assert_eq!((copy.len() as u64, size), (size, ticket.state.size()));
+    assert_eq!((copy.len() as u64, size), (size, snapshot.state.size()));
     let disk = support::disk_with(&copy);
     let next = Options { generation: Generation(5), ..options() };
     let (restored, _) = backend::open(Arc::new(disk), next).expect("open");
     let state = restored.last_committed();
-    assert_eq!(State::read(state), State::read(&ticket.state));
+    assert_eq!(State::read(state), State::read(&snapshot.state));
     assert_eq!(state.generation(), Generation(5));
-    assert_eq!(state.hash().expect("hash"), ticket.state.hash().expect("hash"));
+    assert_eq!(state.hash().expect("hash"), snapshot.state.hash().expect("hash"));
 }
 
 #[test]
-fn a_defragmented_file_is_smaller_and_old_views_stay() {
+fn defrag_shrinks_the_file_and_keeps_old_views_readable() {
     let (disk, mut backend, mut committer) = new();
     for main in 2..3000 {
         put(&mut backend, main, "a value that will be deleted, of a length that makes pages");
@@ -323,7 +328,8 @@ fn a_defragmented_file_is_smaller_and_old_views_stay() {
         compact_revision: 2900,
         batch_records: 10_000,
     };
-    let compacted = committer.compact(&step, |_, _| Ok(backend::Fate::Delete)).expect("compact");
+    let compacted =
+        committer.compact(&step, |_, _| Ok(backend::Retention::Delete)).expect("compact");
     assert_eq!((compacted.visited, compacted.deleted, compacted.next), (2899, 2899, None));
     backend.committed(compacted.done);
     let before = State::read(backend.last_committed());
@@ -341,7 +347,7 @@ fn a_defragmented_file_is_smaller_and_old_views_stay() {
 }
 
 #[test]
-fn a_swap_whose_name_may_be_lost_is_the_end() {
+fn defrag_dir_sync_failure_poisons_backend() {
     let (disk, mut backend, mut committer) = new();
     put(&mut backend, 2, "value");
     commit(&mut backend, &mut committer, 4);
@@ -356,21 +362,21 @@ fn a_swap_whose_name_may_be_lost_is_the_end() {
 }
 
 #[test]
-fn a_file_opened_to_look_at_is_left_as_it_is() {
+fn read_only_open_does_not_modify_the_file() {
     let (disk, mut backend, mut committer) = new();
     put(&mut backend, 2, "value");
     commit(&mut backend, &mut committer, 4);
     let expected = State::read(backend.last_committed());
-    let look = || backend::open_read_only(&disk, Path::new(PATH));
-    assert!(matches!(look(), Err(Error::Locked(_))));
+    let open_read_only = || backend::open_read_only(&disk, Path::new(PATH));
+    assert!(matches!(open_read_only(), Err(Error::Locked(_))));
     drop((backend, committer));
     let before = disk.operations();
-    assert_eq!(State::read(&look().expect("open")), expected);
+    assert_eq!(State::read(&open_read_only().expect("open")), expected);
     assert_eq!(disk.operations(), before);
 }
 
 #[test]
-fn a_copy_that_missed_deletions_is_refused() {
+fn defrag_that_missed_deletions_is_rejected() {
     let (disk, mut backend, mut committer) = new();
     for main in 2..30 {
         put(&mut backend, main, "value");
@@ -379,7 +385,7 @@ fn a_copy_that_missed_deletions_is_refused() {
     let defrag = committer.start_defrag().expect("start");
     let from = Revision::default();
     let step = backend::CompactionStep { from, compact_revision: 9, batch_records: 100 };
-    committer.compact(&step, |_, _| Ok(backend::Fate::Delete)).expect("compact");
+    committer.compact(&step, |_, _| Ok(backend::Retention::Delete)).expect("compact");
     assert!(matches!(committer.finish_defrag(defrag), Err(Error::Stale)));
     assert_eq!(disk.files(), [Path::new(PATH)]);
     assert_eq!(State::read(committer.state()).records.len(), 20);

@@ -1,4 +1,4 @@
-//! Power lost or the disk failing at every change of the file that a workload makes.
+//! A power loss or disk error at every disk operation of a workload.
 
 mod support;
 
@@ -7,8 +7,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use backend::{
-    Backend, Bucket, CommitJob, Committer, CompactionStep, DefragProgress, Error, Fate, Options,
-    Position, Result,
+    Backend, Bucket, CommitJob, Committer, CompactionStep, DefragProgress, Error, Options,
+    Position, Result, Retention,
 };
 use bytes::Bytes;
 use env::{Rng, SeededRng};
@@ -20,16 +20,16 @@ use types::{Index, RecordKey, Revision, Term};
 const PATH: &str = "/data/member/snap/db";
 const CHECKSUMS: &str = "/data/member/db.sums";
 
-/// A node that works until something fails, and what its file may hold after.
+/// A member that runs until an operation fails, and the states that its file may hold afterwards.
 struct Node {
     backend: Backend,
     committer: Committer,
     rng: SeededRng,
-    /// What is durable.
+    /// The durable state.
     file: State,
-    /// What becomes durable by the operation that is running, if it gets so far.
+    /// The state that the running operation makes durable if it completes.
     next: Option<State>,
-    /// Both, at each mark on the disk.
+    /// Both states at each mark on the disk.
     history: Vec<[Option<State>; 2]>,
     disk: SimDisk,
     revision: i64,
@@ -51,15 +51,15 @@ impl Node {
         Ok(Self { backend, committer, rng, file, next, history, disk, revision })
     }
 
-    /// Something is going to become durable.
+    /// Records a state that is about to become durable.
     fn may_become(&mut self, next: State) {
         self.next = Some(next);
         self.mark();
     }
 
-    /// It is durable.
+    /// Records that the pending state is durable.
     fn has_become(&mut self) {
-        self.file = self.next.take().expect("what was written");
+        self.file = self.next.take().expect("a pending state");
         self.mark();
     }
 
@@ -118,7 +118,7 @@ impl Node {
             }
             self.may_become(next);
             let compacted = self.committer.compact(&step, |key, _| {
-                Ok(if key.revision.main % 3 > 0 { Fate::Delete } else { Fate::Keep })
+                Ok(if key.revision.main % 3 > 0 { Retention::Delete } else { Retention::Keep })
             })?;
             self.has_become();
             from = compacted.next;
@@ -166,13 +166,13 @@ fn a_power_loss_leaves_the_state_before_or_after() {
             };
             assert!(known, "change {at}: found {:?}", found.position);
             assert_eq!(loss.files(), [CHECKSUMS, PATH].map(Path::new), "change {at}");
-            check_goes_on(backend, &mut committer, found);
+            check_writable(backend, &mut committer, found);
         }
     }
 }
 
-/// After a restart the file takes a commit and keeps it.
-fn check_goes_on(mut backend: Backend, committer: &mut Committer, found: State) {
+/// Checks that the file accepts and keeps a commit after a restart.
+fn check_writable(mut backend: Backend, committer: &mut Committer, found: State) {
     let revision = Revision::new(1_000_000, 0);
     let key = RecordKey { revision, tombstone: false };
     backend.put_record(key, Bytes::from_static(b"later"));
@@ -186,13 +186,13 @@ fn check_goes_on(mut backend: Backend, committer: &mut Committer, found: State) 
     check_committed(backend.last_committed(), &expected);
 }
 
-/// What a power loss now may leave.
+/// A disk image that a power loss at this moment may leave.
 fn now(disk: &SimDisk, seed: u64) -> SimDisk {
     disk.crash(disk.operations()).sampled(&mut SeededRng::new(seed))
 }
 
 #[test]
-fn between_the_halves_of_a_commit_the_file_is_as_before() {
+fn crash_between_prepare_and_finish_keeps_the_previous_state() {
     for seed in 0..20 {
         let disk = support::disk();
         let mut node = Node::start(disk.clone(), seed).expect("start");
@@ -203,7 +203,7 @@ fn between_the_halves_of_a_commit_the_file_is_as_before() {
         check_committed(backend.last_committed(), &node.file);
         node.committer.finish().expect("finish");
         let (backend, _) = open(&now(&disk, seed)).expect("open");
-        check_committed(backend.last_committed(), &node.next.expect("what was written"));
+        check_committed(backend.last_committed(), &node.next.expect("a pending state"));
     }
 }
 
@@ -274,7 +274,7 @@ impl Node {
     }
 }
 
-/// A commit that finds no room ends the member, a defragmentation that finds none does not.
+/// A commit on a full disk is fatal for the member; a defragmentation on a full disk is not.
 #[test]
 fn a_defragmentation_leaves_room_for_commits() {
     let disk = support::disk();
@@ -292,24 +292,25 @@ fn a_defragmentation_leaves_room_for_commits() {
         assert!(
             matches!(&refused, Error::Defrag(text) if text.contains("no space left on device"))
         );
-        assert_eq!(disk.counts().full, 0, "others would have found none");
+        assert_eq!(disk.counts().full, 0, "the disk must never fill up");
         assert_eq!(disk.files(), [CHECKSUMS, PATH].map(Path::new));
     }
-    // A small one needs little more than its copy takes.
+    // A small database needs little more space than its copy.
     disk.set_capacity(disk.used() + (40 << 20));
     node.defragment_once().expect("defragment");
 }
 
-/// Views of before keep the old file and its checksums, so that the copy may leave no room for its own.
+/// Earlier views pin the old file and its checksums, so the copy may leave no space for its own
+/// checksums.
 #[test]
-fn a_defragmentation_that_leaves_no_room_for_checksums_is_none_the_worse() {
+fn defrag_succeeds_without_space_for_checksums() {
     for operation in [Operation::Create, Operation::Write, Operation::Sync] {
         let disk = support::disk();
         let mut node = Node::start(disk.clone(), 4).expect("start");
         node.commit().expect("commit");
         disk.set_fault(move |found, path| {
-            let is_it = found == operation && path == Path::new(CHECKSUMS);
-            is_it.then_some(Fault::Half(io::ErrorKind::StorageFull))
+            let is_target = found == operation && path == Path::new(CHECKSUMS);
+            is_target.then_some(Fault::Half(io::ErrorKind::StorageFull))
         });
         node.defragment_once().expect("defragment");
         node.commit().expect("commit without checksums");
@@ -320,7 +321,7 @@ fn a_defragmentation_that_leaves_no_room_for_checksums_is_none_the_worse() {
         for left in [full, now(&disk, 4)] {
             let (backend, mut committer) = open(&left).expect("open");
             check_committed(backend.last_committed(), &node.file);
-            check_goes_on(backend, &mut committer, node.file.clone());
+            check_writable(backend, &mut committer, node.file.clone());
         }
     }
 }
@@ -334,12 +335,12 @@ fn a_file_opens_without_room_for_checksums() {
         let disk = disk.killed(disk.operations());
         env::Disk::remove_file(&disk, Path::new(CHECKSUMS)).expect("remove the checksums");
         disk.set_fault(move |found, path| {
-            let is_it = found == operation && path == Path::new(CHECKSUMS);
-            is_it.then_some(Fault::Half(io::ErrorKind::StorageFull))
+            let is_target = found == operation && path == Path::new(CHECKSUMS);
+            is_target.then_some(Fault::Half(io::ErrorKind::StorageFull))
         });
         let (backend, mut committer) = open(&disk).expect("open");
         check_committed(backend.last_committed(), &node.file);
-        check_goes_on(backend, &mut committer, node.file);
+        check_writable(backend, &mut committer, node.file);
         assert_eq!(disk.files(), [Path::new(PATH)], "{operation:?}");
     }
 }

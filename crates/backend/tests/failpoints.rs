@@ -1,5 +1,5 @@
-//! The fail points of etcd's backend stand where their moments come. One test, since the armed
-//! points are the whole process's.
+//! etcd's backend fail points are at the corresponding places. This is a single test because fail
+//! points are global to the process.
 #![cfg(feature = "failpoints")]
 
 mod support;
@@ -8,7 +8,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
 
-use backend::{Backend, Committer, CompactionStep, Error, Fate, Options, Position, Result};
+use backend::{Backend, Committer, CompactionStep, Error, Options, Position, Result, Retention};
 use bytes::Bytes;
 use env::SeededRng;
 use env::fail::{disable, enable};
@@ -48,7 +48,7 @@ impl Node {
     fn compact(&mut self) -> Result<()> {
         let from = Revision::default();
         let step = CompactionStep { from, compact_revision: 2, batch_records: 10 };
-        self.committer.compact(&step, |_, _| Ok(Fate::Delete)).map(|_| ())
+        self.committer.compact(&step, |_, _| Ok(Retention::Delete)).map(|_| ())
     }
 
     fn defragment(&mut self) -> Result<()> {
@@ -57,7 +57,7 @@ impl Node {
         self.committer.finish_defrag(defrag).map(|_| ())
     }
 
-    /// What the disk holds after a power loss.
+    /// The state on disk after a power loss.
     fn durable(&self) -> State {
         let disk = self.disk.crash(self.disk.operations()).sampled(&mut SeededRng::new(1));
         let (backend, _) = backend::open(Arc::new(disk), Options::new(PATH)).expect("open");
@@ -77,7 +77,7 @@ fn panics_at(name: &'static str, node: &mut Node, work: impl FnOnce(&mut Node)) 
 }
 
 #[test]
-fn each_point_stops_its_moment() {
+fn each_fail_point_interrupts_the_expected_step() {
     for name in [
         "beforeWritebackBuf",
         "afterWritebackBuf",
@@ -91,7 +91,7 @@ fn each_point_stops_its_moment() {
         panics_at(name, &mut node, |node| drop(node.commit(3)));
         assert_eq!(node.durable().position.index, Index(2), "{name}");
     }
-    // Who only looks has nothing to write back.
+    // Taking a view without writes does not reach the write-back fail point.
     let mut node = start();
     node.commit(3).expect("commit");
     enable("beforeWritebackBuf", "panic").expect("enable");
@@ -113,7 +113,7 @@ fn each_point_stops_its_moment() {
         panics_at(name, &mut node, |node| drop(node.compact()));
         let state = node.durable();
         assert_eq!(state.records.len(), records, "{name}");
-        assert_eq!(state.rows.is_empty(), records == 1, "{name}: the finished mark");
+        assert_eq!(state.rows.is_empty(), records == 1, "{name}: the finished revision");
     }
 
     for name in ["defragBeforeCopy", "defragBeforeRename"] {

@@ -1,4 +1,4 @@
-//! The real etcd's files, read here.
+//! Reads database files written by Go etcd.
 
 mod support;
 
@@ -19,7 +19,7 @@ const DUMP: &str = "expected/bolt.txt";
 const HASH: &str = "expected/backend-hash.json";
 
 #[test]
-fn every_file_of_etcd_s_is_read_as_etcd_reads_it() {
+fn etcd_files_match_their_dumps_and_hashes() {
     for name in golden::SINGLE {
         println!("{name}");
         let archive = Archive::unpack(name, &[DATABASE, DUMP, HASH]);
@@ -34,7 +34,7 @@ fn every_file_of_etcd_s_is_read_as_etcd_reads_it() {
 }
 
 #[test]
-fn a_damaged_file_is_an_error_and_never_a_panic() {
+fn corrupt_file_is_an_error_and_never_a_panic() {
     let name = "single-sigterm";
     let content = Archive::unpack(name, &[DATABASE]).file(DATABASE);
     let mut refused = 0;
@@ -42,7 +42,7 @@ fn a_damaged_file_is_an_error_and_never_a_panic() {
         let mut rng = SeededRng::new(seed);
         let mut damaged = content.clone();
         for _ in 0..1 + rng.below(4) {
-            // The last pages are the trees'; those before hold one long value.
+            // The last pages hold the trees; the earlier ones hold one large value.
             let pages = damaged.len() as u64 / 4096;
             let page = match rng.below(4) {
                 0 => rng.below(2),
@@ -58,7 +58,7 @@ fn a_damaged_file_is_an_error_and_never_a_panic() {
     assert!(refused > 20, "{refused} of 100 were refused");
 }
 
-/// Reads whatever there is to read, and commits.
+/// Reads everything, commits and defragments.
 fn read_all(disk: SimDisk) -> backend::Result<()> {
     let (mut backend, mut committer) = backend::open(Arc::new(disk), Options::new(PATH))?;
     let state = backend.last_committed().clone();
@@ -80,13 +80,13 @@ fn read_all(disk: SimDisk) -> backend::Result<()> {
     Ok(())
 }
 
-/// One line of the text dump: a key, and the beginning of a value as far as it is printed.
+/// One line of the text dump: a key, and the printed prefix of its value.
 struct Line {
     key: Vec<u8>,
     value: Option<Vec<u8>>,
 }
 
-/// The dump made by the independent reader in Python: rows by bucket.
+/// Parses the dump of the independent Python reader into rows by bucket.
 fn dump(text: &[u8]) -> BTreeMap<String, Vec<Line>> {
     let text = std::str::from_utf8(text).expect("a text dump");
     let mut buckets: BTreeMap<String, Vec<Line>> = BTreeMap::new();
@@ -114,7 +114,8 @@ fn dumped_key(text: &str) -> Vec<u8> {
     unhex(text.trim_matches('\''))
 }
 
-/// Values are printed as digits, cut off when long; records as what they decode to.
+/// Values are printed as hex digits, truncated if long. Records are printed decoded and are
+/// skipped.
 fn dumped_value(text: &str) -> Option<Vec<u8>> {
     if text.starts_with('{') {
         return None;
@@ -135,15 +136,15 @@ fn unescape(text: &str) -> Vec<u8> {
         if let Some(digits) = rest.strip_prefix("\\x") {
             bytes.extend(unhex(&digits[..2]));
             rest = &digits[2..];
-        } else if let Some(behind) = rest.strip_prefix('\\') {
-            let escaped = behind.chars().next().expect("an escaped character");
+        } else if let Some(after) = rest.strip_prefix('\\') {
+            let escaped = after.chars().next().expect("an escaped character");
             bytes.push(match escaped {
                 'n' => b'\n',
                 't' => b'\t',
                 'r' => b'\r',
                 other => other as u8,
             });
-            rest = &behind[1..];
+            rest = &after[1..];
         } else {
             bytes.push(first as u8);
             rest = &rest[1..];
@@ -152,7 +153,7 @@ fn unescape(text: &str) -> Vec<u8> {
     bytes
 }
 
-/// Every row is there, and no other.
+/// Checks that the rows match the dump exactly.
 fn check_rows(state: &Committed, text: &[u8]) {
     let mut found = 0;
     for (name, lines) in dump(text) {
@@ -185,7 +186,7 @@ fn records(state: &Committed) -> Vec<(Bytes, Bytes)> {
     rows
 }
 
-/// Every row's codec gives the stored bytes back.
+/// Checks that decoding and re-encoding each row gives the stored bytes.
 fn check_codecs(backend: &Backend) {
     let rows = |bucket| backend.rows(bucket).expect("rows");
     for (key, value) in rows(Bucket::Lease) {
@@ -239,8 +240,8 @@ fn check_meta(archive: &str, backend: &Backend) {
     assert_eq!(version, expected, "{archive}");
 }
 
-fn check_hash(state: &Committed, answers: &[u8]) {
-    let answers: serde_json::Value = serde_json::from_slice(answers).expect("JSON");
-    let expected = answers[0]["resp"]["hash"].as_u64().expect("a hash");
+fn check_hash(state: &Committed, responses: &[u8]) {
+    let responses: serde_json::Value = serde_json::from_slice(responses).expect("JSON");
+    let expected = responses[0]["resp"]["hash"].as_u64().expect("a hash");
     assert_eq!(u64::from(state.hash().expect("hash")), expected);
 }

@@ -1,4 +1,4 @@
-//! Random histories against a plain model: what a view, the file and a reopened file hold.
+//! Random histories checked against a simple model of the views, the file and a reopened file.
 #![allow(clippy::unwrap_used)]
 
 mod support;
@@ -7,8 +7,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use backend::{
-    Backend, CommitJob, Committed, Committer, CompactionStep, Defrag, DefragProgress, Done, Fate,
-    Options, Position, TicketId, View,
+    Backend, CommitJob, Committed, Committer, CompactionStep, Defrag, DefragProgress, Done,
+    Options, Position, Retention, SnapshotRequestId, View,
 };
 use bytes::Bytes;
 use env::{Rng, SeededRng};
@@ -19,16 +19,16 @@ use types::{Index, RecordKey, Revision, Term};
 
 const PATH: &str = "/data/member/snap/db";
 
-/// A job's result on its way back to the apply thread, and what the file held after it.
+/// A job result in transit to the apply thread, and the file's state after the job.
 struct Returning {
     done: Done,
     file: State,
     commit: bool,
 }
 
-/// A wish for a committed state: which one, and the last entry that has to be in it.
-struct Wish {
-    id: TicketId,
+/// A pending snapshot request, and the last entry that the snapshot must contain.
+struct Request {
+    id: SnapshotRequestId,
     index: Index,
 }
 
@@ -39,17 +39,17 @@ struct World {
     committer: Committer,
     active: Buffer,
     frozen: Option<(Buffer, Position)>,
-    /// The job made of `frozen`, before the commit thread has it.
+    /// The job for `frozen`, until the commit thread takes it.
     job: Option<CommitJob>,
     prepared: bool,
-    /// What the backend knows to be in the file.
+    /// The file's state as known to the backend.
     known: State,
-    /// What is in the file.
+    /// The file's actual state.
     file: State,
     returning: Vec<Returning>,
     views: Vec<(View, Records)>,
     states: Vec<(Committed, State)>,
-    wishes: Vec<Wish>,
+    requests: Vec<Request>,
     compaction: Option<(CompactionStep, u64)>,
     defrag: Option<Defrag>,
     index: Index,
@@ -57,13 +57,13 @@ struct World {
     counts: Counts,
 }
 
-/// How often things happened.
+/// Event counts, to check that the histories cover each event.
 #[derive(Clone, Copy, Default)]
 struct Counts {
     commits: u32,
     compactions: u32,
     swaps: u32,
-    tickets: u32,
+    snapshots: u32,
 }
 
 fn open(disk: &SimDisk) -> (Backend, Committer) {
@@ -93,7 +93,7 @@ impl World {
             returning: Vec::new(),
             views: Vec::new(),
             states: Vec::new(),
-            wishes: Vec::new(),
+            requests: Vec::new(),
             compaction: None,
             defrag: None,
             index: Index(0),
@@ -122,7 +122,7 @@ impl World {
         bytes.into()
     }
 
-    /// One entry of the log: a transaction of records that may fail, or a row.
+    /// Applies one raft entry: a transaction of records that may be rolled back, or a row.
     fn apply(&mut self) {
         if self.backend.is_full() {
             return;
@@ -131,7 +131,7 @@ impl World {
         if self.rng.below(4) == 0 {
             return self.apply_row();
         }
-        let mark = self.backend.mark();
+        let savepoint = self.backend.savepoint();
         let before = self.active.records.clone();
         for sub in 0..=self.rng.below(5) as i64 {
             let tombstone = self.rng.below(4) == 0;
@@ -144,7 +144,7 @@ impl World {
             if self.rng.below(2) == 0 {
                 self.take_view();
             }
-            self.backend.rollback(mark);
+            self.backend.rollback(savepoint);
             self.active.records = before;
         } else {
             self.revision += 1;
@@ -185,14 +185,14 @@ impl World {
         self.job = Some(self.backend.freeze(position));
     }
 
-    fn wish(&mut self) {
-        if self.wishes.len() < 4 {
-            let id = self.backend.freeze_now();
-            self.wishes.push(Wish { id, index: self.index });
+    fn request(&mut self) {
+        if self.requests.len() < 4 {
+            let id = self.backend.request_snapshot();
+            self.requests.push(Request { id, index: self.index });
         }
     }
 
-    /// One thing that the commit thread does.
+    /// Runs one step of the commit thread.
     fn commit_thread(&mut self) {
         if self.prepared {
             let done = self.committer.finish().expect("finish");
@@ -231,16 +231,16 @@ impl World {
                 (step, self.rng.next_u64())
             }
         };
-        let fate = |key: RecordKey| {
+        let retention = |key: RecordKey| {
             let mut rng = SeededRng::new(salt ^ (key.revision.main * 16 + key.revision.sub) as u64);
-            if rng.below(2) == 0 { Fate::Keep } else { Fate::Delete }
+            if rng.below(2) == 0 { Retention::Keep } else { Retention::Delete }
         };
         let mut seen = Vec::new();
         let compacted = self
             .committer
             .compact(&step, |key, value| {
                 seen.push((key, Bytes::copy_from_slice(value)));
-                Ok(fate(key))
+                Ok(retention(key))
             })
             .expect("compact");
         let within = |key: &RecordKey| {
@@ -252,8 +252,8 @@ impl World {
             .map(|(key, value)| (*key, value.clone()))
             .collect();
         assert_eq!(seen, expected);
-        let doomed = seen.iter().filter(|(key, _)| fate(*key) == Fate::Delete);
-        let deleted = doomed.map(|(key, _)| self.file.records.remove(key)).count();
+        let to_delete = seen.iter().filter(|(key, _)| retention(*key) == Retention::Delete);
+        let deleted = to_delete.map(|(key, _)| self.file.records.remove(key)).count();
         assert_eq!((compacted.visited, compacted.deleted), (seen.len(), deleted));
         match compacted.next {
             Some(from) => self.compaction = Some((CompactionStep { from, ..step }, salt)),
@@ -291,24 +291,28 @@ impl World {
         }
     }
 
-    /// The apply thread takes a result.
+    /// Delivers one job result to the apply thread.
     fn take_result(&mut self) {
         if self.returning.is_empty() {
             return;
         }
         let Returning { done, file, commit } = self.returning.remove(0);
-        let tickets = self.backend.committed(done);
+        let snapshots = self.backend.committed(done);
         if commit {
             self.frozen = None;
         }
         self.known = file;
-        for ticket in tickets {
-            self.counts.tickets += 1;
-            let place = self.wishes.iter().position(|wish| wish.id == ticket.id).expect("a wish");
-            let wish = self.wishes.remove(place);
-            assert_eq!(ticket.state.position(), &self.known.position);
-            assert!(ticket.state.position().index >= wish.index);
-            self.keep_state(ticket.state);
+        for snapshot in snapshots {
+            self.counts.snapshots += 1;
+            let place = self
+                .requests
+                .iter()
+                .position(|request| request.id == snapshot.id)
+                .expect("a pending request");
+            let request = self.requests.remove(place);
+            assert_eq!(snapshot.state.position(), &self.known.position);
+            assert!(snapshot.state.position().index >= request.index);
+            self.keep_state(snapshot.state);
         }
         if self.rng.below(4) == 0 {
             self.keep_state(self.backend.last_committed().clone());
@@ -343,14 +347,13 @@ impl World {
         }
     }
 
-    fn end(self) -> (SeededRng, SimDisk, State, Counts) {
+    fn into_parts(self) -> (SeededRng, SimDisk, State, Counts) {
         (self.rng, self.disk, self.file, self.counts)
     }
 
-    /// Ends without a word, by the power's loss or not, and starts again: what was not finished is
-    /// gone.
+    /// Crashes, with or without a power loss, and restarts. Unfinished work is lost.
     fn restart(self) -> Self {
-        let (mut rng, mut disk, file, counts) = self.end();
+        let (mut rng, mut disk, file, counts) = self.into_parts();
         if rng.below(2) == 0 {
             disk = disk.crash(disk.operations()).sampled(&mut rng);
         }
@@ -368,7 +371,7 @@ impl World {
             0..=39 => self.apply(),
             40..=44 => self.take_view(),
             45..=51 => self.freeze(),
-            52..=53 => self.wish(),
+            52..=53 => self.request(),
             54..=83 => self.commit_thread(),
             84..=96 => self.take_result(),
             _ => {
@@ -427,12 +430,12 @@ fn views_and_files_agree_with_a_model() {
                 world = world.restart();
             }
         }
-        let Counts { commits, compactions, swaps, tickets } = world.counts;
-        for (total, count) in totals.iter_mut().zip([commits, compactions, swaps, tickets]) {
+        let Counts { commits, compactions, swaps, snapshots } = world.counts;
+        for (total, count) in totals.iter_mut().zip([commits, compactions, swaps, snapshots]) {
             *total += count;
         }
     }
-    // Histories without them would show nothing.
+    // Histories without these events would test nothing.
     let often = totals.iter().all(|total| *total > 4 * seeds);
-    assert!(often, "commits, compactions, swaps, tickets: {totals:?} in {seeds} histories");
+    assert!(often, "commits, compactions, swaps, snapshots: {totals:?} in {seeds} histories");
 }

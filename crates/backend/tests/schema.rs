@@ -1,4 +1,4 @@
-//! Rows of any bytes: decoders answer, they never panic, and what they accept they write back.
+//! Decoders never panic on arbitrary bytes, and the rows that they accept round-trip.
 
 use backend::{Bucket, schema};
 use env::{Rng, SeededRng};
@@ -11,7 +11,7 @@ fn bytes(rng: &mut SeededRng) -> Vec<u8> {
 }
 
 #[test]
-fn decoders_answer_to_any_bytes() {
+fn decoders_never_panic_on_random_bytes() {
     for seed in 0..20_000 {
         let mut rng = SeededRng::new(seed);
         let (key, value) = (bytes(&mut rng), bytes(&mut rng));
@@ -36,7 +36,7 @@ fn decoders_answer_to_any_bytes() {
 }
 
 #[test]
-fn configurations_read_back() {
+fn conf_states_round_trip() {
     for seed in 0..2000 {
         let mut rng = SeededRng::new(seed);
         let mut ids = || (0..rng.below(4)).map(|_| rng.next_u64() >> rng.below(64)).collect();

@@ -1,4 +1,5 @@
-//! Rows of `alarm`: an encoded `AlarmMember` as key, nothing as value (spec/schema.md 2.3).
+//! Rows of `alarm`: the key is an encoded `AlarmMember` and the value is empty
+//! (docs/formats/schema.md).
 
 use prost::Message;
 use proto::etcdserverpb::AlarmMember;
@@ -11,10 +12,10 @@ pub fn key(alarm: &AlarmMember) -> Vec<u8> {
     alarm.encode_to_vec()
 }
 
-/// Reads a row's key.
+/// Decodes a row's key.
 ///
 /// # Errors
-/// When it is no such message.
+/// If the key is not an `AlarmMember` message.
 pub fn decode(key: &[u8]) -> Result<AlarmMember, Malformed> {
     AlarmMember::decode(key)
         .map_err(|_| Malformed::new(Bucket::Alarm, key, "an AlarmMember message as key", b""))
@@ -25,7 +26,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_of_etcd_s() {
+    fn alarm_key_matches_etcd() {
         let alarm = AlarmMember { member_id: 12345, alarm: 1 };
         assert_eq!(key(&alarm), [0x08, 0xb9, 0x60, 0x10, 0x01]);
         assert_eq!(decode(&key(&alarm)), Ok(alarm));

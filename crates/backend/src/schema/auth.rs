@@ -1,23 +1,23 @@
-//! The two rows of `auth`: whether authentication is on, and the revision of its state
-//! (spec/schema.md 2.4).
+//! The two rows of `auth`: whether authentication is enabled, and the auth revision
+//! (docs/formats/schema.md).
 
 use super::{Bucket, Malformed};
 
-/// The key of "authentication is on".
+/// The key of the enabled flag.
 pub const ENABLED: &[u8] = b"authEnabled";
-/// The key of the revision.
+/// The key of the auth revision.
 pub const REVISION: &[u8] = b"authRevision";
 
-/// The stored form of "authentication is on".
+/// Encodes the enabled flag as one byte.
 #[must_use]
 pub const fn encode_enabled(enabled: bool) -> [u8; 1] {
     [enabled as u8]
 }
 
-/// Reads "authentication is on"; an absent row means it is not.
+/// Decodes the enabled flag; a missing row means disabled.
 ///
 /// # Errors
-/// When the row is neither 0 nor 1: what is unclear must not switch protection off.
+/// If the value is neither 0 nor 1: an invalid value must not disable authentication.
 pub fn decode_enabled(value: Option<&[u8]>) -> Result<bool, Malformed> {
     match value {
         None | Some([0]) => Ok(false),
@@ -26,16 +26,16 @@ pub fn decode_enabled(value: Option<&[u8]>) -> Result<bool, Malformed> {
     }
 }
 
-/// The stored form of the revision.
+/// Encodes the auth revision as a big-endian `u64`.
 #[must_use]
 pub const fn encode_revision(revision: u64) -> [u8; 8] {
     revision.to_be_bytes()
 }
 
-/// Reads the revision; an absent row is 0, the state before the first start.
+/// Decodes the auth revision; a missing row is 0, the state before the first start.
 ///
 /// # Errors
-/// When the row is not 8 bytes.
+/// If the value is not 8 bytes long.
 pub fn decode_revision(value: Option<&[u8]>) -> Result<u64, Malformed> {
     let Some(value) = value else { return Ok(0) };
     let bytes = value
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_read_back_and_damage_does_not_disable() {
+    fn rows_round_trip_and_corruption_does_not_disable_auth() {
         assert_eq!(decode_enabled(Some(&encode_enabled(true))), Ok(true));
         assert_eq!(decode_enabled(Some(&encode_enabled(false))), Ok(false));
         assert_eq!(decode_enabled(None), Ok(false));

@@ -1,21 +1,21 @@
 //! The ten buckets.
 //!
-//! Invariant: [`Bucket::ALL`] is in the order of the names' bytes, the order of the file.
+//! Invariant: [`Bucket::ALL`] is sorted bytewise by name, as in the file.
 
 use std::fmt;
 
 /// A bucket of the file.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Bucket {
-    /// Active alarms, kept in the keys.
+    /// Active alarms, encoded in the keys.
     Alarm,
-    /// Whether authentication is on, and its revision.
+    /// Whether authentication is enabled, and the auth revision.
     Auth,
     /// Roles by name.
     AuthRoles,
     /// Users by name.
     AuthUsers,
-    /// The cluster's version and a running downgrade.
+    /// The cluster version and any downgrade in progress.
     Cluster,
     /// Revisions to `mvccpb.KeyValue`: the key-value store itself.
     Key,
@@ -25,7 +25,7 @@ pub enum Bucket {
     Members,
     /// Ids of members that were removed.
     MembersRemoved,
-    /// Applied position, compaction marks, storage version.
+    /// The applied position, the compaction revisions and the storage version.
     Meta,
 }
 
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_are_in_the_order_of_the_file() {
+    fn buckets_are_sorted_by_name() {
         assert!(Bucket::ALL.windows(2).all(|pair| pair[0].name() < pair[1].name()));
         assert!(Bucket::ALL.windows(2).all(|pair| pair[0] < pair[1]));
     }

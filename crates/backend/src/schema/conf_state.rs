@@ -1,8 +1,8 @@
-//! `meta/confState`: who takes part in consensus as of the consistent index, as JSON.
+//! `meta/confState`: the voters and learners as of the consistent index, as JSON.
 //!
-//! The text is what Go's `encoding/json` makes of `raftpb.ConfState` in 3.5 and 3.6: identities
-//! are numbers up to 2^64-1, empty lists are left out, `auto_leave` is always there
-//! (spec/schema.md 2.2).
+//! The text matches Go's `encoding/json` output for `raftpb.ConfState` in 3.5 and 3.6: IDs are
+//! numbers up to 2^64-1, empty lists are omitted, and `auto_leave` is always present
+//! (docs/formats/schema.md).
 
 use proto::raftpb::ConfState;
 use serde::{Deserialize, Serialize};
@@ -12,7 +12,7 @@ use super::{Bucket, Malformed};
 /// The row's key.
 pub const KEY: &[u8] = b"confState";
 
-/// The fields in Go's order. A `null` reads as the field's absence, as in Go.
+/// The fields in Go's order. As in Go, `null` is read as a missing field.
 #[derive(Serialize, Deserialize, Default)]
 #[serde(default)]
 struct Json {
@@ -31,7 +31,7 @@ fn is_empty(ids: &Option<Vec<u64>>) -> bool {
     ids.as_ref().is_none_or(Vec::is_empty)
 }
 
-/// The stored text.
+/// Encodes a conf state as JSON.
 #[must_use]
 pub fn encode(state: &ConfState) -> Vec<u8> {
     let json = Json {
@@ -44,10 +44,10 @@ pub fn encode(state: &ConfState) -> Vec<u8> {
     serde_json::to_vec(&json).expect("lists of numbers and a bool have a JSON form")
 }
 
-/// Reads the stored text; fields that are not known are passed over.
+/// Decodes the JSON, ignoring unknown fields.
 ///
 /// # Errors
-/// When it is not JSON of that shape.
+/// If the value is not JSON of that shape.
 pub fn decode(value: &[u8]) -> Result<ConfState, Malformed> {
     let malformed = || Malformed::new(Bucket::Meta, KEY, "JSON of a ConfState", value);
     let json: serde_json::Value = serde_json::from_slice(value).map_err(|_| malformed())?;
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn the_text_is_go_s_and_reads_back() {
+    fn json_matches_go_and_round_trips() {
         for (state, text) in go_texts() {
             assert_eq!(String::from_utf8(encode(&state)).unwrap(), text);
             assert_eq!(decode(text.as_bytes()).unwrap(), state);
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn other_writers_texts_are_read() {
+    fn equivalent_json_from_other_writers_is_accepted() {
         let state = ConfState { voters: vec![7], ..ConfState::default() };
         for text in [
             r#"{"voters":[7]}"#,
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_an_error() {
+    fn malformed_json_is_an_error() {
         for text in ["", "{", "[]", r#"{"voters":[-1]}"#, r#"{"voters":[18446744073709551616]}"#] {
             assert!(decode(text.as_bytes()).is_err(), "{text}");
         }

@@ -1,6 +1,7 @@
-//! `meta/consistent_index`: the last log entry whose effects are in the file, as `u64` big endian.
+//! `meta/consistent_index`: the last raft entry whose effects are in the file, as a big-endian
+//! `u64`.
 //!
-//! Index 0 is never stored (spec/schema.md 2.2).
+//! Index 0 is never stored (docs/formats/schema.md).
 
 use types::Index;
 
@@ -9,16 +10,16 @@ use super::{Bucket, Malformed};
 /// The row's key.
 pub const KEY: &[u8] = b"consistent_index";
 
-/// The stored bytes.
+/// Encodes an index as a big-endian `u64`.
 #[must_use]
 pub const fn encode(index: Index) -> [u8; 8] {
     index.0.to_be_bytes()
 }
 
-/// Reads the stored bytes.
+/// Decodes the row's value.
 ///
 /// # Errors
-/// When they are not 8.
+/// If the value is not 8 bytes long.
 pub fn decode(value: &[u8]) -> Result<Index, Malformed> {
     let bytes = value
         .try_into()

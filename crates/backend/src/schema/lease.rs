@@ -1,4 +1,5 @@
-//! Rows of `lease`: the id as `u64` big endian to `leasepb.Lease` (spec/schema.md 2.3).
+//! Rows of `lease`: the key is the ID as a big-endian `u64`, and the value a `leasepb.Lease`
+//! (docs/formats/schema.md).
 
 use prost::Message;
 use proto::leasepb::Lease;
@@ -6,22 +7,22 @@ use types::LeaseId;
 
 use super::{Bucket, Malformed};
 
-/// A row's key.
+/// Encodes a lease ID as a row key.
 #[must_use]
 pub const fn key(id: LeaseId) -> [u8; 8] {
     id.0.to_be_bytes()
 }
 
-/// A row's value.
+/// Encodes a lease as a row value.
 #[must_use]
 pub fn encode(lease: &Lease) -> Vec<u8> {
     lease.encode_to_vec()
 }
 
-/// Reads a row; the id in the value must be the one in the key.
+/// Decodes a row; the ID in the value must equal the one in the key.
 ///
 /// # Errors
-/// When key or value are no such things, or differ.
+/// If the key or value is malformed, or their IDs differ.
 pub fn decode(key: &[u8], value: &[u8]) -> Result<Lease, Malformed> {
     let malformed = |expected| Malformed::new(Bucket::Lease, key, expected, value);
     let id: [u8; 8] = key.try_into().map_err(|_| malformed("8 bytes of a lease id as key"))?;
@@ -37,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_read_back() {
+    fn rows_round_trip() {
         for id in [1, 0x1111, i64::MAX, -1] {
             let lease = Lease { id, ttl: 60, remaining_ttl: 0 };
             assert_eq!(decode(&key(LeaseId(id)), &encode(&lease)), Ok(lease));

@@ -1,28 +1,28 @@
-//! A stored row that is not what its bucket holds.
+//! The error for a stored row that is malformed for its bucket.
 
 use std::fmt;
 
 use super::Bucket;
 
-/// A row's key or value that cannot be read.
+/// A row whose key or value cannot be decoded.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("bucket {bucket}, row {}: expected {expected}, found {}", Quoted(key), Quoted(found))]
 pub struct Malformed {
-    /// Where the row is.
+    /// The bucket that holds the row.
     pub bucket: Bucket,
     /// The row's key.
     pub key: Vec<u8>,
-    /// What should be there.
+    /// A description of what was expected.
     pub expected: &'static str,
-    /// The beginning of what is there.
+    /// A prefix of the bytes that were found.
     pub found: Vec<u8>,
 }
 
-/// How many bytes of a damaged row an error quotes.
+/// The maximum number of bytes of a malformed row that an error quotes.
 const QUOTED_BYTES_MAX: usize = 64;
 
 impl Malformed {
-    /// An error about a row; keeps the beginnings of key and value.
+    /// Creates the error, keeping only prefixes of the key and value.
     #[must_use]
     pub fn new(bucket: Bucket, key: &[u8], expected: &'static str, found: &[u8]) -> Self {
         let head = |bytes: &[u8]| bytes[..bytes.len().min(QUOTED_BYTES_MAX)].to_vec();
@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_the_row_and_quotes_only_its_beginning() {
+    fn error_names_the_row_and_quotes_only_a_prefix() {
         let error = Malformed::new(Bucket::Meta, b"term", "8 bytes", &[0xff; 1000]);
         let text = error.to_string();
         assert!(text.starts_with(r#"bucket meta, row "term": expected 8 bytes, found "\xff"#));

@@ -1,7 +1,8 @@
-//! Rows of `members` and `members_removed` (spec/schema.md 2.5).
+//! Rows of `members` and `members_removed` (docs/formats/schema.md).
 //!
-//! Both are keyed by the member's id in lower-case hexadecimal without leading zeros. A member's
-//! value is JSON that crate `membership` reads and writes; a removed one's is [`REMOVED`].
+//! Both are keyed by the member ID in lower-case hexadecimal without leading zeros. A member's
+//! value is JSON that the `membership` crate reads and writes; a removed member's value is
+//! [`REMOVED`].
 
 use types::MemberId;
 
@@ -10,16 +11,16 @@ use super::{Bucket, Malformed};
 /// The value of a row of `members_removed`.
 pub const REMOVED: &[u8] = b"removed";
 
-/// A row's key.
+/// Encodes a member ID as a row key.
 #[must_use]
 pub fn key(id: MemberId) -> Vec<u8> {
     id.to_string().into_bytes()
 }
 
-/// Reads a row's key; `bucket` is the one it stands in.
+/// Decodes the key of a row in `bucket`.
 ///
 /// # Errors
-/// When it is not a hexadecimal number of 64 bits.
+/// If the key is not a 64-bit hexadecimal number.
 pub fn decode_key(bucket: Bucket, key: &[u8]) -> Result<MemberId, Malformed> {
     let malformed = || Malformed::new(bucket, key, "a member id in hexadecimal", b"");
     let digits = !key.is_empty() && key.iter().all(u8::is_ascii_hexdigit);

@@ -1,49 +1,49 @@
-//! Changes of the schema between versions: detection of what a file has, and the steps to another
-//! (spec/schema.md 2.2).
+//! Schema migration: detects a file's schema version and plans the steps to another
+//! (docs/formats/schema.md).
 //!
-//! The only change so far is the row `meta/storageVersion`, which 3.6 brought and a way back to 3.5
-//! takes away. Error texts are etcd's (server/storage/schema/{schema,migration}.go).
+//! The only change so far is the row `meta/storageVersion`, which 3.6 added and a downgrade to 3.5
+//! removes. The error texts match etcd's (server/storage/schema/{schema,migration}.go).
 
 use proto::version::{self, Version};
 use types::Term;
 
 use super::storage_version;
 
-/// Why a file cannot be brought to a version.
+/// Why a file cannot be migrated to a version.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Error {
     /// The file has neither a storage version nor a term: it was written before 3.5, or before the
     /// first commit.
     #[error("cannot detect storage schema version: missing term information")]
     Undetected,
-    /// There is no way to the version.
+    /// There is no migration path to the version.
     #[error("cannot create migration plan: {0}")]
     NoPlan(PlanError),
-    /// The log still holds what the older version cannot read.
+    /// The WAL still holds entries that the older version cannot read.
     #[error(
         "cannot downgrade storage, WAL contains newer entries, as the target version ({target}) \
          is lower than the version ({minimal}) detected from WAL logs"
     )]
     NewerEntries {
-        /// The version asked for.
+        /// The requested version.
         target: Version,
-        /// The lowest version that can read the log.
+        /// The lowest version that can read the WAL.
         minimal: Version,
     },
 }
 
-/// Why there is no way from one version to another.
+/// Why there is no migration path between two versions.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PlanError {
-    /// They differ in the major number.
+    /// The major versions differ.
     #[error("changing major storage version is not supported")]
     Major,
-    /// A version on the way is not known.
+    /// A version on the path is unknown.
     #[error("version \"{0}\" is not supported")]
     Unknown(Version),
 }
 
-/// One step between neighbouring minor versions.
+/// A migration step between consecutive minor versions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Step {
     /// The version that the file has after the step.
@@ -51,7 +51,7 @@ pub struct Step {
 }
 
 impl Step {
-    /// What the step makes of the row `meta/storageVersion`: its value, or `None` to delete it.
+    /// The value of `meta/storageVersion` after the step, or `None` to delete the row.
     #[must_use]
     pub fn storage_version(self) -> Option<Vec<u8>> {
         (self.target.minor >= FIRST_STORED.minor).then(|| storage_version::encode(self.target))
@@ -65,8 +65,8 @@ const FIRST_STORED: Version = version::V3_6;
 /// The newest version whose schema is known.
 const NEWEST: Version = version::V3_7;
 
-/// The version of a file's schema, from its rows: the stored version if it can be read, else 3.5 if
-/// there is a term.
+/// Detects a file's schema version: the stored version if it is valid, and otherwise 3.5 if there
+/// is a term.
 ///
 /// # Errors
 /// [`Error::Undetected`].
@@ -78,10 +78,10 @@ pub fn detect(stored: Option<&[u8]>, term: Term) -> Result<Version, Error> {
     }
 }
 
-/// The steps from one version to another; patches don't count.
+/// Plans the steps from one version to another, ignoring patch numbers.
 ///
 /// # Errors
-/// When there is no way.
+/// If there is no migration path.
 pub fn plan(current: Version, target: Version) -> Result<Vec<Step>, PlanError> {
     if current.major != target.major {
         return Err(PlanError::Major);
@@ -103,11 +103,11 @@ pub fn plan(current: Version, target: Version) -> Result<Vec<Step>, PlanError> {
     Ok(steps)
 }
 
-/// The steps from what a file has to `target`, checked against the log: `wal_minimal` is the lowest
-/// version that can read all of it, if its entries need any.
+/// Plans the steps from `current` to `target` and checks them against the WAL. `wal_minimal` is the
+/// lowest version that can read all of the WAL, if its entries require one.
 ///
 /// # Errors
-/// As [`plan`]; on the way back also when the log is too new.
+/// As [`plan`]; for a downgrade, also if the WAL is too new.
 pub fn migrate(
     current: Version,
     target: Version,
@@ -136,14 +136,14 @@ mod tests {
     }
 
     #[test]
-    fn each_step_leaves_its_row() {
+    fn each_step_sets_or_deletes_the_storage_version() {
         assert_eq!(rows(5, 7), [Some(b"3.6.0".to_vec()), Some(b"3.7.0".to_vec())]);
         assert_eq!(rows(7, 5), [Some(b"3.6.0".to_vec()), None]);
         assert!(rows(6, 6).is_empty());
     }
 
     #[test]
-    fn what_is_not_known_is_refused_in_etcd_s_words() {
+    fn unsupported_versions_are_rejected_with_etcds_messages() {
         let text = |from, to| Error::NoPlan(plan(from, to).unwrap_err()).to_string();
         assert_eq!(
             text(version(7), version(8)),
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn detection() {
+    fn version_is_detected_from_the_storage_version_or_the_term() {
         assert_eq!(detect(Some(b"3.6.0"), Term(0)), Ok(version(6)));
         assert_eq!(detect(Some(b"junk"), Term(3)), Ok(version(5)));
         assert_eq!(detect(None, Term(3)), Ok(version(5)));
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn the_way_back_waits_for_the_log() {
+    fn downgrade_is_rejected_while_the_wal_has_newer_entries() {
         let error = migrate(version(6), version(5), Some(version(6))).unwrap_err();
         assert_eq!(
             error.to_string(),

@@ -1,12 +1,12 @@
-//! What the file holds: every bucket, every row's key and value, and the changes between versions
-//! (spec/schema.md 2).
+//! The database schema: every bucket, every row's key and value, and the migrations between
+//! versions (docs/formats/schema.md).
 //!
-//! One module per kind of row. Knows bytes only: neither where rows are kept nor who wants them.
-//! The JSON inside `members` rows belongs to crate `membership`, the records of the `key` bucket
-//! to crate `mvcc`; their keys are [`types::RecordKey`].
+//! There is one module per kind of row. They only encode and decode bytes, independently of storage
+//! and callers. The JSON in `members` rows belongs to the `membership` crate, and the records of
+//! the `key` bucket to the `mvcc` crate; their keys are [`types::RecordKey`].
 //!
-//! Invariants: `decode(encode(x)) == x`; every encoding is Go's to the letter, since
-//! Maintenance.Hash is taken over the stored bytes.
+//! Invariants: `decode(encode(x)) == x`; every encoding matches Go's byte for byte, because
+//! `Maintenance.Hash` covers the stored bytes.
 
 mod bucket;
 mod malformed;

@@ -1,4 +1,5 @@
-//! Rows of `authRoles`: the name to `authpb.Role` (spec/schema.md 2.4).
+//! Rows of `authRoles`: the key is the name, and the value an `authpb.Role`
+//! (docs/formats/schema.md).
 
 use prost::Message;
 use proto::authpb::Role;
@@ -11,10 +12,10 @@ pub fn encode(role: &Role) -> Vec<u8> {
     role.encode_to_vec()
 }
 
-/// Reads a row; the name in the value must be the key.
+/// Decodes a row; the name in the value must equal the key.
 ///
 /// # Errors
-/// When the value is no role, or another one.
+/// If the value is not a role, or has a different name.
 pub fn decode(key: &[u8], value: &[u8]) -> Result<Role, Malformed> {
     let malformed = |expected| Malformed::new(Bucket::AuthRoles, key, expected, value);
     let role = Role::decode(value).map_err(|_| malformed("a Role message"))?;

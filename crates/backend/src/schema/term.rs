@@ -1,6 +1,7 @@
-//! `meta/term`: the raft term of the entry at the consistent index, as `u64` big endian.
+//! `meta/term`: the raft term of the entry at the consistent index, as a big-endian `u64`.
 //!
-//! Since 3.5; its absence marks an older file. Term 0 is never stored (spec/schema.md 2.2).
+//! Present since 3.5; its absence marks an older file. Term 0 is never stored
+//! (docs/formats/schema.md).
 
 use types::Term;
 
@@ -9,16 +10,16 @@ use super::{Bucket, Malformed};
 /// The row's key.
 pub const KEY: &[u8] = b"term";
 
-/// The stored bytes.
+/// Encodes a term as a big-endian `u64`.
 #[must_use]
 pub const fn encode(term: Term) -> [u8; 8] {
     term.0.to_be_bytes()
 }
 
-/// Reads the stored bytes.
+/// Decodes the row's value.
 ///
 /// # Errors
-/// When they are not 8.
+/// If the value is not 8 bytes long.
 pub fn decode(value: &[u8]) -> Result<Term, Malformed> {
     let bytes = value
         .try_into()

@@ -1,4 +1,5 @@
-//! Rows of `authUsers`: the name to `authpb.User` (spec/schema.md 2.4).
+//! Rows of `authUsers`: the key is the name, and the value an `authpb.User`
+//! (docs/formats/schema.md).
 
 use prost::Message;
 use proto::authpb::User;
@@ -11,12 +12,12 @@ pub fn encode(user: &User) -> Vec<u8> {
     user.encode_to_vec()
 }
 
-/// Reads a row; the name in the value must be the key.
+/// Decodes a row; the name in the value must equal the key.
 ///
 /// # Errors
-/// When the value is no user, or another one.
+/// If the value is not a user, or has a different name.
 pub fn decode(key: &[u8], value: &[u8]) -> Result<User, Malformed> {
-    // A user's row holds a password's hash: what is quoted of it stays empty.
+    // The value contains a password hash, so errors quote none of it.
     let malformed = |expected| Malformed::new(Bucket::AuthUsers, key, expected, b"");
     let user = User::decode(value).map_err(|_| malformed("a User message"))?;
     if user.name != key {

@@ -1,10 +1,10 @@
-//! The real etcd's files: `testdata/golden` (its README says what is in each archive).
+//! Go etcd's files in `testdata/golden`, whose README describes each archive.
 
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// The single-member archives. Each has the answer of Maintenance.Hash for its file's state.
+/// The single-member archives. Each includes the `Maintenance.Hash` response for its database.
 pub const SINGLE: [&str; 10] = [
     "single-sigterm",
     "single-sigkill",
@@ -18,10 +18,10 @@ pub const SINGLE: [&str; 10] = [
     "v3.7.1/single-sigterm-nosnap",
 ];
 
-/// Tells the folders of one process apart.
+/// Makes the directory names within one process unique.
 static COUNTER: AtomicU32 = AtomicU32::new(0);
 
-/// The files of an archive that the tests look at.
+/// Files unpacked from an archive into a temporary directory.
 pub struct Archive {
     folder: PathBuf,
 }

@@ -1,5 +1,4 @@
-//! What the tests of this crate share: disks, a model of what a file holds, and the real etcd's
-//! files.
+//! Helpers shared by this crate's tests: disks, a model of a file's contents, and Go etcd's files.
 #![allow(dead_code, clippy::unwrap_used)]
 
 pub mod golden;
@@ -9,17 +8,17 @@ use std::path::Path;
 
 use simenv::SimDisk;
 
-/// Where the file is.
+/// The path of the database file.
 const PATH: &str = "/data/member/snap/db";
 
-/// A disk with the folder of the file.
+/// A disk with only the database's directory.
 pub fn disk() -> SimDisk {
     let disk = SimDisk::new();
     disk.put_dir(Path::new("/data/member/snap"));
     disk
 }
 
-/// A disk with the file.
+/// A disk with a database file of the given content.
 pub fn disk_with(content: &[u8]) -> SimDisk {
     let disk = SimDisk::new();
     disk.put_file(Path::new(PATH), content);

@@ -1,4 +1,4 @@
-//! A plain model of what a file holds.
+//! A simple model of a file's contents.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ pub struct Buffer {
     pub rows: BTreeMap<(Bucket, Vec<u8>), Option<Bytes>>,
 }
 
-/// The buckets of which a model knows every row.
+/// The buckets whose rows the model tracks completely.
 pub const MODELLED: [Bucket; 3] = [Bucket::Lease, Bucket::AuthUsers, Bucket::Cluster];
 
 const FINISHED: &[u8] = b"finishedCompactRev";
@@ -41,14 +41,14 @@ impl State {
         self.position = position;
     }
 
-    /// Notes that a compaction has ended.
+    /// Records that a compaction has finished.
     pub fn set_finished(&mut self, compact_revision: i64) {
         let mark = RecordKey::revision_bytes(types::Revision::new(compact_revision, 0));
         let key = (Bucket::Meta, FINISHED.to_vec());
         self.rows.insert(key, Bytes::copy_from_slice(&mark));
     }
 
-    /// Reads what is modelled from a file.
+    /// Reads the modelled parts of a committed state.
     pub fn read(committed: &Committed) -> Self {
         let mut state = Self { position: committed.position().clone(), ..Self::default() };
         committed
