@@ -11,7 +11,7 @@ use proto::etcdserverpb::{
 use types::LeaseId;
 
 use crate::history::{Call, Outcome, Refusal, Reply};
-use crate::known::Known;
+use crate::key_cache::KeyCache;
 
 /// A comparison that holds if the key's mod revision is `revision` (0 for a missing key).
 #[must_use]
@@ -41,11 +41,11 @@ pub struct Calls {
     client: u32,
     keys: u64,
     value_bytes_max: u64,
-    made: u64,
-    known: Known,
+    values_made: u64,
+    cache: KeyCache,
     reads_past_in_txns: bool,
     /// The number of leases requested so far. `None` if the client uses no leases.
-    lent: Option<i64>,
+    leases_requested: Option<i64>,
     /// The client's current lease.
     lease: LeaseId,
 }
@@ -59,10 +59,10 @@ impl Calls {
             client,
             keys,
             value_bytes_max,
-            made: 0,
-            known: Known::new(),
+            values_made: 0,
+            cache: KeyCache::new(),
             reads_past_in_txns: false,
-            lent: None,
+            leases_requested: None,
             lease: LeaseId::NONE,
         }
     }
@@ -78,7 +78,7 @@ impl Calls {
     /// Attaches some keys to leases, which are left to expire.
     #[must_use]
     pub const fn with_leases(mut self) -> Self {
-        self.lent = Some(0);
+        self.leases_requested = Some(0);
         self
     }
 
@@ -88,13 +88,13 @@ impl Calls {
             0..2 => self.grant(rng),
             2..24 => Call::Put(self.put(rng)),
             24..36 => Call::Txn(self.compare_and_swap(rng)),
-            36..48 => Call::Txn(self.either_of_many(rng)),
-            48..54 => Call::Txn(self.several(rng)),
+            36..48 => Call::Txn(self.nested_conditional_write(rng)),
+            48..54 => Call::Txn(self.multi_op_txn(rng)),
             54..60 => Call::Delete(self.delete(rng)),
             60..78 => Call::Range(self.range(rng, 0, false)),
             78..92 => Call::Range(self.range(rng, 0, true)),
             _ => {
-                let past = self.known.newest() - rng.below(PAST_MAX) as i64;
+                let past = self.cache.newest() - rng.below(PAST_MAX) as i64;
                 let serializable = rng.below(2) == 0;
                 Call::Range(self.range(rng, past.max(1), serializable))
             }
@@ -103,7 +103,7 @@ impl Calls {
 
     /// Updates the client's view of keys and of its lease from the outcome of a call.
     pub fn observe(&mut self, outcome: &Outcome) {
-        self.known.observe(outcome);
+        self.cache.observe(outcome);
         match outcome {
             Outcome::Done { reply: Reply::Grant { id, .. }, .. } => self.lease = *id,
             Outcome::Refused { reason: Refusal::LeaseNotFound, .. } => self.lease = LeaseId::NONE,
@@ -113,16 +113,18 @@ impl Calls {
 
     /// A lease grant, or a put if the client uses no leases.
     fn grant(&mut self, rng: &mut SeededRng) -> Call {
-        let Some(lent) = &mut self.lent else { return Call::Put(self.put(rng)) };
-        *lent += 1;
+        let Some(leases_requested) = &mut self.leases_requested else {
+            return Call::Put(self.put(rng));
+        };
+        *leases_requested += 1;
         // The client number and the counter make the id unique.
-        let id = (i64::from(self.client) + 1) << 32 | 1 << 31 | *lent;
+        let id = (i64::from(self.client) + 1) << 32 | 1 << 31 | *leases_requested;
         let ttl = TTL_MIN + rng.below(TTL_SPREAD) as i64;
         Call::Grant(LeaseGrantRequest { ttl, id })
     }
 
     /// The lease id for a put. Usually 0.
-    fn some_lease(&self, rng: &mut SeededRng) -> i64 {
+    fn random_lease(&self, rng: &mut SeededRng) -> i64 {
         if rng.below(4) == 0 { self.lease.get() } else { 0 }
     }
 
@@ -132,8 +134,8 @@ impl Calls {
 
     /// A value that is unique across all calls.
     fn value(&mut self, rng: &mut SeededRng) -> Bytes {
-        self.made += 1;
-        let mut value = format!("{}:{}:", self.client, self.made).into_bytes();
+        self.values_made += 1;
+        let mut value = format!("{}:{}:", self.client, self.values_made).into_bytes();
         let length = rng.below(self.value_bytes_max) as usize;
         value.resize(value.len().max(length), b'.');
         value.into()
@@ -146,19 +148,19 @@ impl Calls {
             0..6 => put.prev_kv = true,
             6 => put.ignore_lease = true,
             7 => (put.ignore_value, put.value) = (true, Bytes::new()),
-            _ => put.lease = self.some_lease(rng),
+            _ => put.lease = self.random_lease(rng),
         }
         put
     }
 
     fn delete(&self, rng: &mut SeededRng) -> DeleteRangeRequest {
         let (key, prev_kv) = (self.key(rng), rng.below(3) == 0);
-        let range_end = if rng.below(4) == 0 { self.a_few_keys_on(&key) } else { Bytes::new() };
+        let range_end = if rng.below(4) == 0 { self.short_range_end(&key) } else { Bytes::new() };
         DeleteRangeRequest { key, range_end, prev_kv }
     }
 
     /// The `range_end` of a range of four keys that starts at `key`.
-    fn a_few_keys_on(&self, key: &Bytes) -> Bytes {
+    fn short_range_end(&self, key: &Bytes) -> Bytes {
         let number = std::str::from_utf8(&key[2..]).ok().and_then(|text| text.parse::<u64>().ok());
         format!("k/{:03}", number.unwrap_or_default() + 4).into()
     }
@@ -167,7 +169,7 @@ impl Calls {
         let key = self.key(rng);
         let mut range = RangeRequest { key, revision, serializable, ..RangeRequest::default() };
         if rng.below(3) == 0 {
-            range.range_end = self.a_few_keys_on(&range.key);
+            range.range_end = self.short_range_end(&range.key);
             match rng.below(12) {
                 0 => range.limit = 2,
                 1 => range.count_only = true,
@@ -182,15 +184,15 @@ impl Calls {
 
     /// Adds revision filters based on the mod or create revision of the range's first key.
     fn filter(&self, range: &mut RangeRequest, rng: &mut SeededRng) {
-        let known = self.known.pair(&range.key);
+        let cached = self.cache.pair(&range.key);
         match rng.below(5) {
-            0 => range.min_mod_revision = known.mod_revision,
-            1 => range.max_mod_revision = known.mod_revision,
-            2 => range.min_create_revision = known.create_revision,
-            3 => range.max_create_revision = known.create_revision,
+            0 => range.min_mod_revision = cached.mod_revision,
+            1 => range.max_mod_revision = cached.mod_revision,
+            2 => range.min_create_revision = cached.create_revision,
+            3 => range.max_create_revision = cached.create_revision,
             _ => {
-                range.min_create_revision = known.create_revision;
-                range.max_mod_revision = known.mod_revision;
+                range.min_create_revision = cached.create_revision;
+                range.max_mod_revision = cached.mod_revision;
                 sort(range, rng);
             }
         }
@@ -199,7 +201,7 @@ impl Calls {
     /// Writes a key if it is unchanged since the client last saw it, and otherwise reads it.
     fn compare_and_swap(&mut self, rng: &mut SeededRng) -> TxnRequest {
         let key = self.key(rng);
-        let compare = unchanged_since(key.clone(), self.known.pair(&key).mod_revision);
+        let compare = unchanged_since(key.clone(), self.cache.pair(&key).mod_revision);
         let put = PutRequest { key: key.clone(), value: self.value(rng), ..PutRequest::default() };
         let get = RangeRequest { key, ..RangeRequest::default() };
         TxnRequest {
@@ -211,13 +213,13 @@ impl Calls {
     }
 
     /// A conditional write whose branches may each contain another one.
-    fn either_of_many(&mut self, rng: &mut SeededRng) -> TxnRequest {
+    fn nested_conditional_write(&mut self, rng: &mut SeededRng) -> TxnRequest {
         let number = rng.below(self.keys);
-        let mut txn = self.either(rng, number);
+        let mut txn = self.conditional_write(rng, number);
         for branch in [&mut txn.success, &mut txn.failure] {
             if rng.below(3) == 0 {
                 // A nested transaction must not put a key that the outer one puts.
-                let inner = self.either(rng, (number + 1) % self.keys);
+                let inner = self.conditional_write(rng, (number + 1) % self.keys);
                 branch.push(op(Request::RequestTxn(inner)));
             }
         }
@@ -226,12 +228,12 @@ impl Calls {
 
     /// Puts a key if comparisons on random keys hold; otherwise deletes it or puts another value.
     /// If the branches read nothing, only the comparisons need read permission.
-    fn either(&mut self, rng: &mut SeededRng, number: u64) -> TxnRequest {
+    fn conditional_write(&mut self, rng: &mut SeededRng, number: u64) -> TxnRequest {
         let key: Bytes = format!("k/{number:03}").into();
         let compare = (0..=rng.below(2)).map(|_| self.compare(rng)).collect();
         let mut put = || {
             let (value, lease, prev_kv) =
-                (self.value(rng), self.some_lease(rng), rng.below(4) == 0);
+                (self.value(rng), self.random_lease(rng), rng.below(4) == 0);
             let put = PutRequest { key: key.clone(), value, lease, prev_kv, ..Default::default() };
             op(Request::RequestPut(put))
         };
@@ -250,25 +252,25 @@ impl Calls {
 
     /// A comparison on one key, on a few keys, or on an empty range.
     fn compare(&self, rng: &mut SeededRng) -> Compare {
-        let last = self.known.last().filter(|_| rng.below(2) == 0).cloned();
+        let last = self.cache.last().filter(|_| rng.below(2) == 0).cloned();
         let key = last.unwrap_or_else(|| self.key(rng));
         let (key, range_end) = match rng.below(12) {
             0..8 => (key, Bytes::new()),
-            8..11 => (key.clone(), self.a_few_keys_on(&key)),
+            8..11 => (key.clone(), self.short_range_end(&key)),
             _ => ([&key[..], b"/"].concat().into(), [&key[..], b"0"].concat().into()),
         };
-        self.known.compare(rng, key, range_end)
+        self.cache.compare(rng, key, range_end)
     }
 
     /// Several changes in one revision, some of them in a nested transaction.
-    fn several(&mut self, rng: &mut SeededRng) -> TxnRequest {
+    fn multi_op_txn(&mut self, rng: &mut SeededRng) -> TxnRequest {
         let first = rng.below(self.keys);
         let key = |step: u64| -> Bytes { format!("k/{:03}", (first + step) % self.keys).into() };
         let (a, b, c) = (key(0), key(1), key(2));
         let delete = DeleteRangeRequest { key: c, prev_kv: true, ..Default::default() };
         let mut get = RangeRequest { key: a.clone(), ..RangeRequest::default() };
         if self.reads_past_in_txns && rng.below(6) == 0 {
-            get.revision = (self.known.newest() - rng.below(PAST_MAX) as i64).max(1);
+            get.revision = (self.cache.newest() - rng.below(PAST_MAX) as i64).max(1);
         }
         let put = |key: &Bytes, value| {
             let put = PutRequest { key: key.clone(), value, prev_kv: true, ..Default::default() };
@@ -319,7 +321,7 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
     #[test]
-    fn a_seed_gives_its_calls_and_values_are_unique() {
+    fn calls_are_deterministic_and_values_are_unique() {
         let calls = |seed| -> Vec<Call> {
             let (mut calls, mut rng) = (Calls::new(1, 100, 50), SeededRng::new(seed));
             (0..500).map(|_| calls.next(&mut rng)).collect()
@@ -336,7 +338,7 @@ mod tests {
     }
 
     /// Executes a call on the model store and passes the outcome to the client.
-    fn carry_out(store: &mut Store, calls: &mut Calls, call: &Call) {
+    fn execute(store: &mut Store, calls: &mut Calls, call: &Call) {
         let reply = match call {
             Call::Grant(request) => Ok(Reply::Grant { id: LeaseId(request.id), ttl: request.ttl }),
             _ => {
@@ -371,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn every_comparison_holds_at_times_and_fails_at_others() {
+    fn every_kind_of_comparison_both_succeeds_and_fails() {
         let mut store = Store::new(1, &[]);
         let mut rng = SeededRng::new(4);
         let mut clients = [1, 2].map(|client| Calls::new(client, 20, 50).with_leases());
@@ -386,7 +388,7 @@ mod tests {
                     succeeded[usize::from(reply.succeeded)] += 1;
                 }
             }
-            carry_out(&mut store, calls, &call);
+            execute(&mut store, calls, &call);
         }
         assert_eq!(seen.len(), 5 * 4 * 2 * 2, "{seen:#?}");
         assert!(succeeded.iter().all(|times| *times > 3000), "{succeeded:?}");

@@ -114,7 +114,7 @@ impl<'a> State<'a> {
             revision if revision < self.store.base() => return None,
             revision => self.store.range(&range, revision).cloned().collect(),
         };
-        Some(Ok(shape(request, kvs)))
+        Some(Ok(range_response(request, kvs)))
     }
 
     fn put(&mut self, request: &PutRequest) -> std::result::Result<PutResponse, Refusal> {
@@ -218,7 +218,7 @@ fn pair_holds(compare: &Compare, kv: &KeyValue) -> bool {
 }
 
 /// Builds the response to a range request from the keys in its range.
-fn shape(request: &RangeRequest, mut kvs: Vec<KeyValue>) -> RangeResponse {
+fn range_response(request: &RangeRequest, mut kvs: Vec<KeyValue>) -> RangeResponse {
     let count = kvs.len() as i64;
     if request.count_only {
         return RangeResponse { count, ..RangeResponse::default() };

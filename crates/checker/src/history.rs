@@ -6,7 +6,7 @@
 //! failed is [`Outcome::Unknown`].
 
 use bytes::Bytes;
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, DeleteRangeResponse, LeaseGrantRequest,
     LeaseTimeToLiveResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, TxnRequest,
@@ -126,7 +126,7 @@ pub struct Operation {
 
 /// A request.
 #[derive(Clone, PartialEq, Debug)]
-#[allow(missing_docs, reason = "named as the calls of the API")]
+#[allow(missing_docs, reason = "named after the RPCs")]
 pub enum Call {
     Range(RangeRequest),
     Put(PutRequest),
@@ -166,19 +166,19 @@ impl Outcome {
     /// Classifies an error with this message that arrived at `end`.
     #[must_use]
     pub fn of_error(message: &str, end: Time) -> Self {
-        let reason = match Known::from_text(message) {
-            Some(Known::Compacted) => Refusal::Compacted,
-            Some(Known::FutureRev) => Refusal::Future,
-            Some(Known::LeaseNotFound) => Refusal::LeaseNotFound,
-            Some(Known::LeaseExist) => Refusal::LeaseExists,
-            Some(Known::KeyNotFound) => Refusal::KeyNotFound,
+        let reason = match EtcdError::from_text(message) {
+            Some(EtcdError::Compacted) => Refusal::Compacted,
+            Some(EtcdError::FutureRev) => Refusal::Future,
+            Some(EtcdError::LeaseNotFound) => Refusal::LeaseNotFound,
+            Some(EtcdError::LeaseExist) => Refusal::LeaseExists,
+            Some(EtcdError::KeyNotFound) => Refusal::KeyNotFound,
             Some(
-                Known::TooManyRequests
-                | Known::DuplicateKey
-                | Known::UserEmpty
-                | Known::InvalidAuthToken
-                | Known::AuthOldRevision
-                | Known::PermissionDenied,
+                EtcdError::TooManyRequests
+                | EtcdError::DuplicateKey
+                | EtcdError::UserEmpty
+                | EtcdError::InvalidAuthToken
+                | EtcdError::AuthOldRevision
+                | EtcdError::PermissionDenied,
             ) => Refusal::Other(message.to_owned()),
             // Includes NOSPACE: a write that exceeds the quota is applied and still returns the
             // error.
@@ -201,7 +201,7 @@ pub struct Header {
 
 /// A successful response.
 #[derive(Clone, PartialEq, Debug)]
-#[allow(missing_docs, reason = "named as the calls of the API")]
+#[allow(missing_docs, reason = "named after the RPCs")]
 pub enum Reply {
     Range(RangeResponse),
     Put(PutResponse),
@@ -252,7 +252,7 @@ pub struct Watch {
     /// The header revision of the create response, if one arrived.
     pub created_revision: Option<i64>,
     /// The later responses, in order.
-    pub responses: Vec<WatchAnswer>,
+    pub responses: Vec<RecordedResponse>,
     /// Whether the stream was still open at the end of the history. If so, it must have delivered
     /// every event.
     pub live: bool,
@@ -262,7 +262,7 @@ pub struct Watch {
 
 /// A watch response with its arrival time.
 #[derive(Clone, Debug, Default)]
-pub struct WatchAnswer {
+pub struct RecordedResponse {
     /// The arrival time.
     pub at: Time,
     /// The header revision.
@@ -279,7 +279,7 @@ pub struct WatchAnswer {
     pub reason: String,
 }
 
-impl WatchAnswer {
+impl RecordedResponse {
     /// Records a response that arrived at `at`.
     #[must_use]
     pub fn of(at: Time, response: WatchResponse) -> Self {

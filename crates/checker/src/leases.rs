@@ -36,7 +36,7 @@ impl Renewal {
 
 /// Everything observed about one lease.
 #[derive(Default)]
-struct Life {
+struct LeaseHistory {
     /// Sorted by end time.
     renewals: Vec<Renewal>,
     /// For each prefix of `renewals`, the index of the renewal with the latest deadline.
@@ -46,16 +46,16 @@ struct Life {
     /// Start and end times of the revocations that may have been applied.
     revoked: Vec<(Time, Time)>,
     /// The last time at which a client may have granted or renewed the lease.
-    last_try: Time,
+    last_renewal_attempt: Time,
     /// When the lease was first observed to have expired.
-    ended: Option<Time>,
+    expired_at: Option<Time>,
 }
 
-impl Life {
+impl LeaseHistory {
     /// The renewal that guarantees that the lease is alive at `at`, for a call that started at
     /// `begin`.
     fn alive(&self, begin: Time, at: Time) -> Option<&Renewal> {
-        if self.revoked.iter().any(|(asked, _)| *asked < at) {
+        if self.revoked.iter().any(|(sent, _)| *sent < at) {
             return None;
         }
         let before = self.renewals.partition_point(|renewal| renewal.end < begin);
@@ -75,10 +75,10 @@ impl Life {
     }
 
     /// The time by which the lease was certainly gone. Never, if it may have been granted again.
-    fn dead(&self) -> Time {
+    fn gone_at(&self) -> Time {
         let revoked = self.revoked.iter().map(|(_, end)| *end).min().unwrap_or(Time::NEVER);
-        let ended = self.ended.unwrap_or(Time::NEVER);
-        if self.grants > 1 { Time::NEVER } else { revoked.min(ended) }
+        let expired_at = self.expired_at.unwrap_or(Time::NEVER);
+        if self.grants > 1 { Time::NEVER } else { revoked.min(expired_at) }
     }
 }
 
@@ -90,52 +90,54 @@ pub fn check(
     times: &Times,
     report: &mut Report,
 ) {
-    let mut lives = gather(history);
+    let mut leases = collect_leases(history);
     for (revision, cause) in places.causes() {
         if let Cause::Lease { id, certain: true } = cause {
             let seen = times.seen(revision);
-            let life = lives.entry(id).or_default();
-            check_end(history, id, life, revision, seen, report);
-            life.ended = Some(life.ended.map_or(seen, |before| before.min(seen)));
+            let lease = leases.entry(id).or_default();
+            check_expiry(history, id, lease, revision, seen, report);
+            lease.expired_at = Some(lease.expired_at.map_or(seen, |before| before.min(seen)));
         }
     }
     for (number, operation) in history.operations.iter().enumerate() {
-        let Some(life) = lease_of(&operation.call).and_then(|id| lives.get(&id)) else { continue };
+        let Some(lease) = lease_of(&operation.call).and_then(|id| leases.get(&id)) else {
+            continue;
+        };
         let name = || show(number, operation);
         let (begin, end) = (operation.begin, operation.end());
-        if says_dead(&operation.outcome) {
-            if let Some(renewal) = life.alive(begin, end) {
+        if reports_not_found(&operation.outcome) {
+            if let Some(renewal) = lease.alive(begin, end) {
                 let ttl = renewal.ttl;
                 report.add(Kind::LeaseLost, || {
                     let renewed = show(renewal.call, &history.operations[renewal.call]);
                     format!("{} says that it is gone, but {renewed} gave it {ttl:?}", name())
                 });
             }
-        } else if uses(&operation.call, &operation.outcome) && life.dead() < begin {
-            let dead = life.dead();
-            report.add(Kind::LeaseDeadUsed, || format!("{}: it had ended at {dead}", name()));
+        } else if uses(&operation.call, &operation.outcome) && lease.gone_at() < begin {
+            let gone_at = lease.gone_at();
+            report.add(Kind::LeaseDeadUsed, || format!("{}: it had ended at {gone_at}", name()));
         }
         if let Outcome::Done { reply, .. } = &operation.outcome {
-            check_ttl(life, begin, end, reply, report, name);
+            check_ttl(lease, begin, end, reply, report, name);
         }
     }
-    check_never_ended(history, store, &lives, report);
+    check_never_expired(history, store, &leases, report);
 }
 
-fn gather(history: &History) -> BTreeMap<LeaseId, Life> {
-    let mut lives: BTreeMap<LeaseId, Life> = BTreeMap::new();
+fn collect_leases(history: &History) -> BTreeMap<LeaseId, LeaseHistory> {
+    let mut leases: BTreeMap<LeaseId, LeaseHistory> = BTreeMap::new();
     for (call, operation) in history.operations.iter().enumerate() {
         let Some(id) = lease_of(&operation.call) else { continue };
-        let life = lives.entry(id).or_default();
+        let lease = leases.entry(id).or_default();
         let (begin, end) = (operation.begin, operation.end());
         let refused = matches!(operation.outcome, Outcome::Refused { .. });
         let mut renew = |seconds: i64, is_grant| {
             let ttl = Duration::from_secs(u64::try_from(seconds).unwrap_or(0));
-            life.renewals.push(Renewal { call, begin, end, ttl, is_grant });
+            lease.renewals.push(Renewal { call, begin, end, ttl, is_grant });
         };
         match (&operation.call, &operation.outcome) {
             (Call::Grant(request), Outcome::Done { reply: Reply::Grant { ttl, .. }, .. }) => {
-                life.granted = request.ttl;
+                lease.granted = request.ttl;
                 renew(*ttl, true);
             }
             (
@@ -147,17 +149,18 @@ fn gather(history: &History) -> BTreeMap<LeaseId, Life> {
             _ => {}
         }
         match &operation.call {
-            Call::Grant(_) if !refused => life.grants += 1,
-            Call::Revoke(_) if !refused => life.revoked.push((begin, end)),
+            Call::Grant(_) if !refused => lease.grants += 1,
+            Call::Revoke(_) if !refused => lease.revoked.push((begin, end)),
             _ => {}
         }
         if matches!(operation.call, Call::Grant(_) | Call::KeepAlive(_)) && !refused {
             // A request without a response may stay in flight for a while, but not forever.
-            life.last_try = life.last_try.max(if end == Time::NEVER { begin } else { end });
+            lease.last_renewal_attempt =
+                lease.last_renewal_attempt.max(if end == Time::NEVER { begin } else { end });
         }
     }
-    lives.values_mut().for_each(Life::sort);
-    lives
+    leases.values_mut().for_each(LeaseHistory::sort);
+    leases
 }
 
 /// The lease that a call refers to.
@@ -171,7 +174,7 @@ fn lease_of(call: &Call) -> Option<LeaseId> {
     id.is_some().then_some(id)
 }
 
-fn says_dead(outcome: &Outcome) -> bool {
+fn reports_not_found(outcome: &Outcome) -> bool {
     match outcome {
         Outcome::Refused { reason, .. } => *reason == Refusal::LeaseNotFound,
         Outcome::Done { reply: Reply::KeepAlive { ttl }, .. } => *ttl <= 0,
@@ -187,22 +190,22 @@ fn uses(call: &Call, outcome: &Outcome) -> bool {
 }
 
 /// Checks that a lease did not expire before its deadline.
-fn check_end(
+fn check_expiry(
     history: &History,
     id: LeaseId,
-    life: &Life,
+    lease: &LeaseHistory,
     revision: i64,
     seen: Time,
     report: &mut Report,
 ) {
-    if life.revoked.iter().any(|(begin, _)| *begin <= seen) {
+    if lease.revoked.iter().any(|(begin, _)| *begin <= seen) {
         return;
     }
     let early = |renewal: &&Renewal| seen < renewal.until();
     // A later renewal is either a different violation or belongs to a new grant of the id.
-    let mut renewals = life.renewals.iter().filter(|renewal| renewal.begin <= seen);
+    let mut renewals = lease.renewals.iter().filter(|renewal| renewal.begin <= seen);
     if let Some(renewal) = renewals.find(early) {
-        report.add(Kind::LeaseEndedEarly, || {
+        report.add(Kind::LeaseExpiredEarly, || {
             let given = show(renewal.call, &history.operations[renewal.call]);
             format!(
                 "lease {id} ended at {revision}, seen at {seen}, though {given} gave {:?}",
@@ -213,7 +216,7 @@ fn check_end(
 }
 
 fn check_ttl(
-    life: &Life,
+    lease: &LeaseHistory,
     begin: Time,
     end: Time,
     reply: &Reply,
@@ -227,12 +230,12 @@ fn check_ttl(
     };
     match reply {
         Reply::Grant { ttl, .. } | Reply::KeepAlive { ttl: ttl @ 1.. } => {
-            short(*ttl, life.granted);
+            short(*ttl, lease.granted);
             report.counts.renewals += u64::from(matches!(reply, Reply::KeepAlive { .. }));
         }
         Reply::TimeToLive(LeaseTimeToLiveResponse { ttl: ttl @ 0.., granted_ttl, .. }) => {
-            short(*granted_ttl, life.granted);
-            if let Some(renewal) = life.alive(begin, end) {
+            short(*granted_ttl, lease.granted);
+            if let Some(renewal) = lease.alive(begin, end) {
                 let until = renewal.until().0;
                 let left = until.saturating_sub(end.0).saturating_sub(ROUNDING);
                 short(*ttl, i64::try_from(left.as_secs()).unwrap_or(i64::MAX));
@@ -242,21 +245,21 @@ fn check_ttl(
     }
 }
 
-fn check_never_ended(
+fn check_never_expired(
     history: &History,
     store: &Store,
-    lives: &BTreeMap<LeaseId, Life>,
+    leases: &BTreeMap<LeaseId, LeaseHistory>,
     report: &mut Report,
 ) {
     let Some(grace) = history.lease_grace else { return };
     for id in store.leases() {
-        let Some(life) = lives.get(&id).filter(|life| life.grants > 0) else { continue };
-        let ttl = life.renewals.iter().map(|renewal| renewal.ttl).max().unwrap_or_default();
-        let due = life.last_try.after(ttl).after(grace);
+        let Some(lease) = leases.get(&id).filter(|lease| lease.grants > 0) else { continue };
+        let ttl = lease.renewals.iter().map(|renewal| renewal.ttl).max().unwrap_or_default();
+        let due = lease.last_renewal_attempt.after(ttl).after(grace);
         let left = store.attached(id, store.last()).count();
         if left > 0 && due < history.end {
-            report.add(Kind::LeaseNeverEnded, || {
-                let grants = life.renewals.iter().filter(|renewal| renewal.is_grant).count();
+            report.add(Kind::LeaseNeverExpired, || {
+                let grants = lease.renewals.iter().filter(|renewal| renewal.is_grant).count();
                 format!("lease {id} ({grants} grants seen) was due at {due} and has {left} keys")
             });
         }

@@ -24,7 +24,7 @@ mod calls;
 mod check;
 mod evaluate;
 mod history;
-mod known;
+mod key_cache;
 mod leases;
 mod log;
 mod members;
@@ -39,7 +39,7 @@ mod watches;
 pub use calls::{Calls, unchanged_since};
 pub use check::check;
 pub use history::{
-    Base, Call, Final, Hash, Header, History, Member, Operation, Outcome, Refusal, Reply, Time,
-    Watch, WatchAnswer,
+    Base, Call, Final, Hash, Header, History, Member, Operation, Outcome, RecordedResponse,
+    Refusal, Reply, Time, Watch,
 };
 pub use report::{Counts, Kind, Report, Violation};

@@ -74,13 +74,13 @@ fn sees_all(watch: &Watch) -> bool {
 fn commits(watch: &Watch) -> Vec<(i64, Vec<Change>)> {
     let mut commits: Vec<(i64, Vec<Change>)> = Vec::new();
     let mut fragment = false;
-    for answer in &watch.responses {
-        let part_of_more = fragment || answer.fragment;
-        fragment = answer.fragment;
+    for response in &watch.responses {
+        let part_of_more = fragment || response.fragment;
+        fragment = response.fragment;
         if part_of_more {
             continue;
         }
-        for (revision, change) in answer.events.iter().filter_map(change) {
+        for (revision, change) in response.events.iter().filter_map(change) {
             match commits.last_mut().filter(|(last, _)| *last == revision) {
                 // A duplicate event is a violation by the watch, not part of the revision.
                 Some((_, changes)) if changes.contains(&change) => {}

@@ -8,7 +8,7 @@ use crate::store::Store;
 use std::collections::BTreeMap;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum What {
+enum Event {
     /// The start of the call with this index in the history.
     Begin(usize),
     End(usize),
@@ -17,7 +17,7 @@ enum What {
 
 /// The highest revision and term that a member has reported since it started.
 #[derive(Clone, Copy, Default)]
-struct Said {
+struct Reported {
     start: Time,
     revision: i64,
     term: u64,
@@ -26,66 +26,72 @@ struct Said {
 
 /// Checks that no member's revision or term decreases.
 pub fn check_headers(history: &History, report: &mut Report) {
-    let mut moments: BTreeMap<Member, Vec<(Time, What)>> = BTreeMap::new();
+    let mut moments: BTreeMap<Member, Vec<(Time, Event)>> = BTreeMap::new();
     for (number, operation) in history.operations.iter().enumerate() {
         if operation.header().is_some() {
             let of_member = moments.entry(operation.member).or_default();
-            of_member.push((operation.begin, What::Begin(number)));
-            of_member.push((operation.end(), What::End(number)));
+            of_member.push((operation.begin, Event::Begin(number)));
+            of_member.push((operation.end(), Event::End(number)));
         }
     }
     for (member, at) in &history.starts {
-        moments.entry(*member).or_default().push((*at, What::Start));
+        moments.entry(*member).or_default().push((*at, Event::Start));
     }
     for mut of_member in moments.into_values() {
         of_member.sort_unstable();
-        let mut said = Said::default();
-        for (at, what) in of_member {
-            said = check_moment(history, report, said, at, what);
+        let mut reported = Reported::default();
+        for (at, event) in of_member {
+            reported = check_moment(history, report, reported, at, event);
         }
     }
 }
 
-fn check_moment(history: &History, report: &mut Report, said: Said, at: Time, what: What) -> Said {
-    let (number, is_end) = match what {
-        What::Start => return Said { start: at, ..Said::default() },
-        What::Begin(number) => (number, false),
-        What::End(number) => (number, true),
+fn check_moment(
+    history: &History,
+    report: &mut Report,
+    reported: Reported,
+    at: Time,
+    event: Event,
+) -> Reported {
+    let (number, is_end) = match event {
+        Event::Start => return Reported { start: at, ..Reported::default() },
+        Event::Begin(number) => (number, false),
+        Event::End(number) => (number, true),
     };
     let operation = &history.operations[number];
     let header = operation.header().unwrap_or_default();
     if is_end {
         // The response to a call sent before the restart may come from the previous process.
-        if operation.begin < said.start {
-            return said;
+        if operation.begin < reported.start {
+            return reported;
         }
-        let newer = header.revision > said.revision;
-        return Said {
-            revision: said.revision.max(header.revision),
-            term: said.term.max(header.raft_term),
-            call: if newer { number } else { said.call },
-            ..said
+        let newer = header.revision > reported.revision;
+        return Reported {
+            revision: reported.revision.max(header.revision),
+            term: reported.term.max(header.raft_term),
+            call: if newer { number } else { reported.call },
+            ..reported
         };
     }
-    if header.revision < said.revision || header.raft_term < said.term {
+    if header.revision < reported.revision || header.raft_term < reported.term {
         report.add(Kind::WentBack, || {
             format!(
                 "{} has revision {} and term {}, but {} had {} and {} before",
                 show(number, operation),
                 header.revision,
                 header.raft_term,
-                show(said.call, &history.operations[said.call]),
-                said.revision,
-                said.term
+                show(reported.call, &history.operations[reported.call]),
+                reported.revision,
+                reported.term
             )
         });
     }
-    said
+    reported
 }
 
 /// Checks that each member's final state includes every acknowledged write and matches the history.
 pub fn check_finals(history: &History, store: &Store, places: &Places, report: &mut Report) {
-    let written = places.calls.iter().flatten().filter(|place| !place.behind);
+    let written = places.calls.iter().flatten().filter(|place| !place.is_after);
     let least = written.map(|place| place.revision).max().unwrap_or(store.base());
     for found in &history.finals {
         let (member, revision) = (found.member, found.revision);

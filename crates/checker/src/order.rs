@@ -39,7 +39,7 @@ pub fn check(history: &History, places: &Places, report: &mut Report) -> Floors 
         }
     }
     moments.sort_unstable();
-    let start = Position { revision: history.base.revision, behind: false };
+    let start = Position { revision: history.base.revision, is_after: false };
     let (mut newest, mut newest_call) = (start, None);
     let mut floors = Floors { by_call: vec![history.base.revision; history.operations.len()] };
     for Moment { is_end, call, .. } in moments {
@@ -64,7 +64,7 @@ pub fn check(history: &History, places: &Places, report: &mut Report) -> Floors 
 fn out_of_order(history: &History, before: Option<usize>, call: usize, place: Position) -> String {
     let describe = |number: usize| show(number, &history.operations[number]);
     let before = before.map_or("the beginning".to_owned(), describe);
-    let kind = if place.behind { "sees" } else { "made" };
+    let kind = if place.is_after { "sees" } else { "made" };
     format!(
         "{} {kind} revision {}, though it began behind {before}",
         describe(call),
@@ -76,18 +76,18 @@ fn out_of_order(history: &History, before: Option<usize>, call: usize, place: Po
 pub fn check_future(history: &History, times: &Times, report: &mut Report) {
     for (number, operation) in history.operations.iter().enumerate() {
         let Some(header) = operation.header() else { continue };
-        if operation.end() < times.birth(header.revision) {
+        if operation.end() < times.not_before(header.revision) {
             report.add(Kind::FromTheFuture, || future_call(number, operation, times));
         }
     }
     for watch in &history.watches {
-        for answer in &watch.responses {
-            let events = answer.events.iter().filter_map(|event| event.kv.as_ref());
+        for response in &watch.responses {
+            let events = response.events.iter().filter_map(|event| event.kv.as_ref());
             let newest = events.map(|kv| kv.mod_revision).max().unwrap_or(0);
-            if answer.at < times.birth(newest.max(answer.revision)) {
+            if response.at < times.not_before(newest.max(response.revision)) {
                 report.add(Kind::FromTheFuture, || {
                     let member = watch.member;
-                    format!("a watch of {member} shows revision {newest} at {}", answer.at)
+                    format!("a watch of {member} shows revision {newest} at {}", response.at)
                 });
             }
         }
@@ -96,6 +96,9 @@ pub fn check_future(history: &History, times: &Times, report: &mut Report) {
 
 fn future_call(number: usize, operation: &Operation, times: &Times) -> String {
     let revision = operation.header().map_or(0, |header| header.revision);
-    let birth = times.birth(revision);
-    format!("{} shows revision {revision}, which was asked for at {birth}", show(number, operation))
+    let not_before = times.not_before(revision);
+    format!(
+        "{} shows revision {revision}, which was asked for at {not_before}",
+        show(number, operation)
+    )
 }

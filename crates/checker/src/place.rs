@@ -19,14 +19,14 @@ pub struct Position {
     /// The revision that the call created or saw.
     pub revision: i64,
     /// True if the call only saw the revision and did not create it.
-    pub behind: bool,
+    pub is_after: bool,
 }
 
 /// What created a revision.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cause {
     /// No cause has been found.
-    Nobody,
+    Unknown,
     /// The call with this index in the history.
     Call(usize),
     /// A lease expiry.
@@ -52,7 +52,7 @@ impl Places {
     pub fn cause(&self, revision: i64) -> Cause {
         let position = usize::try_from(revision - self.base - 1).ok();
         let cause = position.and_then(|position| self.causes.get(position));
-        cause.copied().unwrap_or(Cause::Nobody)
+        cause.copied().unwrap_or(Cause::Unknown)
     }
 
     fn set_cause(&mut self, revision: i64, cause: Cause) {
@@ -76,11 +76,11 @@ pub fn place(history: &History, store: &Store, report: &mut Report) -> Places {
         places: Places {
             calls: vec![None; history.operations.len()],
             base: store.base(),
-            causes: vec![Cause::Nobody; count],
+            causes: vec![Cause::Unknown; count],
         },
     };
     for number in 0..history.operations.len() {
-        placing.place_answered(number);
+        placing.place_completed(number);
     }
     placing.claim_the_rest();
     placing.places
@@ -94,7 +94,7 @@ struct Placing<'a> {
 }
 
 impl<'a> Placing<'a> {
-    fn place_answered(&mut self, number: usize) {
+    fn place_completed(&mut self, number: usize) {
         let operation = &self.history.operations[number];
         self.report.counts.operations += 1;
         let (header, reply) = match &operation.outcome {
@@ -105,13 +105,13 @@ impl<'a> Placing<'a> {
         if header.revision < self.store.base() {
             return;
         }
-        let behind = Position { revision: header.revision, behind: true };
+        let after = Position { revision: header.revision, is_after: true };
         match &operation.call {
             Call::KeepAlive(_) | Call::TimeToLive(_) => {}
-            Call::Grant(_) | Call::Compact(_) => self.places.calls[number] = Some(behind),
+            Call::Grant(_) | Call::Compact(_) => self.places.calls[number] = Some(after),
             call if may_write(call) => self.place_write(number, header, reply),
             _ => {
-                self.places.calls[number] = Some(behind);
+                self.places.calls[number] = Some(after);
                 self.compare(number, header.revision, reply);
             }
         }
@@ -125,30 +125,32 @@ impl<'a> Placing<'a> {
         let changes = self.store.changes(revision);
         let made = evaluate(call, self.store, revision - 1);
         let made = made.filter(|made| !made.changes.is_empty() && Some(&*made.changes) == changes);
-        let nothing = evaluate(call, self.store, revision)
+        let no_op = evaluate(call, self.store, revision)
             .filter(|found| found.changes.is_empty() && revision <= self.store.last());
-        let says = |result: &evaluate::Result| {
+        let matches_reply = |result: &evaluate::Result| {
             result.reply.as_ref().is_ok_and(|expected| same_reply(expected, reply))
         };
-        match (made, nothing) {
-            (Some(made), nothing) if says(&made) || !nothing.as_ref().is_some_and(says) => {
+        match (made, no_op) {
+            (Some(made), no_op)
+                if matches_reply(&made) || !no_op.as_ref().is_some_and(matches_reply) =>
+            {
                 self.claim(number, revision);
                 self.compare(number, revision - 1, reply);
             }
             (_, Some(_)) => {
-                self.places.calls[number] = Some(Position { revision, behind: true });
+                self.places.calls[number] = Some(Position { revision, is_after: true });
                 self.compare(number, revision, reply);
             }
             _ => self.report.add(Kind::LostWrite, || {
-                let there = changes.map_or("nothing".to_owned(), describe);
-                let what = show(number, &self.history.operations[number]);
-                format!("{what} was acknowledged, but there is {there}")
+                let actual = changes.map_or("nothing".to_owned(), describe);
+                let description = show(number, &self.history.operations[number]);
+                format!("{description} was acknowledged, but there is {actual}")
             }),
         }
     }
 
     fn claim(&mut self, number: usize, revision: i64) {
-        self.places.calls[number] = Some(Position { revision, behind: false });
+        self.places.calls[number] = Some(Position { revision, is_after: false });
         if let Cause::Call(other) = self.places.cause(revision) {
             let operations = &self.history.operations;
             self.report.add(Kind::AppliedTwice, || {
@@ -168,7 +170,7 @@ impl<'a> Placing<'a> {
     fn compare(&mut self, number: usize, at: i64, reply: &Reply) {
         let operation = &self.history.operations[number];
         let Some(expected) = evaluate(&operation.call, self.store, at) else { return };
-        self.report.counts.answers += 1;
+        self.report.counts.responses += 1;
         let good = match &expected.reply {
             Ok(expected) => same_reply(expected, reply),
             Err(_) => false,
@@ -193,7 +195,7 @@ impl<'a> Placing<'a> {
         let values = self.calls_by_value();
         let mut others = self.unknown_without_value();
         for revision in self.store.base() + 1..=self.store.last() {
-            if self.places.cause(revision) != Cause::Nobody {
+            if self.places.cause(revision) != Cause::Unknown {
                 continue;
             }
             let changes = self.store.changes(revision).expect("a revision of the log");
@@ -215,20 +217,23 @@ impl<'a> Placing<'a> {
 
     fn claim_by_value(&mut self, number: usize, revision: i64, changes: &[Change]) {
         let operation = &self.history.operations[number];
-        let what = || show(number, operation);
+        let description = || show(number, operation);
         match &operation.outcome {
             Outcome::Refused { .. } => self.report.add(Kind::RefusedButApplied, || {
-                format!("revision {revision} is {}, which was refused", what())
+                format!("revision {revision} is {}, which was refused", description())
             }),
-            _ if self.places.calls[number].is_some_and(|place| !place.behind) => {
+            _ if self.places.calls[number].is_some_and(|place| !place.is_after) => {
                 let before = self.places.calls[number].map_or(0, |place| place.revision);
                 self.report.add(Kind::AppliedTwice, || {
-                    format!("at revisions {before} and {revision}: {}", what())
+                    format!("at revisions {before} and {revision}: {}", description())
                 });
             }
             Outcome::Done { header, .. } => self.report.add(Kind::LostWrite, || {
                 let acknowledged = header.revision;
-                format!("{} was acknowledged at {acknowledged}, but is at {revision}", what())
+                format!(
+                    "{} was acknowledged at {acknowledged}, but is at {revision}",
+                    description()
+                )
             }),
             Outcome::Unknown => {
                 let made = evaluate(&operation.call, self.store, revision - 1);
@@ -237,7 +242,7 @@ impl<'a> Placing<'a> {
                 } else {
                     self.report.add(Kind::UnclaimedRevision, || {
                         let found = describe(changes);
-                        format!("revision {revision} is {found}, not all of {}", what())
+                        format!("revision {revision} is {found}, not all of {}", description())
                     });
                 }
                 self.claim(number, revision);
@@ -247,7 +252,7 @@ impl<'a> Placing<'a> {
 
     /// Attributes a revision without a new value: deletes, and puts with `ignore_value`.
     fn claim_by_effect(&mut self, others: &mut Vec<usize>, revision: i64, changes: &[Change]) {
-        let lease = self.ended_lease(revision, changes);
+        let lease = self.expired_lease(revision, changes);
         let found = others.iter().position(|&number| {
             let call = &self.history.operations[number].call;
             touches(call, &changes[0].key)
@@ -269,7 +274,7 @@ impl<'a> Placing<'a> {
     }
 
     /// The lease whose keys are exactly the ones that this revision deletes, in order.
-    fn ended_lease(&self, revision: i64, changes: &[Change]) -> Option<LeaseId> {
+    fn expired_lease(&self, revision: i64, changes: &[Change]) -> Option<LeaseId> {
         let id = self.lease_of(revision, changes)?;
         let keys = self.store.attached(id, revision - 1).map(|kv| &kv.key);
         keys.eq(changes.iter().map(|change| &change.key)).then_some(id)

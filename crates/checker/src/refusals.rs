@@ -17,7 +17,7 @@ struct Compaction {
 /// The compactions of a history, indexed for binary search by time.
 pub struct Compactions {
     /// Sorted by start time, with the highest revision requested so far.
-    asked: Vec<(Time, i64)>,
+    requested: Vec<(Time, i64)>,
     /// Sorted by end time, with the highest revision acknowledged so far.
     done: Vec<(Time, i64)>,
 }
@@ -39,13 +39,16 @@ impl Compactions {
                 all.push(Compaction { begin, end, revision: request.revision });
             }
         }
-        let asked = rising(all.iter().map(|one| (one.begin, one.revision)).collect());
-        Self { asked, done: rising(all.iter().map(|one| (one.end, one.revision)).collect()) }
+        let requested = running_max(all.iter().map(|one| (one.begin, one.revision)).collect());
+        Self {
+            requested,
+            done: running_max(all.iter().map(|one| (one.end, one.revision)).collect()),
+        }
     }
 
     /// The highest revision that may have been compacted at this time.
     pub fn possible(&self, at: Time) -> i64 {
-        newest(&self.asked, at)
+        newest(&self.requested, at)
     }
 
     /// The highest revision that was certainly compacted at this time.
@@ -54,7 +57,7 @@ impl Compactions {
     }
 }
 
-fn rising(mut list: Vec<(Time, i64)>) -> Vec<(Time, i64)> {
+fn running_max(mut list: Vec<(Time, i64)>) -> Vec<(Time, i64)> {
     list.sort_unstable();
     let mut highest = 0;
     for (_, revision) in &mut list {
@@ -93,9 +96,11 @@ pub fn check(history: &History, compactions: &Compactions, floors: &Floors, repo
                 // Transactions are skipped, because only the branch taken counts.
                 let reads = matches!(operation.call, Call::Range(_));
                 if reads && operation.call.is_linearizable() && lowest < compacted {
-                    report.add(Kind::ReadBehindCompaction, || {
-                        let what = show(number, operation);
-                        format!("{what} was answered, though {compacted} was compacted before")
+                    report.add(Kind::ReadOfCompacted, || {
+                        let description = show(number, operation);
+                        format!(
+                            "{description} was answered, though {compacted} was compacted before"
+                        )
                     });
                 }
             }

@@ -33,7 +33,7 @@ pub enum Kind {
     /// A call was rejected without justification.
     WrongRefusal,
     /// A read of a compacted revision succeeded.
-    ReadBehindCompaction,
+    ReadOfCompacted,
     /// A member's final state differs from the history.
     FinalDiffers,
     /// Members return different hashes for the same revisions.
@@ -52,7 +52,7 @@ pub enum Kind {
     WatchWrongPrevious,
     /// An event that the watch did not request: outside the range, filtered out, or before the
     /// start revision.
-    WatchUnasked,
+    WatchUnrequested,
     /// The events of one revision arrived in two responses.
     WatchSplit,
     /// A progress notification was ahead of the events or went backwards.
@@ -60,9 +60,9 @@ pub enum Kind {
     /// A watch was cancelled without justification.
     WatchWrongCancel,
     /// A watch that was still open at the end is missing an event.
-    WatchBehind,
+    WatchIncomplete,
     /// A lease expired before its TTL.
-    LeaseEndedEarly,
+    LeaseExpiredEarly,
     /// A lease's keys were not all deleted together, or not in order.
     LeasePartial,
     /// A live lease was reported as not found.
@@ -72,7 +72,7 @@ pub enum Kind {
     /// A lease's TTL was less than granted, or was shortened.
     LeaseTtl,
     /// A lease that was not renewed never expired.
-    LeaseNeverEnded,
+    LeaseNeverExpired,
 }
 
 impl Kind {
@@ -83,21 +83,21 @@ impl Kind {
             Self::LostWrite | Self::FinalDiffers => "G1",
             Self::OutOfOrder | Self::FromTheFuture | Self::RefusedButApplied => "G2",
             Self::AppliedTwice | Self::UnclaimedRevision | Self::WrongReply => "G3",
-            Self::WrongRefusal | Self::ReadBehindCompaction => "G4",
+            Self::WrongRefusal | Self::ReadOfCompacted => "G4",
             Self::SplitRevision | Self::UnseenRevision | Self::WentBack | Self::HashesDiffer => {
                 "G5"
             }
             Self::WatchDisorder => "W1",
             Self::WatchDuplicate => "W2",
-            Self::WatchGap | Self::WatchBehind => "W3",
+            Self::WatchGap | Self::WatchIncomplete => "W3",
             Self::WatchSplit => "W4",
             Self::WatchWrongCancel => "W5",
             Self::WatchProgress => "W6",
             Self::WatchPhantom
             | Self::WatchWrongEvent
             | Self::WatchWrongPrevious
-            | Self::WatchUnasked => "W7",
-            Self::LeaseEndedEarly | Self::LeasePartial | Self::LeaseNeverEnded => "L1",
+            | Self::WatchUnrequested => "W7",
+            Self::LeaseExpiredEarly | Self::LeasePartial | Self::LeaseNeverExpired => "L1",
             Self::LeaseTtl => "L2",
             Self::LeaseLost | Self::LeaseDeadUsed => "L3",
         }
@@ -125,7 +125,7 @@ pub struct Counts {
     /// All calls.
     pub operations: u64,
     /// Calls whose response was compared with the model.
-    pub answers: u64,
+    pub responses: u64,
     /// Rejected calls.
     pub refused: u64,
     /// Calls with an unknown outcome.
@@ -159,7 +159,7 @@ impl Counts {
 impl std::ops::AddAssign for Counts {
     fn add_assign(&mut self, other: Self) {
         self.operations += other.operations;
-        self.answers += other.answers;
+        self.responses += other.responses;
         self.refused += other.refused;
         self.unknown += other.unknown;
         self.unknown_applied += other.unknown_applied;
@@ -181,7 +181,7 @@ impl fmt::Display for Counts {
              revisions ({} by leases that ended), {} watches with {} events and {} bookmarks, {} \
              renewals, {} hashes",
             self.operations,
-            self.answers,
+            self.responses,
             self.refused,
             self.unknown,
             self.unknown_applied,

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn every_revision_is_there() {
+    fn every_revision_stays_readable() {
         let mut store = Store::new(5, &[kv("a", 3, 0)]);
         store.push(vec![put("b", 6, 9), put("c", 6, 9)]);
         store.push(vec![Change { key: "a".into(), kv: None }]);

@@ -9,7 +9,7 @@ use crate::store::Store;
 #[derive(Clone, Debug)]
 pub struct Times {
     base: i64,
-    births: Vec<Time>,
+    earliest: Vec<Time>,
     seen: Vec<Time>,
 }
 
@@ -20,7 +20,7 @@ impl Times {
         let count = (store.last() - store.base()) as usize;
         let mut times = Self {
             base: store.base(),
-            births: Vec::with_capacity(count),
+            earliest: Vec::with_capacity(count),
             seen: vec![Time::NEVER; count],
         };
         let mut latest = Time::ZERO;
@@ -28,17 +28,17 @@ impl Times {
             if let Cause::Call(number) = cause {
                 latest = latest.max(history.operations[number].begin);
             }
-            times.births.push(latest);
+            times.earliest.push(latest);
         }
         for operation in &history.operations {
             if let Some(header) = operation.header() {
                 times.see(header.revision, operation.end());
             }
         }
-        for answer in history.watches.iter().flat_map(|watch| &watch.responses) {
-            times.see(answer.revision, answer.at);
-            for kv in answer.events.iter().filter_map(|event| event.kv.as_ref()) {
-                times.see(kv.mod_revision, answer.at);
+        for response in history.watches.iter().flat_map(|watch| &watch.responses) {
+            times.see(response.revision, response.at);
+            for kv in response.events.iter().filter_map(|event| event.kv.as_ref()) {
+                times.see(kv.mod_revision, response.at);
             }
         }
         for position in (1..count).rev() {
@@ -48,7 +48,7 @@ impl Times {
     }
 
     fn position(&self, revision: i64) -> Option<usize> {
-        usize::try_from(revision - self.base - 1).ok().filter(|&at| at < self.births.len())
+        usize::try_from(revision - self.base - 1).ok().filter(|&at| at < self.earliest.len())
     }
 
     fn see(&mut self, revision: i64, at: Time) {
@@ -58,8 +58,8 @@ impl Times {
     }
 
     /// The earliest time at which the revision can have existed.
-    pub fn birth(&self, revision: i64) -> Time {
-        self.position(revision).map_or(Time::ZERO, |position| self.births[position])
+    pub fn not_before(&self, revision: i64) -> Time {
+        self.position(revision).map_or(Time::ZERO, |position| self.earliest[position])
     }
 
     /// The time by which the revision certainly existed.

@@ -1,6 +1,6 @@
 //! Compares each watch's events, one by one, with those that the model store expects.
 
-use crate::history::{History, Time, Watch, WatchAnswer, show};
+use crate::history::{History, RecordedResponse, Time, Watch, show};
 use crate::log::{describe_change, describe_kv};
 use crate::refusals::Compactions;
 use crate::report::{Kind, Report};
@@ -15,7 +15,7 @@ type Place = (i64, usize);
 
 /// Checks all watches.
 pub fn check(history: &History, store: &Store, compactions: &Compactions, report: &mut Report) {
-    let mut ends: Vec<End> = Vec::with_capacity(history.watches.len());
+    let mut ends: Vec<WatchEnd> = Vec::with_capacity(history.watches.len());
     let settled = history.settled.unwrap_or(store.last());
     for (number, watch) in history.watches.iter().enumerate() {
         report.counts.watches += 1;
@@ -30,7 +30,7 @@ pub fn check(history: &History, store: &Store, compactions: &Compactions, report
 }
 
 /// The position at which a watch stopped.
-struct End {
+struct WatchEnd {
     next: Place,
     canceled: bool,
 }
@@ -46,7 +46,7 @@ struct Reader<'a> {
     /// All earlier events were received or reported as missing.
     next: Place,
     /// Skipped events, which may still arrive out of order.
-    left_out: BTreeSet<Place>,
+    missed: BTreeSet<Place>,
     /// The revision of the last event in a non-fragment response.
     complete: Option<i64>,
     bookmark: i64,
@@ -76,7 +76,7 @@ impl<'a> Reader<'a> {
             range: KeyRange::parse(request.key.clone(), request.range_end.clone()),
             start,
             next: (start, 0),
-            left_out: BTreeSet::new(),
+            missed: BTreeSet::new(),
             complete: None,
             bookmark: 0,
             canceled: false,
@@ -100,7 +100,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Checks that no event is missing between a watch and the one it resumes.
-    fn check_join(&mut self, before: &End) {
+    fn check_join(&mut self, before: &WatchEnd) {
         if before.canceled || self.start == i64::MAX {
             return;
         }
@@ -111,46 +111,46 @@ impl<'a> Reader<'a> {
     }
 
     fn read_all(&mut self, settled: i64) {
-        for answer in &self.watch.responses {
+        for response in &self.watch.responses {
             if self.canceled {
                 self.add(Kind::WatchPhantom, "a response behind the end");
             }
-            self.read(answer);
+            self.read(response);
         }
         let last = (settled + 1, 0);
         if self.watch.live && !self.canceled && self.start != i64::MAX {
             let missing = self.wanted(self.next, last).next();
             if let Some(place) = missing {
-                let at = self.watch.responses.last().map(|answer| answer.at);
+                let at = self.watch.responses.last().map(|response| response.at);
                 let detail = format!("{place:?} never came; the last response was at {at:?}");
-                self.add(Kind::WatchBehind, &detail);
+                self.add(Kind::WatchIncomplete, &detail);
             }
         }
     }
 
-    fn end(self) -> End {
-        End { next: self.next, canceled: self.canceled }
+    fn end(self) -> WatchEnd {
+        WatchEnd { next: self.next, canceled: self.canceled }
     }
 
-    fn read(&mut self, answer: &WatchAnswer) {
-        self.now = answer.at;
-        for event in &answer.events {
+    fn read(&mut self, response: &RecordedResponse) {
+        self.now = response.at;
+        for event in &response.events {
             self.report.counts.events += 1;
             self.read_event(event);
         }
-        let last = answer.events.last().and_then(|event| event.kv.as_ref());
-        if let (Some(kv), false) = (last, answer.fragment) {
+        let last = response.events.last().and_then(|event| event.kv.as_ref());
+        if let (Some(kv), false) = (last, response.fragment) {
             self.complete = Some(kv.mod_revision);
-            if answer.revision < kv.mod_revision {
-                let detail = format!("header {} with event {}", answer.revision, kv.mod_revision);
+            if response.revision < kv.mod_revision {
+                let detail = format!("header {} with event {}", response.revision, kv.mod_revision);
                 self.add(Kind::WatchProgress, &detail);
             }
         }
-        if answer.canceled {
+        if response.canceled {
             self.canceled = true;
-            self.check_cancel(answer);
-        } else if answer.is_progress() {
-            self.check_progress(answer);
+            self.check_cancel(response);
+        } else if response.is_progress() {
+            self.check_progress(response);
         }
     }
 
@@ -167,9 +167,9 @@ impl<'a> Reader<'a> {
         let (place, change) = ((revision, sub), &changes[sub]);
         self.check_content(event, revision, change);
         if revision < self.start || !self.wants(change) {
-            self.add(Kind::WatchUnasked, &format!("{} at {revision}", describe_change(change)));
+            self.add(Kind::WatchUnrequested, &format!("{} at {revision}", describe_change(change)));
         } else if place < self.next {
-            let late = self.left_out.remove(&place);
+            let late = self.missed.remove(&place);
             let kind = if late { Kind::WatchDisorder } else { Kind::WatchDuplicate };
             self.add(kind, &format!("{place:?} comes when {:?} is next", self.next));
         } else {
@@ -184,7 +184,7 @@ impl<'a> Reader<'a> {
                     &format!("{count} from {first:?} on left out before {place:?}"),
                 );
             }
-            self.left_out.extend(skipped);
+            self.missed.extend(skipped);
             self.next = (revision, sub + 1);
         }
     }
@@ -213,13 +213,13 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn check_progress(&mut self, answer: &WatchAnswer) {
+    fn check_progress(&mut self, response: &RecordedResponse) {
         self.report.counts.bookmarks += 1;
-        let revision = answer.revision;
-        let behind = (revision + 1, 0);
-        let missing = self.wanted(self.next, behind).next();
+        let revision = response.revision;
+        let after = (revision + 1, 0);
+        let missing = self.wanted(self.next, after).next();
         if let Some(place) = missing {
-            let detail = format!("says {revision} at {}, but {place:?} has not come", answer.at);
+            let detail = format!("says {revision} at {}, but {place:?} has not come", response.at);
             self.add(Kind::WatchProgress, &detail);
         }
         if revision < self.bookmark {
@@ -228,25 +228,26 @@ impl<'a> Reader<'a> {
         }
         self.bookmark = self.bookmark.max(revision);
         if missing.is_none() {
-            self.next = self.next.max(behind);
+            self.next = self.next.max(after);
         }
     }
 
     /// Checks that a cancellation is explicit: the next revision is compacted, or a reason is
     /// given.
-    fn check_cancel(&mut self, answer: &WatchAnswer) {
-        let compacted = answer.compact_revision;
+    fn check_cancel(&mut self, response: &RecordedResponse) {
+        let compacted = response.compact_revision;
         if compacted == 0 {
-            if answer.reason.is_empty() {
+            if response.reason.is_empty() {
                 self.add(Kind::WatchWrongCancel, "cancelled without a reason");
             }
             return;
         }
-        let possible = self.compactions.possible(answer.at);
+        let possible = self.compactions.possible(response.at);
         if compacted > possible || self.next.0 >= compacted {
             let next = self.next.0;
             let detail = format!(
-                "cancelled as compacted at {compacted}; {next} comes next, {possible} can be compacted"
+                "cancelled as compacted at {compacted}; {next} comes next, {possible} can be \
+                 compacted"
             );
             self.add(Kind::WatchWrongCancel, &detail);
         }

@@ -7,7 +7,7 @@ mod support;
 use checker::{Call, Kind, Member, Outcome, Reply, Time};
 use proto::etcdserverpb::PutResponse;
 use std::time::{Duration, Instant};
-use support::{Tape, all};
+use support::{Recorder, all_keys};
 
 /// A deterministic random number generator.
 struct Random(u64);
@@ -21,27 +21,27 @@ impl Random {
 }
 
 /// A history of calls that take effect sequentially but overlap in time.
-fn history(seed: u64, calls: u64) -> Tape {
+fn history(seed: u64, calls: u64) -> Recorder {
     let mut random = Random(seed);
-    let mut tape = Tape::new();
+    let mut recorder = Recorder::new();
     for number in 0..calls {
         let effect = Time::millis(1000 + number);
         let key = format!("k{}", random.below(50));
         let value = format!("v{number}");
         let call = match random.below(10) {
             0..5 => {
-                tape.put(&key, &value);
-                tape.history.operations.len() - 1
+                recorder.put(&key, &value);
+                recorder.history.operations.len() - 1
             }
-            5 => tape.delete(&key),
+            5 => recorder.delete(&key),
             6 => {
                 // The response is lost.
-                tape.apply_put(&key, &value, 0);
-                tape.record(0, Tape::put_call(&key, &value), Outcome::Unknown)
+                recorder.apply_put(&key, &value, 0);
+                recorder.record(0, Recorder::put_call(&key, &value), Outcome::Unknown)
             }
-            _ => tape.read(&key),
+            _ => recorder.read(&key),
         };
-        let operation = &mut tape.history.operations[call];
+        let operation = &mut recorder.history.operations[call];
         operation.client = (number % 50) as u32;
         operation.member = Member((number % 3) as u32);
         operation.begin = Time(effect.0 - Duration::from_millis(random.below(20)));
@@ -49,26 +49,26 @@ fn history(seed: u64, calls: u64) -> Tape {
             *end = effect.after(Duration::from_millis(random.below(20)));
         }
     }
-    tape.now = Time::millis(2000 + calls);
+    recorder.now = Time::millis(2000 + calls);
     for member in 0..3 {
-        tape.watch(member, all());
+        recorder.watch(member, all_keys());
     }
     // A member's headers may be out of order here, because no real process produced them.
-    tape
+    recorder
 }
 
 /// The kinds of violation found, except per-member ordering, which these histories do not keep.
-fn faults(tape: &Tape) -> Vec<Kind> {
-    let report = tape.check();
+fn violations(recorder: &Recorder) -> Vec<Kind> {
+    let report = recorder.check();
     report.found.keys().copied().filter(|kind| *kind != Kind::WentBack).collect()
 }
 
 #[test]
-fn long_histories() {
+fn long_correct_history_is_clean() {
     let calls = std::env::var("CHECKER_CALLS").map_or(5_000, |text| text.parse().unwrap());
-    let tape = history(1, calls);
+    let recorder = history(1, calls);
     let start = Instant::now();
-    let report = tape.check();
+    let report = recorder.check();
     let took = start.elapsed();
     assert!(report.is_clean(), "{report}");
     println!("{} in {took:.2?}", report.counts);
@@ -76,22 +76,22 @@ fn long_histories() {
 }
 
 #[test]
-fn any_wrong_answer_is_found() {
+fn any_wrong_response_is_detected() {
     for seed in 0..100 {
         let mut random = Random(seed * 77 + 5);
-        let mut tape = history(seed, 300);
-        assert_eq!(faults(&tape), []);
-        let answered = |tape: &Tape, call: usize| {
-            matches!(tape.history.operations[call].outcome, Outcome::Done { .. })
+        let mut recorder = history(seed, 300);
+        assert_eq!(violations(&recorder), []);
+        let succeeded = |recorder: &Recorder, call: usize| {
+            matches!(recorder.history.operations[call].outcome, Outcome::Done { .. })
         };
         let call = loop {
             let call = random.below(300) as usize;
-            if answered(&tape, call) {
+            if succeeded(&recorder, call) {
                 break call;
             }
         };
-        let is_put = matches!(tape.history.operations[call].call, Call::Put(_));
-        let Outcome::Done { reply, .. } = tape.outcome(call) else { unreachable!() };
+        let is_put = matches!(recorder.history.operations[call].call, Call::Put(_));
+        let Outcome::Done { reply, .. } = recorder.outcome(call) else { unreachable!() };
         match reply {
             // A `prev_kv` that was not requested.
             Reply::Put(reply) => {
@@ -102,11 +102,11 @@ fn any_wrong_answer_is_found() {
             Reply::Range(reply) => reply.count += 1,
             _ => unreachable!(),
         }
-        assert_ne!(faults(&tape), [], "seed {seed}");
+        assert_ne!(violations(&recorder), [], "seed {seed}");
         // The correct response with the header of another revision.
-        let mut tape = history(seed, 300);
-        let Outcome::Done { header: moved, .. } = tape.outcome(call) else { unreachable!() };
+        let mut recorder = history(seed, 300);
+        let Outcome::Done { header: moved, .. } = recorder.outcome(call) else { unreachable!() };
         moved.revision += if moved.revision > 50 { -50 } else { 50 };
-        assert_ne!(faults(&tape), [], "seed {seed}, put {is_put}");
+        assert_ne!(violations(&recorder), [], "seed {seed}, put {is_put}");
     }
 }

@@ -3,7 +3,7 @@
 use std::num::NonZero;
 use std::str::FromStr;
 
-use sim::Part;
+use sim::Scenario;
 
 /// The usage text.
 pub const USAGE: &str = "usage: sim --seed N [--page FILE] [--minimize [RUNS]] [--plant BUG]
@@ -19,7 +19,7 @@ const HUNT_SECONDS: u64 = 90;
 /// The parsed command line.
 pub struct Arguments {
     /// The first seed, and the subset of its faults and clients to run.
-    pub part: Part,
+    pub scenario: Scenario,
     /// The number of seeds.
     pub seeds: u64,
     /// The number of seeds to run in parallel.
@@ -46,7 +46,7 @@ impl Arguments {
         let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
         let (mut seed, mut seeds, mut jobs, mut seconds) = (None, None, cores, HUNT_SECONDS);
         let (mut plant, mut hunt, mut minimize, mut page) = (None, None, None, None);
-        let mut of_part = Vec::new();
+        let mut scenario_options = Vec::new();
         let mut arguments = arguments.peekable();
         while let Some(name) = arguments.next() {
             if name == "--minimize" {
@@ -63,11 +63,11 @@ impl Arguments {
                 "--page" => page = Some(value),
                 "--plant" => plant = Some(value),
                 "--hunt" => hunt = Some(value),
-                _ => of_part.push((name, value)),
+                _ => scenario_options.push((name, value)),
             }
         }
         let is_one_run = seeds.is_none() && hunt.is_none();
-        if !is_one_run && (page.is_some() || minimize.is_some() || !of_part.is_empty()) {
+        if !is_one_run && (page.is_some() || minimize.is_some() || !scenario_options.is_empty()) {
             return Err("--page, --minimize and parts are for one seed".to_owned());
         }
         if hunt.is_some() && (seeds.is_some() || plant.is_some()) {
@@ -76,10 +76,15 @@ impl Arguments {
         let seed: u64 = seed.or(hunt.as_ref().map(|_| 0)).ok_or("--seed is missing")?;
         let seeds = seeds.unwrap_or(1);
         seed.checked_add(seeds).ok_or("there are no such seeds")?;
-        let part = of_part.into_iter().try_fold(Part::all(seed), |part, (name, value)| {
-            part.with(&name, &value).ok_or_else(|| format!("{name} {value} says nothing here"))
-        })?;
-        Ok(Self { part, seeds, jobs, minimize, page, plant, hunt, seconds })
+        let scenario = scenario_options.into_iter().try_fold(
+            Scenario::all(seed),
+            |scenario, (name, value)| {
+                scenario
+                    .with(&name, &value)
+                    .ok_or_else(|| format!("{name} {value} says nothing here"))
+            },
+        )?;
+        Ok(Self { scenario, seeds, jobs, minimize, page, plant, hunt, seconds })
     }
 }
 

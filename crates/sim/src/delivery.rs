@@ -37,7 +37,7 @@ impl Sim {
     }
 
     /// Notifies a process of the delivery status of something it sent.
-    pub(crate) fn report(&self, owner: Owner, incoming: Incoming) {
+    pub(crate) fn notify(&self, owner: Owner, incoming: Incoming) {
         if let Some(node) = self.node_of(owner) {
             node.receive(incoming);
         }
@@ -51,16 +51,16 @@ impl Sim {
 
     /// Delivers a raft message.
     pub(crate) fn deliver(&self, from: Owner, to: usize, message: Message) {
-        self.kernel.count([10 + to as u64, message.index, message.term]);
+        self.kernel.hash_numbers([10 + to as u64, message.index, message.term]);
         let id = MemberId(message.to);
         if let Owner::Process(number, _) = from {
-            self.wire.learn(to, MemberId(message.from), number);
+            self.net.learn(to, MemberId(message.from), number);
         }
         match self.node(to) {
             Some(node) => node.receive(Incoming::Message(Box::new(message))),
             None => {
-                let wait = self.wire.latency();
-                self.kernel.after(wait, move |sim| sim.report(from, Incoming::Unreachable(id)));
+                let wait = self.net.latency();
+                self.kernel.after(wait, move |sim| sim.notify(from, Incoming::Unreachable(id)));
             }
         }
     }
@@ -89,7 +89,7 @@ impl Sim {
             let snapshots = Snapshots::new(disk, Arc::new(machine.clock.clone()), dir);
             receive(&snapshots, Index(index), &content[..kept], is_whole)
         };
-        self.kernel.note(
+        self.kernel.trace(
             &machine.name(),
             format_args!("is sent a snapshot at {index}, {kept} of {} bytes", content.len()),
         );
@@ -106,21 +106,21 @@ impl Sim {
     /// Makes a snapshot's sender wait for the receiver's disk, as long as the receiving process is
     /// alive.
     fn store_snapshot(&self, transfer: Transfer) {
-        let (now, lives) = (self.kernel.now(), self.node_of(transfer.receiver).is_some());
-        if lives && now < transfer.done {
+        let (now, is_alive) = (self.kernel.now(), self.node_of(transfer.receiver).is_some());
+        if is_alive && now < transfer.done {
             let next = transfer.done.min(now + RESET_MAX);
             return self.kernel.at(next, move |sim| sim.store_snapshot(transfer));
         }
         let Transfer { from, receiver, to, message, .. } = transfer;
-        let sent = Incoming::SnapshotSent { to, arrived: lives && message.is_some() };
+        let sent = Incoming::SnapshotSent { to, arrived: is_alive && message.is_some() };
         if let Some(message) = message {
-            self.report(receiver, Incoming::Snapshot(message));
+            self.notify(receiver, Incoming::Snapshot(message));
         }
-        self.kernel.after(self.wire.latency(), move |sim| sim.report(from, sent));
+        self.kernel.after(self.net.latency(), move |sim| sim.notify(from, sent));
     }
 
     /// Delivers a peer request and sends the response back.
-    pub(crate) fn asked(
+    pub(crate) fn deliver_request(
         &self,
         from: usize,
         to: usize,
@@ -131,21 +131,21 @@ impl Sim {
         let Some(node) = machine.and_then(|machine| Some(machine.running()?.node())) else {
             return;
         };
-        if self.wire.is_cut(from, to) || self.wire.is_cut(to, from) {
+        if self.net.is_cut(from, to) || self.net.is_cut(to, from) {
             return;
         }
-        let (wire, owner) = (Arc::clone(&self.wire), self.machines[to].owner());
-        let answering = async move {
+        let (net, owner) = (Arc::clone(&self.net), self.machines[to].owner());
+        let responding = async move {
             let answer = node.answer(question).await;
-            let wait = wire.latency();
-            wire.kernel.after(wait, move |sim| {
-                if !sim.wire.is_cut(to, from) {
+            let wait = net.latency();
+            net.kernel.after(wait, move |sim| {
+                if !sim.net.is_cut(to, from) {
                     // The requester may have timed out.
                     let _ = sender.send(answer);
                 }
             });
         };
-        self.kernel.begin(owner, Box::pin(answering));
+        self.kernel.spawn(owner, Box::pin(responding));
     }
 }
 

@@ -12,43 +12,44 @@ use simenv::{Fault, Operation};
 use crate::sim::Sim;
 
 /// Maximum free space on a nearly full disk, in bytes.
-const ROOM_MAX: u64 = 200_000;
+const FREE_BYTES_MAX: u64 = 200_000;
 /// Maximum duration of read errors. They often stop before the member gives up retrying, but not
 /// always.
-const UNREAD_MAX_MILLIS: u64 = 8000;
+const UNREADABLE_MAX_MILLIS: u64 = 8000;
 /// Maximum time for which a disk stays full.
 const FULL_MAX_MILLIS: u64 = 10_000;
 
 /// Makes some syncs slow for a while.
 pub(crate) fn slow(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
-    sim.struck.slow_disks += 1;
+    sim.injected.slow_disks += 1;
     let longest = [20, 500, 5000, 60_000][rng.below(4) as usize];
     let name = sim.machines[number].name();
-    sim.kernel.note(&name, format_args!("has a disk whose syncs take up to {longest} ms"));
-    let mut own = SeededRng::new(rng.next_u64());
+    sim.kernel.trace(&name, format_args!("has a disk whose syncs take up to {longest} ms"));
+    let mut disk_rng = SeededRng::new(rng.next_u64());
     let disk = sim.machines[number].disk.clone();
     disk.set_fault(move |operation, _| {
-        let is_slow = operation == Operation::Sync && own.below(4) == 0;
-        is_slow.then(|| Fault::Slow(Duration::from_millis(own.below(longest))))
+        let is_slow = operation == Operation::Sync && disk_rng.below(4) == 0;
+        is_slow.then(|| Fault::Slow(Duration::from_millis(disk_rng.below(longest))))
     });
     sim.kernel.after(Duration::from_millis(rng.below(10_000)), move |_| disk.clear_fault());
 }
 
 /// Makes some of the member's reads fail for a while. Reads by the oracles are exempt.
 fn unreadable(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
-    sim.struck.read_errors += 1;
+    sim.injected.read_errors += 1;
     let name = sim.machines[number].name();
-    sim.kernel.note(&name, format_args!("has a disk that cannot be read well"));
-    let mut own = SeededRng::new(rng.next_u64());
+    sim.kernel.trace(&name, format_args!("has a disk that cannot be read well"));
+    let mut disk_rng = SeededRng::new(rng.next_u64());
     let disk = sim.machines[number].disk.clone();
     let spared = sim.oracles.is_reading();
     disk.set_fault(move |operation, _| {
-        let fails =
-            operation == Operation::Read && !spared.load(Ordering::Relaxed) && own.below(20) == 0;
+        let fails = operation == Operation::Read
+            && !spared.load(Ordering::Relaxed)
+            && disk_rng.below(20) == 0;
         fails.then_some(Fault::Error(ErrorKind::Other))
     });
-    let time = Duration::from_millis(rng.below(UNREAD_MAX_MILLIS));
-    sim.machines[number].unread_until = sim.kernel.now() + time;
+    let time = Duration::from_millis(rng.below(UNREADABLE_MAX_MILLIS));
+    sim.machines[number].unreadable_until = sim.kernel.now() + time;
     sim.kernel.after(time, move |_| disk.clear_fault());
 }
 
@@ -66,40 +67,40 @@ pub(crate) fn fail(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
 fn fail_once(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     let changes = rng.below(40);
     let (kind, count) = if rng.below(2) == 0 {
-        (ErrorKind::Other, &mut sim.struck.disk_errors)
+        (ErrorKind::Other, &mut sim.injected.disk_errors)
     } else {
-        (ErrorKind::StorageFull, &mut sim.struck.full_disks)
+        (ErrorKind::StorageFull, &mut sim.injected.full_disks)
     };
     *count += 1;
     let name = sim.machines[number].name();
-    let what = format_args!("has a disk that fails after {changes} changes: {kind}");
-    sim.kernel.note(&name, what);
+    let message = format_args!("has a disk that fails after {changes} changes: {kind}");
+    sim.kernel.trace(&name, message);
     sim.machines[number].disk.fail_after(changes, kind);
 }
 
 /// Limits the disk's capacity for a while, including across restarts.
 fn full(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
-    sim.struck.full_disks += 1;
+    sim.injected.full_disks += 1;
     let disk = &sim.machines[number].disk;
-    let room = rng.below(ROOM_MAX);
+    let room = rng.below(FREE_BYTES_MAX);
     disk.set_capacity(disk.used() + room);
-    sim.kernel.note(&sim.machines[number].name(), format_args!("has room for {room} bytes"));
+    sim.kernel.trace(&sim.machines[number].name(), format_args!("has room for {room} bytes"));
     let time = Duration::from_millis(rng.below(FULL_MAX_MILLIS));
     sim.kernel.after(time, move |sim| sim.machines[number].disk.set_capacity(u64::MAX));
 }
 
 /// Fails one write halfway through.
 fn half(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
-    sim.struck.half_writes += 1;
+    sim.injected.half_writes += 1;
     let mut left = rng.below(40);
     let name = sim.machines[number].name();
-    sim.kernel.note(&name, format_args!("has a disk that does half of a write after {left}"));
+    sim.kernel.trace(&name, format_args!("has a disk that does half of a write after {left}"));
     sim.machines[number].disk.set_fault(move |operation, _| {
         if operation != Operation::Write {
             return None;
         }
-        let is_it = left == 0;
+        let fails = left == 0;
         left = left.wrapping_sub(1);
-        is_it.then_some(Fault::Half(ErrorKind::Other))
+        fails.then_some(Fault::Half(ErrorKind::Other))
     });
 }

@@ -72,7 +72,7 @@ impl Executor {
     }
 
     /// Adds a task.
-    pub fn begin(&mut self, owner: Owner, task: Local) -> TaskId {
+    pub fn spawn(&mut self, owner: Owner, task: Local) -> TaskId {
         let id = self.next;
         self.next += 1;
         let flag =
@@ -107,7 +107,7 @@ impl Executor {
     }
 
     /// Drops all tasks of an owner.
-    pub fn end(&mut self, owner: Owner) {
+    pub fn cancel_all(&mut self, owner: Owner) {
         self.tasks.retain(|_, running| running.owner != owner);
     }
 }

@@ -28,25 +28,25 @@ pub struct Faults {
     /// The network is partitioned.
     pub cut: u64,
     /// The network drops, duplicates, reorders and delays messages for a while.
-    pub weather: u64,
+    pub network_faults: u64,
     /// A disk has slow syncs.
     pub slow: u64,
     /// A disk returns errors.
     pub error: u64,
     /// A member is defragmented, or leadership is transferred.
-    pub upkeep: u64,
+    pub maintenance: u64,
     /// The current leader is killed or muted.
     pub leader: u64,
     /// The membership changes.
     pub members: u64,
     /// The cluster is downgraded or upgraded.
-    pub level: u64,
+    pub version: u64,
     /// The wall clock jumps.
     pub jump: u64,
     /// A member loses its data, at most once per run, and restarts with its old id.
     pub wipe: u64,
     /// A file is corrupted, always on the same member.
-    pub injure: u64,
+    pub corrupt: u64,
     /// Probability that a snapshot transfer is interrupted, in parts per million.
     pub interrupt: u64,
     /// Whether clocks drift.
@@ -59,7 +59,7 @@ pub struct Faults {
 
 /// Counters of injected faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Struck {
+pub struct FaultCounts {
     /// Power cuts of all machines at once.
     pub power_all: u64,
     /// Process and thread pauses.
@@ -67,7 +67,7 @@ pub struct Struck {
     /// Partitions. A one-way cut and a full partition each count as one.
     pub cuts: u64,
     /// Periods of message loss, duplication, reordering and delay.
-    pub weathers: u64,
+    pub bad_networks: u64,
     /// Disks that were made slow for a while.
     pub slow_disks: u64,
     /// Disks on which one change was made to fail.
@@ -83,25 +83,25 @@ pub struct Struck {
     /// Requested leadership transfers.
     pub moves: u64,
     /// Leaders killed in quick succession.
-    pub falls: u64,
+    pub leader_kills: u64,
     /// Leaders whose outgoing links were cut while responses to them were in flight.
-    pub unheard: u64,
+    pub muted_leaders: u64,
     /// Requested membership changes.
     pub changes: u64,
     /// Requested downgrades.
     pub downgrades: u64,
     /// Restarts of a member at another version.
-    pub levels: u64,
+    pub version_changes: u64,
     /// Jumps of a wall clock while its process ran.
     pub jumps: u64,
     /// Member starts with a drifting clock.
     pub drifts: u64,
     /// Times that a majority was restored while the other members stayed broken.
-    pub majorities: u64,
+    pub majority_recoveries: u64,
     /// Members that lost their data.
     pub wipes: u64,
     /// Corrupted files.
-    pub injuries: u64,
+    pub corruptions: u64,
 }
 
 impl Faults {
@@ -114,17 +114,17 @@ impl Faults {
         kill_in_start: 0,
         stall: 0,
         cut: 0,
-        weather: 0,
+        network_faults: 0,
         slow: 0,
         error: 0,
-        upkeep: 0,
+        maintenance: 0,
         leader: 0,
         members: 0,
-        level: 0,
+        version: 0,
         stop: 0,
         jump: 0,
         wipe: 0,
-        injure: 0,
+        corrupt: 0,
         interrupt: 0,
         drift: false,
         wall: false,
@@ -134,7 +134,7 @@ impl Faults {
     /// Random weights. Each seed enables only a subset of the kinds.
     #[must_use]
     pub fn of(rng: &mut SeededRng) -> Self {
-        let mut weight = |most: u64| if rng.below(3) == 0 { 0 } else { rng.below(most) };
+        let mut weight = |limit: u64| if rng.below(3) == 0 { 0 } else { rng.below(limit) };
         Self {
             kill: weight(10),
             power: weight(10),
@@ -142,10 +142,10 @@ impl Faults {
             kill_in_start: weight(10),
             stall: weight(6),
             cut: weight(10),
-            weather: weight(10),
+            network_faults: weight(10),
             slow: weight(4),
             error: weight(4),
-            upkeep: weight(8),
+            maintenance: weight(8),
             leader: weight(8),
             members: weight(8),
             stop: weight(6),
@@ -156,36 +156,36 @@ impl Faults {
             wall: weight(2) == 1,
             pause: Duration::from_millis(500 + weight(8_000)),
             wipe: weight(10),
-            level: weight(12),
-            injure: 0,
+            version: weight(12),
+            corrupt: 0,
         }
     }
 
     /// The network faults that apply outside the periods of bad network.
-    pub(crate) const fn fair_weather(&self) -> Weather {
-        Weather { interrupt: self.interrupt, ..Weather::FAIR }
+    pub(crate) const fn baseline_network(&self) -> Weather {
+        Weather { interrupt: self.interrupt, ..Weather::NONE }
     }
 
     /// Chooses a kind of fault by weight.
-    fn choose(&self, rng: &mut SeededRng) -> Option<Kind> {
+    fn choose(&self, rng: &mut SeededRng) -> Option<FaultKind> {
         let all = [
-            (self.kill, Kind::Kill),
-            (self.power, Kind::Power),
-            (self.power_all, Kind::PowerAll),
-            (self.kill_in_start, Kind::KillInStart),
-            (self.stall, Kind::Stall),
-            (self.cut, Kind::Cut),
-            (self.weather, Kind::Weather),
-            (self.slow, Kind::Slow),
-            (self.error, Kind::Error),
-            (self.upkeep, Kind::Upkeep),
-            (self.leader, Kind::Leader),
-            (self.members, Kind::Members),
-            (self.level, Kind::Level),
-            (self.stop, Kind::Stop),
-            (self.jump, Kind::Jump),
-            (self.wipe, Kind::Wipe),
-            (self.injure, Kind::Injure),
+            (self.kill, FaultKind::Kill),
+            (self.power, FaultKind::Power),
+            (self.power_all, FaultKind::PowerAll),
+            (self.kill_in_start, FaultKind::KillInStart),
+            (self.stall, FaultKind::Stall),
+            (self.cut, FaultKind::Cut),
+            (self.network_faults, FaultKind::Weather),
+            (self.slow, FaultKind::Slow),
+            (self.error, FaultKind::Error),
+            (self.maintenance, FaultKind::Maintenance),
+            (self.leader, FaultKind::Leader),
+            (self.members, FaultKind::Members),
+            (self.version, FaultKind::Version),
+            (self.stop, FaultKind::Stop),
+            (self.jump, FaultKind::Jump),
+            (self.wipe, FaultKind::Wipe),
+            (self.corrupt, FaultKind::Corrupt),
         ];
         let mut left = rng.below(all.iter().map(|(weight, _)| weight).sum());
         for (weight, kind) in all {
@@ -200,13 +200,13 @@ impl Faults {
 
 /// One entry of a fault schedule.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Strike {
+pub struct FaultEvent {
     /// The time since the start of the run.
     pub at: Duration,
     /// Bit mask of the machines to start first, if they are down.
     pub starts: u64,
     /// The fault to inject, if any.
-    pub kind: Option<Kind>,
+    pub kind: Option<FaultKind>,
     /// The target machine.
     pub number: usize,
     /// Seeds the fault's remaining random choices.
@@ -216,25 +216,30 @@ pub struct Strike {
 impl Faults {
     /// Generates the schedule for `machines` machines and a run of length `time`.
     #[must_use]
-    pub fn strikes(&self, machines: usize, time: Duration, rng: &mut SeededRng) -> Vec<Strike> {
-        let mut strikes = Vec::new();
+    pub fn schedule(
+        &self,
+        machines: usize,
+        time: Duration,
+        rng: &mut SeededRng,
+    ) -> Vec<FaultEvent> {
+        let mut schedule = Vec::new();
         let mut at = self.pause;
         while at < time {
             let starts = rng.next_u64();
             let kind = self.choose(rng);
             let number = rng.below(machines as u64) as usize;
-            strikes.push(Strike { at, starts, kind, number, seed: rng.next_u64() });
-            let most = u64::try_from(self.pause.as_millis()).unwrap_or(u64::MAX);
-            at += Duration::from_millis(rng.below(most) + 1);
+            schedule.push(FaultEvent { at, starts, kind, number, seed: rng.next_u64() });
+            let limit = u64::try_from(self.pause.as_millis()).unwrap_or(u64::MAX);
+            at += Duration::from_millis(rng.below(limit) + 1);
         }
-        strikes
+        schedule
     }
 }
 
 /// A kind of fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[allow(missing_docs, reason = "each is told at its weight in `Faults`")]
-pub enum Kind {
+#[allow(missing_docs, reason = "each is documented at its weight in `Faults`")]
+pub enum FaultKind {
     Kill,
     Power,
     PowerAll,
@@ -244,12 +249,12 @@ pub enum Kind {
     Weather,
     Slow,
     Error,
-    Upkeep,
+    Maintenance,
     Leader,
     Members,
-    Level,
+    Version,
     Stop,
     Jump,
     Wipe,
-    Injure,
+    Corrupt,
 }

@@ -8,18 +8,18 @@ use std::sync::PoisonError;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::images::{Images, Life, Story};
+use crate::images::{Images, Recording, Workload};
 use crate::plan::Plan;
 use crate::run::run;
 use crate::trace::Lines;
 
 /// One round of crash images, covering every workload, precedes this many seeds. It takes less time
 /// than one seed.
-const SEEDS_PER_LIFE: u64 = 8;
+const SEEDS_PER_ROUND: u64 = 8;
 /// Random crash images per crash point.
-const BY_CHANCE: u64 = 2;
+const SAMPLES: u64 = 2;
 /// Crash points examined per recording.
-const MOMENTS: usize = 40;
+const CRASH_POINTS: usize = 40;
 
 /// The result of searching for one bug.
 #[derive(Clone, Debug)]
@@ -37,23 +37,23 @@ pub struct Hunt {
 /// Plants a bug and searches for a violation for at most `limit`, on `jobs` threads. Attempts are
 /// numbered from `first`.
 #[must_use]
-pub fn hunt(name: &'static str, first: u64, most: Duration, jobs: usize) -> Hunt {
+pub fn hunt(name: &'static str, first: u64, limit: Duration, jobs: usize) -> Hunt {
     env::planted::plant(Some(name));
     let (start, next) = (Instant::now(), AtomicU64::new(first));
     let found = Mutex::new(None);
     let is_over = || {
-        start.elapsed() >= most || found.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+        start.elapsed() >= limit || found.lock().unwrap_or_else(PoisonError::into_inner).is_some()
     };
     std::thread::scope(|scope| {
         for _ in 0..jobs {
             scope.spawn(|| {
                 while !is_over() {
                     let number = next.fetch_add(1, Ordering::Relaxed);
-                    if let Some(what) = attempt(number) {
+                    if let Some(message) = attempt(number) {
                         found
                             .lock()
                             .unwrap_or_else(PoisonError::into_inner)
-                            .get_or_insert((number, what));
+                            .get_or_insert((number, message));
                     }
                 }
             });
@@ -63,34 +63,36 @@ pub fn hunt(name: &'static str, first: u64, most: Duration, jobs: usize) -> Hunt
     let found = found.into_inner().unwrap_or_else(PoisonError::into_inner);
     let (tries, took) = (next.into_inner() - first, start.elapsed());
     // A failure that also occurs without the bug does not count.
-    let found = found.filter(|(number, _)| attempt(*number).is_none()).map(|(_, what)| what);
+    let found = found.filter(|(number, _)| attempt(*number).is_none()).map(|(_, message)| message);
     Hunt { name, found, took, tries }
 }
 
 /// Runs one seed, or some crash images of each workload.
 fn attempt(number: u64) -> Option<(String, String)> {
-    let (round, rest) = (number / (SEEDS_PER_LIFE + 1), number % (SEEDS_PER_LIFE + 1));
+    let (round, rest) = (number / (SEEDS_PER_ROUND + 1), number % (SEEDS_PER_ROUND + 1));
     if rest == 0 {
-        return Story::ALL.into_iter().find_map(|story| {
-            let looked = catch_unwind(AssertUnwindSafe(|| look(story, round)));
-            let wrong = looked.unwrap_or_else(|_| Some("a panic".to_owned()))?;
-            Some((format!("images of {story:?} {round}"), wrong))
+        return Workload::ALL.into_iter().find_map(|workload| {
+            let checked = catch_unwind(AssertUnwindSafe(|| check_images(workload, round)));
+            let violation = checked.unwrap_or_else(|_| Some("a panic".to_owned()))?;
+            Some((format!("images of {workload:?} {round}"), violation))
         });
     }
-    let seed = round * SEEDS_PER_LIFE + rest - 1;
+    let seed = round * SEEDS_PER_ROUND + rest - 1;
     let outcome = run(&Plan::of(seed), Lines::Last(0));
-    let wrong = outcome.wrong.into_iter().next()?;
-    Some((format!("seed {seed}"), wrong))
+    let violation = outcome.violations.into_iter().next()?;
+    Some((format!("seed {seed}"), violation))
 }
 
-fn look(story: Story, seed: u64) -> Option<String> {
-    let life = Life::of(story, seed);
-    let step = (life.moments() / MOMENTS).max(1);
+fn check_images(workload: Workload, seed: u64) -> Option<String> {
+    let recording = Recording::of(workload, seed);
+    let step = (recording.crash_points() / CRASH_POINTS).max(1);
     let mut images = Images::default();
-    for (moment, crash) in life.crashes().enumerate().skip(seed as usize % step).step_by(step) {
-        for image in images.of(&crash, BY_CHANCE, moment as u64 ^ seed) {
-            if let Err(wrong) = life.recover(&crash, image, moment as u64) {
-                return Some(wrong);
+    for (crash_point, crash) in
+        recording.crashes().enumerate().skip(seed as usize % step).step_by(step)
+    {
+        for image in images.of(&crash, SAMPLES, crash_point as u64 ^ seed) {
+            if let Err(violation) = recording.recover(&crash, image, crash_point as u64) {
+                return Some(violation);
             }
         }
     }

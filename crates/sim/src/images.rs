@@ -17,24 +17,24 @@ use proto::etcdserverpb::{CompactionRequest, DefragmentRequest, PutRequest};
 use simenv::{Crash, Crashes, SimDisk};
 
 use crate::clients::Writer;
+use crate::compaction;
 use crate::faults::Faults;
-use crate::leftovers;
 use crate::machine::Machine;
-use crate::members::Standing;
+use crate::members::Role;
 use crate::oracle::Oracles;
+use crate::persisted::Persisted;
 use crate::plan::{Flags, Plan};
-use crate::promises::Promises;
 use crate::record::Record;
 use crate::sim::Sim;
 use crate::tasks::SimTasks;
 use crate::trace::Lines;
 
 /// The time limit for one step of a workload, and for a recovery.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The workload that runs while the disk is recorded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Story {
+pub enum Workload {
     /// A member bootstraps and takes a few writes.
     FirstStart,
     /// Enough writes to fill several WAL segments and trigger snapshots.
@@ -45,15 +45,15 @@ pub enum Story {
     Snapshot,
 }
 
-impl Story {
+impl Workload {
     /// All workloads.
     pub const ALL: [Self; 4] =
         [Self::FirstStart, Self::Segments, Self::Defragmentation, Self::Snapshot];
 }
 
 /// The recorded disk history of one member.
-pub struct Life {
-    story: Story,
+pub struct Recording {
+    workload: Workload,
     disk: SimDisk,
     options: Vec<Options>,
     oracles: Oracles,
@@ -69,24 +69,24 @@ struct Laggard {
     revision: i64,
 }
 
-impl Life {
+impl Recording {
     /// Runs a workload and records it.
     ///
     /// # Panics
     /// If the workload itself fails, before any crash is simulated.
     #[must_use]
-    pub fn of(story: Story, seed: u64) -> Self {
-        let plan = plan(story, seed);
+    pub fn of(workload: Workload, seed: u64) -> Self {
+        let plan = plan(workload, seed);
         let options = plan.options();
         let mut sim = Sim::new(seed, options.clone(), Lines::Last(0));
         sim.is_recording = true;
-        let tasks = SimTasks::outside(&sim.kernel);
+        let tasks = SimTasks::external(&sim.kernel);
         let record = Record::new(&sim.kernel, tasks, Arc::clone(&sim.servers));
         let disk = sim.machines[0].disk.clone();
         (0..plan.members).for_each(|number| sim.start(number, 0, 0));
-        let laggard = tell(story, &mut sim, &record);
-        assert!(!sim.oracles.has_spoken(), "{:?}", sim.oracles.spoken());
-        Self { story, disk, options, oracles: sim.oracles, laggard }
+        let laggard = run_workload(workload, &mut sim, &record);
+        assert!(!sim.oracles.has_violations(), "{:?}", sim.oracles.violations());
+        Self { workload, disk, options, oracles: sim.oracles, laggard }
     }
 
     /// Iterates over a power cut at each crash point.
@@ -97,7 +97,7 @@ impl Life {
 
     /// The number of crash points.
     #[must_use]
-    pub fn moments(&self) -> usize {
+    pub fn crash_points(&self) -> usize {
         self.disk.operations() + 1
     }
 
@@ -112,65 +112,70 @@ impl Life {
         sim.machines[0].set_disk(image, Monotonic(0));
         let laggard = self.laggard.as_ref().filter(|laggard| laggard.revision < acknowledged);
         if self.options.len() > 1 {
-            self.keeps_promises(&mut sim, &crash.nothing())?;
+            self.check_persisted(&mut sim, &crash.nothing())?;
         }
         if let Some(Laggard { number, disk, .. }) = laggard {
             sim.machines[*number].set_disk(disk.killed(disk.operations()), sim.kernel.now());
             sim.start(*number, 0, 0);
         }
         if self.options.len() == 1 || laggard.is_some() {
-            self.holds_all(&mut sim, laggard.map_or(1, |_| 2), acknowledged)?;
+            self.check_acknowledged(&mut sim, laggard.map_or(1, |_| 2), acknowledged)?;
         }
-        heard(&sim)
+        first_violation(&sim)
     }
 
     /// Starts one member of a larger cluster in isolation. It cannot learn what is committed, so it
     /// must have what it had persisted.
-    fn keeps_promises(&self, sim: &mut Sim, promised: &SimDisk) -> Result<(), String> {
+    fn check_persisted(&self, sim: &mut Sim, synced: &SimDisk) -> Result<(), String> {
         sim.start(0, 0, 0);
         let runs = |sim: &mut Sim| sim.machines[0].running().is_some();
-        let runs = sim.run_until(Monotonic(0) + PATIENCE, runs);
-        heard(sim)?;
+        let runs = sim.run_until(Monotonic(0) + TIMEOUT, runs);
+        first_violation(sim)?;
         let (paths, disk) = (&self.options[0].paths, &sim.machines[0].disk);
         let Some(running) = sim.machines[0].running().filter(|_| runs) else {
-            return Err(format!("{:?}: it does not run", self.story));
+            return Err(format!("{:?}: it does not run", self.workload));
         };
-        let Some(promises) = Promises::of(promised, paths) else {
-            return match wal::exists(promised, &paths.wal) {
+        let Some(persisted) = Persisted::of(synced, paths) else {
+            return match wal::exists(synced, &paths.wal) {
                 Ok(false) => Ok(()),
-                _ => Err(format!("{:?}: what its log had promised cannot be read", self.story)),
+                _ => Err(format!("{:?}: what its log had promised cannot be read", self.workload)),
             };
         };
         let index = running.node().view().index;
-        if index < promises.state {
-            let had = promises.state;
-            return Err(format!("{:?}: it had stored index {had}, and has {index}", self.story));
+        if index < persisted.state {
+            let had = persisted.state;
+            return Err(format!("{:?}: it had stored index {had}, and has {index}", self.workload));
         }
-        if !promises.are_kept_by(disk, paths) {
-            return Err(format!("{:?}: its log lacks what was synced", self.story));
+        if !persisted.is_kept_by(disk, paths) {
+            return Err(format!("{:?}: its log lacks what was synced", self.workload));
         }
         Ok(())
     }
 
     /// Waits until `members` members run, one is leader, and all have every acknowledged write.
-    fn holds_all(&self, sim: &mut Sim, members: usize, acknowledged: i64) -> Result<(), String> {
+    fn check_acknowledged(
+        &self,
+        sim: &mut Sim,
+        members: usize,
+        acknowledged: i64,
+    ) -> Result<(), String> {
         sim.start(0, 0, 0);
-        let is_there = |sim: &mut Sim| {
+        let is_recovered = |sim: &mut Sim| {
             let nodes = nodes(sim);
             nodes.len() == members
                 && nodes.iter().any(|(_, node)| node.raft().is_leader)
                 && nodes.iter().all(|(_, node)| node.view().read.revision() >= acknowledged)
         };
-        let is_there = sim.run_until(sim.kernel.now() + PATIENCE, is_there);
-        heard(sim)?;
+        let is_recovered = sim.run_until(sim.kernel.now() + TIMEOUT, is_recovered);
+        first_violation(sim)?;
         let nodes = nodes(sim);
-        if is_there {
-            sim.oracles.at_rest(&nodes);
+        if is_recovered {
+            sim.oracles.check_quiescent(&nodes);
             // The other members take no further part.
             let left = sim.machines.iter_mut().filter(|machine| machine.running().is_none());
-            left.for_each(|machine| machine.standing = Standing::Spare);
-            leftovers::are_gone(sim, i64::MIN);
-            return heard(sim);
+            left.for_each(|machine| machine.role = Role::Spare);
+            compaction::wait_until_complete(sim, i64::MIN);
+            return first_violation(sim);
         }
         let state = |(number, node): &(usize, Node)| {
             let (view, raft) = (node.view(), node.raft());
@@ -178,7 +183,7 @@ impl Life {
             format!("m{}: index {index}, revision {revision}, {raft:?}", number + 1)
         };
         let states = nodes.iter().map(state).collect::<Vec<_>>();
-        Err(format!("{:?}: revision {acknowledged} does not come back: {states:?}", self.story))
+        Err(format!("{:?}: revision {acknowledged} does not come back: {states:?}", self.workload))
     }
 }
 
@@ -189,17 +194,17 @@ fn nodes(sim: &Sim) -> Vec<(usize, Node)> {
 }
 
 /// Returns the oracles' first violation as an error.
-fn heard(sim: &Sim) -> Result<(), String> {
-    sim.oracles.spoken().first().map_or(Ok(()), |wrong| Err(wrong.clone()))
+fn first_violation(sim: &Sim) -> Result<(), String> {
+    sim.oracles.violations().first().map_or(Ok(()), |violation| Err(violation.clone()))
 }
 
-pub(crate) fn plan(story: Story, seed: u64) -> Plan {
+pub(crate) fn plan(workload: Workload, seed: u64) -> Plan {
     let mut plan = Plan::of(seed);
-    plan.members = if story == Story::Snapshot { 3 } else { 1 };
+    plan.members = if workload == Workload::Snapshot { 3 } else { 1 };
     plan.spares = 0;
     plan.faults = Faults::NONE;
     plan.flags = Flags {
-        snapshot_count: if story == Story::Snapshot { 10 } else { 40 },
+        snapshot_count: if workload == Workload::Snapshot { 10 } else { 40 },
         catchup_entries: 5,
         segment_bytes: 16 << 10,
         batch_interval: Duration::from_millis(20),
@@ -211,12 +216,12 @@ pub(crate) fn plan(story: Story, seed: u64) -> Plan {
     plan
 }
 
-fn tell(story: Story, sim: &mut Sim, record: &Arc<Record>) -> Option<Laggard> {
+fn run_workload(workload: Workload, sim: &mut Sim, record: &Arc<Record>) -> Option<Laggard> {
     let mut laggard = None;
-    match story {
-        Story::FirstStart => put(sim, record, 5),
-        Story::Segments => put(sim, record, 150),
-        Story::Defragmentation => {
+    match workload {
+        Workload::FirstStart => put(sim, record, 5),
+        Workload::Segments => put(sim, record, 150),
+        Workload::Defragmentation => {
             put(sim, record, 40);
             let compaction = CompactionRequest { revision: 30, physical: true };
             serve(sim, move |server| async move {
@@ -228,22 +233,22 @@ fn tell(story: Story, sim: &mut Sim, record: &Arc<Record>) -> Option<Laggard> {
             });
             put(sim, record, 10);
         }
-        Story::Snapshot => {
+        Workload::Snapshot => {
             put(sim, record, 5);
             for other in [1, 2] {
-                sim.wire.cut(other, 0);
-                sim.wire.cut(0, other);
+                sim.net.cut(other, 0);
+                sim.net.cut(0, other);
             }
             put(sim, record, 60);
-            sim.wire.mend();
+            sim.net.restore_links();
             let revision = sim.oracles.ledger.newest();
             wait(sim, "it catches up", move |sim| {
                 let running = sim.machines[0].running();
                 running.is_some_and(|running| running.node().view().read.revision() >= revision)
             });
             for other in [0, 1] {
-                sim.wire.cut(other, 2);
-                sim.wire.cut(2, other);
+                sim.net.cut(other, 2);
+                sim.net.cut(2, other);
             }
             let disk = sim.machines[2].disk.killed_at(sim.kernel.now());
             laggard = Some(Laggard { number: 2, disk, revision });
@@ -274,24 +279,24 @@ fn serve<F: Future<Output = bool> + Send + 'static>(
     sim: &mut Sim,
     call: impl FnOnce(Arc<api::Server>) -> F,
 ) {
-    let served = sim.servers.get(0).expect("the member runs");
-    let done = call(served.server);
+    let handle = sim.servers.get(0).expect("the member runs");
+    let done = call(handle.server);
     until_done(sim, async move { assert!(done.await, "it is refused") });
 }
 
 fn until_done(sim: &mut Sim, task: impl Future<Output = ()> + Send + 'static) {
     let done = Arc::new(AtomicBool::new(false));
-    let told = Arc::clone(&done);
+    let flag = Arc::clone(&done);
     sim.spawn(Box::pin(async move {
         task.await;
-        told.store(true, Ordering::Relaxed);
+        flag.store(true, Ordering::Relaxed);
     }));
     wait(sim, "it is done", move |_| done.load(Ordering::Relaxed));
 }
 
-fn wait(sim: &mut Sim, what: &str, met: impl FnMut(&mut Sim) -> bool) {
-    let end = sim.kernel.now() + PATIENCE;
-    assert!(sim.run_until(end, met), "{what}: {:?}", sim.oracles.spoken());
+fn wait(sim: &mut Sim, message: &str, met: impl FnMut(&mut Sim) -> bool) {
+    let end = sim.kernel.now() + TIMEOUT;
+    assert!(sim.run_until(end, met), "{message}: {:?}", sim.oracles.violations());
 }
 
 /// A crash point with at most this many images is tested exhaustively.
@@ -306,13 +311,13 @@ pub struct Images {
 impl Images {
     /// The images of a crash point that were not returned before. Candidates are all images if
     /// there are few, and otherwise the two extremes and `samples` random ones.
-    pub fn of(&mut self, crash: &Crash, by_chance: u64, seed: u64) -> Vec<SimDisk> {
+    pub fn of(&mut self, crash: &Crash, samples: u64, seed: u64) -> Vec<SimDisk> {
         let choices = crash.choices();
         let mut images: Vec<SimDisk> = if choices <= ALL_MAX {
             (0..choices).map(|number| crash.nth(number)).collect()
         } else {
             let mut rng = SeededRng::new(seed);
-            let sampled = (0..by_chance).map(|_| crash.sampled(&mut rng));
+            let sampled = (0..samples).map(|_| crash.sampled(&mut rng));
             [crash.nothing(), crash.everything()].into_iter().chain(sampled).collect()
         };
         images.retain(|image| self.seen.insert((crash.mark(), image.digest())));

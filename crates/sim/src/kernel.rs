@@ -19,7 +19,7 @@ use crate::sim::Sim;
 use crate::trace::{Lines, Trace};
 
 /// A scheduled action.
-pub type Deed = Box<dyn FnOnce(&mut Sim) + Send>;
+pub type Action = Box<dyn FnOnce(&mut Sim) + Send>;
 
 /// The owner of a task or blocking job.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -27,7 +27,7 @@ pub enum Owner {
     /// A member's process: the machine number and the process number on that machine.
     Process(usize, u64),
     /// Clients and fault injection, which no crash affects.
-    Outside,
+    External,
 }
 
 /// A handle to the shared simulation state. Clones refer to the same state.
@@ -41,34 +41,34 @@ pub struct Kernel {
 struct State {
     now: Monotonic,
     rng: SeededRng,
-    deeds: BinaryHeap<Planned>,
-    planned: u64,
-    begun: Vec<(Owner, Task)>,
+    actions: BinaryHeap<Scheduled>,
+    scheduled: u64,
+    spawned: Vec<(Owner, Task)>,
     work: Vec<(Owner, Work)>,
     trace: Trace,
 }
 
-struct Planned {
+struct Scheduled {
     at: Monotonic,
     number: u64,
-    deed: Deed,
+    action: Action,
 }
 
-impl PartialEq for Planned {
+impl PartialEq for Scheduled {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other) == Ordering::Equal
     }
 }
 
-impl Eq for Planned {}
+impl Eq for Scheduled {}
 
-impl PartialOrd for Planned {
+impl PartialOrd for Scheduled {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Ord for Planned {
+impl Ord for Scheduled {
     /// Reversed, so that the earliest action is at the top of the max-heap.
     fn cmp(&self, other: &Self) -> Ordering {
         (other.at, other.number).cmp(&(self.at, self.number))
@@ -82,9 +82,9 @@ impl Kernel {
         let state = State {
             now: Monotonic::default(),
             rng: SeededRng::new(seed),
-            deeds: BinaryHeap::new(),
-            planned: 0,
-            begun: Vec::new(),
+            actions: BinaryHeap::new(),
+            scheduled: 0,
+            spawned: Vec::new(),
             work: Vec::new(),
             trace: Trace::new(lines),
         };
@@ -106,50 +106,50 @@ impl Kernel {
     }
 
     /// Schedules an action at a time.
-    pub fn at(&self, at: Monotonic, deed: impl FnOnce(&mut Sim) + Send + 'static) {
+    pub fn at(&self, at: Monotonic, action: impl FnOnce(&mut Sim) + Send + 'static) {
         let mut state = self.state();
-        state.planned += 1;
-        let planned = Planned { at, number: state.planned, deed: Box::new(deed) };
-        state.deeds.push(planned);
+        state.scheduled += 1;
+        let scheduled = Scheduled { at, number: state.scheduled, action: Box::new(action) };
+        state.actions.push(scheduled);
     }
 
     /// Schedules an action after a delay.
-    pub fn after(&self, wait: Duration, deed: impl FnOnce(&mut Sim) + Send + 'static) {
-        self.at(self.now() + wait, deed);
+    pub fn after(&self, wait: Duration, action: impl FnOnce(&mut Sim) + Send + 'static) {
+        self.at(self.now() + wait, action);
     }
 
     /// Removes and returns the next action, if it is due.
-    pub(crate) fn due(&self) -> Option<Deed> {
+    pub(crate) fn due(&self) -> Option<Action> {
         let mut state = self.state();
         let now = state.now;
-        let is_due = state.deeds.peek().is_some_and(|next| next.at <= now);
-        is_due.then(|| state.deeds.pop()).flatten().map(|planned| planned.deed)
+        let is_due = state.actions.peek().is_some_and(|next| next.at <= now);
+        is_due.then(|| state.actions.pop()).flatten().map(|scheduled| scheduled.action)
     }
 
     /// When the next action is due.
     pub(crate) fn next(&self) -> Option<Monotonic> {
-        self.state().deeds.peek().map(|planned| planned.at)
+        self.state().actions.peek().map(|scheduled| scheduled.at)
     }
 
     /// Drops all scheduled actions, new tasks and blocking jobs.
-    pub(crate) fn forget_plans(&self) {
+    pub(crate) fn clear_pending(&self) {
         let mut state = self.state();
-        let plans = (
-            std::mem::take(&mut state.deeds),
-            std::mem::take(&mut state.begun),
+        let pending = (
+            std::mem::take(&mut state.actions),
+            std::mem::take(&mut state.spawned),
             std::mem::take(&mut state.work),
         );
         // Unlock first, because destructors may read the clock.
         drop(state);
-        drop(plans);
+        drop(pending);
     }
 
-    pub(crate) fn begin(&self, owner: Owner, task: Task) {
-        self.state().begun.push((owner, task));
+    pub(crate) fn spawn(&self, owner: Owner, task: Task) {
+        self.state().spawned.push((owner, task));
     }
 
-    pub(crate) fn take_begun(&self) -> Vec<(Owner, Task)> {
-        std::mem::take(&mut self.state().begun)
+    pub(crate) fn take_spawned(&self) -> Vec<(Owner, Task)> {
+        std::mem::take(&mut self.state().spawned)
     }
 
     pub(crate) fn add_work(&self, owner: Owner, work: Work) {
@@ -177,11 +177,11 @@ impl Kernel {
 
     /// A random duration below `limit`, biased towards short ones.
     #[must_use]
-    pub fn time_up_to(&self, most: Duration) -> Duration {
+    pub fn time_up_to(&self, limit: Duration) -> Duration {
         let mut state = self.state();
-        let most = u64::try_from(most.as_nanos()).unwrap_or(u64::MAX);
+        let limit = u64::try_from(limit.as_nanos()).unwrap_or(u64::MAX);
         let scale = state.rng.below(3);
-        Duration::from_nanos(state.rng.below((most >> (4 * scale)).max(1)))
+        Duration::from_nanos(state.rng.below((limit >> (4 * scale)).max(1)))
     }
 
     /// Creates an independent generator, seeded from this one.
@@ -194,15 +194,15 @@ impl Kernel {
 /// The trace.
 impl Kernel {
     /// Adds a line to the trace.
-    pub fn note(&self, who: &str, what: Arguments<'_>) {
+    pub fn trace(&self, actor: &str, message: Arguments<'_>) {
         let mut state = self.state();
         let now = state.now;
-        state.trace.line(now, who, what);
+        state.trace.line(now, actor, message);
     }
 
     /// Mixes numbers into the trace hash without adding a line.
-    pub fn count(&self, numbers: [u64; 3]) {
-        self.state().trace.count(numbers);
+    pub fn hash_numbers(&self, numbers: [u64; 3]) {
+        self.state().trace.hash_numbers(numbers);
     }
 
     /// The hash of the trace so far.

@@ -8,40 +8,44 @@ use env::{Rng as _, SeededRng};
 use proto::etcdserverpb::RangeRequest;
 
 use crate::clients::login::{ROOT, log_in};
-use crate::sim::{End, Sim};
+use crate::sim::{Exit, Sim};
 
 /// The maximum number of leaders killed in succession, and the maximum interval between kills.
-const FALLS: u64 = 4;
-const FALL_MAX: Duration = Duration::from_millis(3000);
+const KILLS_MAX: u64 = 4;
+const KILL_INTERVAL_MAX: Duration = Duration::from_millis(3000);
 /// The maximum time for which the delay of messages to the leader grows, and its maximum growth in
 /// seconds per second.
 const LATE_MAX: Duration = Duration::from_secs(4);
 const GROWTH_MAX: u64 = 4;
 /// The maximum time for which a leader is muted.
-const UNHEARD_MAX: Duration = Duration::from_secs(15);
+const MUTED_MAX: Duration = Duration::from_secs(15);
 /// The interval between reads from the muted leader.
 const READ_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Injects a fault into the current leader, and possibly its successors.
-pub(crate) fn strike(sim: &mut Sim, rng: &mut SeededRng) {
-    if rng.below(2) == 0 { fall(sim, 1 + rng.below(FALLS), rng) } else { speak_to_nobody(sim, rng) }
+pub(crate) fn inject(sim: &mut Sim, rng: &mut SeededRng) {
+    if rng.below(2) == 0 {
+        kill_leaders(sim, 1 + rng.below(KILLS_MAX), rng)
+    } else {
+        mute_leader(sim, rng)
+    }
 }
 
 fn leader(sim: &Sim) -> Option<usize> {
     let all = sim.servers.all();
-    Some(all.iter().find(|served| served.node.raft().is_leader)?.number)
+    Some(all.iter().find(|handle| handle.node.raft().is_leader)?.number)
 }
 
 /// Kills successive leaders, quickly enough that their last entries reach only some followers.
-fn fall(sim: &mut Sim, count: u64, rng: &mut SeededRng) {
+fn kill_leaders(sim: &mut Sim, count: u64, rng: &mut SeededRng) {
     let mut wait = Duration::ZERO;
     for _ in 0..count {
         let (how, starts) = (rng.below(2), rng.below(2) == 0);
-        wait += Duration::from_millis(rng.below(FALL_MAX.as_millis() as u64));
+        wait += Duration::from_millis(rng.below(KILL_INTERVAL_MAX.as_millis() as u64));
         sim.kernel.after(wait, move |sim| {
-            let Some(number) = leader(sim).filter(|_| !sim.is_healed) else { return };
-            sim.struck.falls += 1;
-            sim.end(number, if how == 0 { End::Killed } else { End::PowerCut });
+            let Some(number) = leader(sim).filter(|_| !sim.faults_stopped) else { return };
+            sim.injected.leader_kills += 1;
+            sim.terminate(number, if how == 0 { Exit::Killed } else { Exit::PowerCut });
             for number in 0..sim.machines.len() {
                 if starts && sim.machines[number].is_down() {
                     sim.start(number, 0, 0);
@@ -52,22 +56,22 @@ fn fall(sim: &mut Sim, count: u64, rng: &mut SeededRng) {
 }
 
 /// Cuts the leader's outgoing links while it still receives delayed responses.
-fn speak_to_nobody(sim: &mut Sim, rng: &mut SeededRng) {
+fn mute_leader(sim: &mut Sim, rng: &mut SeededRng) {
     let Some(number) = leader(sim) else { return };
-    sim.struck.unheard += 1;
+    sim.injected.muted_leaders += 1;
     let late = Duration::from_millis(rng.below(LATE_MAX.as_millis() as u64));
     let growth = 1 + rng.below(GROWTH_MAX) as u32;
-    sim.kernel.note(&format!("m{}", number + 1), format_args!("hears the others later and later"));
-    sim.wire.fall_behind(number, growth);
+    sim.kernel.trace(&format!("m{}", number + 1), format_args!("hears the others later and later"));
+    sim.net.add_growing_delay(number, growth);
     let caller = Arc::new(OnceLock::new());
     log_in_at(sim, number, Arc::clone(&caller));
     sim.kernel.after(late, move |sim| {
-        if !sim.is_healed {
-            sim.kernel.note(&format!("m{}", number + 1), format_args!("is heard by nobody"));
-            (0..sim.machines.len()).for_each(|other| sim.wire.cut(number, other));
+        if !sim.faults_stopped {
+            sim.kernel.trace(&format!("m{}", number + 1), format_args!("is heard by nobody"));
+            (0..sim.machines.len()).for_each(|other| sim.net.cut(number, other));
         }
     });
-    let end = late + Duration::from_millis(rng.below(UNHEARD_MAX.as_millis() as u64));
+    let end = late + Duration::from_millis(rng.below(MUTED_MAX.as_millis() as u64));
     let mut at = Duration::ZERO;
     while at < end {
         let caller = Arc::clone(&caller);
@@ -75,18 +79,18 @@ fn speak_to_nobody(sim: &mut Sim, rng: &mut SeededRng) {
         at += READ_INTERVAL;
     }
     sim.kernel.after(end, |sim| {
-        if !sim.is_healed {
-            sim.kernel.note("network", format_args!("is whole"));
-            sim.wire.mend();
+        if !sim.faults_stopped {
+            sim.kernel.trace("network", format_args!("is whole"));
+            sim.net.restore_links();
         }
     });
 }
 
 /// Logs in beforehand, because a muted leader cannot authenticate clients.
 fn log_in_at(sim: &mut Sim, number: usize, caller: Arc<OnceLock<Caller>>) {
-    let Some(served) = sim.servers.get(number) else { return };
+    let Some(handle) = sim.servers.get(number) else { return };
     sim.spawn(Box::pin(async move {
-        let logged_in = log_in(&served.server, ROOT).await;
+        let logged_in = log_in(&handle.server, ROOT).await;
         let _ = caller.set(logged_in);
     }));
 }
@@ -94,16 +98,17 @@ fn log_in_at(sim: &mut Sim, number: usize, caller: Arc<OnceLock<Caller>>) {
 /// Reads from a member that may still consider itself leader. The response must include every write
 /// acknowledged before.
 fn read(sim: &mut Sim, number: usize, caller: Option<&Caller>) {
-    let (Some(served), Some(caller)) = (sim.servers.get(number), caller.cloned()) else { return };
+    let (Some(handle), Some(caller)) = (sim.servers.get(number), caller.cloned()) else { return };
     let (kernel, newest) = (sim.kernel.clone(), sim.oracles.ledger.newest());
     sim.spawn(Box::pin(async move {
         let request = RangeRequest { key: "probe".into(), ..RangeRequest::default() };
-        let Ok(answer) = served.server.range(&caller, request).await else { return };
-        let revision = answer.header.map_or(0, |header| header.revision);
+        let Ok(response) = handle.server.range(&caller, request).await else { return };
+        let revision = response.header.map_or(0, |header| header.revision);
         if revision < newest {
-            let who = number + 1;
-            let what = format!("m{who} is read at revision {revision}, with {newest} acknowledged");
-            kernel.after(Duration::ZERO, move |sim| sim.oracles.speak(what));
+            let actor = number + 1;
+            let message =
+                format!("m{actor} is read at revision {revision}, with {newest} acknowledged");
+            kernel.after(Duration::ZERO, move |sim| sim.oracles.report(message));
         }
     }));
 }

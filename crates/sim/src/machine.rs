@@ -11,23 +11,23 @@ use simenv::{Clocks, Latency, SimClock, SimDisk};
 use telemetry::Registry;
 use types::{Index, MemberId};
 
+use crate::corruption::FileKind;
 use crate::executor::{Local, TaskId};
-use crate::injuries::Organ;
 use crate::kernel::{Kernel, Owner};
-use crate::members::Standing;
-use crate::network::Wire;
+use crate::members::Role;
+use crate::network::SimNetwork;
 use crate::streams::Streams;
 use crate::tasks::SimTasks;
 
 /// The slot that receives the result of a start-up.
-type Outcome = Arc<Mutex<Option<Result<ByHand, node::Error>>>>;
+type StartResult = Arc<Mutex<Option<Result<ByHand, node::Error>>>>;
 
 /// The lifecycle stage of a process.
 pub(crate) enum Stage {
     /// No process exists.
     Down,
     /// The process is opening its files.
-    Starting(TaskId, Outcome),
+    Starting(TaskId, StartResult),
     /// Start-up has finished, but its simulated disk time has not yet elapsed.
     Opened(Box<ByHand>),
     /// The process is running.
@@ -43,7 +43,7 @@ pub struct Machine {
     /// The disk's error count when the process started.
     errors_before: u64,
     /// Whether the machine is a spare, a member or removed.
-    pub(crate) standing: Standing,
+    pub(crate) role: Role,
     /// The member's id, once it has run.
     pub(crate) id: Option<MemberId>,
     /// Whether start-up has ever completed.
@@ -51,7 +51,7 @@ pub struct Machine {
     /// The applied index after the last start-up.
     pub(crate) opened_at: Index,
     /// Whether the member has applied entries beyond the bootstrap configuration.
-    pub(crate) has_begun: bool,
+    pub(crate) is_past_bootstrap: bool,
     /// The number of the current or most recent process.
     pub(crate) process: u64,
     pub(crate) stage: Stage,
@@ -66,11 +66,11 @@ pub struct Machine {
     /// The time at which the start-up task's current I/O finishes.
     pub(crate) disk_until: Monotonic,
     /// Which of the database and its checksum file was corrupted.
-    pub(crate) injured: Option<Organ>,
+    pub(crate) corrupted: Option<FileKind>,
     /// After a graceful shutdown: when the files were closed, and the applied index then.
     pub(crate) closed: Option<(Monotonic, Index)>,
     /// Read errors are injected until this time.
-    pub(crate) unread_until: Monotonic,
+    pub(crate) unreadable_until: Monotonic,
     /// The time at which the disk finishes all I/O submitted so far.
     pub(crate) busy_until: Monotonic,
     /// By snapshot index, the time at which the received database is stored.
@@ -90,11 +90,11 @@ impl Machine {
             disk,
             latency: Latency::default(),
             errors_before: 0,
-            standing: Standing::Member,
+            role: Role::Member,
             id: None,
             has_run: false,
             opened_at: Index(0),
-            has_begun: false,
+            is_past_bootstrap: false,
             process: 0,
             stage: Stage::Down,
             streams: Streams::new(),
@@ -103,9 +103,9 @@ impl Machine {
             clock: SimClock::new(),
             free_at: Default::default(),
             disk_until: Monotonic(0),
-            injured: None,
+            corrupted: None,
             closed: None,
-            unread_until: Monotonic(0),
+            unreadable_until: Monotonic(0),
             busy_until: Monotonic(0),
             receiving: BTreeMap::new(),
             paused_until: Monotonic(0),
@@ -155,7 +155,7 @@ impl Machine {
     }
 
     /// Whether the process may run this task or, for `None`, a blocking job.
-    pub(crate) fn lets_run(&self, now: Monotonic, task: Option<TaskId>) -> bool {
+    pub(crate) fn may_run(&self, now: Monotonic, task: Option<TaskId>) -> bool {
         if self.paused_until > now {
             return false;
         }
@@ -173,9 +173,9 @@ impl Machine {
     pub(crate) fn begin(
         &mut self,
         kernel: &Kernel,
-        wire: &Arc<Wire>,
+        net: &Arc<SimNetwork>,
         (drift, wall_off): (i64, i64),
-    ) -> (Local, Outcome) {
+    ) -> (Local, StartResult) {
         let now = kernel.now();
         self.process += 1;
         self.clocks = Clocks::new(now, drift);
@@ -190,17 +190,17 @@ impl Machine {
             disk: Arc::new(self.disk.clone()),
             clock: Arc::new(self.clock.clone()),
             tasks: Arc::clone(&tasks) as _,
-            network: wire.end(self.owner(), tasks),
+            network: net.endpoint(self.owner(), tasks),
             randomness: Arc::new(move || Box::new(random.rng()) as Box<dyn Rng>),
         };
         let options = self.options.clone();
-        let outcome = Outcome::default();
-        let told = Arc::clone(&outcome);
+        let outcome = StartResult::default();
+        let slot = Arc::clone(&outcome);
         self.registry = Registry::new();
         let registry = self.registry.clone();
         let task = Box::pin(async move {
             let started = ByHand::start(&world, &registry, &options).await;
-            *told.lock().unwrap_or_else(PoisonError::into_inner) = Some(started);
+            *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some(started);
         });
         (task, outcome)
     }
@@ -209,7 +209,8 @@ impl Machine {
     pub(crate) fn due(&self, part: Part) -> Option<Monotonic> {
         let Stage::Up(by_hand) = &self.stage else { return None };
         let due = by_hand.due(part)?;
-        let due = if due <= self.clock.now() { Monotonic(0) } else { self.clocks.when(due) };
+        let due =
+            if due <= self.clock.now() { Monotonic(0) } else { self.clocks.to_true_time(due) };
         Some(due.max(self.free_at[part as usize]).max(self.paused_until))
     }
 
@@ -235,7 +236,7 @@ impl Machine {
 
     /// Clears disk faults and pauses. A start-up or shutdown that waits for a slow disk completes
     /// now.
-    pub(crate) fn mend(&mut self, now: Monotonic) {
+    pub(crate) fn clear_faults(&mut self, now: Monotonic) {
         self.disk.clear_fault();
         self.disk.set_capacity(u64::MAX);
         self.resume();
@@ -268,7 +269,7 @@ impl Machine {
     }
 
     /// A random duration for a step that does no I/O.
-    pub(crate) fn turn_takes(kernel: &Kernel) -> Duration {
+    pub(crate) fn step_duration(kernel: &Kernel) -> Duration {
         const USUALLY_MAX: u64 = 30_000;
         const RARELY_MAX: u64 = 20_000_000;
         let most = if kernel.below(2000) == 0 { RARELY_MAX } else { USUALLY_MAX };

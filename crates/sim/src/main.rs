@@ -5,13 +5,13 @@ mod arguments;
 
 use std::process::ExitCode;
 
-use sim::{Lines, Minimized, Part, Sum, run_with, say};
+use sim::{Lines, Minimized, Scenario, Summary, print_line, run_with};
 
 use crate::arguments::{Arguments, USAGE};
 
 fn main() -> ExitCode {
     if std::env::args().any(|word| word == "--help") {
-        say(format_args!("{USAGE}"));
+        print_line(format_args!("{USAGE}"));
         return ExitCode::SUCCESS;
     }
     let arguments = match Arguments::read(std::env::args().skip(1)) {
@@ -21,37 +21,37 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    if let Err(text) = are_known(&arguments).and_then(|()| make_page(&arguments)) {
+    if let Err(text) = check_bug_names(&arguments).and_then(|()| create_page(&arguments)) {
         eprintln!("{text}");
         return ExitCode::from(2);
     }
-    let is_well = match &arguments.hunt {
+    let passed = match &arguments.hunt {
         Some(name) => hunt(name, &arguments),
         None => {
             plant(arguments.plant.as_deref());
             run_seeds(&arguments)
         }
     };
-    ExitCode::from(u8::from(!is_well))
+    ExitCode::from(u8::from(!passed))
 }
 
 /// Checks that the named bugs exist and that this build includes them.
-fn are_known(arguments: &Arguments) -> Result<(), String> {
+fn check_bug_names(arguments: &Arguments) -> Result<(), String> {
     let hunted = arguments.hunt.iter().filter(|name| *name != "all");
     for name in arguments.plant.iter().chain(hunted) {
         if !env::planted::BUGS.iter().any(|bug| bug.name == name) {
             return Err(format!("there is no planted bug {name}"));
         }
     }
-    let are_asked_for = arguments.plant.is_some() || arguments.hunt.is_some();
-    if are_asked_for && !cfg!(feature = "planted-bugs") {
+    let are_requested = arguments.plant.is_some() || arguments.hunt.is_some();
+    if are_requested && !cfg!(feature = "planted-bugs") {
         return Err("this build has no planted bugs: --features planted-bugs".to_owned());
     }
     Ok(())
 }
 
 /// Checks that the page is writable before the run starts.
-fn make_page(arguments: &Arguments) -> Result<(), String> {
+fn create_page(arguments: &Arguments) -> Result<(), String> {
     let Some(path) = &arguments.page else { return Ok(()) };
     std::fs::write(path, "").map_err(|error| format!("{path} cannot be written: {error}"))
 }
@@ -59,20 +59,20 @@ fn make_page(arguments: &Arguments) -> Result<(), String> {
 /// Returns whether all seeds passed.
 fn run_seeds(arguments: &Arguments) -> bool {
     let Arguments { seeds, jobs, .. } = *arguments;
-    let seed = arguments.part.seed;
+    let seed = arguments.scenario.seed;
     if seeds > 1 {
-        let sum = Sum::of(seed..seed + seeds, jobs);
-        say(format_args!("{}", sum.to_string().trim_end()));
-        return sum.wrong.is_empty();
+        let summary = Summary::of(seed..seed + seeds, jobs);
+        print_line(format_args!("{}", summary.to_string().trim_end()));
+        return summary.failed.is_empty();
     }
-    let least = arguments.minimize.and_then(|runs| minimize(&arguments.part, runs));
-    let part = least.as_ref().map_or(&arguments.part, |least| &least.part);
-    let (plan, strikes) = part.plan();
-    say(format_args!("{plan:#?}"));
+    let minimized = arguments.minimize.and_then(|runs| minimize(&arguments.scenario, runs));
+    let scenario = minimized.as_ref().map_or(&arguments.scenario, |minimized| &minimized.scenario);
+    let (plan, schedule) = scenario.plan();
+    print_line(format_args!("{plan:#?}"));
     let lines = if arguments.page.is_some() { Lines::Last(usize::MAX) } else { Lines::Printed };
-    let mut outcome = run_with(&plan, &strikes, lines);
+    let mut outcome = run_with(&plan, &schedule, lines);
     for (name, count) in outcome.counts.named().into_iter().chain(outcome.counts.marks()) {
-        say(format_args!("{count:>12} {name}"));
+        print_line(format_args!("{count:>12} {name}"));
     }
     if let Some(path) = &arguments.page {
         if let Err(error) = std::fs::write(path, sim::page(&outcome)) {
@@ -81,32 +81,35 @@ fn run_seeds(arguments: &Arguments) -> bool {
         }
         outcome.lines.clear();
     }
-    say(format_args!("{outcome}"));
-    if let Some(least) = &least {
-        say(format_args!("{} runs, {} faults are left", least.runs, strikes.len()));
-        strikes.iter().for_each(|strike| say(format_args!("{strike:?}")));
-        say(format_args!("again: {}", command(&least.part, arguments.plant.as_deref())));
+    print_line(format_args!("{outcome}"));
+    if let Some(minimized) = &minimized {
+        print_line(format_args!("{} runs, {} faults are left", minimized.runs, schedule.len()));
+        schedule.iter().for_each(|event| print_line(format_args!("{event:?}")));
+        print_line(format_args!(
+            "again: {}",
+            command(&minimized.scenario, arguments.plant.as_deref())
+        ));
     }
-    outcome.wrong.is_empty()
+    outcome.violations.is_empty()
 }
 
-fn minimize(part: &Part, runs: u32) -> Option<Minimized> {
+fn minimize(scenario: &Scenario, runs: u32) -> Option<Minimized> {
     // Any attempt may panic. Only the final run prints its panic.
     std::panic::set_hook(Box::new(|_| {}));
-    let least = sim::minimize(part.clone(), runs);
+    let minimized = sim::minimize(scenario.clone(), runs);
     let _ = std::panic::take_hook();
-    if least.is_none() {
-        say(format_args!("nothing goes wrong"));
+    if minimized.is_none() {
+        print_line(format_args!("nothing goes wrong"));
     }
-    least
+    minimized
 }
 
 /// The command line that reproduces a scenario.
-fn command(part: &Part, planted: Option<&str>) -> String {
+fn command(scenario: &Scenario, planted: Option<&str>) -> String {
     let run = "cargo run --profile=simulator -p sim";
     match planted {
-        Some(bug) => format!("{run} --features planted-bugs -- --plant {bug} {part}"),
-        None => format!("{run} -- {part}"),
+        Some(bug) => format!("{run} --features planted-bugs -- --plant {bug} {scenario}"),
+        None => format!("{run} -- {scenario}"),
     }
 }
 
@@ -115,19 +118,19 @@ fn command(part: &Part, planted: Option<&str>) -> String {
 fn hunt(name: &str, arguments: &Arguments) -> bool {
     // Panics count as detections and need not be printed.
     std::panic::set_hook(Box::new(|_| {}));
-    let most = std::time::Duration::from_secs(arguments.seconds);
+    let limit = std::time::Duration::from_secs(arguments.seconds);
     let mut missed = 0;
     for bug in env::planted::BUGS.iter().filter(|bug| name == "all" || bug.name == name) {
-        let hunt = sim::hunt(bug.name, arguments.part.seed, most, arguments.jobs);
+        let hunt = sim::hunt(bug.name, arguments.scenario.seed, limit, arguments.jobs);
         let (took, tries) = (hunt.took.as_secs_f64(), hunt.tries);
         missed += usize::from(hunt.found.is_none());
-        let found = hunt.found.map_or("NOT FOUND".to_owned(), |(by, what)| {
-            let what: String = what.chars().take(100).collect();
-            format!("{by}: {}", what.replace('\n', " "))
+        let found = hunt.found.map_or("NOT FOUND".to_owned(), |(by, message)| {
+            let message: String = message.chars().take(100).collect();
+            format!("{by}: {}", message.replace('\n', " "))
         });
-        say(format_args!("{:<32} {took:>6.1} s {tries:>5} tries  {found}", bug.name));
+        print_line(format_args!("{:<32} {took:>6.1} s {tries:>5} tries  {found}", bug.name));
     }
-    say(format_args!("{missed} not found"));
+    print_line(format_args!("{missed} not found"));
     missed == 0
 }
 

@@ -6,35 +6,35 @@ use std::time::Duration;
 
 use env::{Rng as _, SeededRng};
 
+use crate::nemesis::restart_down_members;
 use crate::network::Weather;
-use crate::sim::{End, Sim};
-use crate::strike::tend;
+use crate::sim::{Exit, Sim};
 
 /// Longer than a majority needs to start serving.
 const PAUSE: Duration = Duration::from_secs(3600);
 
 /// Restores a majority. Returns false if the cluster cannot spare the members that would stay
 /// broken.
-pub(crate) fn heal(sim: &mut Sim) -> bool {
+pub(crate) fn restore(sim: &mut Sim) -> bool {
     let mut rng = sim.kernel.rng();
     let Some(broken) = choose(sim, &mut rng) else { return false };
-    sim.kernel.note("all", format_args!("but {broken:?} are healed"));
-    sim.struck.majorities += 1;
-    sim.is_healed = true;
-    sim.wire.mend();
-    sim.wire.set_weather(Weather::default());
+    sim.kernel.trace("all", format_args!("but {broken:?} are healed"));
+    sim.injected.majority_recoveries += 1;
+    sim.faults_stopped = true;
+    sim.net.restore_links();
+    sim.net.set_faults(Weather::default());
     for number in &broken {
         leave_broken(sim, *number, &mut rng);
     }
     sim.broken = broken;
-    sim.wire.reconnect();
+    sim.net.reconnect();
     let now = sim.kernel.now();
     for number in 0..sim.machines.len() {
         if !sim.broken.contains(&number) {
-            sim.machines[number].mend(now);
+            sim.machines[number].clear_faults(now);
         }
     }
-    tend(sim);
+    restart_down_members(sim);
     true
 }
 
@@ -42,7 +42,7 @@ pub(crate) fn heal(sim: &mut Sim) -> bool {
 fn choose(sim: &Sim, rng: &mut SeededRng) -> Option<Vec<usize>> {
     let members = sim.machines.len();
     let most = members.saturating_sub(1) / 2;
-    let mut broken: Vec<usize> = sim.wiped.into_iter().chain(sim.oracles.injured).collect();
+    let mut broken: Vec<usize> = sim.wiped.into_iter().chain(sim.oracles.corrupted).collect();
     let count = 1 + rng.below(most.max(1) as u64) as usize;
     while broken.len() < count {
         let number = rng.below(members as u64) as usize;
@@ -57,26 +57,26 @@ fn choose(sim: &Sim, rng: &mut SeededRng) -> Option<Vec<usize>> {
 fn leave_broken(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     let (members, kind) = (sim.machines.len(), rng.below(4));
     match kind {
-        0 => sim.end(number, End::Killed),
+        0 => sim.terminate(number, Exit::Killed),
         1 => sim.pause(number, PAUSE),
         // The member receives nothing but can still send.
-        2 => (0..members).for_each(|other| sim.wire.cut(other, number)),
+        2 => (0..members).for_each(|other| sim.net.cut(other, number)),
         _ => {
             for other in 0..members {
-                sim.wire.cut(other, number);
-                sim.wire.cut(number, other);
+                sim.net.cut(other, number);
+                sim.net.cut(number, other);
             }
         }
     }
-    sim.servers.leave(number);
+    sim.servers.unregister(number);
 }
 
 /// Makes the broken members that are still running reachable for clients again.
-pub(crate) fn reach_all(sim: &mut Sim) {
+pub(crate) fn reregister_broken(sim: &mut Sim) {
     for number in std::mem::take(&mut sim.broken) {
         let machine = &sim.machines[number];
         if let Some(running) = machine.running() {
-            sim.servers.enter(machine, &running.node());
+            sim.servers.register(machine, &running.node());
         }
     }
 }

@@ -10,17 +10,17 @@ use node::ClusterState;
 use types::{Index, MemberId};
 
 use crate::network::url;
-use crate::servers::Served;
-use crate::sim::{End, Sim};
+use crate::servers::ServerHandle;
+use crate::sim::{Exit, Sim};
 
 /// How long a removed member keeps running.
 const REMOVAL_DELAY: Duration = Duration::from_secs(2);
 /// The delay between adding a learner and a premature request to promote it.
-const HASTE: Duration = Duration::from_millis(200);
+const EARLY_PROMOTION_DELAY: Duration = Duration::from_millis(200);
 
 /// A machine's relation to the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Standing {
+pub enum Role {
     /// Not yet a member.
     Spare,
     /// A current member.
@@ -51,7 +51,7 @@ impl Sim {
     }
 
     /// Updates each machine's role from the current membership.
-    pub(crate) fn follow_members(&mut self) {
+    pub(crate) fn update_roles(&mut self) {
         let Some(cluster) = self.newest_cluster() else { return };
         let initial: Vec<String> = cluster
             .members()
@@ -63,28 +63,30 @@ impl Sim {
             let is_own = |at: &String| crate::network::number_of(at) == Some(number);
             let is_member = cluster.members().any(|member| member.peer_urls.iter().any(is_own));
             let joins = machine.options.cluster_state == ClusterState::Existing;
-            match machine.standing {
-                Standing::Spare if is_member => {
-                    machine.standing = Standing::Member;
+            match machine.role {
+                Role::Spare if is_member => {
+                    machine.role = Role::Member;
                     machine.options.cluster_state = ClusterState::Existing;
                     machine.options.initial_cluster = initial.join(",");
                 }
                 // Before the member ever ran, it was removed, or no running member knows that it
                 // was added.
-                Standing::Member if !machine.has_run && joins && !is_member => {
-                    machine.standing = Standing::Spare;
-                    self.empty(number);
+                Role::Member if !machine.has_run && joins && !is_member => {
+                    machine.role = Role::Spare;
+                    self.erase(number);
                 }
                 // Until the member has a WAL, its initial cluster must list the current members.
-                Standing::Member if !machine.has_run => {
-                    let told = &mut machine.options.initial_cluster;
-                    *told = if joins { initial.join(",") } else { std::mem::take(told) };
+                Role::Member if !machine.has_run => {
+                    let configured = &mut machine.options.initial_cluster;
+                    *configured =
+                        if joins { initial.join(",") } else { std::mem::take(configured) };
                 }
-                Standing::Member if machine.id.is_some_and(|id| cluster.is_removed(id)) => {
-                    machine.standing = Standing::Removed;
+                Role::Member if machine.id.is_some_and(|id| cluster.is_removed(id)) => {
+                    machine.role = Role::Removed;
                     let name = machine.name();
-                    self.kernel.note(&name, format_args!("is a member no more"));
-                    self.kernel.after(REMOVAL_DELAY, move |sim| sim.end(number, End::Killed));
+                    self.kernel.trace(&name, format_args!("is a member no more"));
+                    self.kernel
+                        .after(REMOVAL_DELAY, move |sim| sim.terminate(number, Exit::Killed));
                 }
                 _ => {}
             }
@@ -95,24 +97,26 @@ impl Sim {
 /// Requests a membership change: an add, an update, a removal or a promotion.
 pub(crate) fn change(sim: &mut Sim, rng: &mut SeededRng) {
     let all = sim.servers.all();
-    let Some(asked) = all.get(rng.below(all.len().max(1) as u64) as usize).cloned() else { return };
+    let Some(target) = all.get(rng.below(all.len().max(1) as u64) as usize).cloned() else {
+        return;
+    };
     let Some(cluster) = sim.newest_cluster() else { return };
     let members: Vec<Member> = cluster.members().cloned().collect();
-    let spare = sim.machines.iter().position(|machine| machine.standing == Standing::Spare);
+    let spare = sim.machines.iter().position(|machine| machine.role == Role::Spare);
     let learner = members.iter().find(|member| member.is_learner);
     match (rng.below(8), spare, learner) {
-        (0, _, Some(learner)) => promote(sim, asked, learner.id),
-        (1..4, Some(spare), _) => add(sim, asked, spare, rng.below(4) > 0, rng.below(3) == 0),
+        (0, _, Some(learner)) => promote(sim, target, learner.id),
+        (1..4, Some(spare), _) => add(sim, target, spare, rng.below(4) > 0, rng.below(3) == 0),
         (4..7, ..) if !members.is_empty() => {
             let any = &members[rng.below(members.len() as u64) as usize];
             let Member { id, peer_urls, .. } = learner.filter(|_| rng.below(2) == 0).unwrap_or(any);
-            let peer_urls = peer_urls.iter().map(|at| moved(sim, at, rng)).collect();
-            ask(sim, asked, Change::Update { id: *id, peer_urls });
+            let peer_urls = peer_urls.iter().map(|at| updated_url(sim, at, rng)).collect();
+            request_change(sim, target, Change::Update { id: *id, peer_urls });
         }
         // Keep at least three members, because a smaller cluster would soon lose its quorum.
         (7, ..) if members.len() > 3 => {
             let chosen = members[rng.below(members.len() as u64) as usize].id;
-            ask(sim, asked, Change::Remove(chosen));
+            request_change(sim, target, Change::Remove(chosen));
         }
         _ => {}
     }
@@ -120,7 +124,7 @@ pub(crate) fn change(sim: &mut Sim, rng: &mut SeededRng) {
 
 /// Another URL of the same machine, or the same URL, which also counts as an update. A member that
 /// has not run yet keeps the URL that it was added with.
-fn moved(sim: &Sim, at: &str, rng: &mut SeededRng) -> String {
+fn updated_url(sim: &Sim, at: &str, rng: &mut SeededRng) -> String {
     let number = crate::network::number_of(at);
     match number.filter(|number| sim.machines[*number].has_run && rng.below(2) == 0) {
         Some(number) => crate::network::other_url(number),
@@ -129,20 +133,20 @@ fn moved(sim: &Sim, at: &str, rng: &mut SeededRng) -> String {
 }
 
 /// Adds a member. For a learner, may also request its promotion before it has any data.
-fn add(sim: &mut Sim, asked: Served, spare: usize, is_learner: bool, is_hasty: bool) {
+fn add(sim: &mut Sim, target: ServerHandle, spare: usize, is_learner: bool, promotes_early: bool) {
     let at = url(spare);
     let urls: Vec<Url> = at.parse().into_iter().collect();
     let id = membership::ids::added_member_id(&urls, WallTime(sim.kernel.now().0));
     let member = Member { id, peer_urls: vec![at], is_learner, ..Member::default() };
-    if is_learner && is_hasty {
-        let asked = asked.clone();
-        sim.kernel.after(HASTE, move |sim| promote(sim, asked, id));
+    if is_learner && promotes_early {
+        let target = target.clone();
+        sim.kernel.after(EARLY_PROMOTION_DELAY, move |sim| promote(sim, target, id));
     }
-    ask(sim, asked, Change::Add(member));
+    request_change(sim, target, Change::Add(member));
 }
 
-fn ask(sim: &mut Sim, asked: Served, change: Change) {
-    sim.struck.changes += 1;
+fn request_change(sim: &mut Sim, target: ServerHandle, change: Change) {
+    sim.injected.changes += 1;
     sim.changing += 1;
     let kernel = sim.kernel.clone();
     let cluster = sim.newest_cluster();
@@ -152,53 +156,53 @@ fn ask(sim: &mut Sim, asked: Served, change: Change) {
     };
     let learner = updated.filter(is_learner);
     sim.spawn(Box::pin(async move {
-        let (who, what) = (format!("m{}", asked.number + 1), format!("{change:?}"));
-        kernel.note(&who, format_args!("is asked for {what}"));
-        match asked.node.change_members(change).await {
+        let (actor, message) = (format!("m{}", target.number + 1), format!("{change:?}"));
+        kernel.trace(&actor, format_args!("is asked for {message}"));
+        match target.node.change_members(change).await {
             Ok(members) => {
-                kernel.note(&who, format_args!("has {} members", members.len()));
+                kernel.trace(&actor, format_args!("has {} members", members.len()));
                 let is_voter =
                     |id| members.iter().any(|member| member.id == id && !member.is_learner);
                 if let Some(id) = learner.filter(|id| is_voter(*id)) {
-                    kernel.after(Duration::ZERO, move |sim| became_voter(sim, id));
+                    kernel.after(Duration::ZERO, move |sim| check_became_voter(sim, id));
                 }
             }
-            Err(error) => kernel.note(&who, format_args!("does not: {error}")),
+            Err(error) => kernel.trace(&actor, format_args!("does not: {error}")),
         }
         kernel.after(Duration::ZERO, |sim| sim.changing -= 1);
     }));
 }
 
 /// An update left a learner as a voter, which is valid only if a promotion was requested.
-fn became_voter(sim: &mut Sim, id: MemberId) {
+fn check_became_voter(sim: &mut Sim, id: MemberId) {
     if !sim.promoting.contains(&id) {
-        sim.oracles.speak(format!("{id} is a voter, and nobody asked for it"));
+        sim.oracles.report(format!("{id} is a voter, and nobody asked for it"));
     }
 }
 
 /// Checks a promotion, which is allowed only if the learner has caught up with the leader.
-fn promoted(sim: &mut Sim, id: MemberId) {
+fn check_promotion(sim: &mut Sim, id: MemberId) {
     let at = sim.newest_cluster().and_then(|cluster| {
         let member = cluster.members().find(|member| member.id == id)?;
         crate::network::number_of(member.peer_urls.first()?)
     });
     if let Some(number) = at.filter(|number| !sim.machines[*number].has_run) {
-        sim.oracles.speak(format!("m{} has a vote, and never ran", number + 1));
+        sim.oracles.report(format!("m{} has a vote, and never ran", number + 1));
     }
 }
 
-fn promote(sim: &mut Sim, asked: Served, id: MemberId) {
-    sim.struck.changes += 1;
+fn promote(sim: &mut Sim, target: ServerHandle, id: MemberId) {
+    sim.injected.changes += 1;
     sim.promoting.insert(id);
     let kernel = sim.kernel.clone();
     sim.spawn(Box::pin(async move {
-        let who = format!("m{}", asked.number + 1);
-        match asked.node.promote_member(id, None).await {
+        let actor = format!("m{}", target.number + 1);
+        match target.node.promote_member(id, None).await {
             Ok(_) => {
-                kernel.note(&who, format_args!("has promoted {id}"));
-                kernel.after(Duration::ZERO, move |sim| promoted(sim, id));
+                kernel.trace(&actor, format_args!("has promoted {id}"));
+                kernel.after(Duration::ZERO, move |sim| check_promotion(sim, id));
             }
-            Err(error) => kernel.note(&who, format_args!("does not promote {id}: {error}")),
+            Err(error) => kernel.trace(&actor, format_args!("does not promote {id}: {error}")),
         }
     }));
 }

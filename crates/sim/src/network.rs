@@ -47,7 +47,7 @@ pub struct Weather {
 
 impl Weather {
     /// No faults.
-    pub const FAIR: Self = Self {
+    pub const NONE: Self = Self {
         drop: 0,
         duplicate: 0,
         reorder: 0,
@@ -59,7 +59,7 @@ impl Weather {
 
 /// Counters of network traffic and of its faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Fates {
+pub struct TrafficCounts {
     /// Messages sent.
     pub sent: u64,
     /// Messages dropped at random.
@@ -83,14 +83,14 @@ pub struct Fates {
 }
 
 /// The simulated network that connects all members.
-pub struct Wire {
+pub struct SimNetwork {
     pub(crate) kernel: Kernel,
     state: Mutex<State>,
 }
 
 /// A steadily growing delay on the messages to one member.
 #[derive(Clone, Copy, Debug)]
-struct Late {
+struct GrowingDelay {
     number: usize,
     since: Monotonic,
     /// Seconds of extra delay per second elapsed after `since`.
@@ -99,8 +99,8 @@ struct Late {
 
 #[derive(Default)]
 struct State {
-    weather: Weather,
-    late: Option<Late>,
+    network_faults: Weather,
+    growing_delay: Option<GrowingDelay>,
     /// The cut links, as (sender, receiver).
     cuts: BTreeSet<(usize, usize)>,
     /// When all connections were last reopened.
@@ -112,7 +112,7 @@ struct State {
     learned: BTreeMap<(usize, MemberId), usize>,
     /// Per machine, the last process that a peer listed with its client URLs.
     reported_as_started: BTreeMap<usize, Owner>,
-    fates: Fates,
+    traffic: TrafficCounts,
 }
 
 /// The peer URL of a member.
@@ -132,7 +132,7 @@ pub(crate) fn number_of(url: &str) -> Option<usize> {
     host.parse::<usize>().ok()?.checked_sub(1)
 }
 
-impl Wire {
+impl SimNetwork {
     /// Creates a network without faults.
     #[must_use]
     pub fn new(kernel: Kernel) -> Arc<Self> {
@@ -145,19 +145,19 @@ impl Wire {
 
     /// The counters so far.
     #[must_use]
-    pub fn fates(&self) -> Fates {
-        self.state().fates
+    pub fn traffic(&self) -> TrafficCounts {
+        self.state().traffic
     }
 
     /// Sets the fault probabilities.
-    pub fn set_weather(&self, weather: Weather) {
-        self.state().weather = weather;
+    pub fn set_faults(&self, network_faults: Weather) {
+        self.state().network_faults = network_faults;
     }
 
     /// Delays all messages to a member by `growth` more seconds for each second that passes.
-    pub(crate) fn fall_behind(&self, number: usize, growth: u32) {
+    pub(crate) fn add_growing_delay(&self, number: usize, growth: u32) {
         let since = self.kernel.now();
-        self.state().late = Some(Late { number, since, growth });
+        self.state().growing_delay = Some(GrowingDelay { number, since, growth });
     }
 
     /// Cuts the link from one member to another, in that direction only.
@@ -166,10 +166,10 @@ impl Wire {
     }
 
     /// Restores all cut links and removes the growing delay.
-    pub fn mend(&self) {
+    pub fn restore_links(&self) {
         let mut state = self.state();
         state.cuts.clear();
-        state.late = None;
+        state.growing_delay = None;
     }
 
     /// Reopens all connections. Delayed messages are lost with the old ones.
@@ -180,7 +180,7 @@ impl Wire {
     }
 
     /// Whether the connection that carries a message sent at `sent` has stayed open.
-    fn carries(&self, sent: Monotonic) -> bool {
+    fn is_still_connected(&self, sent: Monotonic) -> bool {
         let opened = self.state().opened;
         sent >= opened || self.kernel.now().since(opened) <= LATENCY_MAX
     }
@@ -205,8 +205,8 @@ impl Wire {
 
     /// The network endpoint for one process of a member.
     #[must_use]
-    pub fn end(self: &Arc<Self>, owner: Owner, tasks: Arc<dyn Tasks>) -> Arc<dyn Network> {
-        Arc::new(End { wire: Arc::clone(self), owner, tasks })
+    pub fn endpoint(self: &Arc<Self>, owner: Owner, tasks: Arc<dyn Tasks>) -> Arc<dyn Network> {
+        Arc::new(Endpoint { net: Arc::clone(self), owner, tasks })
     }
 
     pub(crate) fn latency(&self) -> Duration {
@@ -232,68 +232,70 @@ impl Wire {
         let kernel = &self.kernel;
         let latency = self.latency();
         let mut state = self.state();
-        let State { weather, late, last, fates, .. } = &mut *state;
-        fates.sent += 1;
-        if kernel.happens(weather.drop) {
-            fates.dropped += 1;
+        let State { network_faults, growing_delay, last, traffic, .. } = &mut *state;
+        traffic.sent += 1;
+        if kernel.happens(network_faults.drop) {
+            traffic.dropped += 1;
             return Vec::new();
         }
         let mut at = kernel.now() + latency;
-        if kernel.happens(weather.delay) {
-            fates.delayed += 1;
-            at = at + kernel.time_up_to(weather.delay_max);
+        if kernel.happens(network_faults.delay) {
+            traffic.delayed += 1;
+            at = at + kernel.time_up_to(network_faults.delay_max);
         }
-        if let Some(late) = late.filter(|late| late.number == to) {
-            at = at + kernel.now().since(late.since) * late.growth;
+        if let Some(growing_delay) =
+            growing_delay.filter(|growing_delay| growing_delay.number == to)
+        {
+            at = at + kernel.now().since(growing_delay.since) * growing_delay.growth;
         }
         let link = last.entry((from, to)).or_default();
-        if kernel.happens(weather.reorder) {
-            fates.reordered += 1;
+        if kernel.happens(network_faults.reorder) {
+            traffic.reordered += 1;
         } else {
             at = at.max(*link);
             *link = at;
         }
         let mut arrivals = vec![at];
         let is_unique = message.message_type == MessageType::Prop;
-        if !is_unique && kernel.happens(weather.duplicate) {
-            fates.duplicated += 1;
+        if !is_unique && kernel.happens(network_faults.duplicate) {
+            traffic.duplicated += 1;
             arrivals.push(at + kernel.time_up_to(Duration::from_secs(1)));
         }
         arrivals
     }
 }
 
-struct End {
-    wire: Arc<Wire>,
+struct Endpoint {
+    net: Arc<SimNetwork>,
     owner: Owner,
     tasks: Arc<dyn Tasks>,
 }
 
-impl Network for End {
+impl Network for Endpoint {
     fn ask(&self, question: Question) -> Asking {
         let unreachable = format!("nobody is at {}", question.url);
         let (Owner::Process(from, _), Some(to)) = (self.owner, number_of(&question.url)) else {
             return Box::pin(async move { Err(unreachable) });
         };
         let (is_copy, is_entry) = (question.path == COPIES, question.path.starts_with(ENTRIES));
-        self.wire.state().fates.copies += u64::from(is_copy);
-        self.wire.state().fates.entries += u64::from(is_entry);
+        self.net.state().traffic.copies += u64::from(is_copy);
+        self.net.state().traffic.entries += u64::from(is_entry);
         let (sender, receiver) = oneshot::channel();
         let timeout = question.timeout;
-        let (wire, owner, is_list) = (Arc::clone(&self.wire), self.owner, question.path == MEMBERS);
-        let latency = self.wire.latency();
-        self.wire.kernel.after(latency, move |sim| {
+        let (net, owner, is_list) = (Arc::clone(&self.net), self.owner, question.path == MEMBERS);
+        let latency = self.net.latency();
+        self.net.kernel.after(latency, move |sim| {
             if is_copy || is_entry {
-                crate::oracle::healing::asks_for_data(sim, from);
+                crate::oracle::repair::check_data_request(sim, from);
             }
-            sim.asked(from, to, question, sender);
+            sim.deliver_request(from, to, question, sender);
         });
         let answer = env::timeout(&*self.tasks, timeout, receiver);
         Box::pin(async move {
             match answer.await {
                 Ok(Ok(answer)) => {
                     if is_list {
-                        wire.note_member_list(from, owner, &answer.body);
+                        net.note_member_list(from, owner, &answer.body);
                     }
                     Ok(answer)
                 }
@@ -309,13 +311,13 @@ impl Network for End {
     }
 
     fn enter(&self, _: &Identity) -> Arc<dyn Peers> {
-        Arc::new(Links { wire: Arc::clone(&self.wire), owner: self.owner, known: Mutex::default() })
+        Arc::new(Links { net: Arc::clone(&self.net), owner: self.owner, known: Mutex::default() })
     }
 }
 
 /// One process's links to its peers.
 struct Links {
-    wire: Arc<Wire>,
+    net: Arc<SimNetwork>,
     owner: Owner,
     /// The machine of each peer, or `None` for a removed peer.
     known: Mutex<BTreeMap<MemberId, Option<usize>>>,
@@ -326,14 +328,14 @@ impl Links {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn way_to(&self, id: MemberId) -> Option<(usize, usize)> {
+    fn route_to(&self, id: MemberId) -> Option<(usize, usize)> {
         let Owner::Process(from, _) = self.owner else { return None };
         let known = self.known().get(&id).copied();
-        let learned = || self.wire.state().learned.get(&(from, id)).copied();
+        let learned = || self.net.state().learned.get(&(from, id)).copied();
         Some((from, known.unwrap_or_else(learned)?))
     }
 
-    fn know(&self, id: MemberId, urls: &[String]) {
+    fn set_address(&self, id: MemberId, urls: &[String]) {
         if let Some(number) = urls.first().and_then(|url| number_of(url)) {
             self.known().insert(id, Some(number));
         }
@@ -341,17 +343,17 @@ impl Links {
 
     fn send_one(&self, message: Message) {
         let id = MemberId(message.to);
-        let Some((from, to)) = self.way_to(id) else { return };
-        let (kernel, owner) = (&self.wire.kernel, self.owner);
-        if self.wire.is_cut(from, to) {
-            self.wire.state().fates.cut += 1;
-            kernel.after(LATENCY_MAX, move |sim| sim.report(owner, Incoming::Unreachable(id)));
+        let Some((from, to)) = self.route_to(id) else { return };
+        let (kernel, owner) = (&self.net.kernel, self.owner);
+        if self.net.is_cut(from, to) {
+            self.net.state().traffic.cut += 1;
+            kernel.after(LATENCY_MAX, move |sim| sim.notify(owner, Incoming::Unreachable(id)));
             return;
         }
-        for at in self.wire.arrivals((from, to), &message) {
+        for at in self.net.arrivals((from, to), &message) {
             let (copy, sent) = (message.clone(), kernel.now());
             kernel.at(at, move |sim| {
-                if sim.wire.carries(sent) {
+                if sim.net.is_still_connected(sent) {
                     sim.deliver(owner, to, copy);
                 }
             });
@@ -365,38 +367,38 @@ impl Peers for Links {
     }
 
     fn send_snapshot(&self, message: Message, mut database: Database) {
-        let (kernel, owner) = (&self.wire.kernel, self.owner);
+        let (kernel, owner) = (&self.net.kernel, self.owner);
         let to = MemberId(message.to);
-        let way = self.way_to(to).filter(|(from, to)| !self.wire.is_cut(*from, *to));
+        let route = self.route_to(to).filter(|(from, to)| !self.net.is_cut(*from, *to));
         let mut content = Vec::new();
         let read = database.content.read_to_end(&mut content);
-        let (Some((_, number)), Ok(_)) = (way, read) else {
+        let (Some((_, number)), Ok(_)) = (route, read) else {
             let failed = Incoming::SnapshotSent { to, arrived: false };
-            kernel.after(LATENCY_MAX, move |sim| sim.report(owner, failed));
+            kernel.after(LATENCY_MAX, move |sim| sim.notify(owner, failed));
             return;
         };
         let interrupt = {
-            let mut state = self.wire.state();
-            state.fates.snapshots += 1;
-            state.weather.interrupt
+            let mut state = self.net.state();
+            state.traffic.snapshots += 1;
+            state.network_faults.interrupt
         };
         let kept = if kernel.happens(interrupt) {
-            self.wire.state().fates.interrupted += 1;
+            self.net.state().traffic.interrupted += 1;
             kernel.below(content.len() as u64) as usize
         } else {
             content.len()
         };
         let takes = Duration::from_nanos(BYTE_NANOS * content.len() as u64);
-        let wait = self.wire.latency() + takes;
+        let wait = self.net.latency() + takes;
         kernel.after(wait, move |sim| sim.deliver_snapshot(owner, number, message, content, kept));
     }
 
     fn add_peer(&self, id: MemberId, urls: &[String]) {
-        self.know(id, urls);
+        self.set_address(id, urls);
     }
 
     fn update_peer(&self, id: MemberId, urls: &[String]) {
-        self.know(id, urls);
+        self.set_address(id, urls);
     }
 
     fn remove_peer(&self, id: MemberId) {
@@ -404,8 +406,8 @@ impl Peers for Links {
     }
 
     fn active_since(&self, id: MemberId) -> Option<Monotonic> {
-        let (from, to) = self.way_to(id)?;
-        let state = self.wire.state();
+        let (from, to) = self.route_to(id)?;
+        let state = self.net.state();
         let is_whole = !state.cuts.contains(&(from, to)) && !state.cuts.contains(&(to, from));
         (is_whole && state.up.contains(&to)).then_some(Monotonic(0))
     }

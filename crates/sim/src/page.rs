@@ -35,8 +35,8 @@ impl State {
     }
 
     /// The state that a trace line puts its member in, if any.
-    fn from_line(what: &str) -> Option<Self> {
-        let begins = |with: &[&str]| with.iter().any(|with| what.starts_with(with));
+    fn from_line(message: &str) -> Option<Self> {
+        let begins = |with: &[&str]| with.iter().any(|with| message.starts_with(with));
         if begins(&["starts"]) {
             Some(Self::Starting)
         } else if begins(&["runs,", "follows in"]) {
@@ -63,15 +63,15 @@ impl State {
 /// A line of the trace.
 struct Line<'a> {
     at: f64,
-    who: &'a str,
-    what: &'a str,
+    actor: &'a str,
+    message: &'a str,
 }
 
 impl<'a> Line<'a> {
     fn parse(line: &'a str) -> Option<Self> {
         let (at, rest) = line.trim_start().split_once(' ')?;
-        let (who, what) = rest.split_once(' ')?;
-        Some(Self { at: at.parse().ok()?, who, what: what.trim_start() })
+        let (actor, message) = rest.split_once(' ')?;
+        Some(Self { at: at.parse().ok()?, actor, message: message.trim_start() })
     }
 }
 
@@ -81,7 +81,7 @@ pub fn page(outcome: &Outcome) -> String {
     let lines: Vec<Line<'_>> = outcome.lines.iter().filter_map(|line| Line::parse(line)).collect();
     let end = outcome.time.as_secs_f64().max(f64::MIN_POSITIVE);
     let mut members: Vec<&str> =
-        lines.iter().map(|line| line.who).filter(|who| is_member(who)).collect();
+        lines.iter().map(|line| line.actor).filter(|actor| is_member(actor)).collect();
     members.sort_unstable();
     members.dedup();
     let mut drawing = Drawing { end, svg: String::new() };
@@ -91,20 +91,20 @@ pub fn page(outcome: &Outcome) -> String {
     drawing.network(members.len(), &lines);
     drawing.axis(members.len() + 1);
     let height = (members.len() + 2) * ROW;
-    let wrong: String = outcome
-        .wrong
+    let banner: String = outcome
+        .violations
         .iter()
-        .map(|wrong| format!("<p class=wrong>{}</p>", escaped(wrong)))
+        .map(|violation| format!("<p class=violation>{}</p>", escaped(violation)))
         .collect();
     format!(
         "<!doctype html><html lang=en><meta charset=utf-8><title>Seed {seed}</title>\
-         <style>{STYLE}</style><h1>Seed {seed}, {end:.1} s</h1>{wrong}\
+         <style>{STYLE}</style><h1>Seed {seed}, {end:.1} s</h1>{banner}\
          <p class=legend><b class=leads>leads</b> <b class=follows>follows</b> \
          <b class=starting>starts</b> <b class=down>down</b> <b class=paused>paused</b> \
-         <b class=cut>cut</b> <b class=weather>bad network</b> <b class=removed>removed</b></p>\
+         <b class=cut>cut</b> <b class=netfault>bad network</b> <b class=removed>removed</b></p>\
          <svg id=lines width={width} height={height} data-end={end} data-left={NAMES}>{svg}</svg>\
-         <p><input id=who placeholder='who: m1 c2 network' size=30> \
-         <input id=what placeholder='what' size=30> from <input id=from size=8 value=0> \
+         <p><input id=actors placeholder='actors: m1 c2 network' size=30> \
+         <input id=text placeholder='text' size=30> from <input id=from size=8 value=0> \
          to <input id=to size=8 value={end:.3}> <span id=count></span></p>\
          <pre id=shown></pre><textarea id=trace hidden>{trace}</textarea>\
          <script>{SCRIPT}</script></html>\n",
@@ -115,8 +115,8 @@ pub fn page(outcome: &Outcome) -> String {
     )
 }
 
-fn is_member(who: &str) -> bool {
-    who.strip_prefix('m').is_some_and(|number| number.parse::<u32>().is_ok())
+fn is_member(actor: &str) -> bool {
+    actor.strip_prefix('m').is_some_and(|number| number.parse::<u32>().is_ok())
 }
 
 fn escaped(text: &str) -> String {
@@ -176,21 +176,22 @@ impl Drawing {
     fn member(&mut self, row: usize, member: &str, lines: &[Line<'_>]) {
         self.text(0.0, row, member);
         let mut now = (0.0, State::Down, "");
-        for line in lines.iter().filter(|line| line.who == member) {
-            if let Some(state) = State::from_line(line.what).filter(|_| now.1 != State::Removed) {
+        for line in lines.iter().filter(|line| line.actor == member) {
+            if let Some(state) = State::from_line(line.message).filter(|_| now.1 != State::Removed)
+            {
                 self.bar(row, (now.0, line.at), now.1.class(), now.2);
-                now = (line.at, state, line.what);
+                now = (line.at, state, line.message);
             }
-            let after = |with: &str| line.what.strip_prefix(with);
+            let after = |with: &str| line.message.strip_prefix(with);
             if let Some(time) = after("is paused for ").and_then(seconds) {
-                self.bar(row, (line.at, line.at + time), "paused", line.what);
+                self.bar(row, (line.at, line.at + time), "paused", line.message);
             } else if after("PowerCut").is_some() {
-                self.mark(row, line.at, "power", line.what);
+                self.mark(row, line.at, "power", line.message);
             } else if after("Killed").is_some() {
-                self.mark(row, line.at, "kill", line.what);
+                self.mark(row, line.at, "kill", line.message);
             } else if ["ends:", "has a disk", "has a wall"].iter().any(|with| after(with).is_some())
             {
-                self.mark(row, line.at, "disk", line.what);
+                self.mark(row, line.at, "disk", line.message);
             }
         }
         let end = self.end;
@@ -200,12 +201,12 @@ impl Drawing {
     fn network(&mut self, row: usize, lines: &[Line<'_>]) {
         self.text(0.0, row, "network");
         let mut cut: Option<&Line<'_>> = None;
-        for line in lines.iter().filter(|line| line.who == "network") {
-            if line.what.starts_with("Weather") {
-                self.mark(row, line.at, "weather", line.what);
-            } else if line.what == "is whole" {
+        for line in lines.iter().filter(|line| line.actor == "network") {
+            if line.message.starts_with("Weather") {
+                self.mark(row, line.at, "netfault", line.message);
+            } else if line.message == "is whole" {
                 if let Some(since) = cut.take() {
-                    self.bar(row, (since.at, line.at), "cut", since.what);
+                    self.bar(row, (since.at, line.at), "cut", since.message);
                 }
             } else {
                 cut.get_or_insert(line);
@@ -213,10 +214,10 @@ impl Drawing {
         }
         if let Some(since) = cut {
             let end = self.end;
-            self.bar(row, (since.at, end), "cut", since.what);
+            self.bar(row, (since.at, end), "cut", since.message);
         }
-        for line in lines.iter().filter(|line| line.who == "all") {
-            self.mark(row, line.at, "all", line.what);
+        for line in lines.iter().filter(|line| line.actor == "all") {
+            self.mark(row, line.at, "all", line.message);
         }
     }
 

@@ -9,8 +9,8 @@ use node::data_dir::Paths;
 use node::log::Keep;
 use node::{Checks, ClusterState, Limits, MaxClusterVersion, Options, Settings, WatchLimits};
 
-use crate::clients::Crowd;
-use crate::faults::{Faults, Strike};
+use crate::clients::ClientMix;
+use crate::faults::{FaultEvent, Faults};
 use crate::network::url;
 
 /// `--heartbeat-interval`, and the election timeout in ticks.
@@ -46,7 +46,7 @@ pub struct Plan {
     /// The length of the fault phase.
     pub time: Duration,
     /// The kinds and numbers of clients.
-    pub crowd: Crowd,
+    pub clients: ClientMix,
     /// The fault weights.
     pub faults: Faults,
     /// The members' flags.
@@ -55,7 +55,7 @@ pub struct Plan {
 
 /// The flags that all members of a cluster share.
 #[derive(Clone, Copy, Debug)]
-#[allow(missing_docs, reason = "named as the flags")]
+#[allow(missing_docs, reason = "named after the flags")]
 pub struct Flags {
     pub snapshot_count: u64,
     pub catchup_entries: u64,
@@ -84,10 +84,10 @@ impl Plan {
         // Reseed, so that the first values of adjacent seeds are uncorrelated.
         let rng = &mut SeededRng::new(rng.next_u64());
         let members = [1, 3, 3, 3, 3, 5, 5, 2, 4, 7][rng.below(10) as usize];
-        let mut crowd = Crowd {
+        let mut clients = ClientMix {
             writers: 1 + rng.below(4) as u32,
             keys: KEYS,
-            lenders: rng.below(4) as u32,
+            lease_clients: rng.below(4) as u32,
             kubernetes: rng.below(3) as u32,
             watchers: rng.below(5) as u32,
             compactors: [1, 1, 2, 3][rng.below(4) as usize],
@@ -99,23 +99,23 @@ impl Plan {
         let mut flags = Flags::of(rng);
         let mut faults = Faults::of(rng);
         // A leader with a fast clock expires leases early by the checker's clock.
-        faults.drift &= crowd.lenders == 0;
+        faults.drift &= clients.lease_clients == 0;
         // A corrupted member and a wiped one would be too many failures at once.
         let is_steady = members >= 3 && faults.members == 0 && faults.wipe == 0;
-        faults.injure = if is_steady { 6 } else { 0 };
+        faults.corrupt = if is_steady { 6 } else { 0 };
         let spares = if faults.members > 0 { rng.below(4) as usize } else { 0 };
-        flags.limits = small_by_chance(rng);
-        crowd.keys = if rng.below(4) == 0 { MANY_KEYS } else { KEYS };
-        let small = SMALL_QUOTA + crowd.keys * SMALL_QUOTA_OF_KEY;
+        flags.limits = random_limits(rng);
+        clients.keys = if rng.below(4) == 0 { MANY_KEYS } else { KEYS };
+        let small = SMALL_QUOTA + clients.keys * SMALL_QUOTA_OF_KEY;
         flags.quota = if rng.below(4) == 0 { small } else { QUOTA };
-        Self { seed, members, spares, time: Duration::from_secs(120), crowd, faults, flags }
+        Self { seed, members, spares, time: Duration::from_secs(120), clients, faults, flags }
     }
 
     /// The seed's fault schedule.
     #[must_use]
-    pub fn strikes(&self) -> Vec<Strike> {
+    pub fn schedule(&self) -> Vec<FaultEvent> {
         let mut rng = SeededRng::new(!self.seed);
-        self.faults.strikes(self.members + self.spares, self.time, &mut rng)
+        self.faults.schedule(self.members + self.spares, self.time, &mut rng)
     }
 
     /// The options of all initial members and spares.
@@ -135,7 +135,7 @@ impl Flags {
     }
 
     /// The total time that a compaction of a full database sleeps between batches with these flags.
-    pub(crate) fn rests_for_room(&self) -> Duration {
+    pub(crate) fn compaction_sleep_total(&self) -> Duration {
         let records = if self.has_small_quota() { self.quota / RECORD_BYTES } else { 0 };
         self.compaction_sleep * (records / self.compaction_batch as u64) as u32
     }
@@ -171,7 +171,7 @@ impl Flags {
 
 /// Makes some limits small enough for a run to reach. A follower's limits must fit at least one
 /// append, or replication would stall.
-fn small_by_chance(rng: &mut SeededRng) -> Limits {
+fn random_limits(rng: &mut SeededRng) -> Limits {
     let all = Limits::default();
     let mut one_of = |small: u64, usual: u64| if rng.below(SMALL) == 0 { small } else { usual };
     let append_bytes = one_of(700, all.append_bytes);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use checker::{Operation, Time, Watch};
 use env::{Monotonic, Task, Tasks};
 
-use crate::clients::{Disarmings, Tally};
+use crate::clients::{DisarmRequests, Tally};
 use crate::kernel::Kernel;
 use crate::servers::Servers;
 
@@ -19,7 +19,7 @@ pub struct Record {
     pub tasks: Arc<dyn Tasks>,
     /// The members that clients can reach.
     pub servers: Arc<Servers>,
-    ended: AtomicBool,
+    stopped: AtomicBool,
     /// The number of writing clients that are still running.
     pub writing: AtomicU64,
     /// The number of watchers that are still running.
@@ -31,7 +31,7 @@ pub struct Record {
     pub target: AtomicI64,
     /// Probability that a response is lost, in parts per million.
     pub loss: AtomicU64,
-    disarmings: Mutex<Disarmings>,
+    disarm_requests: Mutex<DisarmRequests>,
     seen: Mutex<Seen>,
 }
 
@@ -43,7 +43,7 @@ pub struct Seen {
     /// The watches of all finished watchers.
     pub watches: Vec<Watch>,
     /// Successful calls.
-    pub answered: u64,
+    pub completed: u64,
     /// Lost responses.
     pub lost: u64,
     /// Login attempts.
@@ -62,13 +62,13 @@ impl Record {
             kernel: kernel.clone(),
             tasks,
             servers,
-            ended: AtomicBool::new(false),
+            stopped: AtomicBool::new(false),
             writing: AtomicU64::new(0),
             watching: AtomicU64::new(0),
             recorded: AtomicI64::new(0),
             target: AtomicI64::new(0),
             loss: AtomicU64::new(0),
-            disarmings: Mutex::default(),
+            disarm_requests: Mutex::default(),
             seen: Mutex::default(),
         })
     }
@@ -79,8 +79,8 @@ impl Record {
     }
 
     /// Locks and returns the state of the requests to disarm the NOSPACE alarm.
-    pub fn disarmings(&self) -> MutexGuard<'_, Disarmings> {
-        self.disarmings.lock().unwrap_or_else(PoisonError::into_inner)
+    pub fn disarm_requests(&self) -> MutexGuard<'_, DisarmRequests> {
+        self.disarm_requests.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The current virtual time, in the checker's format.
@@ -90,14 +90,14 @@ impl Record {
     }
 
     /// Stops the clients. Watches continue.
-    pub fn end(&self) {
-        self.ended.store(true, Ordering::Relaxed);
+    pub fn stop(&self) {
+        self.stopped.store(true, Ordering::Relaxed);
     }
 
     /// Whether the clients must stop.
     #[must_use]
-    pub fn has_ended(&self) -> bool {
-        self.ended.load(Ordering::Relaxed)
+    pub fn is_stopped(&self) -> bool {
+        self.stopped.load(Ordering::Relaxed)
     }
 
     /// Resolves after `time` of virtual time.

@@ -15,42 +15,42 @@ use proto::etcdserverpb::RangeRequest;
 use proto::mvccpb::Event;
 
 use crate::clients::{self, Probe, Tally, Writer};
-use crate::faults::{Strike, Struck};
-use crate::leftovers;
+use crate::compaction;
+use crate::faults::{FaultCounts, FaultEvent};
 use crate::machine::Machine;
 use crate::majority;
-use crate::members::Standing;
+use crate::members::Role;
 use crate::memory;
-use crate::network::Fates;
+use crate::nemesis;
+use crate::network::TrafficCounts;
 use crate::oracle::Compared;
 use crate::plan::{ELECTION, Plan};
 use crate::record::Record;
-use crate::sim::{Ends, Sim};
-use crate::strike;
+use crate::sim::{ExitCounts, Sim};
 use crate::tasks::SimTasks;
 use crate::trace::Lines;
 
 /// How long members may take to start once faults have stopped.
-const START_MAX: Duration = Duration::from_secs(90);
+const START_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long disks may take to finish queued I/O, and the backlog that counts as normal.
-const DISKS_MAX: Duration = Duration::from_secs(600);
+const DISKS_TIMEOUT: Duration = Duration::from_secs(600);
 const DISK_BUSY_MAX: Duration = Duration::from_secs(1);
 /// Once all members run, a new entry must commit within this time.
-const COMMIT_MAX: Duration = ELECTION.saturating_mul(10);
+const COMMIT_TIMEOUT: Duration = ELECTION.saturating_mul(10);
 /// Without pre-vote, a member that cannot win disrupts every election in which it times out first,
 /// so the number of elections is random.
-const COMMIT_BY_CHANCE_MAX: Duration = ELECTION.saturating_mul(40);
+const COMMIT_TIMEOUT_WITHOUT_PRE_VOTE: Duration = ELECTION.saturating_mul(40);
 /// How long clients may take to stop, members to converge, and watches to catch up.
-const REST_MAX: Duration = Duration::from_secs(40);
+const CONVERGE_TIMEOUT: Duration = Duration::from_secs(40);
 /// How long leases that are not renewed may live: their TTL plus a new leader's extension.
-const LEASES_MAX: Duration = Duration::from_secs(30);
+const LEASES_TIMEOUT: Duration = Duration::from_secs(30);
 /// Extra time for the operator client, which first times out on a broken member when it frees
 /// space.
-const ROOM_MAX: Duration = Duration::from_secs(20);
+const FREE_SPACE_TIMEOUT: Duration = Duration::from_secs(20);
 /// After all streams close, members must soon have no watchers. These are the number of polls and
 /// their interval.
-const LEFT_LOOKS: u32 = 20;
-const LEFT_PAUSE: Duration = Duration::from_millis(100);
+const WATCHER_POLLS: u32 = 20;
+const WATCHER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The metric for a member's watcher count.
 const WATCHES: &str = "etcd_debugging_mvcc_watcher_total";
 /// How long a lease that is not renewed may outlive its TTL: a base for leaderless periods, plus an
@@ -66,29 +66,29 @@ pub struct Outcome {
     /// The hash of the trace.
     pub hash: u64,
     /// The violations found. Empty if the run passed.
-    pub wrong: Vec<String>,
+    pub violations: Vec<String>,
     /// The last lines of the trace.
     pub lines: Vec<String>,
     /// The length of the run, in virtual time.
     pub time: Duration,
     /// Peak memory use, in bytes.
-    pub held: u64,
+    pub peak_memory: u64,
     /// Coverage counters.
     pub counts: Counts,
 }
 
 /// The coverage counters of a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[allow(missing_docs, reason = "each is told where it is counted")]
+#[allow(missing_docs, reason = "each is documented where it is counted")]
 pub struct Counts {
     pub steps: u64,
-    pub ends: Ends,
-    pub struck: Struck,
-    pub fates: Fates,
+    pub exits: ExitCounts,
+    pub injected: FaultCounts,
+    pub traffic: TrafficCounts,
     pub compared: Compared,
     pub checked: Checked,
-    pub answered: u64,
-    pub lost_answers: u64,
+    pub completed: u64,
+    pub lost_responses: u64,
     pub logins: u64,
     pub auth_changes: u64,
     pub tally: Tally,
@@ -98,49 +98,49 @@ pub struct Counts {
 /// Runs a seed.
 #[must_use]
 pub fn run(plan: &Plan, lines: Lines) -> Outcome {
-    run_with(plan, &plan.strikes(), lines)
+    run_with(plan, &plan.schedule(), lines)
 }
 
 /// Runs a plan with the given fault schedule instead of its own.
 #[must_use]
-pub fn run_with(plan: &Plan, strikes: &[Strike], lines: Lines) -> Outcome {
-    memory::bounded(|| run_through(plan, strikes, lines))
+pub fn run_with(plan: &Plan, schedule: &[FaultEvent], lines: Lines) -> Outcome {
+    memory::bounded(|| run_through(plan, schedule, lines))
 }
 
-fn run_through(plan: &Plan, strikes: &[Strike], lines: Lines) -> Outcome {
+fn run_through(plan: &Plan, schedule: &[FaultEvent], lines: Lines) -> Outcome {
     // Discard coverage marks from this thread's earlier runs.
     let _ = env::marks::take();
     let mut sim = Sim::new(plan.seed, plan.options(), lines);
-    let tasks = SimTasks::outside(&sim.kernel);
+    let tasks = SimTasks::external(&sim.kernel);
     let record = Record::new(&sim.kernel, tasks, Arc::clone(&sim.servers));
     let mut checked = Checked::default();
-    let ran = catch_unwind(AssertUnwindSafe(|| live(&mut sim, &record, plan, strikes)));
+    let ran = catch_unwind(AssertUnwindSafe(|| run_phases(&mut sim, &record, plan, schedule)));
     match ran {
         Ok(Some(history)) => checked = sim.oracles.history(&history).counts,
         Ok(None) => {}
         Err(panic) => {
             let text = panic.downcast_ref::<String>().map(String::as_str);
             let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-            sim.oracles.speak(format!("panic: {}", text.unwrap_or("of an unknown kind")));
+            sim.oracles.report(format!("panic: {}", text.unwrap_or("of an unknown kind")));
         }
     }
     let seen = record.seen();
     Outcome {
         seed: plan.seed,
         hash: sim.kernel.hash(),
-        wrong: sim.oracles.spoken().to_vec(),
+        violations: sim.oracles.violations().to_vec(),
         lines: sim.kernel.last_lines(),
         time: sim.kernel.now().since(Monotonic(0)),
-        held: 0,
+        peak_memory: 0,
         counts: Counts {
             steps: sim.steps,
-            ends: sim.ends,
-            struck: sim.struck,
-            fates: sim.wire.fates(),
+            exits: sim.exits,
+            injected: sim.injected,
+            traffic: sim.net.traffic(),
             compared: sim.oracles.compared,
             checked,
-            answered: seen.answered,
-            lost_answers: seen.lost,
+            completed: seen.completed,
+            lost_responses: seen.lost,
             logins: seen.logins,
             auth_changes: seen.auth_changes,
             tally: seen.tally,
@@ -150,88 +150,101 @@ fn run_through(plan: &Plan, strikes: &[Strike], lines: Lines) -> Outcome {
 }
 
 /// Runs all phases. Returns the client history, or `None` if a violation stopped the run early.
-fn live(sim: &mut Sim, record: &Arc<Record>, plan: &Plan, strikes: &[Strike]) -> Option<History> {
+fn run_phases(
+    sim: &mut Sim,
+    record: &Arc<Record>,
+    plan: &Plan,
+    schedule: &[FaultEvent],
+) -> Option<History> {
     let mut rng = sim.kernel.rng();
     for machine in &mut sim.machines[plan.members..] {
-        machine.standing = Standing::Spare;
+        machine.role = Role::Spare;
     }
     for number in 0..plan.members {
-        strike::start(sim, number, plan.faults, &mut rng);
+        nemesis::start(sim, number, plan.faults, &mut rng);
     }
-    clients::begin(sim, record, plan.crowd);
+    clients::begin(sim, record, plan.clients);
     record.loss.store(plan.faults.loss, Ordering::Relaxed);
-    strike::begin(sim, plan.faults, strikes);
+    nemesis::begin(sim, plan.faults, schedule);
     sim.run_until(Monotonic(0) + plan.time, |_| false);
-    if plan.faults.members == 0 && majority::heal(sim) {
+    if plan.faults.members == 0 && majority::restore(sim) {
         majority_serves(sim, record, plan)?;
     }
-    strike::heal(sim);
+    nemesis::stop_faults(sim);
     record.loss.store(0, Ordering::Relaxed);
-    within(sim, START_MAX, "all members run", all_run)?;
+    within(sim, START_TIMEOUT, "all members run", all_run)?;
     // A slow sync that has already started still takes its full time, up to a minute.
-    within(sim, DISKS_MAX, "a quorum's disks are done", |sim| quorum_is_done(sim))?;
+    within(sim, DISKS_TIMEOUT, "a quorum's disks are done", |sim| quorum_is_done(sim))?;
     let all_are_done = |sim: &mut Sim| !members(sim).any(|machine| is_busy(sim, machine));
     if plan.flags.has_small_quota() {
-        commit_soon(sim, record, Probe::Delete, commit_max(plan), all_run)?;
+        commit_soon(sim, record, Probe::Delete, commit_timeout(plan), all_run)?;
         // One member over quota blocks all writes, and freeing its space needs its disk.
-        within(sim, DISKS_MAX, "all disks are done", all_are_done)?;
+        within(sim, DISKS_TIMEOUT, "all disks are done", all_are_done)?;
     }
-    commit_soon(sim, record, Probe::Put, commit_max(plan) + plan.flags.rests_for_room(), all_run)?;
-    within(sim, DISKS_MAX, "all disks are done", all_are_done)?;
-    record.end();
+    commit_soon(
+        sim,
+        record,
+        Probe::Put,
+        commit_timeout(plan) + plan.flags.compaction_sleep_total(),
+        all_run,
+    )?;
+    within(sim, DISKS_TIMEOUT, "all disks are done", all_are_done)?;
+    record.stop();
     let idle = Arc::clone(record);
-    within(sim, REST_MAX, "all clients end", move |_| idle.writing.load(Ordering::Relaxed) == 0)?;
+    within(sim, CONVERGE_TIMEOUT, "all clients end", move |_| {
+        idle.writing.load(Ordering::Relaxed) == 0
+    })?;
     let leases = |machine: &Machine| Some(machine.running()?.node().view().leases.len());
     let most = members(sim).filter_map(leases).max().unwrap_or_default();
     // A new leader expires the leases that it inherits at three quarters of the rate limit.
     let rate = (3 * plan.flags.limits.lease_revokes_per_second / 4).max(1);
-    let leases_max = LEASES_MAX + Duration::from_secs(most as u64) / rate as u32;
+    let leases_max = LEASES_TIMEOUT + Duration::from_secs(most as u64) / rate as u32;
     within(sim, leases_max, "all leases end", |sim| {
         members(sim).all(|machine| leases(machine) == Some(0))
     })?;
-    let (finals, agreed_at) = (agree(sim)?, record.now());
+    let (finals, converged_at) = (wait_for_convergence(sim)?, record.now());
     let settled = finals.iter().map(|found| found.revision).max().unwrap_or_default();
-    watches_end(sim, record, settled)?;
-    leftovers::cut_off(sim, &mut rng)?;
-    if sim.oracles.has_spoken() {
+    wait_for_watches(sim, record, settled)?;
+    compaction::interrupt(sim, &mut rng)?;
+    if sim.oracles.has_violations() {
         return None;
     }
     let mut history = history(sim, record, finals, settled);
-    history.watches.iter_mut().for_each(|watch| end_at(watch, agreed_at, settled));
+    history.watches.iter_mut().for_each(|watch| drop_late_events(watch, converged_at, settled));
     Some(history)
 }
 
 /// Checks that a majority serves while the other members are still broken.
 fn majority_serves(sim: &mut Sim, record: &Arc<Record>, plan: &Plan) -> Option<()> {
     let all = 0..sim.machines.len();
-    let healed: Vec<usize> = all.filter(|number| !sim.broken.contains(number)).collect();
-    let run = |sim: &mut Sim| healed.iter().all(|one| sim.machines[*one].running().is_some());
-    within(sim, START_MAX, "a majority runs", run)?;
-    let are_done = |sim: &mut Sim| !healed.iter().any(|one| is_busy(sim, &sim.machines[*one]));
-    within(sim, DISKS_MAX, "a majority's disks are done", are_done)?;
-    let mut time = commit_max(plan);
+    let restored: Vec<usize> = all.filter(|number| !sim.broken.contains(number)).collect();
+    let run = |sim: &mut Sim| restored.iter().all(|one| sim.machines[*one].running().is_some());
+    within(sim, START_TIMEOUT, "a majority runs", run)?;
+    let are_done = |sim: &mut Sim| !restored.iter().any(|one| is_busy(sim, &sim.machines[*one]));
+    within(sim, DISKS_TIMEOUT, "a majority's disks are done", are_done)?;
+    let mut time = commit_timeout(plan);
     if plan.flags.has_small_quota() {
         commit_soon(sim, record, Probe::Delete, time, |_| true)?;
-        time += ROOM_MAX + plan.flags.rests_for_room();
+        time += FREE_SPACE_TIMEOUT + plan.flags.compaction_sleep_total();
     }
     commit_soon(sim, record, Probe::Put, time, |_| true)
 }
 
 /// Whether all members run and no membership change is pending.
 fn all_run(sim: &mut Sim) -> bool {
-    sim.follow_members();
+    sim.update_roles();
     sim.changing == 0 && members(sim).all(|machine| machine.running().is_some())
 }
 
-const fn commit_max(plan: &Plan) -> Duration {
-    if plan.flags.pre_vote { COMMIT_MAX } else { COMMIT_BY_CHANCE_MAX }
+const fn commit_timeout(plan: &Plan) -> Duration {
+    if plan.flags.pre_vote { COMMIT_TIMEOUT } else { COMMIT_TIMEOUT_WITHOUT_PRE_VOTE }
 }
 
 /// Waits until all members have the same state.
-fn agree(sim: &mut Sim) -> Option<Vec<Final>> {
+fn wait_for_convergence(sim: &mut Sim) -> Option<Vec<Final>> {
     let mut finals = Vec::new();
-    within(sim, REST_MAX, "all members agree", |sim| {
-        agreed(sim).is_some_and(|found| {
+    within(sim, CONVERGE_TIMEOUT, "all members agree", |sim| {
+        converged_states(sim).is_some_and(|found| {
             finals = found;
             true
         })
@@ -240,30 +253,30 @@ fn agree(sim: &mut Sim) -> Option<Vec<Final>> {
 }
 
 /// Waits until all watches have reached `newest` and the members have released them.
-fn watches_end(sim: &mut Sim, record: &Arc<Record>, newest: i64) -> Option<()> {
+fn wait_for_watches(sim: &mut Sim, record: &Arc<Record>, newest: i64) -> Option<()> {
     record.target.store(newest, Ordering::Relaxed);
     let idle = Arc::clone(record);
     let all_ended = move |_: &mut Sim| idle.watching.load(Ordering::Relaxed) == 0;
-    within(sim, REST_MAX, "all watches have everything", all_ended)?;
+    within(sim, CONVERGE_TIMEOUT, "all watches have everything", all_ended)?;
     // Poll rarely, because each poll renders all metrics.
-    for _ in 0..LEFT_LOOKS {
-        let end = sim.kernel.now() + LEFT_PAUSE;
+    for _ in 0..WATCHER_POLLS {
+        let end = sim.kernel.now() + WATCHER_POLL_INTERVAL;
         sim.run_until(end, |_| false);
         if members(sim).all(|machine| machine.metric(WATCHES) == Some(0.0)) {
             return Some(());
         }
     }
     let left: Vec<_> = members(sim).map(|machine| machine.metric(WATCHES)).collect();
-    sim.oracles.speak(format!("members have watches that nobody has: {left:?}"));
+    sim.oracles.report(format!("members have watches that nobody has: {left:?}"));
     None
 }
 
 /// Drops the events that happened after the final states were read: lease expiries, and calls with
 /// an unknown outcome.
-fn end_at(watch: &mut Watch, agreed_at: Time, settled: i64) {
+fn drop_late_events(watch: &mut Watch, converged_at: Time, settled: i64) {
     let is_early = |event: &Event| event.kv.as_ref().is_none_or(|kv| kv.mod_revision <= settled);
     watch.responses.retain_mut(|response| {
-        if response.at <= agreed_at || response.events.is_empty() {
+        if response.at <= converged_at || response.events.is_empty() {
             return true;
         }
         response.events.retain(is_early);
@@ -272,7 +285,7 @@ fn end_at(watch: &mut Watch, agreed_at: Time, settled: i64) {
 }
 
 fn members(sim: &Sim) -> impl Iterator<Item = &Machine> {
-    sim.machines.iter().filter(|machine| machine.standing == Standing::Member)
+    sim.machines.iter().filter(|machine| machine.role == Role::Member)
 }
 
 /// Whether a member's disk has a long I/O backlog.
@@ -286,7 +299,7 @@ fn quorum_is_done(sim: &Sim) -> bool {
     let voters = sim.voters();
     let is_done = |number: &&usize| {
         let machine = &sim.machines[**number];
-        machine.standing == Standing::Member && !is_busy(sim, machine)
+        machine.role == Role::Member && !is_busy(sim, machine)
     };
     2 * voters.iter().filter(is_done).count() > voters.len()
 }
@@ -295,28 +308,28 @@ fn quorum_is_done(sim: &Sim) -> bool {
 fn within(
     sim: &mut Sim,
     time: Duration,
-    what: &str,
+    message: &str,
     met: impl FnMut(&mut Sim) -> bool,
 ) -> Option<()> {
     let end = sim.kernel.now() + time;
     if sim.run_until(end, met) {
-        sim.kernel.note("all", format_args!("{what}"));
+        sim.kernel.trace("all", format_args!("{message}"));
         return Some(());
     }
-    report_late(sim, time, what);
+    report_timeout(sim, time, message);
     None
 }
 
 /// Reports a timeout, unless there is already another violation.
-fn report_late(sim: &mut Sim, time: Duration, what: &str) {
-    if !sim.oracles.has_spoken() {
+fn report_timeout(sim: &mut Sim, time: Duration, message: &str) {
+    if !sim.oracles.has_violations() {
         let states = sim.machines.iter().map(|machine| {
             let Some(running) = machine.running() else { return "not running".to_owned() };
             let (view, raft) = (running.node().view(), running.node().raft());
             format!("index {}, revision {}, {raft:?}", view.index, view.read.revision())
         });
         let states: Vec<String> = states.collect();
-        sim.oracles.speak(format!("not within {time:?}: {what}; {states:#?}"));
+        sim.oracles.report(format!("not within {time:?}: {message}; {states:#?}"));
     }
 }
 
@@ -330,28 +343,28 @@ fn commit_soon(
     mut all_run: impl FnMut(&mut Sim) -> bool,
 ) -> Option<()> {
     let done = Arc::new(AtomicBool::new(false));
-    let (told, writer) = (Arc::clone(&done), Writer::new(record));
+    let (flag, writer) = (Arc::clone(&done), Writer::new(record));
     sim.spawn(Box::pin(async move {
         writer.write_once(probe).await;
-        told.store(true, Ordering::Relaxed);
+        flag.store(true, Ordering::Relaxed);
     }));
     loop {
         let end = sim.kernel.now() + time;
         sim.run_until(end, |sim| done.load(Ordering::Relaxed) || !all_run(sim));
         if done.load(Ordering::Relaxed) {
-            sim.kernel.note("all", format_args!("a write is acknowledged"));
+            sim.kernel.trace("all", format_args!("a write is acknowledged"));
             return Some(());
         }
         if all_run(sim) {
-            report_late(sim, time, "a write is acknowledged");
+            report_timeout(sim, time, "a write is acknowledged");
             return None;
         }
-        within(sim, START_MAX, "all members run", &mut all_run)?;
+        within(sim, START_TIMEOUT, "all members run", &mut all_run)?;
     }
 }
 
 /// The members' states, if all are at the same revision.
-fn agreed(sim: &mut Sim) -> Option<Vec<Final>> {
+fn converged_states(sim: &mut Sim) -> Option<Vec<Final>> {
     let running = |machine: &Machine| Some((machine.number, machine.running()?.node()));
     let nodes: Option<Vec<(usize, Node)>> = members(sim).map(running).collect();
     let nodes = nodes?;
@@ -360,12 +373,12 @@ fn agreed(sim: &mut Sim) -> Option<Vec<Final>> {
     if !are_equal || revision < sim.oracles.ledger.newest() {
         return None;
     }
-    sim.oracles.at_rest(&nodes);
+    sim.oracles.check_quiescent(&nodes);
     let finals = nodes.iter().map(|(number, node)| content(*number, node));
     match finals.collect() {
         Ok(finals) => Some(finals),
         Err(error) => {
-            sim.oracles.speak(error);
+            sim.oracles.report(error);
             None
         }
     }

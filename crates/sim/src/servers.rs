@@ -12,7 +12,7 @@ use crate::machine::Machine;
 
 /// A handle to one running member.
 #[derive(Clone)]
-pub struct Served {
+pub struct ServerHandle {
     /// The machine number.
     pub number: usize,
     /// The process number on that machine.
@@ -27,14 +27,14 @@ pub struct Served {
 
 /// The reachable members, by machine number.
 #[derive(Default)]
-pub struct Servers(Mutex<BTreeMap<usize, Served>>);
+pub struct Servers(Mutex<BTreeMap<usize, ServerHandle>>);
 
 impl Servers {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<usize, Served>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<usize, ServerHandle>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn enter(&self, machine: &Machine, node: &Node) {
+    pub(crate) fn register(&self, machine: &Machine, node: &Node) {
         let Machine { number, process, options, streams, .. } = machine;
         let (number, process) = (*number, *process);
         let settings = Settings {
@@ -45,11 +45,11 @@ impl Servers {
         };
         let server = Arc::new(Server::new(node.clone(), settings));
         let streams = streams.handle();
-        let served = Served { number, process, server, node: node.clone(), streams };
-        self.lock().insert(number, served);
+        let handle = ServerHandle { number, process, server, node: node.clone(), streams };
+        self.lock().insert(number, handle);
     }
 
-    pub(crate) fn leave(&self, number: usize) {
+    pub(crate) fn unregister(&self, number: usize) {
         // Drop after unlocking, because this may be the last reference to the member.
         let gone = self.lock().remove(&number);
         drop(gone);
@@ -57,19 +57,19 @@ impl Servers {
 
     /// A member, if it is running.
     #[must_use]
-    pub fn get(&self, number: usize) -> Option<Served> {
+    pub fn get(&self, number: usize) -> Option<ServerHandle> {
         self.lock().get(&number).cloned()
     }
 
     /// All running members.
     #[must_use]
-    pub fn all(&self) -> Vec<Served> {
+    pub fn all(&self) -> Vec<ServerHandle> {
         self.lock().values().cloned().collect()
     }
 
     /// Whether the handle's process is still running.
     #[must_use]
-    pub fn is_there(&self, served: &Served) -> bool {
-        self.lock().get(&served.number).is_some_and(|now| now.process == served.process)
+    pub fn is_running(&self, handle: &ServerHandle) -> bool {
+        self.lock().get(&handle.number).is_some_and(|now| now.process == handle.process)
     }
 }

@@ -14,23 +14,23 @@ use node::{ClusterState, Options};
 use types::{Index, MemberId};
 
 use crate::executor::{Executor, TaskId};
-use crate::faults::Struck;
+use crate::faults::FaultCounts;
 use crate::kernel::{Kernel, Owner};
-use crate::levels;
 use crate::machine::{Machine, Stage};
-use crate::members::Standing;
-use crate::network::Wire;
+use crate::members::Role;
+use crate::nemesis;
+use crate::network::SimNetwork;
 use crate::oracle::Oracles;
 use crate::servers::Servers;
-use crate::strike;
 use crate::trace::Lines;
+use crate::versions;
 
 /// I/O completions for a paused member wait until it resumes. They poll at this interval, because a
 /// pause may be cut short.
-const PAUSE_LOOK: Duration = Duration::from_millis(5);
+const PAUSE_POLL: Duration = Duration::from_millis(5);
 
 /// The interval at which a member that is shutting down is polled.
-const STOP_PAUSE: Duration = Duration::from_millis(2);
+const STOP_POLL: Duration = Duration::from_millis(2);
 
 /// A run that takes this many steps is considered stuck.
 const STEPS_MAX: u64 = 5_000_000;
@@ -50,7 +50,7 @@ enum Choice {
 
 /// How a process is terminated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum End {
+pub enum Exit {
     /// The process is killed, and the machine stays up.
     Killed,
     /// The machine loses power.
@@ -59,7 +59,7 @@ pub enum End {
 
 /// Counters of process exits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Ends {
+pub struct ExitCounts {
     /// Kills of a running process.
     pub kills: u64,
     /// Power cuts of a running process.
@@ -77,7 +77,7 @@ pub struct Sim {
     /// The clock, random generator, event queue and trace.
     pub kernel: Kernel,
     /// The network between members.
-    pub wire: Arc<Wire>,
+    pub net: Arc<SimNetwork>,
     /// The machines of all members and spares.
     pub machines: Vec<Machine>,
     /// The members that clients can reach.
@@ -85,17 +85,17 @@ pub struct Sim {
     /// The invariant checkers.
     pub oracles: Oracles,
     /// Counters of process exits.
-    pub ends: Ends,
+    pub exits: ExitCounts,
     /// The number of steps so far.
     pub steps: u64,
     /// The machine and time of every start.
     pub starts: Vec<(usize, Monotonic)>,
     /// Counters of injected faults.
-    pub struck: Struck,
+    pub injected: FaultCounts,
     /// Whether disks keep their whole history, with marks for acknowledged revisions.
     pub is_recording: bool,
     /// Whether fault injection has stopped.
-    pub is_healed: bool,
+    pub faults_stopped: bool,
     /// The member whose data was wiped.
     pub wiped: Option<usize>,
     /// Whether a power cut preserves the WAL's durable offsets (`wal::MARKS`). With corruption
@@ -112,15 +112,15 @@ pub struct Sim {
     executor: Executor,
     work: Vec<(Owner, Work)>,
     choices: Vec<Choice>,
-    _plans: Plans,
+    _clear_on_drop: ClearOnDrop,
 }
 
 /// Clears the kernel's queues on drop: their entries hold the kernel, forming a cycle.
-struct Plans(Kernel);
+struct ClearOnDrop(Kernel);
 
-impl Drop for Plans {
+impl Drop for ClearOnDrop {
     fn drop(&mut self) {
-        self.0.forget_plans();
+        self.0.clear_pending();
     }
 }
 
@@ -132,16 +132,16 @@ impl Sim {
         let numbered = options.into_iter().enumerate();
         let machines = numbered.map(|(number, options)| Machine::new(number, options)).collect();
         let sim = Self {
-            wire: Wire::new(kernel.clone()),
+            net: SimNetwork::new(kernel.clone()),
             machines,
             servers: Arc::default(),
             oracles: Oracles::default(),
-            ends: Ends::default(),
+            exits: ExitCounts::default(),
             steps: 0,
             starts: Vec::new(),
-            struck: Struck::default(),
+            injected: FaultCounts::default(),
             is_recording: false,
-            is_healed: false,
+            faults_stopped: false,
             wiped: None,
             keeps_marks: false,
             downgrade_known: None,
@@ -151,7 +151,7 @@ impl Sim {
             executor: Executor::new(kernel.woken.clone()),
             work: Vec::new(),
             choices: Vec::new(),
-            _plans: Plans(kernel.clone()),
+            _clear_on_drop: ClearOnDrop(kernel.clone()),
             kernel,
         };
         sim.kernel.after(FORGET_INTERVAL, Self::forget);
@@ -165,11 +165,11 @@ impl Sim {
             if met(self) {
                 return true;
             }
-            if self.kernel.now() >= end || self.oracles.has_spoken() {
+            if self.kernel.now() >= end || self.oracles.has_violations() {
                 return false;
             }
             while self.step() {
-                if self.oracles.has_spoken() {
+                if self.oracles.has_violations() {
                     return false;
                 }
             }
@@ -183,13 +183,13 @@ impl Sim {
 
     /// Runs one runnable step. Returns `false` if there is none.
     fn step(&mut self) -> bool {
-        if let Some(deed) = self.kernel.due() {
-            deed(self);
+        if let Some(action) = self.kernel.due() {
+            action(self);
             return true;
         }
-        for (owner, task) in self.kernel.take_begun() {
+        for (owner, task) in self.kernel.take_spawned() {
             if self.is_alive(owner) {
-                self.executor.begin(owner, task);
+                self.executor.spawn(owner, task);
             }
         }
         self.work.append(&mut self.kernel.take_work());
@@ -200,7 +200,7 @@ impl Sim {
         let chosen = self.kernel.below(self.choices.len() as u64) as usize;
         self.steps += 1;
         if self.steps == STEPS_MAX {
-            self.oracles.speak(format!("no end after {STEPS_MAX} steps"));
+            self.oracles.report(format!("no end after {STEPS_MAX} steps"));
         }
         match self.choices[chosen] {
             Choice::Task(id) => self.poll(id),
@@ -216,17 +216,17 @@ impl Sim {
         let now = self.kernel.now();
         let Self { choices, executor, machines, work, .. } = self;
         choices.clear();
-        let lets_run = |owner, task| match owner {
-            Owner::Outside => true,
-            Owner::Process(number, _) => machines[number].lets_run(now, task),
+        let may_run = |owner, task| match owner {
+            Owner::External => true,
+            Owner::Process(number, _) => machines[number].may_run(now, task),
         };
         for (id, owner) in executor.ready() {
-            if lets_run(owner, Some(id)) {
+            if may_run(owner, Some(id)) {
                 choices.push(Choice::Task(id));
             }
         }
         for (index, (owner, _)) in work.iter().enumerate() {
-            if lets_run(*owner, None) {
+            if may_run(*owner, None) {
                 choices.push(Choice::Work(index));
             }
         }
@@ -235,7 +235,7 @@ impl Sim {
                 Stage::Up(_) => {
                     let parts = Part::ALL.into_iter().filter(|part| machine.is_due(*part, now));
                     choices.extend(parts.map(|part| Choice::Turn(machine.number, part)));
-                    if machine.streams.are_woken() && machine.paused_until <= now {
+                    if machine.streams.has_ready_tasks() && machine.paused_until <= now {
                         choices.push(Choice::Streams(machine.number));
                     }
                 }
@@ -266,7 +266,7 @@ impl Sim {
 
     fn is_alive(&self, owner: Owner) -> bool {
         match owner {
-            Owner::Outside => true,
+            Owner::External => true,
             Owner::Process(number, process) => {
                 self.machines[number].process == process && !self.machines[number].is_down()
             }
@@ -275,7 +275,7 @@ impl Sim {
 
     fn poll(&mut self, id: TaskId) {
         let now = self.kernel.now();
-        self.kernel.count([1, id, now.0]);
+        self.kernel.hash_numbers([1, id, now.0]);
         let owner = self.executor.ready().find(|(ready, _)| *ready == id).map(|(_, owner)| owner);
         if let Some(Owner::Process(number, _)) = owner {
             self.machines[number].disk.begin_at(now);
@@ -284,7 +284,7 @@ impl Sim {
         let Some(Owner::Process(number, _)) = owner else { return };
         let machine = &mut self.machines[number];
         let Stage::Starting(starting, outcome) = &machine.stage else {
-            self.look_after(number);
+            self.check_failure(number);
             return;
         };
         if *starting != id {
@@ -303,16 +303,16 @@ impl Sim {
 
     fn serve_streams(&mut self, number: usize) {
         let now = self.kernel.now();
-        self.kernel.count([8, number as u64, now.0]);
+        self.kernel.hash_numbers([8, number as u64, now.0]);
         self.machines[number].disk.begin_at(now);
-        self.machines[number].streams.go_on();
-        self.look_after(number);
+        self.machines[number].streams.run_ready();
+        self.check_failure(number);
     }
 
     fn do_work(&mut self, index: usize) {
         let (owner, work) = self.work.swap_remove(index);
         let now = self.kernel.now();
-        self.kernel.count([2, index as u64, now.0]);
+        self.kernel.hash_numbers([2, index as u64, now.0]);
         let Owner::Process(number, _) = owner else {
             work()();
             return;
@@ -332,35 +332,36 @@ impl Sim {
             return;
         }
         if self.machines[number].paused_until > self.kernel.now() {
-            self.kernel.after(PAUSE_LOOK, move |sim| sim.finish(owner, finish));
+            self.kernel.after(PAUSE_POLL, move |sim| sim.finish(owner, finish));
             return;
         }
         finish();
-        self.look_after(number);
+        self.check_failure(number);
     }
 
     fn turn(&mut self, number: usize, part: Part) {
-        let (now, founders) = (self.kernel.now(), self.machines.len() as u64);
-        self.kernel.count([3 + part as u64, number as u64, now.0]);
+        let (now, bootstrap_entries) = (self.kernel.now(), self.machines.len() as u64);
+        self.kernel.hash_numbers([3 + part as u64, number as u64, now.0]);
         let machine = &mut self.machines[number];
         let owner = machine.owner();
         let Stage::Up(by_hand) = &mut machine.stage else { return };
         machine.disk.begin_at(now);
         let written = by_hand.turn(part);
-        machine.free_at[part as usize] = now + Machine::turn_takes(&self.kernel);
+        machine.free_at[part as usize] = now + Machine::step_duration(&self.kernel);
         if let Some(written) = written {
             let done = machine.disk.time().max(machine.free_at[part as usize]);
             machine.busy_until = machine.busy_until.max(done);
             self.kernel.at(done, move |sim| sim.tell(owner, written));
         }
         let node = by_hand.node();
-        machine.has_begun = machine.has_begun || node.view().index > Index(founders);
+        machine.is_past_bootstrap =
+            machine.is_past_bootstrap || node.view().index > Index(bootstrap_entries);
         match part {
             Part::Raft => self.oracles.raft(&self.kernel, number, &node),
             Part::Apply => self.oracles.applied(&self.kernel, number, &node),
             Part::Log | Part::Commit | Part::Watch => {}
         }
-        self.look_after(number);
+        self.check_failure(number);
     }
 
     fn tell(&mut self, owner: Owner, written: Written) {
@@ -369,18 +370,18 @@ impl Sim {
             return;
         }
         if self.machines[number].paused_until > self.kernel.now() {
-            self.kernel.after(PAUSE_LOOK, move |sim| sim.tell(owner, written));
+            self.kernel.after(PAUSE_POLL, move |sim| sim.tell(owner, written));
             return;
         }
         if let Stage::Up(by_hand) = &mut self.machines[number].stage {
             by_hand.tell(written);
         }
-        self.look_after(number);
+        self.check_failure(number);
     }
 
     fn opened(&mut self, number: usize) {
         if self.wiped == Some(number) {
-            return strike::undo_wiped_start(self, number);
+            return nemesis::undo_wiped_start(self, number);
         }
         let machine = &mut self.machines[number];
         let Stage::Opened(by_hand) = std::mem::replace(&mut machine.stage, Stage::Down) else {
@@ -389,7 +390,7 @@ impl Sim {
         let node = by_hand.node();
         (machine.id, machine.has_run) = (Some(node.ids().1), true);
         machine.opened_at = node.view().index;
-        self.kernel.note(
+        self.kernel.trace(
             &machine.name(),
             format_args!(
                 "runs, applied {} at revision {}",
@@ -398,17 +399,17 @@ impl Sim {
             ),
         );
         // An unreadable database is replaced by a peer's, which may be older.
-        let is_own = |(done, _): &(Monotonic, Index)| *done >= machine.unread_until;
+        let is_own = |(done, _): &(Monotonic, Index)| *done >= machine.unreadable_until;
         let closed = machine.closed.take().filter(is_own).map(|(_, applied)| applied);
         self.oracles.started(&self.kernel, number, &node, closed);
-        self.servers.enter(machine, &node);
+        self.servers.register(machine, &node);
         machine.stage = Stage::Up(by_hand);
-        self.wire.set_up(number, true);
-        self.look_after(number);
+        self.net.set_up(number, true);
+        self.check_failure(number);
     }
 
     /// Handles a process that has hit a fatal error.
-    fn look_after(&mut self, number: usize) {
+    fn check_failure(&mut self, number: usize) {
         let Stage::Up(by_hand) = &self.machines[number].stage else { return };
         if let Some(reason) = by_hand.node().failure() {
             self.failed(number, &format!("ends: {reason}"));
@@ -418,17 +419,17 @@ impl Sim {
     /// Handles a fatal error, which is a violation unless an injected fault explains it.
     fn failed(&mut self, number: usize, reason: &str) {
         let name = self.machines[number].name();
-        self.kernel.note(&name, format_args!("{reason}"));
-        let is_hasty = levels::was_hasty(self, number, reason);
+        self.kernel.trace(&name, format_args!("{reason}"));
+        let is_premature = versions::was_premature(self, number, reason);
         let machine = &self.machines[number];
         // A joining member's initial cluster may be out of date by now.
         let joins = machine.options.cluster_state == ClusterState::Existing && !machine.has_run;
-        let is_removed = machine.standing == Standing::Removed;
-        let is_wiped = self.wiped == Some(number) || self.oracles.injured == Some(number);
-        if !machine.has_failed_disk() && !joins && !is_removed && !is_wiped && !is_hasty {
-            self.oracles.speak(format!("{name} {reason}"));
+        let is_removed = machine.role == Role::Removed;
+        let is_wiped = self.wiped == Some(number) || self.oracles.corrupted == Some(number);
+        if !machine.has_failed_disk() && !joins && !is_removed && !is_wiped && !is_premature {
+            self.oracles.report(format!("{name} {reason}"));
         }
-        self.ends.failures += 1;
+        self.exits.failures += 1;
         self.drop_process(number);
         let disk = self.machines[number].disk.killed_at(self.kernel.now());
         let now = self.kernel.now();
@@ -443,41 +444,41 @@ impl Sim {
     pub fn start(&mut self, number: usize, drift: i64, wall_off: i64) {
         let machine = &mut self.machines[number];
         let is_closing = machine.closed.is_some_and(|(done, _)| done > self.kernel.now());
-        if !machine.is_down() || is_closing || machine.standing != Standing::Member {
+        if !machine.is_down() || is_closing || machine.role != Role::Member {
             return;
         }
-        self.kernel.note(&machine.name(), format_args!("starts"));
+        self.kernel.trace(&machine.name(), format_args!("starts"));
         self.starts.push((number, self.kernel.now()));
-        let (task, outcome) = machine.begin(&self.kernel, &self.wire, (drift, wall_off));
-        let id = self.executor.begin(machine.owner(), task);
+        let (task, outcome) = machine.begin(&self.kernel, &self.net, (drift, wall_off));
+        let id = self.executor.spawn(machine.owner(), task);
         machine.stage = Stage::Starting(id, outcome);
     }
 
     /// Kills a member's process, or cuts its machine's power.
-    pub fn end(&mut self, number: usize, how: End) {
+    pub fn terminate(&mut self, number: usize, how: Exit) {
         let now = self.kernel.now();
         let machine = &self.machines[number];
         let (is_up, is_down) = (machine.running().is_some(), machine.is_down());
-        if is_down && how == End::Killed {
+        if is_down && how == Exit::Killed {
             return;
         }
-        self.kernel.note(&machine.name(), format_args!("{how:?}"));
+        self.kernel.trace(&machine.name(), format_args!("{how:?}"));
         // A power cut may interrupt a graceful shutdown.
         if machine.closed.is_some_and(|(done, _)| done > now) {
             self.machines[number].closed = None;
         }
         match how {
             _ if is_down => {}
-            _ if !is_up => self.ends.in_start += 1,
-            End::Killed => self.ends.kills += 1,
-            End::PowerCut => self.ends.power_cuts += 1,
+            _ if !is_up => self.exits.in_start += 1,
+            Exit::Killed => self.exits.kills += 1,
+            Exit::PowerCut => self.exits.power_cuts += 1,
         }
         self.drop_process(number);
         let mut rng = self.kernel.rng();
         let disk = &self.machines[number].disk;
         let disk = match how {
-            End::Killed => disk.killed_at(now),
-            End::PowerCut => disk.crash_at(now).sampled(&mut rng),
+            Exit::Killed => disk.killed_at(now),
+            Exit::PowerCut => disk.crash_at(now).sampled(&mut rng),
         };
         let marks = self.machines[number].options.paths.wal.join(wal::MARKS);
         if self.keeps_marks && disk.content(&marks).is_some() {
@@ -491,9 +492,9 @@ impl Sim {
     pub(crate) fn stop(&mut self, number: usize) {
         let owner = self.machines[number].owner();
         let Some(node) = self.node(number) else { return };
-        self.kernel.note(&self.machines[number].name(), format_args!("is to stop"));
+        self.kernel.trace(&self.machines[number].name(), format_args!("is to stop"));
         node.begin_stop();
-        self.kernel.after(STOP_PAUSE, move |sim| sim.stop_now(owner));
+        self.kernel.after(STOP_POLL, move |sim| sim.stop_now(owner));
     }
 
     fn stop_now(&mut self, owner: Owner) {
@@ -505,7 +506,7 @@ impl Sim {
         }
         let can_stop = machine.running().is_some_and(ByHand::can_stop);
         if !can_stop || machine.paused_until > now {
-            self.kernel.after(STOP_PAUSE, move |sim| sim.stop_now(owner));
+            self.kernel.after(STOP_POLL, move |sim| sim.stop_now(owner));
             return;
         }
         machine.disk.begin_at(now);
@@ -515,34 +516,34 @@ impl Sim {
         let done = machine.disk.time().max(now);
         let disk = machine.disk.killed_at(done);
         // A corrupted member may lose its database's newest transaction, which its WAL has.
-        let is_injured = self.oracles.injured == Some(number);
-        let kept = if is_injured { Index(0) } else { applied };
+        let is_corrupted = self.oracles.corrupted == Some(number);
+        let kept = if is_corrupted { Index(0) } else { applied };
         machine.closed = stopped.is_ok().then_some((done, kept));
         if let Err(reason) = stopped {
             self.failed(number, &format!("does not stop: {reason}"));
             return;
         }
-        self.ends.stops += 1;
+        self.exits.stops += 1;
         let name = self.machines[number].name();
-        self.kernel.note(&name, format_args!("stops, applied {applied}"));
+        self.kernel.trace(&name, format_args!("stops, applied {applied}"));
         self.drop_process(number);
         self.machines[number].set_disk(disk, now);
     }
 
     /// Kills a member's process and erases its disk.
-    pub(crate) fn empty(&mut self, number: usize) {
-        self.end(number, End::Killed);
+    pub(crate) fn erase(&mut self, number: usize) {
+        self.terminate(number, Exit::Killed);
         let disk = Machine::empty_disk(&self.machines[number].options);
         self.machines[number].set_disk(disk, self.kernel.now());
     }
 
     fn drop_process(&mut self, number: usize) {
         let owner = self.machines[number].owner();
-        self.wire.set_up(number, false);
-        self.servers.leave(number);
-        self.oracles.ended(&self.kernel, number);
+        self.net.set_up(number, false);
+        self.servers.unregister(number);
+        self.oracles.exited(&self.kernel, number);
         self.machines[number].stop();
-        self.executor.end(owner);
+        self.executor.cancel_all(owner);
         self.work.retain(|(of, _)| *of != owner);
     }
 
@@ -550,7 +551,7 @@ impl Sim {
     pub fn pause(&mut self, number: usize, time: Duration) {
         let machine = &mut self.machines[number];
         if machine.running().is_some() {
-            self.kernel.note(&machine.name(), format_args!("is paused for {time:?}"));
+            self.kernel.trace(&machine.name(), format_args!("is paused for {time:?}"));
             machine.paused_until = self.kernel.now() + time;
         }
     }
@@ -559,8 +560,8 @@ impl Sim {
     pub(crate) fn pause_part(&mut self, number: usize, part: Part, time: Duration) {
         let machine = &mut self.machines[number];
         if machine.running().is_some() {
-            let what = format_args!("does not get to {part:?} for {time:?}");
-            self.kernel.note(&machine.name(), what);
+            let message = format_args!("does not get to {part:?} for {time:?}");
+            self.kernel.trace(&machine.name(), message);
             let free_at = &mut machine.free_at[part as usize];
             *free_at = (self.kernel.now() + time).max(*free_at);
         }
@@ -568,7 +569,7 @@ impl Sim {
 
     /// Spawns a task that belongs to no member.
     pub fn spawn(&mut self, task: env::Task) {
-        self.kernel.begin(Owner::Outside, task);
+        self.kernel.spawn(Owner::External, task);
     }
 
     fn forget(sim: &mut Self) {

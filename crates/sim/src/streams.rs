@@ -31,12 +31,12 @@ impl Streams {
 
     /// Whether any task is ready to run.
     #[must_use]
-    pub fn are_woken(&self) -> bool {
+    pub fn has_ready_tasks(&self) -> bool {
         self.metrics.global_queue_depth() > 0
     }
 
     /// Runs all ready tasks.
-    pub fn go_on(&self) {
+    pub fn run_ready(&self) {
         self.runtime.block_on(async {
             // The first yield polls all woken tasks. The second polls those that yielded
             // themselves.

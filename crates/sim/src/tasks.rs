@@ -27,14 +27,14 @@ impl SimTasks {
 
     /// The runtime for tasks that belong to no member.
     #[must_use]
-    pub fn outside(kernel: &Kernel) -> Arc<dyn Tasks> {
-        Arc::new(Self::new(kernel.clone(), Owner::Outside, Clocks::true_time()))
+    pub fn external(kernel: &Kernel) -> Arc<dyn Tasks> {
+        Arc::new(Self::new(kernel.clone(), Owner::External, Clocks::true_time()))
     }
 }
 
 impl Tasks for SimTasks {
     fn spawn(&self, task: Task) {
-        self.kernel.begin(self.owner, task);
+        self.kernel.spawn(self.owner, task);
     }
 
     fn spawn_blocking(&self, work: Work) {
@@ -44,14 +44,14 @@ impl Tasks for SimTasks {
     fn sleep(&self, duration: Duration) -> Task {
         let kernel = self.kernel.clone();
         let until = self.clocks.after(kernel.now(), duration);
-        Box::pin(Sleep { kernel, until, is_planned: false })
+        Box::pin(Sleep { kernel, until, is_scheduled: false })
     }
 }
 
 struct Sleep {
     kernel: Kernel,
     until: Monotonic,
-    is_planned: bool,
+    is_scheduled: bool,
 }
 
 impl Future for Sleep {
@@ -62,8 +62,8 @@ impl Future for Sleep {
             return Poll::Ready(());
         }
         // Schedule only once: a sleep stays in one task, whose waker never changes.
-        if !self.is_planned {
-            self.is_planned = true;
+        if !self.is_scheduled {
+            self.is_scheduled = true;
             let waker = context.waker().clone();
             self.kernel.at(self.until, move |_| waker.wake());
         }

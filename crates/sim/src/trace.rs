@@ -33,7 +33,7 @@ impl Trace {
     }
 
     /// Mixes numbers into the hash without adding a line.
-    pub const fn count(&mut self, numbers: [u64; 3]) {
+    pub const fn hash_numbers(&mut self, numbers: [u64; 3]) {
         let mut at = 0;
         while at < numbers.len() {
             self.hash = mix(self.hash, numbers[at]);
@@ -42,17 +42,17 @@ impl Trace {
     }
 
     /// Adds a line.
-    pub fn line(&mut self, at: Monotonic, who: &str, what: std::fmt::Arguments<'_>) {
+    pub fn line(&mut self, at: Monotonic, actor: &str, message: std::fmt::Arguments<'_>) {
         self.text.clear();
         let seconds = at.0 as f64 / 1e9;
         // Writing to a string does not fail.
-        let _ = write!(self.text, "{seconds:12.6} {who:<8} {what}");
+        let _ = write!(self.text, "{seconds:12.6} {actor:<8} {message}");
         self.hash = mix_bytes(self.hash, self.text.as_bytes());
         match self.lines {
-            Lines::Printed => crate::say(format_args!("{}", self.text)),
+            Lines::Printed => crate::print_line(format_args!("{}", self.text)),
             Lines::Last(0) => {}
-            Lines::Last(most) => {
-                let mut line = match self.last.len() < most {
+            Lines::Last(limit) => {
+                let mut line = match self.last.len() < limit {
                     true => String::new(),
                     false => self.last.pop_front().unwrap_or_default(),
                 };

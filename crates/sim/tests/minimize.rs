@@ -1,9 +1,9 @@
 //! A failing run is minimized, and the printed scenario fails in the same way.
 
-use sim::{Part, kind_of};
+use sim::{Scenario, kind_of};
 
 #[test]
-fn what_goes_wrong_is_told_by_its_kind() {
+fn violations_are_classified_by_kind() {
     for (one, other) in [
         (
             "m1 and m3 differ at index 4711: 5e1ffab01234cd00, a0",
@@ -31,29 +31,30 @@ fn what_goes_wrong_is_told_by_its_kind() {
 }
 
 #[test]
-fn a_part_is_what_is_printed_of_it() {
-    let part = Part {
-        strikes: vec![3, 17],
+fn scenario_round_trips_through_its_arguments() {
+    let scenario = Scenario {
+        schedule: vec![3, 17],
         time: std::time::Duration::from_millis(40_123),
         without: vec!["other-writers", "spares"],
-        ..Part::all(9)
+        ..Scenario::all(9)
     };
-    for part in [part, Part { strikes: Vec::new(), ..Part::all(9) }] {
-        let printed = part.to_string();
+    for scenario in [scenario, Scenario { schedule: Vec::new(), ..Scenario::all(9) }] {
+        let printed = scenario.to_string();
         let words: Vec<&str> = printed.split(' ').collect();
         let (pairs, _) = words.as_chunks::<2>();
-        let read =
-            pairs[1..].iter().try_fold(Part::all(9), |part, [name, value]| part.with(name, value));
-        assert_eq!((pairs[0], read), (["--seed", "9"], Some(part)), "{printed}");
+        let read = pairs[1..]
+            .iter()
+            .try_fold(Scenario::all(9), |scenario, [name, value]| scenario.with(name, value));
+        assert_eq!((pairs[0], read), (["--seed", "9"], Some(scenario)), "{printed}");
     }
-    assert_eq!(Part::all(9).with("--without", "nobody"), None);
+    assert_eq!(Scenario::all(9).with("--without", "nobody"), None);
 }
 
 #[cfg(feature = "planted-bugs")]
 mod planted {
     use std::process::Command;
 
-    use sim::{Lines, Minimized, Part, Plan, minimize, run};
+    use sim::{Lines, Minimized, Plan, Scenario, minimize, run};
 
     /// A bug that shows only with faults.
     const BUG: &str = "ack-before-sync";
@@ -65,31 +66,35 @@ mod planted {
     const FAILURES_MAX: usize = 3;
 
     /// The number of faults before and after minimization.
-    fn faults(least: &Minimized) -> (usize, usize) {
-        (Part::all(least.part.seed).strikes.len(), least.part.strikes.len())
+    fn faults(minimized: &Minimized) -> (usize, usize) {
+        (Scenario::all(minimized.scenario.seed).schedule.len(), minimized.scenario.schedule.len())
     }
 
     #[test]
-    fn a_failure_is_made_shorter_and_printed_so_that_it_fails_again() {
+    fn minimized_failure_reproduces_from_its_printed_arguments() {
         env::planted::plant(Some(BUG));
         std::panic::set_hook(Box::new(|_| {}));
-        let fails = |seed: &u64| !run(&Plan::of(*seed), Lines::Last(0)).wrong.is_empty();
+        let fails = |seed: &u64| !run(&Plan::of(*seed), Lines::Last(0)).violations.is_empty();
         let failures = SEEDS.filter(fails).take(FAILURES_MAX);
-        let is_half = |least: &Minimized| faults(least).1 < faults(least).0 / 2;
-        let least = failures.filter_map(|seed| minimize(Part::all(seed), RUNS_MAX)).find(is_half);
+        let is_half = |minimized: &Minimized| faults(minimized).1 < faults(minimized).0 / 2;
+        let minimized =
+            failures.filter_map(|seed| minimize(Scenario::all(seed), RUNS_MAX)).find(is_half);
         let _ = std::panic::take_hook();
-        let least =
-            least.expect("a seed of a hundred finds the bug, and less than half of it does, too");
-        let (all, left) = faults(&least);
-        sim::remark(&format!("{all} faults made {left} with {} runs: {}", least.runs, least.part));
-        let printed = least.part.to_string();
+        let minimized =
+            minimized.expect("some failing seed minimizes to less than half of its faults");
+        let (all, left) = faults(&minimized);
+        sim::remark(&format!(
+            "{all} faults reduced to {left} in {} runs: {}",
+            minimized.runs, minimized.scenario
+        ));
+        let printed = minimized.scenario.to_string();
         let again = Command::new(env!("CARGO_BIN_EXE_sim"))
             .args(["--plant", BUG])
             .args(printed.split(' '))
             .output()
             .expect("the program runs");
         let text = String::from_utf8_lossy(&again.stdout);
-        assert!(text.contains(&least.outcome.wrong[0]), "{printed}");
-        assert!(text.contains(&format!("trace {:016x}", least.outcome.hash)), "{printed}");
+        assert!(text.contains(&minimized.outcome.violations[0]), "{printed}");
+        assert!(text.contains(&format!("trace {:016x}", minimized.outcome.hash)), "{printed}");
     }
 }

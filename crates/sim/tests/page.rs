@@ -8,7 +8,7 @@ use sim::{Outcome, page};
 const WIDTH: f64 = 1400.0;
 
 #[test]
-fn a_page_has_what_a_member_did_and_no_markup_of_the_trace() {
+fn page_shows_member_states_and_escapes_the_trace() {
     let lines = [
         "    0.500000 m1       starts",
         "    0.600000 m1       runs, applied 0 at revision 1",
@@ -18,8 +18,8 @@ fn a_page_has_what_a_member_did_and_no_markup_of_the_trace() {
         "    3.000000 c1       put at m1: <b>",
     ];
     let lines = lines.map(str::to_owned).to_vec();
-    let (time, wrong) = (Duration::from_secs(4), vec!["a & b".to_owned()]);
-    let page = page(&Outcome { seed: 7, time, lines, wrong, ..Outcome::default() });
+    let (time, violations) = (Duration::from_secs(4), vec!["a & b".to_owned()]);
+    let page = page(&Outcome { seed: 7, time, lines, violations, ..Outcome::default() });
     for part in [
         "class=starting><title>0.500 starts",
         "class=leads><title>1.000 leads in term 2",
@@ -30,11 +30,11 @@ fn a_page_has_what_a_member_did_and_no_markup_of_the_trace() {
     ] {
         assert!(page.contains(part), "{part} is not in {page}");
     }
-    assert!(!page.contains("http"), "the page asks for something else");
+    assert!(!page.contains("http"), "the page loads an external resource");
 }
 
 #[test]
-fn pauses_are_as_long_as_they_are_written() {
+fn pause_bars_match_their_traced_duration() {
     for nanos in [700, 40_000, 25_000_000, 1_500_000_000] {
         let pause = Duration::from_nanos(nanos);
         let lines = vec![format!("    0.000000 m1       is paused for {pause:?}")];

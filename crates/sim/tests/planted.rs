@@ -32,5 +32,5 @@ fn planted_bugs_are_found() {
     sim::remark(&format!("{found} planted bugs found in {:.0} s", took.as_secs_f64()));
     assert!(missed.is_empty(), "not found: {missed:?}");
     let named = wanted.split(',').count();
-    assert!(hunts.len() >= named, "{} of {named} names are of bugs", hunts.len());
+    assert!(hunts.len() >= named, "{} of {named} names are known bugs", hunts.len());
 }

@@ -1,7 +1,7 @@
 //! Seeds pass: under any faults no acknowledged write is lost and no response is wrong, and the
 //! cluster converges once the faults stop.
 
-use sim::{Lines, Plan, Sum, count, number, run};
+use sim::{Lines, Plan, Summary, count, number, run};
 
 /// Seeds in a debug build. `OXETCD_SEEDS` overrides it.
 const SEEDS: u64 = 4;
@@ -11,36 +11,36 @@ const MANY: u64 = 100;
 const FIRST: u64 = 9;
 
 #[test]
-fn seeds_go_through() {
+fn seeds_pass() {
     let (first, seeds) = (number("OXETCD_SEED", FIRST), count("OXETCD_SEEDS", SEEDS));
     let jobs = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    let sum = Sum::of(first..first + seeds, jobs);
-    println!("{sum}");
-    let (hours, took) = (sum.time.as_secs_f64() / 3600.0, sum.took.as_secs_f64());
+    let summary = Summary::of(first..first + seeds, jobs);
+    println!("{summary}");
+    let (hours, took) = (summary.time.as_secs_f64() / 3600.0, summary.took.as_secs_f64());
     sim::remark(&format!(
         "{} seeds of {:.0} s, {hours:.2} virtual hours in {took:.0} s, {} operations, {} crashes, \
          {} states compared",
-        sum.seeds,
-        3600.0 * hours / sum.seeds.max(1) as f64,
-        sum.count("operations checked"),
-        crashes(&sum),
-        sum.count("compared: states at an index"),
+        summary.seeds,
+        3600.0 * hours / summary.seeds.max(1) as f64,
+        summary.count("operations checked"),
+        crashes(&summary),
+        summary.count("compared: states at an index"),
     ));
-    assert!(sum.wrong.is_empty(), "run one with: cargo run -p sim -- --seed N");
-    assert_eq!(sum.seeds, seeds);
-    did_enough(&sum);
+    assert!(summary.failed.is_empty(), "run one with: cargo run -p sim -- --seed N");
+    assert_eq!(summary.seeds, seeds);
+    assert_minimum_activity(&summary);
     if seeds >= MANY {
-        did_everything(&sum);
+        assert_full_coverage(&summary);
     }
 }
 
-fn crashes(sum: &Sum) -> u64 {
+fn crashes(summary: &Summary) -> u64 {
     let crashes = ["crashes: killed", "crashes: power cut", "crashes: in start-up"];
-    crashes.iter().map(|name| sum.count(name)).sum()
+    crashes.iter().map(|name| summary.count(name)).sum()
 }
 
 /// Checks a minimum of activity, since a run that did little proves little.
-fn did_enough(sum: &Sum) {
+fn assert_minimum_activity(summary: &Summary) {
     let floors = [
         ("operations checked", 1000),
         ("watch events checked", 500),
@@ -49,22 +49,22 @@ fn did_enough(sum: &Sum) {
         ("messages sent", 5000),
     ];
     for (name, each) in floors {
-        let floor = each * sum.seeds;
-        assert!(sum.count(name) >= floor, "{name}: {} of {floor}", sum.count(name));
+        let floor = each * summary.seeds;
+        assert!(summary.count(name) >= floor, "{name}: {} of {floor}", summary.count(name));
     }
-    let crashes = crashes(sum);
-    assert!(crashes >= 5 * sum.seeds, "{crashes} crashes");
-    assert!(sum.time.as_secs() >= 110 * sum.seeds, "{:?}", sum.time);
+    let crashes = crashes(summary);
+    assert!(crashes >= 5 * summary.seeds, "{crashes} crashes");
+    assert!(summary.time.as_secs() >= 110 * summary.seeds, "{:?}", summary.time);
 }
 
 /// Over many seeds, every kind of fault must occur. The floors are at least two thirds of what long
 /// runs measure.
-fn did_everything(sum: &Sum) {
-    for (name, count) in &sum.counts {
-        assert!(*count > 0, "{name}: none in {} seeds", sum.seeds);
+fn assert_full_coverage(summary: &Summary) {
+    for (name, count) in &summary.counts {
+        assert!(*count > 0, "{name}: none in {} seeds", summary.seeds);
     }
-    for (name, seeds) in &sum.marks {
-        assert!(*seeds > 0, "{name}: not reached in {} seeds", sum.seeds);
+    for (name, seeds) in &summary.marks {
+        assert!(*seeds > 0, "{name}: not reached in {} seeds", summary.seeds);
     }
     // In thousandths per seed.
     let floors = [
@@ -105,10 +105,10 @@ fn did_everything(sum: &Sum) {
         ("watches: denied", 15_000),
     ];
     for (name, thousandths) in floors {
-        let (count, floor) = (sum.count(name), thousandths * sum.seeds / 1000);
+        let (count, floor) = (summary.count(name), thousandths * summary.seeds / 1000);
         assert!(count >= floor, "{name}: {count} of {floor}");
     }
-    assert!(sum.time.as_secs() >= 120 * sum.seeds, "{:?}", sum.time);
+    assert!(summary.time.as_secs() >= 120 * summary.seeds, "{:?}", summary.time);
 }
 
 #[test]
@@ -123,28 +123,29 @@ fn a_seed_gives_the_same_trace_each_time() {
 
 /// A run leaves no thread-local state behind and is unaffected by concurrent runs.
 #[test]
-fn a_seed_gives_the_same_trace_whatever_ran_before_and_beside_it() {
-    let (in_turn, at_once) = (Sum::of(20..24, 1), Sum::of(20..24, 4));
-    assert_eq!((in_turn.hash, in_turn.counts), (at_once.hash, at_once.counts));
+fn trace_is_independent_of_earlier_and_concurrent_runs() {
+    let (sequential, parallel) = (Summary::of(20..24, 1), Summary::of(20..24, 4));
+    assert_eq!((sequential.hash, sequential.counts), (parallel.hash, parallel.counts));
 }
 
 /// The only member restarts so often that no token lasts until the database is full.
 #[test]
-fn who_makes_room_compacts_again_when_its_token_was_refused() {
+fn operator_retries_compaction_after_its_token_is_rejected() {
     let outcome = run(&Plan::of(40_003_211), Lines::Last(0));
-    assert_eq!(outcome.wrong, Vec::<String>::new());
+    assert_eq!(outcome.violations, Vec::<String>::new());
 }
 
 /// A member loses power while a received snapshot waits for a one-minute sync.
 #[test]
-fn the_sender_of_a_snapshot_does_not_wait_for_the_disk_of_a_process_that_has_ended() {
+fn snapshot_sender_does_not_wait_for_the_disk_of_an_exited_receiver() {
     let outcome = run(&Plan::of(48_000_297), Lines::Last(0));
-    assert_eq!(outcome.wrong, Vec::<String>::new());
+    assert_eq!(outcome.violations, Vec::<String>::new());
 }
 
-/// Two leaders send the same snapshot while the first one's file waits for a sync; then the member stops.
+/// Two leaders send the same snapshot while the first one's file waits for a sync. Then the member
+/// shuts down.
 #[test]
-fn the_receiver_of_a_snapshot_does_not_find_a_file_that_is_yet_to_be_named() {
+fn snapshot_receiver_does_not_see_a_file_before_its_rename() {
     let outcome = run(&Plan::of(50_005_333), Lines::Last(0));
-    assert_eq!(outcome.wrong, Vec::<String>::new());
+    assert_eq!(outcome.violations, Vec::<String>::new());
 }

@@ -11,21 +11,21 @@ pub(crate) const WALL_START: u64 = 1_767_225_600_000_000_000;
 
 /// A machine's monotonic and wall clocks. Clones share the same state.
 #[derive(Clone, Debug)]
-pub struct SimClock(Arc<Hands>);
+pub struct SimClock(Arc<ClockState>);
 
 #[derive(Debug)]
-struct Hands {
+struct ClockState {
     monotonic: AtomicU64,
     /// Wall time minus monotonic time, in nanoseconds.
-    wall_ahead: AtomicU64,
+    wall_offset: AtomicU64,
 }
 
 impl SimClock {
     /// Creates a clock at monotonic time zero and wall time 2026-01-01.
     #[must_use]
     pub fn new() -> Self {
-        let (monotonic, wall_ahead) = (AtomicU64::new(0), AtomicU64::new(WALL_START));
-        Self(Arc::new(Hands { monotonic, wall_ahead }))
+        let (monotonic, wall_offset) = (AtomicU64::new(0), AtomicU64::new(WALL_START));
+        Self(Arc::new(ClockState { monotonic, wall_offset }))
     }
 
     /// Advances both clocks to `now`. Never moves them backwards.
@@ -40,7 +40,7 @@ impl SimClock {
 
     /// Sets the wall clock without changing the monotonic clock.
     pub fn set_wall(&self, wall: WallTime) {
-        self.0.wall_ahead.store(wall.0.wrapping_sub(self.now().0), Ordering::Relaxed);
+        self.0.wall_offset.store(wall.0.wrapping_sub(self.now().0), Ordering::Relaxed);
     }
 }
 
@@ -56,7 +56,7 @@ impl Clock for SimClock {
     }
 
     fn wall(&self) -> WallTime {
-        WallTime(self.now().0.wrapping_add(self.0.wall_ahead.load(Ordering::Relaxed)))
+        WallTime(self.now().0.wrapping_add(self.0.wall_offset.load(Ordering::Relaxed)))
     }
 }
 
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_wall_clock_may_jump_and_the_other_may_not() {
+    fn wall_clock_can_jump_but_monotonic_clock_never_goes_back() {
         let clock = SimClock::new();
         clock.advance(Duration::from_secs(5));
         clock.set_wall(WallTime(7));

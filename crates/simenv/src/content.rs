@@ -74,12 +74,12 @@ impl Content {
 
     /// Reads until the buffer is full or the file ends. Returns the number of bytes read.
     pub(crate) fn read(&self, offset: u64, buffer: &mut [u8]) -> usize {
-        let there = self.len.saturating_sub(offset).min(buffer.len() as u64) as usize;
+        let available = self.len.saturating_sub(offset).min(buffer.len() as u64) as usize;
         let mut done = 0;
-        while done < there {
+        while done < available {
             let at = offset + done as u64;
             let (index, start) = (at / BLOCK as u64, (at % BLOCK as u64) as usize);
-            let part = (BLOCK - start).min(there - done);
+            let part = (BLOCK - start).min(available - done);
             let target = &mut buffer[done..done + part];
             match self.blocks.get(&index) {
                 Some(block) => target.copy_from_slice(&block[start..start + part]),
@@ -87,7 +87,7 @@ impl Content {
             }
             done += part;
         }
-        there
+        available
     }
 
     /// Feeds the contents to a hasher. Written zeros and holes hash the same.
@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_like_a_vector() {
+    fn content_behaves_like_a_byte_vector() {
         let mut rng = SeededRng::new(1);
         let (mut content, mut plain) = (Content::default(), Vec::new());
         for _ in 0..2000 {
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn sectors_are_counted_where_they_are_touched() {
+    fn sectors_counts_every_touched_sector() {
         assert_eq!(sectors(0, 0), 0);
         assert_eq!(sectors(0, 512), 1);
         assert_eq!(sectors(511, 2), 2);

@@ -9,36 +9,36 @@ use env::Rng;
 
 use crate::content::{SECTOR, sectors};
 use crate::disk::SimDisk;
-use crate::history::{Durability, Pending, Settled, What};
+use crate::history::{CrashState, Durability, Pending, PendingOp};
 use crate::tree::{Change, Id, Tree};
 
 /// The state of a disk at a power cut, from which crash images are built.
 #[derive(Clone, Debug)]
-pub struct Crash(pub(crate) Settled);
+pub struct Crash(pub(crate) CrashState);
 
 /// The part of an unsynced write that survives.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Left {
+enum Survival {
     Nothing,
     All,
     /// The first n sectors.
     First(u64),
     /// All but the first n sectors.
-    Behind(u64),
+    After(u64),
     /// Each sector with probability one half.
-    Some,
+    RandomSectors,
     /// The file has the length that the write gave it, but the new bytes are zero.
     Length,
 }
 
 /// Decides which unsynced changes survive.
-trait Fate {
+trait CrashPolicy {
     /// How many of a directory's pending changes survive.
     fn names(&mut self, count: u64) -> u64;
     /// Whether a length change or a preallocation survives.
     fn kept(&mut self) -> bool;
     /// Which part of a write survives.
-    fn write(&mut self, sectors: u64, extends: bool) -> Left;
+    fn write(&mut self, sectors: u64, extends: bool) -> Survival;
     /// Whether the next sector of a [`Survival::RandomSectors`] write survives.
     fn sector(&mut self) -> bool;
     /// For consecutive overwrites of one sector, the 1-based number of the last that survives, or 0
@@ -58,13 +58,13 @@ impl Crash {
     /// The image in which no unsynced change survives.
     #[must_use]
     pub fn nothing(&self) -> SimDisk {
-        self.left(&mut Always(false))
+        self.image(&mut Always(false))
     }
 
     /// The image in which every change survives.
     #[must_use]
     pub fn everything(&self) -> SimDisk {
-        self.left(&mut Always(true))
+        self.image(&mut Always(true))
     }
 
     /// A random image.
@@ -72,14 +72,14 @@ impl Crash {
     pub fn sampled(&self, rng: &mut dyn Rng) -> SimDisk {
         // A fixed probability of one half would almost never keep nearly all or nearly none.
         let keep_percent = [10, 50, 90][rng.below(3) as usize];
-        self.left(&mut Chance { rng, keep_percent })
+        self.image(&mut Random { rng, keep_percent })
     }
 
     /// The number of images that [`nth`](Self::nth) enumerates.
     #[must_use]
     pub fn choices(&self) -> u128 {
         let mut counting = Count(1);
-        self.left(&mut counting);
+        self.image(&mut counting);
         counting.0
     }
 
@@ -92,16 +92,16 @@ impl Crash {
     #[must_use]
     pub fn nth(&self, number: u128) -> SimDisk {
         assert!(number < self.choices(), "there is no image {number}");
-        self.left(&mut Digits(number))
+        self.image(&mut Digits(number))
     }
 
-    fn left(&self, fate: &mut dyn Fate) -> SimDisk {
+    fn image(&self, policy: &mut dyn CrashPolicy) -> SimDisk {
         let mut tree = self.0.durable.clone();
         for (id, pending) in &self.0.pending {
             if tree.is_dir(*id) {
-                leave_names(&mut tree, *id, pending, fate);
+                apply_dir_changes(&mut tree, *id, pending, policy);
             } else {
-                leave_changes(&mut tree, *id, pending, fate);
+                apply_file_changes(&mut tree, *id, pending, policy);
             }
         }
         tree.forget_unnamed();
@@ -109,40 +109,45 @@ impl Crash {
     }
 }
 
-fn leave_names(tree: &mut Tree, dir: Id, pending: &[Pending], fate: &mut dyn Fate) {
+fn apply_dir_changes(tree: &mut Tree, dir: Id, pending: &[Pending], policy: &mut dyn CrashPolicy) {
     let durable = pending.iter().rposition(|pending| pending.state == Durability::Durable);
     let certain = durable.map_or(0, |last| last + 1);
-    let kept = certain + fate.names((pending.len() - certain) as u64) as usize;
+    let kept = certain + policy.names((pending.len() - certain) as u64) as usize;
     for pending in &pending[..kept] {
-        if let What::Name(naming) = &pending.what {
-            tree.name(dir, naming);
+        if let PendingOp::Name(dir_change) = &pending.op {
+            tree.name(dir, dir_change);
         }
     }
 }
 
-fn leave_changes(tree: &mut Tree, file: Id, mut pending: &[Pending], fate: &mut dyn Fate) {
+fn apply_file_changes(
+    tree: &mut Tree,
+    file: Id,
+    mut pending: &[Pending],
+    policy: &mut dyn CrashPolicy,
+) {
     while let [first, rest @ ..] = pending {
         let versions = versions(pending);
         if versions > 1
-            && let Some(last) = fate.version(versions as u64)
+            && let Some(last) = policy.version(versions as u64)
         {
-            let last = last.checked_sub(1).map(|last| &pending[last as usize].what);
-            if let Some(What::Change(change)) = last {
+            let last = last.checked_sub(1).map(|last| &pending[last as usize].op);
+            if let Some(PendingOp::Change(change)) = last {
                 tree.change(file, change);
             }
             pending = &pending[versions..];
             continue;
         }
         pending = rest;
-        let (What::Change(change), state) = (&first.what, first.state) else { continue };
+        let (PendingOp::Change(change), state) = (&first.op, first.state) else { continue };
         match change {
             _ if state == Durability::Durable => tree.change(file, change),
             Change::Write { offset, bytes, extends } => {
-                let left = fate.write(sectors(*offset, bytes.len()), *extends);
-                leave_write(tree, file, (*offset, bytes), left, fate);
+                let survival = policy.write(sectors(*offset, bytes.len()), *extends);
+                apply_write(tree, file, (*offset, bytes), survival, policy);
             }
             Change::SetLen(_) | Change::Reserve(_) => {
-                if fate.kept() {
+                if policy.kept() {
                     tree.change(file, change);
                 }
             }
@@ -152,24 +157,24 @@ fn leave_changes(tree: &mut Tree, file: Id, mut pending: &[Pending], fate: &mut 
 
 /// The number of leading changes that are non-durable writes to the same bytes of one sector.
 fn versions(pending: &[Pending]) -> usize {
-    let place = |pending: &Pending| match &pending.what {
-        What::Change(Change::Write { offset, bytes, extends: false })
+    let extent = |pending: &Pending| match &pending.op {
+        PendingOp::Change(Change::Write { offset, bytes, extends: false })
             if pending.state != Durability::Durable && sectors(*offset, bytes.len()) == 1 =>
         {
             Some((*offset, bytes.len()))
         }
         _ => None,
     };
-    let Some(first) = pending.first().and_then(place) else { return 0 };
-    pending.iter().take_while(|pending| place(pending) == Some(first)).count()
+    let Some(first) = pending.first().and_then(extent) else { return 0 };
+    pending.iter().take_while(|pending| extent(pending) == Some(first)).count()
 }
 
-fn leave_write(
+fn apply_write(
     tree: &mut Tree,
     file: Id,
     (offset, bytes): (u64, &[u8]),
-    left: Left,
-    fate: &mut dyn Fate,
+    survival: Survival,
+    policy: &mut dyn CrashPolicy,
 ) {
     let Some(content) = tree.file_mut(file) else { return };
     // Offset in `bytes` at which the write's nth sector starts.
@@ -177,18 +182,20 @@ fn leave_write(
         let at = (offset / SECTOR + sector) * SECTOR;
         (at.saturating_sub(offset) as usize).min(bytes.len())
     };
-    match left {
-        Left::Nothing => {}
-        Left::All => content.write(offset, bytes),
-        Left::First(count) => content.write(offset, &bytes[..start(count)]),
-        Left::Behind(count) => content.write(offset + start(count) as u64, &bytes[start(count)..]),
-        Left::Length => {
+    match survival {
+        Survival::Nothing => {}
+        Survival::All => content.write(offset, bytes),
+        Survival::First(count) => content.write(offset, &bytes[..start(count)]),
+        Survival::After(count) => {
+            content.write(offset + start(count) as u64, &bytes[start(count)..])
+        }
+        Survival::Length => {
             let len = content.len().max(offset + bytes.len() as u64);
             content.set_len(len);
         }
-        Left::Some => {
+        Survival::RandomSectors => {
             for sector in 0..sectors(offset, bytes.len()) {
-                if fate.sector() {
+                if policy.sector() {
                     let (from, to) = (start(sector), start(sector + 1));
                     content.write(offset + from as u64, &bytes[from..to]);
                 }
@@ -199,7 +206,7 @@ fn leave_write(
 
 struct Always(bool);
 
-impl Fate for Always {
+impl CrashPolicy for Always {
     fn names(&mut self, count: u64) -> u64 {
         if self.0 { count } else { 0 }
     }
@@ -208,8 +215,8 @@ impl Fate for Always {
         self.0
     }
 
-    fn write(&mut self, _: u64, _: bool) -> Left {
-        if self.0 { Left::All } else { Left::Nothing }
+    fn write(&mut self, _: u64, _: bool) -> Survival {
+        if self.0 { Survival::All } else { Survival::Nothing }
     }
 
     fn sector(&mut self) -> bool {
@@ -217,12 +224,12 @@ impl Fate for Always {
     }
 }
 
-struct Chance<'a> {
+struct Random<'a> {
     rng: &'a mut dyn Rng,
     keep_percent: u64,
 }
 
-impl Fate for Chance<'_> {
+impl CrashPolicy for Random<'_> {
     fn names(&mut self, count: u64) -> u64 {
         self.rng.below(count + 1)
     }
@@ -231,19 +238,19 @@ impl Fate for Chance<'_> {
         self.rng.below(100) < self.keep_percent
     }
 
-    fn write(&mut self, sectors: u64, extends: bool) -> Left {
+    fn write(&mut self, sectors: u64, extends: bool) -> Survival {
         if extends && self.rng.below(10) == 0 {
-            return Left::Length;
+            return Survival::Length;
         }
         if sectors > 1 && self.rng.below(2) == 0 {
             let count = 1 + self.rng.below(sectors - 1);
             return match self.rng.below(3) {
-                0 => Left::First(count),
-                1 => Left::Behind(count),
-                _ => Left::Some,
+                0 => Survival::First(count),
+                1 => Survival::After(count),
+                _ => Survival::RandomSectors,
             };
         }
-        if self.kept() { Left::All } else { Left::Nothing }
+        if self.kept() { Survival::All } else { Survival::Nothing }
     }
 
     fn sector(&mut self) -> bool {
@@ -252,7 +259,7 @@ impl Fate for Chance<'_> {
 }
 
 /// The number of enumerated outcomes of a write that touches `sectors` sectors.
-const fn ways(sectors: u64, extends: bool) -> u64 {
+const fn outcomes(sectors: u64, extends: bool) -> u64 {
     if sectors == 0 {
         return 1;
     }
@@ -265,12 +272,12 @@ const VERSIONS_MAX: u64 = 3;
 struct Count(u128);
 
 impl Count {
-    const fn times(&mut self, ways: u64) {
-        self.0 = self.0.saturating_mul(ways as u128);
+    const fn times(&mut self, outcomes: u64) {
+        self.0 = self.0.saturating_mul(outcomes as u128);
     }
 }
 
-impl Fate for Count {
+impl CrashPolicy for Count {
     fn names(&mut self, count: u64) -> u64 {
         self.times(count + 1);
         0
@@ -281,9 +288,9 @@ impl Fate for Count {
         false
     }
 
-    fn write(&mut self, sectors: u64, extends: bool) -> Left {
-        self.times(ways(sectors, extends));
-        Left::Nothing
+    fn write(&mut self, sectors: u64, extends: bool) -> Survival {
+        self.times(outcomes(sectors, extends));
+        Survival::Nothing
     }
 
     fn sector(&mut self) -> bool {
@@ -300,14 +307,14 @@ impl Fate for Count {
 struct Digits(u128);
 
 impl Digits {
-    const fn next(&mut self, ways: u64) -> u64 {
-        let digit = self.0 % ways as u128;
-        self.0 /= ways as u128;
+    const fn next(&mut self, outcomes: u64) -> u64 {
+        let digit = self.0 % outcomes as u128;
+        self.0 /= outcomes as u128;
         digit as u64
     }
 }
 
-impl Fate for Digits {
+impl CrashPolicy for Digits {
     fn names(&mut self, count: u64) -> u64 {
         self.next(count + 1)
     }
@@ -316,14 +323,14 @@ impl Fate for Digits {
         self.next(2) == 1
     }
 
-    fn write(&mut self, sectors: u64, extends: bool) -> Left {
-        let digit = self.next(ways(sectors, extends));
+    fn write(&mut self, sectors: u64, extends: bool) -> Survival {
+        let digit = self.next(outcomes(sectors, extends));
         match digit {
-            0 => Left::Nothing,
-            1 => Left::All,
-            _ if digit <= sectors => Left::First(digit - 1),
-            _ if digit < 2 * sectors => Left::Behind(digit - sectors),
-            _ => Left::Length,
+            0 => Survival::Nothing,
+            1 => Survival::All,
+            _ if digit <= sectors => Survival::First(digit - 1),
+            _ if digit < 2 * sectors => Survival::After(digit - sectors),
+            _ => Survival::Length,
         }
     }
 

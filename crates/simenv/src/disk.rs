@@ -11,9 +11,9 @@ use crate::content::{Content, SECTOR};
 use crate::crash::Crash;
 use crate::fault::{Counts, Fault, Latency, Operation};
 use crate::file::SimFile;
-use crate::history::{Deed, Entry, Settled};
+use crate::history::{CrashState, Entry, Event};
 use crate::state::State;
-use crate::tree::{Change, Id, Kind, Naming, Tree};
+use crate::tree::{Change, DirChange, Id, Kind, Tree};
 
 /// An in-memory disk. Clones share the same state.
 ///
@@ -36,11 +36,11 @@ impl SimDisk {
     /// Creates a disk on which all of `tree` is durable.
     pub(crate) fn of(tree: Tree) -> Self {
         let ids = tree.last_id();
-        Self::with(tree.clone(), Settled::new(tree), ids)
+        Self::with(tree.clone(), CrashState::new(tree), ids)
     }
 
-    fn with(live: Tree, settled: Settled, ids: Id) -> Self {
-        Self(Arc::new(Mutex::new(State::new(live, settled, ids))))
+    fn with(live: Tree, crash_state: CrashState, ids: Id) -> Self {
+        Self(Arc::new(Mutex::new(State::new(live, crash_state, ids))))
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
@@ -62,8 +62,8 @@ impl SimDisk {
     /// The offset and length of every logged write.
     #[must_use]
     pub fn writes(&self) -> Vec<(u64, usize)> {
-        let write = |entry: &Entry| match &entry.deed {
-            Deed::Change(_, Change::Write { offset, bytes, .. }) => Some((*offset, bytes.len())),
+        let write = |entry: &Entry| match &entry.event {
+            Event::Change(_, Change::Write { offset, bytes, .. }) => Some((*offset, bytes.len())),
             _ => None,
         };
         self.state().log.iter().filter_map(write).collect()
@@ -71,7 +71,7 @@ impl SimDisk {
 
     /// Adds a marker to the operation log. [`Crash::mark`] returns the last one before a crash.
     pub fn mark(&self, number: u64) {
-        self.state().note(Deed::Mark(number));
+        self.state().log_event(Event::Mark(number));
     }
 
     /// The paths of all files.
@@ -110,7 +110,7 @@ impl SimDisk {
 
     /// Whether two disks have the same file paths and contents.
     #[must_use]
-    pub fn is_like(&self, other: &Self) -> bool {
+    pub fn has_same_files(&self, other: &Self) -> bool {
         let all = |disk: &Self| {
             let files = disk.files();
             files.into_iter().map(|path| (disk.content(&path), path)).collect::<Vec<_>>()
@@ -137,8 +137,8 @@ impl SimDisk {
         let mut state = self.state();
         let Some(id) = state.put(path, Kind::File) else { return };
         let content = Content::of(bytes);
-        let State { live, settled, .. } = &mut *state;
-        for tree in [live, &mut settled.durable] {
+        let State { live, crash_state, .. } = &mut *state;
+        for tree in [live, &mut crash_state.durable] {
             if let Some(file) = tree.file_mut(id) {
                 *file = content.clone();
             }
@@ -149,8 +149,8 @@ impl SimDisk {
     pub fn damage(&self, path: &Path, offset: u64, bytes: &[u8]) {
         let mut state = self.state();
         let Ok(id) = state.live.find(path) else { return };
-        let State { live, settled, .. } = &mut *state;
-        for tree in [live, &mut settled.durable] {
+        let State { live, crash_state, .. } = &mut *state;
+        for tree in [live, &mut crash_state.durable] {
             if let Some(file) = tree.file_mut(id) {
                 file.write(offset, bytes);
             }
@@ -159,22 +159,22 @@ impl SimDisk {
 
     /// The distinct earlier contents of a sector, oldest first, excluding the current one.
     #[must_use]
-    pub fn earlier(&self, path: &Path, sector: u64) -> Vec<Vec<u8>> {
+    pub fn sector_history(&self, path: &Path, sector: u64) -> Vec<Vec<u8>> {
         let state = self.state();
         let Ok(id) = state.live.find(path) else { return Vec::new() };
-        let mut content = state.settled.durable.file(id).cloned().unwrap_or_default();
-        let look = |content: &Content| {
+        let mut content = state.crash_state.durable.file(id).cloned().unwrap_or_default();
+        let read_sector = |content: &Content| {
             let mut bytes = vec![0; SECTOR as usize];
             content.read(sector * SECTOR, &mut bytes);
             bytes
         };
-        let mut versions = vec![look(&content)];
+        let mut versions = vec![read_sector(&content)];
         for entry in &state.log {
-            if let Deed::Change(of, change) = &entry.deed
+            if let Event::Change(of, change) = &entry.event
                 && *of == id
             {
                 change.apply(&mut content);
-                let now = look(&content);
+                let now = read_sector(&content);
                 versions.retain(|version| *version != now);
                 versions.push(now);
             }
@@ -189,15 +189,15 @@ impl SimDisk {
     /// Installs a hook that is called before each operation and may return a fault to inject.
     pub fn set_fault(
         &self,
-        decider: impl FnMut(Operation, &Path) -> Option<Fault> + Send + 'static,
+        fault_hook: impl FnMut(Operation, &Path) -> Option<Fault> + Send + 'static,
     ) {
-        self.state().decider = Some(Box::new(decider));
+        self.state().fault_hook = Some(Box::new(fault_hook));
     }
 
     /// Removes the fault hook and any pending [`fail_after`](Self::fail_after).
     pub fn clear_fault(&self) {
         let mut state = self.state();
-        state.decider = None;
+        state.fault_hook = None;
         state.fails_after = None;
     }
 
@@ -214,7 +214,7 @@ impl SimDisk {
 
     /// Whether the failure set by [`fail_after`](Self::fail_after) has yet to happen.
     #[must_use]
-    pub fn fails(&self) -> bool {
+    pub fn has_pending_failure(&self) -> bool {
         self.state().fails_after.is_some()
     }
 
@@ -258,11 +258,11 @@ impl SimDisk {
     pub fn forget_before(&self, time: Monotonic) {
         let mut state = self.state();
         // With concurrent jobs, the log is not sorted by finish time.
-        let over = state.log.iter().position(|entry| entry.ended > time);
-        let over = over.unwrap_or(state.log.len());
-        let State { log, settled, .. } = &mut *state;
-        for entry in log.drain(..over) {
-            settled.follow(&entry.deed);
+        let finished = state.log.iter().position(|entry| entry.ended > time);
+        let finished = finished.unwrap_or(state.log.len());
+        let State { log, crash_state, .. } = &mut *state;
+        for entry in log.drain(..finished) {
+            crash_state.apply(&entry.event);
         }
     }
 }
@@ -276,25 +276,25 @@ impl SimDisk {
     #[must_use]
     pub fn crash(&self, operations: usize) -> Crash {
         let state = self.state();
-        let mut settled = state.settled.clone();
-        state.log[..operations].iter().for_each(|entry| settled.follow(&entry.deed));
-        Crash(settled)
+        let mut crash_state = state.crash_state.clone();
+        state.log[..operations].iter().for_each(|entry| crash_state.apply(&entry.event));
+        Crash(crash_state)
     }
 
     /// Iterates over a power cut before the first operation and after each one.
     #[must_use]
     pub fn crashes(&self) -> Crashes {
         let state = self.state();
-        Crashes { settled: state.settled.clone(), log: state.log.clone(), next: 0 }
+        Crashes { crash_state: state.crash_state.clone(), log: state.log.clone(), next: 0 }
     }
 
     /// A power cut at `time`.
     #[must_use]
     pub fn crash_at(&self, time: Monotonic) -> Crash {
         let state = self.state();
-        let mut settled = state.settled.clone();
-        state.follow_to(time, &mut settled);
-        Crash(settled)
+        let mut crash_state = state.crash_state.clone();
+        state.apply_until(time, &mut crash_state);
+        Crash(crash_state)
     }
 
     /// The disk after the process is killed following the first `operations` operations. The
@@ -305,27 +305,27 @@ impl SimDisk {
     /// If fewer operations are logged.
     #[must_use]
     pub fn killed(&self, operations: usize) -> Self {
-        let Crash(settled) = self.crash(operations);
-        self.go_on(settled)
+        let Crash(crash_state) = self.crash(operations);
+        self.after_kill(crash_state)
     }
 
     /// Like [`killed`](Self::killed), at a point in time.
     #[must_use]
     pub fn killed_at(&self, time: Monotonic) -> Self {
-        let Crash(settled) = self.crash_at(time);
-        let after = self.go_on(settled);
+        let Crash(crash_state) = self.crash_at(time);
+        let after = self.after_kill(crash_state);
         after.begin_at(time);
         after
     }
 
-    fn go_on(&self, settled: Settled) -> Self {
+    fn after_kill(&self, crash_state: CrashState) -> Self {
         let state = self.state();
-        let live = Crash(settled.clone()).everything().state().live.clone();
-        let after = Self::with(live, settled, state.ids);
+        let live = Crash(crash_state.clone()).everything().state().live.clone();
+        let after = Self::with(live, crash_state, state.ids);
         let mut next = after.state();
         (next.time, next.latency, next.counts) = (state.time, state.latency, state.counts);
         (next.capacity, next.len_max) = (state.capacity, state.len_max);
-        (next.doubted, next.rng) = (state.doubted.clone(), state.rng.clone());
+        (next.sync_failed, next.rng) = (state.sync_failed.clone(), state.rng.clone());
         drop(next);
         after
     }
@@ -333,7 +333,7 @@ impl SimDisk {
 
 /// The iterator returned by [`SimDisk::crashes`].
 pub struct Crashes {
-    settled: Settled,
+    crash_state: CrashState,
     log: Vec<Entry>,
     next: usize,
 }
@@ -346,10 +346,10 @@ impl Iterator for Crashes {
             return None;
         }
         if self.next > 0 {
-            self.settled.follow(&self.log[self.next - 1].deed);
+            self.crash_state.apply(&self.log[self.next - 1].event);
         }
         self.next += 1;
-        Some(Crash(self.settled.clone()))
+        Some(Crash(self.crash_state.clone()))
     }
 }
 
@@ -365,7 +365,7 @@ impl Disk for SimDisk {
         let id = match (state.live.find(path), mode) {
             (Ok(_), OpenMode::CreateNew) => return Err(ErrorKind::AlreadyExists.into()),
             (Ok(id), _) => {
-                state.look(Operation::Open, path)?;
+                state.run_read_only(Operation::Open, path)?;
                 state.live.file(id)?;
                 if mode == OpenMode::Truncate && state.live.file(id)?.len() > 0 {
                     state.resize((path, id), Change::SetLen(0))?;
@@ -374,9 +374,14 @@ impl Disk for SimDisk {
             }
             (Err(error), OpenMode::Read | OpenMode::Write) => return Err(error),
             (Err(_), _) => {
-                let (dir, name) = state.live.place(path)?;
+                let (dir, name) = state.live.parent_and_name(path)?;
                 let id = state.next_id();
-                state.name(Operation::Create, path, dir, Naming::Create(name, id, Kind::File))?;
+                state.name(
+                    Operation::Create,
+                    path,
+                    dir,
+                    DirChange::Create(name, id, Kind::File),
+                )?;
                 id
             }
         };
@@ -394,34 +399,34 @@ impl Disk for SimDisk {
             self.create_dir_all(parent)?;
         }
         let mut state = self.state();
-        let (dir, name) = state.live.place(path)?;
+        let (dir, name) = state.live.parent_and_name(path)?;
         let id = state.next_id();
-        state.name(Operation::Create, path, dir, Naming::Create(name, id, Kind::Dir))
+        state.name(Operation::Create, path, dir, DirChange::Create(name, id, Kind::Dir))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let mut state = self.state();
         let id = state.live.find(from)?;
         let ((from_dir, from_name), (to_dir, to_name)) =
-            (state.live.place(from)?, state.live.place(to)?);
+            (state.live.parent_and_name(from)?, state.live.parent_and_name(to)?);
         if from_dir != to_dir {
             return Err(ErrorKind::CrossesDevices.into());
         }
-        if let Ok(there) = state.live.find(to)
-            && state.live.is_dir(there)
-            && (!state.live.is_dir(id) || !state.live.dir(there)?.is_empty())
+        if let Ok(existing) = state.live.find(to)
+            && state.live.is_dir(existing)
+            && (!state.live.is_dir(id) || !state.live.dir(existing)?.is_empty())
         {
             return Err(ErrorKind::DirectoryNotEmpty.into());
         }
-        state.name(Operation::Rename, to, from_dir, Naming::Rename(from_name, to_name))
+        state.name(Operation::Rename, to, from_dir, DirChange::Rename(from_name, to_name))
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         let mut state = self.state();
         let id = state.live.find(path)?;
         state.live.file(id)?;
-        let (dir, name) = state.live.place(path)?;
-        state.name(Operation::Remove, path, dir, Naming::Remove(name))
+        let (dir, name) = state.live.parent_and_name(path)?;
+        state.name(Operation::Remove, path, dir, DirChange::Remove(name))
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -434,18 +439,18 @@ impl Disk for SimDisk {
             if self.state().live.is_dir(inside) {
                 self.remove_dir_all(&path.join(name))?;
             } else {
-                self.state().name(Operation::Remove, path, id, Naming::Remove(name))?;
+                self.state().name(Operation::Remove, path, id, DirChange::Remove(name))?;
             }
         }
         let mut state = self.state();
-        let (dir, name) = state.live.place(path)?;
-        state.name(Operation::Remove, path, dir, Naming::Remove(name))
+        let (dir, name) = state.live.parent_and_name(path)?;
+        state.name(Operation::Remove, path, dir, DirChange::Remove(name))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         let mut state = self.state();
         let id = state.live.find(dir)?;
-        state.look(Operation::Open, dir)?;
+        state.run_read_only(Operation::Open, dir)?;
         let names = state.live.dir(id)?;
         let entry = |(name, id): (&String, &Id)| DirEntry {
             name: name.clone(),

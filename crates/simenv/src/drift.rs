@@ -34,7 +34,7 @@ impl Clocks {
     }
 
     /// Fast path: most clocks do not drift, and simulations read the time very often.
-    const fn is_true(self) -> bool {
+    const fn has_no_drift(self) -> bool {
         self.drift == 0
     }
 
@@ -42,7 +42,7 @@ impl Clocks {
     #[must_use]
     pub fn local(self, now: Monotonic) -> Monotonic {
         let passed = now.0.saturating_sub(self.start.0);
-        if self.is_true() {
+        if self.has_no_drift() {
             return Monotonic(passed);
         }
         Monotonic((u128::from(passed) * self.rate() / MILLION) as u64)
@@ -50,8 +50,8 @@ impl Clocks {
 
     /// The true time at which the process's clock reaches `local`.
     #[must_use]
-    pub fn when(self, local: Monotonic) -> Monotonic {
-        let passed = if self.is_true() {
+    pub fn to_true_time(self, local: Monotonic) -> Monotonic {
+        let passed = if self.has_no_drift() {
             local.0
         } else {
             let passed = (u128::from(local.0) * MILLION).div_ceil(self.rate());
@@ -63,7 +63,7 @@ impl Clocks {
     /// The true time at which the process's clock has advanced by `wait` from `now`.
     #[must_use]
     pub fn after(self, now: Monotonic, wait: Duration) -> Monotonic {
-        self.when(self.local(now) + wait)
+        self.to_true_time(self.local(now) + wait)
     }
 
     /// Advances `clock` to the local time that corresponds to `now`.
@@ -86,13 +86,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_that_drifts_gets_to_every_time_and_not_before() {
+    fn to_true_time_is_the_first_instant_that_reaches_the_local_time() {
         for drift in [-100_000, -1, 0, 1, 7, 100_000] {
             let clocks = Clocks::new(Monotonic(12_345), drift);
             for local in [0, 1, 999, 1_000_000_007, 86_400_000_000_000] {
-                let when = clocks.when(Monotonic(local));
-                assert!(clocks.local(when).0 >= local, "{drift} {local}");
-                assert!(local == 0 || clocks.local(Monotonic(when.0 - 1)).0 < local);
+                let at = clocks.to_true_time(Monotonic(local));
+                assert!(clocks.local(at).0 >= local, "{drift} {local}");
+                assert!(local == 0 || clocks.local(Monotonic(at.0 - 1)).0 < local);
             }
         }
     }

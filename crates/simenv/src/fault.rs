@@ -43,7 +43,7 @@ impl Operation {
 
     /// Whether the operation leaves the disk unchanged.
     #[must_use]
-    pub const fn only_looks(self) -> bool {
+    pub const fn is_read_only(self) -> bool {
         matches!(self, Self::Open | Self::Read)
     }
 }
@@ -66,7 +66,7 @@ pub enum Fault {
 }
 
 /// Called before every operation to choose a fault.
-pub(crate) type Decider = Box<dyn FnMut(Operation, &Path) -> Option<Fault> + Send>;
+pub(crate) type FaultHook = Box<dyn FnMut(Operation, &Path) -> Option<Fault> + Send>;
 
 /// The simulated duration of disk operations.
 #[derive(Clone, Copy, Debug)]

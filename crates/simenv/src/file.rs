@@ -18,24 +18,24 @@ pub(crate) struct SimFile {
 }
 
 impl SimFile {
-    fn it(&self) -> (&Path, Id) {
+    fn path_and_id(&self) -> (&Path, Id) {
         (&self.path, self.id)
     }
 }
 
 impl File for SimFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.disk.state().read(self.it(), offset, buffer)
+        self.disk.state().read(self.path_and_id(), offset, buffer)
     }
 
     fn write_vectored_at(&self, buffers: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
         let mut bytes = Vec::with_capacity(buffers.iter().map(|part| part.len()).sum());
         buffers.iter().for_each(|part| bytes.extend_from_slice(part));
-        self.disk.state().write(self.it(), offset, bytes)
+        self.disk.state().write(self.path_and_id(), offset, bytes)
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.disk.state().sync(self.it(), Operation::Sync)
+        self.disk.state().sync(self.path_and_id(), Operation::Sync)
     }
 
     fn sync_all(&self) -> io::Result<()> {
@@ -47,11 +47,11 @@ impl File for SimFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.disk.state().resize(self.it(), Change::SetLen(len))
+        self.disk.state().resize(self.path_and_id(), Change::SetLen(len))
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
-        self.disk.state().resize(self.it(), Change::Reserve(len))
+        self.disk.state().resize(self.path_and_id(), Change::Reserve(len))
     }
 
     fn forget_cached(&self, _offset: u64, _len: u64) {

@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 
 use env::Monotonic;
 
-use crate::tree::{Change, Id, Naming, Tree};
+use crate::tree::{Change, DirChange, Id, Tree};
 
 /// A logged disk event.
 #[derive(Clone, Debug)]
-pub(crate) enum Deed {
+pub(crate) enum Event {
     Change(Id, Change),
-    Name(Id, Naming),
+    Name(Id, DirChange),
     /// A sync of a file, or of a directory's entries.
     Sync(Id),
     /// A failed file sync. The preceding unsynced changes may or may not be durable, regardless of
@@ -29,7 +29,7 @@ pub(crate) enum Deed {
 /// An event with its start and finish times.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
-    pub(crate) deed: Deed,
+    pub(crate) event: Event,
     pub(crate) began: Monotonic,
     pub(crate) ended: Monotonic,
 }
@@ -38,7 +38,7 @@ pub(crate) struct Entry {
 /// not durable.
 #[derive(Clone, Debug)]
 pub(crate) struct Pending {
-    pub(crate) what: What,
+    pub(crate) op: PendingOp,
     pub(crate) state: Durability,
 }
 
@@ -53,87 +53,87 @@ pub(crate) enum Durability {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) enum What {
+pub(crate) enum PendingOp {
     Change(Change),
-    Name(Naming),
+    Name(DirChange),
 }
 
 /// What a power cut would certainly leave (`durable`) and what it might leave (`pending`).
 #[derive(Clone, Debug)]
-pub(crate) struct Settled {
+pub(crate) struct CrashState {
     pub(crate) durable: Tree,
     pub(crate) pending: BTreeMap<Id, Vec<Pending>>,
     pub(crate) mark: Option<u64>,
 }
 
-impl Settled {
+impl CrashState {
     pub(crate) fn new(durable: Tree) -> Self {
         Self { durable, pending: BTreeMap::new(), mark: None }
     }
 
     /// Applies the next event of the log.
-    pub(crate) fn follow(&mut self, deed: &Deed) {
-        match deed {
-            Deed::Change(id, change) => self.add(*id, What::Change(change.clone())),
-            Deed::Name(dir, naming) => {
-                if let Naming::Create(_, id, kind) = naming {
-                    self.durable.make(*id, *kind);
+    pub(crate) fn apply(&mut self, event: &Event) {
+        match event {
+            Event::Change(id, change) => self.add(*id, PendingOp::Change(change.clone())),
+            Event::Name(dir, dir_change) => {
+                if let DirChange::Create(_, id, kind) = dir_change {
+                    self.durable.insert_node(*id, *kind);
                 }
-                self.add(*dir, What::Name(naming.clone()));
+                self.add(*dir, PendingOp::Name(dir_change.clone()));
             }
-            Deed::Sync(id) => self.sync(*id),
-            Deed::FailedSync(id) => {
+            Event::Sync(id) => self.sync(*id),
+            Event::FailedSync(id) => {
                 for pending in self.pending.entry(*id).or_default() {
                     if pending.state == Durability::Unsynced {
                         pending.state = Durability::Doubtful;
                     }
                 }
             }
-            Deed::Forget(id, there) => self.decide(*id, there),
-            Deed::Mark(mark) => self.mark = Some(*mark),
+            Event::Forget(id, survivors) => self.resolve_doubtful(*id, survivors),
+            Event::Mark(mark) => self.mark = Some(*mark),
         }
     }
 
     /// The number of the file's changes that are covered by a failed sync.
-    pub(crate) fn doubts(&self, id: Id) -> usize {
+    pub(crate) fn doubtful_count(&self, id: Id) -> usize {
         let pending = self.pending.get(&id).into_iter().flatten();
         pending.filter(|pending| pending.state == Durability::Doubtful).count()
     }
 
     /// Decides which of a file's doubtful changes survived. Doubtful changes, and those made
     /// durable since, precede all other pending changes.
-    fn decide(&mut self, id: Id, there: &[bool]) {
+    fn resolve_doubtful(&mut self, id: Id, survivors: &[bool]) {
         let pending = self.pending.remove(&id).unwrap_or_default();
-        let mut there = there.iter();
-        let mut left = Vec::new();
+        let mut survivors = survivors.iter();
+        let mut remaining = Vec::new();
         for pending in pending {
-            let is_there = match pending.state {
+            let survives = match pending.state {
                 Durability::Durable => true,
-                Durability::Doubtful => there.next() == Some(&true),
+                Durability::Doubtful => survivors.next() == Some(&true),
                 Durability::Unsynced => {
-                    left.push(pending);
+                    remaining.push(pending);
                     continue;
                 }
             };
-            if let (true, What::Change(change)) = (is_there, &pending.what) {
+            if let (true, PendingOp::Change(change)) = (survives, &pending.op) {
                 self.durable.change(id, change);
             }
         }
-        if !left.is_empty() {
-            self.pending.insert(id, left);
+        if !remaining.is_empty() {
+            self.pending.insert(id, remaining);
         }
     }
 
     /// Like [`apply`](Self::apply), for an event in progress at the power cut: a change may
     /// survive, but a sync guarantees nothing.
-    pub(crate) fn follow_unfinished(&mut self, deed: &Deed) {
-        if !matches!(deed, Deed::Sync(_) | Deed::FailedSync(_)) {
-            self.follow(deed);
+    pub(crate) fn apply_unfinished(&mut self, event: &Event) {
+        if !matches!(event, Event::Sync(_) | Event::FailedSync(_)) {
+            self.apply(event);
         }
     }
 
-    fn add(&mut self, id: Id, what: What) {
-        self.pending.entry(id).or_default().push(Pending { what, state: Durability::Unsynced });
+    fn add(&mut self, id: Id, op: PendingOp) {
+        self.pending.entry(id).or_default().push(Pending { op, state: Durability::Unsynced });
     }
 
     fn sync(&mut self, id: Id) {
@@ -148,9 +148,9 @@ impl Settled {
             return;
         }
         for pending in pending {
-            match pending.what {
-                What::Change(change) => self.durable.change(id, &change),
-                What::Name(naming) => self.durable.name(id, &naming),
+            match pending.op {
+                PendingOp::Change(change) => self.durable.change(id, &change),
+                PendingOp::Name(dir_change) => self.durable.name(id, &dir_change),
             }
         }
     }

@@ -6,15 +6,15 @@ use std::path::Path;
 
 use env::{Lock, Monotonic, Rng, SeededRng};
 
-use crate::fault::{Counts, Decider, Fault, Latency, Operation};
-use crate::history::{Deed, Entry, Settled, What};
-use crate::tree::{Change, Id, Kind, Naming, Tree};
+use crate::fault::{Counts, Fault, FaultHook, Latency, Operation};
+use crate::history::{CrashState, Entry, Event, PendingOp};
+use crate::tree::{Change, DirChange, Id, Kind, Tree};
 
 pub(crate) struct State {
     /// The file tree as processes see it.
     pub(crate) live: Tree,
     /// The result of the events that precede `log`.
-    pub(crate) settled: Settled,
+    pub(crate) crash_state: CrashState,
     pub(crate) log: Vec<Entry>,
     /// The highest id allocated so far.
     pub(crate) ids: Id,
@@ -22,14 +22,14 @@ pub(crate) struct State {
     locks: Vec<(Id, u64, Lock)>,
     pub(crate) time: Monotonic,
     pub(crate) latency: Latency,
-    pub(crate) decider: Option<Decider>,
+    pub(crate) fault_hook: Option<FaultHook>,
     /// How many more changes succeed before one fails, and with which error.
     pub(crate) fails_after: Option<(u64, ErrorKind)>,
     pub(crate) capacity: u64,
     pub(crate) len_max: u64,
     pub(crate) counts: Counts,
     /// Files with a failed sync.
-    pub(crate) doubted: BTreeSet<Id>,
+    pub(crate) sync_failed: BTreeSet<Id>,
     /// Chooses which writes survive a failed sync.
     pub(crate) rng: SeededRng,
 }
@@ -37,7 +37,7 @@ pub(crate) struct State {
 /// How an operation proceeds after fault injection.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Verdict {
-    Go,
+    Proceed,
     /// Write the first half, then return the error.
     Half(ErrorKind),
     /// Report success without doing anything.
@@ -45,33 +45,33 @@ enum Verdict {
 }
 
 impl State {
-    pub(crate) fn new(live: Tree, settled: Settled, ids: Id) -> Self {
+    pub(crate) fn new(live: Tree, crash_state: CrashState, ids: Id) -> Self {
         Self {
             live,
-            settled,
+            crash_state,
             log: Vec::new(),
             ids,
             handles: 0,
             locks: Vec::new(),
             time: Monotonic::default(),
             latency: Latency::default(),
-            decider: None,
+            fault_hook: None,
             fails_after: None,
             capacity: u64::MAX,
             len_max: u64::MAX,
             counts: Counts::default(),
-            doubted: BTreeSet::new(),
+            sync_failed: BTreeSet::new(),
             rng: SeededRng::new(0),
         }
     }
 
     /// Applies the events that had started by `time`. Unfinished ones guarantee nothing.
-    pub(crate) fn follow_to(&self, time: Monotonic, settled: &mut Settled) {
+    pub(crate) fn apply_until(&self, time: Monotonic, crash_state: &mut CrashState) {
         for entry in &self.log {
             if entry.ended <= time {
-                settled.follow(&entry.deed);
+                crash_state.apply(&entry.event);
             } else if entry.began < time {
-                settled.follow_unfinished(&entry.deed);
+                crash_state.apply_unfinished(&entry.event);
             }
         }
     }
@@ -82,11 +82,11 @@ impl State {
         if let Ok(id) = self.live.find(path) {
             return Some(id);
         }
-        let (dir, name) = self.live.place(path).ok()?;
+        let (dir, name) = self.live.parent_and_name(path).ok()?;
         let id = self.next_id();
-        let naming = Naming::Create(name, id, kind);
-        self.live.name(dir, &naming);
-        self.settled.durable.name(dir, &naming);
+        let dir_change = DirChange::Create(name, id, kind);
+        self.live.name(dir, &dir_change);
+        self.crash_state.durable.name(dir, &dir_change);
         Some(id)
     }
 
@@ -95,17 +95,22 @@ impl State {
         self.ids
     }
 
-    pub(crate) fn note(&mut self, deed: Deed) {
-        self.log.push(Entry { deed, began: self.time, ended: self.time });
+    pub(crate) fn log_event(&mut self, event: Event) {
+        self.log.push(Entry { event, began: self.time, ended: self.time });
     }
 
     /// Runs an operation that changes nothing.
-    pub(crate) fn look(&mut self, operation: Operation, path: &Path) -> io::Result<()> {
-        self.ask(operation, path, 0).map(drop)
+    pub(crate) fn run_read_only(&mut self, operation: Operation, path: &Path) -> io::Result<()> {
+        self.begin_operation(operation, path, 0).map(drop)
     }
 
     /// Counts an operation, consults fault injection and advances the clock by the latency.
-    fn ask(&mut self, operation: Operation, path: &Path, bytes: usize) -> io::Result<Verdict> {
+    fn begin_operation(
+        &mut self,
+        operation: Operation,
+        path: &Path,
+        bytes: usize,
+    ) -> io::Result<Verdict> {
         self.counts.add(operation);
         let fault = self.fault(operation, path);
         if let Some(fault) = fault {
@@ -113,10 +118,10 @@ impl State {
         }
         self.time = self.time + self.latency.of(operation, bytes);
         match fault {
-            None => Ok(Verdict::Go),
+            None => Ok(Verdict::Proceed),
             Some(Fault::Slow(by)) => {
                 self.time = self.time + by;
-                Ok(Verdict::Go)
+                Ok(Verdict::Proceed)
             }
             Some(Fault::Lie) => Ok(Verdict::Lie),
             Some(Fault::Half(kind)) if operation == Operation::Write => Ok(Verdict::Half(kind)),
@@ -125,7 +130,7 @@ impl State {
     }
 
     fn fault(&mut self, operation: Operation, path: &Path) -> Option<Fault> {
-        if !operation.only_looks() {
+        if !operation.is_read_only() {
             match &mut self.fails_after {
                 Some((0, kind)) => {
                     let kind = *kind;
@@ -136,24 +141,24 @@ impl State {
                 None => {}
             }
         }
-        self.decider.as_mut().and_then(|decider| decider(operation, path))
+        self.fault_hook.as_mut().and_then(|fault_hook| fault_hook(operation, path))
     }
 
     /// Applies and logs an event that started at `began` and finishes now.
-    fn do_it(&mut self, began: Monotonic, deed: Deed) {
-        match &deed {
-            Deed::Change(id, change) => self.live.change(*id, change),
-            Deed::Name(dir, naming) => self.live.name(*dir, naming),
-            Deed::Sync(_) | Deed::FailedSync(_) | Deed::Forget(..) | Deed::Mark(_) => {}
+    fn apply_and_log(&mut self, began: Monotonic, event: Event) {
+        match &event {
+            Event::Change(id, change) => self.live.change(*id, change),
+            Event::Name(dir, dir_change) => self.live.name(*dir, dir_change),
+            Event::Sync(_) | Event::FailedSync(_) | Event::Forget(..) | Event::Mark(_) => {}
         }
-        self.log.push(Entry { deed, began, ended: self.time });
+        self.log.push(Entry { event, began, ended: self.time });
     }
 
     /// Runs an operation, subject to fault injection.
-    fn run(&mut self, operation: Operation, path: &Path, deed: Deed) -> io::Result<()> {
+    fn run(&mut self, operation: Operation, path: &Path, event: Event) -> io::Result<()> {
         let began = self.time;
-        if self.ask(operation, path, 0)? != Verdict::Lie {
-            self.do_it(began, deed);
+        if self.begin_operation(operation, path, 0)? != Verdict::Lie {
+            self.apply_and_log(began, event);
         }
         Ok(())
     }
@@ -163,9 +168,9 @@ impl State {
         operation: Operation,
         path: &Path,
         dir: Id,
-        naming: Naming,
+        dir_change: DirChange,
     ) -> io::Result<()> {
-        self.run(operation, path, Deed::Name(dir, naming))
+        self.run(operation, path, Event::Name(dir, dir_change))
     }
 }
 
@@ -177,7 +182,7 @@ impl State {
         offset: u64,
         buffer: &mut [u8],
     ) -> io::Result<usize> {
-        self.ask(Operation::Read, path, buffer.len())?;
+        self.begin_operation(Operation::Read, path, buffer.len())?;
         Ok(self.live.file(id)?.read(offset, buffer))
     }
 
@@ -188,7 +193,7 @@ impl State {
         bytes: Vec<u8>,
     ) -> io::Result<()> {
         let began = self.time;
-        let verdict = self.ask(Operation::Write, path, bytes.len())?;
+        let verdict = self.begin_operation(Operation::Write, path, bytes.len())?;
         let len = self.live.file(id)?.len();
         let end = offset + bytes.len() as u64;
         let mut change = Change::Write { offset, bytes: bytes.into(), extends: end > len };
@@ -200,11 +205,11 @@ impl State {
             *bytes = bytes[..bytes.len() / 2].into();
         }
         if verdict != Verdict::Lie {
-            self.do_it(began, Deed::Change(id, change));
+            self.apply_and_log(began, Event::Change(id, change));
         }
         match verdict {
             Verdict::Half(kind) => Err(kind.into()),
-            Verdict::Go | Verdict::Lie => Ok(()),
+            Verdict::Proceed | Verdict::Lie => Ok(()),
         }
     }
 
@@ -213,12 +218,12 @@ impl State {
             return Err(ErrorKind::InvalidInput.into());
         };
         let began = self.time;
-        self.ask(Operation::Resize, path, 0)?;
+        self.begin_operation(Operation::Resize, path, 0)?;
         if len > self.len_max || (self.capacity < u64::MAX && !self.fits(id, &change)) {
             self.counts.full += 1;
             return Err(ErrorKind::StorageFull.into());
         }
-        self.do_it(began, Deed::Change(id, change));
+        self.apply_and_log(began, Event::Change(id, change));
         Ok(())
     }
 
@@ -232,17 +237,17 @@ impl State {
 
     pub(crate) fn sync(&mut self, (path, id): (&Path, Id), operation: Operation) -> io::Result<()> {
         let began = self.time;
-        match self.ask(operation, path, 0) {
+        match self.begin_operation(operation, path, 0) {
             Ok(Verdict::Lie) => Ok(()),
             Ok(_) => {
-                self.do_it(began, Deed::Sync(id));
+                self.apply_and_log(began, Event::Sync(id));
                 Ok(())
             }
             // A file system keeps directory changes in memory until they reach its journal.
             Err(error) if operation == Operation::SyncDir => Err(error),
             Err(error) => {
-                self.do_it(began, Deed::FailedSync(id));
-                self.doubted.insert(id);
+                self.apply_and_log(began, Event::FailedSync(id));
+                self.sync_failed.insert(id);
                 Err(error)
             }
         }
@@ -250,17 +255,17 @@ impl State {
 
     /// Drops a file's page cache, keeping only what is on disk or still due to be written.
     pub(crate) fn forget(&mut self, id: Id) {
-        if !self.doubted.remove(&id) {
+        if !self.sync_failed.remove(&id) {
             return;
         }
-        let mut now = self.settled.clone();
-        self.log.iter().for_each(|entry| now.follow(&entry.deed));
-        let there = (0..now.doubts(id)).map(|_| self.rng.below(2) == 0).collect();
-        let deed = Deed::Forget(id, there);
-        now.follow(&deed);
-        self.note(deed);
+        let mut now = self.crash_state.clone();
+        self.log.iter().for_each(|entry| now.apply(&entry.event));
+        let survivors = (0..now.doubtful_count(id)).map(|_| self.rng.below(2) == 0).collect();
+        let event = Event::Forget(id, survivors);
+        now.apply(&event);
+        self.log_event(event);
         for pending in now.pending.get(&id).into_iter().flatten() {
-            if let What::Change(change) = &pending.what {
+            if let PendingOp::Change(change) = &pending.op {
                 now.durable.change(id, change);
             }
         }

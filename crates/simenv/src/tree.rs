@@ -41,7 +41,7 @@ pub(crate) enum Change {
 
 /// A change to a directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Naming {
+pub(crate) enum DirChange {
     Create(String, Id, Kind),
     Remove(String),
     Rename(String, String),
@@ -71,7 +71,7 @@ impl Tree {
     }
 
     /// Creates an unlinked node, unless the id exists.
-    pub(crate) fn make(&mut self, id: Id, kind: Kind) {
+    pub(crate) fn insert_node(&mut self, id: Id, kind: Kind) {
         self.nodes.entry(id).or_insert_with(|| match kind {
             Kind::File => Node::File(Arc::default()),
             Kind::Dir => Node::Dir(Arc::default()),
@@ -86,20 +86,20 @@ impl Tree {
 
     /// Applies a directory change. Renaming or removing an entry whose creation was lost has no
     /// effect.
-    pub(crate) fn name(&mut self, dir: Id, naming: &Naming) {
-        if let Naming::Create(_, id, kind) = naming {
-            self.make(*id, *kind);
+    pub(crate) fn name(&mut self, dir: Id, dir_change: &DirChange) {
+        if let DirChange::Create(_, id, kind) = dir_change {
+            self.insert_node(*id, *kind);
         }
         let Some(Node::Dir(names)) = self.nodes.get_mut(&dir) else { return };
         let names = Arc::make_mut(names);
-        match naming {
-            Naming::Create(name, id, _) => {
+        match dir_change {
+            DirChange::Create(name, id, _) => {
                 names.insert(name.clone(), *id);
             }
-            Naming::Remove(name) => {
+            DirChange::Remove(name) => {
                 names.remove(name);
             }
-            Naming::Rename(from, to) => {
+            DirChange::Rename(from, to) => {
                 if let Some(id) = names.remove(from) {
                     names.insert(to.clone(), id);
                 }
@@ -146,7 +146,7 @@ impl Tree {
     }
 
     /// Splits a path into its parent directory and its file name.
-    pub(crate) fn place(&self, path: &Path) -> io::Result<(Id, String)> {
+    pub(crate) fn parent_and_name(&self, path: &Path) -> io::Result<(Id, String)> {
         let name = path.file_name().ok_or(ErrorKind::InvalidFilename)?;
         let name = name.to_str().ok_or(ErrorKind::InvalidFilename)?;
         let parent = self.find(path.parent().unwrap_or(Path::new("/")))?;

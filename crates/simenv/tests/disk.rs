@@ -43,7 +43,7 @@ fn text(runs: &[(u8, usize)]) -> Vec<u8> {
 }
 
 #[test]
-fn of_a_sector_that_is_written_again_and_again_the_newest_versions_are_counted() {
+fn only_newest_versions_of_an_overwritten_sector_are_enumerated() {
     let (disk, file) = with_file();
     let before = now(&disk).nothing().digest();
     for version in b"1234" {
@@ -56,7 +56,7 @@ fn of_a_sector_that_is_written_again_and_again_the_newest_versions_are_counted()
 }
 
 #[test]
-fn what_was_synced_survives_and_the_rest_may_be_there_by_sectors() {
+fn synced_data_survives_and_unsynced_writes_tear_at_sectors() {
     let (disk, file) = with_file();
     assert_eq!(images(&disk), [Some(vec![b'a'; 1024])]);
     file.write_at(&[b'b'; 600], 400).unwrap();
@@ -73,7 +73,7 @@ fn what_was_synced_survives_and_the_rest_may_be_there_by_sectors() {
 }
 
 #[test]
-fn a_write_behind_the_end_may_leave_its_length_alone() {
+fn append_may_persist_only_the_file_length() {
     let (disk, file) = with_file();
     file.write_at(b"c", 1024).unwrap();
     let found: BTreeSet<_> = images(&disk).into_iter().flatten().collect();
@@ -83,7 +83,7 @@ fn a_write_behind_the_end_may_leave_its_length_alone() {
 }
 
 #[test]
-fn later_writes_may_be_there_without_earlier_ones() {
+fn later_writes_may_survive_without_earlier_ones() {
     let (disk, file) = with_file();
     file.write_at(b"1", 0).unwrap();
     file.write_at(b"2", 600).unwrap();
@@ -99,7 +99,7 @@ fn later_writes_may_be_there_without_earlier_ones() {
 }
 
 #[test]
-fn names_are_lost_from_the_latest_on_until_their_directory_is_synced() {
+fn a_prefix_of_unsynced_directory_changes_survives() {
     let (disk, file) = with_file();
     disk.rename(Path::new("/f"), Path::new("/g")).unwrap();
     file.write_at(b"x", 0).unwrap();
@@ -129,11 +129,11 @@ fn directories_are_independent() {
 }
 
 #[test]
-fn a_failed_sync_leaves_its_writes_in_doubt_for_ever() {
+fn later_sync_does_not_persist_writes_of_a_failed_sync() {
     let (disk, file) = with_file();
     file.write_at(b"1", 0).unwrap();
     disk.fail_after(0, ErrorKind::Other);
-    assert!(file.sync_data().is_err() && !disk.fails());
+    assert!(file.sync_data().is_err() && !disk.has_pending_failure());
     file.write_at(b"2", 512).unwrap();
     file.sync_data().unwrap();
     let found: BTreeSet<_> =
@@ -142,7 +142,7 @@ fn a_failed_sync_leaves_its_writes_in_doubt_for_ever() {
 }
 
 #[test]
-fn what_a_failed_sync_left_shows_when_the_cache_is_dropped() {
+fn dropping_the_cache_reveals_writes_lost_by_a_failed_sync() {
     let mut seen = BTreeSet::new();
     for seed in 0..20 {
         let (disk, file) = with_file();
@@ -154,7 +154,7 @@ fn what_a_failed_sync_left_shows_when_the_cache_is_dropped() {
         assert_eq!(disk.content(Path::new("/f")).unwrap()[0], b'1');
         file.forget_cached(0, 1024);
         let bytes = disk.content(Path::new("/f")).unwrap();
-        assert_eq!(bytes[512], b'2', "it is still to be written");
+        assert_eq!(bytes[512], b'2', "the unsynced write is kept");
         file.sync_data().unwrap();
         assert_eq!(images(&disk), [Some(bytes.clone())]);
         seen.insert(bytes[0]);
@@ -163,7 +163,7 @@ fn what_a_failed_sync_left_shows_when_the_cache_is_dropped() {
 }
 
 #[test]
-fn images_by_chance_are_among_all_images_but_for_torn_middles() {
+fn sampled_images_match_enumerated_ones_for_a_two_sector_write() {
     let (disk, file) = with_file();
     file.write_at(&[b'b'; 1024], 0).unwrap();
     file.set_len(2000).unwrap();
@@ -175,11 +175,11 @@ fn images_by_chance_are_among_all_images_but_for_torn_middles() {
     assert_eq!(sampled, all);
     let mut again = SeededRng::new(1);
     let mut first = SeededRng::new(1);
-    assert!((0..20).all(|_| crash.sampled(&mut again).is_like(&crash.sampled(&mut first))));
+    assert!((0..20).all(|_| crash.sampled(&mut again).has_same_files(&crash.sampled(&mut first))));
 }
 
 #[test]
-fn the_end_of_a_process_loses_nothing_that_was_asked_for() {
+fn process_kill_keeps_unsynced_writes() {
     let (disk, file) = with_file();
     file.write_at(b"1", 0).unwrap();
     let then = disk.time();
@@ -195,7 +195,7 @@ fn the_end_of_a_process_loses_nothing_that_was_asked_for() {
 }
 
 #[test]
-fn a_sync_under_way_promises_nothing() {
+fn unfinished_sync_guarantees_nothing() {
     let (disk, file) = with_file();
     let (operation, sync) = (Duration::from_secs(1), Duration::from_secs(60));
     disk.set_latency(Latency { operation, sync, byte_nanos: 0 });
@@ -220,7 +220,7 @@ fn a_sync_under_way_promises_nothing() {
 }
 
 #[test]
-fn a_full_disk_refuses_new_blocks_and_takes_old_ones() {
+fn full_disk_rejects_growth_but_allows_overwrites() {
     let (disk, file) = with_file();
     disk.set_capacity(8192);
     assert_eq!(file.allocate(8193).unwrap_err().kind(), ErrorKind::StorageFull);
@@ -234,7 +234,7 @@ fn a_full_disk_refuses_new_blocks_and_takes_old_ones() {
 }
 
 #[test]
-fn faults_do_what_they_say() {
+fn each_injected_fault_has_its_documented_effect() {
     let (disk, file) = with_file();
     let mut faults = vec![
         (Operation::Read, Fault::Error(ErrorKind::Other)),
@@ -268,23 +268,23 @@ fn faults_do_what_they_say() {
 }
 
 #[test]
-fn a_sector_is_remembered_with_all_it_held() {
+fn sector_history_lists_earlier_contents() {
     let (disk, file) = with_file();
     file.write_at(b"1", 0).unwrap();
     file.write_at(b"2", 600).unwrap();
     file.write_at(b"a", 0).unwrap();
     let firsts = |sector| {
-        let earlier = disk.earlier(Path::new("/f"), sector);
-        earlier.into_iter().map(|bytes| bytes[0]).collect::<Vec<_>>()
+        let versions = disk.sector_history(Path::new("/f"), sector);
+        versions.into_iter().map(|bytes| bytes[0]).collect::<Vec<_>>()
     };
     assert_eq!(firsts(0), [0, b'1']);
-    assert_eq!(disk.earlier(Path::new("/f"), 1).len(), 2);
-    disk.damage(Path::new("/f"), 512, &disk.earlier(Path::new("/f"), 1)[1]);
+    assert_eq!(disk.sector_history(Path::new("/f"), 1).len(), 2);
+    disk.damage(Path::new("/f"), 512, &disk.sector_history(Path::new("/f"), 1)[1]);
     assert_eq!(disk.content(Path::new("/f")).unwrap()[600], b'a');
 }
 
 #[test]
-fn locks_end_with_their_file_and_shared_ones_go_together() {
+fn locks_are_released_on_close_and_shared_locks_coexist() {
     let (disk, file) = with_file();
     let other = create(&disk, "/f");
     assert!(file.try_lock(Lock::FlockShared).unwrap());
@@ -299,7 +299,7 @@ fn locks_end_with_their_file_and_shared_ones_go_together() {
 }
 
 #[test]
-fn files_open_as_on_any_disk() {
+fn open_modes_behave_as_on_a_real_file_system() {
     let disk = SimDisk::new();
     let missing = Path::new("/d/f");
     for mode in [OpenMode::Read, OpenMode::Write, OpenMode::Create, OpenMode::Truncate] {

@@ -3,8 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use checker::{
-    Call, Counts, Header, History, Kind, Member, Operation, Outcome, Refusal, Reply, Report, Time,
-    Watch, WatchAnswer, check,
+    Call, Counts, Header, History, Kind, Member, Operation, Outcome, RecordedResponse, Refusal,
+    Reply, Report, Time, Watch, check,
 };
 use proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, DeleteRangeResponse, LeaseGrantRequest,
@@ -22,7 +22,7 @@ const CALL: Duration = Duration::from_millis(10);
 
 /// Records calls against a correct in-memory store.
 #[derive(Clone, Debug, Default)]
-pub struct Tape {
+pub struct Recorder {
     pub history: History,
     pub now: Time,
     pub revision: i64,
@@ -31,12 +31,12 @@ pub struct Tape {
     events: Vec<Event>,
 }
 
-pub fn all() -> WatchCreateRequest {
+pub fn all_keys() -> WatchCreateRequest {
     let key = vec![0].into();
     WatchCreateRequest { range_end: vec![0].into(), key, start_revision: 2, ..Default::default() }
 }
 
-impl Tape {
+impl Recorder {
     pub fn new() -> Self {
         Self { revision: 1, ..Self::default() }
     }
@@ -172,8 +172,8 @@ impl Tape {
     }
 
     /// The responses that a watch would have received so far, one per revision.
-    pub fn answers(&self, request: &WatchCreateRequest) -> Vec<WatchAnswer> {
-        let mut answers: Vec<WatchAnswer> = Vec::new();
+    pub fn responses(&self, request: &WatchCreateRequest) -> Vec<RecordedResponse> {
+        let mut responses: Vec<RecordedResponse> = Vec::new();
         for event in &self.events {
             let kv = event.kv.as_ref().unwrap();
             let revision = kv.mod_revision;
@@ -186,22 +186,22 @@ impl Tape {
             if !request.prev_kv {
                 event.prev_kv = None;
             }
-            match answers.last_mut().filter(|last| last.revision == revision) {
+            match responses.last_mut().filter(|last| last.revision == revision) {
                 Some(last) => last.events.push(event),
-                None => answers.push(WatchAnswer {
+                None => responses.push(RecordedResponse {
                     at: self.now,
                     revision,
                     events: vec![event],
-                    ..WatchAnswer::default()
+                    ..RecordedResponse::default()
                 }),
             }
         }
-        answers
+        responses
     }
 
     /// Records a watch that has received all events so far.
     pub fn watch(&mut self, member: u32, request: WatchCreateRequest) -> &mut Watch {
-        let responses = self.answers(&request);
+        let responses = self.responses(&request);
         self.history.watches.push(Watch {
             client: 9,
             member: Member(member),
@@ -242,12 +242,12 @@ impl Tape {
 }
 
 /// Five acknowledged writes to two keys, at revisions 2 to 6.
-pub fn some() -> Tape {
-    let mut tape = Tape::new();
-    tape.put("a", "a1");
-    tape.put("b", "b1");
-    tape.put("a", "a2");
-    tape.delete("b");
-    tape.put("b", "b2");
-    tape
+pub fn sample() -> Recorder {
+    let mut recorder = Recorder::new();
+    recorder.put("a", "a1");
+    recorder.put("b", "b1");
+    recorder.put("a", "a2");
+    recorder.delete("b");
+    recorder.put("b", "b2");
+    recorder
 }

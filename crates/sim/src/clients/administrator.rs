@@ -20,26 +20,26 @@ use crate::clients::session::Session;
 const PAUSE: Duration = Duration::from_secs(6);
 
 pub(super) async fn run(mut session: Session) {
-    for request in beginning(&mut session) {
+    for request in setup_requests(&mut session) {
         while session.propose(request.clone()).await.is_none() {
-            if session.record.has_ended() {
+            if session.record.is_stopped() {
                 return;
             }
             session.pause(Duration::from_millis(300)).await;
         }
     }
-    while !session.record.has_ended() {
+    while !session.record.is_stopped() {
         for request in change(&mut session) {
             // The request may fail, depending on timing.
             session.propose(request).await;
         }
-        session.wander();
+        session.pick_random_member();
         session.pause(PAUSE).await;
     }
 }
 
 /// The requests that create the users with full access.
-fn beginning(session: &mut Session) -> Vec<InternalRaftRequest> {
+fn setup_requests(session: &mut Session) -> Vec<InternalRaftRequest> {
     vec![
         user(session, ROOT),
         role(ROOT),
@@ -52,15 +52,15 @@ fn beginning(session: &mut Session) -> Vec<InternalRaftRequest> {
 }
 
 fn change(session: &mut Session) -> Vec<InternalRaftRequest> {
-    let nothing = InternalRaftRequest::default();
+    let empty = InternalRaftRequest::default();
     let request = match session.rng.below(12) {
         0..3 => {
             let enable = Some(pb::AuthEnableRequest {});
-            InternalRaftRequest { auth_enable: enable, ..nothing }
+            InternalRaftRequest { auth_enable: enable, ..empty }
         }
         3 => {
             let disable = Some(pb::AuthDisableRequest {});
-            InternalRaftRequest { auth_disable: disable, ..nothing }
+            InternalRaftRequest { auth_disable: disable, ..empty }
         }
         4 => {
             let hashed_password = hashed(session);
@@ -70,25 +70,25 @@ fn change(session: &mut Session) -> Vec<InternalRaftRequest> {
                 hashed_password,
                 ..pb::AuthUserChangePasswordRequest::default()
             };
-            InternalRaftRequest { auth_user_change_password: Some(change), ..nothing }
+            InternalRaftRequest { auth_user_change_password: Some(change), ..empty }
         }
-        5..8 => return welcome(session),
-        8 => taken_away(session),
-        _ => some_permission(session),
+        5..8 => return create_guest(session),
+        8 => remove_guest_access(session),
+        _ => random_permission(session),
     };
     vec![request]
 }
 
 /// The requests that create the guest user and role and grant permissions. Some of these may
 /// already exist.
-fn welcome(session: &mut Session) -> Vec<InternalRaftRequest> {
-    let (one, other) = (some_permission(session), some_permission(session));
+fn create_guest(session: &mut Session) -> Vec<InternalRaftRequest> {
+    let (one, other) = (random_permission(session), random_permission(session));
     vec![user(session, GUEST), role(GUEST), grant(GUEST, GUEST), one, other]
 }
 
 /// Grants guests read access, write access or both, to some of the shared keys or of the guest
 /// leases' keys.
-fn some_permission(session: &mut Session) -> InternalRaftRequest {
+fn random_permission(session: &mut Session) -> InternalRaftRequest {
     let space = if session.rng.below(2) == 0 { "k" } else { "g" };
     let key = format!("{space}/{:03}", session.rng.below(20));
     let kind = [Type::Read, Type::Write, Type::Readwrite, Type::Readwrite];
@@ -98,21 +98,21 @@ fn some_permission(session: &mut Session) -> InternalRaftRequest {
 }
 
 /// Deletes the guest user or role, or revokes the role from the user.
-fn taken_away(session: &mut Session) -> InternalRaftRequest {
+fn remove_guest_access(session: &mut Session) -> InternalRaftRequest {
     let (name, role) = (GUEST.to_owned(), GUEST.to_owned());
-    let nothing = InternalRaftRequest::default();
+    let empty = InternalRaftRequest::default();
     match session.rng.below(3) {
         0 => {
             let delete = pb::AuthRoleDeleteRequest { role };
-            InternalRaftRequest { auth_role_delete: Some(delete), ..nothing }
+            InternalRaftRequest { auth_role_delete: Some(delete), ..empty }
         }
         1 => {
             let delete = pb::AuthUserDeleteRequest { name };
-            InternalRaftRequest { auth_user_delete: Some(delete), ..nothing }
+            InternalRaftRequest { auth_user_delete: Some(delete), ..empty }
         }
         _ => {
             let revoke = pb::AuthUserRevokeRoleRequest { name, role };
-            InternalRaftRequest { auth_user_revoke_role: Some(revoke), ..nothing }
+            InternalRaftRequest { auth_user_revoke_role: Some(revoke), ..empty }
         }
     }
 }

@@ -6,18 +6,18 @@
 //! stays under it only until a disarm request is sent.
 
 use checker::{Call, Header, Reply};
-use proto::error::{Error as Known, Status};
+use proto::error::{Error as EtcdError, Status};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{AlarmType, TxnRequest};
 use types::Index;
 
-use crate::servers::Served;
+use crate::servers::ServerHandle;
 
 /// Tracks the requests to disarm the alarm.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Disarmings {
+pub struct DisarmRequests {
     /// The number of requests sent.
-    asked: u64,
+    sent: u64,
     /// The number of requests without a success response.
     open: u64,
     /// An applied index that includes all successful requests.
@@ -26,11 +26,11 @@ pub struct Disarmings {
 
 /// Evidence that a member was under the alarm, with the disarm requests at that time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Alarmed(Disarmings);
+pub(super) struct Alarmed(DisarmRequests);
 
-impl Disarmings {
+impl DisarmRequests {
     pub(super) const fn begin(&mut self) {
-        self.asked += 1;
+        self.sent += 1;
         self.open += 1;
     }
 
@@ -41,8 +41,8 @@ impl Disarmings {
     }
 
     /// `Some` if the member is certainly under the alarm until the next disarm request.
-    pub(super) fn alarmed(self, served: &Served) -> Option<Alarmed> {
-        let view = served.node.view();
+    pub(super) fn alarmed(self, handle: &ServerHandle) -> Option<Alarmed> {
+        let view = handle.node.view();
         let is_alarmed = self.open == 0 && view.index >= self.done_at;
         (is_alarmed && view.alarms.is_active(AlarmType::Nospace)).then_some(Alarmed(self))
     }
@@ -50,19 +50,19 @@ impl Disarmings {
 
 impl Alarmed {
     /// Whether no disarm request has been sent since.
-    pub(super) fn is_still(self, now: Disarmings) -> bool {
-        self.0.asked == now.asked
+    pub(super) fn is_still(self, now: DisarmRequests) -> bool {
+        self.0.sent == now.sent
     }
 }
 
 /// Describes the violation in a call's result, if any. `is_alarmed` means that the member was
 /// certainly under the alarm for the whole call.
-pub(super) fn wrong(
+pub(super) fn violation(
     call: &Call,
-    came: &Result<(Header, Reply), Status>,
+    result: &Result<(Header, Reply), Status>,
     is_alarmed: bool,
 ) -> Option<&'static str> {
-    match came {
+    match result {
         // Before 3.6, nested transactions do not count against the quota.
         Ok(_) if is_alarmed && grows(call, false) => Some("allowed under NOSPACE"),
         Err(status) if is_refusal(&status.message) && !grows(call, true) => {
@@ -74,7 +74,7 @@ pub(super) fn wrong(
 
 /// Whether the error is NOSPACE, from the quota or from the alarm.
 pub(super) fn is_refusal(refusal: &str) -> bool {
-    Known::from_text(refusal) == Some(Known::NoSpace)
+    EtcdError::from_text(refusal) == Some(EtcdError::NoSpace)
 }
 
 /// Whether a call could grow the database, optionally counting nested transactions.

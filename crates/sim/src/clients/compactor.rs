@@ -25,7 +25,7 @@ const KEPT_MAX: u64 = 100;
 /// Compacts at random revisions, without coordination.
 pub(super) async fn anywhere(mut session: Session, pause: Duration) {
     let mut compacted = 0;
-    while !session.record.has_ended() {
+    while !session.record.is_stopped() {
         session.pause(2 * pause).await;
         let recorded = session.record.recorded.load(Ordering::Relaxed);
         let revision = recorded - session.rng.below(KEPT_MAX) as i64;
@@ -53,15 +53,16 @@ pub(super) async fn in_rounds(mut session: Session, pause: Duration) {
     let mut last = Round::default();
     for attempt in 0_u64.. {
         session.pause(2 * pause).await;
-        session.wander();
-        let count = count_up(last, &format!("{} by {}:{attempt}", last.revision, session.client));
+        session.pick_random_member();
+        let count =
+            increment_round(last, &format!("{} by {}:{attempt}", last.revision, session.client));
         let Some(outcome) = session.call(Call::Txn(count)).await else { return };
         let Outcome::Done { header, reply: Reply::Txn(reply), .. } = outcome else { continue };
         session.count(|tally| {
             tally.rounds_won += u64::from(reply.succeeded);
             tally.rounds_lost += u64::from(!reply.succeeded);
         });
-        let number = if reply.succeeded { last.number + 1 } else { found(&reply) };
+        let number = if reply.succeeded { last.number + 1 } else { current_round(&reply) };
         let before = std::mem::replace(&mut last, Round { number, revision: header.revision });
         let seen = session.record.recorded.load(Ordering::Relaxed);
         let revision = before.revision.min(seen);
@@ -73,13 +74,13 @@ pub(super) async fn in_rounds(mut session: Session, pause: Duration) {
 
 async fn compact(session: &mut Session, revision: i64) -> Option<Outcome> {
     let physical = session.rng.below(2) == 0;
-    session.wander();
+    session.pick_random_member();
     session.call(Call::Compact(CompactionRequest { revision, physical })).await
 }
 
 /// A transaction that increments the round counter if it is unchanged since `last`, and otherwise
 /// reads it.
-fn count_up(last: Round, value: &str) -> TxnRequest {
+fn increment_round(last: Round, value: &str) -> TxnRequest {
     let key = Bytes::from_static(ROUNDS_KEY.as_bytes());
     let value = Bytes::copy_from_slice(value.as_bytes());
     let is_last = Compare {
@@ -100,7 +101,7 @@ fn count_up(last: Round, value: &str) -> TxnRequest {
 }
 
 /// The round counter from the response to a failed increment.
-fn found(reply: &TxnResponse) -> i64 {
+fn current_round(reply: &TxnResponse) -> i64 {
     let response = reply.responses.first().and_then(|first| first.response.as_ref());
     match response {
         Some(Response::ResponseRange(range)) => range.kvs.first().map_or(0, |kv| kv.version),

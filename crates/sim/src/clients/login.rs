@@ -1,7 +1,7 @@
 //! Logging in, and classification of auth errors.
 
 use api::{Caller, Server, Service as _};
-use proto::error::{Error as Known, Status};
+use proto::error::{Error as EtcdError, Status};
 use proto::etcdserverpb::AuthenticateRequest;
 
 /// The root user, and the user with full access to all keys.
@@ -14,31 +14,33 @@ pub(super) const PASSWORD: &str = "secret";
 /// Logs a user in. The caller has no token if auth is disabled or the login fails.
 pub(crate) async fn log_in(server: &Server, user: &str) -> Caller {
     let request = AuthenticateRequest { name: user.to_owned(), password: PASSWORD.to_owned() };
-    let answer = Box::pin(server.authenticate(&Caller::default(), request)).await;
-    Caller { token: answer.ok().map(|answer| answer.token), ..Caller::default() }
+    let response = Box::pin(server.authenticate(&Caller::default(), request)).await;
+    Caller { token: response.ok().map(|response| response.token), ..Caller::default() }
 }
 
 /// Whether the error says that the user or role already exists.
-pub(super) fn is_there_already(status: &Status) -> bool {
-    let known = Known::from_text(&status.message);
-    matches!(known, Some(Known::UserAlreadyExist | Known::RoleAlreadyExist))
+pub(super) fn is_already_exists(status: &Status) -> bool {
+    let error = EtcdError::from_text(&status.message);
+    matches!(error, Some(EtcdError::UserAlreadyExist | EtcdError::RoleAlreadyExist))
 }
 
 /// Whether the error calls for a login or a new token.
-pub(super) fn is_wanted(refusal: &str) -> bool {
-    let known = known(refusal);
-    let is_unknown =
-        matches!(known, Some(Known::UserEmpty | Known::InvalidAuthToken | Known::AuthOldRevision));
-    is_unknown || is_denial(refusal)
+pub(super) fn needs_login(refusal: &str) -> bool {
+    let error = parse_error(refusal);
+    let is_unauthenticated = matches!(
+        error,
+        Some(EtcdError::UserEmpty | EtcdError::InvalidAuthToken | EtcdError::AuthOldRevision)
+    );
+    is_unauthenticated || is_denial(refusal)
 }
 
 /// Whether the error is "permission denied".
 pub(super) fn is_denial(refusal: &str) -> bool {
-    known(refusal) == Some(Known::PermissionDenied)
+    parse_error(refusal) == Some(EtcdError::PermissionDenied)
 }
 
 /// Parses an error message. A watch's cancel reason wraps it in gRPC's status format.
-fn known(refusal: &str) -> Option<Known> {
+fn parse_error(refusal: &str) -> Option<EtcdError> {
     let message = refusal.rsplit_once(" desc = ").map_or(refusal, |(_, message)| message);
-    Known::from_text(message)
+    EtcdError::from_text(message)
 }

@@ -1,15 +1,15 @@
 //! Simulated clients, whose requests are determined by the seed.
 
+mod access;
 mod administrator;
 mod alarm;
 mod compactor;
+mod guest_leases;
 mod kubernetes;
-mod lender;
+mod lease_client;
 pub(crate) mod login;
-mod needs;
-mod offers;
 mod operator;
-mod rights;
+mod requirements;
 mod send;
 mod session;
 mod stream;
@@ -24,14 +24,14 @@ use std::time::Duration;
 use checker::Calls;
 use env::{Rng as _, SeededRng};
 
-use crate::clients::offers::Offers;
+use crate::clients::guest_leases::GuestLeases;
 use crate::clients::session::Session;
 use crate::record::Record;
 use crate::sim::Sim;
 
-pub use alarm::Disarmings;
+pub use alarm::DisarmRequests;
 pub use tally::Tally;
-pub use watcher::Place;
+pub use watcher::WatchTarget;
 pub use writer::{Probe, Writer};
 
 /// Maximum value length.
@@ -42,13 +42,13 @@ const GUESTS: u32 = 2;
 
 /// The number of clients of each kind, and their request rates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Crowd {
+pub struct ClientMix {
     /// Clients that read and write keys.
     pub writers: u32,
     /// The number of keys that the writers share.
     pub keys: u64,
     /// Clients that grant, renew and revoke leases.
-    pub lenders: u32,
+    pub lease_clients: u32,
     /// Clients that behave like a Kubernetes API server.
     pub kubernetes: u32,
     /// Watchers, in addition to the one that watches all keys.
@@ -67,7 +67,7 @@ pub struct Crowd {
 }
 
 /// Starts all clients.
-pub fn begin(sim: &mut Sim, record: &Arc<Record>, crowd: Crowd) {
+pub fn begin(sim: &mut Sim, record: &Arc<Record>, clients: ClientMix) {
     let mut rng = sim.kernel.rng();
     let mut number = 0;
     let mut session = |rng: &mut SeededRng| {
@@ -77,49 +77,49 @@ pub fn begin(sim: &mut Sim, record: &Arc<Record>, crowd: Crowd) {
     };
     // A leader with a fast clock expires leases early, and drift is disabled only in plans with
     // lease clients.
-    let has_leases = crowd.lenders > 0;
-    for _ in 0..crowd.writers {
+    let has_leases = clients.lease_clients > 0;
+    for _ in 0..clients.writers {
         let session = session(&mut rng);
-        run(sim, record, write(session, crowd, has_leases));
+        run(sim, record, write(session, clients, has_leases));
     }
-    for _ in 0..crowd.lenders {
+    for _ in 0..clients.lease_clients {
         let session = session(&mut rng);
-        run(sim, record, lender::run(session));
+        run(sim, record, lease_client::run(session));
     }
-    for _ in 0..crowd.kubernetes {
+    for _ in 0..clients.kubernetes {
         let session = session(&mut rng);
         run(sim, record, kubernetes::run(session));
     }
-    if crowd.administrator {
+    if clients.administrator {
         let administrator = session(&mut rng);
         run(sim, record, administrator::run(administrator));
         for _ in 0..GUESTS {
             let session = session(&mut rng).for_user(login::GUEST);
-            run(sim, record, write(session, crowd, false));
+            run(sim, record, write(session, clients, false));
         }
     }
-    if crowd.administrator && has_leases {
-        let offers = Offers::default();
-        run(sim, record, offers.clone().make(session(&mut rng)));
+    if clients.administrator && has_leases {
+        let guest_leases = GuestLeases::default();
+        run(sim, record, guest_leases.clone().run_granter(session(&mut rng)));
         for _ in 0..GUESTS {
             let session = session(&mut rng).for_user(login::GUEST);
-            run(sim, record, offers.clone().take(session));
+            run(sim, record, guest_leases.clone().run_guest(session));
         }
     }
-    for _ in 0..crowd.compactors {
+    for _ in 0..clients.compactors {
         let session = session(&mut rng).for_user(login::ROOT);
-        run(sim, record, compactor::in_rounds(session, crowd.compaction));
+        run(sim, record, compactor::in_rounds(session, clients.compaction));
     }
-    if crowd.compacts_anywhere {
+    if clients.compacts_anywhere {
         let session = session(&mut rng).for_user(login::ROOT);
-        run(sim, record, compactor::anywhere(session, crowd.compaction));
+        run(sim, record, compactor::anywhere(session, clients.compaction));
     }
-    sim.spawn(Box::pin(watcher::run(session(&mut rng), Place::Any, watcher::everything())));
-    for _ in 0..crowd.watchers {
+    sim.spawn(Box::pin(watcher::run(session(&mut rng), WatchTarget::Any, watcher::everything())));
+    for _ in 0..clients.watchers {
         let session = session(&mut rng);
         watch(sim, session, &mut rng);
     }
-    if crowd.administrator {
+    if clients.administrator {
         let session = session(&mut rng).for_user(login::GUEST);
         watch(sim, session, &mut rng);
     }
@@ -130,12 +130,12 @@ pub fn begin(sim: &mut Sim, record: &Arc<Record>, crowd: Crowd) {
 /// Starts a watcher with a random request and target.
 fn watch(sim: &mut Sim, session: Session, rng: &mut SeededRng) {
     let members = sim.machines.len() as u64;
-    let place = match rng.below(3) {
-        0 => Place::Any,
-        _ => Place::Member(rng.below(members) as usize),
+    let watch_target = match rng.below(3) {
+        0 => WatchTarget::Any,
+        _ => WatchTarget::Member(rng.below(members) as usize),
     };
-    let request = watcher::something(rng);
-    sim.spawn(Box::pin(watcher::run(session, place, request)));
+    let request = watcher::random_request(rng);
+    sim.spawn(Box::pin(watcher::run(session, watch_target, request)));
 }
 
 /// Spawns a client, and counts it in `writing` while it runs.
@@ -148,19 +148,19 @@ fn run(sim: &mut Sim, record: &Arc<Record>, client: impl Future<Output = ()> + S
     }));
 }
 
-async fn write(mut session: Session, crowd: Crowd, has_leases: bool) {
-    let Crowd { keys, pause, .. } = crowd;
+async fn write(mut session: Session, clients: ClientMix, has_leases: bool) {
+    let ClientMix { keys, pause, .. } = clients;
     let mut calls = Calls::new(session.client, keys, VALUE_BYTES_MAX).reading_past_in_txns();
     if has_leases {
         calls = calls.with_leases();
     }
-    while !session.record.has_ended() {
+    while !session.record.is_stopped() {
         let call = calls.next(&mut session.rng);
         let Some(outcome) = session.call(call).await else { return };
         calls.observe(&outcome);
         session.pause(pause).await;
         if session.rng.below(50) == 0 {
-            session.wander();
+            session.pick_random_member();
         }
     }
 }

@@ -9,9 +9,9 @@ use checker::{Call, Outcome, Refusal};
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest, DefragmentRequest};
 
-use crate::clients::login::{ROOT, is_wanted, log_in};
+use crate::clients::login::{ROOT, log_in, needs_login};
 use crate::clients::session::Session;
-use crate::servers::Served;
+use crate::servers::ServerHandle;
 
 /// Maximum pause between two checks for the alarm.
 const PAUSE: Duration = Duration::from_millis(800);
@@ -20,9 +20,9 @@ pub(super) async fn run(mut session: Session) {
     let mut compacted = 0;
     loop {
         session.pause(PAUSE).await;
-        session.wander();
-        let Some(served) = session.member().await else { return };
-        if !served.node.view().alarms.is_active(AlarmType::Nospace) {
+        session.pick_random_member();
+        let Some(handle) = session.member().await else { return };
+        if !handle.node.view().alarms.is_active(AlarmType::Nospace) {
             continue;
         }
         let revision = session.record.recorded.load(Ordering::Relaxed);
@@ -32,11 +32,11 @@ pub(super) async fn run(mut session: Session) {
                 None => return,
                 // Retry on another member. A compaction that is merely slow frees space as it
                 // proceeds.
-                Some(Outcome::Unknown) if served.node.view().read.compact_revision() < revision => {
+                Some(Outcome::Unknown) if handle.node.view().read.compact_revision() < revision => {
                     continue;
                 }
                 // The session has logged in again, so retry.
-                Some(Outcome::Refused { reason: Refusal::Other(why), .. }) if is_wanted(&why) => {
+                Some(Outcome::Refused { reason: Refusal::Other(why), .. }) if needs_login(&why) => {
                     continue;
                 }
                 Some(_) => compacted = revision,
@@ -45,12 +45,12 @@ pub(super) async fn run(mut session: Session) {
         for member in session.record.servers.all() {
             defragment(&session, &member).await;
         }
-        disarm(&session, &served).await;
+        disarm(&session, &handle).await;
     }
 }
 
-async fn defragment(session: &Session, served: &Served) {
-    let (server, node) = (std::sync::Arc::clone(&served.server), served.node.clone());
+async fn defragment(session: &Session, handle: &ServerHandle) {
+    let (server, node) = (std::sync::Arc::clone(&handle.server), handle.node.clone());
     let defragmented = async move {
         // A learner rejects the call, as in etcd, and would raise the alarm forever. An operator
         // would defragment its file by other means.
@@ -62,34 +62,34 @@ async fn defragment(session: &Session, served: &Served) {
         done.map(drop).map_err(|status| status.to_string())
     };
     // A member that is down or too slow raises the alarm again.
-    let came = match session.serve(served, defragmented).await {
-        Some(Ok(())) => format!("{} bytes", served.node.sizes().size()),
+    let result = match session.serve(handle, defragmented).await {
+        Some(Ok(())) => format!("{} bytes", handle.node.sizes().size()),
         Some(Err(reason)) => reason,
         None => "not known".to_owned(),
     };
-    let who = format!("m{}", served.number + 1);
-    session.record.kernel.note(&who, format_args!("is defragmented for room: {came}"));
+    let actor = format!("m{}", handle.number + 1);
+    session.record.kernel.trace(&actor, format_args!("is defragmented for room: {result}"));
 }
 
 /// Disarms every member's alarm. Stops at the first request that does not succeed.
-async fn disarm(session: &Session, served: &Served) {
-    for alarm in served.node.view().alarms.of_kind(AlarmType::Nospace.into()) {
+async fn disarm(session: &Session, handle: &ServerHandle) {
+    for alarm in handle.node.view().alarms.of_kind(AlarmType::Nospace.into()) {
         let request = AlarmRequest {
             action: AlarmAction::Deactivate.into(),
             member_id: alarm.member_id,
             alarm: alarm.alarm,
         };
-        let server = std::sync::Arc::clone(&served.server);
-        session.record.disarmings().begin();
+        let server = std::sync::Arc::clone(&handle.server);
+        session.record.disarm_requests().begin();
         let disarmed = async move {
             let caller = log_in(&server, ROOT).await;
             server.alarm(&caller, request).await.is_ok()
         };
-        if session.serve(served, disarmed).await != Some(true) {
+        if session.serve(handle, disarmed).await != Some(true) {
             return;
         }
-        let at = served.node.view().index;
-        session.record.disarmings().end(at);
-        session.count(|tally| tally.alarms_taken_back += 1);
+        let at = handle.node.view().index;
+        session.record.disarm_requests().end(at);
+        session.count(|tally| tally.alarms_disarmed += 1);
     }
 }

@@ -65,8 +65,8 @@ pub(super) async fn send(
 }
 
 /// Encodes a response and decodes it as a client would.
-pub(super) fn plain<T: Message + Name + Default>(twin: &impl Message) -> Result<T, Status> {
-    proto::decode(Bytes::from(twin.encode_to_vec()))
+pub(super) fn plain<T: Message + Name + Default>(raw: &impl Message) -> Result<T, Status> {
+    proto::decode(Bytes::from(raw.encode_to_vec()))
         .map_err(|error| Status::new(Code::Internal, format!("no reply: {error}")))
 }
 

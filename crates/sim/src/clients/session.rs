@@ -12,22 +12,22 @@ use proto::error::Status;
 use proto::etcdserverpb::InternalRaftRequest;
 use tokio::sync::oneshot;
 
+use crate::clients::access::Access;
 use crate::clients::alarm;
 use crate::clients::login::{self, APP, GUEST};
-use crate::clients::rights::Rights;
 use crate::clients::send::send;
 use crate::clients::tally::Tally;
 use crate::kernel::Owner;
 use crate::record::Record;
-use crate::servers::Served;
+use crate::servers::ServerHandle;
 use crate::sim::Sim;
 
 /// How long a client waits for a response.
-const CALL_MAX: Duration = Duration::from_secs(8);
+const CALL_TIMEOUT: Duration = Duration::from_secs(8);
 /// The delay between attempts to find a running member.
-const TRY_PAUSE: Duration = Duration::from_millis(50);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// Maximum one-way latency between a client and a member.
-const WAY_MAX: u64 = 1_000_000;
+const LATENCY_MAX_NANOS: u64 = 1_000_000;
 
 /// A member's response to a call, or its error.
 type Sent = Result<(Header, Reply), Status>;
@@ -38,8 +38,8 @@ pub(super) struct Session {
     pub(super) client: u32,
     pub(super) rng: SeededRng,
     /// Selects the member, modulo the member count. Incremented after each unknown outcome.
-    turn: usize,
-    call_max: Duration,
+    cursor: usize,
+    call_timeout: Duration,
     /// The user to log in as when auth is enabled.
     user: &'static str,
     caller: Caller,
@@ -47,8 +47,8 @@ pub(super) struct Session {
 
 impl Session {
     pub(super) fn new(record: Arc<Record>, client: u32, rng: SeededRng) -> Self {
-        let (turn, caller) = (client as usize, Caller::default());
-        Self { record, client, rng, turn, call_max: CALL_MAX, user: APP, caller }
+        let (cursor, caller) = (client as usize, Caller::default());
+        Self { record, client, rng, cursor, call_timeout: CALL_TIMEOUT, user: APP, caller }
     }
 
     /// Sets the user to log in as.
@@ -58,64 +58,65 @@ impl Session {
     }
 
     /// Sets the call timeout.
-    pub(super) const fn giving_up_after(mut self, time: Duration) -> Self {
-        self.call_max = time;
+    pub(super) const fn with_timeout(mut self, time: Duration) -> Self {
+        self.call_timeout = time;
         self
     }
 
     /// Sends the next call to a random member.
-    pub(super) fn wander(&mut self) {
-        self.turn = self.rng.below(1 << 20) as usize;
+    pub(super) fn pick_random_member(&mut self) {
+        self.cursor = self.rng.below(1 << 20) as usize;
     }
 
     /// Sleeps for a random time below `limit`.
-    pub(super) async fn pause(&mut self, most: Duration) {
-        let most = u64::try_from(most.as_nanos()).unwrap_or(u64::MAX);
-        let time = Duration::from_nanos(self.rng.below(most.max(1)));
+    pub(super) async fn pause(&mut self, limit: Duration) {
+        let limit = u64::try_from(limit.as_nanos()).unwrap_or(u64::MAX);
+        let time = Duration::from_nanos(self.rng.below(limit.max(1)));
         self.record.sleep(time).await;
     }
 
     /// The client's current member, waiting until one runs. `None` once clients must stop.
-    pub(super) async fn member(&mut self) -> Option<Served> {
+    pub(super) async fn member(&mut self) -> Option<ServerHandle> {
         loop {
-            if self.record.has_ended() {
+            if self.record.is_stopped() {
                 return None;
             }
             let all = self.record.servers.all();
-            if let Some(served) = all.get(self.turn % all.len().max(1)) {
-                return Some(served.clone());
+            if let Some(handle) = all.get(self.cursor % all.len().max(1)) {
+                return Some(handle.clone());
             }
-            self.record.sleep(TRY_PAUSE).await;
+            self.record.sleep(RETRY_INTERVAL).await;
         }
     }
 
     /// Sends a call, checks it and records the outcome. `None` once clients must stop.
     pub(super) async fn call(&mut self, call: Call) -> Option<Outcome> {
-        let served = self.member().await?;
+        let handle = self.member().await?;
         let begin = self.record.now();
-        let rights = self.rights(&served, &call);
-        let alarmed = self.record.disarmings().alarmed(&served);
-        self.pause(Duration::from_nanos(WAY_MAX)).await;
-        let sent = self.send(&served, call.clone()).await;
+        let access = self.access(&handle, &call);
+        let alarmed = self.record.disarm_requests().alarmed(&handle);
+        self.pause(Duration::from_nanos(LATENCY_MAX_NANOS)).await;
+        let sent = self.send(&handle, call.clone()).await;
         let refusal = sent.as_ref().and_then(|sent| sent.as_ref().err());
         let refusal = refusal.map_or("", |status| &status.message);
         let is_denied = login::is_denial(refusal);
-        if is_denied || is_carried_out(sent.as_ref()) {
-            self.judge(&served, &call, rights, is_denied);
+        if is_denied || was_executed(sent.as_ref()) {
+            self.check_access(&handle, &call, access, is_denied);
         }
         // A denied guest usually has a valid token already, so it rarely logs in again.
-        if login::is_wanted(refusal) && !(is_denied && self.is_guest() && self.rng.below(8) > 0) {
-            self.log_in(&served).await;
+        if login::needs_login(refusal) && !(is_denied && self.is_guest() && self.rng.below(8) > 0) {
+            self.log_in(&handle).await;
         }
         if let Some(Ok((_, Reply::TimeToLive(reply)))) = &sent {
-            self.judge_shown(&served, &reply.keys, rights);
+            self.check_listed_keys(&handle, &reply.keys, access);
         }
-        let is_alarmed = alarmed.is_some_and(|alarmed| alarmed.is_still(*self.record.disarmings()));
-        self.hold_to_alarm(&served, &call, sent.as_ref(), is_alarmed);
+        let is_alarmed =
+            alarmed.is_some_and(|alarmed| alarmed.is_still(*self.record.disarm_requests()));
+        self.check_alarm(&handle, &call, sent.as_ref(), is_alarmed);
         if let Some(Ok((header, reply))) = &sent {
             self.acknowledge(&call, header.revision, reply);
         }
-        self.pause(Duration::from_nanos(WAY_MAX)).await;
+        self.pause(Duration::from_nanos(LATENCY_MAX_NANOS)).await;
         let end = self.record.now();
         let is_lost = self.record.kernel.happens(self.record.loss.load(Ordering::Relaxed));
         let outcome = match sent {
@@ -130,15 +131,15 @@ impl Session {
             None => Outcome::Unknown,
         };
         if outcome == Outcome::Unknown {
-            self.turn += 1;
+            self.cursor += 1;
         }
-        self.note(&served, &call, &outcome);
-        let member = Member(served.number as u32);
+        self.trace(&handle, &call, &outcome);
+        let member = Member(handle.number as u32);
         let operation =
             Operation { client: self.client, member, begin, call, outcome: outcome.clone() };
         let mut seen = self.record.seen();
         seen.lost += u64::from(is_lost);
-        seen.answered += u64::from(matches!(outcome, Outcome::Done { .. }));
+        seen.completed += u64::from(matches!(outcome, Outcome::Done { .. }));
         seen.operations.push(operation);
         drop(seen);
         Some(outcome)
@@ -150,30 +151,30 @@ impl Session {
     }
 
     /// This client's access for a call, according to the member's current state.
-    pub(super) fn rights(&self, served: &Served, call: &Call) -> Option<Rights> {
-        Rights::of_call(&served.node.view(), self.user, call)
+    pub(super) fn access(&self, handle: &ServerHandle, call: &Call) -> Option<Access> {
+        Access::of_call(&handle.node.view(), self.user, call)
     }
 
     /// Compares the member's decision on a call with this client's access before and after it.
-    pub(super) fn judge(
+    pub(super) fn check_access(
         &self,
-        served: &Served,
+        handle: &ServerHandle,
         call: &Call,
-        before: Option<Rights>,
+        before: Option<Access>,
         is_denied: bool,
     ) {
-        let judged = Rights::judge(before, self.rights(served, call), is_denied);
-        let matters = judged.is_some() && before.is_some_and(Rights::is_asked);
+        let verdict = Access::check_access(before, self.access(handle, call), is_denied);
+        let matters = verdict.is_some() && before.is_some_and(Access::is_auth_enabled);
         self.count(|tally| {
             tally.calls_denied += u64::from(is_denied);
-            tally.rights_judged += u64::from(matters);
-            let is_guests_lease = self.is_guest() && before.is_some_and(Rights::names_lease);
-            tally.leases_judged += u64::from(matters && is_guests_lease);
+            tally.permissions_checked += u64::from(matters);
+            let is_guests_lease = self.is_guest() && before.is_some_and(Access::names_lease);
+            tally.lease_permissions_checked += u64::from(matters && is_guests_lease);
         });
-        if judged == Some(false) {
+        if verdict == Some(false) {
             let done = if is_denied { "denied" } else { "allowed" };
-            self.accuse(
-                served,
+            self.report_violation(
+                handle,
                 &format!("has {done} {} what it should not have: {call:?}", self.user),
             );
         }
@@ -181,23 +182,32 @@ impl Session {
 
     /// Checks that this client may read the lease keys in a response. They can differ from the keys
     /// that this member had applied.
-    fn judge_shown(&self, served: &Served, keys: &[Bytes], before: Option<Rights>) {
-        let now = Rights::of_shown(&served.node.view(), self.user, keys);
-        if before.is_some_and(|before| before.is_of_same_users(now)) && !now.may() {
-            self.accuse(served, &format!("has shown {} keys of others: {keys:?}", self.user));
+    fn check_listed_keys(&self, handle: &ServerHandle, keys: &[Bytes], before: Option<Access>) {
+        let now = Access::of_keys(&handle.node.view(), self.user, keys);
+        if before.is_some_and(|before| before.has_same_auth_state(now)) && !now.is_allowed() {
+            self.report_violation(
+                handle,
+                &format!("has shown {} keys of others: {keys:?}", self.user),
+            );
         }
     }
 
-    fn accuse(&self, served: &Served, what: &str) {
-        let what = format!("m{} {what}", served.number + 1);
-        self.record.kernel.after(Duration::ZERO, move |sim| sim.oracles.speak(what));
+    fn report_violation(&self, handle: &ServerHandle, message: &str) {
+        let message = format!("m{} {message}", handle.number + 1);
+        self.record.kernel.after(Duration::ZERO, move |sim| sim.oracles.report(message));
     }
 
     /// Checks a call's result against the NOSPACE alarm.
-    fn hold_to_alarm(&self, served: &Served, call: &Call, sent: Option<&Sent>, is_alarmed: bool) {
+    fn check_alarm(
+        &self,
+        handle: &ServerHandle,
+        call: &Call,
+        sent: Option<&Sent>,
+        is_alarmed: bool,
+    ) {
         self.count(|tally| tally.calls_under_alarm += u64::from(is_alarmed));
-        if let Some(wrong) = sent.and_then(|sent| alarm::wrong(call, sent, is_alarmed)) {
-            self.accuse(served, &format!("has {call:?} {wrong}"));
+        if let Some(violation) = sent.and_then(|sent| alarm::violation(call, sent, is_alarmed)) {
+            self.report_violation(handle, &format!("has {call:?} {violation}"));
         }
     }
 
@@ -208,9 +218,9 @@ impl Session {
 
     /// Executes a call in the member's process. `None` if the process exits first or the call times
     /// out.
-    async fn send(&self, served: &Served, call: Call) -> Option<Sent> {
-        let (server, caller) = (Arc::clone(&served.server), self.caller.clone());
-        self.serve(served, async move { Box::pin(send(&server, &caller, call)).await }).await
+    async fn send(&self, handle: &ServerHandle, call: Call) -> Option<Sent> {
+        let (server, caller) = (Arc::clone(&handle.server), self.caller.clone());
+        self.serve(handle, async move { Box::pin(send(&server, &caller, call)).await }).await
     }
 
     /// The credentials from the last login.
@@ -219,24 +229,24 @@ impl Session {
     }
 
     /// Logs in, if auth is enabled.
-    pub(super) async fn log_in(&mut self, served: &Served) {
+    pub(super) async fn log_in(&mut self, handle: &ServerHandle) {
         self.record.seen().logins += 1;
-        let (server, user) = (Arc::clone(&served.server), self.user);
-        let caller = self.serve(served, async move { login::log_in(&server, user).await }).await;
+        let (server, user) = (Arc::clone(&handle.server), self.user);
+        let caller = self.serve(handle, async move { login::log_in(&server, user).await }).await;
         self.caller = caller.unwrap_or_default();
     }
 
     /// Proposes a request as root on the current member. `None` unless it was applied, now or
     /// earlier.
     pub(super) async fn propose(&mut self, request: InternalRaftRequest) -> Option<()> {
-        let served = self.member().await?;
+        let handle = self.member().await?;
         self.record.seen().auth_changes += 1;
-        let node = served.node.clone();
+        let node = handle.node.clone();
         let proposed =
-            self.serve(&served, async move { node.propose_as_root(request).await }).await;
+            self.serve(&handle, async move { node.propose_as_root(request).await }).await;
         let done = match proposed {
             Some(Ok(_)) => true,
-            Some(Err(status)) => login::is_there_already(&status),
+            Some(Err(status)) => login::is_already_exists(&status),
             None => false,
         };
         done.then_some(())
@@ -246,7 +256,7 @@ impl Session {
     /// out.
     pub(super) async fn serve<T: Send + 'static>(
         &self,
-        served: &Served,
+        handle: &ServerHandle,
         work: impl Future<Output = T> + Send + 'static,
     ) -> Option<T> {
         let (sender, receiver) = oneshot::channel();
@@ -254,9 +264,9 @@ impl Session {
             // The client may have timed out.
             let _ = sender.send(work.await);
         };
-        let process = Owner::Process(served.number, served.process);
-        self.record.kernel.begin(process, Box::pin(serving));
-        let received = env::timeout(&*self.record.tasks, self.call_max, receiver).await;
+        let process = Owner::Process(handle.number, handle.process);
+        self.record.kernel.spawn(process, Box::pin(serving));
+        let received = env::timeout(&*self.record.tasks, self.call_timeout, receiver).await;
         received.ok()?.ok()
     }
 
@@ -271,8 +281,8 @@ impl Session {
         }
     }
 
-    fn note(&self, served: &Served, call: &Call, outcome: &Outcome) {
-        let what = match call {
+    fn trace(&self, handle: &ServerHandle, call: &Call, outcome: &Outcome) {
+        let name = match call {
             Call::Range(_) => "range",
             Call::Put(_) => "put",
             Call::Delete(_) => "delete",
@@ -283,24 +293,24 @@ impl Session {
             Call::KeepAlive(_) => "keep-alive",
             Call::TimeToLive(_) => "time-to-live",
         };
-        let (who, member) = (format!("c{}", self.client), served.number + 1);
+        let (actor, member) = (format!("c{}", self.client), handle.number + 1);
         match outcome {
             Outcome::Done { header, .. } => self
                 .record
                 .kernel
-                .note(&who, format_args!("{what} at m{member}: revision {}", header.revision)),
+                .trace(&actor, format_args!("{name} at m{member}: revision {}", header.revision)),
             Outcome::Refused { reason, .. } => {
-                self.record.kernel.note(&who, format_args!("{what} at m{member}: {reason:?}"));
+                self.record.kernel.trace(&actor, format_args!("{name} at m{member}: {reason:?}"));
             }
             Outcome::Unknown => {
-                self.record.kernel.note(&who, format_args!("{what} at m{member}: not known"));
+                self.record.kernel.trace(&actor, format_args!("{name} at m{member}: not known"));
             }
         }
     }
 }
 
 /// Whether a call took effect. Some lease calls report a missing lease without an error.
-const fn is_carried_out(sent: Option<&Result<(Header, Reply), Status>>) -> bool {
+const fn was_executed(sent: Option<&Result<(Header, Reply), Status>>) -> bool {
     match sent {
         Some(Ok((_, Reply::KeepAlive { ttl }))) => *ttl > 0,
         Some(Ok((_, Reply::TimeToLive(reply)))) => reply.ttl >= 0,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use api::{Caller, Replies, Requests, Service as _};
 use node::{WatchRequests, WatchStream};
-use proto::error::{Error as Known, Status};
+use proto::error::{Error as EtcdError, Status};
 use proto::etcdserverpb::watch_create_request::FilterType;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
@@ -19,16 +19,16 @@ use types::KeyRange;
 use watch::{Create, Filter};
 
 use crate::clients::send::plain;
-use crate::servers::Served;
+use crate::servers::ServerHandle;
 
 /// A watch stream to one member.
 pub(super) enum Stream {
-    Served(Through),
-    OfLearner(WatchRequests, WatchStream),
+    Api(ApiStream),
+    Learner(WatchRequests, WatchStream),
 }
 
 /// A stream through the API.
-pub(super) struct Through {
+pub(super) struct ApiStream {
     requests: Requests<WatchRequest>,
     replies: Replies<twin::WatchResponse>,
     /// Resolves when the member aborts the whole stream.
@@ -37,78 +37,82 @@ pub(super) struct Through {
 
 impl Stream {
     /// Opens a stream, or returns the member's error.
-    pub(super) async fn open(served: &Served, caller: Caller) -> Result<Self, Status> {
-        if served.node.is_learner() {
-            let (requests, responses) = served.node.open_watch();
-            return Ok(Self::OfLearner(requests, responses));
+    pub(super) async fn open(handle: &ServerHandle, caller: Caller) -> Result<Self, Status> {
+        if handle.node.is_learner() {
+            let (requests, responses) = handle.node.open_watch();
+            return Ok(Self::Learner(requests, responses));
         }
-        served.server.admit_stream(&caller)?;
-        let (requests, replies) = within(served, served.server.watch(&caller)).await?;
-        let server = Arc::clone(&served.server);
+        handle.server.admit_stream(&caller)?;
+        let (requests, replies) = within(handle, handle.server.watch(&caller)).await?;
+        let server = Arc::clone(&handle.server);
         let cut = Box::pin(async move { server.cut(&caller).await });
-        Ok(Self::Served(Through { requests, replies, cut }))
+        Ok(Self::Api(ApiStream { requests, replies, cut }))
     }
 
     /// Whether the stream goes through the API, which checks permissions.
-    pub(super) const fn is_served(&self) -> bool {
-        matches!(self, Self::Served(_))
+    pub(super) const fn is_api(&self) -> bool {
+        matches!(self, Self::Api(_))
     }
 
     pub(super) async fn create(&mut self, request: &WatchCreateRequest) {
         match self {
-            Self::Served(through) => {
-                through.ask(RequestUnion::CreateRequest(request.clone())).await;
+            Self::Api(api_stream) => {
+                api_stream.send_request(RequestUnion::CreateRequest(request.clone())).await;
             }
-            Self::OfLearner(requests, _) => requests.create(create(request)).await,
+            Self::Learner(requests, _) => requests.create(create(request)).await,
         }
     }
 
     pub(super) async fn cancel(&mut self, watch_id: i64) {
         match self {
-            Self::Served(through) => {
-                through.ask(RequestUnion::CancelRequest(WatchCancelRequest { watch_id })).await;
+            Self::Api(api_stream) => {
+                api_stream
+                    .send_request(RequestUnion::CancelRequest(WatchCancelRequest { watch_id }))
+                    .await;
             }
-            Self::OfLearner(requests, _) => requests.cancel(watch_id).await,
+            Self::Learner(requests, _) => requests.cancel(watch_id).await,
         }
     }
 
     pub(super) async fn progress(&mut self) {
         match self {
-            Self::Served(through) => {
-                through.ask(RequestUnion::ProgressRequest(WatchProgressRequest {})).await;
+            Self::Api(api_stream) => {
+                api_stream
+                    .send_request(RequestUnion::ProgressRequest(WatchProgressRequest {}))
+                    .await;
             }
-            Self::OfLearner(requests, _) => requests.progress().await,
+            Self::Learner(requests, _) => requests.progress().await,
         }
     }
 
     /// The next response, or the status with which the stream closed.
     pub(super) async fn next(&mut self) -> Result<WatchResponse, Status> {
         let response = match self {
-            Self::Served(Through { replies, cut, .. }) => tokio::select! {
+            Self::Api(ApiStream { replies, cut, .. }) => tokio::select! {
                 biased;
-                reply = replies.next() => reply.unwrap_or_else(|| Err(Known::Stopped.into()))?,
+                reply = replies.next() => reply.unwrap_or_else(|| Err(EtcdError::Stopped.into()))?,
                 why = cut => return Err(why),
             },
-            Self::OfLearner(_, responses) => {
-                responses.next().await.ok_or_else(|| Status::from(Known::Stopped))?
+            Self::Learner(_, responses) => {
+                responses.next().await.ok_or_else(|| Status::from(EtcdError::Stopped))?
             }
         };
         plain(&response)
     }
 }
 
-impl Through {
-    async fn ask(&mut self, union: RequestUnion) {
+impl ApiStream {
+    async fn send_request(&mut self, union: RequestUnion) {
         // The reader notices a closed stream.
         let _ = self.requests.send(WatchRequest { request_union: Some(union) }).await;
     }
 }
 
 /// Polls a future in the context of the member's tokio runtime, on which the API spawns its tasks.
-async fn within<T>(served: &Served, work: impl Future<Output = T>) -> T {
+async fn within<T>(handle: &ServerHandle, work: impl Future<Output = T>) -> T {
     let mut work = pin!(work);
     std::future::poll_fn(|context| {
-        let _entered = served.streams.enter();
+        let _entered = handle.streams.enter();
         work.as_mut().poll(context)
     })
     .await

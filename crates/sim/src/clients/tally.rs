@@ -15,17 +15,17 @@ pub struct Tally {
     /// Watch streams rejected because they required a leader and the member had none.
     pub streams_refused: u64,
     /// Watch streams aborted because the member had no leader for too long.
-    pub streams_cut: u64,
+    pub streams_aborted: u64,
     /// Watches rejected because the client was not logged in or lacked permission.
     pub watches_denied: u64,
     /// NOSPACE alarms disarmed after space was freed.
-    pub alarms_taken_back: u64,
+    pub alarms_disarmed: u64,
     /// Calls to members that were certainly under the NOSPACE alarm.
     pub calls_under_alarm: u64,
     /// Calls and watches that failed with "permission denied".
     pub calls_denied: u64,
     /// Calls and watches, with auth enabled, whose authorization the model could check.
-    pub rights_judged: u64,
+    pub permissions_checked: u64,
     /// The checked calls that came from guests and depended on a lease's keys.
-    pub leases_judged: u64,
+    pub lease_permissions_checked: u64,
 }

@@ -4,23 +4,23 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use checker::{Call, Member, Watch, WatchAnswer};
+use checker::{Call, Member, RecordedResponse, Watch};
 use env::{Rng as _, SeededRng};
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb::watch_create_request::FilterType;
 use proto::etcdserverpb::{RangeRequest, WatchCreateRequest, WatchResponse};
 
 use crate::clients::login;
 use crate::clients::session::Session;
 use crate::clients::stream::Stream;
-use crate::servers::Served;
+use crate::servers::ServerHandle;
 
 /// The interval between progress requests.
-const PROGRESS_PAUSE: Duration = Duration::from_millis(900);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(900);
 /// The delay between attempts to reach the member.
-const TRY_PAUSE: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The retry delay for a guest, which may have to wait until it is granted permission.
-const GUEST_PAUSE: Duration = Duration::from_secs(2);
+const GUEST_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// Before each read, the stream is reopened with a probability of one in this many.
 const REOPENED: u64 = 40;
 
@@ -32,7 +32,7 @@ const FUTURE_MAX: u64 = 1500;
 
 /// The members that a watcher connects to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Place {
+pub enum WatchTarget {
     /// Only this member.
     Member(usize),
     /// Any member, with failover. Revisions that this watcher has seen may be compacted.
@@ -41,7 +41,7 @@ pub enum Place {
 
 /// Why reading a stream stopped.
 #[derive(PartialEq, Eq)]
-enum End {
+enum StreamEnd {
     /// All events have arrived.
     Finished,
     /// The stream broke or was closed.
@@ -51,7 +51,7 @@ enum End {
 }
 
 /// The result of reading a stream with a timeout.
-enum Heard {
+enum Received {
     Response(WatchResponse),
     Nothing,
     /// The stream is closed.
@@ -86,7 +86,7 @@ pub(super) fn everything() -> WatchCreateRequest {
 }
 
 /// A random watch request.
-pub(super) fn something(rng: &mut SeededRng) -> WatchCreateRequest {
+pub(super) fn random_request(rng: &mut SeededRng) -> WatchCreateRequest {
     let (key, range_end) = match rng.below(4) {
         0 => ("\0", "\0"),
         1 => ("registry/", "registry0"),
@@ -130,14 +130,14 @@ async fn begin_trial(trial: Option<Trial>, stream: &mut Stream) {
 }
 
 /// A range call that needs the same permissions as the watch.
-fn reading(request: &WatchCreateRequest) -> Call {
+fn equivalent_range(request: &WatchCreateRequest) -> Call {
     let (key, range_end) = (request.key.clone(), request.range_end.clone());
     Call::Range(RangeRequest { key, range_end, ..RangeRequest::default() })
 }
 
 struct Watcher {
     session: Session,
-    place: Place,
+    watch_target: WatchTarget,
     request: WatchCreateRequest,
     watches: Vec<Watch>,
     /// The second watch of each stream that had one. The last may still be active.
@@ -150,13 +150,13 @@ struct Watcher {
     twin_next: Option<i64>,
 }
 
-pub(super) async fn run(session: Session, place: Place, request: WatchCreateRequest) {
+pub(super) async fn run(session: Session, watch_target: WatchTarget, request: WatchCreateRequest) {
     let next = request.start_revision;
     let record = std::sync::Arc::clone(&session.record);
     let (watches, twins) = (Vec::new(), Vec::new());
     let (watch_id, twin_next) = (0, None);
     let mut watcher =
-        Watcher { session, place, request, watches, twins, watch_id, next, twin_next };
+        Watcher { session, watch_target, request, watches, twins, watch_id, next, twin_next };
     record.watching.fetch_add(1, Ordering::Relaxed);
     watcher.watch().await;
     let mut seen = record.seen();
@@ -173,33 +173,37 @@ pub(super) async fn run(session: Session, place: Place, request: WatchCreateRequ
 impl Watcher {
     async fn watch(&mut self) {
         while !self.is_complete() {
-            let Some(served) = self.member() else {
+            let Some(handle) = self.member() else {
                 // At the end all members run, so this one has been removed.
-                if self.is_over() {
+                if self.writes_stopped() {
                     return;
                 }
-                self.session.record.sleep(TRY_PAUSE).await;
+                self.session.record.sleep(RETRY_INTERVAL).await;
                 continue;
             };
-            match self.read(&served).await {
-                End::Finished => return,
+            match self.read(&handle).await {
+                StreamEnd::Finished => return,
                 // A guest may never regain permission to see the remaining events.
-                End::Broken if self.session.is_guest() && self.is_over() => return,
-                End::Broken => {
-                    self.session.wander();
+                StreamEnd::Broken if self.session.is_guest() && self.writes_stopped() => return,
+                StreamEnd::Broken => {
+                    self.session.pick_random_member();
                     let is_guest = self.session.is_guest();
-                    self.session.pause(if is_guest { GUEST_PAUSE } else { TRY_PAUSE }).await;
+                    self.session
+                        .pause(if is_guest { GUEST_RETRY_INTERVAL } else { RETRY_INTERVAL })
+                        .await;
                 }
-                End::Canceled { compact_revision } => self.next = self.next.max(compact_revision),
+                StreamEnd::Canceled { compact_revision } => {
+                    self.next = self.next.max(compact_revision)
+                }
             }
         }
     }
 
-    fn member(&mut self) -> Option<Served> {
+    fn member(&mut self) -> Option<ServerHandle> {
         let servers = &self.session.record.servers;
-        match self.place {
-            Place::Member(number) => servers.get(number),
-            Place::Any => {
+        match self.watch_target {
+            WatchTarget::Member(number) => servers.get(number),
+            WatchTarget::Any => {
                 let all = servers.all();
                 let chosen = self.session.rng.below(all.len().max(1) as u64) as usize;
                 all.get(chosen).cloned()
@@ -208,60 +212,62 @@ impl Watcher {
     }
 
     /// Whether clients have stopped writing.
-    fn is_over(&self) -> bool {
+    fn writes_stopped(&self) -> bool {
         self.session.record.target.load(Ordering::Relaxed) > 0
     }
 
     fn is_complete(&self) -> bool {
-        self.is_all(self.next)
+        self.is_past_target(self.next)
     }
 
     /// Whether a watch at revision `next` has received all events of the run.
-    fn is_all(&self, next: i64) -> bool {
+    fn is_past_target(&self, next: i64) -> bool {
         let target = self.session.record.target.load(Ordering::Relaxed);
         target > 0 && next > target
     }
 
     /// Opens one stream and reads it until it stops.
-    async fn read(&mut self, served: &Served) -> End {
+    async fn read(&mut self, handle: &ServerHandle) -> StreamEnd {
         let request = WatchCreateRequest { start_revision: self.next, ..self.request.clone() };
         let begin = self.session.record.now();
         let mut caller = self.session.caller();
         caller.requires_leader = self.session.rng.below(2) == 0;
-        let Ok(mut stream) = Stream::open(served, caller).await else {
+        let Ok(mut stream) = Stream::open(handle, caller).await else {
             self.session.count(|tally| tally.streams_refused += 1);
-            return End::Broken;
+            return StreamEnd::Broken;
         };
-        let reading = reading(&request);
-        let rights = self.session.rights(served, &reading);
+        let equivalent_range = equivalent_range(&request);
+        let access = self.session.access(handle, &equivalent_range);
         let trial = trial(&mut self.session.rng);
         begin_trial(trial, &mut stream).await;
-        let shown = served.node.view().read.revision();
+        let exposed = handle.node.view().read.revision();
         stream.create(&request).await;
         // The progress notification must come after the events that are still pending.
         if self.session.rng.below(4) == 0 {
             stream.progress().await;
         }
         if self.end_trial(trial, &mut stream).await.is_none() {
-            return End::Broken;
+            return StreamEnd::Broken;
         }
-        let Heard::Response(created) = self.hear(&mut stream).await else { return End::Broken };
+        let Received::Response(created) = self.receive(&mut stream).await else {
+            return StreamEnd::Broken;
+        };
         let created_revision = created.header.as_ref().map(|header| header.revision);
-        self.judge_created(created_revision, shown);
+        self.check_created(created_revision, exposed);
         let is_denied = login::is_denial(&created.cancel_reason);
-        if stream.is_served() && (is_denied || !created.canceled) {
-            self.session.judge(served, &reading, rights, is_denied);
+        if stream.is_api() && (is_denied || !created.canceled) {
+            self.session.check_access(handle, &equivalent_range, access, is_denied);
         }
-        if login::is_wanted(&created.cancel_reason) {
+        if login::needs_login(&created.cancel_reason) {
             self.session.count(|tally| tally.watches_denied += 1);
-            self.session.log_in(served).await;
+            self.session.log_in(handle).await;
         } else if self.next == 0 {
             self.next = created_revision.unwrap_or_default() + 1;
         }
         let follows = self.watches.len().checked_sub(1);
         let watch = Watch {
             client: self.session.client,
-            member: Member(served.number as u32),
+            member: Member(handle.number as u32),
             begin,
             request,
             created_revision,
@@ -273,7 +279,7 @@ impl Watcher {
         self.twin_next = None;
         self.watches.push(watch.clone());
         if created.canceled {
-            return self.take(created);
+            return self.record_response(created);
         }
         if self.session.rng.below(TWINS) == 0 {
             stream.create(&watch.request).await;
@@ -281,15 +287,19 @@ impl Watcher {
             self.twin_next = Some(watch.request.start_revision);
             self.twins.push(Watch { begin, created_revision: None, follows: None, ..watch });
         }
-        self.read_on(served, &mut stream).await
+        self.read_responses(handle, &mut stream).await
     }
 
     /// Checks that a watch is not created below a revision that the member had already exposed,
     /// which the client may have seen.
-    fn judge_created(&self, created: Option<i64>, shown: i64) {
-        if created.is_none_or(|created| created < shown) {
-            let what = format!("a watch is created at {created:?} behind an answer of {shown}");
-            self.session.record.kernel.after(Duration::ZERO, move |sim| sim.oracles.speak(what));
+    fn check_created(&self, created: Option<i64>, exposed: i64) {
+        if created.is_none_or(|created| created < exposed) {
+            let message =
+                format!("a watch is created at {created:?} behind an answer of {exposed}");
+            self.session
+                .record
+                .kernel
+                .after(Duration::ZERO, move |sim| sim.oracles.report(message));
         }
     }
 
@@ -297,37 +307,42 @@ impl Watcher {
     /// they do not arrive.
     async fn end_trial(&mut self, trial: Option<Trial>, stream: &mut Stream) -> Option<()> {
         let Some(trial) = trial else { return Some(()) };
-        let Heard::Response(mut answer) = self.hear(stream).await else { return None };
+        let Received::Response(mut response) = self.receive(stream).await else { return None };
         // A client without permission gets the cancellation immediately.
-        if trial == Trial::First && !answer.canceled {
-            let Heard::Response(next) = self.hear(stream).await else { return None };
-            answer = next;
+        if trial == Trial::First && !response.canceled {
+            let Received::Response(next) = self.receive(stream).await else { return None };
+            response = next;
         }
-        if !answer.canceled {
-            let what = format!("{trial:?}: a watch that is not to be goes on: {answer:?}");
-            self.session.record.kernel.after(Duration::ZERO, move |sim| sim.oracles.speak(what));
+        if !response.canceled {
+            let message = format!("{trial:?}: a watch that is not to be goes on: {response:?}");
+            self.session
+                .record
+                .kernel
+                .after(Duration::ZERO, move |sim| sim.oracles.report(message));
         }
         Some(())
     }
 
-    async fn read_on(&mut self, served: &Served, stream: &mut Stream) -> End {
+    async fn read_responses(&mut self, handle: &ServerHandle, stream: &mut Stream) -> StreamEnd {
         loop {
-            if self.is_complete() && self.twin_next.is_none_or(|next| self.is_all(next)) {
+            if self.is_complete() && self.twin_next.is_none_or(|next| self.is_past_target(next)) {
                 // The watches stayed open to the end and delivered everything.
                 let twin = self.twins.last_mut().filter(|_| self.twin_next.is_some());
                 self.watches.last_mut().into_iter().chain(twin).for_each(|watch| watch.live = true);
-                return End::Finished;
+                return StreamEnd::Finished;
             }
-            let is_lost = !self.session.record.servers.is_there(served);
+            let is_lost = !self.session.record.servers.is_running(handle);
             if is_lost || self.session.rng.below(REOPENED) == 0 {
-                return End::Broken;
+                return StreamEnd::Broken;
             }
-            match self.hear(stream).await {
-                Heard::Ended => return End::Broken,
-                Heard::Nothing => stream.progress().await,
-                Heard::Response(response) if self.is_of_twin(&response) => self.take_twin(response),
-                Heard::Response(response) => match self.take(response) {
-                    End::Finished => {}
+            match self.receive(stream).await {
+                Received::Ended => return StreamEnd::Broken,
+                Received::Nothing => stream.progress().await,
+                Received::Response(response) if self.is_of_twin(&response) => {
+                    self.record_twin_response(response)
+                }
+                Received::Response(response) => match self.record_response(response) {
+                    StreamEnd::Finished => {}
                     end => return end,
                 },
             }
@@ -335,15 +350,15 @@ impl Watcher {
     }
 
     /// Reads the next response, with a timeout.
-    async fn hear(&mut self, stream: &mut Stream) -> Heard {
-        let wait = PROGRESS_PAUSE + Duration::from_millis(self.session.rng.below(50));
+    async fn receive(&mut self, stream: &mut Stream) -> Received {
+        let wait = PROGRESS_INTERVAL + Duration::from_millis(self.session.rng.below(50));
         match env::timeout(&*self.session.record.tasks, wait, stream.next()).await {
-            Err(_) => Heard::Nothing,
-            Ok(Ok(response)) => Heard::Response(response),
+            Err(_) => Received::Nothing,
+            Ok(Ok(response)) => Received::Response(response),
             Ok(Err(status)) => {
-                let is_leaderless = status == Known::NoLeader.into();
-                self.session.count(|tally| tally.streams_cut += u64::from(is_leaderless));
-                Heard::Ended
+                let is_leaderless = status == EtcdError::NoLeader.into();
+                self.session.count(|tally| tally.streams_aborted += u64::from(is_leaderless));
+                Received::Ended
             }
         }
     }
@@ -354,7 +369,7 @@ impl Watcher {
     }
 
     /// Records a response of the second watch, which can be cancelled while the stream continues.
-    fn take_twin(&mut self, response: WatchResponse) {
+    fn record_twin_response(&mut self, response: WatchResponse) {
         let Some(twin) = self.twins.last_mut() else { return };
         if response.created {
             twin.created_revision = response.header.as_ref().map(|header| header.revision);
@@ -366,42 +381,42 @@ impl Watcher {
             self.twin_next = None;
         }
         if !response.created || response.canceled {
-            let answer = WatchAnswer::of(self.session.record.now(), response);
-            self.twin_next = self.twin_next.map(|next| next.max(answer.next().unwrap_or(next)));
-            twin.responses.push(answer);
+            let observed = RecordedResponse::of(self.session.record.now(), response);
+            self.twin_next = self.twin_next.map(|next| next.max(observed.next().unwrap_or(next)));
+            twin.responses.push(observed);
         }
     }
 
     /// Records a response. Here `Finished` means that the stream continues.
-    fn take(&mut self, response: WatchResponse) -> End {
+    fn record_response(&mut self, response: WatchResponse) -> StreamEnd {
         let record = &self.session.record;
         let at = record.now();
         let revision = response.header.as_ref().map_or(0, |header| header.revision);
-        record.kernel.count([
+        record.kernel.hash_numbers([
             40 + u64::from(self.session.client),
             revision as u64,
             at.0.as_nanos() as u64,
         ]);
-        let answer_id = response.watch_id;
-        let answer = WatchAnswer::of(at, response);
-        if let Some(next) = answer.next() {
+        let watch_id = response.watch_id;
+        let observed = RecordedResponse::of(at, response);
+        if let Some(next) = observed.next() {
             self.next = self.next.max(next);
             // A stream-wide notification applies to both watches, if both had been created.
             let has_twin = self.twins.last().is_some_and(|twin| twin.created_revision.is_some());
-            let is_of_all = answer_id < 0 && has_twin;
+            let is_of_all = watch_id < 0 && has_twin;
             self.twin_next =
                 self.twin_next.map(|twin| if is_of_all { twin.max(next) } else { twin });
         }
-        if self.place == Place::Any && self.request == everything() {
+        if self.watch_target == WatchTarget::Any && self.request == everything() {
             record.recorded.store(self.next - 1, Ordering::Relaxed);
         }
-        let end = match (answer.canceled, answer.compact_revision) {
-            (true, compact_revision @ 1..) => End::Canceled { compact_revision },
-            (true, _) => End::Broken,
-            (false, _) => End::Finished,
+        let end = match (observed.canceled, observed.compact_revision) {
+            (true, compact_revision @ 1..) => StreamEnd::Canceled { compact_revision },
+            (true, _) => StreamEnd::Broken,
+            (false, _) => StreamEnd::Finished,
         };
         if let Some(watch) = self.watches.last_mut() {
-            watch.responses.push(answer);
+            watch.responses.push(observed);
         }
         end
     }

@@ -13,7 +13,7 @@ use crate::record::Record;
 /// This client's number in the history and the trace.
 const NUMBER: u32 = 1000;
 /// How long to wait for one member before trying another.
-const TRY_MAX: Duration = Duration::from_secs(2);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Maximum pause between attempts. A member over quota fails immediately.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -34,7 +34,10 @@ impl Writer {
     /// Creates the client.
     #[must_use]
     pub fn new(record: &Arc<Record>) -> Self {
-        Self(Session::new(Arc::clone(record), NUMBER, SeededRng::new(1)).giving_up_after(TRY_MAX))
+        Self(
+            Session::new(Arc::clone(record), NUMBER, SeededRng::new(1))
+                .with_timeout(ATTEMPT_TIMEOUT),
+        )
     }
 
     /// Retries the probe until a member acknowledges it.

@@ -1,9 +1,9 @@
 //! Oracles: each observes the members and reports violations of an invariant that must hold under
 //! any fault.
 
-pub(crate) mod healing;
 mod ledger;
 mod raft;
+pub(crate) mod repair;
 mod states;
 
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub struct Compared {
 /// All oracles, and the violations that they have reported.
 #[derive(Default)]
 pub struct Oracles {
-    spoken: Vec<String>,
+    violations: Vec<String>,
     raft: raft::Raft,
     states: states::States,
     /// The acknowledged writes.
@@ -44,7 +44,7 @@ pub struct Oracles {
     pub compared: Compared,
     is_reading: Arc<AtomicBool>,
     /// The member whose files may be corrupted.
-    pub injured: Option<usize>,
+    pub corrupted: Option<usize>,
 }
 
 impl Oracles {
@@ -57,19 +57,19 @@ impl Oracles {
 
     /// Whether any violation was reported.
     #[must_use]
-    pub fn has_spoken(&self) -> bool {
-        !self.spoken.is_empty()
+    pub fn has_violations(&self) -> bool {
+        !self.violations.is_empty()
     }
 
     /// The violations reported so far.
     #[must_use]
-    pub fn spoken(&self) -> &[String] {
-        &self.spoken
+    pub fn violations(&self) -> &[String] {
+        &self.violations
     }
 
     /// Reports a violation.
-    pub fn speak(&mut self, what: String) {
-        self.spoken.push(what);
+    pub fn report(&mut self, message: String) {
+        self.violations.push(message);
     }
 
     /// Oracles for a new simulation that resumes from the time when `revision` was the newest
@@ -79,35 +79,35 @@ impl Oracles {
         Self { states: self.states.known(), ledger: self.ledger.as_of(revision), ..Self::default() }
     }
 
-    fn hear(&mut self, said: Result<(), String>) {
-        if let Err(what) = said {
-            self.speak(what);
+    fn record(&mut self, result: Result<(), String>) {
+        if let Err(message) = result {
+            self.report(message);
         }
     }
 
     /// An oracle may be the first to read injected corruption. As with any other reader, the member
     /// then exits, which is not a violation.
-    fn hear_of(&mut self, number: usize, node: &Node, said: Result<(), String>) {
+    fn record_for_member(&mut self, number: usize, node: &Node, result: Result<(), String>) {
         let is_damaged = || node.view().read.committed().is_damaged();
-        match said {
-            Err(what) if self.injured == Some(number) && is_damaged() => node.fail(what),
-            said => self.hear(said),
+        match result {
+            Err(message) if self.corrupted == Some(number) && is_damaged() => node.fail(message),
+            result => self.record(result),
         }
     }
 
     /// Called after a step of the raft thread.
     pub(crate) fn raft(&mut self, kernel: &Kernel, number: usize, node: &Node) {
-        let said = self.raft.look(kernel, number, node.raft());
+        let result = self.raft.observe(kernel, number, node.raft());
         self.compared.terms = self.raft.terms();
-        self.hear(said);
+        self.record(result);
     }
 
     /// Called when a member may have applied entries.
     pub(crate) fn applied(&mut self, kernel: &Kernel, number: usize, node: &Node) {
         self.is_reading.store(true, Ordering::Relaxed);
-        let said = self.states.look(kernel, number, &node.view(), &mut self.compared);
+        let result = self.states.observe(kernel, number, &node.view(), &mut self.compared);
         self.is_reading.store(false, Ordering::Relaxed);
-        self.hear_of(number, node, said);
+        self.record_for_member(number, node, result);
     }
 
     /// Called when a member has loaded its state. `stopped_at` is its applied index at the
@@ -122,37 +122,37 @@ impl Oracles {
         let view = node.view();
         if let Some(at) = stopped_at.filter(|at| view.index < *at) {
             let index = view.index;
-            self.speak(format!("m{} stopped at index {at} and starts at {index}", number + 1));
+            self.report(format!("m{} stopped at index {at} and starts at {index}", number + 1));
         }
         self.is_reading.store(true, Ordering::Relaxed);
-        let said = self.ledger.check(number, &view.read, &mut self.compared);
+        let result = self.ledger.check(number, &view.read, &mut self.compared);
         self.is_reading.store(false, Ordering::Relaxed);
-        self.hear_of(number, node, said);
+        self.record_for_member(number, node, result);
         self.applied(kernel, number, node);
     }
 
     /// Called when a process has exited.
-    pub(crate) fn ended(&mut self, _: &Kernel, number: usize) {
+    pub(crate) fn exited(&mut self, _: &Kernel, number: usize) {
         self.raft.forget(number);
-        self.states.leave(number);
+        self.states.forget(number);
     }
 
     /// Compares the members' complete states once the cluster is quiescent.
-    pub fn at_rest(&mut self, nodes: &[(usize, Node)]) {
+    pub fn check_quiescent(&mut self, nodes: &[(usize, Node)]) {
         for (number, node) in nodes {
             let view = node.view();
-            let said = self.ledger.check(*number, &view.read, &mut self.compared);
-            self.hear(said);
+            let result = self.ledger.check(*number, &view.read, &mut self.compared);
+            self.record(result);
             if view.read.revision() < self.ledger.newest() {
-                self.speak(format!(
+                self.report(format!(
                     "m{} is at rest at revision {}, and {} was acknowledged",
                     number + 1,
                     view.read.revision(),
                     self.ledger.newest()
                 ));
             }
-            let said = self.states.compare_whole(*number, &view, &mut self.compared);
-            self.hear(said);
+            let result = self.states.compare_whole(*number, &view, &mut self.compared);
+            self.record(result);
         }
     }
 
@@ -160,7 +160,7 @@ impl Oracles {
     pub fn history(&mut self, history: &History) -> Report {
         let report = checker::check(history);
         for violation in &report.violations {
-            self.speak(format!("{violation:?}"));
+            self.report(format!("{violation:?}"));
         }
         report
     }

@@ -17,7 +17,7 @@ pub(crate) struct Raft {
 }
 
 impl Raft {
-    pub(crate) fn look(
+    pub(crate) fn observe(
         &mut self,
         kernel: &Kernel,
         number: usize,
@@ -27,7 +27,7 @@ impl Raft {
         if before == now {
             return Ok(());
         }
-        kernel.count([20 + number as u64, now.term.get(), now.committed.get()]);
+        kernel.hash_numbers([20 + number as u64, now.term.get(), now.committed.get()]);
         let name = format!("m{}", number + 1);
         if now.term < before.term || now.committed < before.committed {
             return Err(format!("{name} goes back from {before:?} to {now:?}"));
@@ -35,16 +35,16 @@ impl Raft {
         if (now.leader, now.is_leader, now.term) != (before.leader, before.is_leader, before.term) {
             let role = if now.is_leader { "leads" } else { "follows" };
             let (leader, term) = (now.leader, now.term);
-            kernel.note(&name, format_args!("{role} in term {term}, leader {leader}"));
+            kernel.trace(&name, format_args!("{role} in term {term}, leader {leader}"));
         }
         let committed = self.committed.entry(now.term).or_default();
         *committed = now.committed.max(*committed);
-        if now.is_leader { self.leads(number, now) } else { Ok(()) }
+        if now.is_leader { self.check_leader(number, now) } else { Ok(()) }
     }
 
     /// Checks that a leader is the only one in its term and has everything committed in earlier
     /// terms.
-    fn leads(&mut self, number: usize, now: Status) -> Result<(), String> {
+    fn check_leader(&mut self, number: usize, now: Status) -> Result<(), String> {
         let name = format!("m{}", number + 1);
         let leader = *self.leaders.entry(now.term).or_insert(number);
         if leader != number {

@@ -36,11 +36,11 @@ impl States {
         Self { by_revision: self.by_revision.clone(), ..Self::default() }
     }
 
-    pub(crate) fn leave(&mut self, number: usize) {
+    pub(crate) fn forget(&mut self, number: usize) {
         self.seen.remove(&number);
     }
 
-    pub(crate) fn look(
+    pub(crate) fn observe(
         &mut self,
         kernel: &Kernel,
         number: usize,
@@ -63,9 +63,9 @@ impl States {
             return Err(format!("m{} is under the alarm of having other data", number + 1));
         }
         let digest = digest(view);
-        kernel.count([30 + number as u64, now.0, digest]);
-        let first = meet(&mut self.by_index, now.0, number, digest, &mut compared.states);
-        agree("index", now.0 as i64, first, number, digest)?;
+        kernel.hash_numbers([30 + number as u64, now.0, digest]);
+        let first = first_at(&mut self.by_index, now.0, number, digest, &mut compared.states);
+        check_equal("index", now.0 as i64, first, number, digest)?;
         self.changes(number, &view.read, revision, compared)
     }
 
@@ -100,8 +100,9 @@ impl States {
         if revision == 0 {
             return Ok(());
         }
-        let first = meet(&mut self.by_revision, revision, number, digest, &mut compared.revisions);
-        agree("revision", revision, first, number, digest)
+        let first =
+            first_at(&mut self.by_revision, revision, number, digest, &mut compared.revisions);
+        check_equal("revision", revision, first, number, digest)
     }
 
     pub(crate) fn compare_whole(
@@ -114,12 +115,12 @@ impl States {
         let hash = hash.map_err(|error| format!("m{} cannot read: {error}", number + 1))?;
         let at = (hash.revision, hash.compact_revision);
         let digest = u64::from(hash.hash);
-        let first = meet(&mut self.whole, at, number, digest, &mut compared.hashes);
-        agree("rest", hash.revision, first, number, digest)
+        let first = first_at(&mut self.whole, at, number, digest, &mut compared.hashes);
+        check_equal("rest", hash.revision, first, number, digest)
     }
 }
 
-fn meet<K: Ord>(
+fn first_at<K: Ord>(
     all: &mut BTreeMap<K, First>,
     at: K,
     member: usize,
@@ -132,12 +133,18 @@ fn meet<K: Ord>(
     first
 }
 
-fn agree(what: &str, at: i64, first: First, number: usize, digest: u64) -> Result<(), String> {
+fn check_equal(
+    scope: &str,
+    at: i64,
+    first: First,
+    number: usize,
+    digest: u64,
+) -> Result<(), String> {
     if first.digest == digest {
         return Ok(());
     }
     let (one, other) = (first.member + 1, number + 1);
-    Err(format!("m{one} and m{other} differ at {what} {at}: {:x}, {digest:x}", first.digest))
+    Err(format!("m{one} and m{other} differ at {scope} {at}: {:x}, {digest:x}", first.digest))
 }
 
 /// A digest of all replicated state except the key-value contents, which are compared separately.

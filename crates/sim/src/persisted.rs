@@ -9,7 +9,7 @@ use simenv::SimDisk;
 use types::Index;
 
 /// The raft and applied state read from a member's files.
-pub(crate) struct Promises {
+pub(crate) struct Persisted {
     /// The snapshot record at which the log starts.
     from: walpb::Snapshot,
     /// The WAL contents after that snapshot.
@@ -20,7 +20,7 @@ pub(crate) struct Promises {
     pub(crate) is_installing: bool,
 }
 
-impl Promises {
+impl Persisted {
     /// Reads the state from a disk. `None` if there is no readable WAL.
     pub(crate) fn of(disk: &SimDisk, paths: &Paths) -> Option<Self> {
         let snapshots = wal::valid_snapshot_entries(disk, &paths.wal).ok()?;
@@ -35,11 +35,11 @@ impl Promises {
     }
 
     /// Whether the WAL on another disk still has the vote and all entries.
-    pub(crate) fn are_kept_by(&self, disk: &SimDisk, paths: &Paths) -> bool {
+    pub(crate) fn is_kept_by(&self, disk: &SimDisk, paths: &Paths) -> bool {
         let Ok(found) = wal::read_only(disk, &paths.wal, &self.from) else { return false };
         let (then, now) = (&self.log.hard_state, &found.hard_state);
-        let has_voted_so = now.vote == then.vote || then.vote == 0;
-        let is_vote_kept = now.term > then.term || now.term == then.term && has_voted_so;
+        let has_same_vote = now.vote == then.vote || then.vote == 0;
+        let is_vote_kept = now.term > then.term || now.term == then.term && has_same_vote;
         is_vote_kept && found.entries.starts_with(&self.log.entries)
     }
 }

@@ -3,23 +3,23 @@
 use std::process::Command;
 
 #[test]
-fn a_number_that_is_none_ends_a_test_with_its_name() {
+fn invalid_number_fails_the_test_and_names_the_variable() {
     // The variable is set in a child process, because this one runs other tests too.
     if std::env::var_os("OXETCD_ASKED").is_some() {
         let number = sim::number("OXETCD_ASKED", 1);
-        println!("it is taken for {number}");
+        println!("parsed as {number}");
         return;
     }
-    let mut again = Command::new(std::env::current_exe().expect("the test is a program"));
-    let output = again.env("OXETCD_ASKED", "15O").output().expect("it runs");
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    let said = said + &String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success() && said.contains("OXETCD_ASKED=\"15O\""), "{said}");
+    let mut child = Command::new(std::env::current_exe().expect("the test is a program"));
+    let output = child.env("OXETCD_ASKED", "15O").output().expect("the child runs");
+    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+    let printed = printed + &String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && printed.contains("OXETCD_ASKED=\"15O\""), "{printed}");
     assert_eq!(sim::number("OXETCD_ASKED", 7), 7);
 }
 
 #[test]
-fn unknown_arguments_and_bugs_end_the_program_with_2() {
+fn invalid_arguments_and_unknown_bugs_exit_with_2() {
     for arguments in [
         &["--hunt", "no-such-bug"][..],
         &["--seed", "1", "--plant", "no-such-bug"],

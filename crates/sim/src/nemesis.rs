@@ -12,77 +12,77 @@ use proto::etcdserverpb::{DefragmentRequest, MoveLeaderRequest};
 use types::Index;
 
 use crate::clients::login::{ROOT, log_in};
+use crate::corruption;
 use crate::disks;
-use crate::faults::{Faults, Kind, Strike};
-use crate::injuries;
+use crate::faults::{FaultEvent, FaultKind, Faults};
 use crate::leaders;
-use crate::levels;
 use crate::majority;
-use crate::members::{self, Standing};
+use crate::members::{self, Role};
 use crate::network::Weather;
-use crate::sim::{End, Sim};
+use crate::sim::{Exit, Sim};
+use crate::versions;
 
 /// The interval at which down members are restarted once faults have stopped.
-const TEND_INTERVAL: Duration = Duration::from_millis(500);
+const RESTART_INTERVAL: Duration = Duration::from_millis(500);
 
 const HOUR_NANOS: u64 = 3_600_000_000_000;
 
 /// Schedules the faults. They are injected until [`stop_faults`].
-pub fn begin(sim: &mut Sim, faults: Faults, strikes: &[Strike]) {
-    sim.keeps_marks = faults.injure > 0;
-    sim.wire.set_weather(faults.fair_weather());
-    for strike in strikes.iter().copied() {
-        sim.kernel.at(Monotonic(0) + strike.at, move |sim| carry_out(sim, faults, strike));
+pub fn begin(sim: &mut Sim, faults: Faults, schedule: &[FaultEvent]) {
+    sim.keeps_marks = faults.corrupt > 0;
+    sim.net.set_faults(faults.baseline_network());
+    for event in schedule.iter().copied() {
+        sim.kernel.at(Monotonic(0) + event.at, move |sim| run_event(sim, faults, event));
     }
 }
 
-fn carry_out(sim: &mut Sim, faults: Faults, strike: Strike) {
-    if sim.is_healed {
+fn run_event(sim: &mut Sim, faults: Faults, event: FaultEvent) {
+    if sim.faults_stopped {
         return;
     }
-    let mut rng = SeededRng::new(strike.seed);
-    sim.follow_members();
+    let mut rng = SeededRng::new(event.seed);
+    sim.update_roles();
     for number in 0..sim.machines.len() {
-        if sim.machines[number].is_down() && strike.starts >> number & 1 == 1 {
+        if sim.machines[number].is_down() && event.starts >> number & 1 == 1 {
             start(sim, number, faults, &mut rng);
         }
     }
-    if let Some(kind) = strike.kind {
+    if let Some(kind) = event.kind {
         // A schedule may run with fewer machines than it was generated for.
-        make(sim, kind, strike.number % sim.machines.len(), faults, &mut rng);
+        inject(sim, kind, event.number % sim.machines.len(), faults, &mut rng);
     }
 }
 
 /// Starts a member, with random clock drift and offset if these are enabled.
 pub fn start(sim: &mut Sim, number: usize, faults: Faults, rng: &mut SeededRng) {
     let drift = if faults.drift { rng.below(200_001) as i64 - 100_000 } else { 0 };
-    sim.struck.drifts += u64::from(drift != 0 && sim.machines[number].is_down());
+    sim.injected.drifts += u64::from(drift != 0 && sim.machines[number].is_down());
     let hour = HOUR_NANOS;
     let wall = if faults.wall { rng.below(2 * hour) as i64 - hour as i64 } else { 0 };
     sim.start(number, drift, wall);
 }
 
-fn make(sim: &mut Sim, kind: Kind, number: usize, faults: Faults, rng: &mut SeededRng) {
+fn inject(sim: &mut Sim, kind: FaultKind, number: usize, faults: Faults, rng: &mut SeededRng) {
     match kind {
-        Kind::Kill => sim.end(number, End::Killed),
-        Kind::Power => sim.end(number, End::PowerCut),
-        Kind::PowerAll => {
-            sim.struck.power_all += 1;
-            (0..sim.machines.len()).for_each(|number| sim.end(number, End::PowerCut));
+        FaultKind::Kill => sim.terminate(number, Exit::Killed),
+        FaultKind::Power => sim.terminate(number, Exit::PowerCut),
+        FaultKind::PowerAll => {
+            sim.injected.power_all += 1;
+            (0..sim.machines.len()).for_each(|number| sim.terminate(number, Exit::PowerCut));
         }
-        Kind::KillInStart => {
-            sim.end(number, End::Killed);
+        FaultKind::KillInStart => {
+            sim.terminate(number, Exit::Killed);
             start(sim, number, faults, rng);
-            let how = if rng.below(2) == 0 { End::Killed } else { End::PowerCut };
+            let how = if rng.below(2) == 0 { Exit::Killed } else { Exit::PowerCut };
             let wait = Duration::from_micros(rng.below(30_000));
             sim.kernel.after(wait, move |sim| {
-                if !sim.is_healed {
-                    sim.end(number, how);
+                if !sim.faults_stopped {
+                    sim.terminate(number, how);
                 }
             });
         }
-        Kind::Stall => {
-            sim.struck.stalls += 1;
+        FaultKind::Stall => {
+            sim.injected.stalls += 1;
             let scale = [10, 1000, 15_000, 60_000][rng.below(4) as usize];
             let time = Duration::from_millis(1 + rng.below(scale));
             let leader = sim.servers.all().into_iter().find(|one| one.node.raft().is_leader);
@@ -92,42 +92,42 @@ fn make(sim: &mut Sim, kind: Kind, number: usize, faults: Faults, rng: &mut Seed
                 _ => sim.pause_part(number, Part::ALL[rng.below(5) as usize], time),
             }
         }
-        Kind::Cut => cut(sim, number, rng),
-        Kind::Weather => {
-            sim.struck.weathers += 1;
-            let weather = weather(rng);
-            sim.kernel.note("network", format_args!("{weather:?}"));
-            sim.wire.set_weather(weather);
+        FaultKind::Cut => cut(sim, number, rng),
+        FaultKind::Weather => {
+            sim.injected.bad_networks += 1;
+            let network_faults = network_faults(rng);
+            sim.kernel.trace("network", format_args!("{network_faults:?}"));
+            sim.net.set_faults(network_faults);
             sim.kernel.after(Duration::from_millis(rng.below(15_000)), move |sim| {
-                if !sim.is_healed {
-                    sim.wire.set_weather(faults.fair_weather());
+                if !sim.faults_stopped {
+                    sim.net.set_faults(faults.baseline_network());
                 }
             });
         }
-        Kind::Slow => disks::slow(sim, number, rng),
-        Kind::Error => disks::fail(sim, number, rng),
-        Kind::Upkeep if rng.below(2) == 0 => defragment(sim, number),
-        Kind::Upkeep => move_leader(sim, number),
-        Kind::Leader => leaders::strike(sim, rng),
-        Kind::Members => members::change(sim, rng),
+        FaultKind::Slow => disks::slow(sim, number, rng),
+        FaultKind::Error => disks::fail(sim, number, rng),
+        FaultKind::Maintenance if rng.below(2) == 0 => defragment(sim, number),
+        FaultKind::Maintenance => move_leader(sim, number),
+        FaultKind::Leader => leaders::inject(sim, rng),
+        FaultKind::Members => members::change(sim, rng),
         // Skipped with membership changes, because new members would need a starting version.
-        Kind::Level if faults.members == 0 => levels::change(sim, number, rng),
-        Kind::Level => {}
-        Kind::Stop => sim.stop(number),
-        Kind::Jump => jump(sim, number, rng),
-        Kind::Wipe if faults.members == 0 => wipe(sim, number),
-        Kind::Wipe => {}
-        Kind::Injure => injure(sim, number, rng),
+        FaultKind::Version if faults.members == 0 => versions::change(sim, number, rng),
+        FaultKind::Version => {}
+        FaultKind::Stop => sim.stop(number),
+        FaultKind::Jump => jump(sim, number, rng),
+        FaultKind::Wipe if faults.members == 0 => wipe(sim, number),
+        FaultKind::Wipe => {}
+        FaultKind::Corrupt => corrupt(sim, number, rng),
     }
 }
 
 /// Deletes all of a member's data. The others form a majority without it.
 fn wipe(sim: &mut Sim, number: usize) {
     if sim.machines.len() >= 3 && sim.machines[number].has_run && sim.wiped.is_none() {
-        sim.struck.wipes += 1;
+        sim.injected.wipes += 1;
         sim.wiped = Some(number);
-        sim.kernel.note(&sim.machines[number].name(), format_args!("loses its data"));
-        sim.empty(number);
+        sim.kernel.trace(&sim.machines[number].name(), format_args!("loses its data"));
+        sim.erase(number);
         sim.machines[number].closed = None;
     }
 }
@@ -136,24 +136,24 @@ fn wipe(sim: &mut Sim, number: usize) {
 /// outside of what etcd guarantees, so it is wiped again before it can vote.
 pub(crate) fn undo_wiped_start(sim: &mut Sim, number: usize) {
     let (name, owner) = (sim.machines[number].name(), sim.machines[number].owner());
-    if sim.wire.was_reported_as_started(owner) {
-        sim.oracles.speak(format!("{name} starts without its data, though a peer knows it"));
+    if sim.net.was_reported_as_started(owner) {
+        sim.oracles.report(format!("{name} starts without its data, though a peer knows it"));
     }
-    sim.kernel.note(&name, format_args!("reaches no peer that knows it"));
-    sim.empty(number);
+    sim.kernel.trace(&name, format_args!("reaches no peer that knows it"));
+    sim.erase(number);
 }
 
 /// Corrupts a file, always on the same member. The others form a majority without it.
-fn injure(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
-    if !sim.machines.iter().all(|machine| machine.has_begun) {
+fn corrupt(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
+    if !sim.machines.iter().all(|machine| machine.is_past_bootstrap) {
         return;
     }
-    let number = *sim.oracles.injured.get_or_insert(number);
+    let number = *sim.oracles.corrupted.get_or_insert(number);
     let machine = &mut sim.machines[number];
     let (disk, paths) = (&machine.disk, &machine.options.paths);
-    if let Some(what) = injuries::injure(disk, paths, &mut machine.injured, rng) {
-        sim.struck.injuries += 1;
-        sim.kernel.note(&machine.name(), format_args!("is injured: {what}"));
+    if let Some(message) = corruption::corrupt(disk, paths, &mut machine.corrupted, rng) {
+        sim.injected.corruptions += 1;
+        sim.kernel.trace(&machine.name(), format_args!("is injured: {message}"));
         // The database may have lost its newest transaction, which is still in the WAL.
         machine.closed = machine.closed.map(|(done, _)| (done, Index(0)));
     }
@@ -165,34 +165,34 @@ fn jump(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     if machine.running().is_none() {
         return;
     }
-    sim.struck.jumps += 1;
+    sim.injected.jumps += 1;
     let off = rng.below(2 * HOUR_NANOS) as i64 - HOUR_NANOS as i64;
-    sim.kernel.note(&machine.name(), format_args!("has a wall clock that jumps by {off} ns"));
+    sim.kernel.trace(&machine.name(), format_args!("has a wall clock that jumps by {off} ns"));
     let wall = WallTime(machine.clock.wall().0.saturating_add_signed(off));
     machine.clock.set_wall(wall);
 }
 
 fn defragment(sim: &mut Sim, number: usize) {
-    let Some(served) = sim.servers.get(number) else { return };
-    sim.struck.defragmentations += 1;
+    let Some(handle) = sim.servers.get(number) else { return };
+    sim.injected.defragmentations += 1;
     let kernel = sim.kernel.clone();
     sim.spawn(Box::pin(async move {
-        let caller = log_in(&served.server, ROOT).await;
-        let done = served.server.defragment(&caller, DefragmentRequest {}).await;
-        let came = if done.is_ok() { "is defragmented" } else { "is not defragmented" };
-        kernel.note(&format!("m{}", served.number + 1), format_args!("{came}"));
+        let caller = log_in(&handle.server, ROOT).await;
+        let done = handle.server.defragment(&caller, DefragmentRequest {}).await;
+        let result = if done.is_ok() { "is defragmented" } else { "is not defragmented" };
+        kernel.trace(&format!("m{}", handle.number + 1), format_args!("{result}"));
     }));
 }
 
 /// Transfers leadership to a member.
 fn move_leader(sim: &mut Sim, number: usize) {
     let all = sim.servers.all();
-    let leader = all.iter().find(|served| served.node.raft().is_leader);
-    let target = all.iter().find(|served| served.number == number);
+    let leader = all.iter().find(|handle| handle.node.raft().is_leader);
+    let target = all.iter().find(|handle| handle.number == number);
     let (Some(leader), Some(target)) = (leader.cloned(), target) else { return };
-    sim.struck.moves += 1;
+    sim.injected.moves += 1;
     let request = MoveLeaderRequest { target_id: target.node.ids().1.get() };
-    sim.kernel.note(&format!("m{}", number + 1), format_args!("is to lead"));
+    sim.kernel.trace(&format!("m{}", number + 1), format_args!("is to lead"));
     sim.spawn(Box::pin(async move {
         // The transfer may fail.
         let caller = log_in(&leader.server, ROOT).await;
@@ -200,8 +200,8 @@ fn move_leader(sim: &mut Sim, number: usize) {
     }));
 }
 
-fn weather(rng: &mut SeededRng) -> Weather {
-    let mut chance = |most: u64| if rng.below(2) == 0 { 0 } else { rng.below(most) };
+fn network_faults(rng: &mut SeededRng) -> Weather {
+    let mut chance = |limit: u64| if rng.below(2) == 0 { 0 } else { rng.below(limit) };
     Weather {
         drop: chance(300_000),
         duplicate: chance(200_000),
@@ -214,78 +214,78 @@ fn weather(rng: &mut SeededRng) -> Weather {
 
 fn cut(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     let members = sim.machines.len();
-    sim.struck.cuts += 1;
+    sim.injected.cuts += 1;
     let other = rng.below(members as u64) as usize;
-    let wire = &sim.wire;
+    let net = &sim.net;
     match rng.below(5) {
         0 => {
-            sim.kernel.note("network", format_args!("m{} > m{} is cut", number + 1, other + 1));
-            wire.cut(number, other);
+            sim.kernel.trace("network", format_args!("m{} > m{} is cut", number + 1, other + 1));
+            net.cut(number, other);
         }
         1 => {
-            sim.kernel.note("network", format_args!("m{} hears nobody", number + 1));
-            (0..members).for_each(|other| wire.cut(other, number));
+            sim.kernel.trace("network", format_args!("m{} hears nobody", number + 1));
+            (0..members).for_each(|other| net.cut(other, number));
         }
         2 => {
-            sim.kernel.note("network", format_args!("m{} is alone", number + 1));
+            sim.kernel.trace("network", format_args!("m{} is alone", number + 1));
             for other in 0..members {
-                wire.cut(other, number);
-                wire.cut(number, other);
+                net.cut(other, number);
+                net.cut(number, other);
             }
         }
         kind => {
             let side = rng.next_u64();
             // One member may remain connected to both sides.
             let bridge = (kind == 3).then_some(number);
-            let what = format_args!("is in two, {:b}, bridge {bridge:?}", side % (1 << members));
-            sim.kernel.note("network", what);
+            let message = format_args!("is in two, {:b}, bridge {bridge:?}", side % (1 << members));
+            sim.kernel.trace("network", message);
             let is_left = |number: usize| side >> number & 1 == 0;
             for one in (0..members).filter(|one| Some(*one) != bridge) {
                 let others = (0..members).filter(|other| Some(*other) != bridge);
                 for other in others.filter(|other| is_left(one) != is_left(*other)) {
-                    wire.cut(one, other);
+                    net.cut(one, other);
                 }
             }
         }
     }
     sim.kernel.after(Duration::from_millis(rng.below(20_000)), |sim| {
         // Links that stay cut while a majority is restored must not be restored here.
-        if !sim.is_healed {
-            sim.kernel.note("network", format_args!("is whole"));
-            sim.wire.mend();
+        if !sim.faults_stopped {
+            sim.kernel.trace("network", format_args!("is whole"));
+            sim.net.restore_links();
         }
     });
 }
 
 /// Clears all faults and starts every member that is down, except a wiped one, whose data cannot be
 /// restored.
-pub fn heal(sim: &mut Sim) {
-    sim.kernel.note("all", format_args!("is healed"));
-    sim.is_healed = true;
-    majority::reach_all(sim);
-    sim.wire.mend();
-    sim.wire.reconnect();
-    sim.wire.set_weather(Weather::default());
+pub fn stop_faults(sim: &mut Sim) {
+    sim.kernel.trace("all", format_args!("is healed"));
+    sim.faults_stopped = true;
+    majority::reregister_broken(sim);
+    sim.net.restore_links();
+    sim.net.reconnect();
+    sim.net.set_faults(Weather::default());
     if let Some(number) = sim.wiped {
-        sim.end(number, End::Killed);
-        sim.machines[number].standing = Standing::Removed;
+        sim.terminate(number, Exit::Killed);
+        sim.machines[number].role = Role::Removed;
     }
-    if let Some(number) = sim.oracles.injured {
+    if let Some(number) = sim.oracles.corrupted {
         // Restart it, because WAL corruption is detected at start-up.
-        sim.end(number, End::Killed);
+        sim.terminate(number, Exit::Killed);
     }
     let now = sim.kernel.now();
-    sim.machines.iter_mut().for_each(|machine| machine.mend(now));
-    tend(sim);
+    sim.machines.iter_mut().for_each(|machine| machine.clear_faults(now));
+    restart_down_members(sim);
 }
 
 /// Periodically starts every member that is down and not deliberately left broken.
-pub(crate) fn tend(sim: &mut Sim) {
-    sim.follow_members();
+pub(crate) fn restart_down_members(sim: &mut Sim) {
+    sim.update_roles();
     for number in 0..sim.machines.len() {
         if !sim.broken.contains(&number) {
             sim.start(number, 0, 0);
         }
     }
-    sim.kernel.after(TEND_INTERVAL, tend);
+    sim.kernel.after(RESTART_INTERVAL, restart_down_members);
 }

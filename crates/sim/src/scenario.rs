@@ -6,16 +6,16 @@
 use std::fmt;
 use std::time::Duration;
 
-use crate::faults::Strike;
+use crate::faults::FaultEvent;
 use crate::plan::Plan;
 
 /// A seed, and the parts of its plan that are kept.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Part {
+pub struct Scenario {
     /// The seed of the full plan.
     pub seed: u64,
     /// Indices of the kept entries of the seed's fault schedule (`--strikes`).
-    pub strikes: Vec<usize>,
+    pub schedule: Vec<usize>,
     /// The length of the fault phase, in whole milliseconds so that it prints exactly.
     pub time: Duration,
     /// The omitted parts of the plan, by their names in [`Scenario::OMISSIONS`].
@@ -23,20 +23,20 @@ pub struct Part {
 }
 
 /// The name of an optional part of a plan, and the function that removes it.
-type Other = (&'static str, fn(&mut Plan));
+type Omission = (&'static str, fn(&mut Plan));
 
-impl Part {
+impl Scenario {
     /// What can be omitted, besides faults and time.
-    pub const OTHERS: [Other; 8] = [
-        ("other-writers", |plan| plan.crowd.writers = plan.crowd.writers.min(1)),
-        ("writers", |plan| plan.crowd.writers = 0),
-        ("lenders", |plan| plan.crowd.lenders = 0),
-        ("kubernetes", |plan| plan.crowd.kubernetes = 0),
-        ("watchers", |plan| plan.crowd.watchers = 0),
+    pub const OMISSIONS: [Omission; 8] = [
+        ("other-writers", |plan| plan.clients.writers = plan.clients.writers.min(1)),
+        ("writers", |plan| plan.clients.writers = 0),
+        ("lenders", |plan| plan.clients.lease_clients = 0),
+        ("kubernetes", |plan| plan.clients.kubernetes = 0),
+        ("watchers", |plan| plan.clients.watchers = 0),
         ("compactors", |plan| {
-            (plan.crowd.compactors, plan.crowd.compacts_anywhere) = (0, false);
+            (plan.clients.compactors, plan.clients.compacts_anywhere) = (0, false);
         }),
-        ("administrator", |plan| plan.crowd.administrator = false),
+        ("administrator", |plan| plan.clients.administrator = false),
         ("spares", |plan| plan.spares = 0),
     ];
 
@@ -44,25 +44,25 @@ impl Part {
     #[must_use]
     pub fn all(seed: u64) -> Self {
         let plan = Plan::of(seed);
-        let strikes = (0..plan.strikes().len()).collect();
-        Self { seed, strikes, time: plan.time, without: Vec::new() }
+        let schedule = (0..plan.schedule().len()).collect();
+        Self { seed, schedule, time: plan.time, without: Vec::new() }
     }
 
     /// The reduced plan and its fault schedule.
     #[must_use]
-    pub fn plan(&self) -> (Plan, Vec<Strike>) {
+    pub fn plan(&self) -> (Plan, Vec<FaultEvent>) {
         let mut plan = Plan::of(self.seed);
         // The schedule is derived from the full plan.
-        let strikes = plan.strikes();
-        let strikes = self.strikes.iter().filter_map(|number| strikes.get(*number).copied());
-        let strikes = strikes.filter(|strike| strike.at < self.time).collect();
+        let schedule = plan.schedule();
+        let schedule = self.schedule.iter().filter_map(|number| schedule.get(*number).copied());
+        let schedule = schedule.filter(|event| event.at < self.time).collect();
         plan.time = self.time;
-        for (name, leave_out) in Self::OTHERS {
+        for (name, omit) in Self::OMISSIONS {
             if self.without.contains(&name) {
-                leave_out(&mut plan);
+                omit(&mut plan);
             }
         }
-        (plan, strikes)
+        (plan, schedule)
     }
 
     /// Applies one command-line option. `None` if the option is unknown or its value is invalid.
@@ -71,13 +71,13 @@ impl Part {
         let mut names = value.split(',').filter(|name| !name.is_empty());
         match name {
             "--strikes" => {
-                let all = Plan::of(self.seed).strikes().len();
-                self.strikes = names.map(str::parse).collect::<Result<_, _>>().ok()?;
-                self.strikes.iter().all(|number| *number < all).then_some(())?;
+                let all = Plan::of(self.seed).schedule().len();
+                self.schedule = names.map(str::parse).collect::<Result<_, _>>().ok()?;
+                self.schedule.iter().all(|number| *number < all).then_some(())?;
             }
             "--time" => self.time = Duration::try_from_secs_f64(value.parse().ok()?).ok()?,
             "--without" => {
-                let other = |name| Self::OTHERS.into_iter().find(|(other, _)| *other == name);
+                let other = |name| Self::OMISSIONS.into_iter().find(|(other, _)| *other == name);
                 self.without = names.try_fold(Vec::new(), |mut all, name| {
                     all.push(other(name)?.0);
                     Some(all)
@@ -90,13 +90,13 @@ impl Part {
 }
 
 /// Formats the scenario as command-line arguments.
-impl fmt::Display for Part {
+impl fmt::Display for Scenario {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let strikes: Vec<String> = self.strikes.iter().map(usize::to_string).collect();
+        let schedule: Vec<String> = self.schedule.iter().map(usize::to_string).collect();
         // An empty list must still be a word on the command line.
-        let strikes = if strikes.is_empty() { ",".to_owned() } else { strikes.join(",") };
+        let schedule = if schedule.is_empty() { ",".to_owned() } else { schedule.join(",") };
         write!(f, "--seed {} --time {}", self.seed, self.time.as_secs_f64())?;
-        write!(f, " --strikes {strikes}")?;
+        write!(f, " --strikes {schedule}")?;
         if !self.without.is_empty() {
             write!(f, " --without {}", self.without.join(","))?;
         }

@@ -18,7 +18,7 @@ const LINES: usize = 60;
 
 /// The aggregated results of a range of seeds.
 #[derive(Clone, Debug, Default)]
-pub struct Sum {
+pub struct Summary {
     /// The number of seeds run.
     pub seeds: u64,
     /// Total virtual time.
@@ -29,7 +29,7 @@ pub struct Sum {
     /// threads that ran them.
     pub of_three: (Duration, Duration),
     /// The highest peak memory use of any seed, in bytes.
-    pub held: u64,
+    pub peak_memory: u64,
     /// A hash of all traces, independent of their completion order.
     pub hash: u64,
     /// The summed counters, by name.
@@ -37,15 +37,15 @@ pub struct Sum {
     /// For each coverage mark, the number of seeds that reached it.
     pub marks: BTreeMap<&'static str, u64>,
     /// The outcomes of the failed seeds.
-    pub wrong: Vec<Outcome>,
+    pub failed: Vec<Outcome>,
 }
 
-impl Sum {
+impl Summary {
     /// Runs the seeds on `jobs` threads.
     #[must_use]
     pub fn of(seeds: Range<u64>, jobs: usize) -> Self {
         let (start, next) = (Instant::now(), AtomicU64::new(seeds.start));
-        let sum = Mutex::new(Self::default());
+        let summary = Mutex::new(Self::default());
         std::thread::scope(|scope| {
             for _ in 0..jobs {
                 scope.spawn(|| {
@@ -56,36 +56,36 @@ impl Sum {
                         }
                         let (plan, begin) = (Plan::of(seed), Instant::now());
                         let outcome = run(&plan, Lines::Last(LINES));
-                        let mut sum = sum.lock().unwrap_or_else(PoisonError::into_inner);
+                        let mut summary = summary.lock().unwrap_or_else(PoisonError::into_inner);
                         if plan.members == 3 {
-                            sum.of_three.0 += outcome.time;
-                            sum.of_three.1 += begin.elapsed();
+                            summary.of_three.0 += outcome.time;
+                            summary.of_three.1 += begin.elapsed();
                         }
-                        sum.add(outcome);
+                        summary.add(outcome);
                     }
                 });
             }
         });
-        let sum = sum.into_inner().unwrap_or_else(PoisonError::into_inner);
-        Self { took: start.elapsed(), ..sum }
+        let summary = summary.into_inner().unwrap_or_else(PoisonError::into_inner);
+        Self { took: start.elapsed(), ..summary }
     }
 
     fn add(&mut self, outcome: Outcome) {
-        for wrong in &outcome.wrong {
-            eprintln!("seed {}: {wrong}", outcome.seed);
+        for violation in &outcome.violations {
+            eprintln!("seed {}: {violation}", outcome.seed);
         }
         self.seeds += 1;
         self.hash = self.hash.wrapping_add(outcome.hash);
         self.time += outcome.time;
-        self.held = self.held.max(outcome.held);
+        self.peak_memory = self.peak_memory.max(outcome.peak_memory);
         for (name, count) in outcome.counts.named() {
             *self.counts.entry(name).or_default() += count;
         }
         for (name, count) in outcome.counts.marks() {
             *self.marks.entry(name).or_default() += u64::from(count > 0);
         }
-        if !outcome.wrong.is_empty() {
-            self.wrong.push(outcome);
+        if !outcome.violations.is_empty() {
+            self.failed.push(outcome);
         }
     }
 
@@ -96,9 +96,9 @@ impl Sum {
     }
 }
 
-impl fmt::Display for Sum {
+impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for outcome in &self.wrong {
+        for outcome in &self.failed {
             writeln!(f, "{outcome}")?;
         }
         let (hours, took) = (self.time.as_secs_f64() / 3600.0, self.took.as_secs_f64());
@@ -108,8 +108,8 @@ impl fmt::Display for Sum {
             "{} seeds, {} went wrong; {hours:.3} virtual hours in {took:.1} s, {speed:.0} times \
              real time; {} MiB at most in one; traces {:016x}",
             self.seeds,
-            self.wrong.len(),
-            self.held >> 20,
+            self.failed.len(),
+            self.peak_memory >> 20,
             self.hash
         )?;
         let (time, took) = self.of_three;
@@ -128,11 +128,15 @@ impl fmt::Display for Outcome {
         for line in &self.lines {
             writeln!(f, "{line}")?;
         }
-        for wrong in &self.wrong {
-            writeln!(f, "WRONG: {wrong}")?;
+        for violation in &self.violations {
+            writeln!(f, "WRONG: {violation}")?;
         }
-        let (hash, held) = (self.hash, self.held >> 20);
-        write!(f, "seed {}, {:?}, trace {hash:016x}, {held} MiB at most", self.seed, self.time)
+        let (hash, peak_memory) = (self.hash, self.peak_memory >> 20);
+        write!(
+            f,
+            "seed {}, {:?}, trace {hash:016x}, {peak_memory} MiB at most",
+            self.seed, self.time
+        )
     }
 }
 
@@ -146,11 +150,11 @@ impl Counts {
     /// All counters with their names.
     #[must_use]
     pub const fn named(&self) -> [(&'static str, u64); 65] {
-        let Self { ends, struck, fates, compared, checked, tally, .. } = self;
+        let Self { exits, injected, traffic, compared, checked, tally, .. } = self;
         [
             ("steps", self.steps),
-            ("calls answered", self.answered),
-            ("answers lost", self.lost_answers),
+            ("calls answered", self.completed),
+            ("answers lost", self.lost_responses),
             ("logins", self.logins),
             ("asked for: change of users", self.auth_changes),
             ("operations checked", checked.operations),
@@ -163,48 +167,48 @@ impl Counts {
             ("compaction: rounds won", tally.rounds_won),
             ("compaction: rounds lost", tally.rounds_lost),
             ("calls denied", tally.calls_denied),
-            ("compared: rights with what was done", tally.rights_judged),
-            ("alarm: taken back", tally.alarms_taken_back),
+            ("compared: rights with what was done", tally.permissions_checked),
+            ("alarm: taken back", tally.alarms_disarmed),
             ("alarm: calls under it", tally.calls_under_alarm),
             ("watches: streams refused", tally.streams_refused),
-            ("watches: streams cut", tally.streams_cut),
+            ("watches: streams cut", tally.streams_aborted),
             ("watches: denied", tally.watches_denied),
-            ("crashes: killed", ends.kills),
-            ("crashes: power cut", ends.power_cuts),
-            ("crashes: in start-up", ends.in_start),
-            ("crashes: disk failed", ends.failures),
-            ("stops", ends.stops),
-            ("faults: all lose power", struck.power_all),
-            ("faults: pause", struck.stalls),
-            ("faults: cut", struck.cuts),
-            ("faults: bad network", struck.weathers),
-            ("faults: slow disk", struck.slow_disks),
-            ("faults: disk error", struck.disk_errors),
-            ("faults: full disk", struck.full_disks),
-            ("faults: half of a write", struck.half_writes),
-            ("faults: unreadable disk", struck.read_errors),
-            ("faults: jump of a wall clock", struck.jumps),
-            ("faults: clock of another speed", struck.drifts),
-            ("faults: loss of all data", struck.wipes),
-            ("faults: damaged file", struck.injuries),
-            ("asked for: defragmentation", struck.defragmentations),
-            ("asked for: move of leadership", struck.moves),
-            ("faults: fall of a leader", struck.falls),
-            ("faults: leader whom nobody hears", struck.unheard),
-            ("asked for: change of members", struck.changes),
-            ("asked for: downgrade", struck.downgrades),
-            ("restarts at another version", struck.levels),
-            ("majorities healed alone", struck.majorities),
-            ("messages sent", fates.sent),
-            ("messages dropped", fates.dropped),
-            ("messages over a cut", fates.cut),
-            ("messages duplicated", fates.duplicated),
-            ("messages reordered", fates.reordered),
-            ("messages delayed", fates.delayed),
-            ("snapshots sent", fates.snapshots),
-            ("snapshots interrupted", fates.interrupted),
-            ("copies asked for", fates.copies),
-            ("entries asked for", fates.entries),
+            ("crashes: killed", exits.kills),
+            ("crashes: power cut", exits.power_cuts),
+            ("crashes: in start-up", exits.in_start),
+            ("crashes: disk failed", exits.failures),
+            ("stops", exits.stops),
+            ("faults: all lose power", injected.power_all),
+            ("faults: pause", injected.stalls),
+            ("faults: cut", injected.cuts),
+            ("faults: bad network", injected.bad_networks),
+            ("faults: slow disk", injected.slow_disks),
+            ("faults: disk error", injected.disk_errors),
+            ("faults: full disk", injected.full_disks),
+            ("faults: half of a write", injected.half_writes),
+            ("faults: unreadable disk", injected.read_errors),
+            ("faults: jump of a wall clock", injected.jumps),
+            ("faults: clock of another speed", injected.drifts),
+            ("faults: loss of all data", injected.wipes),
+            ("faults: damaged file", injected.corruptions),
+            ("asked for: defragmentation", injected.defragmentations),
+            ("asked for: move of leadership", injected.moves),
+            ("faults: fall of a leader", injected.leader_kills),
+            ("faults: leader whom nobody hears", injected.muted_leaders),
+            ("asked for: change of members", injected.changes),
+            ("asked for: downgrade", injected.downgrades),
+            ("restarts at another version", injected.version_changes),
+            ("majorities healed alone", injected.majority_recoveries),
+            ("messages sent", traffic.sent),
+            ("messages dropped", traffic.dropped),
+            ("messages over a cut", traffic.cut),
+            ("messages duplicated", traffic.duplicated),
+            ("messages reordered", traffic.reordered),
+            ("messages delayed", traffic.delayed),
+            ("snapshots sent", traffic.snapshots),
+            ("snapshots interrupted", traffic.interrupted),
+            ("copies asked for", traffic.copies),
+            ("entries asked for", traffic.entries),
             ("compared: states at an index", compared.states),
             ("compared: changes at a revision", compared.revisions),
             ("compared: whole stores", compared.hashes),
@@ -212,7 +216,7 @@ impl Counts {
             ("terms with a leader", compared.terms),
             ("outcomes unknown", checked.unknown),
             ("outcomes unknown, found applied", checked.unknown_applied),
-            ("compared: rights to leases with what was done", tally.leases_judged),
+            ("compared: rights to leases with what was done", tally.lease_permissions_checked),
         ]
     }
 }

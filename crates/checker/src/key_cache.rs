@@ -25,14 +25,14 @@ const RESULTS: [CompareResult; 4] =
 
 /// The newest version of each key that one client has seen.
 #[derive(Debug, Default)]
-pub struct Known {
+pub struct KeyCache {
     pairs: BTreeMap<Bytes, KeyValue>,
     /// The most recently seen key, which is the least likely to be stale.
     last: Bytes,
     newest: i64,
 }
 
-impl Known {
+impl KeyCache {
     /// Creates an empty cache.
     pub const fn new() -> Self {
         Self { pairs: BTreeMap::new(), last: Bytes::new(), newest: 0 }
@@ -58,28 +58,28 @@ impl Known {
         let Outcome::Done { header, reply, .. } = outcome else { return };
         self.newest = self.newest.max(header.revision);
         match reply {
-            Reply::Range(reply) => self.see(reply),
-            Reply::Txn(reply) => self.see_all(reply),
+            Reply::Range(reply) => self.observe_range(reply),
+            Reply::Txn(reply) => self.observe_txn(reply),
             _ => {}
         }
     }
 
-    fn see_all(&mut self, reply: &TxnResponse) {
+    fn observe_txn(&mut self, reply: &TxnResponse) {
         for operation in &reply.responses {
             match &operation.response {
-                Some(Response::ResponseRange(range)) => self.see(range),
-                Some(Response::ResponseTxn(inner)) => self.see_all(inner),
+                Some(Response::ResponseRange(range)) => self.observe_range(range),
+                Some(Response::ResponseTxn(inner)) => self.observe_txn(inner),
                 _ => {}
             }
         }
     }
 
-    fn see(&mut self, reply: &RangeResponse) {
+    fn observe_range(&mut self, reply: &RangeResponse) {
         // Keys-only responses carry no value or lease.
         for kv in reply.kvs.iter().filter(|kv| !kv.value.is_empty()) {
-            let known = self.pairs.entry(kv.key.clone()).or_default();
-            if kv.mod_revision >= known.mod_revision {
-                known.clone_from(kv);
+            let cached = self.pairs.entry(kv.key.clone()).or_default();
+            if kv.mod_revision >= cached.mod_revision {
+                cached.clone_from(kv);
                 self.last = kv.key.clone();
             }
         }

@@ -5,8 +5,8 @@
 /// # Panics
 /// If the value is not a number, so that a typo cannot turn a long run into a short one.
 #[must_use]
-pub fn number(variable: &str, without: u64) -> u64 {
-    let Some(text) = std::env::var_os(variable) else { return without };
+pub fn number(variable: &str, default: u64) -> u64 {
+    let Some(text) = std::env::var_os(variable) else { return default };
     let number = text.to_str().and_then(|text| text.parse().ok());
     number.unwrap_or_else(|| panic!("{variable}={text:?} is not a number"))
 }
@@ -16,8 +16,8 @@ pub fn number(variable: &str, without: u64) -> u64 {
 /// # Panics
 /// If the value is not a number, or is 0: an empty run would pass without testing anything.
 #[must_use]
-pub fn count(variable: &str, without: u64) -> u64 {
-    let count = number(variable, without);
+pub fn count(variable: &str, default: u64) -> u64 {
+    let count = number(variable, default);
     assert!(count > 0, "{variable}=0 would be a run of nothing");
     count
 }

@@ -14,84 +14,86 @@ use proto::authpb::permission::Type;
 use types::{KeyRange, LeaseId};
 
 use crate::clients::login::ROOT;
-use crate::clients::needs::Needs;
+use crate::clients::requirements::Requirements;
 
 /// The model's decision for one call, from a member's state at one point in time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Rights {
+pub(super) struct Access {
     /// The auth revision.
     revision: u64,
     /// Whether authentication was enabled.
-    is_asked: bool,
+    is_auth_enabled: bool,
     /// Whether the user was permitted to make the call.
-    may: bool,
+    is_allowed: bool,
     /// Whether the decision depends on leases.
     names_lease: bool,
     /// Whether all of those leases had keys.
     knows_leases: bool,
 }
 
-impl Rights {
+impl Access {
     /// Decides whether a user may make a call. `None` for a call that involves no keys.
     pub(super) fn of_call(view: &View, user: &str, call: &Call) -> Option<Self> {
-        Needs::of(call).map(|needs| Self::of(view, user, &needs))
+        Requirements::of(call).map(|requirements| Self::of(view, user, &requirements))
     }
 
     /// Decides whether a user may read these keys.
-    pub(super) fn of_shown(view: &View, user: &str, keys: &[Bytes]) -> Self {
+    pub(super) fn of_keys(view: &View, user: &str, keys: &[Bytes]) -> Self {
         let read = keys.iter().cloned().map(KeyRange::Key).collect();
-        Self::of(view, user, &Needs { read, ..Needs::default() })
+        Self::of(view, user, &Requirements { read, ..Requirements::default() })
     }
 
-    fn of(view: &View, user: &str, needs: &Needs) -> Self {
+    fn of(view: &View, user: &str, requirements: &Requirements) -> Self {
         let auth = &view.auth;
         let roles = auth.user_get(user).unwrap_or_default();
         let is_root = roles.iter().any(|role| role == ROOT);
         let granted = roles.iter().flat_map(|role| auth.role_get(role).unwrap_or_default());
         let granted: Vec<Permission> = granted.collect();
-        let is_asked = auth.is_enabled();
-        let mut reads = needs.read.iter().cloned().chain(keys(view, &needs.shown));
-        let mut writes = needs.written.iter().cloned().chain(keys(view, &needs.used));
-        let may = !is_asked
+        let is_auth_enabled = auth.is_enabled();
+        let mut reads =
+            requirements.read.iter().cloned().chain(keys(view, &requirements.readable_leases));
+        let mut writes =
+            requirements.written.iter().cloned().chain(keys(view, &requirements.writable_leases));
+        let is_allowed = !is_auth_enabled
             || is_root
             || reads.all(|range| covers(&granted, Type::Read, &range))
                 && writes.all(|range| covers(&granted, Type::Write, &range));
-        let mut leases = needs.shown.iter().chain(&needs.used);
+        let mut leases = requirements.readable_leases.iter().chain(&requirements.writable_leases);
         Self {
             revision: auth.revision(),
-            is_asked,
-            may,
-            names_lease: needs.names_lease(),
+            is_auth_enabled,
+            is_allowed,
+            names_lease: requirements.names_lease(),
             knows_leases: leases.all(|lease| view.leases.keys(*lease).next().is_some()),
         }
     }
 
     /// Whether the member was right to deny or execute a call between the two decisions. `None` if
     /// that is undecidable.
-    pub(super) fn judge(
+    pub(super) fn check_access(
         before: Option<Self>,
         after: Option<Self>,
         is_denied: bool,
     ) -> Option<bool> {
         let (before, after) = (before?, after?);
         let decisive = if is_denied { after } else { before };
-        let can_be_told = before.is_of_same_users(after) && decisive.knows_leases;
-        can_be_told.then_some(decisive.may != is_denied)
+        let is_decidable = before.has_same_auth_state(after) && decisive.knows_leases;
+        is_decidable.then_some(decisive.is_allowed != is_denied)
     }
 
     /// Whether both decisions were made with the same users, roles and auth setting.
-    pub(super) fn is_of_same_users(self, other: Self) -> bool {
-        (self.revision, self.is_asked) == (other.revision, other.is_asked)
+    pub(super) fn has_same_auth_state(self, other: Self) -> bool {
+        (self.revision, self.is_auth_enabled) == (other.revision, other.is_auth_enabled)
     }
 
     /// Whether the user was permitted to make the call.
-    pub(super) const fn may(self) -> bool {
-        self.may
+    pub(super) const fn is_allowed(self) -> bool {
+        self.is_allowed
     }
 
     /// Whether authentication was enabled.
-    pub(super) const fn is_asked(self) -> bool {
-        self.is_asked
+    pub(super) const fn is_auth_enabled(self) -> bool {
+        self.is_auth_enabled
     }
 
     /// Whether the decision depended on a lease's keys.

@@ -38,19 +38,19 @@ struct Lease {
 }
 
 pub(super) async fn run(mut session: Session) {
-    let mut lent = 0;
+    let mut leases_requested = 0;
     loop {
-        lent += 1;
-        if lease(&mut session, lent).await.is_none() {
+        leases_requested += 1;
+        if lease(&mut session, leases_requested).await.is_none() {
             return;
         }
     }
 }
 
 /// Runs one lease from grant to expiry or revocation. `None` once clients must stop.
-async fn lease(session: &mut Session, lent: i64) -> Option<()> {
+async fn lease(session: &mut Session, leases_requested: i64) -> Option<()> {
     // The client number and the counter make the id unique.
-    let id = (i64::from(session.client) + 1) << 32 | lent;
+    let id = (i64::from(session.client) + 1) << 32 | leases_requested;
     let ttl = TTL_MIN + session.rng.below(TTL_SPREAD) as i64;
     let granted = session.call(Call::Grant(LeaseGrantRequest { ttl, id })).await?;
     if !matches!(granted, Outcome::Done { .. }) {
@@ -89,7 +89,7 @@ async fn keep(session: &mut Session, lease: &mut Lease) -> Option<bool> {
             session.pause(lease.ttl / 2).await;
         }
         // Any member can renew a lease that another one granted.
-        session.wander();
+        session.pick_random_member();
         let renewed = session.call(Call::KeepAlive(id)).await?;
         if let Outcome::Done { reply: Reply::KeepAlive { ttl: ..=0 }, .. } = renewed {
             return Some(false);

@@ -18,29 +18,29 @@ use types::RecordKey;
 
 use crate::images::{plan, put};
 use crate::oracle::Oracles;
-use crate::promises::Promises;
+use crate::persisted::Persisted;
 use crate::record::Record;
-use crate::sim::{End, Sim};
+use crate::sim::{Exit, Sim};
 use crate::tasks::SimTasks;
 use crate::trace::Lines;
-use crate::{Faults, Story};
+use crate::{Faults, Workload};
 
 const SECTOR: u64 = 512;
 /// The time limit for the cluster to recover.
-const PATIENCE: Duration = Duration::from_secs(200);
+const TIMEOUT: Duration = Duration::from_secs(200);
 /// The interval at which exited members are restarted.
-const REST: Duration = Duration::from_millis(500);
+const RESTART_INTERVAL: Duration = Duration::from_millis(500);
 /// The delay of a member that starts after the others.
-const LATE: Duration = Duration::from_secs(6);
+const LATE_START: Duration = Duration::from_secs(6);
 /// The scrub interval, and the time limit for a scrub, which pauses between WAL segments.
 const SCRUB_INTERVAL: Duration = Duration::from_secs(1);
-const SCRUB_MAX: Duration = Duration::from_secs(40);
+const SCRUB_TIMEOUT: Duration = Duration::from_secs(40);
 /// How long a member runs with a corruption that it need not detect.
-const RUNS_ON: Duration = Duration::from_secs(3);
+const UNDETECTED_RUN: Duration = Duration::from_secs(3);
 
 /// The way in which a sector is corrupted.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Wound {
+pub enum Corruption {
     /// One bit is flipped.
     Flip,
     /// The sector reverts to one of its earlier contents.
@@ -52,8 +52,8 @@ pub enum Wound {
 /// The kind of file that is corrupted.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[allow(missing_docs)]
-pub enum Organ {
-    Log,
+pub enum FileKind {
+    Wal,
     Snapshot,
     Database,
     Checksums,
@@ -61,25 +61,25 @@ pub enum Organ {
 
 /// How the cluster handled a corruption.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Course {
+pub enum CorruptionOutcome {
     /// The sector held no live data.
-    Unnoticed,
+    Undetected,
     /// The corruption was detected in a file that is no longer needed: an old snapshot or a
     /// released WAL segment.
     SetAside,
     /// The member fetched individual log entries from a peer.
-    Mended,
+    EntriesFetched,
     /// The member fetched a copy of a peer's database.
-    Healed,
+    DatabaseCopied,
     /// The only member refused to start and reported the location of the corruption.
     Refused,
 }
 
 /// One corrupted sector of a file.
 #[derive(Clone)]
-struct Injury {
-    organ: Organ,
-    wound: Wound,
+struct CorruptSector {
+    file_kind: FileKind,
+    corruption: Corruption,
     file: PathBuf,
     sector: u64,
     bytes: Vec<u8>,
@@ -88,7 +88,7 @@ struct Injury {
 }
 
 /// A cluster's disks and its acknowledged writes.
-pub struct Ward {
+pub struct DiskFixture {
     options: Vec<Options>,
     disks: Vec<SimDisk>,
     /// The member that was killed while catching up. If set, only this member is corrupted.
@@ -97,7 +97,7 @@ pub struct Ward {
     oracles: Oracles,
 }
 
-impl Ward {
+impl DiskFixture {
     /// Runs a cluster of one or three members for a while. Towards the end, one of the three is
     /// partitioned off, so that only the other two have the last writes. In a third of these
     /// clusters it is then killed while catching up from a snapshot.
@@ -107,7 +107,7 @@ impl Ward {
     #[must_use]
     pub fn of(seed: u64) -> Self {
         let (is_alone, catches_up) = (seed % 4 == 3, seed % 4 == 2);
-        let mut plan = plan(if is_alone { Story::Segments } else { Story::Snapshot }, seed);
+        let mut plan = plan(if is_alone { Workload::Segments } else { Workload::Snapshot }, seed);
         plan.faults = Faults::NONE;
         let mut options = plan.options();
         options.iter_mut().for_each(|options| options.scrub_interval = SCRUB_INTERVAL);
@@ -118,7 +118,7 @@ impl Ward {
         }
         let mut sim = Sim::new(seed, options.clone(), Lines::Last(0));
         sim.is_recording = true;
-        let tasks = SimTasks::outside(&sim.kernel);
+        let tasks = SimTasks::external(&sim.kernel);
         let record = Record::new(&sim.kernel, tasks, Arc::clone(&sim.servers));
         (0..options.len()).for_each(|number| sim.start(number, 0, 0));
         let mut rng = SeededRng::new(seed);
@@ -128,8 +128,8 @@ impl Ward {
         if !is_alone {
             let third = rng.below(3) as usize;
             for other in (0..3).filter(|other| *other != third) {
-                sim.wire.cut(other, third);
-                sim.wire.cut(third, other);
+                sim.net.cut(other, third);
+                sim.net.cut(third, other);
             }
             put(&mut sim, &record, 1 + rng.below(20));
             if catches_up {
@@ -138,7 +138,7 @@ impl Ward {
                 laggard = Some(third);
             }
         }
-        assert!(!sim.oracles.has_spoken(), "{:?}", sim.oracles.spoken());
+        assert!(!sim.oracles.has_violations(), "{:?}", sim.oracles.violations());
         Self { options, disks, laggard, end: sim.kernel.now(), oracles: sim.oracles }
     }
 
@@ -146,134 +146,152 @@ impl Ward {
     ///
     /// # Errors
     /// If data is lost or wrong.
-    pub fn treat(&self, seed: u64) -> Result<(Organ, Wound, Course), String> {
+    pub fn corrupt_and_recover(
+        &self,
+        seed: u64,
+    ) -> Result<(FileKind, Corruption, CorruptionOutcome), String> {
         let mut rng = SeededRng::new(seed);
         let rng = &mut SeededRng::new(rng.next_u64());
         let number = self.laggard.unwrap_or(rng.below(self.disks.len() as u64) as usize);
         let (disk, paths) = (&self.disks[number], &self.options[number].paths);
-        let injury = Injury::of((&disk.killed_at(self.end), disk), paths, rng);
-        let injury = injury.ok_or("there is nothing to injure")?;
+        let fault = CorruptSector::of((&disk.killed_at(self.end), disk), paths, rng);
+        let fault = fault.ok_or("there is nothing to injure")?;
         let mut sim = Sim::new(seed, self.options.clone(), Lines::Last(60));
         sim.oracles = self.oracles.as_of(self.oracles.ledger.newest());
-        sim.oracles.injured = Some(number);
+        sim.oracles.corrupted = Some(number);
         for (number, disk) in self.disks.iter().enumerate() {
             sim.machines[number].set_disk(disk.killed_at(self.end), Monotonic(0));
         }
-        let course = self.follow(&mut sim, number, &injury, rng);
-        let Injury { organ, wound, file, sector, .. } = &injury;
-        let course = course.map_err(|wrong| {
+        let outcome = self.run_recovery(&mut sim, number, &fault, rng);
+        let CorruptSector { file_kind, corruption, file, sector, .. } = &fault;
+        let outcome = outcome.map_err(|violation| {
             let lines = sim.kernel.last_lines().join("\n");
-            format!("{lines}\n{wound:?} of sector {sector} of {}: {wrong}", file.display())
+            format!("{lines}\n{corruption:?} of sector {sector} of {}: {violation}", file.display())
         })?;
-        Ok((*organ, *wound, course))
+        Ok((*file_kind, *corruption, outcome))
     }
 
-    fn follow(
+    fn run_recovery(
         &self,
         sim: &mut Sim,
         number: usize,
-        injury: &Injury,
+        fault: &CorruptSector,
         rng: &mut SeededRng,
-    ) -> Result<Course, String> {
-        let hurt = |sim: &Sim| injury.inflict(&sim.machines[number].disk);
+    ) -> Result<CorruptionOutcome, String> {
+        let corrupt_disk = |sim: &Sim| fault.apply(&sim.machines[number].disk);
         if self.disks.len() == 1 {
-            hurt(sim);
-            return self.alone(sim, injury);
+            corrupt_disk(sim);
+            return self.check_single_member(sim, fault);
         }
         match rng.below(3) {
             0 => {
-                begin(sim, None);
-                self.agree(sim)?;
-                return self.running(sim, number, injury);
+                start_all(sim, None);
+                self.wait_for_convergence(sim)?;
+                return self.corrupt_running(sim, number, fault);
             }
             // One peer starts late, so its data is unavailable for a while.
             1 => {
-                hurt(sim);
-                begin(sim, Some((number + 1 + rng.below(2) as usize) % 3));
+                corrupt_disk(sim);
+                start_all(sim, Some((number + 1 + rng.below(2) as usize) % 3));
             }
             _ => {
-                hurt(sim);
-                begin(sim, None);
+                corrupt_disk(sim);
+                start_all(sim, None);
             }
         }
-        self.agree(sim)?;
-        match course(sim) {
-            Some(course) => Ok(course),
-            None => self.unnoticed(&sim.machines[number].disk, number, injury),
+        self.wait_for_convergence(sim)?;
+        match repair_outcome(sim) {
+            Some(outcome) => Ok(outcome),
+            None => self.check_undetected(&sim.machines[number].disk, number, fault),
         }
     }
 
     /// Corrupts a running member, which must detect the corruption without a restart.
-    fn running(&self, sim: &mut Sim, number: usize, injury: &Injury) -> Result<Course, String> {
-        let (now, failures) = (sim.kernel.now(), sim.ends.failures);
+    fn corrupt_running(
+        &self,
+        sim: &mut Sim,
+        number: usize,
+        fault: &CorruptSector,
+    ) -> Result<CorruptionOutcome, String> {
+        let (now, failures) = (sim.kernel.now(), sim.exits.failures);
         let (disk, paths) = (&sim.machines[number].disk, &self.options[number].paths);
-        let injury = &injury.of_now(disk);
-        let is_in_use = injury.is_in_use(&disk.crash_at(now), paths);
-        injury.inflict(disk);
-        let end = now + if is_in_use { SCRUB_MAX } else { RUNS_ON };
-        let is_noticed = sim.run_until(end, |sim| sim.ends.failures > failures);
+        let fault = &fault.rebased(disk);
+        let is_in_use = fault.is_in_use(&disk.crash_at(now), paths);
+        fault.apply(disk);
+        let end = now + if is_in_use { SCRUB_TIMEOUT } else { UNDETECTED_RUN };
+        let is_detected = sim.run_until(end, |sim| sim.exits.failures > failures);
         // A sector that was since overwritten or superseded no longer counts as corrupt.
         let disk = &sim.machines[number].disk;
         let is_left =
-            || injury.is_on(disk) && injury.is_in_use(&disk.crash_at(sim.kernel.now()), paths);
-        if is_in_use && !is_noticed && is_left() {
+            || fault.is_on(disk) && fault.is_in_use(&disk.crash_at(sim.kernel.now()), paths);
+        if is_in_use && !is_detected && is_left() {
             return Err("it runs on, and has not noticed".to_owned());
         }
-        sim.end(number, End::Killed);
-        self.agree(sim)?;
-        let is_aside = injury.is_aside(&sim.machines[number].disk);
-        let left = if is_aside { Course::SetAside } else { Course::Unnoticed };
-        Ok(course(sim).unwrap_or(left))
+        sim.terminate(number, Exit::Killed);
+        self.wait_for_convergence(sim)?;
+        let is_set_aside = fault.is_set_aside(&sim.machines[number].disk);
+        let left =
+            if is_set_aside { CorruptionOutcome::SetAside } else { CorruptionOutcome::Undetected };
+        Ok(repair_outcome(sim).unwrap_or(left))
     }
 
     /// Checks that an undetected corruption did not change the files' logical contents.
-    fn unnoticed(&self, now: &SimDisk, number: usize, injury: &Injury) -> Result<Course, String> {
-        if injury.is_aside(now) {
-            return Ok(Course::SetAside);
+    fn check_undetected(
+        &self,
+        now: &SimDisk,
+        number: usize,
+        fault: &CorruptSector,
+    ) -> Result<CorruptionOutcome, String> {
+        if fault.is_set_aside(now) {
+            return Ok(CorruptionOutcome::SetAside);
         }
         let crash = self.disks[number].crash_at(self.end);
-        if injury.is_in_use(&crash, &self.options[number].paths) {
+        if fault.is_in_use(&crash, &self.options[number].paths) {
             return Err("nobody has noticed".to_owned());
         }
-        Ok(Course::Unnoticed)
+        Ok(CorruptionOutcome::Undetected)
     }
 
     /// Checks that a single member either has all data, or reports the corruption and has all data
     /// once the sector is restored.
-    fn alone(&self, sim: &mut Sim, injury: &Injury) -> Result<Course, String> {
+    fn check_single_member(
+        &self,
+        sim: &mut Sim,
+        fault: &CorruptSector,
+    ) -> Result<CorruptionOutcome, String> {
         sim.start(0, 0, 0);
-        let end = sim.kernel.now() + PATIENCE;
-        sim.run_until(end, |sim| sim.ends.failures > 0 || self.holds_all(sim).is_some());
-        if sim.ends.failures == 0 {
-            self.agree(sim)?;
-            return self.unnoticed(&sim.machines[0].disk, 0, injury);
+        let end = sim.kernel.now() + TIMEOUT;
+        sim.run_until(end, |sim| sim.exits.failures > 0 || self.converged_nodes(sim).is_some());
+        if sim.exits.failures == 0 {
+            self.wait_for_convergence(sim)?;
+            return self.check_undetected(&sim.machines[0].disk, 0, fault);
         }
-        let said = sim.kernel.last_lines().join("\n");
-        let directory = injury.file.parent().and_then(|directory| directory.to_str());
-        let is_place = ["offset ", "up to index "].iter().any(|place| said.contains(place));
-        if !is_place || !directory.is_some_and(|directory| said.contains(directory)) {
-            return Err(format!("it does not say where: {said}"));
+        let log = sim.kernel.last_lines().join("\n");
+        let directory = fault.file.parent().and_then(|directory| directory.to_str());
+        let has_location = ["offset ", "up to index "].iter().any(|place| log.contains(place));
+        if !has_location || !directory.is_some_and(|directory| log.contains(directory)) {
+            return Err(format!("it does not say where: {log}"));
         }
-        sim.machines[0].disk.damage(&injury.file, injury.sector * SECTOR, &injury.before);
-        begin(sim, None);
-        self.agree(sim).map(|()| Course::Refused)
+        sim.machines[0].disk.damage(&fault.file, fault.sector * SECTOR, &fault.before);
+        start_all(sim, None);
+        self.wait_for_convergence(sim).map(|()| CorruptionOutcome::Refused)
     }
 
     /// Waits until all members run and have the same state, with every acknowledged write.
-    fn agree(&self, sim: &mut Sim) -> Result<(), String> {
-        let end = sim.kernel.now() + PATIENCE;
-        let met = sim.run_until(end, |sim| self.holds_all(sim).is_some());
-        if let Some(nodes) = self.holds_all(sim).filter(|_| met) {
-            sim.oracles.at_rest(&nodes);
+    fn wait_for_convergence(&self, sim: &mut Sim) -> Result<(), String> {
+        let end = sim.kernel.now() + TIMEOUT;
+        let met = sim.run_until(end, |sim| self.converged_nodes(sim).is_some());
+        if let Some(nodes) = self.converged_nodes(sim).filter(|_| met) {
+            sim.oracles.check_quiescent(&nodes);
         }
-        match sim.oracles.spoken().first() {
-            Some(wrong) => Err(wrong.clone()),
+        match sim.oracles.violations().first() {
+            Some(violation) => Err(violation.clone()),
             None if met => Ok(()),
             None => Err("not all members come back to what they held".to_owned()),
         }
     }
 
-    fn holds_all(&self, sim: &Sim) -> Option<Vec<(usize, Node)>> {
+    fn converged_nodes(&self, sim: &Sim) -> Option<Vec<(usize, Node)>> {
         let nodes =
             sim.machines.iter().map(|machine| Some((machine.number, machine.running()?.node())));
         let nodes: Vec<(usize, Node)> = nodes.collect::<Option<_>>()?;
@@ -290,8 +308,8 @@ impl Ward {
 fn catching_up(sim: &mut Sim, number: usize, rng: &mut SeededRng) -> SimDisk {
     let disk = sim.machines[number].disk.clone();
     let (first, newest) = (disk.operations(), sim.oracles.ledger.newest());
-    sim.wire.mend();
-    let has_all = sim.run_until(sim.kernel.now() + PATIENCE, |sim| {
+    sim.net.restore_links();
+    let has_all = sim.run_until(sim.kernel.now() + TIMEOUT, |sim| {
         let running = sim.machines[number].running();
         running.is_some_and(|running| running.node().view().read.revision() >= newest)
     });
@@ -302,7 +320,7 @@ fn catching_up(sim: &mut Sim, number: usize, rng: &mut SeededRng) -> SimDisk {
 /// The number of attempts to find a sector to corrupt.
 const ATTEMPTS: u64 = 50;
 
-impl Injury {
+impl CorruptSector {
     /// Chooses one of a member's files and a written sector in it. `history` supplies the sector's
     /// earlier contents.
     fn of(
@@ -310,81 +328,83 @@ impl Injury {
         paths: &Paths,
         rng: &mut SeededRng,
     ) -> Option<Self> {
-        let mut files: BTreeMap<Organ, Vec<PathBuf>> = BTreeMap::new();
+        let mut files: BTreeMap<FileKind, Vec<PathBuf>> = BTreeMap::new();
         for file in now.files() {
-            let organ = match file.extension().and_then(|extension| extension.to_str()) {
-                Some("wal") if file.parent() == Some(&paths.wal) => Organ::Log,
-                Some("snap" | "db") => Organ::Snapshot,
-                _ if file == paths.database() => Organ::Database,
-                _ if file == paths.checksums() => Organ::Checksums,
+            let file_kind = match file.extension().and_then(|extension| extension.to_str()) {
+                Some("wal") if file.parent() == Some(&paths.wal) => FileKind::Wal,
+                Some("snap" | "db") => FileKind::Snapshot,
+                _ if file == paths.database() => FileKind::Database,
+                _ if file == paths.checksums() => FileKind::Checksums,
                 _ => continue,
             };
-            files.entry(organ).or_default().push(file);
+            files.entry(file_kind).or_default().push(file);
         }
         (0..ATTEMPTS).find_map(|_| {
-            let organ = match rng.below(8) {
-                0..3 => Organ::Log,
-                3..6 => Organ::Database,
-                6 => Organ::Snapshot,
-                _ => Organ::Checksums,
+            let file_kind = match rng.below(8) {
+                0..3 => FileKind::Wal,
+                3..6 => FileKind::Database,
+                6 => FileKind::Snapshot,
+                _ => FileKind::Checksums,
             };
-            let files = files.get(&organ)?;
+            let files = files.get(&file_kind)?;
             let file = files[rng.below(files.len() as u64) as usize].clone();
-            let wound = [Wound::Flip, Wound::Stale, Wound::Empty][rng.below(3) as usize];
-            let (sector, before, bytes) = wounded((now, history), &file, wound, rng)?;
-            Some(Self { organ, wound, file, sector, bytes, before })
+            let corruption =
+                [Corruption::Flip, Corruption::Stale, Corruption::Empty][rng.below(3) as usize];
+            let (sector, before, bytes) = corrupt_sector((now, history), &file, corruption, rng)?;
+            Some(Self { file_kind, corruption, file, sector, bytes, before })
         })
     }
 
-    fn inflict(&self, disk: &SimDisk) {
+    fn apply(&self, disk: &SimDisk) {
         disk.damage(&self.file, self.sector * SECTOR, &self.bytes);
     }
 
     /// The same corruption, with `before` reread from a file that has since been written to.
-    fn of_now(&self, disk: &SimDisk) -> Self {
-        let mut before = self.there(disk);
+    fn rebased(&self, disk: &SimDisk) -> Self {
+        let mut before = self.current_bytes(disk);
         before.truncate(self.bytes.len());
         Self { before, ..self.clone() }
     }
 
     /// Whether the corrupt bytes are still on `disk`.
     fn is_on(&self, disk: &SimDisk) -> bool {
-        self.there(disk).starts_with(&self.bytes)
+        self.current_bytes(disk).starts_with(&self.bytes)
     }
 
     /// The file's contents from the corrupted sector onwards.
-    fn there(&self, disk: &SimDisk) -> Vec<u8> {
+    fn current_bytes(&self, disk: &SimDisk) -> Vec<u8> {
         let mut content = disk.content(&self.file).unwrap_or_default();
         content.split_off(content.len().min((self.sector * SECTOR) as usize))
     }
 
     /// Whether the file was renamed to `.broken` and so is no longer read.
-    fn is_aside(&self, disk: &SimDisk) -> bool {
+    fn is_set_aside(&self, disk: &SimDisk) -> bool {
         let name = format!("{}.broken", self.file.display());
         disk.exists(Path::new(&name)).unwrap_or(false)
     }
 
     /// Whether the corruption changes the files' logical contents.
     fn is_in_use(&self, crash: &Crash, paths: &Paths) -> bool {
-        let [whole, injured] = [(); 2].map(|()| crash.everything());
+        let [whole, corrupted] = [(); 2].map(|()| crash.everything());
         whole.damage(&self.file, self.sector * SECTOR, &self.before);
-        self.inflict(&injured);
-        match self.organ {
+        self.apply(&corrupted);
+        match self.file_kind {
             // A meta page. The WAL also has everything in the newest transaction.
-            Organ::Database if self.sector < META_SECTORS => false,
+            FileKind::Database if self.sector < META_SECTORS => false,
             // A database that a received snapshot replaces at start-up need not be readable.
-            Organ::Database => {
-                rows(&whole, paths) != rows(&injured, paths)
-                    && !Promises::of(&whole, paths).is_some_and(|promises| promises.is_installing)
+            FileKind::Database => {
+                rows(&whole, paths) != rows(&corrupted, paths)
+                    && !Persisted::of(&whole, paths)
+                        .is_some_and(|persisted| persisted.is_installing)
             }
             // Unsynced data may be treated as a torn write.
-            Organ::Log => {
-                let promises = Promises::of(&crash.nothing(), paths);
-                promises.is_none_or(|promises| !promises.are_kept_by(&injured, paths))
+            FileKind::Wal => {
+                let persisted = Persisted::of(&crash.nothing(), paths);
+                persisted.is_none_or(|persisted| !persisted.is_kept_by(&corrupted, paths))
             }
             // Snapshots are needed only at start-up, and peers have them. Checksums are in memory
             // while a member runs, and their file has a copy of its essential part.
-            Organ::Snapshot | Organ::Checksums => false,
+            FileKind::Snapshot | FileKind::Checksums => false,
         }
     }
 }
@@ -394,32 +414,32 @@ impl Injury {
 /// Of the database and its checksum file, only the one that was hit first is ever corrupted,
 /// because corrupt checksums cannot protect the database. One copy of the checksum file's header is
 /// exempt from this rule.
-pub(crate) fn injure(
+pub(crate) fn corrupt(
     disk: &SimDisk,
     paths: &Paths,
-    first: &mut Option<Organ>,
+    first: &mut Option<FileKind>,
     rng: &mut SeededRng,
 ) -> Option<String> {
-    let injury = Injury::of((disk, disk), paths, rng)?;
-    let Injury { organ, wound, file, sector, .. } = &injury;
-    let is_one_of_two = match organ {
-        Organ::Database => true,
-        Organ::Checksums => *sector > 0,
-        Organ::Log | Organ::Snapshot => false,
+    let fault = CorruptSector::of((disk, disk), paths, rng)?;
+    let CorruptSector { file_kind, corruption, file, sector, .. } = &fault;
+    let is_one_of_two = match file_kind {
+        FileKind::Database => true,
+        FileKind::Checksums => *sector > 0,
+        FileKind::Wal | FileKind::Snapshot => false,
     };
-    if is_one_of_two && first.get_or_insert(*organ) != organ {
+    if is_one_of_two && first.get_or_insert(*file_kind) != file_kind {
         return None;
     }
-    injury.inflict(disk);
-    Some(format!("{wound:?} of sector {sector} of {}", file.display()))
+    fault.apply(disk);
+    Some(format!("{corruption:?} of sector {sector} of {}", file.display()))
 }
 
 /// Chooses a written sector. Returns its number and its contents before and after the corruption,
 /// or `None` if they would be equal.
-fn wounded(
+fn corrupt_sector(
     (now, history): (&SimDisk, &SimDisk),
     file: &Path,
-    wound: Wound,
+    corruption: Corruption,
     rng: &mut SeededRng,
 ) -> Option<(u64, Vec<u8>, Vec<u8>)> {
     let content = now.written(file)?;
@@ -428,14 +448,14 @@ fn wounded(
     let start = (sector * SECTOR) as usize;
     let before = content.get(start..content.len().min(start + SECTOR as usize))?.to_vec();
     let mut after = before.clone();
-    match wound {
-        Wound::Flip => {
+    match corruption {
+        Corruption::Flip => {
             let at = rng.below(before.len() as u64) as usize;
             *after.get_mut(at)? ^= 1 << rng.below(8);
         }
-        Wound::Empty => after.fill(0),
-        Wound::Stale => {
-            let earlier = history.earlier(file, sector);
+        Corruption::Empty => after.fill(0),
+        Corruption::Stale => {
+            let earlier = history.sector_history(file, sector);
             let stale = earlier.get(rng.below(earlier.len().max(1) as u64) as usize)?;
             after.copy_from_slice(&stale[..before.len()]);
         }
@@ -444,12 +464,12 @@ fn wounded(
 }
 
 /// How peers repaired the member, if they did.
-fn course(sim: &Sim) -> Option<Course> {
-    let fates = sim.wire.fates();
-    match (fates.copies, fates.entries) {
+fn repair_outcome(sim: &Sim) -> Option<CorruptionOutcome> {
+    let traffic = sim.net.traffic();
+    match (traffic.copies, traffic.entries) {
         (0, 0) => None,
-        (0, _) => Some(Course::Mended),
-        _ => Some(Course::Healed),
+        (0, _) => Some(CorruptionOutcome::EntriesFetched),
+        _ => Some(CorruptionOutcome::DatabaseCopied),
     }
 }
 
@@ -473,14 +493,14 @@ fn rows(disk: &SimDisk, paths: &Paths) -> Option<Vec<(Vec<u8>, Vec<u8>)>> {
 }
 
 /// Starts all members, `late` after a delay, and keeps restarting those that exit.
-fn begin(sim: &mut Sim, late: Option<usize>) {
-    let Some(late) = late else { return tend(sim) };
+fn start_all(sim: &mut Sim, late: Option<usize>) {
+    let Some(late) = late else { return keep_restarting(sim) };
     let others = (0..sim.machines.len()).filter(|number| *number != late);
     others.for_each(|number| sim.start(number, 0, 0));
-    sim.kernel.after(LATE, tend);
+    sim.kernel.after(LATE_START, keep_restarting);
 }
 
-fn tend(sim: &mut Sim) {
+fn keep_restarting(sim: &mut Sim) {
     (0..sim.machines.len()).for_each(|number| sim.start(number, 0, 0));
-    sim.kernel.after(REST, tend);
+    sim.kernel.after(RESTART_INTERVAL, keep_restarting);
 }

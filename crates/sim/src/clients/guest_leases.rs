@@ -17,7 +17,7 @@ use types::LeaseId;
 use crate::clients::session::Session;
 
 /// The number of key prefixes. Permissions differ by prefix.
-const PLACES: u64 = 20;
+const PREFIXES: u64 = 20;
 /// The ids of these leases are above this value.
 const IDS: i64 = 1 << 60;
 /// Guests choose among this many of the newest leases.
@@ -32,11 +32,11 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// The leases offered to guests so far. Each has had a key.
 #[derive(Clone, Default)]
-pub(super) struct Offers(Arc<Mutex<Vec<LeaseId>>>);
+pub(super) struct GuestLeases(Arc<Mutex<Vec<LeaseId>>>);
 
-impl Offers {
+impl GuestLeases {
     /// Keeps granting leases and offering them to guests.
-    pub(super) async fn make(self, mut session: Session) {
+    pub(super) async fn run_granter(self, mut session: Session) {
         for number in 1.. {
             if self.offer(&mut session, number).await.is_none() {
                 return;
@@ -52,7 +52,7 @@ impl Offers {
         session.call(Call::Grant(LeaseGrantRequest { ttl, id: id.get() })).await?;
         let mut has_key = false;
         for _ in 0..=session.rng.below(3) {
-            let put = attached(session, id);
+            let put = attach_put(session, id);
             has_key |= matches!(session.call(Call::Put(put)).await?, Outcome::Done { .. });
         }
         if has_key {
@@ -62,20 +62,20 @@ impl Offers {
     }
 
     /// Runs a guest that uses the offered leases.
-    pub(super) async fn take(self, mut session: Session) {
+    pub(super) async fn run_guest(self, mut session: Session) {
         loop {
             session.pause(PAUSE).await;
-            if session.record.has_ended() {
+            if session.record.is_stopped() {
                 return;
             }
-            if let Some(lease) = self.one_of_the_newest(&mut session) {
-                let call = use_of(&mut session, lease);
+            if let Some(lease) = self.random_recent(&mut session) {
+                let call = random_call(&mut session, lease);
                 session.call(call).await;
             }
         }
     }
 
-    fn one_of_the_newest(&self, session: &mut Session) -> Option<LeaseId> {
+    fn random_recent(&self, session: &mut Session) -> Option<LeaseId> {
         let offered = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let newest = &offered[offered.len().saturating_sub(NEWEST)..];
         let one = session.rng.below(newest.len().max(1) as u64);
@@ -84,10 +84,10 @@ impl Offers {
 }
 
 /// A random call that needs permission for all keys of the lease.
-fn use_of(session: &mut Session, lease: LeaseId) -> Call {
+fn random_call(session: &mut Session, lease: LeaseId) -> Call {
     match session.rng.below(10) {
-        0..3 => Call::Put(attached(session, lease)),
-        3..5 => Call::Txn(attached_inside(session, lease)),
+        0..3 => Call::Put(attach_put(session, lease)),
+        3..5 => Call::Txn(attach_txn(session, lease)),
         5 => Call::Revoke(lease),
         6 | 7 => Call::KeepAlive(lease),
         _ => Call::TimeToLive(lease),
@@ -95,10 +95,10 @@ fn use_of(session: &mut Session, lease: LeaseId) -> Call {
 }
 
 /// A put that attaches a unique key to the lease.
-fn attached(session: &mut Session, lease: LeaseId) -> PutRequest {
-    let (place, unique) = (session.rng.below(PLACES), session.rng.next_u64());
+fn attach_put(session: &mut Session, lease: LeaseId) -> PutRequest {
+    let (prefix, unique) = (session.rng.below(PREFIXES), session.rng.next_u64());
     PutRequest {
-        key: Bytes::from(format!("g/{place:03}/{unique:x}")),
+        key: Bytes::from(format!("g/{prefix:03}/{unique:x}")),
         value: format!("{}:{unique:x}", session.client).into(),
         lease: lease.get(),
         ..PutRequest::default()
@@ -106,8 +106,8 @@ fn attached(session: &mut Session, lease: LeaseId) -> PutRequest {
 }
 
 /// The same put inside a transaction, or inside a nested one.
-fn attached_inside(session: &mut Session, lease: LeaseId) -> TxnRequest {
-    let put = Request::RequestPut(attached(session, lease));
+fn attach_txn(session: &mut Session, lease: LeaseId) -> TxnRequest {
+    let put = Request::RequestPut(attach_put(session, lease));
     let txn = |request| TxnRequest {
         success: vec![RequestOp { request: Some(request) }],
         ..TxnRequest::default()

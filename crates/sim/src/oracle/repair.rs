@@ -8,10 +8,10 @@ use env::Monotonic;
 use crate::sim::Sim;
 
 /// Called when a member requests log entries or a database copy from a peer.
-pub(crate) fn asks_for_data(sim: &mut Sim, number: usize) {
+pub(crate) fn check_data_request(sim: &mut Sim, number: usize) {
     let machine = &sim.machines[number];
-    let was_unreadable = machine.unread_until != Monotonic(0);
-    if sim.oracles.injured != Some(number) && !was_unreadable {
-        sim.oracles.speak(format!("{} asks for data, and its files are sound", machine.name()));
+    let was_unreadable = machine.unreadable_until != Monotonic(0);
+    if sim.oracles.corrupted != Some(number) && !was_unreadable {
+        sim.oracles.report(format!("{} asks for data, and its files are sound", machine.name()));
     }
 }

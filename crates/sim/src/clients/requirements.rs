@@ -11,36 +11,38 @@ use types::{KeyRange, LeaseId};
 
 /// The permissions that a call requires.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Needs {
+pub(super) struct Requirements {
     /// Keys that must be readable.
     pub(super) read: Vec<KeyRange>,
     /// Keys that must be writable.
     pub(super) written: Vec<KeyRange>,
     /// Leases whose keys must all be readable.
-    pub(super) shown: Vec<LeaseId>,
+    pub(super) readable_leases: Vec<LeaseId>,
     /// Leases whose keys must all be writable.
-    pub(super) used: Vec<LeaseId>,
+    pub(super) writable_leases: Vec<LeaseId>,
 }
 
-impl Needs {
+impl Requirements {
     /// The requirements of a call. `None` if it involves neither keys nor a lease's keys.
     pub(super) fn of(call: &Call) -> Option<Self> {
-        let mut needs = Self::default();
+        let mut requirements = Self::default();
         match call {
-            Call::Range(range) => needs.read(&range.key, &range.range_end),
-            Call::Put(put) => needs.put(put),
-            Call::Delete(delete) => needs.delete(delete),
-            Call::Txn(txn) => needs.txn(txn),
-            Call::Revoke(lease) | Call::KeepAlive(lease) => needs.used.push(*lease),
-            Call::TimeToLive(lease) => needs.shown.push(*lease),
+            Call::Range(range) => requirements.read(&range.key, &range.range_end),
+            Call::Put(put) => requirements.put(put),
+            Call::Delete(delete) => requirements.delete(delete),
+            Call::Txn(txn) => requirements.txn(txn),
+            Call::Revoke(lease) | Call::KeepAlive(lease) => {
+                requirements.writable_leases.push(*lease)
+            }
+            Call::TimeToLive(lease) => requirements.readable_leases.push(*lease),
             Call::Grant(_) | Call::Compact(_) => return None,
         }
-        Some(needs)
+        Some(requirements)
     }
 
     /// Whether the requirements depend on the keys attached to a lease.
     pub(super) const fn names_lease(&self) -> bool {
-        !self.shown.is_empty() || !self.used.is_empty()
+        !self.readable_leases.is_empty() || !self.writable_leases.is_empty()
     }
 
     fn read(&mut self, key: &Bytes, range_end: &Bytes) {
@@ -54,7 +56,7 @@ impl Needs {
             self.read.push(KeyRange::Key(put.key.clone()));
         }
         if put.lease != 0 {
-            self.used.push(LeaseId(put.lease));
+            self.writable_leases.push(LeaseId(put.lease));
         }
     }
 
@@ -97,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_transaction_compares_shows_and_writes_counts_at_any_depth() {
+    fn nested_transactions_contribute_their_requirements() {
         let put = PutRequest { key: "b".into(), prev_kv: true, lease: 7, ..Default::default() };
         let delete = DeleteRangeRequest { key: "c".into(), prev_kv: true, ..Default::default() };
         let inner = TxnRequest {
@@ -110,9 +112,12 @@ mod tests {
             failure: vec![operation(Request::RequestTxn(inner))],
             ..TxnRequest::default()
         };
-        let needs = Needs::of(&Call::Txn(txn)).expect("it is about keys");
-        assert_eq!(needs.read, ["a", "d", "b", "c"].map(key));
-        assert_eq!(needs.written, ["b", "c"].map(key));
-        assert_eq!((needs.used, needs.shown), (vec![LeaseId(7)], vec![]));
+        let requirements = Requirements::of(&Call::Txn(txn)).expect("it is about keys");
+        assert_eq!(requirements.read, ["a", "d", "b", "c"].map(key));
+        assert_eq!(requirements.written, ["b", "c"].map(key));
+        assert_eq!(
+            (requirements.writable_leases, requirements.readable_leases),
+            (vec![LeaseId(7)], vec![])
+        );
     }
 }

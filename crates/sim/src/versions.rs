@@ -12,7 +12,7 @@ use proto::version::{self, Version};
 
 use crate::clients::login::{ROOT, log_in};
 use crate::machine::Machine;
-use crate::sim::{End, Sim};
+use crate::sim::{Exit, Sim};
 
 /// Takes an operator's next step in downgrading or upgrading the cluster.
 pub(crate) fn change(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
@@ -20,13 +20,14 @@ pub(crate) fn change(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     let Some(version) = cluster.version().filter(|version| *version > version::MIN_CLUSTER) else {
         return;
     };
-    let are_level = sim.machines.iter().all(|machine| level(machine, version) == version);
+    let are_uniform =
+        sim.machines.iter().all(|machine| advertised_version(machine, version) == version);
     let target = cluster.downgrade().target_version();
     sim.downgrade_known = target.and(sim.downgrade_known.or(sim.newest_index()));
     match target {
-        Some(target) => step_down(sim, number, target),
-        None if are_level && version > version::V3_5 && rng.below(3) > 0 => {
-            ask(sim, number, Version::new(version.major, version.minor - 1, 0));
+        Some(target) => downgrade_member(sim, number, target),
+        None if are_uniform && version > version::V3_5 && rng.below(3) > 0 => {
+            request_downgrade(sim, number, Version::new(version.major, version.minor - 1, 0));
         }
         None if version < version::V3_7 => {
             restart_at(sim, number, Version::new(version.major, version.minor + 1, 0));
@@ -35,55 +36,58 @@ pub(crate) fn change(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     }
 }
 
-fn level(machine: &Machine, cluster: Version) -> Version {
+fn advertised_version(machine: &Machine, cluster: Version) -> Version {
     machine.options.settings.max_cluster_version.level(Some(cluster))
 }
 
 /// Requests a downgrade.
-fn ask(sim: &mut Sim, number: usize, target: Version) {
-    let Some(served) = sim.servers.get(number) else { return };
-    sim.struck.downgrades += 1;
+fn request_downgrade(sim: &mut Sim, number: usize, target: Version) {
+    let Some(handle) = sim.servers.get(number) else { return };
+    sim.injected.downgrades += 1;
     let (kernel, name) = (sim.kernel.clone(), sim.machines[number].name());
     sim.spawn(Box::pin(async move {
-        let caller = log_in(&served.server, ROOT).await;
+        let caller = log_in(&handle.server, ROOT).await;
         let action = DowngradeAction::Enable.into();
         let request = DowngradeRequest { action, version: target.to_string() };
-        let done = served.server.downgrade(&caller, request).await;
-        let came = if done.is_ok() { "begins" } else { "does not begin" };
-        kernel.note(&name, format_args!("{came} a downgrade to {target}"));
+        let done = handle.server.downgrade(&caller, request).await;
+        let result = if done.is_ok() { "begins" } else { "does not begin" };
+        kernel.trace(&name, format_args!("{result} a downgrade to {target}"));
     }));
 }
 
-fn step_down(sim: &mut Sim, number: usize, target: Version) {
+fn downgrade_member(sim: &mut Sim, number: usize, target: Version) {
     let machine = &sim.machines[number];
     let Some(view) = machine.running().map(|running| running.node().view()) else { return };
     // Before that index, the version may be the one from before an earlier upgrade.
     let knows = Some(view.index) >= sim.downgrade_known;
-    if knows && view.cluster.version() == Some(target) && level(machine, target) != target {
+    if knows
+        && view.cluster.version() == Some(target)
+        && advertised_version(machine, target) != target
+    {
         restart_at(sim, number, target);
     }
 }
 
 fn restart_at(sim: &mut Sim, number: usize, to: Version) {
-    sim.struck.levels += 1;
+    sim.injected.version_changes += 1;
     let machine = &mut sim.machines[number];
     machine.options.settings.max_cluster_version = MaxClusterVersion::At(to);
-    sim.kernel.note(&machine.name(), format_args!("is {to} from its next start on"));
-    sim.end(number, End::Killed);
+    sim.kernel.trace(&machine.name(), format_args!("is {to} from its next start on"));
+    sim.terminate(number, Exit::Killed);
 }
 
 /// Detects a member that was killed before its database recorded the downgrade, and resets it to
 /// start at the previous version. Returns whether that explains the failure.
-pub(crate) fn was_hasty(sim: &mut Sim, number: usize, reason: &str) -> bool {
+pub(crate) fn was_premature(sim: &mut Sim, number: usize, reason: &str) -> bool {
     let machine = &mut sim.machines[number];
     // The entries that make the member exit may be applied in one batch with those of the
     // downgrade.
     let index = machine.running().map(|_| machine.opened_at);
     let comes_later = index.is_some() && index < sim.downgrade_known;
-    let is_it = reason.contains("invalid downgrade")
+    let is_premature = reason.contains("invalid downgrade")
         || comes_later && reason.contains("held at") && reason.contains("--max-cluster-version");
-    if is_it {
+    if is_premature {
         machine.options.settings.max_cluster_version = MaxClusterVersion::Auto;
     }
-    is_it
+    is_premature
 }
