@@ -33,9 +33,9 @@ fn main() -> Result<(), Box<dyn Error>> {
         .build_server(true)
         .build_client(false)
         .codec_path("crate::codec::GuardedCodec");
-    for twin in TWINS {
+    for raw in TWINS {
         builder =
-            builder.extern_path(format!(".etcdserverpb.{twin}"), format!("::proto::twin::{twin}"));
+            builder.extern_path(format!(".etcdserverpb.{raw}"), format!("::proto::twin::{raw}"));
     }
     for package in ["authpb", "etcdserverpb", "mvccpb", "v3electionpb", "v3lockpb"] {
         builder = builder.extern_path(format!(".{package}"), format!("::proto::{package}"));

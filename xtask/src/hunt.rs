@@ -9,10 +9,10 @@
 //! passes without it. Every phase terminates, even if the bug causes an infinite loop.
 
 use crate::outcome::Outcome;
+use crate::process::lines;
 use crate::programs::{self, Program};
-use crate::running::lines;
 use crate::workspace::{self, cargo};
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Result, ensure};
 use env::planted::BUGS;
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
@@ -85,7 +85,7 @@ fn build(packages: &BTreeSet<&String>) -> Result<Vec<Program>> {
     ensure!(cargo(&["build"]).args(SIMULATOR).status()?.success(), "simulator build failed");
     let mut tests = cargo(&["test", "--features=env/planted-bugs"]);
     tests.args(packages.iter().map(|package| format!("--package={package}")));
-    programs::build(tests)?.map_err(|errors| anyhow!(errors))
+    Ok(programs::build(tests)?.programs)
 }
 
 /// Runs the three phases and returns a description of the check that found the bug, if any.

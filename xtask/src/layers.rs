@@ -4,21 +4,25 @@ use crate::workspace::{DependencyKind, Package};
 
 /// The crates, layer by layer. A crate may depend only on lower layers, except that every crate may
 /// use layer 0. A new crate must be added here.
-const LAYERS: [&[&str]; 10] = [
-    &["types", "proto", "env", "telemetry"],
-    &["raft", "wal", "snap", "bolt", "tls"],
-    &["backend"],
-    &["mvcc", "lease", "auth", "membership"],
-    &["apply", "watch", "peer"],
+const LAYERS: [&[&str]; 9] = [
+    &["types", "proto", "go-format", "env", "telemetry"],
+    &["raft", "wal", "snap", "bolt", "tls", "concurrency"],
+    &["backend", "service", "client"],
+    &["mvcc", "lease", "auth", "membership", "rpc", "httpd", "gateway"],
+    &["apply", "watch", "peer", "config"],
     &["node"],
-    &["api", "client", "config"],
-    &["rpc", "httpd", "gateway", "proxy", "discovery", "v2"],
+    &["api"],
     &["server"],
     &["etcd", "etcdctl", "etcdutl", "benchmark"],
 ];
 
+/// Crates that must build without the storage engine, and the engine's lowest crates.
+const WITHOUT_STORAGE: [&str; 6] = ["etcdctl", "client", "service", "rpc", "httpd", "gateway"];
+const STORAGE: [&str; 2] = ["bolt", "wal"];
+
 /// Crates that may depend on any crate and are used only by tests.
-const TEST_CRATES: &[&str] = &["checker", "simenv", "sim", "load", "harness", "fuzz", "xtask"];
+const TEST_CRATES: &[&str] =
+    &["checker", "simenv", "sim", "workload", "harness", "e2e", "fuzz", "xtask"];
 
 /// Third-party crates that would bring I/O, async or transports where they do not belong: the
 /// workspace crates, the reason, and the banned dependencies.
@@ -40,7 +44,11 @@ const BANNED_EXTERNAL: [(&[&str], &str, &[&str]); 2] = [
         "must not use async or its own randomness",
         &["tokio", "tonic", "hyper", "axum", "rand"],
     ),
-    (&["api"], "must not depend on a transport", &["tonic", "hyper", "http", "axum", "h2"]),
+    (
+        &["service", "api"],
+        "must not depend on a transport",
+        &["tonic", "hyper", "http", "axum", "h2"],
+    ),
 ];
 
 /// A crate's position in the layering.
@@ -71,8 +79,21 @@ pub fn check(packages: &[Package]) -> Vec<String> {
         for dependency in &package.dependencies {
             violations.extend(violation(package, own_layer, &dependency.name, dependency.kind));
         }
+        if WITHOUT_STORAGE.contains(&package.name.as_str()) && links_storage(package, packages) {
+            violations.push(format!("{}: must not link the storage engine", package.name));
+        }
     }
     violations
+}
+
+/// Whether `package` depends on the storage engine, directly or not, outside its tests.
+fn links_storage(package: &Package, packages: &[Package]) -> bool {
+    let mut linked = package.dependencies.iter().filter(|it| it.kind == DependencyKind::Normal);
+    linked.any(|dependency| {
+        let found = packages.iter().find(|package| package.name == dependency.name);
+        STORAGE.contains(&dependency.name.as_str())
+            || found.is_some_and(|found| links_storage(found, packages))
+    })
 }
 
 fn violation(
@@ -109,6 +130,15 @@ mod tests {
     fn package(name: &str, dependency: &str, kind: DependencyKind) -> Package {
         let dependencies = vec![Dependency { name: dependency.to_owned(), kind }];
         Package { name: name.to_owned(), folder: std::path::PathBuf::new(), dependencies }
+    }
+
+    #[test]
+    fn etcdctl_must_not_link_storage_indirectly() {
+        let packages =
+            |kind| [package("etcdctl", "backend", kind), package("backend", "bolt", kind)];
+        let violations = check(&packages(DependencyKind::Normal));
+        assert_eq!(violations, ["etcdctl: must not link the storage engine"]);
+        assert!(check(&packages(DependencyKind::Development)).is_empty());
     }
 
     #[test]

@@ -1,27 +1,30 @@
 //! The project's own commands: `cargo xtask <command>`.
 
-mod acceptance;
 mod bench;
 mod hunt;
 mod layers;
 mod outcome;
+mod process;
 mod programs;
-mod running;
+mod schedule;
 mod source;
 mod test_command;
 mod tidy;
+mod tier;
 mod workspace;
 
 use anyhow::{Result, bail};
 use std::process::ExitCode;
+use tier::Tier;
 
 const USAGE: &str = "Usage: cargo xtask <command>
 
-  test       everything that must pass: formatting, clippy, tidy, all tests, acceptance programs
-  bench      costs beside the real etcd 3.5.16, as a table (bench --help)
-  hunt       plants each known bug, or those named, and says how soon the simulator or a test finds it
-  tidy       the layer table, sizes of functions and files, headers, calls that only `env` may make
-  reference  prints the folder of the reference binaries, and installs them where they are missing
+  test         the quick tier: formatting, clippy, tidy and every test that needs no root
+  test --full  adds network namespaces, third-party programs and longer runs; needs root
+  bench        compares costs with Go etcd 3.5.16 (see bench --help)
+  hunt         plants each known bug, or the named ones, and reports how soon it is found
+  tidy         checks layers, module cycles, sizes, headers and calls that are reserved for `env`
+  reference    installs Go etcd 3.5.16 under target/ if it is missing, and prints its directory
 ";
 
 fn main() -> ExitCode {
@@ -37,7 +40,8 @@ fn main() -> ExitCode {
 
 fn command(arguments: &[&str]) -> Result<()> {
     match arguments {
-        ["test"] => test_command::run(),
+        ["test"] => test_command::run(Tier::Quick),
+        ["test", "--full"] => test_command::run(Tier::Full),
         ["bench", arguments @ ..] => bench::run(arguments),
         ["hunt", bugs @ ..] => hunt::run(bugs),
         ["tidy"] => tidy::run(),
@@ -49,6 +53,6 @@ fn command(arguments: &[&str]) -> Result<()> {
             print!("{USAGE}");
             Ok(())
         }
-        _ => bail!("no such command: {}\n{USAGE}", arguments.join(" ")),
+        _ => bail!("unknown command: {}\n{USAGE}", arguments.join(" ")),
     }
 }

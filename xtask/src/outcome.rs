@@ -1,38 +1,39 @@
-//! What a command's tests came to, read from what the test runner prints.
-//!
-//! Knows neither which commands there are nor in which order they run.
+//! The result of a test command, parsed from libtest's output.
 
-use crate::running::lines_within;
+use crate::process::lines_within;
 use anyhow::Result;
 use std::ops::AddAssign;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// How lines begin that a test writes past the test runner, to be seen also when all is well.
-const REMARKS: [&str; 2] = ["ran: ", "not run: "];
+/// The prefix of summary lines that tests write past libtest's capture. They are always printed.
+const REMARK: &str = "ran: ";
 
-/// No program's tests take a third of this. One that hangs is ended, so that its name is seen.
+/// A command that hangs is killed after this time, so that its name is reported.
 const TIME_MAX: Duration = Duration::from_mins(20);
 
-/// Tests counted.
+/// Numbers of tests.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct Counts {
     pub passed: u64,
     pub failed: u64,
+    /// Tests that libtest reports as ignored.
+    pub skipped: u64,
 }
 
 impl AddAssign for Counts {
     fn add_assign(&mut self, other: Self) {
         self.passed += other.passed;
         self.failed += other.failed;
+        self.skipped += other.skipped;
     }
 }
 
-/// What one command did.
+/// The result of one command.
 #[derive(Default, Debug)]
 pub struct Outcome {
     pub counts: Counts,
-    /// The lines of it that are always shown.
+    /// The summary lines that are printed even if the command succeeds.
     pub remarks: Vec<String>,
     /// The output of each test program that failed.
     pub failures: Vec<String>,
@@ -40,11 +41,11 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    /// Runs a command in the workspace's folder, unless it names another, to its end. Where it runs
-    /// no tests, it counts as one itself.
+    /// Runs a command to completion, by default in the workspace's root. A command that reports no
+    /// tests counts as one test.
     ///
     /// # Errors
-    /// If it can't be run.
+    /// If the command cannot be started.
     pub fn of(command: Command) -> Result<Self> {
         Self::within(command, TIME_MAX)
     }
@@ -52,16 +53,16 @@ impl Outcome {
     fn within(command: Command, limit: Duration) -> Result<Self> {
         let start = Instant::now();
         let mut outcome = Self::default();
-        let mut are_tests = false;
-        // The output since the last test program ended well.
+        let mut has_tests = false;
+        // The output since the last test summary.
         let mut pending: Vec<String> = Vec::new();
         let status = lines_within(command, limit, |line| {
-            if REMARKS.iter().any(|remark| line.starts_with(remark)) {
+            if line.starts_with(REMARK) {
                 outcome.remarks.push(line.to_owned());
             }
             pending.push(line.to_owned());
             if let Some(result) = test_result(line) {
-                are_tests = true;
+                has_tests = true;
                 outcome.counts += result;
                 if result.failed > 0 || line.contains("FAILED") {
                     outcome.failures.push(failure(&pending));
@@ -70,12 +71,12 @@ impl Outcome {
             }
         })?;
         let is_success = status.is_some_and(|status| status.success());
-        outcome.counts.passed += u64::from(!are_tests && is_success);
+        outcome.counts.passed += u64::from(!has_tests && is_success);
         if !is_success && (outcome.counts.failed == 0 || status.is_none()) {
-            // One that could not even be built, or that was ended by something else.
+            // The build failed, or the program crashed or was killed.
             outcome.failures.push(failure(&pending));
             outcome.failures.push(match status {
-                Some(status) => format!("ended with {status}"),
+                Some(status) => format!("exited with {status}"),
                 None => format!("killed: not done after {limit:?}"),
             });
             outcome.counts.failed += 1;
@@ -84,13 +85,13 @@ impl Outcome {
         Ok(outcome)
     }
 
-    /// Of something that could not be run at all.
-    pub fn broken(error: &anyhow::Error) -> Self {
-        let counts = Counts { passed: 0, failed: 1 };
+    /// The outcome of a command that could not be started.
+    pub fn not_started(error: &anyhow::Error) -> Self {
+        let counts = Counts { failed: 1, ..Counts::default() };
         Self { counts, failures: vec![format!("{error:#}")], ..Self::default() }
     }
 
-    /// Remarks, and what failed.
+    /// Prints the remarks and the output of failed programs.
     pub fn print(&self) {
         for remark in &self.remarks {
             println!("  {remark}");
@@ -101,7 +102,7 @@ impl Outcome {
     }
 }
 
-/// Of a test program's output: where it ran, and everything but the tests that passed.
+/// A failed program's output, without passed tests and build progress.
 fn failure(output: &[String]) -> String {
     let shown = output.iter().filter(|line| {
         let passed = line.starts_with("test ") && line.ends_with("ok");
@@ -118,7 +119,11 @@ fn test_result(line: &str) -> Option<Counts> {
         let part = counts.split("; ").find_map(|part| part.strip_suffix(word))?;
         part.trim().parse().ok()
     };
-    Some(Counts { passed: number(" passed")?, failed: number(" failed")? })
+    Some(Counts {
+        passed: number(" passed")?,
+        failed: number(" failed")?,
+        skipped: number(" ignored")?,
+    })
 }
 
 #[cfg(test)]
@@ -129,7 +134,7 @@ mod tests {
     fn counts_are_read_from_the_test_runner() {
         let line = "test result: FAILED. 12 passed; 3 failed; 1 ignored; 0 measured; 2 filtered \
                     out; finished in 0.11s";
-        assert_eq!(test_result(line), Some(Counts { passed: 12, failed: 3 }));
+        assert_eq!(test_result(line), Some(Counts { passed: 12, failed: 3, skipped: 1 }));
         assert_eq!(test_result("test a ... ok"), None);
     }
 
@@ -140,33 +145,36 @@ mod tests {
     }
 
     #[test]
-    fn a_program_counts_its_tests_or_itself() {
+    fn command_without_tests_counts_as_one_test() {
         let counts = |script: &str| {
-            let Counts { passed, failed } = shell(script).counts;
+            let Counts { passed, failed, .. } = shell(script).counts;
             (passed, failed)
         };
         assert_eq!(counts("true"), (1, 0));
         assert_eq!(counts("echo broken >&2; exit 3"), (0, 1));
-        assert_eq!(counts("echo 'test result: ok. 4 passed; 0 failed; 0'"), (4, 0));
-        assert_eq!(counts("echo 'test result: ok. 0 passed; 0 failed; 0'"), (0, 0));
-        assert_eq!(counts("echo 'test result: FAILED. 4 passed; 2 failed; 0'; exit 1"), (4, 2));
+        assert_eq!(counts("echo 'test result: ok. 4 passed; 0 failed; 0 ignored'"), (4, 0));
+        assert_eq!(counts("echo 'test result: ok. 0 passed; 0 failed; 0 ignored'"), (0, 0));
+        assert_eq!(
+            counts("echo 'test result: FAILED. 4 passed; 2 failed; 0 ignored'; exit 1"),
+            (4, 2)
+        );
         // Some tests passed, then a program could not be built.
-        assert_eq!(counts("echo 'test result: ok. 4 passed; 0 failed; 0'; exit 1"), (4, 1));
+        assert_eq!(counts("echo 'test result: ok. 4 passed; 0 failed; 0 ignored'; exit 1"), (4, 1));
     }
 
     #[test]
-    fn a_program_that_hangs_fails_with_what_it_has_said() {
+    fn hanging_program_is_killed_and_its_output_reported() {
         let mut command = Command::new("sh");
         command.args(["-c", "echo 'test a has been running'; sleep 600"]);
         let outcome = Outcome::within(command, Duration::from_secs(3)).unwrap();
-        assert_eq!(outcome.counts, Counts { passed: 0, failed: 1 });
+        assert_eq!(outcome.counts, Counts { failed: 1, ..Counts::default() });
         assert_eq!(outcome.failures, ["test a has been running", "killed: not done after 3s"]);
     }
 
     #[test]
-    fn what_failed_is_shown_and_remarks_always() {
+    fn remarks_and_failures_are_kept_but_not_passed_tests() {
         let script = "echo 'ran: 3 seeds'; echo 'test a ... ok'; echo 'a panicked' >&2; \
-                      echo 'test result: FAILED. 1 passed; 1 failed; 0'; exit 1";
+                      echo 'test result: FAILED. 1 passed; 1 failed; 0 ignored'; exit 1";
         let outcome = shell(script);
         assert_eq!(outcome.remarks, ["ran: 3 seeds"]);
         let [failure] = &outcome.failures[..] else { panic!("{outcome:?}") };

@@ -1,152 +1,152 @@
-//! `cargo xtask test`: everything that must pass, in one command.
+//! `cargo xtask test [--full]`: every check that must pass, in one command.
 //!
-//! Prints a line per step, the output of what failed, the slowest test programs, and at the end
-//! `N passed, N failed`.
+//! Prints a line per step, the output of failed tests, the slowest jobs, and finally
+//! `N passed, N failed, N skipped`.
 
 use crate::outcome::{Counts, Outcome};
-use crate::programs::{self, Job, Program};
-use crate::running::lines;
-use crate::{acceptance, tidy, workspace};
-use anyhow::{Result, bail};
+use crate::process::lines;
+use crate::programs::{self, Build};
+use crate::schedule::{self, Job};
+use crate::tier::Tier;
+use crate::{tidy, workspace};
+use anyhow::{Result, bail, ensure};
 use signal_hook::consts::SIGINT;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
-/// So many of the slowest test programs are named, if they take this long.
-const SLOWEST: usize = 20;
-const SLOW: Duration = Duration::from_secs(2);
+/// The number of slowest jobs that the summary names.
+const SLOWEST: usize = 12;
 
-/// All that was done so far.
+/// The features that only tests use. They are inactive until a test arms them, so one build serves
+/// all tests.
+const TEST_FEATURES: &str = "--features=etcd/failpoints,backend/failpoints,sim/planted-bugs";
+
 #[derive(Default)]
 struct Report {
     counts: Counts,
-    /// Of each test program.
+    /// The duration and name of each job.
     times: Vec<(Duration, String)>,
 }
 
-/// Runs every step, also after one that failed.
-pub fn run() -> Result<()> {
-    let interrupted = Arc::new(AtomicBool::new(true));
-    // In the background of a script SIGINT is ignored, and would be by all that tests start and end by it.
-    // Who has a handler leaves the usual way to its children.
-    signal_hook::flag::register_conditional_shutdown(SIGINT, 130, interrupted)?;
+/// Runs every step of a tier, also after a step has failed.
+pub fn run(tier: Tier) -> Result<()> {
+    ensure!(
+        tier == Tier::Quick || rustix::process::geteuid().is_root(),
+        "the full tier needs root, for network namespaces and mounts"
+    );
+    // A shell ignores SIGINT in background jobs, and children inherit that, but tests stop servers
+    // with it. Children of a process that has a handler get the default action.
+    signal_hook::flag::register_conditional_shutdown(SIGINT, 130, Arc::new(AtomicBool::new(true)))?;
+    let start = Instant::now();
     let mut report = Report::default();
-    // Fetched while the compiler works: tests that need it would wait for each other to do it.
+    // Downloads during the build.
     let reference = std::thread::spawn(harness::reference);
-    report.gate("format", || cargo(&["fmt", "--all", "--check"]));
-    report.gate("clippy", || {
-        cargo(&["clippy", "--quiet", "--workspace", "--all-targets", "--", "-D", "warnings"])
+    report.step("format", || succeed(workspace::cargo(&["fmt", "--all", "--check"])));
+    report.step("tidy", || {
+        let violations = tidy::check()?;
+        ensure!(violations.is_empty(), "{}", violations.join("\n"));
+        Ok(())
     });
-    report.gate("tidy", tidy_faults);
-    report.gate("reference", || match reference.join() {
-        Ok(found) => found.map(|_| None),
-        Err(panic) => std::panic::resume_unwind(panic),
+    let build = report.step("clippy and build", || programs::build(cargo_test(&[])));
+    report.step("reference", || {
+        reference.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     });
-    let mut programs = Vec::new();
-    report.gate("build", || {
-        let mut tests = workspace::cargo(&["test"]);
-        tests.args(programs::TESTED);
-        Ok(match programs::build(tests)? {
-            Ok(built) => {
-                programs = built;
-                None
-            }
-            Err(fault) => Some(fault),
-        })
-    });
-    if let Err(error) = report.tests(programs) {
-        report.gate("tests", || Err(error));
+    if let Some(build) = build {
+        report.workspace_tests(&build, tier);
     }
-    for program in acceptance::PROGRAMS {
-        report.gate(&format!("build of {}", program.name), || output(program.build()));
-        programs::run_alone(vec![program.job()], |name, outcome| {
-            outcome.print();
-            report.total(&name, &outcome);
+    if tier == Tier::Full {
+        report.step("clippy without test features", || {
+            let arguments = ["clippy", "--quiet", "--workspace", "--", "-D", "warnings"];
+            succeed(workspace::cargo(&arguments))
         });
+        report.optimized_simulator();
     }
     report.print_slowest();
-    println!("{} passed, {} failed", report.counts.passed, report.counts.failed);
-    if report.counts.failed > 0 {
+    let Counts { passed, failed, skipped } = report.counts;
+    println!("{passed} passed, {failed} failed, {skipped} skipped ({:.0?})", start.elapsed());
+    if failed > 0 {
         bail!("not everything passed");
     }
     Ok(())
 }
 
+/// `cargo test` for the workspace, with clippy as the compiler of its crates: one pass both lints
+/// and builds them.
+fn cargo_test(arguments: &[&str]) -> Command {
+    let mut command = workspace::cargo(&["test", "--workspace", TEST_FEATURES]);
+    command.args(arguments).env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver");
+    // Incremental state makes a cold build slower, and takes about 10 GB.
+    command.env("CARGO_INCREMENTAL", "0");
+    command
+}
+
 impl Report {
-    /// A step that either is well (`Ok(None)`) or says what is wrong; counted only when it fails.
-    fn gate(&mut self, name: &str, step: impl FnOnce() -> Result<Option<String>>) {
+    /// Runs a step that is not a test. It is counted only if it fails.
+    fn step<T>(&mut self, name: &str, step: impl FnOnce() -> Result<T>) -> Option<T> {
         let start = Instant::now();
-        let fault = step().unwrap_or_else(|error| Some(format!("{error:#}")));
-        let outcome = if fault.is_some() { "FAILED" } else { "ok" };
-        println!("{name}: {outcome} ({:.0?})", start.elapsed());
-        if let Some(fault) = fault {
-            println!("{}", fault.trim_end());
+        let result = step();
+        let verdict = if result.is_ok() { "ok" } else { "FAILED" };
+        println!("{name}: {verdict} ({:.0?})", start.elapsed());
+        if let Err(error) = &result {
+            println!("{error:#}");
             self.counts.failed += 1;
         }
+        result.ok()
     }
 
-    /// All tests of the workspace, if they could be built.
-    fn tests(&mut self, programs: Vec<Program>) -> Result<()> {
-        if programs.is_empty() {
-            return Ok(());
-        }
+    fn workspace_tests(&mut self, build: &Build, tier: Tier) {
+        let Some(mut jobs) = self.step("list tests", || tier.jobs(build)) else { return };
+        jobs.push(Job::new("doc tests", cargo_test(&["--doc", "--no-fail-fast"])));
+        // Tests that `fail_point!` and `planted!` do nothing in a production build.
+        let plain = workspace::cargo(&["test", "--package=env", "--lib"]);
+        jobs.push(Job::new("env without test features", plain));
+        self.run_jobs("tests", jobs);
+    }
+
+    /// Runs the simulator's tests with their full counts, in an optimized build.
+    fn optimized_simulator(&mut self) {
+        let arguments = ["test", "--profile=simulator", "--package=sim", "--features=planted-bugs"];
+        let build = self.step("build simulator", || programs::build(workspace::cargo(&arguments)));
+        let Some(build) = build else { return };
+        self.run_jobs("simulator", Tier::simulator_jobs(&build));
+    }
+
+    fn run_jobs(&mut self, name: &str, jobs: Vec<Job>) {
         let start = Instant::now();
-        let (mut beside, alone) = programs::arranged(programs)?;
-        let mut doc_tests = workspace::cargo(&["test", "--doc", "--no-fail-fast"]);
-        doc_tests.args(programs::TESTED);
-        beside.push(Job { name: "doc tests".to_owned(), command: doc_tests });
-        let mut sum = Outcome::default();
-        let mut each = |name: String, outcome: Outcome| {
+        let mut counts = Counts::default();
+        schedule::run(jobs, |job: String, outcome: Outcome| {
             if outcome.counts.failed > 0 {
-                println!("{name}: FAILED");
+                println!("{job}: FAILED");
             }
             outcome.print();
-            sum.counts += outcome.counts;
-            self.times.push((outcome.took, name));
-        };
-        programs::run_beside(beside, &mut each);
-        programs::run_alone(alone, &mut each);
-        sum.took = start.elapsed();
-        self.total("tests", &sum);
-        Ok(())
-    }
-
-    /// A step whose tests are counted.
-    fn total(&mut self, name: &str, outcome: &Outcome) {
-        let Counts { passed, failed } = outcome.counts;
-        let result = if failed > 0 { "FAILED" } else { "ok" };
-        println!("{name}: {result}, {passed} passed, {failed} failed ({:.0?})", outcome.took);
-        self.counts += outcome.counts;
+            counts += outcome.counts;
+            self.times.push((outcome.took, job));
+        });
+        let Counts { passed, failed, skipped } = counts;
+        let (verdict, took) = (if failed > 0 { "FAILED" } else { "ok" }, start.elapsed());
+        println!(
+            "{name}: {verdict}, {passed} passed, {failed} failed, {skipped} skipped ({took:.0?})"
+        );
+        self.counts += counts;
     }
 
     fn print_slowest(&mut self) {
         self.times.sort_by(|one, other| other.cmp(one));
-        let slow = self.times.iter().filter(|(took, _)| *took >= SLOW).take(SLOWEST);
-        let slow: Vec<String> =
-            slow.map(|(took, name)| format!("{name} {} s", took.as_secs())).collect();
-        if !slow.is_empty() {
-            println!("slowest: {}", slow.join(", "));
+        let slowest = self.times.iter().take(SLOWEST);
+        let slowest: Vec<String> =
+            slowest.map(|(took, name)| format!("{name} {} s", took.as_secs())).collect();
+        if !slowest.is_empty() {
+            println!("slowest: {}", slowest.join(", "));
         }
     }
 }
 
-fn tidy_faults() -> Result<Option<String>> {
-    let faults = tidy::check()?;
-    Ok((!faults.is_empty()).then(|| faults.join("\n")))
-}
-
-fn cargo(arguments: &[&str]) -> Result<Option<String>> {
-    output(workspace::cargo(arguments))
-}
-
-/// What a command printed, if it failed.
-fn output(command: Command) -> Result<Option<String>> {
-    let mut output = String::new();
-    let status = lines(command, |line| {
-        output.push_str(line);
-        output.push('\n');
-    })?;
-    Ok((!status.success()).then_some(output))
+/// Runs a command. If it fails, its output is the error.
+fn succeed(command: Command) -> Result<()> {
+    let mut output = Vec::new();
+    let status = lines(command, |line| output.push(line.to_owned()))?;
+    ensure!(status.success(), "{}", output.join("\n"));
+    Ok(())
 }

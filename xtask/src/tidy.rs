@@ -18,11 +18,11 @@ const BANNED: [(usize, &[&str], &str); 3] = [
         "files, clocks and randomness come through the traits of `env`",
     ),
     (4, &["thread::spawn", "thread::Builder"], "threads belong to `node`"),
-    (8, &["println!", "eprintln!", "print!", "eprint!"], "only the binaries print to the terminal"),
+    (7, &["println!", "eprintln!", "print!", "eprint!"], "only the binaries print to the terminal"),
 ];
 
 /// The packages whose tasks the simulator runs.
-const SIMULATED: [&str; 3] = ["node", "api", "sim"];
+const SIMULATED: [&str; 4] = ["node", "api", "service", "sim"];
 
 /// Checks the workspace and prints the violations.
 pub fn run() -> Result<()> {

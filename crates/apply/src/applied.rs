@@ -10,7 +10,7 @@ use proto::authpb::Permission;
 use proto::error::Error;
 use proto::etcdserverpb as pb;
 use proto::raftpb::{ConfChangeV2, ConfState};
-use proto::twin;
+use proto::raw;
 use proto::version::Version;
 use types::{Index, LeaseId, Term};
 
@@ -40,13 +40,13 @@ pub enum Response {
     /// A response that consists of only a header.
     Empty,
     /// The response to a range.
-    Range(twin::RangeResponse),
+    Range(raw::RangeResponse),
     /// The response to a put.
-    Put(twin::PutResponse),
+    Put(raw::PutResponse),
     /// The response to a delete.
-    DeleteRange(twin::DeleteRangeResponse),
+    DeleteRange(raw::DeleteRangeResponse),
     /// The response to a transaction.
-    Txn(twin::TxnResponse),
+    Txn(raw::TxnResponse),
     /// The granted lease.
     Lease(Lease),
     /// The alarms listed, activated or deactivated.

@@ -1,7 +1,7 @@
 //! The state machine: it owns the replicated state, applies entries, and produces commit jobs and
 //! views.
 
-use backend::{Backend, CommitJob, Done, Position, Ticket, TicketId};
+use backend::{Backend, CommitJob, CommittedSnapshot, Done, Position, SnapshotRequestId};
 use bytes::Bytes;
 use membership::Store as Members;
 use mvcc::{Compaction, Counts, ScheduledCompaction, Slice, Store};
@@ -262,12 +262,12 @@ impl Applier {
     }
 
     /// Requests a committed snapshot that includes everything applied so far.
-    pub fn freeze_now(&mut self) -> TicketId {
-        self.backend.freeze_now()
+    pub fn request_snapshot(&mut self) -> SnapshotRequestId {
+        self.backend.request_snapshot()
     }
 
     /// Takes the result of a commit job. Returns the requested snapshots that it completes.
-    pub fn committed(&mut self, done: Done) -> Vec<Ticket> {
+    pub fn committed(&mut self, done: Done) -> Vec<CommittedSnapshot> {
         self.backend.committed(done)
     }
 

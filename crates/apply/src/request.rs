@@ -37,7 +37,7 @@ impl Applier {
         if outcome.is_ok() && !has_room {
             // The request stays applied, as on every other member. Only the response reports the
             // error.
-            env::mark!("quota: exceeded by what is applied");
+            env::cover!("quota: exceeded by what is applied");
             effects.push(Effect::NoSpace);
             return Ok(Err(EtcdError::NoSpace));
         }
@@ -84,7 +84,7 @@ impl Applier {
         }
         let grows = self.cost(request) > 0;
         if self.alarms.is_active(AlarmType::Nospace) && grows {
-            env::mark!("quota: refused under the alarm");
+            env::cover!("quota: refused under the alarm");
             return Err(EtcdError::NoSpace);
         }
         Ok(())

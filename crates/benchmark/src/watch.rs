@@ -17,7 +17,7 @@ use http::uri::PathAndQuery;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{PutRequest, WatchCreateRequest, WatchRequest};
 use proto::mvccpb::Event;
-use proto::twin::WatchResponse;
+use proto::raw::WatchResponse;
 use tokio::sync::{Notify, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::client::Grpc;

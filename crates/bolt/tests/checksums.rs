@@ -185,7 +185,7 @@ fn lost_writes_are_detected() {
     let (mut detected, mut rng) = (0, SeededRng::new(5));
     let sectors = disk.content(Path::new(PATH)).unwrap().len() as u64 / 512;
     for sector in (0..sectors).step_by(2) {
-        let earlier = disk.earlier(Path::new(PATH), sector);
+        let earlier = disk.sector_history(Path::new(PATH), sector);
         let Some(stale) = earlier.get(rng.below(earlier.len().max(1) as u64) as usize) else {
             continue;
         };
@@ -230,7 +230,7 @@ fn single_bit_flips_in_checksum_sectors_are_corrected() {
 #[test]
 fn torn_checksum_sector_still_protects_its_pages() {
     let (disk, model) = filled(6);
-    let (at, earlier) = (byte_in_use(&disk), disk.earlier(Path::new(SUMS), 2));
+    let (at, earlier) = (byte_in_use(&disk), disk.sector_history(Path::new(SUMS), 2));
     disk.damage(Path::new(SUMS), 1024 + 500, &earlier.last().unwrap()[500..]);
     assert!(is_detected(&disk, at));
     assert_eq!(read_all(open(&disk).unwrap().view()).unwrap(), model);
@@ -322,7 +322,7 @@ fn foreign_file_keeps_its_checksums_if_the_first_commits_are_interrupted() {
 #[test]
 fn stale_and_corrupt_meta_pages_are_not_mistaken_for_foreign_writes() {
     let (disk, _) = filled(8);
-    let stale = disk.earlier(Path::new(PATH), 0);
+    let stale = disk.sector_history(Path::new(PATH), 0);
     disk.damage(Path::new(PATH), 0, &stale[stale.len() - 2]);
     disk.damage(Path::new(PATH), PAGE, &[0xff; 512]);
     assert!(matches!(open(&disk), Err(Error::Corrupted { .. })));

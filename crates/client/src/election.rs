@@ -3,17 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{
-    PutRequest, RangeResponse, ResponseHeader, TxnRequest, WatchCreateRequest,
-};
-use proto::mvccpb::KeyValue;
-use proto::mvccpb::event::EventType;
+use concurrency::{QueueEntry, election};
+use proto::etcdserverpb::{RangeResponse, ResponseHeader};
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::queue::{QueueEntry, created_in, end_of_prefix, enqueue, first, operation, transact};
 use crate::session::Session;
+use crate::store::ClientStore;
 use crate::watch::Watch;
 
 /// Leadership of an election, held by a session.
@@ -30,25 +26,19 @@ impl<'a> Leadership<'a> {
     /// # Errors
     /// [`Error::SessionExpired`] if the session is lost while waiting, or the error of a request.
     pub async fn campaign(session: &'a Session, name: &[u8], value: &[u8]) -> Result<Self, Error> {
-        let leadership = Self { session, entry: enqueue(session, name, value).await? };
-        let existing = leadership.entry.existing.as_ref();
-        let outcome = async {
-            if existing.is_some_and(|kv| kv.value != value) {
-                leadership.proclaim(value).await?;
-            }
-            tokio::select! {
-                waited = leadership.entry.wait(session.client()) => waited,
-                () = session.lost() => Err(Error::SessionExpired),
-            }
+        let store = ClientStore(session.client().clone());
+        let (name, value) = (Bytes::copy_from_slice(name), Bytes::copy_from_slice(value));
+        let enqueued = election::enqueue(&store, name, session.lease().0, value).await?;
+        let (entry, _) = enqueued.ok_or(Error::SessionExpired)?;
+        let waited = tokio::select! {
+            waited = entry.wait_for_predecessors(&store) => waited,
+            () = session.lost() => Err(Error::SessionExpired),
         };
-        match outcome.await {
-            Ok(()) => Ok(leadership),
-            Err(error) => {
-                // Return the original error. If resigning fails, the key expires with the lease.
-                let _ = leadership.resign().await;
-                Err(error)
-            }
+        if waited.is_err() {
+            // If this fails too, the key is deleted when its lease expires.
+            let _ = entry.remove(&store).await;
         }
+        waited.map(|()| Self { session, entry })
     }
 
     /// Publishes a new value without a new election.
@@ -57,23 +47,8 @@ impl<'a> Leadership<'a> {
     /// [`Error::SessionExpired`] if the session is no longer the leader, or the error of the
     /// request.
     pub async fn proclaim(&self, value: &[u8]) -> Result<ResponseHeader, Error> {
-        let put = PutRequest {
-            key: self.entry.key.clone(),
-            value: Bytes::copy_from_slice(value),
-            lease: self.session.lease().0,
-            ..PutRequest::default()
-        };
-        let txn = TxnRequest {
-            compare: vec![created_in(&self.entry.key, self.entry.revision)],
-            success: vec![operation(Request::RequestPut(put))],
-            failure: Vec::new(),
-        };
-        let response = transact(self.session.client(), txn).await?;
-        if response.succeeded {
-            Ok(response.header.unwrap_or_default())
-        } else {
-            Err(Error::SessionExpired)
-        }
+        let value = Bytes::copy_from_slice(value);
+        election::proclaim(&self.store(), &self.entry, value).await?.ok_or(Error::SessionExpired)
     }
 
     /// The leader key, `<name>/<lease ID in hexadecimal>`.
@@ -87,98 +62,36 @@ impl<'a> Leadership<'a> {
     /// # Errors
     /// If the request fails.
     pub async fn resign(self) -> Result<ResponseHeader, Error> {
-        self.entry.dequeue(self.session.client()).await
+        self.entry.remove(&self.store()).await
+    }
+
+    fn store(&self) -> ClientStore {
+        ClientStore(self.session.client().clone())
     }
 }
 
 /// Observes the leader of an election and the values that it proclaims.
 #[derive(Debug)]
 pub struct Observer {
-    client: Arc<Client>,
-    prefix: Bytes,
-    state: State,
-}
-
-#[derive(Debug)]
-enum State {
-    /// The current leader must be read from the server.
-    Unknown,
-    /// There was no leader; the first key to be created becomes the leader key.
-    NoLeader(Watch),
-    /// The leader key is watched until it is deleted.
-    Leader(Watch),
+    store: ClientStore,
+    observer: election::Observer<Watch>,
 }
 
 impl Observer {
     /// Creates an observer for the election `name`. Sends nothing until [`next`](Self::next).
     #[must_use]
     pub fn new(client: Arc<Client>, name: &[u8]) -> Self {
-        let prefix = Bytes::from([name, b"/"].concat());
-        Self { client, prefix, state: State::Unknown }
+        let observer = election::Observer::new(Bytes::copy_from_slice(name));
+        Self { store: ClientStore(client), observer }
     }
 
-    /// Returns the next leader value. Intermediate values may be skipped, but never the newest.
+    /// Returns the next leader value, in a response without a count, as clientv3 does.
+    /// Intermediate values may be skipped, but never the newest.
     ///
     /// # Errors
     /// [`Error::WatchLost`] if a watch is canceled, or the error of a request.
     pub async fn next(&mut self) -> Result<RangeResponse, Error> {
-        loop {
-            match &mut self.state {
-                State::Unknown => {
-                    let response = first(&self.client, &self.prefix).await?;
-                    let header = response.header.unwrap_or_default();
-                    if let Some(kv) = response.kvs.into_iter().next() {
-                        return Ok(self.follow(header, kv));
-                    }
-                    let watch = WatchCreateRequest {
-                        key: self.prefix.clone(),
-                        range_end: end_of_prefix(&self.prefix),
-                        start_revision: header.revision,
-                        ..WatchCreateRequest::default()
-                    };
-                    self.state = State::NoLeader(Watch::new(self.client.clone(), watch));
-                }
-                State::NoLeader(watch) => {
-                    let response = watch.next().await?.ok_or(Error::WatchLost)?;
-                    let put = response.events.into_iter().find(|e| e.r#type() == EventType::Put);
-                    if let Some(kv) = put.and_then(|event| event.kv) {
-                        let header = response.header.unwrap_or_default();
-                        let header = ResponseHeader { revision: kv.mod_revision, ..header };
-                        return Ok(self.follow(header, kv));
-                    }
-                }
-                State::Leader(watch) => {
-                    let response = watch.next().await?.ok_or(Error::WatchLost)?;
-                    // If a response holds several values, only the newest is returned.
-                    match response.events.into_iter().next_back() {
-                        Some(event) if event.r#type() == EventType::Delete => {
-                            self.state = State::Unknown;
-                        }
-                        Some(event) => {
-                            return Ok(leader_response(
-                                response.header.unwrap_or_default(),
-                                event.kv,
-                            ));
-                        }
-                        None => {}
-                    }
-                }
-            }
-        }
+        let (header, kv) = self.observer.next(&self.store).await?;
+        Ok(RangeResponse { header: Some(header), kvs: vec![kv], ..RangeResponse::default() })
     }
-
-    fn follow(&mut self, header: ResponseHeader, kv: KeyValue) -> RangeResponse {
-        let watch = WatchCreateRequest {
-            key: kv.key.clone(),
-            start_revision: header.revision + 1,
-            ..WatchCreateRequest::default()
-        };
-        self.state = State::Leader(Watch::new(self.client.clone(), watch));
-        leader_response(header, Some(kv))
-    }
-}
-
-/// Builds the response as clientv3 does: without a count.
-fn leader_response(header: ResponseHeader, kv: Option<KeyValue>) -> RangeResponse {
-    RangeResponse { header: Some(header), kvs: kv.into_iter().collect(), ..Default::default() }
 }

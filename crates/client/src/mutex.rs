@@ -1,19 +1,19 @@
 //! A distributed lock, held by one session at a time.
 
 use bytes::Bytes;
-use proto::etcdserverpb::{DeleteRangeRequest, RangeRequest, ResponseHeader};
+use concurrency::{QueueEntry, lock};
+use proto::etcdserverpb::ResponseHeader;
 
-use crate::client::Safety;
 use crate::error::Error;
-use crate::grpc::etcdserverpb::kv_client::KvClient;
-use crate::queue::{QueueEntry, enqueue, read};
 use crate::session::Session;
+use crate::store::ClientStore;
 
 /// A held lock. It is released by [`unlock`](Self::unlock) or when the session's lease expires.
 #[derive(Debug)]
 pub struct Mutex<'a> {
     session: &'a Session,
     entry: QueueEntry,
+    header: ResponseHeader,
 }
 
 impl<'a> Mutex<'a> {
@@ -22,32 +22,24 @@ impl<'a> Mutex<'a> {
     /// # Errors
     /// [`Error::SessionExpired`] if the session is lost while waiting, or the error of a request.
     pub async fn lock(session: &'a Session, name: &[u8]) -> Result<Self, Error> {
-        let mut mutex = Self { session, entry: enqueue(session, name, b"").await? };
-        match mutex.wait().await {
-            Ok(header) => {
-                mutex.entry.header = header;
-                Ok(mutex)
-            }
+        let store = ClientStore(session.client().clone());
+        let name = Bytes::copy_from_slice(name);
+        let (entry, header) = lock::enqueue(&store, name, session.lease().0).await?;
+        if let Some(header) = header {
+            return Ok(Self { session, entry, header });
+        }
+        let waited = tokio::select! {
+            waited = lock::wait(&store, &entry) => waited,
+            () = session.lost() => Ok(None),
+        };
+        match waited.and_then(|header| header.ok_or(Error::SessionExpired)) {
+            Ok(header) => Ok(Self { session, entry, header }),
             Err(error) => {
-                // Return the original error. If unlocking fails, the key expires with the lease.
-                let _ = mutex.unlock().await;
+                // If this fails too, the key is deleted when its lease expires.
+                let _ = entry.remove(&store).await;
                 Err(error)
             }
         }
-    }
-
-    async fn wait(&self) -> Result<ResponseHeader, Error> {
-        let client = self.session.client();
-        tokio::select! {
-            waited = self.entry.wait(client) => waited?,
-            () = self.session.lost() => return Err(Error::SessionExpired),
-        }
-        let own = RangeRequest { key: self.entry.key.clone(), ..RangeRequest::default() };
-        let response = read(client, own).await?;
-        if response.kvs.is_empty() {
-            return Err(Error::SessionExpired);
-        }
-        Ok(response.header.unwrap_or_default())
     }
 
     /// The lock key, which exists for as long as the lock is held.
@@ -59,7 +51,7 @@ impl<'a> Mutex<'a> {
     /// The header of the response that confirmed ownership of the lock.
     #[must_use]
     pub fn header(&self) -> &ResponseHeader {
-        &self.entry.header
+        &self.header
     }
 
     /// Releases the lock.
@@ -67,12 +59,6 @@ impl<'a> Mutex<'a> {
     /// # Errors
     /// If the request fails.
     pub async fn unlock(self) -> Result<(), Error> {
-        let key = &self.entry.key;
-        let send = |channel| {
-            let request = DeleteRangeRequest { key: key.clone(), ..DeleteRangeRequest::default() };
-            async move { KvClient::new(channel).delete_range(request).await }
-        };
-        self.session.client().call(Safety::Write, send).await?;
-        Ok(())
+        self.entry.remove(&ClientStore(self.session.client().clone())).await.map(drop)
     }
 }

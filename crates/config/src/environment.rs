@@ -3,8 +3,8 @@
 use crate::Error;
 use crate::flag::FlagSet;
 use crate::notice::Notice;
-use crate::quote::quote;
 use crate::refusal::explain;
+use go_format::quote;
 use std::collections::BTreeSet;
 
 const PREFIX: &str = "ETCD_";

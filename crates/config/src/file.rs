@@ -9,10 +9,10 @@ use serde_saphyr::Spanned;
 use crate::Error;
 use crate::flag::{FlagSet, Kind};
 use crate::notice::Notice;
-use crate::quote::quote;
 use crate::refusal::explain;
 use crate::table::{Flag, Status};
 use crate::yaml::{self, Node, Value};
+use go_format::quote;
 
 /// Pairs of key path and flag, for the settings whose key differs from their flag's name.
 #[rustfmt::skip]

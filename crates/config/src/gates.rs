@@ -150,7 +150,7 @@ pub fn parse_pairs(text: &str) -> Result<Vec<(String, bool)>, String> {
         };
         let (name, value) = (name.trim(), value.trim());
         let on = parse_bool(value).ok_or_else(|| {
-            let quoted = crate::quote::quote(value);
+            let quoted = go_format::quote(value);
             let error = format!("strconv.ParseBool: parsing {quoted}: invalid syntax");
             format!("invalid value of {name}={value}, err: {error}")
         })?;

@@ -13,7 +13,6 @@
 //! flag and its variable is an error.
 
 mod config;
-mod duration;
 mod environment;
 mod file;
 mod flag;
@@ -22,7 +21,6 @@ mod help;
 mod logging;
 mod notice;
 mod parse;
-mod quote;
 mod refusal;
 mod security;
 mod settings;
@@ -34,7 +32,6 @@ pub use config::{
     AutoCompaction, ClusterState, Config, DEFAULT_NAME, MaxClusterVersion, Pings,
     QUOTA_DEFAULT_BYTES, Quota,
 };
-pub use duration::parse_duration;
 pub use gates::{FeatureGates, Gate};
 pub use help::{ETCD_VERSION, GO_VERSION, version_text};
 pub use logging::{LogOutput, Logging};

@@ -49,7 +49,7 @@ impl Logging {
             "capnslog" => return refuse("--logger=capnslog is removed in v3.5", "capnslog", "zap"),
             other => {
                 return refuse(
-                    format!("unknown logger option {}", crate::quote::quote(other)),
+                    format!("unknown logger option {}", go_format::quote(other)),
                     other,
                     "zap",
                 );

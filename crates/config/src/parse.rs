@@ -8,11 +8,11 @@ use crate::gates::{FeatureGates, Gate};
 use crate::help::{USAGE, help_text, version_text};
 use crate::logging::Logging;
 use crate::notice::Notice;
-use crate::quote::quote;
 use crate::refusal::refuse;
 use crate::settings::Settings;
 use crate::table::Status;
 use crate::{Error, validate};
+use go_format::quote;
 use membership::Url;
 
 const DEFAULT_INITIAL_CLUSTER: &str = "default=http://localhost:2380";

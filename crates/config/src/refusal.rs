@@ -2,7 +2,7 @@
 //! was expected.
 
 use crate::Error;
-use crate::quote::quote;
+use go_format::quote;
 
 /// Appends `; got "<read>", expected <expected>` to a message.
 pub fn explain(message: impl std::fmt::Display, read: &str, expected: &str) -> String {

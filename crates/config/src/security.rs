@@ -3,9 +3,9 @@
 use tls::{Options, Version};
 
 use crate::Error;
-use crate::quote::quote;
 use crate::refusal::refuse;
 use crate::settings::Settings;
+use go_format::quote;
 
 /// The TLS settings for clients or for peers.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

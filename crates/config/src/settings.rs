@@ -1,10 +1,10 @@
 //! Typed access to the values of flags.
 
 use crate::flag::{FlagSet, Value};
+use go_format::GoDuration;
 use membership::Url;
 use std::path::PathBuf;
 use std::time::Duration;
-use telemetry::GoDuration;
 
 /// Typed access to the values of flags. Requesting a type other than the table's is a bug and
 /// panics.

@@ -3,13 +3,13 @@
 
 use crate::Error;
 use crate::config::{AutoCompaction, bcrypt_cost};
-use crate::duration::parse_duration;
 use crate::gates::{FeatureGates, Gate};
 use crate::logging::Logging;
 use crate::notice::Notice;
-use crate::quote::quote;
 use crate::refusal::refuse;
 use crate::settings::Settings;
+use go_format::parse_duration;
+use go_format::quote;
 use membership::Url;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -85,14 +85,14 @@ fn check_urls(settings: Settings<'_>, notices: &mut Vec<Notice>) -> Result<(), E
     let peers = settings.urls("initial-advertise-peer-urls");
     check_advertised(&peers).map_err(|fault| {
         let form = "must be \"host:port\"";
-        let urls = quote(&join(&peers));
+        let urls = quote(join(&peers));
         Error::Invalid(format!("--initial-advertise-peer-urls {urls} {form} ({fault})"))
     })?;
     let clients = settings.urls("advertise-client-urls");
     check_advertised(&clients).map_err(|fault| {
         let form = "must be in the format \"host:port\", \"unix:/path/to/socket\" or \
                     \"unixs:/path/to/socket\"";
-        let urls = quote(&join(&clients));
+        let urls = quote(join(&clients));
         Error::Invalid(format!("--advertise-client-urls {urls} {form} ({fault})"))
     })?;
     check_split(settings)?;

@@ -13,8 +13,8 @@ use crate::cli::{Arguments, Globals};
 use crate::command::password;
 use crate::failure::{BAD_CONNECTION, BAD_FEATURE, ERROR, Failure};
 use crate::print::{self, Reply};
-use crate::quote::quote;
 use crate::stderr::{self, errln};
+use go_format::quote;
 
 /// The default request size limit, in bytes (the same as clientv3's).
 const REQUEST_BYTES_MAX: usize = 2 << 20;

@@ -8,7 +8,6 @@ mod command;
 mod context;
 mod failure;
 mod print;
-mod quote;
 mod stderr;
 
 use std::process::ExitCode;

@@ -9,13 +9,13 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Poll, ready};
 
-use api::{Caller, Error, Replies, Service};
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt};
 use prost::{Message, Name};
 use prost_reflect::MessageDescriptor;
 use proto::error::Code;
+use service::{Caller, Error, Replies, Service};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 

@@ -3,11 +3,11 @@
 //! A body has the fields of both grpc-gateway v1 (etcd 3.5) and v2 (etcd 3.6 and later), because
 //! clients such as older Patroni versions read only the v1 fields.
 
-use api::Error;
 use bytes::Bytes;
 use http::StatusCode;
 use proto::error::Code;
 use serde_json::json;
+use service::Error;
 
 /// grpc-gateway's mapping from gRPC codes to HTTP statuses.
 pub(crate) fn http_status(code: Code) -> StatusCode {

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use api::Error;
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt};
@@ -10,6 +9,7 @@ use prost::{Message, Name};
 use prost_reflect::MessageDescriptor;
 use proto::error::{Code, Error as EtcdError};
 use proto::etcdserverpb::TxnRequest;
+use service::Error;
 
 use crate::json::{self, Splitter};
 use crate::metrics::CallMetrics;

@@ -5,9 +5,9 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
-use api::{Caller, Error};
 use http::HeaderMap;
 use proto::error::Code;
+use service::{Caller, Error};
 
 /// The headers that may hold the token, by precedence.
 const TOKEN_HEADERS: [&str; 3] =

@@ -2,10 +2,10 @@
 
 use std::sync::LazyLock;
 
-use api::Service;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use prost_reflect::{DescriptorPool, MethodDescriptor};
+use service::Service;
 
 use crate::call::{Call, Output};
 
@@ -63,7 +63,7 @@ macro_rules! routes {
         pub(crate) fn dispatch<'a, S: Service>(
             route: &Route,
             call: &'a mut Call<S>,
-        ) -> BoxFuture<'a, Result<Output, api::Error>> {
+        ) -> BoxFuture<'a, Result<Output, service::Error>> {
             match route.path {
                 $($($($path)|+ => async move { handler!(call, $shape $name) }.boxed(),)*)*
                 path => unreachable!("{path} is not in the route table"),

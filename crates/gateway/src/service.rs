@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use api::{Error, Service};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt};
 use http::{Method, Request, Response};
 use http_body_util::BodyExt;
 use proto::error::Code;
+use service::{Error, Service};
 
 use crate::input::Transport;
 use crate::metadata::Metadata;

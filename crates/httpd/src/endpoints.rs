@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use api::Service;
 use bytes::Bytes;
 use http::Method;
 use http::request::Parts;
+use service::Service;
 use telemetry::{Counter, Gauge, Registry};
 use tokio::sync::Mutex;
 

@@ -1,7 +1,7 @@
 //! `/health`, `/livez` and `/readyz` (etcd `server/etcdserver/api/etcdhttp/health.go`).
 
-use api::{Read, Service};
 use http::StatusCode;
+use service::{Read, Service};
 use telemetry::{Counter, Gauge, Labelled, Registry};
 
 use crate::query::Query;
@@ -55,7 +55,8 @@ pub(crate) async fn health<S: Service>(service: &S, metrics: &Metrics, query: &Q
         }
         Some(reason) => {
             metrics.failures.inc();
-            let body = format!(r#"{{"health":"false","reason":{}}}"#, json_string(&reason));
+            let body =
+                format!(r#"{{"health":"false","reason":{}}}"#, go_format::json::string(&reason));
             tracing::warn!(output = %body, "status-code" = 503, "/health error");
             reply::error(StatusCode::SERVICE_UNAVAILABLE, &body)
         }
@@ -96,7 +97,7 @@ impl Check {
     }
 
     async fn run<S: Service>(self, service: &S) -> Result<(), String> {
-        let read = |result: Result<(), api::Error>| {
+        let read = |result: Result<(), service::Error>| {
             result.map_err(|error| format!("range error: {}", error.message))
         };
         match self {
@@ -183,10 +184,4 @@ pub(crate) async fn checks<S: Service>(
     }
     let details = if query.first("verbose").is_some() { lines } else { String::new() };
     reply::text(format!("{details}ok\n"))
-}
-
-/// A JSON string as Go writes it.
-fn json_string(text: &str) -> String {
-    let list = telemetry::json_strings([text]);
-    list[1..list.len() - 1].to_owned()
 }

@@ -142,7 +142,7 @@ impl Deadlines {
         all.sort_by_key(|(left, lease)| (*left, lease.id));
         let mut delays = Vec::new();
         if all.len() >= self.options.revokes_per_second {
-            env::mark!("lease: ends are spread");
+            env::cover!("lease: ends are spread");
             let remaining: Vec<Duration> = all.iter().map(|(left, _)| *left).collect();
             delays = spread::delays(&remaining, self.options.revokes_per_second);
         }
@@ -217,7 +217,7 @@ impl Deadlines {
         deadline.due = deadline.expiry;
         self.queue.insert((deadline.due, id));
         if deadline.remaining_ttl > 0 {
-            env::mark!("lease: a checkpoint is taken back");
+            env::cover!("lease: a checkpoint is taken back");
             return Ok(Renewal::CheckpointFirst);
         }
         Ok(Renewal::Renewed { ttl: deadline.ttl })
@@ -250,7 +250,7 @@ impl Deadlines {
             let needs_checkpoint = !left.is_zero() && remaining_ttl < deadline.ttl;
             self.schedule_checkpoint(now, id);
             if needs_checkpoint {
-                env::mark!("lease: a checkpoint is proposed");
+                env::cover!("lease: a checkpoint is proposed");
                 checkpoints.push(LeaseCheckpoint { id: id.0, remaining_ttl });
                 // A renewal that arrives before this checkpoint is applied must propose to clear it
                 // afterwards.

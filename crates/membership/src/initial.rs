@@ -10,9 +10,9 @@ use std::str::FromStr;
 
 use types::MemberId;
 
-use crate::quote::{quote, quote_list};
 use crate::url::split_host_port;
 use crate::{Attributes, Member, Url, UrlError, ids};
+use go_format::{quote, quote_list};
 
 /// Resolves the host of a URL to `address:port`, or returns the reason for the failure.
 pub type Resolve<'a> = &'a dyn Fn(&Url) -> Result<String, String>;
@@ -226,7 +226,7 @@ pub fn check_equivalent_urls(
     match different(&one, &other) {
         None => Ok(()),
         Some((one, other)) => {
-            let (one, other) = (quote(&one.to_string()), quote(&other.to_string()));
+            let (one, other) = (quote(one.to_string()), quote(other.to_string()));
             Err(format!("resolved urls: {one} != {other}"))
         }
     }
@@ -273,8 +273,7 @@ fn resolved(url: &Url, resolve: Resolve<'_>) -> Result<Url, String> {
     if matches!(url.scheme(), "unix" | "unixs") || name == Some("localhost") {
         return Ok(url.clone());
     }
-    let fault =
-        |reason: String| format!("failed to resolve {} ({reason})", quote(&url.to_string()));
+    let fault = |reason: String| format!("failed to resolve {} ({reason})", quote(url.to_string()));
     let address = resolve(url).map_err(fault)?;
     url.with_host(&address).map_err(|error| fault(error.to_string()))
 }

@@ -3,6 +3,7 @@
 //! The output is stored and hashed, so it must match Go's byte for byte: the caller determines the
 //! field order, and `&`, `<`, `>` and the Unicode line separators are escaped.
 
+use go_format::json::{Encoder, push_string};
 use serde_json::{Map, Value};
 
 use crate::Malformed;
@@ -31,7 +32,7 @@ impl Object {
 
     pub(crate) fn string(mut self, name: &str, value: &str) -> Self {
         self.name(name);
-        write_string(&mut self.text, value);
+        push_string(&mut self.text, value, Encoder::Standard);
         self
     }
 
@@ -44,7 +45,7 @@ impl Object {
         }
         for (position, value) in values.iter().enumerate() {
             self.text.push(if position == 0 { '[' } else { ',' });
-            write_string(&mut self.text, value);
+            push_string(&mut self.text, value, Encoder::Standard);
         }
         self.text.push(']');
         self
@@ -59,29 +60,9 @@ impl Object {
         if self.text.len() > 1 {
             self.text.push(',');
         }
-        write_string(&mut self.text, name);
+        push_string(&mut self.text, name, Encoder::Standard);
         self.text.push(':');
     }
-}
-
-fn write_string(out: &mut String, value: &str) {
-    out.push('"');
-    for character in value.chars() {
-        match character {
-            '"' => out.push_str("\\\""),
-            '\\' => out.push_str("\\\\"),
-            '\n' => out.push_str("\\n"),
-            '\r' => out.push_str("\\r"),
-            '\t' => out.push_str("\\t"),
-            '\u{8}' => out.push_str("\\b"),
-            '\u{c}' => out.push_str("\\f"),
-            '\0'..='\u{1f}' | '<' | '>' | '&' | '\u{2028}' | '\u{2029}' => {
-                out.push_str(&format!("\\u{:04x}", u32::from(character)));
-            }
-            other => out.push(other),
-        }
-    }
-    out.push('"');
 }
 
 /// The fields of an object, read as Go does: names are case-insensitive, unknown fields are

@@ -29,7 +29,6 @@ mod initial;
 mod json;
 mod legacy;
 mod member;
-mod quote;
 pub mod reconfiguration;
 mod store;
 #[cfg(test)]

@@ -11,7 +11,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
-use crate::quote::quote;
+use go_format::quote;
 
 /// A URL with a scheme that etcd supports: `http`, `https`, `unix` or `unixs`. Ordered by its
 /// printed form.
@@ -397,7 +397,7 @@ fn unescape(text: &str, component: Component) -> Result<String, ParseError> {
         if first != '%' {
             let refused = in_host && first.is_ascii() && component.escapes(first as u8);
             if refused {
-                let shown = quote(&first.to_string());
+                let shown = quote(first.to_string());
                 return Err(format!("invalid character {shown} in host name"));
             }
             let (character, tail) = rest.split_at(first.len_utf8());

@@ -8,7 +8,7 @@
 //! Invariants: records above the compact revision are kept; a record at or below it is kept if and
 //! only if it is its key's newest such record and is not a tombstone below the compact revision.
 
-use backend::{Committer, CompactionStep, Done, Fate};
+use backend::{Committer, CompactionStep, Done, Retention};
 use types::Revision;
 
 use crate::error::corrupted;
@@ -89,7 +89,7 @@ impl Compaction {
     /// `--compaction-sleep-interval` and lets commits run.
     ///
     /// The first step must wait for a committed snapshot that was requested with
-    /// [`backend::Backend::freeze_now`] after
+    /// [`backend::Backend::request_snapshot`] after
     /// [`Store::begin_compaction`](crate::Store::begin_compaction).
     ///
     /// # Errors
@@ -112,7 +112,7 @@ impl Compaction {
                 .ok_or_else(|| corrupted(&state, key, "an encoded KeyValue", value))?;
             let survives = survives(index, *revision, key, &record);
             hasher.write(key, value, || Ok::<_, backend::Error>(survives))?;
-            Ok(if survives { Fate::Keep } else { Fate::Delete })
+            Ok(if survives { Retention::Keep } else { Retention::Delete })
         })?;
         let more = compacted.next.is_some();
         if let Some(next) = compacted.next {

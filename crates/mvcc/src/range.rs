@@ -9,7 +9,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use proto::etcdserverpb::{RangeRequest, ResponseHeader};
-use proto::twin::RangeResponse;
+use proto::raw::RangeResponse;
 use types::{KeyRange, LeaseId, RecordKey};
 
 use crate::index::{Direction, Entry};

@@ -10,7 +10,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 use proto::etcdserverpb::{RangeRequest, ResponseHeader};
-use proto::twin::RangeResponse;
+use proto::raw::RangeResponse;
 use types::KeyRange;
 
 use crate::range::Count;

@@ -5,6 +5,7 @@
 //! are in ascending order and defaults are omitted, since hashes are computed over the bytes.
 
 use bytes::{BufMut, Bytes};
+use proto::varint;
 use types::LeaseId;
 
 const KEY: u64 = 1;
@@ -63,11 +64,11 @@ impl<'a> Record<'a> {
         let mut record = Self::default();
         let mut rest = bytes;
         while !rest.is_empty() {
-            let tag = take_varint(&mut rest)?;
+            let tag = varint::take(&mut rest).ok()?;
             match (tag >> 3, tag & 7) {
                 (0, _) => return None,
                 (field, WIRE_VARINT) => {
-                    let number = take_varint(&mut rest)? as i64;
+                    let number = varint::take(&mut rest).ok()? as i64;
                     match field {
                         CREATE_REVISION => record.create_revision = number,
                         MOD_REVISION => record.mod_revision = number,
@@ -78,7 +79,7 @@ impl<'a> Record<'a> {
                     }
                 }
                 (field, WIRE_BYTES) => {
-                    let len = usize::try_from(take_varint(&mut rest)?).ok()?;
+                    let len = usize::try_from(varint::take(&mut rest).ok()?).ok()?;
                     let content = rest.split_off(..len)?;
                     match field {
                         KEY => record.key = content,
@@ -111,56 +112,25 @@ pub(crate) fn deletion(tombstone: &[u8], mod_revision: i64) -> Bytes {
 
 fn put_number(out: &mut Vec<u8>, field: u64, number: i64) {
     if number != 0 {
-        put_varint(out, field << 3 | WIRE_VARINT);
-        put_varint(out, number as u64);
+        varint::put(out, field << 3 | WIRE_VARINT);
+        varint::put(out, number as u64);
     }
 }
 
 fn put_bytes(out: &mut Vec<u8>, field: u64, bytes: &[u8]) {
     if !bytes.is_empty() {
-        put_varint(out, field << 3 | WIRE_BYTES);
-        put_varint(out, bytes.len() as u64);
+        varint::put(out, field << 3 | WIRE_BYTES);
+        varint::put(out, bytes.len() as u64);
         out.put_slice(bytes);
     }
 }
 
 const fn number_len(number: i64) -> usize {
-    if number == 0 { 0 } else { 1 + varint_len(number as u64) }
+    if number == 0 { 0 } else { 1 + varint::len(number as u64) }
 }
 
 const fn bytes_len(bytes: &[u8]) -> usize {
-    if bytes.is_empty() { 0 } else { 1 + varint_len(bytes.len() as u64) + bytes.len() }
-}
-
-/// How many bytes [`put_varint`] writes.
-pub(crate) const fn varint_len(value: u64) -> usize {
-    (64 - (value | 1).leading_zeros() as usize).div_ceil(7)
-}
-
-/// Appends a varint: groups of 7 bits, lowest first.
-pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
-}
-
-/// Consumes a varint from the front of `rest`. `None` if it is truncated or too large.
-pub(crate) fn take_varint(rest: &mut &[u8]) -> Option<u64> {
-    let mut value = 0;
-    for shift in (0..64).step_by(7) {
-        let byte = *rest.split_off_first()?;
-        let bits = u64::from(byte & 0x7f);
-        if shift == 63 && bits > 1 {
-            return None;
-        }
-        value |= bits << shift;
-        if byte & 0x80 == 0 {
-            return Some(value);
-        }
-    }
-    None
+    if bytes.is_empty() { 0 } else { 1 + varint::len(bytes.len() as u64) + bytes.len() }
 }
 
 #[cfg(test)]

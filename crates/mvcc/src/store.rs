@@ -52,7 +52,7 @@ impl Store {
     /// removed later. The caller compacts the index in slices with
     /// [`compact_index`](Self::compact_index), creates the job with
     /// [`begin_compaction`](Self::begin_compaction), requests a committed snapshot with
-    /// [`Backend::freeze_now`], and once it has that lets the commit thread run the [`Compaction`].
+    /// [`Backend::request_snapshot`], and once it has that lets the commit thread run the [`Compaction`].
     ///
     /// # Errors
     /// [`Error::Compacted`] if `revision` is not above the compact revision,

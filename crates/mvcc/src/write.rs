@@ -6,7 +6,7 @@
 
 use std::ops::ControlFlow;
 
-use backend::{Backend, Mark};
+use backend::{Backend, Savepoint};
 use bytes::Bytes;
 use types::{KeyRange, LeaseId, RecordKey, Revision};
 
@@ -76,7 +76,7 @@ pub(crate) struct Write<'a> {
     store: &'a mut Store,
     backend: &'a mut Backend,
     changes: Vec<Changed>,
-    undo: Option<(Index, Mark)>,
+    undo: Option<(Index, Savepoint)>,
 }
 
 /// Whether a transaction supports rollback.
@@ -90,7 +90,7 @@ pub(crate) enum Undo {
 
 impl<'a> Write<'a> {
     pub(crate) fn begin(store: &'a mut Store, backend: &'a mut Backend, undo: Undo) -> Self {
-        let undo = (undo == Undo::Possible).then(|| (store.index.clone(), backend.mark()));
+        let undo = (undo == Undo::Possible).then(|| (store.index.clone(), backend.savepoint()));
         Self { store, backend, changes: Vec::new(), undo }
     }
 

@@ -10,7 +10,7 @@ use proto::etcdserverpb::compare::TargetUnion;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::*;
 use proto::mvccpb::KeyValue;
-use proto::{access, twin};
+use proto::{access, raw};
 use support::Fixture;
 use support::model::{Model, Refusal, is_lease};
 use types::LeaseId;
@@ -203,7 +203,7 @@ impl Run {
             assert_eq!((&changed.key, changed.lease.get()), (&request.key, now.lease));
         }
         let actual = actual.map(|applied| applied.response).map_err(Refusal::from);
-        let expected = expected.map(|response| twin::PutResponse::from(&response));
+        let expected = expected.map(|response| raw::PutResponse::from(&response));
         assert_eq!(actual, expected, "seed {}: {request:?}", self.seed);
     }
 
@@ -212,7 +212,7 @@ impl Run {
         let ranges = if self.one_in(4) { Ranges::Skip } else { Ranges::Execute };
         let before = self.model.clone();
         let expected = self.model.txn(&request, ranges);
-        let expected = expected.map(|response| twin::TxnResponse::from(&response));
+        let expected = expected.map(|response| raw::TxnResponse::from(&response));
         if access::is_read_only(&request) && ranges == Ranges::Execute {
             let actual = self.fixture.view().txn(&request).map(|applied| applied.response);
             assert_eq!(actual.map_err(Refusal::from), expected, "seed {}", self.seed);
@@ -275,7 +275,7 @@ impl Run {
             };
             kvs.extend(chunk.kvs);
             if let Some(last) = chunk.header {
-                let expected = twin::RangeResponse::from(&expected.unwrap());
+                let expected = raw::RangeResponse::from(&expected.unwrap());
                 assert_eq!(last.revision, header);
                 assert_eq!(
                     (kvs, chunk.more, chunk.count),
@@ -401,7 +401,7 @@ impl Run {
 
 fn compare_range(view: &ReadView, model: &Model, request: &RangeRequest, seed: u64) {
     let actual = view.range(request).map_err(Refusal::from);
-    let expected = model.range(request).map(|response| twin::RangeResponse::from(&response));
+    let expected = model.range(request).map(|response| raw::RangeResponse::from(&response));
     assert_eq!(actual, expected, "seed {seed}: {request:?}");
 }
 

@@ -10,7 +10,7 @@ use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
-use proto::twin::{Response, TxnResponse};
+use proto::raw::{Response, TxnResponse};
 use support::Fixture;
 use types::LeaseId;
 

@@ -13,13 +13,13 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use apply::{Applied, Applier, Effect, Error, View, Waiter};
-use backend::{CommitJob, Done, Ticket, TicketId};
+use backend::{CommitJob, CommittedSnapshot, Done, SnapshotRequestId};
 use env::Clock;
 use membership::Cluster;
-use mvcc::{Compaction, CompactionOrder, KvHash, Slice, Step};
+use mvcc::{Compaction, KvHash, ScheduledCompaction, Slice, Step};
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::raftpb::{Entry, EntryType, Message, Snapshot};
-use proto::shown::Shown;
+use proto::redacted::Redacted;
 use proto::version::Version;
 use types::Index;
 
@@ -96,11 +96,11 @@ pub enum Action<T> {
         hash: Option<KvHash>,
     },
     /// Somebody's wish for a committed state is fulfilled.
-    Ticket(T, Ticket, Cluster),
+    Ticket(T, CommittedSnapshot, Cluster),
     /// A raft snapshot is due, of this state and these members.
-    Snapshot(Ticket, Cluster),
+    Snapshot(CommittedSnapshot, Cluster),
     /// Send this state and these members with this message.
-    SendSnapshot(Box<Message>, Ticket, Cluster),
+    SendSnapshot(Box<Message>, CommittedSnapshot, Cluster),
 }
 
 /// What it cost to apply an entry.
@@ -145,11 +145,11 @@ pub struct Applying<T> {
     /// A database is being installed; how many were before.
     installing: bool,
     installs: Installs,
-    purposes: BTreeMap<TicketId, Purpose<T>>,
+    purposes: BTreeMap<SnapshotRequestId, Purpose<T>>,
     /// The members at the freeze that is being committed.
     frozen_cluster: Option<Cluster>,
     /// Ordered and not begun; the index is being compacted for the first.
-    compactions: VecDeque<CompactionOrder>,
+    compactions: VecDeque<ScheduledCompaction>,
     /// A compaction is under way, from its ticket to its last step.
     compacting: bool,
     snapshot_count: u64,
@@ -177,12 +177,12 @@ impl<T> Applying<T> {
     #[must_use]
     pub fn new(
         applier: Applier,
-        compaction: Option<CompactionOrder>,
+        compaction: Option<ScheduledCompaction>,
         snapshot_count: u64,
         last_snapshot: Index,
     ) -> Self {
         if compaction.is_some() {
-            env::mark!("compaction: found unfinished at a start");
+            env::cover!("compaction: found unfinished at a start");
         }
         let compaction = compaction.filter(|_| !env::planted!("compaction-forgotten"));
         Self {
@@ -336,7 +336,7 @@ impl<T> Applying<T> {
                 let is_full = self.applier.is_full();
                 if !has_change && (is_full || before.since(began) >= ROUND_MAX) {
                     if is_full {
-                        env::mark!("apply: the write buffer is full");
+                        env::cover!("apply: the write buffer is full");
                     }
                     entries.push_front(entry);
                     self.waiting.push_front(Work::Apply { entries, responses });
@@ -360,7 +360,7 @@ impl<T> Applying<T> {
     fn installed(&mut self, loaded: Loaded) {
         let Loaded { applier, compaction } = loaded;
         if self.compacting {
-            env::mark!("snapshot: installed during a compaction");
+            env::cover!("snapshot: installed during a compaction");
         }
         self.applier = applier;
         self.installing = false;
@@ -401,7 +401,7 @@ impl<T> Applying<T> {
     }
 
     fn want(&mut self, purpose: Purpose<T>) {
-        let id = self.applier.freeze_now();
+        let id = self.applier.request_snapshot();
         self.purposes.insert(id, purpose);
     }
 
@@ -412,7 +412,7 @@ impl<T> Applying<T> {
         }
         let Some(order) = self.compactions.front() else { return };
         if self.applier.compact_index(order, self.compacted_leaves) == Slice::More {
-            env::mark!("compaction: the index is done in slices");
+            env::cover!("compaction: the index is done in slices");
             return;
         }
         let compaction = self.applier.begin_compaction(*order);
@@ -545,7 +545,7 @@ fn effects_of<T>(applied: &mut Applied) -> Option<Action<T>> {
 /// The text of an entry's request.
 fn shown(entry: &Entry) -> String {
     proto::decode::<InternalRaftRequest>(entry.data.clone())
-        .map_or_else(|_| String::new(), |request| request.shown())
+        .map_or_else(|_| String::new(), |request| request.redacted())
 }
 
 #[cfg(test)]

@@ -288,7 +288,7 @@ impl Ground<'_> {
     /// would then pass for a later one of its index, and a purge keep a document in the place of one
     /// that a start needs.
     fn discard_snapshots_behind(&self, commit: Index) -> Result<(), Error> {
-        for path in self.snapshots.discard_behind(commit)? {
+        for path in self.snapshots.discard_after(commit)? {
             tracing::info!(path = %path.display(), "removed a snapshot that was never taken up");
         }
         Ok(())
@@ -363,7 +363,7 @@ impl Ground<'_> {
     /// One that entries have overtaken brings no database, and counts only up to `applied`.
     pub(crate) fn base(&self, document_needed: bool, applied: Index) -> Result<Base, Error> {
         if !self.options.unsafe_no_fsync {
-            wal::settle(&*self.world.disk, &self.wal_dir())?;
+            wal::sync_and_evict_tail(&*self.world.disk, &self.wal_dir())?;
         }
         let usable = |(record, standing): (walpb::Snapshot, Standing)| match standing {
             Standing::TakenUp => Some(record),

@@ -8,7 +8,7 @@
 
 use apply::Applier;
 use backend::{CommitJob, Committer, Done, Error, Generation};
-use mvcc::{Compaction, CompactionOrder, Step};
+use mvcc::{Compaction, ScheduledCompaction, Step};
 use proto::raftpb::Snapshot;
 use snap::{Saved, Snapshots};
 use types::Index;
@@ -32,7 +32,7 @@ pub struct Loaded {
     /// The state.
     pub applier: Applier,
     /// A compaction that was found unfinished.
-    pub compaction: Option<CompactionOrder>,
+    pub compaction: Option<ScheduledCompaction>,
 }
 
 /// A step of maintenance: it owns what it needs and works on the committer alone.

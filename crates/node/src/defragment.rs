@@ -57,7 +57,7 @@ impl Node {
             match finished {
                 Ok(()) => return Ok(()),
                 // Records were deleted meanwhile: the copy has what the file has not.
-                Err(BackendError::Stale) => env::mark!("defragmentation: the copy is stale"),
+                Err(BackendError::Stale) => env::cover!("defragmentation: the copy is stale"),
                 Err(error) => return Err(failed(&error)),
             }
         }

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use apply::Effect;
-use backend::{Image, Ticket};
+use backend::{CommittedSnapshot, Image};
 use membership::{Change, Cluster};
 use prost::Message as _;
 use proto::etcdserverpb::alarm_request::AlarmAction;
@@ -46,7 +46,7 @@ fn perform_one(shared: &Arc<Shared>, index: Index, effect: Effect) {
             let now = shared.clock.now();
             shared.deadlines().checkpointed(now, id, remaining_ttl);
         }
-        Effect::Auth(effect) => shared.tokens().follow(&effect),
+        Effect::Auth(effect) => shared.tokens().apply_effect(&effect),
         Effect::LoggedIn(login) => {
             let now = shared.clock.now();
             shared.tokens().assign(now, &login);
@@ -110,7 +110,7 @@ fn members_changed(shared: &Arc<Shared>, change: &Change) {
 pub(crate) fn installed(shared: &Shared, compacted: Option<i64>) {
     let view = shared.view();
     shared.deadlines().demote();
-    shared.tokens().begin(view.auth.is_enabled());
+    shared.tokens().reset(view.auth.is_enabled());
     shared.peers.install(&view.cluster);
     shared.peers.transport().set_level(shared.announced());
     if let Some(revision) = compacted {
@@ -127,7 +127,7 @@ pub(crate) fn installed(shared: &Shared, compacted: Option<i64>) {
 /// log, which others wait for, and then the log notes it.
 pub(crate) fn save_snapshot(
     shared: &Shared,
-    ticket: &Ticket,
+    ticket: &CommittedSnapshot,
     cluster: &Cluster,
     snapshots: &Snapshots,
 ) {
@@ -160,7 +160,7 @@ pub(crate) fn saved_document(
 pub(crate) fn send_snapshot(
     shared: &Shared,
     mut message: Message,
-    ticket: &Ticket,
+    ticket: &CommittedSnapshot,
     cluster: &Cluster,
 ) {
     message.snapshot = Some(Box::new(turns::snapshot_of(ticket, cluster)));

@@ -192,7 +192,7 @@ impl Node {
     /// What to answer when a read of the store failed. A database that cannot be read ends the
     /// member: what it would answer next is not known, and others of its cluster have the data.
     pub(crate) fn read_failed(&self, error: &mvcc::Error) -> Status {
-        if error.answer().is_none() {
+        if error.client_error().is_none() {
             self.fail(format!("read the database: {error}"));
         }
         Status::new(Code::Unknown, error.to_string())

@@ -45,8 +45,9 @@ pub(crate) struct Beginning {
 /// Founds a cluster.
 pub(crate) async fn found(world: &World, flags: &Flags<'_>) -> Result<Beginning, Error> {
     let network = &*world.network;
-    let verify =
-        |resolve: Resolve<'_>| flags.initial.verify_founding(flags.name, flags.advertised, resolve);
+    let verify = |resolve: Resolve<'_>| {
+        flags.initial.verify_bootstrap(flags.name, flags.advertised, resolve)
+    };
     resolving::with_names(world, verify).await?;
     let members = flags.initial.members(flags.token)?;
     let me = local(&members, flags.name)?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use apply::View;
 use auth::Identity;
-use backend::{Sizes, Ticket};
+use backend::{CommittedSnapshot, Sizes};
 use membership::{Change, Cluster, Member};
 use mvcc::KvHash;
 use prost::Message;
@@ -432,12 +432,12 @@ impl Node {
     ///
     /// # Errors
     /// That the member stops.
-    pub async fn ticket(&self) -> Result<Ticket, Status> {
+    pub async fn ticket(&self) -> Result<CommittedSnapshot, Status> {
         Ok(self.ticket_with_members().await?.0)
     }
 
     /// [`ticket`](Self::ticket) with the members as of that state.
-    pub(crate) async fn ticket_with_members(&self) -> Result<(Ticket, Cluster), Status> {
+    pub(crate) async fn ticket_with_members(&self) -> Result<(CommittedSnapshot, Cluster), Status> {
         let (sender, receiver) = oneshot::channel();
         self.0.apply.complete(applying::Event::Ticket(sender));
         receiver.await.map_err(|_| Known::Stopped.into())

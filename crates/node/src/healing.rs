@@ -247,7 +247,7 @@ impl Patient<'_> {
                 ask::entry(&*world.network, url, (cluster, index), self.peer_timeout()).await;
             let Ok(entry) = entry else { return false };
             entries.push(entry);
-            match damaged.mend(&*world.disk, &entries) {
+            match damaged.repair(&*world.disk, &entries) {
                 Ok(false) => index = index.next(),
                 mended => return mended.is_ok(),
             }

@@ -83,7 +83,7 @@ pub(crate) fn replace(
     checksums: &Path,
     index: Index,
 ) -> Result<(), Error> {
-    backend::announce(disk, &snapshots.database(index)?, checksums)?;
+    backend::stage_checksums(disk, &snapshots.database(index)?, checksums)?;
     snapshots.install_database(index)?;
     Ok(())
 }

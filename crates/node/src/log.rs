@@ -197,7 +197,7 @@ impl Log {
                 Task::Purge { applied } => purges.push(applied),
                 Task::Read { low, high, bytes_max } => {
                     self.flush(sync, &mut pending, &mut round)?;
-                    env::mark!("raft: entries are read from the log");
+                    env::cover!("raft: entries are read from the log");
                     round.done.push(Done::Read(low, self.wal.read(low, high, bytes_max)?));
                 }
             }

@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use apply::Response;
+use go_format::GoDuration;
 use prost::Message;
 use proto::etcdserverpb::{
     CompactionRequest, InternalRaftRequest, LeaseCheckpointRequest, LeaseRevokeRequest,
     RequestHeader,
 };
 use proto::membershippb::{Attributes, ClusterMemberAttrSetRequest};
-use telemetry::GoDuration;
 use watch::PROGRESS_SLOTS;
 
 use crate::compactor::Compactor;

@@ -66,7 +66,7 @@ async fn found(from: u64, listed: &str, advertised: &str) -> (Result<(), String>
     };
     let initial: InitialCluster = listed.parse().unwrap();
     let advertised = Url::parse_list(advertised).unwrap();
-    let verify = |resolve: Resolve<'_>| initial.verify_founding("a", &advertised, resolve);
+    let verify = |resolve: Resolve<'_>| initial.verify_bootstrap("a", &advertised, resolve);
     let found = with_names(&world, verify).await.map_err(|error| error.to_string());
     let asked = network.asked.lock().unwrap().iter().filter(|name| *name == "one:1").count();
     (found, asked, clock.now().0 / 1_000_000_000)

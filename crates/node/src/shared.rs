@@ -8,7 +8,7 @@ use std::time::Duration;
 use apply::{Response, View};
 use auth::TokenProvider;
 use auth::jwt::Jwt;
-use backend::{Sizes, Ticket};
+use backend::{CommittedSnapshot, Sizes};
 use env::{Clock, Monotonic, Rng, Tasks};
 use lease::Deadlines;
 use membership::Cluster;
@@ -42,7 +42,7 @@ const REQUESTS_MAX: usize = 64 << 10;
 /// A read that waits for its index.
 pub(crate) type ReadWaiter = oneshot::Sender<Index>;
 /// Somebody who waits for a committed state, and its members.
-pub(crate) type TicketWaiter = oneshot::Sender<(Ticket, Cluster)>;
+pub(crate) type TicketWaiter = oneshot::Sender<(CommittedSnapshot, Cluster)>;
 
 /// The result of an applied request.
 #[derive(Debug)]

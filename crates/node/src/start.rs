@@ -332,7 +332,7 @@ pub(crate) async fn assemble_once(
     let Loaded { applier, compaction } =
         install::load(options, member_id, booted.backend, booted.members, at)?;
     let view = applier.view();
-    tokens.begin(view.auth.is_enabled());
+    tokens.reset(view.auth.is_enabled());
     check_data(world, options, cluster_id, member_id, &view).await?;
     let identity = identity(options, cluster_id, member_id, &view, booted.joined);
     let peers = KnownPeers::new(member_id, network.enter(&identity), &view.cluster);

@@ -13,13 +13,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use apply::Waiter;
-use backend::Ticket;
+use backend::CommittedSnapshot;
 use env::Monotonic;
+use go_format::GoDuration;
 use membership::Cluster;
 use proto::RequestKind;
 use proto::error::Error as Known;
 use proto::raftpb::{Message, Snapshot};
-use telemetry::GoDuration;
 use types::Index;
 
 use crate::applying::{self, Applying, Cost, Origin, Rest};
@@ -500,7 +500,7 @@ fn note_applied(shared: &Shared, applied: &apply::Applied, cost: Cost) {
 }
 
 /// The raft snapshot of a committed state.
-pub(crate) fn snapshot_of(ticket: &Ticket, cluster: &Cluster) -> Snapshot {
+pub(crate) fn snapshot_of(ticket: &CommittedSnapshot, cluster: &Cluster) -> Snapshot {
     let position = ticket.state.position();
     Snapshot {
         data: crate::document::encode(cluster),

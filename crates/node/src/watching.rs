@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use env::Monotonic;
 use mvcc::ReadView;
-use proto::twin::WatchResponse;
+use proto::raw::WatchResponse;
 use tokio::sync::{Semaphore, mpsc};
 use watch::{Action, Create, Event, Hub, Limits, StreamId};
 
@@ -164,7 +164,7 @@ impl WatchTurns {
 
     /// How long there is nothing to do if nothing comes; `None` for as long as nothing comes.
     pub(crate) fn wait(&self, shared: &Shared) -> Option<Duration> {
-        if self.hub.is_behind() { Some(Duration::ZERO) } else { self.counting.wait(shared) }
+        if self.hub.needs_catch_up() { Some(Duration::ZERO) } else { self.counting.wait(shared) }
     }
 
     /// Feeds the hub and delivers what it says, waiting for at most so long for something to come.
@@ -176,7 +176,7 @@ impl WatchTurns {
         shared: &Shared,
         wait: Option<Duration>,
     ) -> Result<(), mvcc::Error> {
-        let was_behind = self.hub.is_behind();
+        let was_behind = self.hub.needs_catch_up();
         shared.watch.drain(&mut self.events, wait);
         keep_needed_views(&mut self.events, &mut self.compacted);
         self.counting.changed(shared, was_behind || !self.events.is_empty());
@@ -187,7 +187,7 @@ impl WatchTurns {
                 give_back(shared, stream, places);
             }
         }
-        if self.hub.is_behind() {
+        if self.hub.needs_catch_up() {
             deliver(shared, self.hub.catch_up()?);
         }
         self.counting.tell_if_due(shared, &self.hub);

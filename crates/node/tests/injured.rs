@@ -331,7 +331,7 @@ async fn damage_that_is_found_while_it_runs_ends_a_member_before_it_answers() {
     let view = cluster.node(injured).view();
     match view.read.range(&request) {
         Ok(found) => assert!(found.kvs[0].windows(MARKED.len()).any(|v| v == MARKED.as_bytes())),
-        Err(error) => assert!(error.answer().is_none(), "{error}"),
+        Err(error) => assert!(error.client_error().is_none(), "{error}"),
     }
     drop(view);
     cluster.stop(injured);

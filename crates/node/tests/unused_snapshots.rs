@@ -106,7 +106,7 @@ async fn a_start_needs_no_database_of_a_snapshot_whose_entries_have_come() {
     cluster.stop(1);
     let options = &cluster.options[0];
     let walpb::Snapshot { index, term, .. } = receive_in_vain(options, voters, 1);
-    snapshots(options).discard_behind(Index(index - 1)).unwrap();
+    snapshots(options).discard_after(Index(index - 1)).unwrap();
     let mut log = open_log(options);
     let state = HardState { commit: index, ..log.hard_state() };
     log.append(Some(state), &[Entry { index, term, ..Entry::default() }]).unwrap();

@@ -12,7 +12,7 @@ use env::RealClock;
 use node::by_hand::{ByHand, Part};
 use node::{Limits, Node, Options, WatchLimits, WatchStream, World};
 use proto::mvccpb::Event;
-use proto::twin::WatchResponse;
+use proto::raw::WatchResponse;
 use simenv::SimDisk;
 use support::wire::Wire;
 use support::{options, put, soon};

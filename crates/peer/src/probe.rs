@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use env::WallTime;
+use go_format::GoDuration;
 use http::{Method, StatusCode};
-use telemetry::GoDuration;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 use tokio::time::MissedTickBehavior;
 
 use crate::http_pool::{CachedConnection, full_body};
@@ -145,43 +147,7 @@ fn time_in(body: &[u8]) -> Option<i128> {
 
 /// Parses an RFC 3339 time into nanoseconds since 1970.
 fn parse_time(text: &str) -> Option<i128> {
-    let number = |range: std::ops::Range<usize>| -> Option<i64> {
-        let digits = text.get(range)?;
-        digits.bytes().all(|byte| byte.is_ascii_digit()).then(|| digits.parse().ok())?
-    };
-    let day = days_since_1970(number(0..4)?, number(5..7)?, number(8..10)?);
-    let seconds = day * 86_400 + number(11..13)? * 3600 + number(14..16)? * 60 + number(17..19)?;
-    let rest = text.get(19..)?;
-    let zone_at = rest.find(['Z', '+', '-'])?;
-    let (fraction, zone) = rest.split_at(zone_at);
-    let nanos = match fraction.strip_prefix('.') {
-        None => 0,
-        Some(digits) if digits.len() <= 9 && digits.bytes().all(|byte| byte.is_ascii_digit()) => {
-            format!("{digits:0<9}").parse::<i64>().ok()?
-        }
-        Some(_) => return None,
-    };
-    let at = text.len() - zone.len();
-    let offset = match zone.chars().next()? {
-        'Z' => 0,
-        sign => {
-            let offset = number(at + 1..at + 3)? * 3600 + number(at + 4..at + 6)? * 60;
-            if sign == '-' { -offset } else { offset }
-        }
-    };
-    Some(i128::from(seconds - offset) * 1_000_000_000 + i128::from(nanos))
-}
-
-/// Days from 1970-01-01 to a date of the Gregorian calendar (H. Hinnant, "chrono-Compatible
-/// Low-Level Date Algorithms", `days_from_civil`).
-const fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
-    let year = if month <= 2 { year - 1 } else { year };
-    let era = year.div_euclid(400);
-    let year_of_era = year - era * 400;
-    let shifted_month = (month + 9) % 12;
-    let day_of_year = (153 * shifted_month + 2) / 5 + day - 1;
-    let day_of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year;
-    era * 146_097 + day_of_era - 719_468
+    OffsetDateTime::parse(text, &Rfc3339).ok().map(OffsetDateTime::unix_timestamp_nanos)
 }
 
 #[cfg(test)]

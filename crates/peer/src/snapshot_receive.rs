@@ -4,12 +4,12 @@
 //! interrupted transfer leaves no file; only a few chunks are in memory at a time.
 
 use bytes::Bytes;
+use go_format::GoDuration;
 use http::{HeaderMap, StatusCode};
 use http_body::Body;
 use http_body_util::BodyExt;
 use proto::raftpb::{Message, MessageType};
 use snap::{Received, Snapshots};
-use telemetry::GoDuration;
 use tokio::sync::mpsc;
 use types::{Index, MemberId};
 

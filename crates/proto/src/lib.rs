@@ -16,6 +16,7 @@ pub mod raftpb;
 pub mod raw;
 pub mod redacted;
 pub mod snappb;
+pub mod varint;
 pub mod version;
 pub mod walpb;
 

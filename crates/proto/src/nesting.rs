@@ -16,6 +16,7 @@ use bytes::Bytes;
 use prost::{Message, Name};
 
 use crate::DecodeError;
+use crate::varint;
 
 include!(concat!(env!("OUT_DIR"), "/field_table.rs"));
 
@@ -183,12 +184,7 @@ fn write_key(place: &mut [u8], row: usize, kind: u64) -> Option<()> {
     // Every message has fewer fields than these limits.
     let longest = if place.len() == 1 { 15 } else { 255 };
     let is_free = |number: &u64| KINDS[row].iter().all(|(known, _)| u64::from(*known) != *number);
-    let mut rest = (1..=longest).rev().find(is_free)? << 3 | kind;
-    let last = place.len() - 1;
-    for (position, byte) in place.iter_mut().enumerate() {
-        *byte = (rest & 0x7f) as u8 | if position < last { 0x80 } else { 0 };
-        rest >>= 7;
-    }
+    varint::put_padded(place, (1..=longest).rev().find(is_free)? << 3 | kind);
     Some(())
 }
 
@@ -237,18 +233,10 @@ impl Scan<'_> {
     }
 
     fn varint(&mut self, end: usize) -> Result<u64, DecodeError> {
-        let mut value = 0;
-        for shift in (0..70).step_by(7) {
-            let Some(byte) = self.bytes[..end].get(self.at) else {
-                return Err(self.malformed("the message ends inside a field"));
-            };
-            self.at += 1;
-            value |= u64::from(byte & 0x7f).checked_shl(shift).unwrap_or(0);
-            if byte & 0x80 == 0 {
-                return Ok(value);
-            }
-        }
-        Err(self.malformed("a number is longer than 10 bytes"))
+        let mut rest = &self.bytes[self.at..end];
+        let value = varint::take(&mut rest).map_err(|error| self.malformed(error.reason()))?;
+        self.at = end - rest.len();
+        Ok(value)
     }
 
     fn skip(&mut self, count: u64, end: usize) -> Result<(), DecodeError> {

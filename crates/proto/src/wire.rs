@@ -10,6 +10,8 @@
 
 use bytes::{BufMut, Bytes};
 
+use crate::varint;
+
 /// The maximum nesting depth of messages. Raft's messages never exceed 6.
 const NESTING_MAX: u32 = 16;
 
@@ -108,35 +110,30 @@ const GROUP_BEGIN: u32 = 3;
 const GROUP_END: u32 = 4;
 const FIXED32: u32 = 5;
 
-/// The length of a varint: 1 to 10 bytes.
-pub(crate) const fn varint_len(value: u64) -> usize {
-    (70 - (value | 1).leading_zeros() as usize) / 7
-}
-
 /// A sink that sums the encoded lengths of fields.
 pub(crate) struct Length(usize);
 
 impl Length {
     fn key(&mut self, number: u32) {
-        self.0 += varint_len(u64::from(number << 3));
+        self.0 += varint::len(u64::from(number << 3));
     }
 }
 
 impl Sink for Length {
     fn varint(&mut self, number: u32, value: u64) {
         self.key(number);
-        self.0 += varint_len(value);
+        self.0 += varint::len(value);
     }
 
     fn bytes(&mut self, number: u32, value: &[u8]) {
         self.key(number);
-        self.0 += varint_len(value.len() as u64) + value.len();
+        self.0 += varint::len(value.len() as u64) + value.len();
     }
 
     fn message(&mut self, number: u32, message: &impl Fields) {
         self.key(number);
         let length = encoded_len(message);
-        self.0 += varint_len(length as u64) + length;
+        self.0 += varint::len(length as u64) + length;
     }
 }
 
@@ -150,34 +147,26 @@ impl<'a, B: BufMut> Encoder<'a, B> {
         Self { out }
     }
 
-    fn raw_varint(&mut self, mut value: u64) {
-        while value >= 0x80 {
-            self.out.put_u8(value as u8 | 0x80);
-            value >>= 7;
-        }
-        self.out.put_u8(value as u8);
-    }
-
     fn key(&mut self, number: u32, wire_type: u32) {
-        self.raw_varint(u64::from(number << 3 | wire_type));
+        varint::put(self.out, u64::from(number << 3 | wire_type));
     }
 }
 
 impl<B: BufMut> Sink for Encoder<'_, B> {
     fn varint(&mut self, number: u32, value: u64) {
         self.key(number, VARINT);
-        self.raw_varint(value);
+        varint::put(self.out, value);
     }
 
     fn bytes(&mut self, number: u32, value: &[u8]) {
         self.key(number, BYTES);
-        self.raw_varint(value.len() as u64);
+        varint::put(self.out, value.len() as u64);
         self.out.put_slice(value);
     }
 
     fn message(&mut self, number: u32, message: &impl Fields) {
         self.key(number, BYTES);
-        self.raw_varint(encoded_len(message) as u64);
+        varint::put(self.out, encoded_len(message) as u64);
         message.write(self);
     }
 }
@@ -313,19 +302,10 @@ impl<'a> Reader<'a> {
     }
 
     fn raw_varint(&mut self) -> Result<u64, DecodeError> {
-        let mut value = 0_u64;
-        for shift in (0..64).step_by(7) {
-            let byte = self.take(1)?[0];
-            let bits = u64::from(byte & 0x7f);
-            if shift == 63 && bits > 1 {
-                return Err(self.malformed("a number is longer than 64 bits"));
-            }
-            value |= bits << shift;
-            if byte & 0x80 == 0 {
-                return Ok(value);
-            }
-        }
-        Err(self.malformed("a number is longer than 10 bytes"))
+        let mut rest = &self.bytes[self.at..self.end];
+        let value = varint::take(&mut rest).map_err(|error| self.malformed(error.reason()))?;
+        self.at = self.end - rest.len();
+        Ok(value)
     }
 
     fn take(&mut self, count: usize) -> Result<&'a [u8], DecodeError> {

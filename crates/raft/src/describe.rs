@@ -208,32 +208,7 @@ pub fn leader_change(id: MemberId, before: MemberId, now: SoftState, term: u64) 
 /// Quotes bytes like Go's `%q`, with `\x` escapes for invalid UTF-8.
 #[must_use]
 pub fn quote(bytes: &[u8]) -> String {
-    let mut out = String::from('"');
-    for chunk in bytes.utf8_chunks() {
-        chunk.valid().chars().for_each(|c| quote_char(&mut out, c));
-        for byte in chunk.invalid() {
-            let _ = write!(out, "\\x{byte:02x}");
-        }
-    }
-    out.push('"');
-    out
-}
-
-fn quote_char(out: &mut String, c: char) {
-    let code = u32::from(c);
-    let _ = match c {
-        '"' | '\\' => write!(out, "\\{c}"),
-        '\n' => write!(out, "\\n"),
-        '\r' => write!(out, "\\r"),
-        '\t' => write!(out, "\\t"),
-        '\u{7}' => write!(out, "\\a"),
-        '\u{8}' => write!(out, "\\b"),
-        '\u{b}' => write!(out, "\\v"),
-        '\u{c}' => write!(out, "\\f"),
-        _ if code < 0x20 || code == 0x7f => write!(out, "\\x{code:02x}"),
-        _ if c.is_control() => write!(out, "\\u{code:04x}"),
-        _ => write!(out, "{c}"),
-    };
+    go_format::quote(bytes)
 }
 
 #[cfg(test)]

@@ -74,7 +74,7 @@ macro_rules! unary {
             {
                 Box::pin(async move {
                     let caller = crate::metadata::caller(&request);
-                    let remote = request.extensions().get::<api::Remote>().cloned();
+                    let remote = request.extensions().get::<service::Remote>().cloned();
                     let reply: Result<$reply, _> =
                         crate::adapter::call_api!(self, $name, caller, remote, request.into_inner());
                     reply.map(tonic::Response::new)

@@ -1,7 +1,7 @@
 //! `etcdserverpb.Auth`.
 
-use api::Service;
 use proto::etcdserverpb as pb;
+use service::Service;
 
 use crate::adapter::{Adapter, unary};
 use crate::grpc::etcdserverpb::auth_server::Auth;

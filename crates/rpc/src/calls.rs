@@ -162,7 +162,7 @@ impl Call {
     }
 
     /// Records an error of the API and returns its status.
-    pub(crate) fn failed(&mut self, error: api::Error) -> Status {
+    pub(crate) fn failed(&mut self, error: service::Error) -> Status {
         let status = crate::status::status(error);
         self.code = status.code();
         status

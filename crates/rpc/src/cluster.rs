@@ -1,7 +1,7 @@
 //! `etcdserverpb.Cluster`.
 
-use api::Service;
 use proto::etcdserverpb as pb;
+use service::Service;
 
 use crate::adapter::{Adapter, unary};
 use crate::grpc::etcdserverpb::cluster_server::Cluster;

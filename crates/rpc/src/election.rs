@@ -1,7 +1,7 @@
 //! `v3electionpb.Election`.
 
-use api::Service;
 use proto::v3electionpb as pb;
+use service::Service;
 use tonic::{Request, Response, Status};
 
 use crate::adapter::{Adapter, unary};

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use api::Service;
 use proto::grpc::health::v1 as pb;
 use proto::grpc::health::v1::health_check_response::ServingStatus;
+use service::Service;
 use tonic::{Request, Response, Status};
 
 use crate::adapter::Adapter;
@@ -52,7 +52,7 @@ impl<S: Service> Health for Adapter<S> {
         let call = self.calls.health_watch.start();
         call.received();
         let known = request.get_ref().service == WHOLE_SERVER;
-        let (sender, replies) = api::replies();
+        let (sender, replies) = service::replies();
         let first = if known {
             self.serving()
         } else {

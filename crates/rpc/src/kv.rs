@@ -1,8 +1,8 @@
 //! `etcdserverpb.KV`.
 
-use api::Service;
 use proto::etcdserverpb as pb;
-use proto::twin;
+use proto::raw;
+use service::Service;
 use tonic::{Request, Response, Status};
 
 use crate::adapter::{Adapter, unary};
@@ -12,13 +12,13 @@ use crate::stream::ReplyStream;
 
 #[tonic::async_trait]
 impl<S: Service> Kv for Adapter<S> {
-    type RangeStreamStream = ReplyStream<twin::RangeStreamResponse>;
+    type RangeStreamStream = ReplyStream<raw::RangeStreamResponse>;
 
     unary! {
-        range(pb::RangeRequest) -> twin::RangeResponse;
-        put(pb::PutRequest) -> twin::PutResponse;
-        delete_range(pb::DeleteRangeRequest) -> twin::DeleteRangeResponse;
-        txn(pb::TxnRequest) -> twin::TxnResponse;
+        range(pb::RangeRequest) -> raw::RangeResponse;
+        put(pb::PutRequest) -> raw::PutResponse;
+        delete_range(pb::DeleteRangeRequest) -> raw::DeleteRangeResponse;
+        txn(pb::TxnRequest) -> raw::TxnResponse;
         compact(pb::CompactionRequest) -> pb::CompactionResponse;
     }
 

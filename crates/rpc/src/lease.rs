@@ -5,9 +5,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use api::{Caller, Service};
 use futures_util::{Stream, StreamExt};
 use proto::etcdserverpb as pb;
+use service::{Caller, Service};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tonic::{Request, Response, Status, Streaming};

@@ -1,6 +1,6 @@
 //! The gRPC transport of the API: one small adapter per service.
 //!
-//! Converts tonic's requests into calls of [`api::Service`], and converts the responses, errors and
+//! Converts tonic's requests into calls of [`service::Service`], and converts the responses, errors and
 //! streams back. Does not know the store or HTTP routes. The use of tonic stays inside this crate.
 //!
 //! Invariant: an adapter makes no decisions; authorization and semantics belong to `api`.

@@ -1,7 +1,7 @@
 //! `v3lockpb.Lock`.
 
-use api::Service;
 use proto::v3lockpb as pb;
+use service::Service;
 
 use crate::adapter::{Adapter, unary};
 use crate::grpc::v3lockpb::lock_server::Lock;

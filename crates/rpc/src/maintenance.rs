@@ -1,7 +1,7 @@
 //! `etcdserverpb.Maintenance`.
 
-use api::Service;
 use proto::etcdserverpb as pb;
+use service::Service;
 use tonic::{Request, Response, Status};
 
 use crate::adapter::{Adapter, unary};

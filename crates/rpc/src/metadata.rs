@@ -1,7 +1,7 @@
 //! Extracts the metadata that the API needs from a call.
 
-use api::{Caller, Remote};
 use http::HeaderMap;
+use service::{Caller, Remote};
 
 /// Metadata key of the token.
 const TOKEN: &str = "token";

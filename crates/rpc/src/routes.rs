@@ -6,10 +6,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{Caller, Remote, Service};
 use bytes::Bytes;
 use http::{Request, Response, Uri, header};
 use http_body::Body;
+use service::{Caller, Remote, Service};
 use telemetry::Registry;
 use tonic::Status;
 use tonic::codec::CompressionEncoding;

@@ -5,12 +5,13 @@
 use std::any::Any;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use api::Remote;
+use go_format::GoDuration;
 use prost::Message;
 use proto::etcdserverpb as pb;
-use proto::shown::Shown;
-use proto::twin;
-use telemetry::{GoDuration, Timestamp};
+use proto::raw;
+use proto::redacted::Redacted;
+use service::Remote;
+use telemetry::Timestamp;
 
 /// The data that is logged when a call finishes.
 pub(crate) struct Stats {
@@ -59,7 +60,7 @@ impl Stats {
         let Numbers { request_count, request_bytes, reply_count, reply_bytes } =
             numbers(&self.request, reply.map(|reply| reply as &dyn Any));
         let remote = self.remote.as_ref().map_or("No remote client info.", Remote::as_str);
-        let (path, content) = (path(), self.request.shown());
+        let (path, content) = (path(), self.request.redacted());
         let start = start(took);
         let took = GoDuration::from(took);
         macro_rules! log_stats {
@@ -99,12 +100,12 @@ impl LoggedRequest {
         }
     }
 
-    fn shown(&self) -> String {
+    fn redacted(&self) -> String {
         match self {
-            Self::Range(range) => range.shown(),
-            Self::Put(put) => put.shown(),
-            Self::DeleteRange(delete) => delete.shown(),
-            Self::Txn(txn) => txn.shown(),
+            Self::Range(range) => range.redacted(),
+            Self::Put(put) => put.redacted(),
+            Self::DeleteRange(delete) => delete.redacted(),
+            Self::Txn(txn) => txn.redacted(),
             Self::Other => String::new(),
         }
     }
@@ -116,22 +117,22 @@ fn numbers(request: &LoggedRequest, reply: Option<&dyn Any>) -> Numbers {
     let reply_as = |count: i64, bytes: usize| (count, bytes as i64);
     let ((request_count, request_bytes), (reply_count, reply_bytes)) = match request {
         LoggedRequest::Range(range) => {
-            let reply = reply.and_then(<dyn Any>::downcast_ref::<twin::RangeResponse>);
+            let reply = reply.and_then(<dyn Any>::downcast_ref::<raw::RangeResponse>);
             let counts = reply.map(|reply| reply_as(reply.count, reply.encoded_len()));
             ((0, range.encoded_len() as i64), counts.unwrap_or_default())
         }
         LoggedRequest::Put(put) => {
-            let reply = reply.and_then(<dyn Any>::downcast_ref::<twin::PutResponse>);
+            let reply = reply.and_then(<dyn Any>::downcast_ref::<raw::PutResponse>);
             let counts = reply.map(|reply| reply_as(0, reply.encoded_len()));
             ((1, put.encoded_len() as i64), counts.unwrap_or_default())
         }
         LoggedRequest::DeleteRange(delete) => {
-            let reply = reply.and_then(<dyn Any>::downcast_ref::<twin::DeleteRangeResponse>);
+            let reply = reply.and_then(<dyn Any>::downcast_ref::<raw::DeleteRangeResponse>);
             let counts = reply.map(|reply| reply_as(reply.deleted, reply.encoded_len()));
             ((0, delete.encoded_len() as i64), counts.unwrap_or_default())
         }
         LoggedRequest::Txn(txn) => {
-            match reply.and_then(<dyn Any>::downcast_ref::<twin::TxnResponse>) {
+            match reply.and_then(<dyn Any>::downcast_ref::<raw::TxnResponse>) {
                 None => Default::default(),
                 Some(reply) => {
                     let ops = if reply.succeeded { &txn.success } else { &txn.failure };
@@ -157,7 +158,7 @@ mod tests {
         let bytes = op.encoded_len() as i64;
         let success = vec![op.clone(), op];
         let txn = LoggedRequest::of(&pb::TxnRequest { success, ..Default::default() });
-        let reply = |succeeded| twin::TxnResponse { succeeded, ..Default::default() };
+        let reply = |succeeded| raw::TxnResponse { succeeded, ..Default::default() };
         let taken = numbers(&txn, Some(&reply(true)));
         assert_eq!((taken.request_count, taken.request_bytes), (2, 2 * bytes));
         assert_eq!(numbers(&txn, Some(&reply(false))).request_count, 0);
@@ -170,6 +171,6 @@ mod tests {
         let unknown =
             Numbers { request_count: -1, request_bytes: -1, reply_count: -1, reply_bytes: -1 };
         assert_eq!(counts, unknown);
-        assert_eq!(status.shown(), "");
+        assert_eq!(status.redacted(), "");
     }
 }

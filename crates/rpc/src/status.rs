@@ -3,6 +3,6 @@
 use tonic::{Code, Status};
 
 /// Converts an error, keeping its code and text.
-pub(crate) fn status(error: api::Error) -> Status {
+pub(crate) fn status(error: service::Error) -> Status {
     Status::new(Code::from_i32(error.code.number()), error.message)
 }

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use api::{Caller, Replies, Service};
+use service::{Caller, Replies, Service};
 use tokio::sync::oneshot;
 use tokio_stream::Stream;
 use tonic::Status;

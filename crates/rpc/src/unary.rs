@@ -11,13 +11,13 @@ use std::collections::VecDeque;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use api::{Caller, Remote, Service};
 use bytes::{Buf, Bytes};
 use http::{HeaderMap, HeaderValue, Response, header};
 use http_body::{Body, Frame, SizeHint};
 use prost::Message;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb as pb;
+use service::{Caller, Remote, Service};
 use tonic::Status;
 
 use crate::adapter::{Adapter, call_api};

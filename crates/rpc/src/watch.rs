@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use api::{Requests, Service};
 use proto::etcdserverpb as pb;
-use proto::twin;
+use proto::raw;
+use service::{Requests, Service};
 use telemetry::Counter;
 use tokio::sync::oneshot;
 use tokio_stream::StreamExt;
@@ -19,7 +19,7 @@ use crate::traffic::Traffic;
 
 #[tonic::async_trait]
 impl<S: Service> Watch for Adapter<S> {
-    type WatchStream = ReplyStream<twin::WatchResponse>;
+    type WatchStream = ReplyStream<raw::WatchResponse>;
 
     async fn watch(
         &self,

@@ -7,7 +7,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use api::Remote;
 use bytes::Bytes;
 use config::Config;
 use gateway::Gateway;
@@ -19,6 +18,7 @@ use http_body_util::{BodyExt, Empty};
 use httpd::{Connection, Endpoints, Reply};
 use hyper::body::Incoming;
 use rpc::{Grpc, GrpcBody};
+use service::Remote;
 use telemetry::Registry;
 
 use crate::access::{self, AccessControl};

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use config::{AutoCompaction, ClusterState, Config, ETCD_VERSION, Quota};
 use env::Disk;
+use go_format::GoDuration;
 use membership::Url;
 use node::data_dir::Paths;
-use telemetry::{GoDuration, json_strings};
+use telemetry::json_strings;
 
 /// How etcd 3.7 treats v2 API data, regardless of the flag.
 const V2_DEPRECATION: &str = "write-only";

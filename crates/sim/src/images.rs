@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use api::{Caller, Service as _};
 use bytes::Bytes;
 use env::{Monotonic, SeededRng};
 use node::{Node, Options};
 use proto::etcdserverpb::{CompactionRequest, DefragmentRequest, PutRequest};
+use service::{Caller, Service as _};
 use simenv::{Crash, Crashes, SimDisk};
 
 use crate::clients::Writer;

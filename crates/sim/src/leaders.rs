@@ -3,9 +3,9 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use api::{Caller, Service as _};
 use env::{Rng as _, SeededRng};
 use proto::etcdserverpb::RangeRequest;
+use service::{Caller, Service as _};
 
 use crate::clients::login::{ROOT, log_in};
 use crate::sim::{Exit, Sim};

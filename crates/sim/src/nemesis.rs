@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
-use api::Service as _;
 use env::{Clock as _, Monotonic, Rng as _, SeededRng, WallTime};
 use node::by_hand::Part;
 use proto::etcdserverpb::{DefragmentRequest, MoveLeaderRequest};
+use service::Service as _;
 use types::Index;
 
 use crate::clients::login::{ROOT, log_in};

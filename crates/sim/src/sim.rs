@@ -480,7 +480,7 @@ impl Sim {
             Exit::Killed => disk.killed_at(now),
             Exit::PowerCut => disk.crash_at(now).sampled(&mut rng),
         };
-        let marks = self.machines[number].options.paths.wal.join(wal::MARKS);
+        let marks = self.machines[number].options.paths.wal.join(wal::DURABLE_OFFSETS_FILE);
         if self.keeps_marks && disk.content(&marks).is_some() {
             let noted = self.machines[number].disk.killed_at(now).content(&marks);
             noted.iter().for_each(|noted| disk.put_file(&marks, noted));

@@ -3,12 +3,12 @@
 //! Invariant: a member restarts at a lower version only once it knows that the cluster version was
 //! lowered.
 
-use api::Service as _;
 use env::{Rng as _, SeededRng};
 use node::MaxClusterVersion;
 use proto::etcdserverpb::DowngradeRequest;
 use proto::etcdserverpb::downgrade_request::DowngradeAction;
 use proto::version::{self, Version};
+use service::Service as _;
 
 use crate::clients::login::{ROOT, log_in};
 use crate::machine::Machine;

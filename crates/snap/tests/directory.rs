@@ -142,7 +142,7 @@ fn disk_error_is_reported_and_leaves_no_temporary_file() {
                 writer.finish().map(drop)
             });
             let Err(error) = outcome else {
-                assert!(disk.fails(), "an error at {at} was ignored");
+                assert!(disk.has_pending_failure(), "an error at {at} was ignored");
                 break;
             };
             assert_eq!(matches!(error, Error::DiskFull { .. }), full, "{error}");

@@ -12,11 +12,9 @@
 //! [`json_strings`]). The field `zap-level` overrides the level's name, because `tracing` has no
 //! level above `error`.
 
-mod duration;
 mod log;
 mod metric;
 
-pub use duration::GoDuration;
 pub use log::{
     Format, Level, LevelHandle, Logger, LoggerOptions, TimeSource, Timestamp, UnknownLevel,
     json_strings,

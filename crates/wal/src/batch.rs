@@ -111,7 +111,7 @@ impl Batch {
         head.clear();
         Entry { data: Bytes::new(), ..entry.clone() }.encode(&mut head);
         head.push(0x22);
-        put_varint(&mut head, entry.data.len() as u64);
+        proto::varint::put(&mut head, entry.data.len() as u64);
         self.crc = crc32c::crc32c_append(self.crc, &head);
         self.crc = crc32c::crc32c_append(self.crc, &entry.data);
         let record_len = self.begin(Kind::Entry, Some(head.len() + entry.data.len()));
@@ -157,10 +157,10 @@ impl Batch {
         let frame_at = self.copied.len();
         self.copied.extend_from_slice(&[0; frame::FRAME_BYTES]);
         self.copied.extend_from_slice(&[0x08, kind as u8, 0x10]);
-        put_varint(&mut self.copied, u64::from(self.crc));
+        proto::varint::put(&mut self.copied, u64::from(self.crc));
         if let Some(data_len) = data_len {
             self.copied.push(0x1a);
-            put_varint(&mut self.copied, data_len as u64);
+            proto::varint::put(&mut self.copied, data_len as u64);
         }
         let head_len = self.copied.len() - frame_at - frame::FRAME_BYTES;
         let record_len = head_len + data_len.unwrap_or(0);
@@ -181,14 +181,6 @@ impl Batch {
             self.unsealed = self.copied.len();
         }
     }
-}
-
-fn put_varint(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
 }
 
 #[cfg(test)]

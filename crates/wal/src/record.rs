@@ -383,17 +383,9 @@ impl Head {
 /// Consumes the tag `key` and a varint from the start of `bytes`, and returns the varint.
 fn take_varint_field(bytes: &mut &[u8], key: u8) -> Option<u64> {
     let mut rest = bytes.strip_prefix(&[key])?;
-    let mut number = 0u64;
-    for shift in (0..u64::BITS).step_by(7) {
-        let (byte, tail) = rest.split_first()?;
-        rest = tail;
-        number |= u64::from(byte & 0x7f).checked_shl(shift)?;
-        if byte & 0x80 == 0 {
-            *bytes = rest;
-            return Some(number);
-        }
-    }
-    None
+    let number = proto::varint::take(&mut rest).ok()?;
+    *bytes = rest;
+    Some(number)
 }
 
 /// Whether the part of `bytes` within some sector is all zeros, which suggests that the sector was

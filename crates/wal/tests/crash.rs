@@ -246,7 +246,7 @@ fn fail_at(seed: u64, at: usize, kind: std::io::ErrorKind) {
     let mut work = Workload::start();
     work.disk.fail_after(at as u64, kind);
     let mut acknowledged = work.newest();
-    while work.disk.fails() {
+    while work.disk.has_pending_failure() {
         let before = work.steps.len();
         let outcome = try_step(&mut work, &mut rng);
         match outcome {
@@ -347,7 +347,7 @@ fn failed_creation_leaves_no_partial_wal() {
             disk.fail_after(at, kind);
             let created = Wal::create(Arc::new(disk.clone()), Path::new(DIR), METADATA, options());
             if created.is_ok() {
-                assert!(disk.fails(), "creation ignored an error at {at}");
+                assert!(disk.has_pending_failure(), "creation ignored an error at {at}");
                 break;
             }
             assert!(!wal::exists(&disk, Path::new(DIR)).expect("check"), "{kind:?} at {at}");

@@ -34,7 +34,7 @@ fn operators_disk() -> SimDisk {
         disk.put_file(file, b"foreign");
     }
     disk.set_fault(|operation, path| {
-        let is_allowed_on_dir = operation.only_looks() || operation == Operation::SyncDir;
+        let is_allowed_on_dir = operation.is_read_only() || operation == Operation::SyncDir;
         let is_inside = path.parent() == Some(dir()) || (path == dir() && is_allowed_on_dir);
         (!is_inside).then_some(Fault::Error(ErrorKind::PermissionDenied))
     });

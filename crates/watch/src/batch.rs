@@ -8,7 +8,7 @@
 
 use bytes::Bytes;
 use prost::Message;
-use proto::twin;
+use proto::raw;
 
 use crate::change::{Change, History, Kind};
 use crate::event::StreamId;
@@ -38,7 +38,7 @@ impl<H: History> Matcher<'_, H> {
             None
         };
         let r#type = i32::from(change.kind == Kind::Delete);
-        Ok(twin::Event { r#type, kv: Some(change.kv.clone()), prev_kv }.encode_to_vec().into())
+        Ok(raw::Event { r#type, kv: Some(change.kv.clone()), prev_kv }.encode_to_vec().into())
     }
 }
 
@@ -80,7 +80,7 @@ impl Batch {
                 self.add_change(change, matcher, &mut charge)?;
             }
             if is_merging && (is_full || self.bytes > self.limits.read_bytes_max) {
-                env::mark!("watch: a stretch is cut");
+                env::cover!("watch: a stretch is cut");
                 return Ok(false);
             }
         }

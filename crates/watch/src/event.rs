@@ -1,6 +1,6 @@
 //! The hub's input events and output actions.
 
-use proto::twin::WatchResponse;
+use proto::raw::WatchResponse;
 use types::KeyRange;
 
 use crate::Kind;

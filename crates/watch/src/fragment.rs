@@ -2,7 +2,7 @@
 //! `server/etcdserver/api/v3rpc/watch.go`, `sendFragments`).
 
 use prost::Message;
-use proto::twin::WatchResponse;
+use proto::raw::WatchResponse;
 
 use crate::response::event_bytes;
 
@@ -12,7 +12,7 @@ pub(crate) fn split(response: WatchResponse, bytes_max: usize) -> Vec<WatchRespo
     if response.events.len() < 2 || response.encoded_len() < bytes_max {
         return vec![response];
     }
-    env::mark!("watch: a response is split");
+    env::cover!("watch: a response is split");
     let empty = WatchResponse { events: Vec::new(), ..response.clone() };
     let overhead = empty.encoded_len() + 2;
     let mut fragments = vec![empty.clone()];

@@ -6,7 +6,7 @@ mod delivery;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::twin::WatchResponse;
+use proto::raw::WatchResponse;
 
 use crate::change::History;
 use crate::event::{Action, Create, Event, StreamId};

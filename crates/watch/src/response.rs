@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message;
 use proto::etcdserverpb::ResponseHeader;
-use proto::twin::WatchResponse;
+use proto::raw::WatchResponse;
 
 /// The watch id in responses that belong to no single watch.
 pub(crate) const NO_WATCH: i64 = -1;

@@ -10,8 +10,8 @@ use proto::etcdserverpb::{self as pb, InternalRaftRequest};
 use crate::server::Server;
 use crate::server::authorize::Principal;
 use crate::server::read::blocking;
-use crate::{Error, check};
 use node::Answer;
+use service::Error;
 
 /// The most bcrypt operations that run concurrently. Each occupies a core.
 pub(crate) const RUNNING_LOGINS_MAX: usize = 2;
@@ -83,7 +83,7 @@ pub(crate) async fn role_add(
     principal: &Principal,
     request: pb::AuthRoleAddRequest,
 ) -> Result<pb::AuthRoleAddResponse, Error> {
-    check::name(&request.name)?;
+    check_name(&request.name)?;
     let request =
         InternalRaftRequest { auth_role_add: Some(request), ..InternalRaftRequest::default() };
     let applied = server.propose(principal, request).await?;
@@ -117,7 +117,7 @@ pub(crate) async fn user_add(
     principal: &Principal,
     mut request: pb::AuthUserAddRequest,
 ) -> Result<pb::AuthUserAddResponse, Error> {
-    check::name(&request.name)?;
+    check_name(&request.name)?;
     let no_password = request.options.as_ref().is_some_and(|options| options.no_password);
     if !no_password {
         request.hashed_password =
@@ -214,4 +214,10 @@ impl Server {
     ) -> impl Future<Output = Result<Answer, Error>> + Send + '_ {
         self.node.propose(principal.identity.clone(), request)
     }
+}
+
+/// Validates the name of a new user or role, which becomes a key in the database. An empty name is
+/// rejected when the request is applied.
+fn check_name(name: &str) -> Result<(), EtcdError> {
+    if name.len() > auth::NAME_BYTES_MAX { Err(EtcdError::RequestTooLarge) } else { Ok(()) }
 }

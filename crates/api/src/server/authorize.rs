@@ -12,7 +12,7 @@ use apply::View;
 use proto::error::Error as EtcdError;
 
 use crate::server::Server;
-use crate::{Caller, Error};
+use service::{Caller, Error};
 
 /// What an RPC requires of its caller.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -6,9 +6,9 @@ use proto::error::Error as EtcdError;
 use proto::etcdserverpb as pb;
 use types::MemberId;
 
-use crate::Error;
 use crate::server::Server;
 use crate::server::authorize::Principal;
+use service::Error;
 
 pub(crate) async fn list(
     server: &Server,

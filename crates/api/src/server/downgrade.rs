@@ -8,9 +8,9 @@ use proto::etcdserverpb::{self as pb, InternalRaftRequest};
 use proto::membershippb::DowngradeInfoSetRequest;
 use proto::version::Version;
 
-use crate::Error;
 use crate::server::Server;
 use crate::server::authorize::Principal;
+use service::Error;
 
 pub(crate) async fn downgrade(
     server: &Server,

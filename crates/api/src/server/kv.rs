@@ -12,19 +12,19 @@ use prost::Message;
 use proto::access::{is_read_only, is_serializable};
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{self as pb, AlarmType, InternalRaftRequest};
-use proto::shown::Shown;
-use proto::twin;
+use proto::raw;
+use proto::redacted::Redacted;
 
 use crate::server::Server;
 use crate::server::authorize::{Principal, Rule};
 use crate::server::read::read_error;
-use crate::{Error, Read, check};
+use service::{Error, Read, check};
 
 pub(crate) async fn range(
     server: &Server,
     principal: &Principal,
     request: pb::RangeRequest,
-) -> Result<twin::RangeResponse, Error> {
+) -> Result<raw::RangeResponse, Error> {
     if !request.serializable {
         server.check_member(&principal.caller, Rule::Keys)?;
     }
@@ -34,7 +34,7 @@ pub(crate) async fn range(
     let mut response = read_range(server, principal, &request).await;
     let took = server.node.now().since(start);
     server.node.metrics().requests.read(ReadKind::Range, took, response.is_ok(), || Slow {
-        request: request.shown(),
+        request: request.redacted(),
         response: response.as_ref().map_or_else(
             |_| String::new(),
             |response| {
@@ -54,7 +54,7 @@ async fn read_range(
     server: &Server,
     principal: &Principal,
     request: &Arc<pb::RangeRequest>,
-) -> Result<twin::RangeResponse, Error> {
+) -> Result<raw::RangeResponse, Error> {
     if request.serializable {
         return server.read(principal, ReadKind::Range, request, read_one).await;
     }
@@ -66,7 +66,7 @@ async fn read_range(
 fn read_one(
     view: &ReadView,
     request: &pb::RangeRequest,
-) -> mvcc::Result<(twin::RangeResponse, Counts)> {
+) -> mvcc::Result<(raw::RangeResponse, Counts)> {
     Ok((view.range(request)?, Counts { ranges: 1, ..Counts::default() }))
 }
 
@@ -74,7 +74,7 @@ pub(crate) async fn put(
     server: &Server,
     principal: &Principal,
     request: pb::PutRequest,
-) -> Result<twin::PutResponse, Error> {
+) -> Result<raw::PutResponse, Error> {
     server.check_quota(apply::put_cost(&request)).await?;
     check::put(&request)?;
     let request = InternalRaftRequest { put: Some(request), ..InternalRaftRequest::default() };
@@ -88,7 +88,7 @@ pub(crate) async fn delete_range(
     server: &Server,
     principal: &Principal,
     request: pb::DeleteRangeRequest,
-) -> Result<twin::DeleteRangeResponse, Error> {
+) -> Result<raw::DeleteRangeResponse, Error> {
     check::delete_range(&request)?;
     let request =
         InternalRaftRequest { delete_range: Some(request), ..InternalRaftRequest::default() };
@@ -102,7 +102,7 @@ pub(crate) async fn txn(
     server: &Server,
     principal: &Principal,
     request: pb::TxnRequest,
-) -> Result<twin::TxnResponse, Error> {
+) -> Result<raw::TxnResponse, Error> {
     server.check_quota(apply::txn_cost(&request, NestedCost::Counted)).await?;
     check::txn(&request, server.settings.txn_ops_max)?;
     let mut response = if is_read_only(&request) {
@@ -153,7 +153,7 @@ async fn read_txn(
     server: &Server,
     principal: &Principal,
     request: pb::TxnRequest,
-) -> Result<twin::TxnResponse, Error> {
+) -> Result<raw::TxnResponse, Error> {
     let refreshed = match is_serializable(&request) {
         true => None,
         false => Some(server.linearize(principal).await?),
@@ -168,7 +168,7 @@ async fn read_txn(
     let response = server.read(principal, ReadKind::Txn, &request, run).await;
     let took = server.node.now().since(start);
     server.node.metrics().requests.read(ReadKind::Txn, took, response.is_ok(), || Slow {
-        request: request.shown(),
+        request: request.redacted(),
         response: response.as_ref().map_or_else(|_| String::new(), summarize_txn),
         error: response.as_ref().err().map(|error| error.message.to_string()),
     });
@@ -176,9 +176,9 @@ async fn read_txn(
 }
 
 /// Summarizes the response to a read-only transaction for the slow-request warning.
-fn summarize_txn(response: &twin::TxnResponse) -> String {
+fn summarize_txn(response: &raw::TxnResponse) -> String {
     let counts = response.responses.iter().filter_map(|op| match op.response.as_ref()? {
-        twin::Response::ResponseRange(range) => {
+        raw::Response::ResponseRange(range) => {
             Some(format!("range_response_count:{}", range.kvs.len()))
         }
         _ => None,
@@ -217,7 +217,7 @@ pub(crate) async fn try_read(server: &Server, read: Read) -> Result<(), Error> {
     let response = response.await;
     let took = server.node.now().since(start);
     server.node.metrics().requests.read(ReadKind::Range, took, response.is_ok(), || Slow {
-        request: request.shown(),
+        request: request.redacted(),
         response: String::new(),
         error: response.as_ref().err().map(|error| error.message.to_string()),
     });

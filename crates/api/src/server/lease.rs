@@ -7,10 +7,10 @@ use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{self as pb, InternalRaftRequest};
 use types::LeaseId;
 
-use crate::Error;
 use crate::server::Server;
 use crate::server::authorize::Principal;
 use crate::server::quota::LEASE_COST;
+use service::Error;
 
 pub(crate) async fn grant(
     server: &Server,
@@ -76,7 +76,7 @@ fn check_keys(view: &View, user: &Identity, id: LeaseId, access: KeyAccess) -> R
     if access == KeyAccess::Write {
         return Ok(view.auth.check_lease(user, keys).map_err(EtcdError::from)?);
     }
-    Ok(view.auth.check_names(user, keys).map_err(EtcdError::from)?)
+    Ok(view.auth.check_read_keys(user, keys).map_err(EtcdError::from)?)
 }
 
 pub(crate) async fn time_to_live(
@@ -94,7 +94,7 @@ pub(crate) async fn time_to_live(
         // The leader's response may list keys that this member has not applied yet.
         let view = server.node.view();
         let user = server.identity_in(&view, principal)?;
-        view.auth.check_names(&user, &found.keys).map_err(EtcdError::from)?;
+        view.auth.check_read_keys(&user, &found.keys).map_err(EtcdError::from)?;
     }
     let header = server.header_now();
     Ok(match found {

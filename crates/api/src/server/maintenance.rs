@@ -12,7 +12,7 @@ use types::MemberId;
 use crate::server::Server;
 use crate::server::authorize::Principal;
 use crate::server::read::{read_error, unreadable};
-use crate::{Error, Health, Versions};
+use service::{Error, Health, Versions};
 
 pub(crate) async fn alarm(
     server: &Server,

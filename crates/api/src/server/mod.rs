@@ -24,11 +24,11 @@ use std::time::Duration;
 use ::auth::password::Cost;
 use node::Node;
 use proto::etcdserverpb as pb;
-use proto::twin;
+use proto::raw;
 use proto::{v3electionpb, v3lockpb};
 
 use crate::server::authorize::Rule;
-use crate::{Caller, Error, Health, Read, Replies, Requests, Service, Versions};
+use service::{Caller, Error, Health, Read, Replies, Requests, Service, Versions};
 
 /// The flags that configure the API.
 #[derive(Clone, Copy, Debug)]
@@ -105,7 +105,7 @@ macro_rules! serve {
             async fn watch(
                 &self,
                 caller: &Caller,
-            ) -> Result<(Requests<pb::WatchRequest>, Replies<twin::WatchResponse>), Error> {
+            ) -> Result<(Requests<pb::WatchRequest>, Replies<raw::WatchResponse>), Error> {
                 watch::open(self, caller)
             }
 
@@ -137,11 +137,11 @@ macro_rules! serve {
 }
 
 serve! {
-    range(pb::RangeRequest) -> twin::RangeResponse: LearnerToo, kv::range;
-    range_stream(pb::RangeRequest) -> Replies<twin::RangeStreamResponse>: Keys, range_stream::open;
-    put(pb::PutRequest) -> twin::PutResponse: Keys, kv::put;
-    delete_range(pb::DeleteRangeRequest) -> twin::DeleteRangeResponse: Keys, kv::delete_range;
-    txn(pb::TxnRequest) -> twin::TxnResponse: Keys, kv::txn;
+    range(pb::RangeRequest) -> raw::RangeResponse: LearnerToo, kv::range;
+    range_stream(pb::RangeRequest) -> Replies<raw::RangeStreamResponse>: Keys, range_stream::open;
+    put(pb::PutRequest) -> raw::PutResponse: Keys, kv::put;
+    delete_range(pb::DeleteRangeRequest) -> raw::DeleteRangeResponse: Keys, kv::delete_range;
+    txn(pb::TxnRequest) -> raw::TxnResponse: Keys, kv::txn;
     compact(pb::CompactionRequest) -> pb::CompactionResponse: Root, kv::compact;
 
     lease_grant(pb::LeaseGrantRequest) -> pb::LeaseGrantResponse: User, lease::grant;

@@ -5,8 +5,8 @@ use proto::error::Error as EtcdError;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest};
 
-use crate::Error;
 use crate::server::Server;
+use service::Error;
 
 /// The quota cost of a lease, in bytes (etcd `server/storage/quota.go`, `leaseOverhead`).
 pub(crate) const LEASE_COST: u64 = 64;
@@ -17,7 +17,7 @@ impl Server {
         if self.node.quota().has_room(self.node.sizes().size(), cost) {
             return Ok(());
         }
-        env::mark!("quota: no room for a proposal");
+        env::cover!("quota: no room for a proposal");
         // Boxed, because few requests get here and all would otherwise carry this state in their
         // future.
         Box::pin(self.raise_no_space()).await;

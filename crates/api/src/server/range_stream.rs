@@ -9,25 +9,25 @@ use node::ReadKind;
 use proto::access::Op;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb as pb;
-use proto::twin;
+use proto::raw;
 use tokio::sync::mpsc;
 use types::KeyRange;
 
 use crate::server::Server;
 use crate::server::authorize::Principal;
 use crate::server::read::read_error;
-use crate::{Error, Replies, check, stream};
+use service::{Error, Replies, check, stream};
 
 /// The most chunks buffered for the caller. One chunk can be a few times `--max-request-bytes`.
 const CHUNKS_MAX: usize = 2;
 
-type Slots = mpsc::Sender<Result<twin::RangeStreamResponse, Error>>;
+type Slots = mpsc::Sender<Result<raw::RangeStreamResponse, Error>>;
 
 pub(crate) async fn open(
     server: &Server,
     principal: &Principal,
     request: pb::RangeRequest,
-) -> Result<Replies<twin::RangeStreamResponse>, Error> {
+) -> Result<Replies<raw::RangeStreamResponse>, Error> {
     check::range_stream(&request)?;
     let principal = match request.serializable {
         true => principal.clone(),
@@ -73,7 +73,7 @@ impl ChunkProducer {
     }
 
     /// Reads the next chunk, if the caller still has permission.
-    async fn next(mut self) -> Result<(Self, Result<Option<twin::RangeResponse>, Error>), Error> {
+    async fn next(mut self) -> Result<(Self, Result<Option<raw::RangeResponse>, Error>), Error> {
         let server = self.server.clone();
         let reading = move || {
             let view = self.server.node.view();
@@ -96,10 +96,10 @@ impl ChunkProducer {
     }
 
     /// Only the last chunk has a header. It carries the revision of all chunks.
-    fn reply(&self, mut chunk: twin::RangeResponse) -> twin::RangeStreamResponse {
+    fn reply(&self, mut chunk: raw::RangeResponse) -> raw::RangeStreamResponse {
         if let Some(header) = &mut chunk.header {
             *header = pb::ResponseHeader { revision: header.revision, ..self.server.bare_header() };
         }
-        twin::RangeStreamResponse { range_response: Some(chunk) }
+        raw::RangeStreamResponse { range_response: Some(chunk) }
     }
 }

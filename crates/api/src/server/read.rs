@@ -15,9 +15,9 @@ use proto::etcdserverpb::range_request::SortTarget;
 use tokio::sync::Semaphore;
 use types::KeyRange;
 
-use crate::Error;
 use crate::server::Server;
 use crate::server::authorize::Principal;
+use service::Error;
 
 /// The most large reads that run concurrently. Each may hold a large response in memory.
 pub(crate) const LARGE_READS_MAX: usize = 16;
@@ -152,7 +152,7 @@ where
     if let Err(refusal) = view.auth.check_op(identity, op, |lease| view.leases.keys(lease)) {
         return Some(Err(EtcdError::from(refusal).into()));
     }
-    let limited = bytes_max.map(|bytes| view.read.within(bytes));
+    let limited = bytes_max.map(|bytes| view.read.with_read_limit(bytes));
     let read = limited.as_ref().unwrap_or(&view.read);
     match server.timed(kind, || run(read, request)) {
         Err(mvcc::Error::TooMuch) => None,
@@ -162,7 +162,7 @@ where
 
 /// The error for a failed read: either the request is invalid or the database is unreadable.
 pub(crate) fn read_error(node: &Node, error: mvcc::Error) -> Error {
-    match error.answer() {
+    match error.client_error() {
         Some(error) => error.into(),
         None => unreadable(node, &error),
     }

@@ -3,10 +3,10 @@
 use proto::error::Error as EtcdError;
 use proto::{v3electionpb as epb, v3lockpb as lpb};
 
-use crate::concurrency;
 use crate::server::Server;
 use crate::server::authorize::Principal;
-use crate::{Error, Replies};
+use service::recipes;
+use service::{Error, Replies};
 
 macro_rules! recipe {
     ($( $name:ident($request:ty) -> $reply:ty; )*) => {
@@ -17,7 +17,7 @@ macro_rules! recipe {
                 request: $request,
             ) -> Result<$reply, Error> {
                 // The recipe calls the API again, which would make this future contain itself.
-                Box::pin(concurrency::$name(server, &principal.caller, request)).await
+                Box::pin(recipes::$name(server, &principal.caller, request)).await
             }
         )*
     };
@@ -36,7 +36,7 @@ pub(crate) async fn lock(
     principal: &Principal,
     request: lpb::LockRequest,
 ) -> Result<lpb::LockResponse, Error> {
-    until_draining(server, Box::pin(concurrency::lock(server, &principal.caller, request))).await
+    until_draining(server, Box::pin(recipes::lock(server, &principal.caller, request))).await
 }
 
 pub(crate) async fn campaign(
@@ -44,8 +44,7 @@ pub(crate) async fn campaign(
     principal: &Principal,
     request: epb::CampaignRequest,
 ) -> Result<epb::CampaignResponse, Error> {
-    until_draining(server, Box::pin(concurrency::campaign(server, &principal.caller, request)))
-        .await
+    until_draining(server, Box::pin(recipes::campaign(server, &principal.caller, request))).await
 }
 
 /// Aborts a call that can wait without limit when the shutdown begins. Its code is `Unknown`, like

@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use crate::server::Server;
 use crate::server::authorize::Principal;
 use crate::server::read::unreadable;
-use crate::{Error, Replies, stream};
+use service::{Error, Replies, stream};
 
 /// The size of a message's chunk (etcd's `snapshotSendBufferSize`).
 const CHUNK_BYTES: usize = 32 << 10;

@@ -13,14 +13,14 @@ use proto::error::Error as EtcdError;
 use proto::etcdserverpb::watch_create_request::FilterType;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchRequest};
-use proto::twin::WatchResponse;
+use proto::raw::WatchResponse;
 use tokio::sync::{Semaphore, mpsc};
 use types::KeyRange;
 use watch::{Create, Filter};
 
 use crate::server::Server;
 use crate::server::authorize::Rule;
-use crate::{Caller, Error, Replies, Requests, stream};
+use service::{Caller, Error, Replies, Requests, stream};
 
 /// The most responses buffered for the caller, in addition to those that the hub accounts for. One
 /// response can be a few megabytes.

@@ -1,6 +1,5 @@
 //! Tests of authorization.
 
-use api::{Caller, Service};
 use proto::authpb::permission::Type;
 use proto::authpb::{Permission, UserAddOptions};
 use proto::error::{Code, Error as EtcdError};
@@ -9,6 +8,7 @@ use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{self as pb, WatchCreateRequest, WatchRequest};
 use proto::v3electionpb::LeaderRequest;
 use proto::v3lockpb::LockRequest;
+use service::{Caller, Service};
 
 use crate::fixture::{TestMember, anonymous, chunks, range, refusal};
 

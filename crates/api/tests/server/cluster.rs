@@ -1,8 +1,8 @@
 //! Tests of membership changes.
 
-use api::Service;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb as pb;
+use service::Service;
 
 use crate::fixture::{TestMember, anonymous, refusal};
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ::auth::password::Cost;
-use api::{Caller, Server, Service};
+use api::Server;
 use apply::Quota;
 use env::{RealClock, RealDisk};
 use node::compactor::Retention;
@@ -18,7 +18,8 @@ use proto::error::{Error as EtcdError, Status};
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::mvccpb::KeyValue;
-use proto::twin;
+use proto::raw;
+use service::{Caller, Service};
 
 /// A member with its API. Its data directory is removed on drop.
 pub struct TestMember {
@@ -196,8 +197,8 @@ pub fn refusal<T>(result: Result<T, Status>) -> Option<EtcdError> {
 
 /// Collects all chunks of a range stream.
 pub async fn chunks(
-    mut replies: api::Replies<twin::RangeStreamResponse>,
-) -> Result<Vec<twin::RangeResponse>, Status> {
+    mut replies: service::Replies<raw::RangeStreamResponse>,
+) -> Result<Vec<raw::RangeResponse>, Status> {
     let mut all = Vec::new();
     while let Some(chunk) = replies.next().await {
         all.push(chunk?.range_response.unwrap());

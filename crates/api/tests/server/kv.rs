@@ -2,12 +2,12 @@
 
 use std::task::Poll;
 
-use api::{Read, Service};
 use apply::Quota;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{self as pb, AlarmType, RequestOp};
-use proto::twin;
+use proto::raw;
+use service::{Read, Service};
 
 use crate::fixture::{TestMember, anonymous, chunks, kvs, pairs, range, refusal};
 
@@ -41,7 +41,7 @@ async fn every_response_header_has_its_revision() {
     let read = pb::TxnRequest { success: vec![range_op("a", "c")], ..Default::default() };
     let read = member.txn(&anonymous(), read).await.unwrap();
     assert_eq!(read.header, expected(3));
-    let Some(twin::Response::ResponseRange(inner)) = &read.responses[0].response else {
+    let Some(raw::Response::ResponseRange(inner)) = &read.responses[0].response else {
         panic!("{read:?}")
     };
     assert_eq!(inner.count, 2);

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ::auth::Identity;
-use api::{Caller, Server, Service};
+use api::Server;
 use apply::Quota;
 use env::{RealClock, RealDisk};
 use node::World;
@@ -16,6 +16,7 @@ use proto::authpb::{Permission, permission::Type};
 use proto::error::Status;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{self as pb, InternalRaftRequest};
+use service::{Caller, Service};
 use tokio::task::JoinHandle;
 
 use crate::fixture::{chunks, options, range, settings};

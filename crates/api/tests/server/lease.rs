@@ -1,9 +1,9 @@
 //! Tests of leases, and of the locks built on them.
 
-use api::Service;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb as pb;
 use proto::v3lockpb::{LockRequest, UnlockRequest};
+use service::Service;
 
 use crate::fixture::{TestMember, anonymous, pairs, refusal};
 

@@ -1,10 +1,10 @@
 //! Tests of status, hashes, snapshots and versions.
 
-use api::Service;
 use env::RealDisk;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::downgrade_request::DowngradeAction;
+use service::Service;
 use sha2::{Digest, Sha256};
 
 use crate::fixture::{TestMember, anonymous, refusal};

@@ -1,11 +1,11 @@
 //! Tests of watch streams.
 
-use api::{Replies, Requests, Service};
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{self as pb, WatchCreateRequest, WatchRequest};
 use proto::mvccpb::Event;
 use proto::mvccpb::event::EventType;
-use proto::twin::WatchResponse;
+use proto::raw::WatchResponse;
+use service::{Replies, Requests, Service};
 
 use crate::fixture::{TestMember, anonymous};
 

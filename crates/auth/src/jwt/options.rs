@@ -10,18 +10,6 @@ use crate::jwt::Method;
 /// The lifetime of a token without the `ttl` option. `--auth-token-ttl` does not apply, as in Go.
 const TTL_DEFAULT: Duration = Duration::from_secs(300);
 
-/// The units of Go's duration syntax, in nanoseconds.
-const UNITS: [(&str, f64); 8] = [
-    ("ns", 1.0),
-    ("us", 1e3),
-    ("\u{b5}s", 1e3),
-    ("\u{3bc}s", 1e3),
-    ("ms", 1e6),
-    ("s", 1e9),
-    ("m", 60e9),
-    ("h", 3600e9),
-];
-
 /// The parsed options.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Options {
@@ -57,24 +45,7 @@ impl Options {
 /// Parses a Go duration such as `1h30m`. A negative one becomes zero: either way, tokens have
 /// expired when they are issued.
 fn parse_ttl(text: &str) -> Option<Duration> {
-    let is_numeric = |character: char| character == '.' || character.is_ascii_digit();
-    let mut rest = text.strip_prefix(['+', '-']).unwrap_or(text);
-    if rest == "0" {
-        return Some(Duration::ZERO);
-    }
-    let mut nanos = 0.0;
-    loop {
-        let (count, after) = rest.split_at(rest.find(|character| !is_numeric(character))?);
-        let (unit, after) = after.split_at(after.find(is_numeric).unwrap_or(after.len()));
-        let (_, scale) = UNITS.iter().find(|(name, _)| *name == unit)?;
-        nanos += count.parse::<f64>().ok()? * scale;
-        rest = after;
-        if rest.is_empty() {
-            break;
-        }
-    }
-    let ttl = if text.starts_with('-') { 0 } else { nanos as u64 };
-    (nanos <= i64::MAX as f64).then(|| Duration::from_nanos(ttl))
+    go_format::parse_duration(text).ok().map(go_format::GoDuration::or_zero)
 }
 
 #[cfg(test)]

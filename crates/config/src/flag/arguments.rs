@@ -1,9 +1,9 @@
 //! Parses arguments like Go's `flag.FlagSet` with `ContinueOnError`.
 
 use super::value::Value;
-use crate::quote::quote;
 use crate::refusal::explain;
 use crate::table::{FLAGS, Flag};
+use go_format::quote;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The values of all flags, and which were set.

@@ -1,11 +1,11 @@
 //! The types of flags, and the parsing of their values.
 
 use super::number::{self, NumberError};
-use crate::duration::parse_duration;
 use crate::gates;
-use crate::quote::quote;
+use go_format::GoDuration;
+use go_format::parse_duration;
+use go_format::quote;
 use membership::Url;
-use telemetry::GoDuration;
 
 /// The type of a flag.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

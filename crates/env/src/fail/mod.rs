@@ -8,8 +8,6 @@
 #[cfg(feature = "failpoints")]
 mod active;
 #[cfg(feature = "failpoints")]
-mod duration;
-#[cfg(feature = "failpoints")]
 mod terms;
 
 #[cfg(feature = "failpoints")]

@@ -14,8 +14,8 @@
 
 use std::time::Duration;
 
-use super::duration;
 use crate::rng::Rng;
+use go_format::{GoDuration, parse_duration};
 
 /// The effect that the caller must perform for one hit of a fail point.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -163,7 +163,7 @@ impl Term {
                     Value::Int(millis) => {
                         Some(Duration::from_millis(u64::try_from(*millis).unwrap_or(0)))
                     }
-                    Value::Text(text) => duration::parse(text),
+                    Value::Text(text) => parse_duration(text).ok().map(GoDuration::or_zero),
                     Value::None | Value::Unit | Value::Bool(_) => None,
                 };
                 length.map_or(Effect::BadSleep(value), Effect::Sleep)

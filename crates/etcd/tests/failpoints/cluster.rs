@@ -113,7 +113,7 @@ fn member_restarts_after_a_panic_at_any_cluster_fail_point() {
             }
             _ => {
                 three.restart_lagging(2, &format!("{name}=panic({name:?})"));
-                let exit = three.cluster.member(2).wait_end(REACH_TIMEOUT);
+                let exit = three.cluster.member(2).wait_exit(REACH_TIMEOUT);
                 (2, exit.unwrap_or_else(|error| panic!("{name}: {error:#}")).code)
             }
         };
@@ -146,7 +146,7 @@ impl ThreeMembers {
         for control in self.controls.iter().filter(|control| control.is_listening()) {
             assert_eq!(control.delete(&format!("/{name}")).0, 204);
         }
-        (position, self.cluster.member(position).wait_end(REACH_TIMEOUT).unwrap().code)
+        (position, self.cluster.member(position).wait_exit(REACH_TIMEOUT).unwrap().code)
     }
 }
 
@@ -198,7 +198,7 @@ impl ThreeMembers {
 fn bootstrap_recovers_if_only_the_leader_persisted_its_first_entry() {
     let mut three = ThreeMembers::bootstrap(["", "raftBeforeSave=2*off->panic"]);
     let [leader, follower] = INITIAL_MEMBERS;
-    three.cluster.member(follower).wait_end(REACH_TIMEOUT).unwrap();
+    three.cluster.member(follower).wait_exit(REACH_TIMEOUT).unwrap();
     three.cluster.member(leader).kill().unwrap();
     three.restart_and_write();
 }

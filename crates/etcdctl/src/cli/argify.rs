@@ -1,6 +1,6 @@
 //! Splits a line into words as Go's `etcdctl` does in `txn` and `watch -i`.
 
-use crate::quote::unquote;
+use go_format::unquote;
 
 /// Splits a line into words: double-quoted with Go's escapes, single-quoted verbatim, or unquoted
 /// up to the next space. Returns `None` for an invalid escape.

@@ -12,7 +12,7 @@ use std::time::Duration;
 use super::parse::check;
 use super::spec::{Arguments, Flag, Kind, bool_flag, int_flag, text_flag};
 use crate::failure::{BAD_ARGUMENTS, ERROR, Failure};
-use crate::quote::quote;
+use go_format::quote;
 
 /// The prefix of the environment variables.
 const PREFIX: &str = "ETCDCTL_";

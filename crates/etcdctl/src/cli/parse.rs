@@ -12,7 +12,7 @@ use super::help::usage;
 use super::spec::{Arguments, Flag, Given, Kind, Spec};
 use super::value::{parse_bool, parse_int};
 use crate::failure::{ERROR, Failure};
-use crate::quote::quote;
+use go_format::quote;
 
 /// The clap argument that collects the positional arguments.
 const POSITIONAL: &str = "\0positional";
@@ -137,7 +137,7 @@ pub(super) fn check(flag: &Flag, value: &str) -> Result<(), String> {
     let checked = match flag.kind {
         Kind::Bool => parse_bool(value).map(drop),
         Kind::Int => parse_int(value, 0).map(drop),
-        Kind::Duration => config::parse_duration(value).map(drop),
+        Kind::Duration => go_format::parse_duration(value).map(drop),
         Kind::Text | Kind::Texts => Ok(()),
     };
     checked.map_err(|why| {

@@ -125,7 +125,7 @@ impl Arguments {
 
     /// The value of a [`Kind::Duration`] flag. Negative durations become zero.
     pub fn duration(&self, name: &str) -> Duration {
-        let parsed = config::parse_duration(&self.text(name));
+        let parsed = go_format::parse_duration(&self.text(name));
         Duration::from_nanos(parsed.map_or(0, |duration| u64::try_from(duration.0).unwrap_or(0)))
     }
 

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::quote::quote;
+use go_format::quote;
 
 /// Go's `strconv.ParseInt`, with the same error texts. With `radix` 0 the prefix (`0x`, `0b`, `0o`)
 /// selects the base.

@@ -9,7 +9,7 @@ use super::range::{key_range, reject_prefix_with_from_key};
 use crate::cli::{Arguments, Spec, bool_flag};
 use crate::context::Context;
 use crate::failure::Failure;
-use crate::quote::quote;
+use go_format::quote;
 
 /// The time that the user has to cancel when a range is given without `--range`.
 const RANGE_DELETE_DELAY: Duration = Duration::from_secs(2);

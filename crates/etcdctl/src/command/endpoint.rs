@@ -4,13 +4,13 @@ use crate::stderr::errln;
 use client::grpc::etcdserverpb::cluster_client::ClusterClient;
 use client::grpc::etcdserverpb::maintenance_client::MaintenanceClient;
 use client::{Client, Safety};
+use go_format::GoDuration;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{
     AlarmType, HashKvRequest, MemberListRequest, RangeRequest, StatusRequest,
 };
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use telemetry::GoDuration;
 use tokio::task::JoinSet;
 
 use super::alarm;

@@ -10,7 +10,7 @@ use crate::cli::{Arguments, Format, Spec, bool_flag, int_flag, text_flag};
 use crate::context::Context;
 use crate::failure::{BAD_FEATURE, Failure};
 use crate::print::Values;
-use crate::quote::quote;
+use go_format::quote;
 
 /// Declares the command and its flags.
 pub fn spec() -> Spec {

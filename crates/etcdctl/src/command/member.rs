@@ -12,7 +12,7 @@ use crate::cli::{Format, Spec, bool_flag, parse_uint, text_flag};
 use crate::context::{Context, write_out};
 use crate::failure::Failure;
 use crate::print::{Added, Changed};
-use crate::quote::quote;
+use go_format::quote;
 
 /// Declares the subcommands and their flags.
 pub fn spec() -> Spec {

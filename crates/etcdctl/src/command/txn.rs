@@ -14,7 +14,7 @@ use super::{del, get, put};
 use crate::cli::{Flag, Spec, argify, bool_flag, parse, parse_int};
 use crate::context::{Context, write_out};
 use crate::failure::{BAD_CONNECTION, Failure, INVALID_INPUT};
-use crate::quote::{quote, unquote};
+use go_format::{quote, unquote};
 
 /// Declares the command and its flags.
 pub fn spec() -> Spec {

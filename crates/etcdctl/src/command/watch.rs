@@ -18,7 +18,7 @@ use crate::cli::{Arguments, Flag, Spec, argify, bool_flag, int_flag, parse};
 use crate::context::{Context, write_out};
 use crate::failure::{BAD_CONNECTION, ERROR, Failure, INTERRUPTED, INVALID_INPUT};
 use crate::print::event_type;
-use crate::quote::quote;
+use go_format::quote;
 
 /// Capacity of the queues of input lines and of progress requests.
 const QUEUE_CAPACITY: usize = 16;
@@ -286,7 +286,7 @@ async fn run_for_each(
             Ok(status) => describe(status),
             Err(error) => not_started(program, &error),
         };
-        let shown: Vec<String> = command.iter().map(|word| quote(word)).collect();
+        let shown: Vec<String> = command.iter().map(quote).collect();
         errln!("command [{}] error ({why})", shown.join(" "));
         return Err(Failure::silent(ERROR));
     }

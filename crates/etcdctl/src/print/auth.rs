@@ -2,9 +2,9 @@
 
 use super::json::Object;
 use super::{Hex, Output, Reply, header};
-use crate::quote::quote;
 use bytes::Bytes;
 use client::end_of_prefix;
+use go_format::quote;
 use prost::Message;
 use proto::authpb::Permission;
 use proto::authpb::permission::Type;

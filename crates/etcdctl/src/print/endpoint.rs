@@ -3,8 +3,8 @@
 use super::json::{Object, array_or_null, string};
 use super::table::Table;
 use super::{Hex, Output, Reply, header};
-use crate::quote::quote;
 use crate::stderr::errln;
+use go_format::quote;
 use proto::etcdserverpb::{HashKvResponse, StatusResponse};
 
 /// The result of one endpoint's health check.

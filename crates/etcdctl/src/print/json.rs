@@ -2,6 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+pub use go_format::json::string;
 use std::fmt::{Display, Write as _};
 
 /// A JSON object builder. The methods that omit empty values are for protobuf messages, whose
@@ -84,30 +85,6 @@ pub fn array_or_null(values: impl IntoIterator<Item = String>) -> String {
 /// Encodes bytes as a base64 string.
 pub fn base64(bytes: &[u8]) -> String {
     format!("\"{}\"", STANDARD.encode(bytes))
-}
-
-/// Encodes a string, with Go's HTML-safe escaping.
-pub fn string(text: &str) -> String {
-    let mut out = String::with_capacity(text.len() + 2);
-    out.push('"');
-    for character in text.chars() {
-        match character {
-            '"' => out.push_str("\\\""),
-            '\\' => out.push_str("\\\\"),
-            '\n' => out.push_str("\\n"),
-            '\r' => out.push_str("\\r"),
-            '\t' => out.push_str("\\t"),
-            '\u{8}' => out.push_str("\\b"),
-            '\u{c}' => out.push_str("\\f"),
-            '<' | '>' | '&' | '\u{2028}' | '\u{2029}' | '\0'..'\u{20}' => {
-                write!(out, "\\u{:04x}", character as u32)
-                    .expect("writing to a string cannot fail");
-            }
-            other => out.push(other),
-        }
-    }
-    out.push('"');
-    out
 }
 
 #[cfg(test)]

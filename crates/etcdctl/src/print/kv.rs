@@ -2,7 +2,7 @@
 
 use super::json::{Object, array_or_null};
 use super::{Hex, Output, Reply, header};
-use crate::quote::quote;
+use go_format::quote;
 use prost::Message;
 use proto::etcdserverpb::response_op::Response;
 use proto::etcdserverpb::{

@@ -5,7 +5,7 @@
 
 use super::json::{Object, array_or_null, base64};
 use super::{Hex, Output, Reply, header};
-use crate::quote::quote;
+use go_format::quote;
 use prost::Message;
 use proto::etcdserverpb::{
     LeaseGrantResponse, LeaseKeepAliveResponse, LeaseLeasesResponse, LeaseRevokeResponse,

@@ -3,7 +3,7 @@
 use super::json::{Object, array, string};
 use super::table::Table;
 use super::{Hex, Output, Reply, header};
-use crate::quote::quote;
+use go_format::quote;
 use prost::Message;
 use proto::etcdserverpb::{Member, MemberAddResponse, MemberListResponse, ResponseHeader};
 

@@ -4,13 +4,13 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use api::check;
 use apply::{Applier, NestedCost, Parts, Quota, Settings, Waiter};
 use mvcc::Slice;
 use prost::Message;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::request_op::Request;
 use proto::raftpb::{ConfState, Entry, EntryType};
+use service::check;
 use simenv::SimDisk;
 use types::{MemberId, Term};
 

@@ -147,7 +147,7 @@ fn requests(input: &[u8]) -> u64 {
         features.size(proto::access::op_count(op));
         assert!(writes > 0 || !proto::access::accesses(op).any(|access| access.is_write()));
     }
-    let shown = proto::shown::Shown::shown(&request);
+    let shown = proto::redacted::Redacted::redacted(&request);
     features.size(shown.len());
     features.number()
 }

@@ -100,7 +100,7 @@ fn create(watch_id: i64, range: KeyRange) -> Event<Put> {
 /// Handles `event` and returns the sorted IDs of the watchers that receive events, once per event.
 fn notified(hub: &mut Hub<Put>, event: Event<Put>) -> Vec<i64> {
     let Ok(mut actions) = hub.handle(event);
-    while hub.is_behind() {
+    while hub.needs_catch_up() {
         let Ok(more) = hub.catch_up();
         actions.extend(more);
     }

@@ -243,7 +243,7 @@ async fn listen(
 ) {
     let limits = httpd::Limits { concurrent_streams_max: 100, ..httpd::Limits::default() };
     let service = move |connection: httpd::Connection| {
-        let remote = Some(api::Remote::new(&connection.remote_text()));
+        let remote = Some(service::Remote::new(&connection.remote_text()));
         let (grpc, endpoints) = (grpc.clone(), endpoints.clone());
         service_fn(move |request: Request<Incoming>| {
             let (grpc, endpoints, remote) = (grpc.clone(), endpoints.clone(), remote.clone());

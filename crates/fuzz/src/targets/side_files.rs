@@ -110,7 +110,7 @@ fn log_end(input: &[u8]) -> u64 {
         let missing = entries.iter().skip_while(|entry| entry.index < corrupt_record.index().get());
         let missing: Vec<Entry> = missing.take(1 + input.below(3)).cloned().collect();
         let is_repaired =
-            corrupt_record.mend(&whole, &missing).expect("no disk faults are injected");
+            corrupt_record.repair(&whole, &missing).expect("no disk faults are injected");
         features.note(u64::from(is_repaired));
         if is_repaired && let Ok(found) = opens(&whole) {
             assert!(entries.starts_with(&found), "repair added entries that were never written");

@@ -13,7 +13,7 @@ use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
-use proto::twin;
+use proto::raw;
 use simenv::SimDisk;
 use types::{Index, Term};
 
@@ -181,7 +181,7 @@ impl Run<'_> {
 
     fn run_put(&mut self) {
         let request = self.put();
-        let expected = self.model.put(&request).map(|real| twin::PutResponse::from(&real));
+        let expected = self.model.put(&request).map(|real| raw::PutResponse::from(&real));
         let Fixture { store, backend, .. } = &mut self.fixture;
         let actual = store.put(backend, &request, &is_lease).map(|applied| applied.response);
         self.features.note(u64::from(actual.is_ok()));
@@ -191,7 +191,7 @@ impl Run<'_> {
     fn run_txn(&mut self) {
         let request = self.txn(2);
         let expected = self.model.txn(&request, Ranges::Execute);
-        let expected = expected.map(|real| twin::TxnResponse::from(&real));
+        let expected = expected.map(|real| raw::TxnResponse::from(&real));
         let Fixture { store, backend, .. } = &mut self.fixture;
         let actual = store.txn(backend, &request, &is_lease, Ranges::Execute);
         let actual = actual.map(|applied| applied.response);
@@ -202,7 +202,7 @@ impl Run<'_> {
     fn read(&mut self) {
         let request = self.range();
         let actual = self.fixture.store.view(&self.fixture.backend).range(&request);
-        let expected = self.model.range(&request).map(|real| twin::RangeResponse::from(&real));
+        let expected = self.model.range(&request).map(|real| raw::RangeResponse::from(&real));
         self.features.size(expected.as_ref().map_or(99, |response| response.kvs.len()));
         assert_eq!(actual.map_err(Refusal::from), expected, "{request:?}");
     }
@@ -301,7 +301,7 @@ impl Run<'_> {
         self.reopen();
         let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
         let actual = self.fixture.store.view(&self.fixture.backend).range(&all);
-        let expected = self.model.range(&all).map(|real| twin::RangeResponse::from(&real));
+        let expected = self.model.range(&all).map(|real| raw::RangeResponse::from(&real));
         assert_eq!(actual.map_err(Refusal::from), expected);
         self.features.size(records);
         self.features.number()

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use auth::{Identity, Lookup, Simple, TokenProvider};
-use config::{Outcome, Surroundings};
+use config::{Outcome, ParseContext};
 use env::Monotonic;
 use membership::{Attributes, Downgrade, InitialCluster, LegacyRequest, Member, Url, versions};
 use proto::version::Version;
@@ -186,7 +186,7 @@ fn flags(input: &[u8]) -> u64 {
     let mut features = Features::default();
     let read_file = &|path: &str| Err(format!("open {path}: no such file or directory"));
     let default_host = Some("10.0.0.1".to_owned());
-    let surroundings = Surroundings { variables, default_host, read_file };
+    let surroundings = ParseContext { variables, default_host, read_file };
     check_outcome(&config::parse(&arguments, &surroundings), &mut features);
     features.number()
 }
@@ -209,7 +209,7 @@ fn flag_seeds() -> Vec<Vec<u8>> {
 fn config_file(input: &[u8]) -> u64 {
     let mut features = Features::default();
     let read_file = &|_: &str| Ok(input.to_vec());
-    let surroundings = Surroundings { variables: Vec::new(), default_host: None, read_file };
+    let surroundings = ParseContext { variables: Vec::new(), default_host: None, read_file };
     let arguments = ["etcd", "--config-file=f"].map(str::to_owned);
     check_outcome(&config::parse(&arguments, &surroundings), &mut features);
     features.number()
@@ -234,7 +234,7 @@ fn urls(input: &[u8]) -> u64 {
                     // As in Go, spaces before an empty fragment are printed, but trimmed when
                     // parsed again.
                     assert_eq!(again.to_string(), printed.trim_end());
-                    assert!(url.is_same_place(&again));
+                    assert!(url.is_equivalent(&again));
                 }
                 // As in Go, a non-ASCII zone is printed in a form that does not parse.
                 Err(error) => assert!(!text.is_ascii(), "{printed} was printed: {error}"),
@@ -348,15 +348,15 @@ fn tokens(input: &[u8]) -> u64 {
         let token = format!("{}.{}", ["x", "y", ""][input.below(3)], input.below(6));
         match input.below(8) {
             0 => {
-                provider.follow(&auth::Effect::Enabled);
+                provider.apply_effect(&auth::Effect::Enabled);
                 model.get_or_insert_default();
             }
             1 if input.one_in(4) => {
-                provider.follow(&auth::Effect::Disabled);
+                provider.apply_effect(&auth::Effect::Disabled);
                 model = None;
             }
             2 => {
-                provider.follow(&auth::Effect::Invalidated { user: user.clone() });
+                provider.apply_effect(&auth::Effect::Invalidated { user: user.clone() });
                 model.iter_mut().for_each(|tokens| tokens.retain(|_, (of, _)| *of != user));
             }
             3 => provider.sweep(now),

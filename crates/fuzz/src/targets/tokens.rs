@@ -129,11 +129,8 @@ fn options(input: &[u8]) -> u64 {
     if !text.is_empty() && !text.contains([',', '=']) {
         let spec = format!("jwt,sign-method=HS256,priv-key=/ec,ttl={text}");
         let jwt = TokenProvider::new(&spec, TTL, &disk).ok().and_then(|provider| provider.jwt());
-        let expected = config::parse_duration(&text);
-        // The two round differently at the limit of 292 years.
-        assert!(
-            jwt.is_some() || !expected.as_ref().is_ok_and(|ttl| ttl.0.unsigned_abs() < 1 << 62)
-        );
+        let expected = go_format::parse_duration(&text);
+        assert!(jwt.is_some() || expected.is_err());
         if let (Some(jwt), Ok(ttl)) = (jwt, &expected) {
             let token = jwt.sign(WallTime(0), &alice()).expect("HMAC cannot fail");
             let (ttl, margin) = (ttl.0.max(0).unsigned_abs(), 2_000_000_000);

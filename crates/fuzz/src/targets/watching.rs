@@ -7,7 +7,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use prost::Message;
 use proto::mvccpb;
-use proto::twin::WatchResponse;
+use proto::raw::WatchResponse;
 use types::KeyRange;
 use watch::{Action, Change, Changes, Create, Event, Filter, History, Hub, Kind, Limits, StreamId};
 
@@ -141,7 +141,7 @@ impl Run {
     }
 
     fn catch_up(&mut self) {
-        if self.hub.is_behind() {
+        if self.hub.needs_catch_up() {
             let actions = self.hub.catch_up().unwrap_or_else(|error| match error {});
             self.perform(actions);
         }
@@ -273,7 +273,7 @@ impl Run {
     fn drain_all(&mut self) {
         for _ in 0..10_000 {
             (0..STREAMS).for_each(|stream| self.take(StreamId(stream)));
-            if !self.hub.is_behind() && self.queues.values().all(Vec::is_empty) {
+            if !self.hub.needs_catch_up() && self.queues.values().all(Vec::is_empty) {
                 return;
             }
             self.catch_up();

@@ -167,10 +167,7 @@ impl<'a> Decoder<'a> {
     /// Fills in the length of the sub-message that began at `start`.
     fn write_length(&mut self, start: usize) {
         let length = self.output.len() - start;
-        for (index, byte) in self.output[start - LENGTH_BYTES..start].iter_mut().enumerate() {
-            let continuation = if index + 1 < LENGTH_BYTES { 0x80 } else { 0 };
-            *byte = (length >> (7 * index)) as u8 & 0x7f | continuation;
-        }
+        proto::varint::put_padded(&mut self.output[start - LENGTH_BYTES..start], length as u64);
     }
 
     fn skip_value(&mut self) {

@@ -4,7 +4,7 @@
 //! A request passes three steps: [`Splitter`] finds and validates one JSON value in a byte stream,
 //! [`to_protobuf`] transcodes the value to the protobuf wire format, and `proto::decode` builds the
 //! message. A response is encoded as for gRPC, then transcoded by [`from_protobuf`]; that also
-//! covers `proto::twin` messages, which hold encoded records.
+//! covers `proto::raw` messages, which hold encoded records.
 //!
 //! The message descriptors drive both directions. Only the field types that etcd's API uses are
 //! supported: no maps, floats or well-known types.

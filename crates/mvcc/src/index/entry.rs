@@ -4,7 +4,7 @@
 
 use types::Revision;
 
-use crate::record::put_varint;
+use proto::varint;
 
 /// The type of an entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -78,12 +78,12 @@ impl Entry {
     /// Packs everything except the main revision, plus one flag bit for the caller.
     pub(super) fn pack(&self, out: &mut Vec<u8>, bit: bool) {
         let tombstone = self.kind == Kind::Tombstone;
-        put_varint(
+        varint::put(
             out,
             (self.revision.sub as u64) << 2 | u64::from(bit) << 1 | u64::from(tombstone),
         );
-        put_varint(out, (self.revision.main - self.create) as u64);
-        put_varint(out, self.version as u64);
+        varint::put(out, (self.revision.main - self.create) as u64);
+        varint::put(out, self.version as u64);
     }
 
     /// Consumes what [`pack`](Self::pack) wrote from the front of `rest`.
@@ -101,23 +101,5 @@ impl Entry {
 /// Reads a varint that the index itself wrote, so the input is trusted.
 #[inline(always)]
 pub(super) fn unpack_varint(rest: &mut &[u8]) -> u64 {
-    // Nearly all numbers here have one byte, and main revisions have few.
-    let bytes = *rest;
-    if let [byte, tail @ ..] = bytes
-        && *byte < 0x80
-    {
-        *rest = tail;
-        return u64::from(*byte);
-    }
-    let mut value = 0;
-    let mut shift = 0;
-    for (at, byte) in bytes.iter().enumerate() {
-        value |= u64::from(byte & 0x7f) << shift;
-        if *byte < 0x80 {
-            *rest = &bytes[at + 1..];
-            return value;
-        }
-        shift += 7;
-    }
-    panic!("the index packs whole numbers");
+    varint::take(rest).expect("the index packs whole numbers")
 }

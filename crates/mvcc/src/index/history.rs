@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use super::chunk_tree::ChunkTree;
 use super::entry::{Entry, unpack_varint};
-use crate::record::put_varint;
+use proto::varint;
 
 /// The maximum number of entries in a chunk.
 pub(super) const CHUNK_ENTRIES_MAX: u32 = 32;
@@ -127,7 +127,7 @@ impl Chunk {
     fn push(&self, entry: &Entry, superseded_by: i64) -> Self {
         let mut bytes = Vec::with_capacity(self.bytes.len() + 24);
         entry.pack(&mut bytes, false);
-        put_varint(&mut bytes, (entry.revision.main - self.newest_main) as u64);
+        varint::put(&mut bytes, (entry.revision.main - self.newest_main) as u64);
         bytes.extend_from_slice(&self.bytes);
         Self {
             newest_main: entry.revision.main,

@@ -10,7 +10,7 @@ use super::branch::Siblings;
 use super::entry::Entry;
 use super::history::History;
 use super::leaf::{BYTES_MAX, KEYS_MAX, Leaf, OFFSET_BYTES};
-use crate::record::put_varint;
+use proto::varint;
 
 /// One or more rows of a leaf being built.
 #[derive(Clone)]
@@ -73,7 +73,7 @@ pub(super) fn build(items: Vec<Item<'_>>) -> Siblings<Leaf> {
     if keys <= 1 || keys <= KEYS_MAX && bytes <= BYTES_MAX {
         return Siblings { first: leaf_of(&items, prefix_len), others: Vec::new() };
     }
-    env::mark!("index: a leaf is split");
+    env::cover!("index: a leaf is split");
     let rows = single_rows(items);
     let mut pieces = pieces(&rows, prefix_len).into_iter();
     let leaf = |rows: &[Item<'_>]| leaf_of(rows, self::prefix_len(rows));
@@ -192,7 +192,7 @@ impl Builder {
                     self.histories.push((self.offsets.len() as u32, Arc::clone(history)));
                 }
                 self.begin_row(*key);
-                put_varint(&mut self.block, head.revision.main as u64);
+                varint::put(&mut self.block, head.revision.main as u64);
                 head.pack(&mut self.block, history.is_some());
             }
         }
@@ -217,7 +217,7 @@ impl Builder {
 
     fn begin_row(&mut self, key: Key<'_>) {
         self.offsets.push(offset_of(self.block.len()));
-        put_varint(&mut self.block, (key.len() - self.prefix_len) as u64);
+        varint::put(&mut self.block, (key.len() - self.prefix_len) as u64);
         key.write_range(self.prefix_len..key.len(), &mut self.block);
     }
 

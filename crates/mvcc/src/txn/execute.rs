@@ -4,7 +4,7 @@ use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{
     DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, ResponseHeader, TxnRequest,
 };
-use proto::twin::{
+use proto::raw::{
     DeleteRangeResponse, PutResponse, RangeResponse, Response, ResponseOp, TxnResponse,
 };
 use types::{KeyRange, LeaseId};

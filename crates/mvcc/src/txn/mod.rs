@@ -16,7 +16,7 @@ use bytes::Bytes;
 use proto::etcdserverpb::{
     DeleteRangeRequest, PutRequest, RangeRequest, ResponseHeader, TxnRequest,
 };
-use proto::twin::{DeleteRangeResponse, PutResponse, RangeResponse, TxnResponse};
+use proto::raw::{DeleteRangeResponse, PutResponse, RangeResponse, TxnResponse};
 use types::{KeyRange, LeaseId};
 
 use crate::write::{Undo, Write};

@@ -3,8 +3,9 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use go_format::GoDuration;
 use proto::RequestKind;
-use telemetry::{Counter, Gauge, GoDuration, Histogram, Labelled, Registry, exponential_buckets};
+use telemetry::{Counter, Gauge, Histogram, Labelled, Registry, exponential_buckets};
 
 /// A read that goes through no log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

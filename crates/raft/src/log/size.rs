@@ -41,7 +41,7 @@ pub fn limit_size<'a>(entries: impl Iterator<Item = &'a Entry>, size_max: u64) -
 }
 
 fn varint_len(value: u64) -> u64 {
-    u64::from((64 - (value | 1).leading_zeros()).div_ceil(7))
+    proto::varint::len(value) as u64
 }
 
 #[cfg(test)]

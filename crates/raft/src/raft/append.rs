@@ -62,7 +62,7 @@ impl<S: Storage> Raft<S> {
         let overfull =
             held > 0 && size > 0 && held.saturating_add(size) > self.settings.unstable_size_max;
         if overfull {
-            env::mark!("raft: too many bytes are not stored");
+            env::cover!("raft: too many bytes are not stored");
             warning!(
                 self.logger,
                 "{} dropping MsgApp from {} since {held} bytes of entries are not stored yet",

@@ -116,7 +116,7 @@ impl Progress {
                 // An append that fills the window, or is sent while it is full, acts as a probe.
                 self.flow_paused = self.inflights.is_full();
                 if self.flow_paused {
-                    env::mark!("raft: a follower's window is full");
+                    env::cover!("raft: a follower's window is full");
                 }
             }
             ProgressState::Probe => self.flow_paused |= entries > 0,

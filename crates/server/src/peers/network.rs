@@ -85,7 +85,7 @@ async fn deliver_inbound(node: Node, mut inbound: Inbound) {
             inbound.next().await
         } else {
             tokio::select! {
-                event = inbound.next_but_proposals() => event,
+                event = inbound.next_without_proposals() => event,
                 () = node.proposals_wanted() => continue,
             }
         };
@@ -131,7 +131,7 @@ impl Network for PeerNetwork {
         let _entered = self.runtime.enter();
         let (transport, inbound) = Transport::start(peer::Options {
             advertised: self.advertised.clone(),
-            level: identity.level,
+            advertised_version: identity.level,
             removed: identity.removed.clone(),
             dial_timeout: self.dial_timeout,
             read_timeout: self.read_timeout,
@@ -179,7 +179,7 @@ async fn ask(client: &Client, question: Question) -> Result<Answer, String> {
         headers,
         body: body.unwrap_or_default(),
         timeout: question.timeout,
-        answer_bytes_max: RESPONSE_BYTES_MAX,
+        response_bytes_max: RESPONSE_BYTES_MAX,
     };
     let answer = client.send(request).await.map_err(|error| error.to_string())?;
     let header = |name| answer.headers.get(name).and_then(|value| value.to_str().ok());
@@ -221,7 +221,7 @@ impl Peers for Links {
     }
 
     fn set_level(&self, level: Version) {
-        self.0.set_level(level);
+        self.0.set_advertised_version(level);
     }
 
     fn stop(&self) {

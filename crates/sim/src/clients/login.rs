@@ -1,8 +1,9 @@
 //! Logging in, and classification of auth errors.
 
-use api::{Caller, Server, Service as _};
+use api::Server;
 use proto::error::{Error as EtcdError, Status};
 use proto::etcdserverpb::AuthenticateRequest;
+use service::{Caller, Service as _};
 
 /// The root user, and the user with full access to all keys.
 pub(crate) const ROOT: &str = "root";

@@ -4,10 +4,10 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use api::Service as _;
 use checker::{Call, Outcome, Refusal};
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest, DefragmentRequest};
+use service::Service as _;
 
 use crate::clients::login::{ROOT, log_in, needs_login};
 use crate::clients::session::Session;

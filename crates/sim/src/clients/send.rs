@@ -1,6 +1,6 @@
 //! Calls a member's API and converts the result to the checker's types.
 
-use api::{Caller, Server, Service as _};
+use api::Server;
 use bytes::Bytes;
 use checker::{Call, Header, Reply};
 use prost::{Message, Name};
@@ -8,6 +8,7 @@ use proto::error::{Code, Status};
 use proto::etcdserverpb::{
     LeaseKeepAliveRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, ResponseHeader,
 };
+use service::{Caller, Service as _};
 use types::LeaseId;
 
 /// Sends a call and returns its response or error.

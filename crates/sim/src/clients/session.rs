@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use api::Caller;
 use bytes::Bytes;
 use checker::{Call, Header, Member, Operation, Outcome, Refusal, Reply};
 use env::{Rng as _, SeededRng};
 use proto::error::Status;
 use proto::etcdserverpb::InternalRaftRequest;
+use service::Caller;
 use tokio::sync::oneshot;
 
 use crate::clients::access::Access;

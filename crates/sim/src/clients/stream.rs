@@ -6,7 +6,6 @@
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 
-use api::{Caller, Replies, Requests, Service as _};
 use node::{WatchRequests, WatchStream};
 use proto::error::{Error as EtcdError, Status};
 use proto::etcdserverpb::watch_create_request::FilterType;
@@ -14,7 +13,8 @@ use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
     WatchCancelRequest, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
 };
-use proto::twin;
+use proto::raw;
+use service::{Caller, Replies, Requests, Service as _};
 use types::KeyRange;
 use watch::{Create, Filter};
 
@@ -30,7 +30,7 @@ pub(super) enum Stream {
 /// A stream through the API.
 pub(super) struct ApiStream {
     requests: Requests<WatchRequest>,
-    replies: Replies<twin::WatchResponse>,
+    replies: Replies<raw::WatchResponse>,
     /// Resolves when the member aborts the whole stream.
     cut: Pin<Box<dyn Future<Output = Status> + Send>>,
 }
@@ -42,10 +42,10 @@ impl Stream {
             let (requests, responses) = handle.node.open_watch();
             return Ok(Self::Learner(requests, responses));
         }
-        handle.server.admit_stream(&caller)?;
+        handle.server.check_stream(&caller)?;
         let (requests, replies) = within(handle, handle.server.watch(&caller)).await?;
         let server = Arc::clone(&handle.server);
-        let cut = Box::pin(async move { server.cut(&caller).await });
+        let cut = Box::pin(async move { server.stream_aborted(&caller).await });
         Ok(Self::Api(ApiStream { requests, replies, cut }))
     }
 

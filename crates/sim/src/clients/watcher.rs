@@ -327,8 +327,8 @@ impl Watcher {
         loop {
             if self.is_complete() && self.twin_next.is_none_or(|next| self.is_past_target(next)) {
                 // The watches stayed open to the end and delivered everything.
-                let twin = self.twins.last_mut().filter(|_| self.twin_next.is_some());
-                self.watches.last_mut().into_iter().chain(twin).for_each(|watch| watch.live = true);
+                let raw = self.twins.last_mut().filter(|_| self.twin_next.is_some());
+                self.watches.last_mut().into_iter().chain(raw).for_each(|watch| watch.live = true);
                 return StreamEnd::Finished;
             }
             let is_lost = !self.session.record.servers.is_running(handle);
@@ -370,11 +370,11 @@ impl Watcher {
 
     /// Records a response of the second watch, which can be cancelled while the stream continues.
     fn record_twin_response(&mut self, response: WatchResponse) {
-        let Some(twin) = self.twins.last_mut() else { return };
+        let Some(raw) = self.twins.last_mut() else { return };
         if response.created {
-            twin.created_revision = response.header.as_ref().map(|header| header.revision);
+            raw.created_revision = response.header.as_ref().map(|header| header.revision);
             // Without a start revision, the watch starts after the created revision.
-            let begin = twin.created_revision.map_or(0, |revision| revision + 1);
+            let begin = raw.created_revision.map_or(0, |revision| revision + 1);
             self.twin_next = self.twin_next.map(|next| if next == 0 { begin } else { next });
         }
         if response.canceled {
@@ -383,7 +383,7 @@ impl Watcher {
         if !response.created || response.canceled {
             let observed = RecordedResponse::of(self.session.record.now(), response);
             self.twin_next = self.twin_next.map(|next| next.max(observed.next().unwrap_or(next)));
-            twin.responses.push(observed);
+            raw.responses.push(observed);
         }
     }
 
@@ -402,10 +402,9 @@ impl Watcher {
         if let Some(next) = observed.next() {
             self.next = self.next.max(next);
             // A stream-wide notification applies to both watches, if both had been created.
-            let has_twin = self.twins.last().is_some_and(|twin| twin.created_revision.is_some());
+            let has_twin = self.twins.last().is_some_and(|raw| raw.created_revision.is_some());
             let is_of_all = watch_id < 0 && has_twin;
-            self.twin_next =
-                self.twin_next.map(|twin| if is_of_all { twin.max(next) } else { twin });
+            self.twin_next = self.twin_next.map(|raw| if is_of_all { raw.max(next) } else { raw });
         }
         if self.watch_target == WatchTarget::Any && self.request == everything() {
             record.recorded.store(self.next - 1, Ordering::Relaxed);

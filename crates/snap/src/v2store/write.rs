@@ -229,16 +229,7 @@ pub(super) fn member_path(id: MemberId) -> String {
 /// They can occur only inside strings.
 fn json(value: &impl Serialize) -> String {
     let plain = serde_json::to_string(value).expect("strings, numbers and string-keyed maps only");
-    let mut escaped = String::with_capacity(plain.len());
-    for char in plain.chars() {
-        match char {
-            '<' | '>' | '&' | '\u{2028}' | '\u{2029}' => {
-                escaped.push_str(&format!("\\u{:04x}", u32::from(char)));
-            }
-            other => escaped.push(other),
-        }
-    }
-    escaped
+    go_format::json::html_escape(&plain)
 }
 
 #[cfg(test)]

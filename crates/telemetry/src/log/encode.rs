@@ -1,6 +1,7 @@
 //! A `tracing` event as one line of zap's JSON or console encoder.
 
 use super::{Level, Timestamp};
+use go_format::json::{self, Encoder};
 use std::error::Error;
 use std::fmt;
 use tracing::field::{Field, Visit};
@@ -192,9 +193,7 @@ fn push(out: &mut impl fmt::Write, text: fmt::Arguments<'_>) {
 }
 
 fn push_json_string(out: &mut String, text: &str) {
-    out.push('"');
-    push(&mut Escaped(out), format_args!("{text}"));
-    out.push('"');
+    json::push_string(out, text, Encoder::Zap);
 }
 
 /// Writes text with zap's JSON escapes.
@@ -202,20 +201,7 @@ struct Escaped<'a>(&'a mut String);
 
 impl fmt::Write for Escaped<'_> {
     fn write_str(&mut self, text: &str) -> fmt::Result {
-        for character in text.chars() {
-            match character {
-                '"' => self.0.push_str("\\\""),
-                '\\' => self.0.push_str("\\\\"),
-                '\n' => self.0.push_str("\\n"),
-                '\r' => self.0.push_str("\\r"),
-                '\t' => self.0.push_str("\\t"),
-                '\0'..'\u{20}' => write!(self.0, "\\u{:04x}", character as u32)?,
-                // JSON allows these two, but older JavaScript parsers of zap's output do not.
-                '\u{2028}' => self.0.push_str("\\u2028"),
-                '\u{2029}' => self.0.push_str("\\u2029"),
-                other => self.0.push(other),
-            }
-        }
+        json::push_escaped(self.0, text, Encoder::Zap);
         Ok(())
     }
 }

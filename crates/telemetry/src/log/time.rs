@@ -3,6 +3,8 @@
 
 use std::fmt;
 
+use time::OffsetDateTime;
+
 /// A wall-clock time with the local zone's offset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Timestamp {
@@ -33,10 +35,12 @@ impl Timestamp {
     }
 
     /// Year, month and day; hour, minute and second.
-    fn date_and_time(&self) -> ((i64, i64, i64), [i64; 3]) {
+    fn date_and_time(&self) -> ((i32, u8, u8), [u8; 3]) {
         let seconds = (self.unix_nanos / 1_000_000_000) as i64 + i64::from(self.offset_seconds);
-        let second = seconds.rem_euclid(86_400);
-        (civil(seconds.div_euclid(86_400)), [second / 3600, second / 60 % 60, second % 60])
+        // u64 nanoseconds end in the year 2554, and the library's range in 9999.
+        let local = OffsetDateTime::from_unix_timestamp(seconds).expect("the time is in range");
+        let (year, month, day) = local.to_calendar_date();
+        ((year, month.into(), day), [local.hour(), local.minute(), local.second()])
     }
 }
 
@@ -52,22 +56,6 @@ impl fmt::Display for Timestamp {
         let minutes = self.offset_seconds.unsigned_abs() / 60;
         write!(f, "{sign}{:02}{:02}", minutes / 60, minutes % 60)
     }
-}
-
-/// Year, month and day of a day counted from 1970-01-01 (H. Hinnant, "chrono-Compatible Low-Level
-/// Date Algorithms", `civil_from_days`).
-fn civil(day: i64) -> (i64, i64, i64) {
-    let shifted = day + 719_468;
-    let era = shifted.div_euclid(146_097);
-    let day_of_era = shifted.rem_euclid(146_097);
-    let year_of_era =
-        (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let shifted_month = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * shifted_month + 2) / 5 + 1;
-    let month = if shifted_month < 10 { shifted_month + 3 } else { shifted_month - 9 };
-    let year = year_of_era + era * 400 + i64::from(month <= 2);
-    (year, month, day)
 }
 
 #[cfg(test)]

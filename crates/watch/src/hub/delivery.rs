@@ -124,7 +124,7 @@ impl<H: History> Hub<H> {
         self.revision = batch.through;
         for id in batch.recipients() {
             if !self.deliver(id, batch, batch.through, actions) {
-                env::mark!("watch: a stream is full");
+                env::cover!("watch: a stream is full");
                 env::planted!("slow-watch-loses", { continue });
                 self.mark_lagging(id, from);
             }
@@ -143,7 +143,7 @@ impl<H: History> Hub<H> {
             let stream = self.watchers[id].stream;
             let through = scanned.through(stream);
             if !self.deliver(*id, &scanned.batch, through, actions) {
-                env::mark!("watch: one behind finds no room");
+                env::cover!("watch: one behind finds no room");
                 continue;
             }
             let watcher = self.watchers.get_mut(id).expect("it is lagging");

@@ -1,16 +1,15 @@
-//! Parses durations like Go's `time.ParseDuration`: `1h30m`, `1.5s`, `-3ms`, `0`.
+//! Go's `time.ParseDuration`: `1h30m`, `1.5s`, `-3ms`, `0`.
 
-use crate::quote::quote;
-use telemetry::GoDuration;
+use crate::{GoDuration, quote};
 
 /// Largest magnitude of a Go duration in nanoseconds, reached by negative ones only.
 const LIMIT: u128 = 1 << 63;
 
-/// Parses a duration.
+/// Parses a sequence of decimal numbers with units, with an optional sign.
 ///
 /// # Errors
-/// Go's texts: `time: invalid duration "x"`, `time: unknown unit "x" in duration "1x"`, `time:
-/// missing unit in duration "1"`.
+/// Go's messages: `time: invalid duration "x"`, `time: unknown unit "x" in duration "1x"`,
+/// `time: missing unit in duration "1"`.
 pub fn parse_duration(text: &str) -> Result<GoDuration, String> {
     let invalid = || format!("time: invalid duration {}", quote(text));
     let (negative, mut rest) = match text.as_bytes().first() {
@@ -40,7 +39,7 @@ pub fn parse_duration(text: &str) -> Result<GoDuration, String> {
     }
 }
 
-/// Parses one number with its unit. Returns the nanoseconds and the remaining text.
+/// Parses one number and its unit. Returns the nanoseconds and the rest of the text.
 fn part<'a>(text: &'a str, whole: &str) -> Result<(u128, &'a str), String> {
     let invalid = || format!("time: invalid duration {}", quote(whole));
     let (integer, rest) = digits(text);
@@ -72,8 +71,7 @@ fn digits(text: &str) -> (&str, &str) {
     text.split_at(end)
 }
 
-/// `0.fraction * scale`, truncated to whole nanoseconds. Digits far below one nanosecond of an hour
-/// are ignored.
+/// `0.fraction * scale`, truncated to nanoseconds. Digits after the 18th are ignored.
 fn fraction_of(fraction: &str, scale: u128) -> u128 {
     let shown = &fraction[..fraction.len().min(18)];
     let value: u128 = shown.parse().unwrap_or(0);
@@ -97,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn valid_durations_parse_as_in_go() {
+    fn parses_valid_durations() {
         let cases: [(&str, i64); 18] = [
             ("0", 0),
             ("5s", 5_000_000_000),
@@ -125,13 +123,15 @@ mod tests {
     }
 
     #[test]
-    fn invalid_durations_have_go_errors() {
+    fn rejects_invalid_durations_with_go_messages() {
         let cases = [
             ("", "time: invalid duration \"\""),
             ("3", "time: missing unit in duration \"3\""),
             ("-", "time: invalid duration \"-\""),
             ("s", "time: invalid duration \"s\""),
             (".s", "time: invalid duration \".s\""),
+            ("1.2.3s", "time: missing unit in duration \"1.2.3s\""),
+            ("1s2", "time: missing unit in duration \"1s2\""),
             ("1d", "time: unknown unit \"d\" in duration \"1d\""),
             ("1 s", "time: unknown unit \" s\" in duration \"1 s\""),
             ("9223372036854775808ns", "time: invalid duration \"9223372036854775808ns\""),

@@ -58,7 +58,7 @@ pub fn replies<T>() -> (mpsc::Sender<Result<T, Error>>, Replies<T>) {
 
 /// Like [`replies`], with a smaller capacity for large messages.
 #[must_use]
-pub(crate) fn replies_of<T>(messages_max: usize) -> (mpsc::Sender<Result<T, Error>>, Replies<T>) {
+pub fn replies_of<T>(messages_max: usize) -> (mpsc::Sender<Result<T, Error>>, Replies<T>) {
     let (sender, receiver) = mpsc::channel(messages_max);
     (sender, Replies(receiver))
 }

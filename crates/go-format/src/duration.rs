@@ -1,4 +1,4 @@
-//! Durations as Go prints them.
+//! Go's `time.Duration` and its `String` method.
 
 use std::fmt;
 use std::time::Duration;
@@ -8,9 +8,17 @@ use std::time::Duration;
 pub struct GoDuration(pub i64);
 
 impl From<Duration> for GoDuration {
-    /// Saturates at about 292 years.
+    /// Durations beyond 292 years become the longest one.
     fn from(duration: Duration) -> Self {
         Self(i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX))
+    }
+}
+
+impl GoDuration {
+    /// Converts to a [`Duration`]; a negative duration becomes zero.
+    #[must_use]
+    pub fn or_zero(self) -> Duration {
+        Duration::from_nanos(u64::try_from(self.0).unwrap_or(0))
     }
 }
 
@@ -30,7 +38,7 @@ impl fmt::Display for GoDuration {
     }
 }
 
-/// Writes hours and minutes, if any, then seconds with their fraction.
+/// Writes the hours and minutes, if any, then the seconds with their fraction.
 fn write_clock(f: &mut fmt::Formatter<'_>, nanos: u64) -> fmt::Result {
     let seconds = nanos / 1_000_000_000;
     let (hours, minutes) = (seconds / 3600, seconds / 60 % 60);
@@ -63,6 +71,12 @@ fn write_fraction(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn negative_durations_convert_to_zero() {
+        assert_eq!(GoDuration(-5).or_zero(), Duration::ZERO);
+        assert_eq!(GoDuration(5).or_zero(), Duration::from_nanos(5));
+    }
 
     #[test]
     fn prints_as_go_does() {

@@ -77,14 +77,6 @@ pub fn delete_range(request: &DeleteRangeRequest) -> Checked {
     if request.key.is_empty() { Err(EtcdError::EmptyKey) } else { Ok(()) }
 }
 
-/// Validates the name of a new user or role, which becomes a key in the database.
-///
-/// # Errors
-/// If the name is too long for a key. An empty name is rejected when the request is applied.
-pub fn name(name: &str) -> Checked {
-    if name.len() > auth::NAME_BYTES_MAX { Err(EtcdError::RequestTooLarge) } else { Ok(()) }
-}
-
 /// Validates a transaction and all nested ones; `ops_max` is `--max-txn-ops`.
 ///
 /// # Errors

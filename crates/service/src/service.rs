@@ -6,7 +6,7 @@
 use std::future::Future;
 
 use proto::etcdserverpb as pb;
-use proto::twin;
+use proto::raw;
 use proto::{v3electionpb, v3lockpb};
 
 use crate::Error;
@@ -35,7 +35,7 @@ macro_rules! service {
                 &self,
                 caller: &Caller,
             ) -> impl Future<
-                Output = Result<(Requests<pb::WatchRequest>, Replies<twin::WatchResponse>), Error>,
+                Output = Result<(Requests<pb::WatchRequest>, Replies<raw::WatchResponse>), Error>,
             > + Send;
 
             /// Checks that this member can serve a new stream: it is not a learner, and it has a
@@ -66,15 +66,15 @@ macro_rules! service {
 
 service! {
     /// `KV.Range`.
-    range(pb::RangeRequest) -> twin::RangeResponse;
+    range(pb::RangeRequest) -> raw::RangeResponse;
     /// `KV.RangeStream`.
-    range_stream(pb::RangeRequest) -> Replies<twin::RangeStreamResponse>;
+    range_stream(pb::RangeRequest) -> Replies<raw::RangeStreamResponse>;
     /// `KV.Put`.
-    put(pb::PutRequest) -> twin::PutResponse;
+    put(pb::PutRequest) -> raw::PutResponse;
     /// `KV.DeleteRange`.
-    delete_range(pb::DeleteRangeRequest) -> twin::DeleteRangeResponse;
+    delete_range(pb::DeleteRangeRequest) -> raw::DeleteRangeResponse;
     /// `KV.Txn`.
-    txn(pb::TxnRequest) -> twin::TxnResponse;
+    txn(pb::TxnRequest) -> raw::TxnResponse;
     /// `KV.Compact`.
     compact(pb::CompactionRequest) -> pb::CompactionResponse;
 

@@ -1,9 +1,11 @@
-//! Go's quoted strings: formatting as `%q` does, and parsing.
+//! Go's quoted strings: `%q` and `strconv.Unquote`.
 
 use std::fmt::Write as _;
 
-/// Go's `strconv.Quote`. The bytes need not be valid UTF-8.
-pub fn quote(bytes: &[u8]) -> String {
+/// Quotes text or bytes as Go's `%q` does. Invalid UTF-8 becomes `\x` escapes.
+#[must_use]
+pub fn quote(bytes: impl AsRef<[u8]>) -> String {
+    let bytes = bytes.as_ref();
     let mut out = String::with_capacity(bytes.len() + 2);
     out.push('"');
     for chunk in bytes.utf8_chunks() {
@@ -14,6 +16,13 @@ pub fn quote(bytes: &[u8]) -> String {
     }
     out.push('"');
     out
+}
+
+/// Formats a list as Go's `%q` formats a `[]string`: `["a" "b"]`.
+#[must_use]
+pub fn quote_list<T: ToString>(items: &[T]) -> String {
+    let items: Vec<String> = items.iter().map(|item| quote(item.to_string())).collect();
+    format!("[{}]", items.join(" "))
 }
 
 fn push(out: &mut String, character: char) {
@@ -36,8 +45,8 @@ fn push(out: &mut String, character: char) {
     written.expect("writing to a string cannot fail");
 }
 
-/// Approximates Go's `unicode.IsPrint` with the standard library: excludes control characters,
-/// whitespace other than the ASCII space, format characters and private use characters.
+/// Approximates Go's `unicode.IsPrint`: false for control, format and private-use characters, and
+/// for every space except U+0020.
 fn is_printable(character: char) -> bool {
     let hidden = matches!(
         character,
@@ -59,8 +68,9 @@ fn is_printable(character: char) -> bool {
     character == ' ' || !character.is_control() && !character.is_whitespace() && !hidden
 }
 
-/// Parses a double-quoted (with Go's escapes) or back-quoted string at the start of `line`. Returns
-/// its bytes and the rest of the line, or `None` if there is no valid string.
+/// Parses a double-quoted or back-quoted Go string at the start of `line`. Returns its bytes and the
+/// rest of the line, or `None` if the string is missing or malformed.
+#[must_use]
 pub fn unquote(line: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     if let Some(raw) = line.strip_prefix(b"`") {
         let end = raw.iter().position(|byte| *byte == b'`')?;
@@ -80,7 +90,7 @@ pub fn unquote(line: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     }
 }
 
-/// Decodes the escape sequence after a backslash into `out`, and returns the rest of the line.
+/// Parses the escape sequence after a backslash.
 fn escape<'a>(line: &'a [u8], out: &mut Vec<u8>) -> Option<&'a [u8]> {
     let (first, rest) = line.split_first()?;
     let (digits, radix) = match first {
@@ -133,7 +143,12 @@ mod tests {
     }
 
     #[test]
-    fn unquote_inverts_quote() {
+    fn lists_are_quoted_as_go_does() {
+        assert_eq!(quote_list(&["a", "b\n"]), r#"["a" "b\n"]"#);
+    }
+
+    #[test]
+    fn unquote_reverses_quote() {
         for bytes in [&b""[..], b"plain", b"\"\\\n\t\x00\xff\xfe", "ü✓\u{feff}".as_bytes()] {
             let line = [quote(bytes).as_bytes(), b") rest"].concat();
             assert_eq!(unquote(&line), Some((bytes.to_vec(), &b") rest"[..])));

@@ -1,0 +1,50 @@
+//! A client as the [`Store`] that locks and elections run on.
+
+use std::sync::Arc;
+
+use concurrency::Store;
+use proto::etcdserverpb::{
+    RangeRequest, RangeResponse, TxnRequest, TxnResponse, WatchCreateRequest, WatchResponse,
+};
+
+use crate::client::{Client, Safety};
+use crate::error::Error;
+use crate::grpc::etcdserverpb::kv_client::KvClient;
+use crate::watch::Watch;
+
+#[derive(Debug)]
+pub(crate) struct ClientStore(pub Arc<Client>);
+
+impl Store for ClientStore {
+    type Error = Error;
+    type Watch = Watch;
+
+    async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Error> {
+        let send = |channel| {
+            let request = request.clone();
+            let mut kv = KvClient::new(channel).max_decoding_message_size(usize::MAX);
+            async move { kv.range(request).await }
+        };
+        self.0.call(Safety::Read, send).await
+    }
+
+    async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Error> {
+        let send = |channel| {
+            let request = request.clone();
+            async move { KvClient::new(channel).txn(request).await }
+        };
+        self.0.call(Safety::Write, send).await
+    }
+
+    async fn watch(&self, request: WatchCreateRequest) -> Result<Watch, Error> {
+        Ok(Watch::new(Arc::clone(&self.0), request))
+    }
+
+    async fn next_response(&self, watch: &mut Watch) -> Result<Option<WatchResponse>, Error> {
+        match watch.next().await? {
+            Some(response) if response.compact_revision != 0 => Ok(None),
+            Some(response) if !response.canceled => Ok(Some(response)),
+            _ => Err(Error::WatchLost),
+        }
+    }
+}

@@ -1,0 +1,38 @@
+//! Locks: the head of the queue holds the lock, and releases it by deleting its key.
+
+use bytes::Bytes;
+use proto::etcdserverpb::ResponseHeader;
+use proto::etcdserverpb::request_op::Request;
+
+use crate::queue::{first_created, first_kv};
+use crate::{QueueEntry, Store};
+
+/// Adds a session to a lock's queue. Also returns the response header if the lock was free, and is
+/// now held. Otherwise the caller goes on with [`wait`].
+///
+/// # Errors
+/// If the transaction fails.
+pub async fn enqueue<S: Store>(
+    store: &S,
+    name: Bytes,
+    lease: i64,
+) -> Result<(QueueEntry, Option<ResponseHeader>), S::Error> {
+    let get_owner = Request::RequestRange(first_created(&name));
+    let (entry, response) =
+        QueueEntry::create(store, name, lease, Bytes::new(), Some(get_owner)).await?;
+    let is_owner = first_kv(&response, 1).is_none_or(|kv| kv.create_revision == entry.revision);
+    Ok((entry, is_owner.then(|| response.header.unwrap_or_default())))
+}
+
+/// Waits until `entry` holds the lock. Returns `None` if its lease expired during the wait.
+///
+/// # Errors
+/// If a range or a watch fails. The entry then stays in the queue.
+pub async fn wait<S: Store>(
+    store: &S,
+    entry: &QueueEntry,
+) -> Result<Option<ResponseHeader>, S::Error> {
+    entry.wait_for_predecessors(store).await?;
+    let response = store.range(entry.get()).await?;
+    Ok((!response.kvs.is_empty()).then(|| response.header.unwrap_or_default()))
+}

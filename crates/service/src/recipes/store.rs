@@ -1,0 +1,99 @@
+//! A service and a caller as a [`Store`].
+
+use concurrency::{QueueEntry, Store};
+use prost::Message;
+use proto::error::Error as EtcdError;
+use proto::etcdserverpb::watch_request::RequestUnion;
+use proto::etcdserverpb::{
+    LeaseGrantRequest, RangeRequest, RangeResponse, TxnRequest, TxnResponse, WatchCreateRequest,
+    WatchRequest, WatchResponse,
+};
+use proto::raw;
+
+use crate::{Caller, Error, Replies, Requests, Service};
+
+/// The TTL, in seconds, of the lease granted to a session that has none (`defaultSessionTTL`).
+const SESSION_TTL: i64 = 60;
+
+/// Sends requests to a service on behalf of one caller.
+#[derive(Clone)]
+pub(super) struct CallerStore<S> {
+    service: S,
+    caller: Caller,
+}
+
+impl<S: Service + Clone> CallerStore<S> {
+    pub(super) fn new(service: &S, caller: &Caller) -> Self {
+        Self { service: service.clone(), caller: caller.clone() }
+    }
+
+    /// Returns the session's lease: `lease`, or a new one if that is 0.
+    pub(super) async fn session_lease(&self, lease: i64) -> Result<i64, Error> {
+        if lease != 0 {
+            return Ok(lease);
+        }
+        let request = LeaseGrantRequest { ttl: SESSION_TTL, id: 0 };
+        let response = self.service.lease_grant(&self.caller, request).await;
+        Ok(response.map_err(Error::into_unknown)?.id)
+    }
+}
+
+impl<S: Service> Store for CallerStore<S> {
+    type Error = Error;
+    type Watch = (Requests<WatchRequest>, Replies<raw::WatchResponse>);
+
+    async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Error> {
+        decode(self.service.range(&self.caller, request).await)
+    }
+
+    async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Error> {
+        decode(self.service.txn(&self.caller, request).await)
+    }
+
+    async fn watch(&self, request: WatchCreateRequest) -> Result<Self::Watch, Error> {
+        let (requests, replies) =
+            self.service.watch(&self.caller).await.map_err(Error::into_unknown)?;
+        let request_union = Some(RequestUnion::CreateRequest(request));
+        requests.send(WatchRequest { request_union }).await;
+        Ok((requests, replies))
+    }
+
+    async fn next_response(&self, watch: &mut Self::Watch) -> Result<Option<WatchResponse>, Error> {
+        let canceled = || Error::from(EtcdError::WatchCanceled).into_unknown();
+        let response: WatchResponse = decode(watch.1.next().await.ok_or_else(canceled)?)?;
+        if response.compact_revision != 0 {
+            return Ok(None);
+        }
+        if response.canceled { Err(canceled()) } else { Ok(Some(response)) }
+    }
+}
+
+/// Converts a raw response, whose key-values are still encoded, to the generated message.
+fn decode<M: Message + Default>(response: Result<impl Message, Error>) -> Result<M, Error> {
+    let encoded = response.map_err(Error::into_unknown)?.encode_to_vec();
+    M::decode(&encoded[..]).map_err(|_| Error::from(EtcdError::Corrupt).into_unknown())
+}
+
+/// Removes a waiter's key when it is dropped, so that a canceled call leaves the queue.
+pub(super) struct DequeueGuard<S: Service>(Option<(CallerStore<S>, QueueEntry)>);
+
+impl<S: Service + Clone> DequeueGuard<S> {
+    pub(super) fn new(store: &CallerStore<S>, entry: &QueueEntry) -> Self {
+        Self(Some((store.clone(), entry.clone())))
+    }
+
+    /// Leaves the key in place.
+    pub(super) fn disarm(mut self) {
+        self.0 = None;
+    }
+}
+
+impl<S: Service> Drop for DequeueGuard<S> {
+    fn drop(&mut self) {
+        let Some((store, entry)) = self.0.take() else { return };
+        tokio::spawn(async move {
+            // If this fails, the key is deleted when its lease expires.
+            let _ = entry.remove(&store).await;
+        });
+    }
+}

@@ -1,0 +1,111 @@
+//! The two test tiers: the tests that each runs, their counts and their order.
+//!
+//! Tests that need root or third-party programs are `#[ignore]`d, and only the full tier includes
+//! them.
+
+use crate::programs::{Build, Program};
+use crate::schedule::Job;
+use anyhow::{Result, ensure};
+use std::collections::BTreeMap;
+use std::path::Path;
+
+/// A level of testing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Tier {
+    /// Every kind of check that needs no root, with small counts.
+    Quick,
+    /// Adds network namespaces, mounts, third-party programs and larger counts.
+    Full,
+}
+
+/// Variables that size tests, with their values in the quick and the full tier.
+const COUNTS: &[(&str, &str, &str)] =
+    &[("OXETCD_SEEDS", "2", "150"), ("OXETCD_IMAGES", "60", "1250")];
+
+/// The longest jobs, which start first. Names of jobs that a tier does not have are ignored.
+const FIRST: &[&str] = &[];
+
+/// Jobs that check times, rates or memory, or need a stable leader. Other jobs would disturb them.
+const EXCLUSIVE: &[&str] = &["peer transport"];
+
+/// The job that runs etcd-raft's scenarios, which are not in this repository.
+const RAFT_SCENARIOS: &str = "raft scenarios";
+
+impl Tier {
+    /// The jobs for a build of the workspace, in the order in which they start.
+    pub fn jobs(self, build: &Build) -> Result<Vec<Job>> {
+        let mut jobs = Vec::new();
+        for program in &build.programs {
+            match program.package() {
+                // The full tier runs these in an optimized build.
+                "sim" if self == Self::Full => {}
+                "e2e" if program.name != "e2e" => {
+                    for (module, tests) in by_module(program.tests()?) {
+                        let mut job = self.job(&format!("{} {module}", program.name), program);
+                        job.command.arg("--exact").args(tests);
+                        jobs.push(job);
+                    }
+                }
+                _ => jobs.push(self.job(&program.name, program)),
+            }
+        }
+        for name in EXCLUSIVE {
+            ensure!(jobs.iter().any(|job| job.name == *name), "there is no test job {name:?}");
+        }
+        if std::env::var_os("OXETCD_BIN").is_none() {
+            for job in &mut jobs {
+                job.command.env("OXETCD_BIN", &build.binaries);
+            }
+        }
+        jobs.sort_by_key(|job| {
+            FIRST.iter().position(|name| *name == job.name).unwrap_or(usize::MAX)
+        });
+        Ok(jobs)
+    }
+
+    /// The full tier's jobs for an optimized build of the simulator. Each uses all cores.
+    pub fn simulator_jobs(build: &Build) -> Vec<Job> {
+        let job = |program: &Program| Self::Full.job(&program.name, program);
+        build.programs.iter().map(|program| Job { is_exclusive: true, ..job(program) }).collect()
+    }
+
+    fn job(self, name: &str, program: &Program) -> Job {
+        let mut command = program.command();
+        for (variable, quick, full) in COUNTS {
+            command.env(variable, if self == Self::Full { full } else { quick });
+        }
+        let includes_ignored =
+            if name == RAFT_SCENARIOS { has_raft_scenarios() } else { self == Self::Full };
+        if includes_ignored {
+            command.arg("--include-ignored");
+        }
+        Job { is_exclusive: EXCLUSIVE.contains(&name), ..Job::new(name, command) }
+    }
+}
+
+fn has_raft_scenarios() -> bool {
+    let folder = std::env::var_os("OXETCD_SHARED");
+    folder.is_some_and(|folder| Path::new(&folder).join("raft-scenarios").is_dir())
+}
+
+/// Groups test names by their top-level module.
+fn by_module(tests: Vec<String>) -> BTreeMap<String, Vec<String>> {
+    let mut modules = BTreeMap::<_, Vec<_>>::new();
+    for test in tests {
+        let module = test.split("::").next().unwrap_or_default().to_owned();
+        modules.entry(module).or_default().push(test);
+    }
+    modules
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tests_are_grouped_by_top_level_module() {
+        let modules = by_module(["a::x", "b::a::y", "a::z"].map(str::to_owned).to_vec());
+        assert_eq!(modules.keys().collect::<Vec<_>>(), ["a", "b"]);
+        assert_eq!(modules["a"], ["a::x", "a::z"]);
+    }
+}
