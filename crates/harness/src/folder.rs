@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 static NEXT: AtomicU32 = AtomicU32::new(0);
@@ -37,7 +38,7 @@ impl Folder {
         let path =
             target_folder().join("tmp").join(format!("{name}-{}-{number}", std::process::id()));
         if path.exists() {
-            std::fs::remove_dir_all(&path).context("remove a folder of an earlier process")?;
+            remove(&path).context("remove a folder of an earlier process")?;
         }
         std::fs::create_dir_all(&path).with_context(|| format!("create {}", path.display()))?;
         Ok(Self { path })
@@ -53,7 +54,15 @@ impl Folder {
 impl Drop for Folder {
     fn drop(&mut self) {
         if !std::thread::panicking() {
-            let _ = std::fs::remove_dir_all(&self.path);
+            let _ = remove(&self.path);
         }
     }
+}
+
+/// Removes a directory tree, also if a test has taken away the owner's permissions in it.
+fn remove(path: &Path) -> std::io::Result<()> {
+    std::fs::remove_dir_all(path).or_else(|_| {
+        Command::new("chmod").args(["-R", "u+rwX"]).arg(path).output()?;
+        std::fs::remove_dir_all(path)
+    })
 }

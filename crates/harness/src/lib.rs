@@ -4,7 +4,8 @@
 //! [`Server`] runs either one on reserved loopback ports ([`Port`]) in a temporary [`Folder`].
 //! [`Cluster`] runs several, on loopback or in [`Namespaces`] with partitions and delays between
 //! them. [`run`] runs a command to completion. [`Masks`] makes the output of two servers
-//! comparable, and [`Sequence`] is a script of `etcdctl` commands to compare them with.
+//! comparable, and [`Sequence`] is a script of `etcdctl` commands to compare them with. [`Pins`]
+//! lists the cases in which they differ, with oxetcd's responses.
 //!
 //! For tests only. Without a reference, tests fail rather than skip their checks.
 //!
@@ -19,6 +20,7 @@ mod log_line;
 mod mask;
 mod network;
 mod oxetcd;
+mod pins;
 pub mod pki;
 mod port;
 mod process;
@@ -34,6 +36,7 @@ pub use log_line::{LogLine, read_log};
 pub use mask::{Mask, Masks};
 pub use network::{Cuts, LinkDelay, Namespaces, Proxies, Proxy, Route};
 pub use oxetcd::{oxetcd, oxetcd_on_faulty_disk, oxetcd_with_fail_points};
+pub use pins::{Compared, Pins};
 pub use port::Port;
 pub use process::{Finished, Run, run};
 pub use reference::{Reference, older_reference, reference};

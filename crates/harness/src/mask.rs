@@ -44,12 +44,14 @@ impl Mask {
 
 /// Table columns, JSON fields and `fields`-format fields that are always masked: times, sizes,
 /// versions and raft indexes.
-const ALWAYS: [&str; 13] = [
+const ALWAYS: [&str; 15] = [
     "TOOK",
     "VERSION",
     "DB SIZE",
     "DBSIZE",
     "DBSIZEINUSE",
+    "IN USE",
+    "PERCENTAGE NOT IN USE",
     "RAFT INDEX",
     "RAFTINDEX",
     "RAFT APPLIED INDEX",
@@ -146,9 +148,11 @@ fn mask_lists(text: &str, requested: &[Mask]) -> String {
     for line in &mut lines {
         let mut pieces: Vec<&str> = line.split(", ").collect();
         let hidden: &[usize] = match pieces.len() {
+            // 3.7 prints more columns than 3.5.
+            16.. if requested.contains(&Mask::Status) => &[2, 4, 5, 6, 11, 12],
             9.. if requested.contains(&Mask::Status) => &[2, 3, 7, 8],
             4 if requested.contains(&Mask::Hash) => &[0, 2, 3],
-            2 if requested.contains(&Mask::Hash) => &[1],
+            2 | 3 if requested.contains(&Mask::Hash) => &[1],
             _ => continue,
         };
         for position in hidden {
@@ -259,29 +263,32 @@ fn base64(text: &str) -> Option<String> {
     (!text.contains(char::is_control)).then_some(text)
 }
 
-/// Masks table columns and normalizes their widths.
+/// Masks table columns and normalizes their widths. 3.5 draws tables with `+` and `|`, and 3.7 with
+/// box-drawing characters; the style is kept.
 fn mask_table(text: &str, names: &[&str]) -> String {
     let mut masked: Vec<bool> = Vec::new();
     let mut in_table = false;
     let lines = text.split('\n').map(|line| {
-        if line.starts_with("+-") {
-            return "+".to_owned();
+        let first = line.chars().next().unwrap_or_default();
+        if line.starts_with("+-") || matches!(first, '┌' | '├' | '└') {
+            return first.to_string();
         }
-        if !line.starts_with('|') {
+        if !matches!(first, '|' | '│') {
             in_table = false;
             return line.to_owned();
         }
-        let cells: Vec<&str> = line.trim_matches('|').split('|').map(str::trim).collect();
+        let row = |cells: &[&str]| format!("{first} {} {first}", cells.join(&format!(" {first} ")));
+        let cells: Vec<&str> = line.trim_matches(first).split(first).map(str::trim).collect();
         if !in_table {
             in_table = true;
             masked = cells.iter().map(|cell| names.contains(cell)).collect();
-            return format!("| {} |", cells.join(" | "));
+            return row(&cells);
         }
         let cells = cells.iter().enumerate().map(|(column, cell)| {
             let hidden = masked.get(column).copied().unwrap_or(false) && !cell.is_empty();
             if hidden { "<masked>" } else { *cell }
         });
-        format!("| {} |", cells.collect::<Vec<_>>().join(" | "))
+        row(&cells.collect::<Vec<_>>())
     });
     lines.collect::<Vec<_>>().join("\n")
 }
@@ -340,6 +347,7 @@ fn value_length(text: &str) -> usize {
 fn mask_phrases(text: &str, requested: &[Mask]) -> String {
     let mut phrases = vec![("took = ", [':', '\n'])];
     phrases.push(("Took ", ['.', '\n']));
+    phrases.push(("]. took ", [' ', '\n']));
     if requested.contains(&Mask::Ttl) {
         phrases.push(("remaining(", [')', '\n']));
     }

@@ -74,3 +74,14 @@ fn members_and_lines_are_sorted() {
     assert_eq!(masked(advice), "ETCD_INITIAL_CLUSTER=\"m1=a,m2=b\"");
     assert_eq!(Masks::default().apply("b\na\n", &[Mask::Unordered]), "\na\nb");
 }
+
+#[test]
+fn output_of_3_7_is_masked() {
+    let text = "┌───┬──────┐\n│ A │ TOOK │\n├───┼──────┤\n│ a │  2ms │\n└───┴──────┘";
+    assert_eq!(masked(text, &[]), "┌\n│ A │ TOOK │\n├\n│ a │ <masked> │\n└");
+    assert_eq!(masked("member[a]. took 1.5ms\n", &[]), "member[a]. took <masked>\n");
+    assert_eq!(masked("a, 123, 60", &[Mask::Hash]), "a, <masked>, 60");
+    let text = "a, 1, 3.7.1, 3.7.0, 20 kB, 16 kB, 20%, 2.1 GB, true, false, 2, 4, 4, , , false";
+    let expected = "a, 1, ?, 3.7.0, ?, ?, ?, 2.1 GB, true, false, 2, ?, ?, , , false";
+    assert_eq!(masked(text, &[Mask::Status]), expected.replace('?', "<masked>"));
+}

@@ -23,13 +23,17 @@ pub fn oxetcd() -> Result<PathBuf> {
     }
 }
 
-/// Builds `crates/etcd/examples/etcd-on-faulty-disk`, an oxetcd server whose disk fails on command,
-/// and returns its path.
+/// The path of `etcd-on-faulty-disk` from `crates/etcd/examples`, an oxetcd server whose disk fails
+/// on command. It is taken from `$OXETCD_BIN/examples` if it is there, and built otherwise.
 ///
 /// # Errors
 /// If the build fails.
 pub fn oxetcd_on_faulty_disk() -> Result<PathBuf> {
     const NAME: &str = "etcd-on-faulty-disk";
+    let program = prebuilt_folder().map(|folder| folder.join("examples").join(NAME));
+    if let Some(program) = program.filter(|program| program.is_file()) {
+        return Ok(program);
+    }
     let built = FAULTY.get_or_init(|| {
         let profile = cargo_build(&["--example", NAME]);
         profile.map_err(|error| format!("{error:#}"))
@@ -40,9 +44,9 @@ pub fn oxetcd_on_faulty_disk() -> Result<PathBuf> {
     }
 }
 
-/// The path of a release build of oxetcd's `etcd` with fail points. If `OXETCD_BIN` is set, it must
-/// name such a build. Otherwise one is built in a separate target directory, so that it overwrites
-/// no other build.
+/// The path of oxetcd's `etcd` with fail points. If `OXETCD_BIN` is set, it must name such a build.
+/// Otherwise a release build is made in a separate target directory, so that it overwrites no other
+/// build.
 ///
 /// # Errors
 /// If the build fails.
@@ -68,9 +72,15 @@ fn build() -> Result<PathBuf> {
     prebuilt().unwrap_or_else(|| cargo_build(&["--bin", "etcd", "--bin", "etcdctl"]))
 }
 
-/// The directory in `OXETCD_BIN`, if that is set.
+/// The directory in `OXETCD_BIN`, if that is set. A relative path starts at the workspace's root,
+/// since tests and the servers that they start run in other directories.
+fn prebuilt_folder() -> Option<PathBuf> {
+    Some(workspace_folder().join(std::env::var_os("OXETCD_BIN")?))
+}
+
+/// Like [`prebuilt_folder`], but checks that the directory has an `etcd`.
 fn prebuilt() -> Option<Result<PathBuf>> {
-    let folder = PathBuf::from(std::env::var_os("OXETCD_BIN")?);
+    let folder = prebuilt_folder()?;
     Some(match folder.join("etcd").is_file() {
         true => Ok(folder),
         false => Err(anyhow!("OXETCD_BIN={} has no etcd", folder.display())),

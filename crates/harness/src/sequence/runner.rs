@@ -41,6 +41,25 @@ pub struct Outcome {
     pub code: Option<i32>,
 }
 
+impl Outcome {
+    /// The output and the exit code as one text, with `stderr: ` before each line of standard
+    /// error. Different outcomes of a command have different texts.
+    #[must_use]
+    pub fn response(&self) -> String {
+        let mut text = String::new();
+        for (prefix, stream) in [("", &self.stdout), ("stderr: ", &self.stderr)] {
+            for line in stream.split_inclusive('\n') {
+                let unterminated = if line.ends_with('\n') { "" } else { "<no newline>\n" };
+                text.extend([prefix, line, unterminated]);
+            }
+        }
+        match self.code {
+            Some(code) => format!("{text}exit code {code}"),
+            None => format!("{text}interrupted"),
+        }
+    }
+}
+
 pub struct Runner {
     etcdctl: PathBuf,
     port: u16,

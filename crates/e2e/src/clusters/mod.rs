@@ -1,0 +1,14 @@
+//! Shared by the cluster tests: a cluster under load, leader and membership queries, downgrades,
+//! and the outages that excuse client errors.
+
+mod leader;
+mod membership;
+mod outages;
+mod scenario;
+mod versions;
+
+pub use leader::{leader, wait_for_leader};
+pub use membership::{Listed, Membership};
+pub use outages::{Outages, kinds};
+pub use scenario::{RunResult, Scenario, StopMode, Stopped};
+pub use versions::{enable_downgrade, wait_for_downgrade_to_finish, wait_for_version};

@@ -1,0 +1,57 @@
+//! The library of the end-to-end tests, which run real server processes.
+//!
+//! The crate root has what most tests need: the [server under test](server_under_test), a
+//! [`Member`] that can be stopped and restarted, and gRPC clients ([`Api`]). Each public module
+//! serves one subject. Processes, ports and networks come from [`harness`].
+//!
+//! | program in `tests/` | subject |
+//! |---|---|
+//! | `api` | gRPC, the gateway and the HTTP endpoints, compared with Go etcd |
+//! | `startup` | flags, configuration files, bootstrap, resource limits |
+//! | `storage` | data directories, corruption, disk failures, SIGKILL |
+//! | `cluster` | several members, also mixed with Go etcd and under network faults |
+//! | `security` | TLS, authorization, access to the repair routes |
+//! | `third_party` | unmodified programs that use etcd |
+//!
+//! `cargo xtask test` starts one process per top-level module of a program, as in
+//! `cargo test -p e2e --test storage golden::`. Tests that need root or third-party programs are
+//! marked `#[ignore]`; the full tier runs them with `--include-ignored`.
+//!
+//! Invariants: every process is killed when the value that owns it is dropped, also on a panic; a
+//! test that cannot run fails; tests may share a process, so none changes its environment or
+//! working directory, and a network namespace is entered by one thread only.
+#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
+
+mod api;
+pub mod bad_endpoints;
+pub mod bad_flags;
+pub mod bad_input;
+pub mod catchup;
+pub mod clusters;
+pub mod corruption;
+pub mod errors;
+pub mod faults;
+pub mod gateway_client;
+pub mod golden;
+pub mod http_client;
+pub mod kill;
+pub mod kubeadm;
+mod limits;
+mod member;
+pub mod mixed;
+mod parallel;
+mod script;
+pub mod sequences;
+mod small_disk;
+pub mod third_party;
+mod under_test;
+
+pub use api::{Api, runtime};
+pub use limits::raise_descriptor_limit;
+pub use member::{Member, Start};
+pub use parallel::in_parallel;
+pub use script::{script, without_capabilities};
+pub use small_disk::SmallDisk;
+pub use under_test::{
+    assert_matches_go, count, reference_is_under_test, require_oxetcd, server_under_test, testdata,
+};

@@ -1,0 +1,124 @@
+//! The warnings that Go etcd logs in a cluster with another implementation.
+
+use harness::LogLine;
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+/// Messages that depend on how busy the machine is, or on when a connection breaks.
+const TIMING: [&str; 17] = [
+    // Slow requests.
+    "apply request took too long",
+    "request stats",
+    "waiting for ReadIndex response took too long, retrying",
+    "ignored out-of-date read index response",
+    "timed out waiting for read index response",
+    // The tests probe a member's health during startup, when a read finds no leader.
+    "Health check error",
+    "failed to publish local member to cluster through raft",
+    // Late heartbeats and slow syncs.
+    "leader failed to send out heartbeat on time",
+    "slow fdatasync",
+    // Connections that break and reconnect.
+    "closed TCP streaming connection with remote peer",
+    "lost TCP streaming connection with remote peer",
+    "peer became inactive (message send to peer failed)",
+    "prober detected unhealthy status",
+    "failed to reach the peer URL",
+    "failed to get version",
+    // A shutdown that races with a snapshot, a lease expiry or a version update.
+    "server has stopped; skipping GoAttach",
+    // The tests retry a membership change until all connections are old enough.
+    "rejecting member add request; local member has not been connected to all peers",
+];
+
+/// The distinct warnings and errors, as level and message.
+#[derive(Clone, Default, Debug)]
+pub struct Warnings {
+    found: BTreeSet<String>,
+}
+
+fn list() -> PathBuf {
+    crate::testdata("warnings-beside-3.6.txt")
+}
+
+/// The snapshot file that a log line refers to.
+fn snapshot_file(line: &LogLine) -> Option<&str> {
+    let name = line.fields["path"].as_str()?.rsplit('/').next()?;
+    Some(name.strip_suffix(".broken").unwrap_or(name))
+}
+
+/// Snapshot files left empty because a member was killed between creating and writing them. Go etcd
+/// reports this at its next start, renames them, and mentions them at every later start.
+fn left_empty(lines: &[LogLine]) -> BTreeSet<String> {
+    let empty = lines.iter().filter(|line| line.message == "failed to read empty snapshot file");
+    empty.filter_map(snapshot_file).map(str::to_owned).collect()
+}
+
+/// Masks member ids in raft's messages, since ids depend on the ports.
+fn without_ids(message: &str) -> String {
+    let is_id = |word: &&str| word.len() > 8 && word.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let words = message.split(' ').map(|word| if is_id(&word) { "<id>" } else { word });
+    words.collect::<Vec<_>>().join(" ")
+}
+
+impl Warnings {
+    /// Adds lines of a log.
+    pub fn add(&mut self, lines: Vec<LogLine>) {
+        let empty = left_empty(&lines);
+        let is_of_empty =
+            |line: &LogLine| snapshot_file(line).is_some_and(|name| empty.contains(name));
+        for line in lines.iter().filter(|line| !is_of_empty(line)) {
+            let timing = TIMING.iter().any(|text| line.message.starts_with(text));
+            // The gRPC library prints broken connections directly, with a timestamp.
+            let by_grpc = line.level == "none" && line.message.contains("WARNING: [core]");
+            if !timing && !by_grpc {
+                self.found.insert(format!("{} {}", line.level, without_ids(&line.message)));
+            }
+        }
+    }
+
+    /// Overwrites the allow list with these warnings.
+    pub fn write(&self) {
+        let lines: String = self.found.iter().map(|line| format!("{line}\n")).collect();
+        std::fs::write(list(), lines).unwrap();
+    }
+
+    /// Fails if a warning is not in the allow list.
+    pub fn assert_known(&self) {
+        let known = std::fs::read_to_string(list()).unwrap();
+        let known: BTreeSet<&str> = known.lines().collect();
+        let unknown: Vec<&String> =
+            self.found.iter().filter(|line| !known.contains(line.as_str())).collect();
+        println!(
+            "{} kinds of warnings in Go etcd's logs, {} listed",
+            self.found.len(),
+            known.len()
+        );
+        assert!(
+            unknown.is_empty(),
+            "Go etcd logged warnings that it does not log with 3.6 peers: {unknown:#?}"
+        );
+    }
+}
+
+#[test]
+fn empty_snapshot_file_warnings_are_ignored_but_corrupt_ones_are_not() {
+    let of = |file: &str, messages: &[&str]| {
+        let line =
+            |message: &&str| format!(r#"{{"level":"warn","msg":"{message}","path":"{file}"}}"#);
+        messages.iter().map(|message| LogLine::parse(&line(message))).collect::<Vec<_>>()
+    };
+    let mut warnings = Warnings::default();
+    warnings.add(
+        [
+            of(
+                "/m/snap/1.snap",
+                &["failed to read empty snapshot file", "failed to read a snap file"],
+            ),
+            of("1.snap.broken", &["found unexpected non-snap file; skipping"]),
+            of("/m/snap/2.snap", &["failed to read a snap file"]),
+        ]
+        .concat(),
+    );
+    assert_eq!(warnings.found, BTreeSet::from(["warn failed to read a snap file".to_owned()]));
+}

@@ -1,0 +1,27 @@
+//! Wrapper scripts that start a program.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+/// Writes a shell script that is immediately executable, and returns its path.
+pub fn script(path: &Path, text: &str) -> PathBuf {
+    // Write from a separate process. A file cannot be executed while it is open for writing, and
+    // any child that this process has forked but not yet exec'd would hold it open.
+    let mut command = Command::new("sh");
+    command.args(["-c", "cat > \"$0\" && chmod +x \"$0\""]).arg(path);
+    let (stdin, deadline) = (text.as_bytes().to_vec(), Duration::from_secs(10));
+    let done = harness::run(harness::Run { command, stdin, deadline });
+    assert_eq!(done.unwrap().code, 0);
+    path.to_owned()
+}
+
+/// The prefix of a shell command that subjects its program to file permissions. It is empty for an
+/// unprivileged user, and drops all capabilities for root.
+pub fn without_capabilities() -> &'static str {
+    if rustix::process::geteuid().is_root() {
+        "setpriv --bounding-set=-all --inh-caps=-all --ambient-caps=-all"
+    } else {
+        ""
+    }
+}

@@ -1,0 +1,56 @@
+//! Runs the same long sequence of Go `etcdctl` commands against Go etcd and then against oxetcd, on
+//! the same ports. Output and exit codes must be equal after masking server-specific values.
+//!
+//! Where 3.7 differs from 3.5.16, `testdata/changed-since-3.5.txt` lists the command, the reason
+//! and oxetcd's output. To check against Go etcd 3.7.1, point `OXETCD_BIN` at its directory. It
+//! gives the same output, except for the spacing in alarm texts.
+//!
+//! `OXETCD_DIFF_SELF=1` compares the reference with itself, which shows that the masks hide
+//! everything that varies between runs. `OXETCD_DIFF_DUMP` names a file for the reference's output.
+
+use e2e::testdata;
+use harness::{Compared, Outcome, Pins, Port, Sequence, oxetcd, reference};
+use std::path::Path;
+
+const SEQUENCE: &str = include_str!("../../testdata/etcdctl-sequence.txt");
+
+#[test]
+fn etcdctl_output_matches_go_etcd() {
+    let sequence = Sequence::parse(SEQUENCE).unwrap_or_else(|error| panic!("{error:#}"));
+    let reference = reference().unwrap();
+    let etcdctl = reference.program("etcdctl");
+    let with_itself = std::env::var_os("OXETCD_DIFF_SELF").is_some();
+    let other =
+        if with_itself { reference.program("etcd") } else { oxetcd().unwrap().join("etcd") };
+    let (client, peer) = (Port::take().unwrap(), Port::take().unwrap());
+    let run = |server: &Path| {
+        let outcomes = sequence.run(server, &etcdctl, &client, &peer);
+        outcomes.unwrap_or_else(|error| panic!("{}: {error:#}", server.display()))
+    };
+    let (expected, found) = (run(&reference.program("etcd")), run(&other));
+    if let Some(file) = std::env::var_os("OXETCD_DIFF_DUMP") {
+        std::fs::write(file, expected.iter().map(show).collect::<String>()).unwrap();
+    }
+    assert!(expected.len() >= 250 && expected.len() == found.len());
+    let response = |outcome: &Outcome| {
+        let text = outcome.response().replace(&format!(":{}", client.number()), ":<client port>");
+        text.replace(&format!(":{}", peer.number()), ":<peer port>")
+    };
+    let compared = |(expected, found): (&Outcome, &Outcome)| Compared {
+        case: expected.text.clone(),
+        expected: response(expected),
+        found: response(found),
+    };
+    let results: Vec<Compared> = expected.iter().zip(&found).map(compared).collect();
+    let pins = Pins::new([testdata("changed-since-3.5.txt")]);
+    let check = if with_itself { Pins::check_unlisted } else { Pins::check };
+    check(&pins, "etcdctl", &results).unwrap_or_else(|error| panic!("{error:#}"));
+    for command in pins.cases().unwrap() {
+        let ran = results.iter().any(|result| result.case == command);
+        assert!(ran, "{command:?} is listed as changed, but is not in the sequence");
+    }
+}
+
+fn show(outcome: &Outcome) -> String {
+    format!("line {}: {}\n{}\n\n", outcome.number, outcome.text, outcome.response())
+}

@@ -1,0 +1,113 @@
+//! The access controller of the client listeners, compared with Go etcd: `--cors`,
+//! `--host-whitelist` and `--enable-grpc-gateway`.
+
+use harness::Port;
+
+use e2e::Member;
+use e2e::gateway_client::{Exchange, start, wait_until};
+
+const CORS_HEADERS: [&str; 3] =
+    ["access-control-allow-origin", "access-control-allow-methods", "access-control-allow-headers"];
+const REQUESTS: [&str; 8] = [
+    "POST /v3/auth/status",
+    "POST /v3beta/auth/status",
+    "POST /v3/kv/put",
+    "OPTIONS /v3/kv/put",
+    "OPTIONS /none",
+    "GET /health",
+    "GET /version",
+    "GET /none",
+];
+
+/// oxetcd and Go etcd with the same flags.
+struct Pair([Member; 2]);
+
+impl Pair {
+    fn start(flags: &[&str]) -> Self {
+        let go = harness::reference().unwrap().program("etcd");
+        Self([start("gateway-access", flags), Member::started("gateway-access", go, flags)])
+    }
+
+    /// Asserts that both servers agree on every request's status and CORS headers. Returns the
+    /// status and the allowed origin of the first request.
+    fn compare(&self, headers: &[&str]) -> (u16, Option<String>) {
+        let outcomes = REQUESTS.map(|request| {
+            let [found, expected] = self.0.each_ref().map(|member| {
+                let head = Exchange::send(member, request, headers, b"").head();
+                (head.status, CORS_HEADERS.map(|name| head.header(name).map(str::to_owned)))
+            });
+            assert_eq!(found, expected, "{request} {headers:?}");
+            found
+        });
+        let [(status, [origin, ..]), ..] = outcomes;
+        (status, origin)
+    }
+}
+
+#[test]
+fn every_origin_and_host_is_allowed_by_default() {
+    let pair = Pair::start(&[]);
+    for headers in [&[][..], &["Origin: http://a.example", "Host: b.example"]] {
+        assert_eq!(pair.compare(headers), (200, Some("*".to_owned())));
+    }
+}
+
+#[test]
+fn cors_headers_are_sent_only_to_listed_origins() {
+    let pair = Pair::start(&["--cors=http://a.example:80,https://b.example:8443"]);
+    for origin in ["http://a.example:80", "https://b.example:8443"] {
+        assert_eq!(pair.compare(&[&format!("Origin: {origin}")]), (200, Some(origin.to_owned())));
+    }
+    for origin in ["https://b.example", "http://A.example:80", "http://c.example:80", "*", "null"] {
+        assert_eq!(pair.compare(&[&format!("Origin: {origin}")]), (200, None));
+    }
+    assert_eq!(pair.compare(&[]), (200, None));
+    // Browsers leave out a default port. Go then matches nothing.
+    let allowed = pair.0.each_ref().map(|member| {
+        let head = Exchange::send(member, REQUESTS[0], &["Origin: http://a.example"], b"").head();
+        head.header(CORS_HEADERS[0]).map(str::to_owned)
+    });
+    assert_eq!(allowed, [Some("http://a.example".to_owned()), None]);
+}
+
+#[test]
+fn hosts_outside_the_whitelist_get_421() {
+    let pair = Pair::start(&["--host-whitelist=127.0.0.1,etcd.example,::1"]);
+    for host in ["127.0.0.1", "etcd.example", "etcd.example:2379", "etcd.example:", "[::1]:2379"] {
+        assert_eq!(pair.compare(&[&format!("Host: {host}")]).0, 200, "{host}");
+    }
+    for host in
+        ["localhost:2379", "ETCD.example", "etcd.example.evil", "[::1]", "etcd.example:1:2", ""]
+    {
+        assert_eq!(pair.compare(&[&format!("Host: {host}")]), (421, None), "{host}");
+    }
+    let upgrade = ["Host: evil.example", "Connection: Upgrade", "Upgrade: websocket"];
+    let mut refused = Exchange::open(&pair.0[0], "GET /v3/watch", &upgrade);
+    assert_eq!(refused.head().status, 421);
+    let text: String = std::iter::from_fn(|| refused.line()).collect();
+    assert!(text.contains("--host-whitelist \"evil.example\""), "{text}");
+}
+
+#[test]
+fn the_gateway_can_be_disabled() {
+    assert_eq!(Pair::start(&["--enable-grpc-gateway=false"]).compare(&[]).0, 404);
+}
+
+#[test]
+fn the_gateway_is_on_the_http_listener_but_not_on_the_metrics_listener() {
+    let (http, metrics) = (Port::take().unwrap(), Port::take().unwrap());
+    let http_flag = format!("--listen-client-http-urls={}", http.url());
+    let metrics_flag = format!("--listen-metrics-urls={}", metrics.url());
+    let program = harness::oxetcd().unwrap().join("etcd");
+    let mut member = Member::new("gateway-listeners", program, &[&http_flag, &metrics_flag]);
+    member.spawn();
+    let [http, metrics] = [&http, &metrics].map(|port| format!("127.0.0.1:{}", port.number()));
+    for endpoint in [&http, &metrics] {
+        wait_until("the port is open", || std::net::TcpStream::connect(endpoint).is_ok());
+    }
+    let status = |endpoint: &String| {
+        Exchange::send(endpoint, "POST /v3/cluster/member/list", &[], b"").head().status
+    };
+    assert_eq!((status(&http), status(&metrics)), (200, 404));
+    assert_ne!(status(&member.endpoint()), 200);
+}

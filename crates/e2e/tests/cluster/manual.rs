@@ -1,0 +1,244 @@
+//! Runs the manual's cluster commands verbatim: the three in `docs/operations.md` that start a
+//! cluster, and those in `docs/migration.md` that swap a Go member for oxetcd and back.
+//!
+//! The commands use fixed ports, so each test runs in a private network. Needs root.
+
+use e2e::server_under_test;
+use harness::{Exit, Folder, Namespaces, Run, http_get, reference, run, workspace_folder};
+use rustix::process::{Pid, Signal, kill_process};
+use std::os::unix::process::CommandExt as _;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+/// How long a cluster may take to become ready.
+const READY_MAX: Duration = Duration::from_secs(60);
+
+const PORTS: [u16; 3] = [12_379, 22_379, 32_379];
+
+/// A section of a page in `docs`, up to the next heading of any level.
+#[derive(Default)]
+struct Section {
+    /// The commands of each code block, with continued lines joined.
+    blocks: Vec<Vec<String>>,
+    /// The text outside of code blocks, on one line.
+    prose: String,
+}
+
+impl Section {
+    fn read(page: &str, heading: &str) -> Self {
+        let text = std::fs::read_to_string(workspace_folder().join("docs").join(page)).unwrap();
+        let text = text.replace("\\\n", " ");
+        let mut lines = text.lines().map(str::trim);
+        let is_heading =
+            |line: &str| line.starts_with('#') && line.trim_start_matches(['#', ' ']) == heading;
+        assert!(lines.any(is_heading), "docs/{page} has no heading {heading:?}");
+        let mut section = Self::default();
+        while let Some(line) = lines.next().filter(|line| !line.starts_with('#')) {
+            if line.starts_with("```") {
+                let block = lines.by_ref().take_while(|line| *line != "```");
+                let commands = block.filter(|line| !line.is_empty() && !line.starts_with('#'));
+                let joined = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
+                section.blocks.push(commands.map(joined).collect());
+            } else {
+                section.prose.extend([line, " "]);
+            }
+        }
+        section
+    }
+
+    /// The only command, in a block or inline, that starts with `start` and contains `part`.
+    fn command(&self, start: &str, part: &str) -> String {
+        let inline = self.prose.split('`').skip(1).step_by(2);
+        let all = self.blocks.iter().flatten().map(String::as_str).chain(inline);
+        let fits = |command: &&str| command.starts_with(start) && command.contains(part);
+        let found: Vec<&str> = all.filter(fits).collect();
+        assert_eq!(found.len(), 1, "commands like `{start}... {part}`: {found:?}");
+        found[0].to_owned()
+    }
+}
+
+/// The commands that the tests take from the manual.
+struct Commands {
+    members: Vec<String>,
+    /// The arguments of `etcdctl` that list the status of all members.
+    status: String,
+    swap: String,
+    go_back: String,
+}
+
+impl Commands {
+    fn read() -> Self {
+        let cluster = Section::read("operations.md", "Run three members");
+        let status =
+            cluster.command("target/release/etcdctl --endpoints=", "endpoint status -w table");
+        let migration = |heading| Section::read("migration.md", heading);
+        Self {
+            members: cluster.blocks[0].clone(),
+            status: status.replacen("target/release/etcdctl ", "", 1),
+            swap: migration("Swap a Go member for oxetcd")
+                .command("target/release/etcd ", "--data-dir"),
+            go_back: migration("Go back to Go etcd").command("etcd ", "--data-dir"),
+        }
+    }
+}
+
+/// A working directory with the executables that the commands refer to.
+struct Fixture {
+    servers: Vec<Child>,
+    folder: Folder,
+    /// Dropped last, since the members run in it.
+    _network: Namespaces,
+}
+
+impl Fixture {
+    fn new() -> Self {
+        // Both may need downloads, so resolve them before leaving the machine's network.
+        let (tested, _) = (server_under_test(), reference().unwrap());
+        let network = Namespaces::new(1).unwrap();
+        network.enter().unwrap();
+        let folder = Folder::new("manual").unwrap();
+        let release = folder.path().join("target/release");
+        std::fs::create_dir_all(&release).unwrap();
+        for (program, name) in [(tested.with_file_name("etcdctl"), "etcdctl"), (tested, "etcd")] {
+            std::os::unix::fs::symlink(program, release.join(name)).unwrap();
+        }
+        Self { servers: Vec::new(), folder, _network: network }
+    }
+
+    fn shell(&self, line: &str) -> Command {
+        let mut command = Command::new("sh");
+        let real = reference().unwrap().folder.display().to_string();
+        let path = std::env::var("PATH").unwrap_or_default();
+        command.args(["-c", line]).current_dir(self.folder.path());
+        command.env("PATH", format!("{real}:{path}"));
+        command
+    }
+
+    /// Starts a command in its own process group, as a terminal would, and returns its index.
+    fn start(&mut self, line: &str) -> usize {
+        let log = self.folder.path().join(format!("log-{}", self.servers.len()));
+        let log = std::fs::File::create(log).unwrap();
+        let mut command = self.shell(&format!("exec {line}"));
+        command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
+        self.servers.push(command.process_group(0).spawn().unwrap());
+        self.servers.len() - 1
+    }
+
+    /// Sends SIGTERM and waits for the process to exit.
+    fn stop(&mut self, server: usize) -> Exit {
+        let child = &mut self.servers[server];
+        let pid = Pid::from_raw(child.id().try_into().unwrap()).unwrap();
+        kill_process(pid, Signal::TERM).unwrap();
+        let start = Instant::now();
+        loop {
+            if let Some(status) = child.try_wait().unwrap() {
+                use std::os::unix::process::ExitStatusExt as _;
+                let signal = || 128 + status.signal().unwrap_or_default();
+                return Exit { code: status.code().unwrap_or_else(signal) };
+            }
+            assert!(start.elapsed() < READY_MAX, "a member does not exit");
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    }
+
+    fn wait_ready(&mut self) {
+        let start = Instant::now();
+        for port in PORTS {
+            while !http_get(port, "/health").is_ok_and(|reply| reply.status == 200) {
+                let late = start.elapsed() > READY_MAX;
+                assert!(
+                    !late,
+                    "the member at {port} does not serve; {}",
+                    self.folder.path().display()
+                );
+                std::thread::sleep(Duration::from_millis(20));
+            }
+            // The health check that the manual recommends.
+            self.etcdctl(&format!("--endpoints=127.0.0.1:{port} endpoint health"));
+        }
+    }
+
+    fn etcdctl(&self, arguments: &str) -> String {
+        let command = self.shell(&format!("target/release/etcdctl {arguments}"));
+        let finished = run(Run { command, stdin: Vec::new(), deadline: READY_MAX }).unwrap();
+        assert_eq!(finished.code, 0, "{arguments}: {}", finished.err());
+        finished.out()
+    }
+
+    /// Writes through one member and reads through all.
+    fn check(&self, value: &str) {
+        self.etcdctl(&format!("--endpoints 127.0.0.1:{} put key {value}", PORTS[0]));
+        for port in PORTS {
+            let found = self.etcdctl(&format!("--endpoints 127.0.0.1:{port} get key"));
+            assert_eq!(found, format!("key\n{value}\n"));
+        }
+    }
+
+    fn version(port: u16) -> String {
+        http_get(port, "/version").unwrap().body
+    }
+}
+
+impl Drop for Fixture {
+    fn drop(&mut self) {
+        for server in &mut self.servers {
+            // The process may have exited already.
+            let _ = server.kill();
+            let _ = server.wait();
+        }
+    }
+}
+
+#[test]
+fn the_manual_has_the_commands() {
+    let commands = Commands::read();
+    assert_eq!(commands.members.len(), 3);
+    assert!(commands.members.iter().all(|line| line.starts_with("target/release/etcd ")));
+}
+
+#[test]
+#[ignore = "full tier: needs root"]
+fn three_commands_start_a_cluster() {
+    let (commands, mut fixture) = (Commands::read(), Fixture::new());
+    for line in &commands.members {
+        fixture.start(line);
+    }
+    fixture.wait_ready();
+    fixture.check("1");
+    // The status command lists all members, one of which is the leader.
+    let status = fixture.etcdctl(&commands.status);
+    assert_eq!(status.matches("127.0.0.1:").count(), 3, "{status}");
+    let rows: Vec<Vec<&str>> = status
+        .lines()
+        .filter(|line| line.contains("IS LEADER") || line.contains("127.0.0.1:"))
+        .map(|line| line.split(['|', '│']).map(str::trim).collect())
+        .collect();
+    let column = rows[0].iter().position(|head| *head == "IS LEADER").unwrap();
+    let leads: Vec<&str> = rows[1..].iter().map(|row| row[column]).collect();
+    assert_eq!(leads.iter().filter(|leads| **leads == "true").count(), 1, "{status}");
+    assert!(fixture.folder.path().join("a.etcd").is_dir());
+}
+
+#[test]
+#[ignore = "full tier: needs root"]
+fn a_go_member_is_swapped_for_oxetcd_and_back() {
+    let (commands, mut fixture) = (Commands::read(), Fixture::new());
+    for line in &commands.members {
+        fixture.start(&line.replace("target/release/etcd ", "etcd "));
+    }
+    fixture.wait_ready();
+    fixture.check("1");
+    let real = Fixture::version(PORTS[0]);
+    assert_eq!(fixture.stop(0).code, 143);
+    let oxetcd = fixture.start(&commands.swap);
+    fixture.wait_ready();
+    fixture.check("2");
+    if !e2e::reference_is_under_test() {
+        assert_ne!(Fixture::version(PORTS[0]), real);
+    }
+    assert_eq!(fixture.stop(oxetcd).code, 143);
+    fixture.start(&commands.go_back);
+    fixture.wait_ready();
+    assert_eq!(Fixture::version(PORTS[0]), real);
+    fixture.check("3");
+}

@@ -1,0 +1,147 @@
+//! Calls any RPC by its descriptor, with a request written as JSON.
+
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use bytes::{Buf as _, BufMut as _, Bytes};
+use client::Channel;
+use prost::Message as _;
+use prost_reflect::{
+    DescriptorPool, DynamicMessage, Kind, MessageDescriptor, MethodDescriptor, Value as Field,
+};
+use serde_json::Value;
+use tokio_stream::StreamExt as _;
+use tonic::Status;
+use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
+
+use super::identity::NO_MESSAGE;
+
+/// A request that takes longer fails the test.
+pub const DEADLINE: Duration = Duration::from_secs(60);
+
+static DESCRIPTORS: LazyLock<DescriptorPool> =
+    LazyLock::new(|| DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).unwrap());
+
+/// Every RPC of the `.proto` files.
+pub fn methods() -> Vec<MethodDescriptor> {
+    DESCRIPTORS.services().flat_map(|service| service.methods().collect::<Vec<_>>()).collect()
+}
+
+/// `Service/Method`, without the package.
+pub fn short_name(method: &MethodDescriptor) -> String {
+    format!("{}/{}", method.parent_service().name(), method.name())
+}
+
+pub fn method(name: &str) -> MethodDescriptor {
+    let found = methods().into_iter().find(|method| short_name(method) == name);
+    found.unwrap_or_else(|| panic!("{name} is no RPC"))
+}
+
+/// Sends one request and returns the first response, or the error's message.
+pub async fn call(
+    channel: &Channel,
+    (name, request): (&str, &str),
+    metadata: &[(&'static str, &str)],
+) -> Result<Bytes, String> {
+    let method = method(name);
+    let message = to_message(&method.input(), &serde_json::from_str(request).unwrap());
+    let open = tokio_stream::pending().take(usize::from(method.is_client_streaming()));
+    let messages = tokio_stream::once(Bytes::from(message.encode_to_vec())).chain(open);
+    let mut request = tonic::Request::new(messages);
+    for (key, value) in metadata {
+        request.metadata_mut().insert(*key, value.parse().unwrap());
+    }
+    let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
+    let mut grpc = tonic::client::Grpc::new(channel.clone());
+    let response = tokio::time::timeout(DEADLINE, async {
+        grpc.ready().await.unwrap();
+        grpc.streaming(request, path.parse().unwrap(), Raw).await?.into_inner().message().await
+    });
+    let response = response.await.unwrap_or_else(|_| panic!("{name} timed out"));
+    let response = response.map_err(|status| status.message().to_owned())?.ok_or(NO_MESSAGE)?;
+    if name == "Watch/Watch" {
+        let watch = proto::etcdserverpb::WatchResponse::decode(response.clone()).unwrap();
+        return if watch.canceled { Err(watch.cancel_reason) } else { Ok(response) };
+    }
+    Ok(response)
+}
+
+fn to_message(descriptor: &MessageDescriptor, json: &Value) -> DynamicMessage {
+    let mut message = DynamicMessage::new(descriptor.clone());
+    for (name, value) in json.as_object().unwrap() {
+        let field = descriptor.get_field_by_name(name).unwrap_or_else(|| panic!("no {name}"));
+        message.set_field(&field, to_field(&field.kind(), value));
+    }
+    message
+}
+
+fn to_field(kind: &Kind, value: &Value) -> Field {
+    match (kind, value) {
+        (_, Value::Array(items)) => {
+            Field::List(items.iter().map(|item| to_field(kind, item)).collect())
+        }
+        (Kind::Message(descriptor), _) => Field::Message(to_message(descriptor, value)),
+        (Kind::Enum(values), Value::String(name)) => {
+            Field::EnumNumber(values.get_value_by_name(name).unwrap().number())
+        }
+        (Kind::Bytes, Value::String(text)) => Field::Bytes(text.clone().into()),
+        (Kind::String, Value::String(text)) => Field::String(text.clone()),
+        (Kind::Bool, Value::Bool(flag)) => Field::Bool(*flag),
+        (Kind::Int64, _) => Field::I64(value.as_i64().unwrap()),
+        (Kind::Uint64, _) => Field::U64(value.as_u64().unwrap()),
+        _ => panic!("{value} is no {kind:?}"),
+    }
+}
+
+/// The same request as the gateway takes it: bytes in base64, and 64-bit integers as strings.
+pub fn to_gateway_json(kind: &Kind, value: &Value) -> Value {
+    match (kind, value) {
+        (_, Value::Array(items)) => items.iter().map(|item| to_gateway_json(kind, item)).collect(),
+        (Kind::Message(descriptor), Value::Object(fields)) => {
+            let kind = |name| descriptor.get_field_by_name(name).unwrap().kind();
+            fields.iter().map(|(name, value)| (name, to_gateway_json(&kind(name), value))).collect()
+        }
+        (Kind::Bytes, Value::String(text)) => BASE64.encode(text).into(),
+        (_, Value::Number(number)) => number.to_string().into(),
+        _ => value.clone(),
+    }
+}
+
+/// Passes encoded messages through.
+struct Raw;
+
+impl Codec for Raw {
+    type Encode = Bytes;
+    type Decode = Bytes;
+    type Encoder = Self;
+    type Decoder = Self;
+
+    fn encoder(&mut self) -> Self {
+        Self
+    }
+
+    fn decoder(&mut self) -> Self {
+        Self
+    }
+}
+
+impl Encoder for Raw {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn encode(&mut self, message: Bytes, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        buffer.put(message);
+        Ok(())
+    }
+}
+
+impl Decoder for Raw {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
+        Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
+    }
+}

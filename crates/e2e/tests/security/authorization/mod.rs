@@ -1,0 +1,17 @@
+//! Authentication and authorization, against real servers.
+//!
+//! `rpcs` and `routes` try every RPC and HTTP route with every identity. Both take their lists from
+//! the product's own tables, so a new RPC or route fails them until it has a row here.
+
+mod certificate_user;
+mod etcdctl;
+mod fixture;
+mod grpc;
+mod http1;
+mod identity;
+mod jwt;
+mod promote;
+mod routes;
+mod rpcs;
+mod running;
+mod table;

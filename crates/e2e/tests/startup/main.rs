@@ -1,0 +1,9 @@
+//! Startup of a real server: flags, configuration files, bootstrap and resource limits.
+#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
+
+mod bootstrap;
+mod config_files;
+mod flags;
+mod process_limits;
+mod reference;
+mod startup_log;

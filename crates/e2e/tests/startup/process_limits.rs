@@ -1,0 +1,148 @@
+//! How the server handles resource limits and signals.
+
+use rustix::process::{Pid, Signal, kill_process};
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::process::Command;
+use std::time::Duration;
+
+use e2e::{Member, runtime, script, server_under_test};
+use tokio::net::TcpListener;
+use tokio::time::timeout;
+
+/// A server that cannot continue exits within this time.
+const EXIT_MAX: Duration = Duration::from_secs(20);
+/// The file descriptor limit in these tests.
+const DESCRIPTORS: usize = 250;
+
+/// Runs the server under test with the given `ulimit` options.
+fn limited(member: &mut Member, options: &str) {
+    let server = server_under_test();
+    let text = format!("#!/bin/sh\nulimit {options}\nexec {} \"$@\"\n", server.display());
+    member.options.program = script(&member.folder().join("limited"), &text);
+}
+
+/// Opens a connection, sends a request, and keeps the connection open.
+fn idle_connection(port: u16) -> TcpStream {
+    let mut idle_connection = TcpStream::connect(("127.0.0.1", port)).unwrap();
+    idle_connection.write_all(b"GET /version HTTP/1.1\r\nHost: x\r\n\r\n").unwrap();
+    idle_connection
+}
+
+/// The WAL needs a new file every 64 MB, so clients must not be able to use up all descriptors.
+#[test]
+fn clients_cannot_use_up_the_descriptors_of_the_wal() {
+    let mut member = Member::new("guests", server_under_test(), &["--log-level=warn"]);
+    limited(&mut member, &format!("-n {DESCRIPTORS}"));
+    member.start();
+    let port = member.client_port();
+    runtime().block_on(async {
+        let api = member.api().await;
+        api.put(b"first", b"1").await.unwrap();
+        let mut connections: Vec<TcpStream> =
+            (0..2 * DESCRIPTORS).map(|_| idle_connection(port)).collect();
+        // The first connection was accepted.
+        let mut response = [0; 12];
+        connections[0].read_exact(&mut response).unwrap();
+        assert_eq!(&response, b"HTTP/1.1 200");
+        let value = vec![b'x'; 1 << 20];
+        for number in 0..150 {
+            api.put(format!("large-{}", number % 3).as_bytes(), &value).await.unwrap();
+        }
+        let open = std::fs::read_dir(format!("/proc/{}/fd", member.server().pid())).unwrap();
+        let open = open.count();
+        assert!(open < DESCRIPTORS - 100, "{open} are open");
+        drop(connections);
+    });
+    assert_eq!(member.terminate(), 143);
+}
+
+/// The file size limit, as set by `ulimit -f` or systemd's `LimitFSIZE`, is far below the 64 MiB of
+/// the first WAL segment.
+#[test]
+fn exceeding_the_file_size_limit_exits_with_the_cause() {
+    let mut member = Member::new("long-file", server_under_test(), &["--log-level=warn"]);
+    limited(&mut member, "-f 1000");
+    assert_eq!(member.start_and_fail(EXIT_MAX), 1);
+    let log = std::fs::read_to_string(&member.options.log).unwrap();
+    assert!(log.contains("wal") && log.to_lowercase().contains("file too large"), "{log}");
+    std::fs::remove_file(&member.options.log).unwrap();
+    member.options.program = server_under_test();
+    member.start();
+    runtime().block_on(async { member.api().await.put(b"a", b"b").await.unwrap() });
+    member.kill();
+}
+
+#[test]
+fn a_low_descriptor_limit_is_refused() {
+    let mut member = Member::new("low", server_under_test(), &["--log-level=warn"]);
+    limited(&mut member, "-n 100");
+    assert_eq!(member.start_and_fail(EXIT_MAX), 1);
+    let log = std::fs::read_to_string(&member.options.log).unwrap();
+    assert!(
+        log.contains("file descriptor limit of etcd process is too low; please set higher"),
+        "{log}"
+    );
+}
+
+/// Go programs raise the soft limit, which is low by default for the sake of other programs.
+#[test]
+fn a_low_soft_descriptor_limit_is_raised() {
+    let mut member = Member::new("soft", server_under_test(), &["--log-level=warn"]);
+    limited(&mut member, "-S -n 100");
+    member.start();
+    member.terminate();
+}
+
+#[test]
+fn unrelated_signals_are_ignored() {
+    let mut member = Member::started("signals", server_under_test(), &["--log-level=warn"]);
+    let harmless =
+        [Signal::USR1, Signal::USR2, Signal::ALARM, Signal::VTALARM, Signal::PROF, Signal::IO];
+    for signal in harmless.into_iter().chain([Signal::POWER, Signal::XCPU, Signal::WINCH]) {
+        member.server().signal(signal).unwrap();
+        runtime().block_on(async { member.api().await.put(b"a", b"b").await.unwrap() });
+    }
+    assert_eq!(member.terminate(), 143);
+}
+
+/// Runs a program as PID 1 of a container.
+const CONTAIN: &str = "unshare --user --map-root-user --pid --fork --kill-child";
+
+/// The only child of `process`.
+fn child_of(process: u32) -> Pid {
+    let children = format!("/proc/{process}/task/{process}/children");
+    let children = std::fs::read_to_string(children).unwrap();
+    Pid::from_raw(children.trim().parse().unwrap()).unwrap()
+}
+
+/// Signals a server that runs as PID 1 while it waits for a peer's response during startup. Returns
+/// its exit code.
+fn signal_during_startup(signal: Signal) -> i32 {
+    let server = server_under_test();
+    let mut member = Member::new("first", server.clone(), &["--log-level=warn"]);
+    let text = format!("#!/bin/sh\nexec {CONTAIN} {} \"$@\"\n", server.display());
+    member.options.program = script(&member.folder().join("contained"), &text);
+    let runtime = runtime();
+    let silent = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
+    let (own, other) = (member.peer_url(), silent.local_addr().unwrap());
+    member.options.arguments.extend([
+        format!("--initial-cluster=first={own},silent=http://{other}"),
+        "--initial-cluster-state=existing".to_owned(),
+    ]);
+    member.spawn();
+    let accepted = runtime.block_on(async { timeout(EXIT_MAX, silent.accept()).await });
+    let _connection = accepted.expect("the server dials its peer").unwrap();
+    kill_process(child_of(member.server().pid()), signal).unwrap();
+    member.wait(EXIT_MAX)
+}
+
+/// PID 1 ignores every signal that it has no handler for.
+#[test]
+#[ignore = "full tier: needs root"]
+fn pid_1_can_be_stopped_during_startup() {
+    let tried = Command::new("sh").args(["-c", &format!("{CONTAIN} true")]).status().unwrap();
+    assert!(tried.success(), "this test needs user and PID namespaces, but `{CONTAIN}` failed");
+    assert_eq!(signal_during_startup(Signal::TERM), 2);
+    assert_eq!(signal_during_startup(Signal::INT), 2);
+}
