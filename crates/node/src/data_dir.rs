@@ -1,28 +1,28 @@
-//! The data directory: its layout, what kind it is, and its first creation.
+//! The data directory: its layout, its detection and its creation.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use env::{Disk, OpenMode};
 
-/// The folder of a member in its data directory.
+/// The subdirectory of a member.
 const MEMBER: &str = "member";
-/// The folder of a proxy of etcd 3.5 and before.
+/// The subdirectory of a v2 proxy (etcd 3.5 and earlier).
 const PROXY: &str = "proxy";
 
-/// Where a member keeps what.
+/// The locations of a member's files.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Paths {
     /// `--data-dir`.
     pub data: PathBuf,
-    /// The log: `--wal-dir`, else `member/wal`.
+    /// The WAL: `--wal-dir`, or else `member/wal`.
     pub wal: PathBuf,
     /// Snapshots and the database: `member/snap`.
     pub snap: PathBuf,
 }
 
 impl Paths {
-    /// The layout below a data directory.
+    /// The layout under a data directory, with an optional separate WAL directory.
     #[must_use]
     pub fn new(data: &Path, wal: Option<&Path>) -> Self {
         let member = data.join(MEMBER);
@@ -33,19 +33,19 @@ impl Paths {
         }
     }
 
-    /// The marker of a member that is known to have lost its data.
+    /// The marker file of a member that is known to have lost its data.
     #[must_use]
     pub fn lost(&self) -> PathBuf {
         self.snap.with_file_name("lost")
     }
 
-    /// The checksums of the database's pages.
+    /// The file with the database's page checksums.
     #[must_use]
     pub fn checksums(&self) -> PathBuf {
         self.snap.with_file_name("db.sums")
     }
 
-    /// The database.
+    /// The database file.
     #[must_use]
     pub fn database(&self) -> PathBuf {
         self.snap.join("db")
@@ -59,32 +59,32 @@ pub enum Kind {
     Empty,
     /// A member's data.
     Member,
-    /// A proxy's.
+    /// A v2 proxy's data.
     Proxy,
 }
 
-/// Why a data directory is refused.
+/// Why a data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The system refused.
+    /// A file system operation failed.
     #[error("{action} {}: {source}", path.display())]
     Io {
-        /// What was tried.
+        /// The operation.
         action: &'static str,
-        /// The directory.
+        /// The path it was applied to.
         path: PathBuf,
-        /// The system's answer.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// It cannot be told what it is.
+    /// The directory has both a member's and a proxy's data.
     #[error("invalid datadir; both member and proxy directories exist")]
     Both,
 }
 
-/// Finds out what a data directory holds; one that does not exist is empty.
+/// Detects what a data directory holds. A missing directory counts as empty.
 ///
 /// # Errors
-/// [`Error`].
+/// If it cannot be listed, or holds both kinds of data.
 pub fn identify(disk: &dyn Disk, data: &Path) -> Result<Kind, Error> {
     let entries = match disk.list(data) {
         Ok(entries) => entries,
@@ -109,8 +109,9 @@ pub fn identify(disk: &dyn Disk, data: &Path) -> Result<Kind, Error> {
     }
 }
 
-/// Makes the directory for the log, and the names of all directories that a first start makes durable,
-/// before anything is promised that is stored in them. Also those that are there: an earlier start may have ended in between.
+/// Creates the WAL's parent directory and syncs the directory entries of all of a first start's
+/// directories, before anything stored in them is acknowledged. Existing directories are synced
+/// too, since an earlier start may have crashed before syncing them.
 ///
 /// # Errors
 /// [`Error::Io`].
@@ -121,7 +122,7 @@ pub fn sync_names(disk: &dyn Disk, paths: &Paths) -> Result<(), Error> {
         disk.create_dir_all(parent).map_err(failed)?;
     }
     let mut names: Vec<&Path> = folders.into_iter().flatten().flat_map(Path::ancestors).collect();
-    // From the outermost on.
+    // Outermost first.
     names.sort_by_key(|path| (path.components().count(), *path));
     names.dedup();
     for name in names {
@@ -144,8 +145,8 @@ pub fn is_first_start(disk: &dyn Disk, paths: &Paths) -> bool {
     matches!(wal::exists(disk, &paths.wal), Ok(false))
 }
 
-/// Makes the directories that are missing, private to the owner, and sees that files can be made in
-/// each; one that others may enter gives a warning, as in Go.
+/// Creates missing directories, private to the owner, and checks that each is writable. Like Go
+/// etcd, warns about a directory that other users can access.
 ///
 /// # Errors
 /// [`Error::Io`].
@@ -172,8 +173,8 @@ pub fn create(disk: &dyn Disk, paths: &Paths) -> Result<(), Error> {
     Ok(())
 }
 
-/// Sees that segments can be made in the folder of a log that is there: it would end the member only
-/// at the next one.
+/// Checks that an existing WAL directory is writable. Otherwise the member would only fail when it
+/// cuts the next segment.
 ///
 /// # Errors
 /// [`Error::Io`].
@@ -181,7 +182,7 @@ pub fn check_log(disk: &dyn Disk, paths: &Paths) -> Result<(), Error> {
     touch(disk, &paths.wal, "cannot write to WAL directory: open")
 }
 
-/// Sees that files can be made in a directory, as etcd does: by making one, under etcd's name.
+/// Checks that a directory is writable as etcd does, by creating and removing `.touch`.
 fn touch(disk: &dyn Disk, directory: &Path, action: &'static str) -> Result<(), Error> {
     let file = directory.join(".touch");
     let made = disk.open(&file, OpenMode::Truncate).and_then(|_| disk.remove_file(&file));
@@ -195,7 +196,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn directories_in_which_nothing_can_be_made_are_named_at_once() {
+    fn unwritable_directories_are_reported_at_start() {
         let disk = SimDisk::new();
         let paths = Paths::new(Path::new("/data"), None);
         create(&disk, &paths).expect("create");
@@ -218,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_power_cut_does_not_take_the_directories_of_a_first_start() {
+    fn first_start_directories_survive_power_loss() {
         for data in ["/data", "/var/lib/etcd"] {
             let disk = SimDisk::new();
             let wal = Path::new("/log/of/wal");

@@ -1,32 +1,32 @@
-//! What a member takes from outside of itself.
+//! A member's external dependencies, which the simulator replaces.
 
 use std::sync::Arc;
 
 use env::{Clock, Disk, RealRng, Rng, Tasks};
 
-use crate::network::Network;
+use crate::peer_api::Network;
 use crate::runtime::TokioTasks;
 
-/// The machine that a member runs on, and the others that it hears. Cheap to clone.
+/// The disk, clock, runtime, network and randomness that a member runs on. Cheap to clone.
 #[derive(Clone)]
-pub struct World {
-    /// Its files.
+pub struct Env {
+    /// The file system.
     pub disk: Arc<dyn Disk>,
-    /// Its clocks.
+    /// The monotonic and wall clocks.
     pub clock: Arc<dyn Clock>,
-    /// What goes on beside its threads.
+    /// Runs background tasks, blocking work and timers.
     pub tasks: Arc<dyn Tasks>,
-    /// The other members.
+    /// The network to the other members.
     pub network: Arc<dyn Network>,
-    /// A new source of random numbers at each call.
+    /// Creates a new random number generator on each call.
     pub randomness: Arc<dyn Fn() -> Box<dyn Rng> + Send + Sync>,
 }
 
-impl World {
-    /// This machine; its tasks go on in the tokio runtime that the caller is in.
+impl Env {
+    /// Creates an environment with real randomness, whose tasks run on the caller's tokio runtime.
     ///
     /// # Panics
-    /// Outside of a runtime.
+    /// Outside a runtime.
     #[must_use]
     pub fn new(disk: Arc<dyn Disk>, clock: Arc<dyn Clock>, network: Arc<dyn Network>) -> Self {
         let randomness = Arc::new(|| Box::new(RealRng) as Box<dyn Rng>);

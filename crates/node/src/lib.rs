@@ -1,79 +1,69 @@
-//! A member: start-up, the raft, log, apply, commit and watch threads, and what they need around
-//! them.
+//! A member of an etcd cluster: start-up, the raft, WAL, apply, commit and watch threads, and the
+//! services around them.
 //!
-//! [`start`] opens or makes the files and starts the threads; [`Node`] is what callers ask. The
-//! cores ([`consensus`], [`applying`], [`log`], [`commit`]) are state machines without I/O of their
-//! own or a clock; the threads only drive them. Without threads a member is [`by_hand`], for the
-//! simulator: the same turns of the same cores, taken by somebody else.
+//! [`open`] opens or creates the files and starts the threads, and [`Node`] is the handle for
+//! requests. The simulator runs the same code without threads through [`stepped`]. This crate opens
+//! no sockets: clients come through the `api` crate, and peers through the traits in [`peer_api`].
 //!
-//! Knows no sockets: neither how clients connect, nor how peers do ([`network`]).
+//! The modules below are in layers: each uses only those of earlier groups, or earlier ones of its
+//! own group. `cargo xtask tidy` rejects cycles.
 //!
-//! Invariants: a reply leaves only after its entry is synced by a quorum and applied here; the
-//! database file is never ahead of the log; after a failed write or sync nothing is acknowledged.
+//! Invariants: a response is sent only after its entry is durable on a quorum and applied locally;
+//! the database file is never ahead of the WAL; nothing is acknowledged after a failed write or
+//! sync.
 
-pub mod applying;
-mod ask;
-mod boot;
-mod brake;
-pub mod by_hand;
-mod cluster_version;
-mod coalesce;
-pub mod commit;
-pub mod compactor;
-pub mod consensus;
-mod corruption;
+// Foundations.
 pub mod data_dir;
-mod data_loss;
-mod defragment;
-pub mod document;
-mod effects;
-pub mod endpoints;
-mod force;
-mod founding;
-mod handle;
-mod healing;
-mod in_flight;
-pub mod inbox;
-mod install;
-mod leases;
-mod lending;
-mod limits;
-pub mod log;
-mod metrics;
-mod monitor;
-pub mod network;
-mod old_members;
-mod peers;
-mod present;
-mod promotion;
-mod raft_log;
-pub mod reads;
-mod reconfigure;
-mod replay;
-pub mod request_id;
-mod resolving;
+pub mod peer_api;
 mod runtime;
-mod scrub;
-mod shared;
-mod start;
-mod synced;
-mod threads;
-mod tokens;
-mod transfer;
-mod turns;
-pub mod waiters;
-mod watching;
-mod world;
+mod sync;
 
-pub use boot::{ClusterState, MaxClusterVersion};
-pub use corruption::Checks;
+// Configuration and errors.
+mod environment;
+mod error;
+mod options;
+
+// Storage and metrics.
+mod database;
+mod metrics;
+mod snapshot;
+
+// The shared state.
+mod state;
+
+// The threads, and the client of their queues.
+mod pipeline;
+mod raft_client;
+
+// Services.
+mod cluster;
+mod leases;
+mod maintenance;
+mod tokens;
+
+// Recovery at start-up.
+mod bootstrap;
+mod repair;
+
+// The assembled member.
+mod handle;
+mod member;
+pub mod stepped;
+
+pub use cluster::ClusterService;
+pub use environment::Env;
+pub use error::{Error, Stage, WalWriterError};
 pub use handle::Node;
-pub use leases::Check;
-pub use limits::{Limits, WatchLimits};
+pub use leases::{Check, LeaseService};
+pub use maintenance::MaintenanceService;
+pub use member::{Member, open, start};
 pub use metrics::{Metrics, ReadKind, Requests, Sent, Slow, Storage, Store, Watches};
-pub use scrub::SCRUB_INTERVAL;
-pub use shared::{Answer, Leadership, Settings};
-pub use start::{Error, Member, Options, Stage, open, start};
+pub use options::{
+    Checks, ClusterState, Keep, Limits, MaxClusterVersion, Options, Retention, SCRUB_INTERVAL,
+    Settings, WatchLimits,
+};
+pub use pipeline::ApplyResult;
+pub use pipeline::watch::{WatchRequests, WatchStream};
+pub use state::{Leadership, RaftStatus};
+pub use tokens::TokenService;
 pub use wal::SEGMENT_BYTES;
-pub use watching::{WatchRequests, WatchStream};
-pub use world::World;

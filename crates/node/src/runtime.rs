@@ -1,22 +1,21 @@
-//! [`Tasks`] over the runtime that the process runs on, and small things made of them.
+//! [`Tasks`] on the tokio runtime, and small helpers for futures.
 
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::task::Poll;
 use std::time::Duration;
 
-use env::{Task, Tasks, Timeout, Work};
+use env::{Task, Tasks, Work};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
-use crate::handle::Node;
-
-/// The tokio runtime that the caller is in.
+/// Runs tasks on a tokio runtime.
 #[derive(Clone, Debug)]
 pub(crate) struct TokioTasks(Handle);
 
 impl TokioTasks {
+    /// Uses the caller's runtime.
+    ///
     /// # Panics
-    /// Outside of a runtime.
+    /// Outside a runtime.
     pub(crate) fn current() -> Self {
         Self(Handle::current())
     }
@@ -37,7 +36,7 @@ impl Tasks for TokioTasks {
     }
 }
 
-/// What work that may block for long gives; `None` if it panicked, or the runtime is gone.
+/// Runs `work` on a blocking thread. Returns `None` if it panicked or the runtime has shut down.
 pub(crate) async fn blocking<T: Send + 'static>(
     tasks: &dyn Tasks,
     work: impl FnOnce() -> T + Send + 'static,
@@ -46,7 +45,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
     tasks.spawn_blocking(Box::new(move || {
         let result = work();
         Box::new(move || {
-            // Who asked may have given up.
+            // The caller may have left.
             let _ = sender.send(result);
         })
     }));
@@ -70,37 +69,4 @@ pub(crate) async fn first_some<T, F: Future<Output = Option<T>>>(
         if found.is_some() || pending.is_empty() { Poll::Ready(found) } else { Poll::Pending }
     })
     .await
-}
-
-impl Node {
-    /// The runtime.
-    pub(crate) fn tasks(&self) -> &dyn Tasks {
-        &*self.0.tasks
-    }
-
-    /// What work that may block for long gives, carried out beside the tasks; `None` when the runtime
-    /// is gone.
-    ///
-    /// # Panics
-    /// When the work does.
-    pub async fn blocking<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> Option<T> {
-        let caught = move || catch_unwind(AssertUnwindSafe(work));
-        match blocking(self.tasks(), caught).await? {
-            Ok(result) => Some(result),
-            Err(panic) => resume_unwind(panic),
-        }
-    }
-
-    /// Resolves after a while.
-    pub(crate) fn sleep(&self, duration: Duration) -> Task {
-        self.tasks().sleep(duration)
-    }
-
-    /// What a future resolves to within a time.
-    pub(crate) fn timeout<F: Future>(&self, limit: Duration, future: F) -> Timeout<F> {
-        env::timeout(self.tasks(), limit, future)
-    }
 }

@@ -1,11 +1,10 @@
-//! A member without threads: whoever holds it takes the turns of its parts, one at a time, in any
-//! order and at a time of its own.
+//! A member without threads, for the simulator and tests. The caller steps the workers one at a
+//! time, in any order and on its own clock.
 //!
-//! Knows nothing of who that is. What a part writes takes time on a disk: a turn that wrote gives a
-//! [`Written`], to be told with [`ByHand::tell`] when that time has passed; until then the part is
-//! busy.
+//! Disk writes take time: a step that wrote returns a [`PendingIo`], which the caller passes to
+//! [`SteppedNode::deliver`] once that time has passed. Until then the worker is busy.
 //!
-//! Invariant: a part has nothing to do exactly when its thread would wait.
+//! Invariant: a worker is idle exactly when its thread would block.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,247 +13,253 @@ use env::Monotonic;
 use telemetry::Registry;
 use types::Index;
 
-use crate::applying;
-use crate::commit::{Begun, Finished};
+use crate::environment::Env;
+use crate::error::Error;
 use crate::handle::Node;
-use crate::healing::assemble;
-use crate::log::Round;
-use crate::monitor;
-use crate::shared::Shared;
-use crate::start::{Assembled, Error, Options};
-use crate::turns::{Cores, Turn};
-use crate::watching::WatchTurns;
-use crate::world::World;
+use crate::member::{Assembled, assemble, start_background_tasks};
+use crate::options::Options;
+use crate::pipeline::apply::{ApplyEvent, Step};
+use crate::pipeline::commit::{Begun, Finished};
+use crate::pipeline::wal::WalRound;
+use crate::pipeline::{Drivers, Lifecycle, Owners, Queues};
+use crate::state::{Context, KnownPeers};
 
-/// The parts of a member that take turns.
+/// The workers of a member. Each is a thread in a real server.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub enum Part {
-    /// Consensus.
+pub enum Worker {
+    /// Runs raft.
     Raft,
-    /// The writer of the log.
+    /// Writes the WAL.
     Log,
-    /// The replicated state.
+    /// Applies committed entries.
     Apply,
-    /// The writer of the database file.
+    /// Writes the database file.
     Commit,
-    /// The watches.
+    /// Serves watches.
     Watch,
 }
 
-impl Part {
-    /// All of them.
+impl Worker {
+    /// All workers.
     pub const ALL: [Self; 5] = [Self::Raft, Self::Log, Self::Apply, Self::Commit, Self::Watch];
 }
 
-/// What a turn wrote, for others to hear of.
+/// A write whose completion has not been delivered yet.
 #[must_use]
-pub struct Written(What);
+pub struct PendingIo(Completion);
 
-enum What {
-    Log(Round),
+enum Completion {
+    Log(WalRound),
     /// The first half of a commit.
     Prepared(Index),
     Finished(Finished),
 }
 
-/// What the commit part is at.
+/// The phase of the commit worker.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Stage {
+enum CommitPhase {
     Idle,
-    /// A first half is written, and the log is to be durable up to here.
+    /// The first half of a commit is written and waits for the WAL to be durable up to this index.
     Waiting(Index),
 }
 
-/// A member in the hands of its driver.
-pub struct ByHand {
-    shared: Arc<Shared>,
-    cores: Cores,
-    watch: WatchTurns,
-    stage: Stage,
-    log_busy: bool,
+/// A member whose workers are stepped by the caller.
+pub struct SteppedNode {
+    node: Node,
+    context: Arc<Context>,
+    queues: Arc<Queues>,
+    lifecycle: Arc<Lifecycle>,
+    peers: Arc<KnownPeers>,
+
+    drivers: Drivers,
+
+    commit_phase: CommitPhase,
+    wal_busy: bool,
     commit_busy: bool,
 }
 
-impl ByHand {
-    /// Opens or makes a member's files, as [`start`](crate::start) does. What it does by itself goes
-    /// on in the tasks of its world.
+impl SteppedNode {
+    /// Opens or creates a member's files, like [`start`](crate::start). Background tasks run on
+    /// `env.tasks`.
     ///
     /// # Errors
-    /// [`Error`]; nothing was lost.
-    pub async fn start(
-        world: &World,
-        registry: &Registry,
-        options: &Options,
-    ) -> Result<Self, Error> {
-        // Boxed: it is large, and done with soon.
-        let assembled = Box::pin(assemble(world, registry, options)).await?;
-        let Assembled { shared, mut cores } = assembled;
-        cores.log.prepare_segment(&shared);
-        let watch = WatchTurns::new(&shared);
-        monitor::start(&Node(Arc::clone(&shared)), options);
-        let stage = Stage::Idle;
-        Ok(Self { shared, cores, watch, stage, log_busy: false, commit_busy: false })
+    /// If the member cannot start. No data is lost.
+    pub async fn start(env: &Env, registry: &Registry, options: &Options) -> Result<Self, Error> {
+        // Boxed because the future is large and short-lived.
+        let assembled = Box::pin(assemble(env, registry, options)).await?;
+        let Assembled { node, owners, mut drivers } = assembled;
+        drivers.wal.prepare_segment();
+        start_background_tasks(&node, &owners, options);
+        let Owners { context, queues, lifecycle, peers, .. } = owners;
+        Ok(Self {
+            node,
+            context,
+            queues,
+            lifecycle,
+            peers,
+            drivers,
+            commit_phase: CommitPhase::Idle,
+            wal_busy: false,
+            commit_busy: false,
+        })
     }
 
-    /// What callers ask.
+    /// The handle for requests to this member.
     #[must_use]
     pub fn node(&self) -> Node {
-        Node(Arc::clone(&self.shared))
+        self.node.clone()
     }
 
-    /// From when on a part has something to do if nothing comes; `None` while it has nothing, or is
-    /// busy.
+    /// When the worker next has work if no input arrives. `None` while it is idle or busy with a
+    /// write.
     #[must_use]
-    pub fn due(&self, part: Part) -> Option<Monotonic> {
-        self.due_if_well(part).filter(|_| !self.shared.has_failed())
+    pub fn due(&self, worker: Worker) -> Option<Monotonic> {
+        self.due_if_running(worker).filter(|_| !self.lifecycle.has_failed())
     }
 
-    fn due_if_well(&self, part: Part) -> Option<Monotonic> {
-        let shared = &self.shared;
-        let now = Some(shared.clock.now());
-        match part {
-            Part::Raft if self.cores.raft.has_work(shared) => now,
-            Part::Raft => Some(self.cores.raft.due()),
-            Part::Log => now.filter(|_| !self.log_busy && !shared.log.is_empty()),
-            Part::Apply if !shared.apply.is_empty() => now,
-            Part::Apply => self.cores.apply.due().or(now),
-            Part::Commit if self.commit_busy => None,
-            Part::Commit => now.filter(|_| match self.stage {
-                Stage::Idle => !self.cores.commit.is_idle() || !shared.commit.is_empty(),
-                Stage::Waiting(index) => shared.synced.has_reached(index),
+    fn due_if_running(&self, worker: Worker) -> Option<Monotonic> {
+        let now = Some(self.context.now());
+        match worker {
+            Worker::Raft if self.drivers.raft.has_work() => now,
+            Worker::Raft => Some(self.drivers.raft.due()),
+            Worker::Log => now.filter(|_| !self.wal_busy && !self.queues.wal().is_empty()),
+            Worker::Apply if !self.queues.apply().is_empty() => now,
+            Worker::Apply => self.drivers.apply.due().or(now),
+            Worker::Commit if self.commit_busy => None,
+            Worker::Commit => now.filter(|_| match self.commit_phase {
+                CommitPhase::Idle => {
+                    !self.drivers.commit.is_idle() || !self.queues.commit().is_empty()
+                }
+                CommitPhase::Waiting(index) => self.queues.durable_index().has_reached(index),
             }),
-            Part::Watch if !shared.watch.is_empty() => now,
-            Part::Watch => self.watch.wait(shared).map(|wait| shared.clock.now() + wait),
+            Worker::Watch if !self.queues.watch().is_empty() => now,
+            Worker::Watch => self.drivers.watch.wait().map(|wait| self.context.now() + wait),
         }
     }
 
-    /// Takes a turn. A failure is the member's: see [`Node::failure`].
+    /// Runs one step of a worker. An error fails the member: see [`Node::failure`].
     ///
     /// # Panics
-    /// When the part is busy, and where its thread would.
-    pub fn turn(&mut self, part: Part) -> Option<Written> {
-        let turn = self.try_turn(part);
-        turn.unwrap_or_else(|reason| {
-            self.shared.fail(reason);
+    /// If the worker is busy, and wherever its thread would panic.
+    pub fn step(&mut self, worker: Worker) -> Option<PendingIo> {
+        let step = self.try_step(worker);
+        step.unwrap_or_else(|reason| {
+            self.lifecycle.fail(reason);
             None
         })
     }
 
-    fn try_turn(&mut self, part: Part) -> Result<Option<Written>, String> {
+    fn try_step(&mut self, worker: Worker) -> Result<Option<PendingIo>, String> {
         const AT_ONCE: Duration = Duration::ZERO;
-        let Self { shared, cores, .. } = self;
-        match part {
-            Part::Raft => cores.raft.turn(shared, AT_ONCE),
-            Part::Log => {
-                assert!(!self.log_busy, "what was written is told before the next turn");
-                let round = cores.log.write(shared, Some(AT_ONCE))?;
-                self.log_busy = true;
-                return Ok(Some(Written(What::Log(round))));
+        match worker {
+            Worker::Raft => self.drivers.raft.step(AT_ONCE),
+            Worker::Log => {
+                assert!(!self.wal_busy, "what was written is told before the next turn");
+                let round = self.drivers.wal.write(Some(AT_ONCE))?;
+                self.wal_busy = true;
+                return Ok(Some(PendingIo(Completion::Log(round))));
             }
-            Part::Apply => {
-                let turn = cores.apply.turn(shared, AT_ONCE)?;
-                debug_assert!(turn == Turn::More || shared.consensus.is_closed());
+            Worker::Apply => {
+                let step = self.drivers.apply.step(AT_ONCE)?;
+                debug_assert!(step == Step::More || self.queues.raft().is_closed());
             }
-            Part::Commit => return self.commit_turn(),
-            Part::Watch => {
-                self.watch.turn(shared, Some(AT_ONCE)).map_err(|error| error.to_string())?;
+            Worker::Commit => return self.step_commit(),
+            Worker::Watch => {
+                self.drivers.watch.step(Some(AT_ONCE)).map_err(|error| error.to_string())?;
             }
         }
         Ok(None)
     }
 
-    fn commit_turn(&mut self) -> Result<Option<Written>, String> {
+    fn step_commit(&mut self) -> Result<Option<PendingIo>, String> {
         assert!(!self.commit_busy, "what was written is told before the next turn");
-        let Self { shared, cores, .. } = self;
-        let what = match self.stage {
-            Stage::Waiting(index) if shared.synced.has_reached(index) => {
-                What::Finished(cores.commit.finish(shared, true)?)
+        let completion = match self.commit_phase {
+            CommitPhase::Waiting(index) if self.queues.durable_index().has_reached(index) => {
+                Completion::Finished(self.drivers.commit.finish(true)?)
             }
-            Stage::Waiting(_) => return Ok(None),
-            Stage::Idle => {
-                cores.commit.drain(shared, Some(Duration::ZERO));
-                match cores.commit.begin(shared)? {
+            CommitPhase::Waiting(_) => return Ok(None),
+            CommitPhase::Idle => {
+                self.drivers.commit.drain(Some(Duration::ZERO));
+                match self.drivers.commit.begin()? {
                     None => return Ok(None),
-                    Some(Begun::Finished(finished)) => What::Finished(finished),
-                    Some(Begun::Waiting(index)) => What::Prepared(index),
+                    Some(Begun::Finished(finished)) => Completion::Finished(finished),
+                    Some(Begun::Waiting(index)) => Completion::Prepared(index),
                 }
             }
         };
         self.commit_busy = true;
-        Ok(Some(Written(what)))
+        Ok(Some(PendingIo(completion)))
     }
 
-    /// Tells what a turn wrote: it is on the disk now.
-    pub fn tell(&mut self, written: Written) {
-        let Self { shared, cores, .. } = self;
-        match written.0 {
-            What::Log(round) => {
-                cores.log.tell(shared, round);
-                self.log_busy = false;
+    /// Delivers the completion of a write that has now reached the disk.
+    pub fn deliver(&mut self, io: PendingIo) {
+        match io.0 {
+            Completion::Log(round) => {
+                self.drivers.wal.deliver(round);
+                self.wal_busy = false;
             }
-            What::Prepared(index) => {
-                cores.commit.ask_log(shared, index);
-                self.stage = Stage::Waiting(index);
+            Completion::Prepared(index) => {
+                self.drivers.commit.request_wal_sync(index);
+                self.commit_phase = CommitPhase::Waiting(index);
                 self.commit_busy = false;
             }
-            What::Finished(finished) => {
-                cores.commit.tell(shared, finished);
-                self.stage = Stage::Idle;
+            Completion::Finished(finished) => {
+                self.drivers.commit.deliver(finished);
+                self.commit_phase = CommitPhase::Idle;
                 self.commit_busy = false;
             }
         }
     }
 
-    /// Whether everything that was written was told, so that it can be [stopped](Self::stop).
+    /// Whether all writes have been delivered, which [`stop`](Self::stop) requires.
     #[must_use]
     pub const fn can_stop(&self) -> bool {
-        !self.log_busy && !self.commit_busy
+        !self.wal_busy && !self.commit_busy
     }
 
-    /// Ends as a member does that is told to: what was proposed and applied is committed to the file,
-    /// and the log is closed last. All of it at once, as if nothing else happened meanwhile.
+    /// Shuts down gracefully in a single step: commits what was applied to the database, then
+    /// closes the WAL.
     ///
     /// # Errors
-    /// What the disk refused.
+    /// If a disk operation fails.
     ///
     /// # Panics
-    /// While it cannot.
+    /// Unless [`can_stop`](Self::can_stop).
     pub fn stop(mut self) -> Result<(), String> {
         assert!(self.can_stop(), "what was written is told before the end");
-        let shared = Arc::clone(&self.shared);
-        self.shared.peers.stop();
-        shared.stopping.send_replace(true);
-        shared.watch.close();
-        WatchTurns::end(&shared);
-        shared.consensus.close();
-        shared.apply.complete(applying::Event::Tick);
-        while self.cores.apply.turn(&shared, Duration::ZERO)? == Turn::More {
+        self.peers.stop();
+        self.lifecycle.set_stopping();
+        self.queues.watch().close();
+        self.drivers.watch.close();
+        self.queues.raft().close();
+        self.queues.apply().push(ApplyEvent::Tick);
+        while self.drivers.apply.step(Duration::ZERO)? == Step::More {
             self.write_all()?;
         }
-        shared.commit.close();
+        self.queues.commit().close();
         self.write_all()?;
-        shared.log.close();
+        self.queues.wal().close();
         self.write_all()?;
-        self.cores.log.close(&shared)
+        self.drivers.wal.close()
     }
 
-    /// Lets log and commits write until neither has more.
+    /// Steps the WAL and commit workers until both are idle.
     fn write_all(&mut self) -> Result<(), String> {
         loop {
-            let mut writers = [Part::Log, Part::Commit].into_iter();
-            let Some(part) = writers.find(|part| self.due(*part).is_some()) else {
+            let mut writers = [Worker::Log, Worker::Commit].into_iter();
+            let Some(worker) = writers.find(|worker| self.due(*worker).is_some()) else {
                 return Ok(());
             };
-            if let Some(written) = self.try_turn(part)? {
-                self.tell(written);
+            if let Some(io) = self.try_step(worker)? {
+                self.deliver(io);
             }
         }
     }
 
-    /// Ends everything at once, as the end of the process does: nothing more is written.
+    /// Stops immediately, like a killed process: nothing more is written.
     pub fn kill(self) {
-        self.shared.peers.stop();
-        self.shared.close();
-        WatchTurns::end(&self.shared);
+        self.peers.stop();
+        self.lifecycle.abort();
+        self.drivers.watch.close();
     }
 }

@@ -1,35 +1,75 @@
 //! Issues tokens, and resolves them to users on a member whose apply may be lagging.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use apply::View;
 use auth::jwt::Jwt;
 use auth::{Identity, Login, Lookup, Simple, TokenProvider};
 use proto::error::{Code, Error as EtcdError, Status};
 use types::Index;
 
-use crate::handle::{APPLY_TIMEOUT, Node};
+use crate::pipeline::{Lifecycle, Owners};
+use crate::raft_client::{APPLY_TIMEOUT, RaftClient};
+use crate::state::{Context, PublishedState, TokenTable};
 
-impl Node {
-    /// Who a token belongs to. One of a login that is not applied here yet is waited for.
+/// How often expired tokens are removed.
+const TOKEN_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Issues and verifies auth tokens.
+#[derive(Clone)]
+pub struct TokenService {
+    context: Arc<Context>,
+    state: Arc<PublishedState>,
+    lifecycle: Arc<Lifecycle>,
+    tokens: Arc<TokenTable>,
+    raft: Arc<RaftClient>,
+    /// Set if tokens are JWTs, which are signed and verified without locking `tokens`.
+    jwt: Option<Arc<Jwt>>,
+}
+
+impl TokenService {
+    pub(crate) fn new(owners: &Owners, raft: &Arc<RaftClient>) -> Self {
+        Self {
+            context: Arc::clone(&owners.context),
+            state: Arc::clone(&owners.state),
+            lifecycle: Arc::clone(&owners.lifecycle),
+            tokens: Arc::clone(&owners.tokens),
+            raft: Arc::clone(raft),
+            jwt: owners.tokens.lock().jwt(),
+        }
+    }
+
+    /// Removes expired simple tokens periodically.
+    pub(crate) async fn expire_tokens(self) {
+        loop {
+            self.context.sleep(TOKEN_INTERVAL).await;
+            let now = self.context.now();
+            self.tokens.lock().sweep(now);
+        }
+    }
+
+    /// Resolves a token to its user. Waits for a login that is not applied locally yet.
     ///
     /// # Errors
     /// [`auth::Error::InvalidAuthToken`].
     pub async fn identify(&self, token: &str) -> Result<Identity, auth::Error> {
         let token = without_scheme(token);
-        if let Some(jwt) = &self.0.jwt {
+        if let Some(jwt) = &self.jwt {
             let identity = self.verify(jwt, token)?;
-            if identity.revision > self.view().auth.revision() {
+            if identity.revision > self.state.view().auth.revision() {
                 // The token was issued by a member that has applied more. Without a quorum the
                 // request is checked against the local state, as in Go.
-                let _ = self.linearize().await;
+                let _ = self.raft.linearize().await;
             }
             return Ok(identity);
         }
         for _ in 0..2 {
             let (index, revision) = {
-                let view = self.view();
+                let view = self.state.view();
                 (view.index, view.auth.revision())
             };
-            // A token may have ended with what the view shows.
+            // The entries in the view may have invalidated the token, so wait for their effects.
             if !self.reaches(index).await {
                 break;
             }
@@ -43,13 +83,13 @@ impl Node {
         Err(auth::Error::InvalidAuthToken)
     }
 
-    /// Who a token belongs to by a view, for a caller who was [identified](Self::identify) before.
+    /// Resolves a token against `view`, for a client that was [identified](Self::identify) earlier.
     ///
     /// # Errors
     /// [`auth::Error::InvalidAuthToken`].
     pub fn identify_again(&self, view: &View, token: &str) -> Result<Identity, auth::Error> {
         let token = without_scheme(token);
-        match &self.0.jwt {
+        match &self.jwt {
             Some(jwt) => self.verify(jwt, token),
             None => self.lookup(token, view.index, view.auth.revision()).identity(),
         }
@@ -58,7 +98,7 @@ impl Node {
     /// True if tokens are JWTs, whose identity does not depend on the member's state.
     #[must_use]
     pub fn has_signed_tokens(&self) -> bool {
-        self.0.jwt.is_some()
+        self.jwt.is_some()
     }
 
     /// Returns the token for an applied login. A JWT is signed here, on a blocking thread, so only
@@ -67,8 +107,8 @@ impl Node {
     /// # Errors
     /// The member has no private key, or `--auth-token` is empty.
     pub async fn issue_token(&self, login: Login) -> Result<String, Status> {
-        let Some(jwt) = self.0.jwt.clone() else {
-            let is_simple = matches!(*self.0.tokens(), TokenProvider::Simple(_));
+        let Some(jwt) = self.jwt.clone() else {
+            let is_simple = matches!(*self.tokens.lock(), TokenProvider::Simple(_));
             return if is_simple {
                 Ok(login.simple_token)
             } else {
@@ -76,14 +116,14 @@ impl Node {
             };
         };
         let (now, identity) =
-            (self.0.clock.wall(), Identity { user: login.user, revision: login.revision });
-        let signed = self.blocking(move || jwt.sign(now, &identity)).await;
+            (self.context.clock().wall(), Identity { user: login.user, revision: login.revision });
+        let signed = self.context.blocking(move || jwt.sign(now, &identity)).await;
         let signed = signed.ok_or(EtcdError::Stopped)?;
         signed.map_err(|error| Status::new(Code::Unknown, error.to_string()))
     }
 
     fn verify(&self, jwt: &Jwt, token: &str) -> Result<Identity, auth::Error> {
-        jwt.verify(self.0.clock.wall(), token).map_err(|error| {
+        jwt.verify(self.context.clock().wall(), token).map_err(|error| {
             // Not a warning: any client could flood the log with it.
             tracing::debug!(%error, "failed to parse a JWT token");
             auth::Error::InvalidAuthToken
@@ -91,26 +131,28 @@ impl Node {
     }
 
     fn lookup(&self, token: &str, applied: Index, revision: u64) -> Lookup {
-        let now = self.now();
-        self.0.tokens().lookup(now, token, applied, revision)
+        let now = self.context.now();
+        self.tokens.lock().lookup(now, token, applied, revision)
     }
 
-    /// Whether an entry is applied in the time that a request has. One that is not even committed is
-    /// waited for a little: it may be made up, or of the log that a backup was made of.
+    /// Whether the entry at `index` is applied within the request timeout. An uncommitted index
+    /// gets only a short wait: it may be forged, or come from the cluster that a backup was taken
+    /// of.
     async fn reaches(&self, index: Index) -> bool {
-        let waited = self.timeout(APPLY_TIMEOUT, self.wait_applied(index)).await;
+        let waited = self.context.timeout(APPLY_TIMEOUT, self.state.wait_applied(index)).await;
         if let Ok(reached) = waited {
             return reached.is_ok();
         }
         let reaching = async {
-            let committed = self.read_index().await;
+            let committed = self.raft.read_index().await;
             committed.is_ok_and(|committed| committed >= index)
-                && self.wait_applied(index).await.is_ok()
+                && self.state.wait_applied(index).await.is_ok()
         };
+        let timeout = self.context.settings().request_timeout;
         tokio::select! {
             biased;
-            reached = self.timeout(self.patience(), reaching) => reached.unwrap_or(false),
-            () = self.stopped() => false,
+            reached = self.context.timeout(timeout, reaching) => reached.unwrap_or(false),
+            () = self.lifecycle.stopped() => false,
         }
     }
 
@@ -118,7 +160,7 @@ impl Node {
     /// members that still use simple tokens would otherwise record a guessable token.
     #[must_use]
     pub fn token_prefix(&self) -> String {
-        Simple::prefix(&mut *(self.0.randomness)())
+        Simple::prefix(&mut *self.context.rng())
     }
 }
 

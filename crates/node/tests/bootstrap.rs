@@ -1,4 +1,5 @@
-//! A new member serves and votes as soon as etcd's would: on slow networks, and while peers are down.
+//! A new member serves and votes as soon as etcd's would: on slow networks, and while peers are
+//! down.
 #![allow(clippy::unwrap_used)]
 
 mod support;
@@ -13,7 +14,7 @@ use support::{get, put, soon, until, until_ok};
 
 /// Members that have never run, with an election timeout of ten heartbeats.
 fn unstarted(name: &str, size: usize, heartbeat: Duration) -> Cluster {
-    let mut cluster = Cluster::found(name, size);
+    let mut cluster = Cluster::bootstrap(name, size);
     cluster.stop_all_and_wipe();
     for options in &mut cluster.options {
         options.tick = heartbeat;
@@ -55,7 +56,7 @@ async fn cluster_forms_and_serves_reads_with_a_600_ms_round_trip() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replacement_member_votes_while_a_second_old_member_is_down() {
-    let mut cluster = Cluster::found_with("replace", 3, |options| {
+    let mut cluster = Cluster::bootstrap_with("replace", 3, |options| {
         options.settings.strict_reconfig_check = false;
     });
     put_eventually(&cluster, 1, "v").await;
@@ -65,8 +66,8 @@ async fn replacement_member_votes_while_a_second_old_member_is_down() {
     let removed = cluster.node(3).ids().1;
     cluster.stop(3);
     put_eventually(&cluster, 1, "v").await;
-    cluster.node(1).change_members(Change::Remove(removed)).await.unwrap();
-    // Raft drops a change of members until the leader has applied the one before.
+    cluster.node(1).cluster().change_members(Change::Remove(removed)).await.unwrap();
+    // Raft drops a configuration change until the leader has applied the previous one.
     put_eventually(&cluster, cluster.leader().await, "v").await;
     let replacement = cluster.add(false).await;
     cluster.options[replacement - 1].initial_cluster =

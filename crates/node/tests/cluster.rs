@@ -1,4 +1,4 @@
-//! Several members with a network in memory between them.
+//! Tests of several members on an in-memory network.
 #![allow(clippy::unwrap_used)]
 
 mod support;
@@ -10,10 +10,10 @@ use std::time::Duration;
 use auth::Identity;
 use env::RealDisk;
 use membership::Change;
-use node::network::{Method, Question};
+use node::peer_api::{Method, PeerRequest};
 use node::{ClusterState, Node, Options};
 use prost::Message;
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{
     InternalRaftRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseTimeToLiveRequest,
 };
@@ -25,11 +25,11 @@ use tokio::task::JoinSet;
 use types::{LeaseId, MemberId};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_members_elect_replicate_and_survive_the_end_of_their_leader() {
-    let mut cluster = Cluster::found("three", 3);
+async fn three_members_elect_replicate_and_survive_leader_loss() {
+    let mut cluster = Cluster::bootstrap("three", 3);
     let leader = cluster.leader().await;
     for number in 1..=3 {
-        // Followers forward what they are asked.
+        // Followers forward proposals.
         put(cluster.node(number), &format!("by{number}"), "1").await.unwrap();
     }
     for number in 1..=3 {
@@ -53,8 +53,8 @@ async fn three_members_elect_replicate_and_survive_the_end_of_their_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_far_behind_gets_a_snapshot_while_writes_go_on() {
-    let mut cluster = Cluster::found("snapshot", 3);
+async fn lagging_member_gets_a_snapshot_during_writes() {
+    let mut cluster = Cluster::bootstrap("snapshot", 3);
     let leader = cluster.leader().await;
     let late = (leader % 3) + 1;
     cluster.stop(late);
@@ -69,14 +69,14 @@ async fn a_member_far_behind_gets_a_snapshot_while_writes_go_on() {
     until("it catches up", || get_here(cluster.node(late), "k199").is_some()).await;
     assert!(cluster.wire.snapshots() > 0);
     assert_eq!(get(cluster.node(late), "k0").await.as_deref(), Some("v"));
-    // What it has now survives its own end.
+    // The installed state survives a restart.
     cluster.stop(late);
     cluster.start(late).unwrap();
     assert_eq!(get(cluster.node(late), "k199").await.as_deref(), Some("v"));
     cluster.stop_all();
 }
 
-/// The keys of a watch's events so far, in their order.
+/// The revisions and keys of the events in the next response.
 async fn next_keys(stream: &mut node::WatchStream) -> Vec<(i64, String)> {
     let response = soon("a response", stream.next()).await.unwrap();
     assert!(!response.canceled, "{}", response.cancel_reason);
@@ -87,10 +87,10 @@ async fn next_keys(stream: &mut node::WatchStream) -> Vec<(i64, String)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watch_goes_on_over_an_installed_snapshot_without_a_gap() {
-    let cluster = Cluster::found("watch", 3);
-    let behind = cluster.follower().await;
-    let (requests, mut stream) = cluster.node(behind).open_watch();
+async fn watch_has_no_gap_across_an_installed_snapshot() {
+    let cluster = Cluster::bootstrap("watch", 3);
+    let lagging = cluster.follower().await;
+    let (requests, mut stream) = cluster.node(lagging).open_watch();
     requests
         .create(watch::Create {
             watch_id: 1,
@@ -103,17 +103,17 @@ async fn a_watch_goes_on_over_an_installed_snapshot_without_a_gap() {
         })
         .await;
     assert!(soon("its creation", stream.next()).await.unwrap().created);
-    put(cluster.node(behind), "k0", "v").await.unwrap();
+    put(cluster.node(lagging), "k0", "v").await.unwrap();
     let mut seen = next_keys(&mut stream).await;
-    cluster.wire.isolate(&url(behind));
-    let others = (1..=3).filter(|number| *number != behind);
+    cluster.wire.isolate(&url(lagging));
+    let others = (1..=3).filter(|number| *number != lagging);
     let leads = |number: &usize| cluster.node(*number).raft().is_leader;
     until("the others have a leader", || others.clone().any(|number| leads(&number))).await;
     let leader = others.clone().find(leads).unwrap();
     for number in 1..=200 {
         put(cluster.node(leader), &format!("k{number}"), "v").await.unwrap();
     }
-    cluster.wire.heal();
+    cluster.wire.restore();
     while seen.len() < 201 {
         seen.append(&mut next_keys(&mut stream).await);
     }
@@ -126,7 +126,7 @@ async fn a_watch_goes_on_over_an_installed_snapshot_without_a_gap() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_learner_joins_becomes_a_voter_and_leaves() {
-    let mut cluster = Cluster::found("learner", 3);
+    let mut cluster = Cluster::bootstrap("learner", 3);
     put(cluster.node(1), "k", "v").await.unwrap();
     for number in 1..=3 {
         soon("a ready member", cluster.node(number).ready()).await;
@@ -136,27 +136,27 @@ async fn a_learner_joins_becomes_a_voter_and_leaves() {
     soon("a ready member", cluster.node(learner).ready()).await;
     assert!(cluster.node(learner).is_learner());
     until("it has what there is", || get_here(cluster.node(learner), "k").is_some()).await;
-    // A follower asks the leader, who knows whether the learner is ready.
+    // A follower forwards to the leader, which knows whether the learner is ready.
     let follower = cluster.follower().await;
-    let promoted = async || cluster.node(follower).promote_member(id, None).await;
+    let promoted = async || cluster.node(follower).cluster().promote_member(id, None).await;
     until_ok("the promotion", &promoted).await;
-    assert_eq!(promoted().await, Err(Known::MemberNotLearner.into()));
-    let unknown = cluster.node(follower).promote_member(MemberId(1), None).await;
-    assert_eq!(unknown, Err(Known::MemberNotFound.into()));
+    assert_eq!(promoted().await, Err(EtcdError::MemberNotLearner.into()));
+    let unknown = cluster.node(follower).cluster().promote_member(MemberId(1), None).await;
+    assert_eq!(unknown, Err(EtcdError::MemberNotFound.into()));
     until("it knows", || !cluster.node(learner).is_learner()).await;
     let leader = cluster.leader().await;
-    let left = cluster.node(leader).change_members(Change::Remove(id)).await.unwrap();
+    let left = cluster.node(leader).cluster().change_members(Change::Remove(id)).await.unwrap();
     assert_eq!(left.len(), 3);
     soon("the removal", cluster.node(learner).removed()).await;
     cluster.stop(learner);
     put(cluster.node(1), "k", "w").await.unwrap();
-    // It does not come back under its name: the others refuse what it says.
+    // It cannot rejoin under its old ID: the peers reject its messages.
     cluster.start(learner).unwrap();
     soon("the removal", cluster.node(learner).removed()).await;
     cluster.stop_all();
 }
 
-/// The last change of members in a log, as those read it who take the whole member from there.
+/// The context of the last configuration change in a WAL, which readers take as the whole member.
 fn last_change(wal: &Path) -> String {
     let mut records = wal::records(&RealDisk, wal).unwrap();
     let mut last = None;
@@ -171,20 +171,23 @@ fn last_change(wal: &Path) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_voter_is_not_called_a_learner_by_who_has_not_heard_of_its_promotion() {
-    let mut cluster = Cluster::found("promoted", 3);
+async fn update_through_a_lagging_member_does_not_undo_a_promotion() {
+    let mut cluster = Cluster::bootstrap("promoted", 3);
     let learner = cluster.add_learner().await;
     let id = cluster.node(learner).ids().1;
     soon("a ready member", cluster.node(learner).ready()).await;
-    let behind = (1..=3).find(|number| !cluster.node(*number).raft().is_leader).unwrap();
-    let knows = || cluster.node(behind).view().cluster.member(id).is_some();
+    let lagging = (1..=3).find(|number| !cluster.node(*number).raft().is_leader).unwrap();
+    let knows = || cluster.node(lagging).view().cluster.member(id).is_some();
     until("it knows the learner", knows).await;
-    cluster.wire.starve(&url(behind));
+    cluster.wire.starve(&url(lagging));
     let leader = cluster.leader().await;
-    until_ok("the promotion", async || cluster.node(leader).promote_member(id, None).await).await;
+    until_ok("the promotion", async || {
+        cluster.node(leader).cluster().promote_member(id, None).await
+    })
+    .await;
     let peer_urls = vec![url(learner), url(9)];
-    let update = cluster.node(behind).change_members(Change::Update { id, peer_urls });
-    let (updated, ()) = tokio::join!(update, async { cluster.wire.heal() });
+    let update = cluster.node(lagging).cluster().change_members(Change::Update { id, peer_urls });
+    let (updated, ()) = tokio::join!(update, async { cluster.wire.restore() });
     assert_eq!(updated.unwrap().len(), 4);
     cluster.stop(leader);
     let change = last_change(&cluster.options[leader - 1].paths.wal);
@@ -193,30 +196,30 @@ async fn a_voter_is_not_called_a_learner_by_who_has_not_heard_of_its_promotion()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leadership_is_handed_over_before_a_leader_stops() {
-    let cluster = Cluster::found("hand-over", 3);
+async fn leadership_is_transferred_before_a_leader_stops() {
+    let cluster = Cluster::bootstrap("hand-over", 3);
     let leader = cluster.leader().await;
     let term = cluster.node(leader).term();
-    cluster.node(leader).hand_over().await;
+    cluster.node(leader).cluster().transfer_leadership().await;
     assert!(!cluster.node(leader).raft().is_leader);
     let next = cluster.leader().await;
     assert_ne!(next, leader);
     assert_eq!(cluster.node(next).term().get(), term.get() + 1);
-    // To a member of one's choice.
+    // Transfer to a chosen member.
     let to = cluster.node(leader).ids().1;
-    cluster.node(next).move_leader(to).await.unwrap();
+    cluster.node(next).cluster().move_leader(to).await.unwrap();
     assert_eq!(cluster.leader().await, leader);
-    let nobody = cluster.node(leader).move_leader(MemberId(1)).await;
-    assert_eq!(nobody, Err(Known::BadLeaderTransferee.into()));
+    let unknown = cluster.node(leader).cluster().move_leader(MemberId(1)).await;
+    assert_eq!(unknown, Err(EtcdError::BadLeaderTransferee.into()));
     cluster.stop_all();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_of_three_goes_on_alone_when_it_is_forced_to() {
-    let mut cluster = Cluster::found("forced", 3);
+async fn force_new_cluster_leaves_one_of_three_members() {
+    let mut cluster = Cluster::bootstrap("forced", 3);
     let leader = cluster.leader().await;
     put(cluster.node(leader), "k", "v").await.unwrap();
-    // It may be the one of which the quorum had no need.
+    // This follower may not have been part of the quorum, so read through it first.
     let alone = (leader % 3) + 1;
     assert_eq!(get(cluster.node(alone), "k").await.as_deref(), Some("v"));
     for number in 1..=3 {
@@ -228,7 +231,7 @@ async fn one_of_three_goes_on_alone_when_it_is_forced_to() {
     put(cluster.node(alone), "k", "w").await.unwrap();
     assert_eq!(cluster.node(alone).view().cluster.members().count(), 1);
     assert_eq!(cluster.node(alone).view().cluster.contents().removed.len(), 2);
-    // Once is enough, and twice does no harm.
+    // The flag is needed only once, and is harmless a second time.
     for force in [true, false] {
         cluster.stop(alone);
         cluster.options[alone - 1].force_new_cluster = force;
@@ -239,72 +242,74 @@ async fn one_of_three_goes_on_alone_when_it_is_forced_to() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leases_live_on_by_way_of_any_member_and_end_with_any_leader() {
-    let cluster = Cluster::found("leases", 3);
+async fn leases_renew_through_any_member_and_expire_under_any_leader() {
+    let cluster = Cluster::bootstrap("leases", 3);
     let follower = cluster.follower().await;
-    // Longer than the machine may be busy with something else.
+    // The TTL is long enough to outlast stalls of a busy test machine.
     grant(cluster.node(follower), 7, 60).await;
     let check = |_: &apply::View| Ok(());
     for number in 1..=3 {
-        // A leader that nobody asked for may be elected meanwhile.
+        // A spontaneous election may happen meanwhile.
         let renewed = async {
             loop {
-                match cluster.node(number).renew_lease(LeaseId(7), &check).await {
+                match cluster.node(number).leases().renew(LeaseId(7), &check).await {
                     Ok(ttl) => break ttl,
-                    Err(error) => assert_ne!(error, Known::LeaseNotFound.into()),
+                    Err(error) => assert_ne!(error, EtcdError::LeaseNotFound.into()),
                 }
             }
         };
         assert_eq!(soon("the lease is renewed", Box::pin(renewed)).await, 60);
-        let asked = async {
+        let lookup = async {
             loop {
-                let ask = LeaseTimeToLiveRequest { id: 7, keys: true };
-                if let Ok(answer) = cluster.node(number).lease_time_to_live(ask, &check).await {
-                    break answer.unwrap();
+                let request = LeaseTimeToLiveRequest { id: 7, keys: true };
+                if let Ok(response) =
+                    cluster.node(number).leases().time_to_live(request, &check).await
+                {
+                    break response.unwrap();
                 }
             }
         };
-        let answer = soon("its time is told", Box::pin(asked)).await;
-        assert_eq!((answer.granted_ttl, answer.keys.len()), (60, 0));
+        let response = soon("the time to live", Box::pin(lookup)).await;
+        assert_eq!((response.granted_ttl, response.keys.len()), (60, 0));
     }
     let refused = async {
         loop {
-            match cluster.node(follower).renew_lease(LeaseId(8), &check).await {
-                Err(error) if error == Known::LeaseNotFound.into() => break,
+            match cluster.node(follower).leases().renew(LeaseId(8), &check).await {
+                Err(error) if error == EtcdError::LeaseNotFound.into() => break,
                 outcome => assert!(outcome.is_err(), "there is no such lease: {outcome:?}"),
             }
         }
     };
     soon("the refusal", Box::pin(refused)).await;
     grant(cluster.node(follower), 9, 3).await;
-    cluster.node(cluster.leader().await).hand_over().await;
+    cluster.node(cluster.leader().await).cluster().transfer_leadership().await;
     let gone = || cluster.running().all(|node| node.view().leases.lookup(LeaseId(9)).is_none());
-    until("the lease ends", gone).await;
+    until("the lease expires", gone).await;
     assert!(cluster.running().all(|node| node.view().leases.lookup(LeaseId(7)).is_some()));
     cluster.stop_all();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_asks_the_leader_for_many_renewals_at_once_but_not_for_all() {
-    let cluster = Cluster::found("many-renewals", 3);
+async fn forwarded_renewals_are_concurrent_but_bounded() {
+    let cluster = Cluster::bootstrap("many-renewals", 3);
     let follower = cluster.follower().await;
     grant(cluster.node(follower), 7, 60).await;
     let mut renewals = JoinSet::new();
     for _ in 0..1000 {
         let node = cluster.node(follower).clone();
-        renewals.spawn(async move { node.renew_lease(LeaseId(7), &|_| Ok(())).await });
+        renewals.spawn(async move { node.leases().renew(LeaseId(7), &|_| Ok(())).await });
     }
-    for renewed in soon("the last answer", renewals.join_all()).await {
+    for renewed in soon("the last response", renewals.join_all()).await {
         assert_eq!(renewed, Ok(60));
     }
-    let at_once = cluster.wire.questions_max();
-    assert!((20..300).contains(&at_once), "{at_once} questions at once");
+    let at_once = cluster.wire.requests_max();
+    assert!((20..300).contains(&at_once), "{at_once} requests at once");
     cluster.stop_all();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_leader_misses_no_lease_whose_grant_is_only_in_its_log() {
-    let mut cluster = Cluster::found("leases-again", 3);
+    let mut cluster = Cluster::bootstrap("leases-again", 3);
     let check = |_: &apply::View| Ok(());
     for id in 1..=3 {
         let leader = cluster.leader().await;
@@ -318,9 +323,9 @@ async fn a_new_leader_misses_no_lease_whose_grant_is_only_in_its_log() {
         for number in 1..=3 {
             let renewed = async {
                 loop {
-                    match cluster.node(number).renew_lease(LeaseId(id), &check).await {
+                    match cluster.node(number).leases().renew(LeaseId(id), &check).await {
                         Ok(ttl) => break ttl,
-                        Err(error) => assert_ne!(error, Known::LeaseNotFound.into()),
+                        Err(error) => assert_ne!(error, EtcdError::LeaseNotFound.into()),
                     }
                 }
             };
@@ -339,13 +344,13 @@ async fn grant(node: &node::Node, id: i64, ttl: i64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_whose_disk_hangs_is_replaced_and_ends_no_lease() {
-    let cluster = Cluster::found("stall", 3);
+async fn leader_with_a_hung_disk_is_replaced_and_revokes_no_lease() {
+    let cluster = Cluster::bootstrap("stall", 3);
     let stalled = cluster.leader().await;
     grant(cluster.node(stalled), 7, 3).await;
     cluster.switches[stalled - 1].set(true);
     let begin = std::time::Instant::now();
-    // It goes on with the other two's acknowledgements until it gives up.
+    // The leader commits on its followers' acknowledgements until it steps down.
     let stalled_node = cluster.node(stalled).clone();
     let last = tokio::spawn(async move { put(&stalled_node, "k", "v").await });
     until("it steps down", || !cluster.node(stalled).raft().is_leader).await;
@@ -361,45 +366,44 @@ async fn a_leader_whose_disk_hangs_is_replaced_and_ends_no_lease() {
     }
     cluster.switches[stalled - 1].set(false);
     until("it follows", || get_here(cluster.node(stalled), "after").is_some()).await;
-    until("the lease ends in its time", || !lease(next)).await;
-    // Whether the last put was made is for the new leader to say; it was not lost if it was
-    // acknowledged.
-    if soon("an answer", last).await.unwrap().is_ok() {
+    until("the lease expires in its time", || !lease(next)).await;
+    // The new leader decides the fate of the last put. If it was acknowledged, it must not be lost.
+    if soon("a response", last).await.unwrap().is_ok() {
         assert_eq!(get(cluster.node(next), "k").await.as_deref(), Some("v"));
     }
     cluster.stop_all();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_was_replaced_and_does_not_know_it_renews_no_lease() {
-    let cluster = Cluster::found("lease-cut-off", 3);
+async fn deposed_leader_renews_no_lease() {
+    let cluster = Cluster::bootstrap("lease-cut-off", 3);
     let leader = cluster.leader().await;
     grant(cluster.node(leader), 7, 60).await;
     cluster.wire.isolate(&url(leader));
-    // What a client of its own asks, and what another member does for one.
+    // One renewal from a local client, and one forwarded by a follower.
     let stale = cluster.node(leader).clone();
-    let own = tokio::spawn(async move { stale.renew_lease(LeaseId(7), &|_| Ok(())).await });
+    let own = tokio::spawn(async move { stale.leases().renew(LeaseId(7), &|_| Ok(())).await });
     let stale = cluster.node(leader).clone();
-    let foreign = tokio::spawn(async move { stale.answer(renewal(7)).await });
+    let foreign = tokio::spawn(async move { stale.serve_peer(renewal(7)).await });
     let others = (1..=3).filter(|number| *number != leader);
     let leads = |number: &usize| cluster.node(*number).raft().is_leader;
     until("the others elect", || others.clone().any(|number| leads(&number))).await;
     until("it steps down", || !cluster.node(leader).raft().is_leader).await;
-    let refusal = soon("an answer to the member", foreign).await.unwrap();
+    let refusal = soon("a response to the member", foreign).await.unwrap();
     assert_eq!((refusal.status, &refusal.body[..]), (400, &b"not a primary lessor\n"[..]));
-    assert!(!own.is_finished(), "nobody who may say so has renewed the lease");
-    cluster.wire.heal();
-    match soon("an answer to the client", own).await.unwrap() {
+    assert!(!own.is_finished(), "no current leader has renewed the lease");
+    cluster.wire.restore();
+    match soon("a response to the client", own).await.unwrap() {
         Ok(ttl) => assert_eq!(ttl, 60),
-        Err(error) => assert_ne!(error, Known::LeaseNotFound.into()),
+        Err(error) => assert_ne!(error, EtcdError::LeaseNotFound.into()),
     }
     cluster.stop_all();
 }
 
-/// What a member asks the leader in the name of a client.
-fn renewal(id: i64) -> Question {
+/// A renewal as a follower forwards it.
+fn renewal(id: i64) -> PeerRequest {
     let body = LeaseKeepAliveRequest { id }.encode_to_vec();
-    Question {
+    PeerRequest {
         url: String::new(),
         method: Method::Post,
         path: "/leases".to_owned(),
@@ -411,8 +415,8 @@ fn renewal(id: i64) -> Question {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_alone_waits_for_its_disk() {
-    let cluster = Cluster::found("stall-alone", 1);
+async fn single_member_waits_for_its_disk() {
+    let cluster = Cluster::bootstrap("stall-alone", 1);
     cluster.leader().await;
     cluster.switches[0].set(true);
     let node = cluster.node(1).clone();
@@ -421,11 +425,11 @@ async fn a_member_alone_waits_for_its_disk() {
     assert!(cluster.node(1).raft().is_leader);
     assert_eq!(get_here(cluster.node(1), "k"), None);
     cluster.switches[0].set(false);
-    soon("the answer", waiting).await.unwrap().unwrap();
+    soon("the result", waiting).await.unwrap().unwrap();
     cluster.stop_all();
 }
 
-/// Puts large values through a member, several clients at once, each after the other.
+/// Puts large values through a member from concurrent clients, each putting sequentially.
 fn put_large_values(node: &Node, clients: u64, each: u64) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     for client in 0..clients {
@@ -440,15 +444,15 @@ fn put_large_values(node: &Node, clients: u64, each: u64) -> JoinSet<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_goes_on_while_its_leaders_database_hangs() {
-    let cluster = Cluster::found("hanging-database", 3);
+async fn cluster_serves_while_the_leaders_database_hangs() {
+    let cluster = Cluster::bootstrap("hanging-database", 3);
     let leader = cluster.leader().await;
     let (hanging, other) = (cluster.node(leader), cluster.node(leader % 3 + 1));
     put(hanging, "k", "v").await.unwrap();
     cluster.databases[leader - 1].set(true);
-    soon("all answers", put_large_values(other, 16, 10).join_all()).await;
-    let behind = hanging.raft().committed.get() - hanging.view().index.get();
-    assert!(behind > 80, "its database did not hang: {behind} entries wait to be applied");
+    soon("all responses", put_large_values(other, 16, 10).join_all()).await;
+    let lagging = hanging.raft().committed.get() - hanging.view().index.get();
+    assert!(lagging > 80, "its database did not hang: {lagging} entries wait to be applied");
     cluster.databases[leader - 1].set(false);
     let reached = hanging.raft().committed;
     until("the leader's database", || hanging.view().index >= reached).await;
@@ -456,9 +460,9 @@ async fn a_cluster_goes_on_while_its_leaders_database_hangs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_takes_on_no_more_than_its_slow_database_can_follow() {
+async fn slow_database_applies_backpressure_on_the_leader() {
     const LOOK: Duration = Duration::from_millis(5);
-    let cluster = Cluster::found("slow-database", 3);
+    let cluster = Cluster::bootstrap("slow-database", 3);
     let leader = cluster.leader().await;
     let (slow, other) = (cluster.node(leader), cluster.node(leader % 3 + 1));
     put(slow, "k", "v").await.unwrap();
@@ -469,7 +473,8 @@ async fn a_leader_takes_on_no_more_than_its_slow_database_can_follow() {
         if let Ok(Some(done)) = tokio::time::timeout(LOOK, puts.join_next()).await {
             done.unwrap();
         }
-        // More may be applied by the time of the second look than was committed at the first.
+        // The applied index is read second, and may have passed the commit index that was read
+        // first.
         most = most.max(slow.raft().committed.get().saturating_sub(slow.view().index.get()));
     }
     assert!((32..128).contains(&most), "{most} entries waited to be applied");
@@ -477,8 +482,8 @@ async fn a_leader_takes_on_no_more_than_its_slow_database_can_follow() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_is_cut_off_confirms_nothing() {
-    let cluster = Cluster::found("cut-off", 3);
+async fn partitioned_leader_serves_no_stale_read() {
+    let cluster = Cluster::bootstrap("cut-off", 3);
     let leader = cluster.leader().await;
     put(cluster.node(leader), "k", "old").await.unwrap();
     cluster.wire.isolate(&url(leader));
@@ -491,9 +496,9 @@ async fn a_leader_that_is_cut_off_confirms_nothing() {
         others.clone().find(leads).unwrap()
     };
     put(cluster.node(next), "k", "new").await.unwrap();
-    cluster.wire.heal();
-    // The read came before the cut was healed, and sees what was written after it came at the most
-    // recent; never the old value once a new one is confirmed.
+    cluster.wire.restore();
+    // The read started during the partition and finishes after it. It must not return the old value
+    // once the new one is acknowledged.
     let node = reading.await.unwrap().unwrap();
     assert_eq!(get_here(&node, "k").as_deref(), Some("new"));
     cluster.stop_all();
@@ -508,6 +513,6 @@ async fn a_member_that_joins_an_unknown_cluster_is_refused() {
         cluster_state: ClusterState::Existing,
         ..options(&folder.0)
     };
-    let error = start(&options, &wire.end(&url(1))).err().unwrap();
+    let error = start(&options, &wire.endpoint(&url(1))).err().unwrap();
     assert!(error.to_string().starts_with("cannot fetch cluster info from peer urls"), "{error}");
 }

@@ -1,4 +1,4 @@
-//! A member on real files: what it acknowledged is there after any end.
+//! Tests of a single member on real files: acknowledged writes survive every kind of exit.
 #![allow(clippy::unwrap_used)]
 
 mod support;
@@ -14,9 +14,9 @@ use backend::{Backend, Bucket, Position, schema};
 use env::RealDisk;
 use membership::Change;
 use node::data_dir::Paths;
-use node::network::Network;
+use node::peer_api::Network;
 use node::{MaxClusterVersion, Member, Options};
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{
     AuthRoleAddRequest, AuthUserAddRequest, CompactionRequest, DeleteRangeRequest,
     InternalRaftRequest, LeaseGrantRequest, PutRequest,
@@ -30,12 +30,13 @@ use types::{MemberId, Term};
 
 fn start(data: &Path) -> Member {
     let wire: Arc<Wire> = Arc::default();
-    support::start(&options(data), &wire.end("http://127.0.0.1:2380")).unwrap()
+    support::start(&options(data), &wire.endpoint("http://127.0.0.1:2380")).unwrap()
 }
 
 fn start_on(disk: StallingDisk, data: &Path) -> Member {
     let wire: Arc<Wire> = Arc::default();
-    support::start_on(Arc::new(disk), &options(data), &wire.end("http://127.0.0.1:2380")).unwrap()
+    support::start_on(Arc::new(disk), &options(data), &wire.endpoint("http://127.0.0.1:2380"))
+        .unwrap()
 }
 
 async fn put(member: &Member, key: &str, value: &str) -> i64 {
@@ -47,7 +48,7 @@ async fn get(member: &Member, key: &str) -> Option<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_put_is_there_after_a_restart() {
+async fn puts_survive_a_restart() {
     let folder = Folder::new("restart");
     let member = start(&folder.0);
     for number in 0..50 {
@@ -61,7 +62,7 @@ async fn what_was_put_is_there_after_a_restart() {
         assert_eq!(get(&member, &format!("k{number}")).await, Some(format!("v{number}")));
     }
     assert_eq!(put(&member, "k0", "again").await, 52);
-    // One for every 20 entries, but where a commit takes longer than 20 puts.
+    // A snapshot is taken every 20 entries, unless a commit takes longer than 20 puts.
     let deadline = Instant::now() + Duration::from_secs(30);
     while snapshots(&folder.0).len() < 2 {
         assert!(Instant::now() < deadline, "a snapshot for every 20 entries");
@@ -71,7 +72,7 @@ async fn what_was_put_is_there_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_members_file_tells_its_version_with_the_first_commits() {
+async fn storage_version_is_written_by_the_first_commits() {
     let folder = Folder::new("storage-version");
     let member = start(&folder.0);
     let node = member.node();
@@ -80,20 +81,20 @@ async fn a_new_members_file_tells_its_version_with_the_first_commits() {
         assert!(Instant::now() < deadline, "no cluster version");
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    // One commit that the version can be told from, one that has it; the wish may come after the
-    // first.
+    // One commit makes the version detectable and one stores it. The migration request may arrive
+    // after the first.
     let mut stored = None;
     for _ in 0..3 {
-        let state = node.ticket().await.unwrap().state;
+        let state = node.maintenance().committed_snapshot().await.unwrap().state;
         stored = state.get(backend::Bucket::Meta, backend::schema::storage_version::KEY).unwrap();
     }
     assert_eq!(stored.as_deref(), Some(&b"3.7.0"[..]));
     tokio::task::block_in_place(|| member.stop());
 }
 
-/// On a full disk nothing could be made before.
+/// On a full disk, no file could be created otherwise.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_start_first_removes_what_was_left_unfinished() {
+async fn start_removes_temporary_files_first() {
     let disk = SimDisk::new();
     let options = options(Path::new("/data"));
     let leftover = options.paths.snap.join("db.tmp.1.copy");
@@ -104,7 +105,7 @@ async fn a_start_first_removes_what_was_left_unfinished() {
         let has_no_room = is_full && operation == Operation::Create;
         has_no_room.then_some(Fault::Error(std::io::ErrorKind::StorageFull))
     });
-    let end = Arc::<Wire>::default().end("http://127.0.0.1:2380");
+    let end = Arc::<Wire>::default().endpoint("http://127.0.0.1:2380");
     support::stop(support::start_on(Arc::new(disk), &options, &end).unwrap());
 }
 
@@ -116,7 +117,7 @@ fn snapshots(data: &Path) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_compaction_and_a_defragmentation_keep_what_is_newest() {
+async fn compaction_and_defrag_keep_the_latest_value() {
     let folder = Folder::new("compaction");
     let member = start(&folder.0);
     for number in 0..100 {
@@ -126,8 +127,8 @@ async fn a_compaction_and_a_defragmentation_keep_what_is_newest() {
     let request =
         InternalRaftRequest { compaction: Some(compaction), ..InternalRaftRequest::default() };
     member.node().propose(Identity::default(), request).await.unwrap();
-    member.node().compacted(90).await.unwrap();
-    member.node().defragment().await.unwrap();
+    member.node().maintenance().compacted(90).await.unwrap();
+    member.node().maintenance().defragment().await.unwrap();
     assert_eq!(get(&member, "same").await.as_deref(), Some("v99"));
     tokio::task::block_in_place(|| member.stop());
     let member = start(&folder.0);
@@ -137,7 +138,7 @@ async fn a_compaction_and_a_defragmentation_keep_what_is_newest() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_waited_for_a_defragmentation_sees_the_smaller_size() {
+async fn defrag_returns_after_the_size_is_updated() {
     const LARGE: u64 = 200_000;
     let folder = Folder::new("defragmented");
     let member = start(&folder.0);
@@ -148,28 +149,32 @@ async fn who_waited_for_a_defragmentation_sees_the_smaller_size() {
         let compaction = Some(CompactionRequest { revision, physical: true });
         let request = InternalRaftRequest { compaction, ..InternalRaftRequest::default() };
         node.propose(Identity::default(), request).await.unwrap();
-        node.compacted(revision).await.unwrap();
-        assert!(node.sizes().size() > LARGE);
-        node.defragment().await.unwrap();
-        assert!(node.sizes().size() < LARGE);
+        node.maintenance().compacted(revision).await.unwrap();
+        assert!(node.maintenance().sizes().size() > LARGE);
+        node.maintenance().defragment().await.unwrap();
+        assert!(node.maintenance().sizes().size() < LARGE);
     }
     support::stop(member);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn defragmentations_at_once_wait_for_each_other() {
+async fn concurrent_defrags_are_serialized() {
     let folder = Folder::new("defragmentations");
     let member = start(&folder.0);
     put(&member, "k", "v").await;
     let node = member.node();
-    let all = tokio::join!(node.defragment(), node.defragment(), node.defragment());
+    let all = tokio::join!(
+        node.maintenance().defragment(),
+        node.maintenance().defragment(),
+        node.maintenance().defragment()
+    );
     assert_eq!(all, (Ok(()), Ok(()), Ok(())));
     tokio::task::block_in_place(|| member.stop());
 }
 
-/// `etcdctl defrag` waits for five seconds, and is then called again.
+/// `etcdctl defrag` times out after five seconds and is then run again.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_defragmentation_goes_on_when_its_caller_leaves() {
+async fn defrag_continues_when_its_caller_leaves() {
     for is_called_again in [false, true] {
         let folder = Folder::new("defragmentation-left");
         let copy: Arc<Switch> = Arc::default();
@@ -187,11 +192,12 @@ async fn a_defragmentation_goes_on_when_its_caller_leaves() {
         let before = file();
         copy.set(true);
         tokio::select! {
-            done = node.defragment() => panic!("its copy cannot be synced: {done:?}"),
+            done = node.maintenance().defragment() => panic!("its copy cannot be synced: {done:?}"),
             () = until("a copy", is_copying) => {}
         }
         if is_called_again {
-            let (again, ()) = tokio::join!(node.defragment(), async { copy.set(false) });
+            let (again, ()) =
+                tokio::join!(node.maintenance().defragment(), async { copy.set(false) });
             assert_eq!(again, Ok(()));
         } else {
             copy.set(false);
@@ -202,9 +208,9 @@ async fn a_defragmentation_goes_on_when_its_caller_leaves() {
     }
 }
 
-/// Else the longer the copy takes the longer they wait after it.
+/// Otherwise a longer copy would block commits for longer at the swap.
 #[tokio::test(flavor = "multi_thread")]
-async fn commits_do_not_wait_for_what_was_written_during_a_defragmentation() {
+async fn defrag_catches_up_without_blocking_commits() {
     let folder = Folder::new("defragmentation-behind");
     let copy: Arc<Switch> = Arc::default();
     let disk = StallingDisk { copy: Arc::clone(&copy), ..StallingDisk::default() };
@@ -218,11 +224,11 @@ async fn commits_do_not_wait_for_what_was_written_during_a_defragmentation() {
         for number in 0..45 {
             put(&member, &format!("k{number}"), &value).await;
         }
-        // They are in the file.
-        member.node().ticket().await.unwrap();
+        // Wait until the puts are committed to the file.
+        member.node().maintenance().committed_snapshot().await.unwrap();
         copy.set(false);
     };
-    let (done, ()) = tokio::join!(member.node().defragment(), writing);
+    let (done, ()) = tokio::join!(member.node().maintenance().defragment(), writing);
     assert_eq!(done, Ok(()));
     // A commit to the new file may have followed.
     assert!(copy.by_commits() <= 6, "{} syncs", copy.by_commits());
@@ -231,7 +237,7 @@ async fn commits_do_not_wait_for_what_was_written_during_a_defragmentation() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_defragmentation_behind_a_commit_that_fails_ends() {
+async fn defrag_queued_after_a_failed_commit_returns_an_error() {
     let folder = Folder::new("defragmentation-failed");
     let database: Arc<Switch> = Arc::default();
     let disk = StallingDisk { database: Arc::clone(&database), ..StallingDisk::default() };
@@ -241,24 +247,24 @@ async fn a_defragmentation_behind_a_commit_that_fails_ends() {
     put(&member, "k", "v").await;
     until("a commit", || database.holds()).await;
     let failing = async {
-        // It is behind the commit by then.
+        // By then the defragmentation is queued after the stalled commit.
         for number in 0..10 {
             put(&member, "k", &number.to_string()).await;
         }
         database.break_off();
     };
     let (done, ()) = tokio::join!(
-        tokio::time::timeout(Duration::from_secs(20), member.node().defragment()),
+        tokio::time::timeout(Duration::from_secs(20), member.node().maintenance().defragment()),
         failing
     );
-    assert_eq!(done.expect("it ends"), Err(Known::Stopped.into()));
+    assert_eq!(done.expect("it ends"), Err(EtcdError::Stopped.into()));
     assert!(member.node().failure().is_some());
     support::stop(member);
 }
 
-/// A compaction is said to be done only when what it has removed is seen no more.
+/// A compaction is reported as finished only once the removed records are no longer visible.
 #[tokio::test(flavor = "multi_thread")]
-async fn who_waited_for_a_compaction_sees_it_done() {
+async fn physical_compaction_returns_after_records_are_removed() {
     let folder = Folder::new("compacted");
     let member = start(&folder.0);
     let node = member.node();
@@ -273,21 +279,21 @@ async fn who_waited_for_a_compaction_sees_it_done() {
         let request =
             InternalRaftRequest { compaction: Some(compaction), ..InternalRaftRequest::default() };
         node.propose(Identity::default(), request).await.unwrap();
-        node.compacted(kept).await.unwrap();
+        node.maintenance().compacted(kept).await.unwrap();
         assert_eq!(node.view().read.leftover().unwrap(), None);
     }
     tokio::task::block_in_place(|| member.stop());
 }
 
-/// What the database cannot store must not get there: it would end every member at its next commit,
-/// and again after each restart.
+/// A name that the database cannot store would crash every member at its next commit, and again
+/// after each restart.
 #[tokio::test(flavor = "multi_thread")]
 async fn names_that_are_too_long_for_the_database_are_refused() {
     let folder = Folder::new("names");
     let member = start(&folder.0);
     let node = member.node();
     let (longest, longer) = ("n".repeat(32_768), "n".repeat(32_769));
-    for (name, expected) in [(&longest, None), (&longer, Some(Known::RequestTooLarge))] {
+    for (name, expected) in [(&longest, None), (&longer, Some(EtcdError::RequestTooLarge))] {
         let user = AuthUserAddRequest { name: name.clone(), ..AuthUserAddRequest::default() };
         let role = AuthRoleAddRequest { name: name.clone() };
         for request in [
@@ -297,8 +303,8 @@ async fn names_that_are_too_long_for_the_database_are_refused() {
             let refused = node.propose(Identity::default(), request).await.err();
             assert_eq!(refused, expected.map(Into::into));
         }
-        // A commit.
-        node.ticket().await.unwrap();
+        // Force a commit.
+        node.maintenance().committed_snapshot().await.unwrap();
     }
     tokio::task::block_in_place(|| member.stop());
     let member = start(&folder.0);
@@ -308,7 +314,7 @@ async fn names_that_are_too_long_for_the_database_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_at_once() {
+async fn concurrent_puts_are_all_applied() {
     let folder = Folder::new("many");
     let member = Arc::new(start(&folder.0));
     let clients: Vec<_> = (0..50)
@@ -330,16 +336,16 @@ async fn many_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_database_is_made_anew_from_a_log_that_is_longer_than_memory_keeps() {
+async fn database_is_rebuilt_from_a_wal_larger_than_the_in_memory_log() {
     let folder = Folder::new("anew");
     let start = || {
         let options = Options { snapshot_count: 100_000, ..options(&folder.0) };
         let wire: Arc<Wire> = Arc::default();
-        support::start(&options, &wire.end("http://127.0.0.1:2380")).unwrap()
+        support::start(&options, &wire.endpoint("http://127.0.0.1:2380")).unwrap()
     };
     let member = start();
     let value = "v".repeat(900 << 10);
-    // 26 MB, of which raft's log keeps 16.
+    // 26 MB in total, of which the in-memory log keeps 16.
     for number in 0..30 {
         put(&member, &format!("k{number}"), &value).await;
     }
@@ -354,7 +360,7 @@ async fn a_database_is_made_anew_from_a_log_that_is_longer_than_memory_keeps() {
     support::stop(member);
 }
 
-/// Changes rows of a database that nobody has open.
+/// Edits the rows of a closed database.
 fn edit(data: &Path, change: impl FnOnce(&mut backend::Backend)) {
     edit_with_position(data, |backend, _| change(backend));
 }
@@ -363,7 +369,7 @@ fn edit_with_position(data: &Path, change: impl FnOnce(&mut Backend, &mut Positi
     let path = data.join("member/snap/db");
     let start = Instant::now();
     let open = || backend::open(Arc::new(env::RealDisk), backend::Options::new(&path));
-    // A task of the member that was stopped may still hold a view.
+    // A task of the stopped member may still hold a view.
     let opened = std::iter::repeat_with(open).find(|opened| {
         let is_locked = matches!(opened, Err(backend::Error::Locked(_)));
         assert!(start.elapsed() < Duration::from_secs(10), "the database stays locked");
@@ -376,20 +382,20 @@ fn edit_with_position(data: &Path, change: impl FnOnce(&mut Backend, &mut Positi
     committer.finish().unwrap();
 }
 
-/// Starts a member that does not come to lead while a test lasts, so that it applies nothing.
+/// Starts a member that never becomes leader during the test, so that it applies nothing.
 fn start_idle(data: &Path, snapshot_count: u64) -> Member {
     let wire: Arc<Wire> = Arc::default();
     let tick = Duration::from_secs(3600);
     let options = Options { tick, snapshot_count, ..options(data) };
-    support::start(&options, &wire.end("http://127.0.0.1:2380")).unwrap()
+    support::start(&options, &wire.endpoint("http://127.0.0.1:2380")).unwrap()
 }
 
-/// Starts a member that makes no snapshots by itself, at this cluster version or below.
+/// Starts a member without periodic snapshots, and waits for this cluster version.
 async fn start_at(data: &Path, version: Version) -> Member {
     let mut options = Options { snapshot_count: 100_000, ..options(data) };
     options.settings.max_cluster_version = MaxClusterVersion::At(version);
     let wire: Arc<Wire> = Arc::default();
-    let member = support::start(&options, &wire.end("http://127.0.0.1:2380")).unwrap();
+    let member = support::start(&options, &wire.endpoint("http://127.0.0.1:2380")).unwrap();
     let has_version = || member.node().view().cluster.version() == Some(version);
     until("the cluster version", has_version).await;
     member
@@ -397,7 +403,7 @@ async fn start_at(data: &Path, version: Version) -> Member {
 
 /// The database of etcd 3.4 has no term. A snapshot of term 0 would be the first to be purged.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_of_a_database_without_a_term_has_that_of_the_log() {
+async fn snapshot_uses_the_logs_term_if_the_database_has_none() {
     let folder = Folder::new("no-term");
     let member = start_at(&folder.0, version::V3_5).await;
     for number in 0..30 {
@@ -416,10 +422,10 @@ async fn a_snapshot_of_a_database_without_a_term_has_that_of_the_log() {
     }
 }
 
-/// Etcd 3.5 leaves the storage version in a database that it got from a later one, and does not keep
-/// the members' rows as they should be.
+/// Etcd 3.5 keeps the storage version in a database received from a later release, and does not
+/// keep the member rows up to date.
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_of_members_do_not_count_at_cluster_version_3_5() {
+async fn member_rows_are_ignored_at_cluster_version_3_5() {
     let folder = Folder::new("left-over-version");
     support::stop(start_at(&folder.0, version::V3_5).await);
     add_row(&folder.0);
@@ -430,13 +436,13 @@ async fn rows_of_members_do_not_count_at_cluster_version_3_5() {
     support::stop(member);
 }
 
-/// A server of the lower version refuses a log with the higher one behind the last snapshot.
+/// A server of the lower version rejects a WAL that has the higher version after the last snapshot.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_snapshot_that_a_lower_cluster_version_wants_is_made_up_for() {
+async fn missing_downgrade_snapshot_is_taken_at_restart() {
     let folder = Folder::new("lowered");
     support::stop(start_at(&folder.0, version::V3_7).await);
     assert!(snapshots(&folder.0).is_empty());
-    // As if an entry had done it, right before a crash.
+    // Simulate a downgrade entry applied right before a crash.
     let key = schema::cluster::VERSION;
     edit(&folder.0, |backend| backend.put(Bucket::Cluster, key, "3.6.0"));
     let member = start_idle(&folder.0, 100_000);
@@ -470,7 +476,7 @@ async fn a_put_that_keeps_a_lease_without_a_row_is_applied() {
     tokio::task::block_in_place(|| member.stop());
 }
 
-/// Rows of a later version may mean what is not known here.
+/// The rows of a later version may have unknown meanings.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_database_of_a_later_version_is_refused() {
     let folder = Folder::new("later");
@@ -480,7 +486,7 @@ async fn a_database_of_a_later_version_is_refused() {
         edit(&folder.0, |backend| backend.put(backend::Bucket::Meta, key, version));
     };
     let wire: Arc<Wire> = Arc::default();
-    let network = wire.end("http://127.0.0.1:2380");
+    let network = wire.endpoint("http://127.0.0.1:2380");
     for (version, reason) in [
         ("3.8.0", "version \"3.8.0\" is not supported"),
         ("4.0.0", "changing major storage version is not supported"),
@@ -493,7 +499,7 @@ async fn a_database_of_a_later_version_is_refused() {
     support::stop(start(&folder.0));
 }
 
-/// Directories of two members of different clusters after the same requests.
+/// The directories of two members of different clusters, after the same requests.
 async fn two_alike(name: &str, network: &Arc<dyn Network>) -> (Folder, Folder) {
     let folder = |whose: &str| Folder::new(&format!("{name}-{whose}"));
     let (mine, other) = (folder("mine"), folder("other"));
@@ -508,24 +514,24 @@ async fn two_alike(name: &str, network: &Arc<dyn Network>) -> (Folder, Folder) {
     (mine, other)
 }
 
-/// A database of another cluster, put beside a member's log.
+/// Another cluster's database is placed next to a member's WAL.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_database_of_another_members_log_is_refused() {
     let wire: Arc<Wire> = Arc::default();
-    let network = wire.end("http://127.0.0.1:2380");
+    let network = wire.endpoint("http://127.0.0.1:2380");
     let (mine, other) = two_alike("database", &network).await;
     std::fs::copy(other.0.join("member/snap/db"), mine.0.join("member/snap/db")).unwrap();
-    // Both may be at the same transaction, and then the checksums are enough to refuse it.
+    // Remove the checksums, which may be enough to reject the database on their own.
     std::fs::remove_file(options(&mine.0).paths.checksums()).unwrap();
     let refused = support::start(&options(&mine.0), &network).map(drop).unwrap_err().to_string();
     assert!(refused.contains("member/snap/db is not of this member's log"), "{refused}");
 }
 
-/// A log of another cluster, put beside a member's snapshots and database.
+/// Another cluster's WAL is placed next to a member's snapshots and database.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_of_another_member_is_refused() {
     let wire: Arc<Wire> = Arc::default();
-    let network = wire.end("http://127.0.0.1:2380");
+    let network = wire.endpoint("http://127.0.0.1:2380");
     let (mine, other) = two_alike("log", &network).await;
     let (log, foreign) = (mine.0.join("member/wal"), other.0.join("member/wal"));
     std::fs::remove_dir_all(&log).unwrap();
@@ -536,7 +542,7 @@ async fn a_log_of_another_member_is_refused() {
 
 /// Rows of members that were removed long ago may be left over.
 #[tokio::test(flavor = "multi_thread")]
-async fn who_votes_is_what_raft_says_and_not_the_rows_of_the_members() {
+async fn voters_come_from_raft_not_from_member_rows() {
     let folder = Folder::new("left-over-row");
     let member = start(&folder.0);
     let has_storage_version =
@@ -549,7 +555,7 @@ async fn who_votes_is_what_raft_says_and_not_the_rows_of_the_members() {
         let member = start(&folder.0);
         until("a leader without the member of the row", || member.node().raft().is_leader).await;
         assert_eq!(member.node().view().cluster.members().count(), 2);
-        // So many that the next start has a snapshot to go on from.
+        // Enough entries for the next start to begin from a snapshot.
         for number in 0..count {
             put(&member, &format!("k{number}"), "v").await;
         }
@@ -557,7 +563,7 @@ async fn who_votes_is_what_raft_says_and_not_the_rows_of_the_members() {
     }
 }
 
-/// Leaves a row behind of a member that is none.
+/// Adds a stale row for a member that is not in the cluster.
 fn add_row(data: &Path) {
     let options = backend::Options::new(Paths::new(data, None).database());
     let (mut backend, mut committer) = backend::open(Arc::new(RealDisk), options).unwrap();
@@ -571,7 +577,7 @@ fn add_row(data: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn more_learners_than_the_flag_allows_end_the_start() {
+async fn start_fails_with_more_learners_than_the_flag_allows() {
     let folder = Folder::new("learners");
     let member = start(&folder.0);
     let has_version = || member.node().view().cluster.version().is_some();
@@ -579,17 +585,18 @@ async fn more_learners_than_the_flag_allows_end_the_start() {
     let peer_urls = vec!["http://10.0.0.9:2380".to_owned()];
     let learner =
         membership::Member { id: MemberId(9), peer_urls, is_learner: true, ..Default::default() };
-    member.node().change_members(Change::Add(learner)).await.unwrap();
+    member.node().cluster().change_members(Change::Add(learner)).await.unwrap();
     tokio::task::block_in_place(|| member.stop());
     let mut options = options(&folder.0);
     options.settings.learners_max = 0;
     let wire: Arc<Wire> = Arc::default();
-    let refused = support::start(&options, &wire.end("http://127.0.0.1:2380")).err().unwrap();
+    let refused = support::start(&options, &wire.endpoint("http://127.0.0.1:2380")).err().unwrap();
     assert_eq!(refused.to_string(), "membership: too many learner members in cluster");
     tokio::task::block_in_place(|| start(&folder.0).stop());
 }
 
-/// A clock that counts the looks at it: who waits for the database's lock takes one with each try.
+/// A clock that counts its reads. A member waiting for the database's lock reads it on each
+/// attempt.
 #[derive(Default)]
 struct Watched(env::RealClock, AtomicU64);
 
@@ -613,7 +620,7 @@ async fn a_second_process_leaves_the_unfinished_files_of_the_first_alone() {
     let clock = Arc::new(Watched::default());
     let (disk, its_clock) = (Arc::new(env::RealDisk), Arc::clone(&clock));
     let second = tokio::task::spawn_blocking(move || {
-        let network: Arc<dyn node::network::Network> = Arc::new(node::network::Alone);
+        let network: Arc<dyn node::peer_api::Network> = Arc::new(node::peer_api::Alone);
         node::start(disk, its_clock, &network, &telemetry::Registry::new(), &options)
     });
     until("it waits", || clock.1.load(Ordering::Relaxed) > 10).await;

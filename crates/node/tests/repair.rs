@@ -1,5 +1,5 @@
-//! Members whose files are damaged: they give no wrong answer, and get their data from the others, or
-//! say what is damaged where.
+//! Members with corrupt files return no wrong data. They repair themselves from their peers, or
+//! report the corrupt file and offset.
 #![allow(clippy::unwrap_used)]
 
 mod support;
@@ -11,30 +11,30 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use env::{Clock, Monotonic, RealClock, RealDisk, WallTime};
-use node::network::{Answer, Method, Question};
+use node::peer_api::{Method, PeerRequest, PeerResponse};
 use node::{MaxClusterVersion, Node};
 use support::cluster::{Cluster, url};
 use support::wire::Wire;
 use support::{Folder, get, get_here, options, put, soon, until};
 
-/// Bytes that stand in the files of whoever stored them, and nowhere else.
+/// A value that appears in a member's files only where it was stored.
 const MARKED: &str = "a value that is easily found in a file";
 
-/// The places in a file where the marked value stands. Of a database's, any may be in a free page.
+/// The offsets of the marked value in a file. In a database, any of them may be in a free page.
 fn places(file: &Path) -> Vec<u64> {
     let mut bytes = std::fs::read(file).unwrap();
-    // The rest is room to grow.
+    // The rest of the file is preallocated space.
     bytes.truncate(256 << 10);
     let windows = (0..).zip(bytes.windows(MARKED.len()));
     windows.filter(|(_, window)| *window == MARKED.as_bytes()).map(|(at, _)| at).collect()
 }
 
-/// The last of them.
+/// The last offset of the marked value.
 fn find(file: &Path) -> u64 {
     places(file).pop().unwrap()
 }
 
-/// Flips a bit in each of them; where.
+/// Flips a bit in each occurrence of the marked value, and returns the offsets.
 fn flip(file: &Path) -> Vec<u64> {
     let flipped: Vec<u64> = places(file).iter().map(|place| place + 3).collect();
     assert!(!flipped.is_empty(), "{} has the value", file.display());
@@ -53,7 +53,7 @@ fn segments(cluster: &Cluster, number: usize) -> Vec<PathBuf> {
 
 /// A cluster in which all members hold the marked value, and the number of a follower.
 async fn cluster_with_value(name: &str, size: usize) -> (Cluster, usize) {
-    let cluster = Cluster::found(name, size);
+    let cluster = Cluster::bootstrap(name, size);
     let leader = cluster.leader().await;
     for number in 1..=size {
         soon("a ready member", cluster.node(number).ready()).await;
@@ -75,17 +75,17 @@ async fn holds_all(cluster: &Cluster, number: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_database_is_replaced_by_another_members() {
-    let (mut cluster, injured) = cluster_with_value("injured-db", 3).await;
-    cluster.stop(injured);
-    flip(&cluster.options[injured - 1].paths.database());
-    let segments_before = segments(&cluster, injured);
-    cluster.start(injured).unwrap();
-    holds_all(&cluster, injured).await;
-    assert_eq!(segments(&cluster, injured), segments_before, "the log is kept");
-    // With it the cluster goes on.
+async fn corrupt_database_is_repaired_from_a_peer() {
+    let (mut cluster, corrupt) = cluster_with_value("injured-db", 3).await;
+    cluster.stop(corrupt);
+    flip(&cluster.options[corrupt - 1].paths.database());
+    let segments_before = segments(&cluster, corrupt);
+    cluster.start(corrupt).unwrap();
+    holds_all(&cluster, corrupt).await;
+    assert_eq!(segments(&cluster, corrupt), segments_before, "the log is kept");
+    // The repaired member counts toward the quorum.
     let leader = cluster.leader().await;
-    let other = (1..=3).find(|number| ![leader, injured].contains(number)).unwrap_or(injured);
+    let other = (1..=3).find(|number| ![leader, corrupt].contains(number)).unwrap_or(corrupt);
     cluster.stop(other);
     let leader = cluster.leader().await;
     put(cluster.node(leader), "later", "3").await.unwrap();
@@ -93,47 +93,47 @@ async fn a_damaged_database_is_replaced_by_another_members() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_record_of_the_log_is_replaced_by_another_members() {
-    let (mut cluster, injured) = cluster_with_value("injured-record", 3).await;
-    cluster.stop(injured);
-    let segment = segments(&cluster, injured).pop().unwrap();
+async fn corrupt_wal_record_is_repaired_from_a_peer() {
+    let (mut cluster, corrupt) = cluster_with_value("injured-record", 3).await;
+    cluster.stop(corrupt);
+    let segment = segments(&cluster, corrupt).pop().unwrap();
     let whole = std::fs::read(&segment).unwrap();
     flip(&segment);
-    cluster.start(injured).unwrap();
-    holds_all(&cluster, injured).await;
+    cluster.start(corrupt).unwrap();
+    holds_all(&cluster, corrupt).await;
     assert!(!segment.with_extension("wal.damaged").exists());
-    cluster.stop(injured);
-    let mended = std::fs::read(&segment).unwrap();
+    cluster.stop(corrupt);
+    let repaired = std::fs::read(&segment).unwrap();
     let used = whole.len() - whole.iter().rev().take_while(|byte| **byte == 0).count();
-    assert!(mended[..used] == whole[..used], "it is what it was");
+    assert!(repaired[..used] == whole[..used], "it is what it was");
     cluster.stop_all();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_log_is_begun_anew_behind_another_members_state() {
-    let (mut cluster, injured) = cluster_with_value("injured-log", 3).await;
-    cluster.stop(injured);
-    let segment = segments(&cluster, injured).pop().unwrap();
+async fn corrupt_wal_is_replaced_after_a_peers_snapshot() {
+    let (mut cluster, corrupt) = cluster_with_value("injured-log", 3).await;
+    cluster.stop(corrupt);
+    let segment = segments(&cluster, corrupt).pop().unwrap();
     let at = flip(&segment)[0];
     let open = std::fs::OpenOptions::new().write(true).open(&segment).unwrap();
-    // Hard states are lost with it, which nobody else has.
+    // This also destroys hard states, which no peer can supply.
     open.write_all_at(&[7; 200], at).unwrap();
-    cluster.start(injured).unwrap();
-    holds_all(&cluster, injured).await;
+    cluster.start(corrupt).unwrap();
+    holds_all(&cluster, corrupt).await;
     assert!(segment.with_extension("wal.damaged").exists());
     let leader = cluster.leader().await;
     put(cluster.node(leader), "later", "3").await.unwrap();
-    cluster.stop(injured);
-    cluster.start(injured).unwrap();
-    holds_all(&cluster, injured).await;
+    cluster.stop(corrupt);
+    cluster.start(corrupt).unwrap();
+    holds_all(&cluster, corrupt).await;
     cluster.stop_all();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn wal_repair_keeps_a_symlinked_directory_and_the_other_files_in_it() {
-    let (mut cluster, injured) = cluster_with_value("injured-link", 3).await;
-    cluster.stop(injured);
-    let paths = cluster.options[injured - 1].paths.clone();
+    let (mut cluster, corrupt) = cluster_with_value("injured-link", 3).await;
+    cluster.stop(corrupt);
+    let paths = cluster.options[corrupt - 1].paths.clone();
     let target = paths.data.with_extension("disk");
     std::fs::rename(&paths.wal, &target).unwrap();
     std::os::unix::fs::symlink(&target, &paths.wal).unwrap();
@@ -146,12 +146,12 @@ async fn wal_repair_keeps_a_symlinked_directory_and_the_other_files_in_it() {
         std::fs::create_dir(dir).unwrap();
         std::fs::write(dir.join("file"), "the operator's").unwrap();
     }
-    let segment = segments(&cluster, injured).pop().unwrap();
+    let segment = segments(&cluster, corrupt).pop().unwrap();
     let at = flip(&segment)[0];
     let open = std::fs::OpenOptions::new().write(true).open(&segment).unwrap();
     open.write_all_at(&[7; 200], at).unwrap();
-    cluster.start(injured).unwrap();
-    holds_all(&cluster, injured).await;
+    cluster.start(corrupt).unwrap();
+    holds_all(&cluster, corrupt).await;
     assert!(paths.wal.is_symlink());
     assert!(foreign.iter().all(|dir| dir.join("file").exists()));
     assert!(segment.with_extension("wal.damaged").exists());
@@ -160,55 +160,56 @@ async fn wal_repair_keeps_a_symlinked_directory_and_the_other_files_in_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn wal_swap_that_an_earlier_release_left_unfinished_is_completed() {
-    let (mut cluster, injured) = cluster_with_value("injured-swap", 3).await;
-    cluster.stop(injured);
-    let name = segments(&cluster, injured)[0].file_name().unwrap().to_owned();
-    let dir = cluster.options[injured - 1].paths.wal.clone();
+    let (mut cluster, corrupt) = cluster_with_value("injured-swap", 3).await;
+    cluster.stop(corrupt);
+    let name = segments(&cluster, corrupt)[0].file_name().unwrap().to_owned();
+    let dir = cluster.options[corrupt - 1].paths.wal.clone();
     std::fs::rename(&dir, dir.with_extension("new")).unwrap();
     std::fs::create_dir(dir.with_extension("damaged")).unwrap();
     std::fs::write(dir.with_extension("damaged").join(name), "corrupt").unwrap();
-    cluster.start(injured).unwrap();
-    holds_all(&cluster, injured).await;
+    cluster.start(corrupt).unwrap();
+    holds_all(&cluster, corrupt).await;
     cluster.stop_all();
 }
 
 /// At version 3.5 a member cannot start from a snapshot without its file, nor from an older one.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_is_healed_whose_log_ends_with_a_received_snapshot_that_is_damaged() {
-    let mut cluster = Cluster::found_with("injured-snapshot", 3, |options| {
+async fn corrupt_received_snapshot_at_the_end_of_the_wal_is_repaired() {
+    let mut cluster = Cluster::bootstrap_with("injured-snapshot", 3, |options| {
         options.settings.max_cluster_version = MaxClusterVersion::At(proto::version::V3_5);
-        // A leader that stays writes nothing behind its snapshot.
+        // A stable leader appends nothing after its snapshot.
         options.election_ticks = 40;
     });
-    let (leader, injured) = (cluster.leader().await, cluster.follower().await);
+    let (leader, corrupt) = (cluster.leader().await, cluster.follower().await);
     for number in 1..=3 {
         soon("a ready member", cluster.node(number).ready()).await;
     }
     until("the version is known", || cluster.node(leader).view().cluster.version().is_some()).await;
-    cluster.wire.isolate(&url(injured));
+    cluster.wire.isolate(&url(corrupt));
     for (key, value) in [("marked", MARKED); 60].into_iter().chain([("after", "2")]) {
         put(cluster.node(leader), key, value).await.unwrap();
     }
-    cluster.wire.heal();
-    until("it catches up", || get_here(cluster.node(injured), "after").is_some()).await;
-    cluster.stop(injured);
-    let files = std::fs::read_dir(&cluster.options[injured - 1].paths.snap).unwrap();
+    cluster.wire.restore();
+    until("it catches up", || get_here(cluster.node(corrupt), "after").is_some()).await;
+    cluster.stop(corrupt);
+    let files = std::fs::read_dir(&cluster.options[corrupt - 1].paths.snap).unwrap();
     let files = files.map(|entry| entry.unwrap().path());
     let received = files.filter(|path| path.extension() == Some("snap".as_ref())).max().unwrap();
     let mut bytes = std::fs::read(&received).unwrap();
     bytes[100] ^= 4;
     std::fs::write(&received, bytes).unwrap();
-    cluster.start(injured).unwrap();
-    holds_all(&cluster, injured).await;
+    cluster.start(corrupt).unwrap();
+    holds_all(&cluster, corrupt).await;
     cluster.stop_all();
 }
 
-/// A kill right behind a received snapshot's record leaves it, and nothing that it stands for.
+/// A kill right after a received snapshot's WAL record leaves the record without the state that it
+/// describes.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_record_of_a_snapshot_that_was_never_taken_up_does_not_pass_for_entries() {
-    let (mut cluster, injured) = cluster_with_value("injured-record-alone", 3).await;
-    cluster.stop(injured);
-    let paths = cluster.options[injured - 1].paths.clone();
+async fn record_of_an_unadopted_snapshot_is_not_mistaken_for_entries() {
+    let (mut cluster, corrupt) = cluster_with_value("injured-record-alone", 3).await;
+    cluster.stop(corrupt);
+    let paths = cluster.options[corrupt - 1].paths.clone();
     let how = wal::Options::new(Arc::new(RealClock::new()));
     let mut log =
         wal::Wal::open(Arc::new(RealDisk), &paths.wal, &Default::default(), how).unwrap().0;
@@ -218,70 +219,70 @@ async fn the_record_of_a_snapshot_that_was_never_taken_up_does_not_pass_for_entr
     flip(&paths.database());
     let inode = || std::fs::metadata(paths.database()).unwrap().ino();
     let before = inode();
-    // Or the checksums would be let go of, as after Go's etcd.
+    // Otherwise the checksums would be discarded, as after a run of Go etcd.
     std::fs::remove_file(paths.wal.join("closed.tmp")).unwrap();
     put(cluster.node(cluster.leader().await), "later", "3").await.unwrap();
     until("both have it", || cluster.running().all(|node| get_here(node, "later").is_some())).await;
-    cluster.start(injured).unwrap();
+    cluster.start(corrupt).unwrap();
     assert_ne!(inode(), before, "the file is replaced");
-    holds_all(&cluster, injured).await;
+    holds_all(&cluster, corrupt).await;
     cluster.stop_all();
 }
 
-/// A sector that cannot be read stays so.
+/// The unreadable sectors stay unreadable.
 #[tokio::test(flavor = "multi_thread")]
-async fn files_that_cannot_be_read_are_replaced_by_another_members() {
-    let (mut cluster, injured) = cluster_with_value("unreadable", 3).await;
-    cluster.stop(injured);
-    let database = cluster.options[injured - 1].paths.database();
+async fn unreadable_files_are_repaired_from_a_peer() {
+    let (mut cluster, corrupt) = cluster_with_value("unreadable", 3).await;
+    cluster.stop(corrupt);
+    let database = cluster.options[corrupt - 1].paths.database();
     let inode = || std::fs::metadata(&database).unwrap().ino();
     let before = inode();
-    places(&database).iter().for_each(|at| cluster.databases[injured - 1].lose(&database, *at));
-    cluster.start(injured).unwrap();
+    places(&database).iter().for_each(|at| cluster.databases[corrupt - 1].lose(&database, *at));
+    cluster.start(corrupt).unwrap();
     assert_ne!(inode(), before, "the file is replaced");
-    holds_all(&cluster, injured).await;
-    cluster.stop(injured);
-    let segment = segments(&cluster, injured).pop().unwrap();
-    cluster.switches[injured - 1].lose(&segment, find(&segment));
-    cluster.start(injured).unwrap();
-    holds_all(&cluster, injured).await;
+    holds_all(&cluster, corrupt).await;
+    cluster.stop(corrupt);
+    let segment = segments(&cluster, corrupt).pop().unwrap();
+    cluster.switches[corrupt - 1].lose(&segment, find(&segment));
+    cluster.start(corrupt).unwrap();
+    holds_all(&cluster, corrupt).await;
     cluster.stop_all();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_is_fetched_though_pieces_are_lost() {
-    let (mut cluster, injured) = cluster_with_value("lost-pieces", 3).await;
+async fn database_transfer_retries_lost_chunks() {
+    let (mut cluster, corrupt) = cluster_with_value("lost-pieces", 3).await;
     let leader = cluster.leader().await;
     for key in ["a", "b", "c"] {
         put(cluster.node(leader), key, &"v".repeat(900 << 10)).await.unwrap();
     }
-    until("it has them", || get_here(cluster.node(injured), "c").is_some()).await;
-    cluster.stop(injured);
-    let database = cluster.options[injured - 1].paths.database();
+    until("it has them", || get_here(cluster.node(corrupt), "c").is_some()).await;
+    cluster.stop(corrupt);
+    let database = cluster.options[corrupt - 1].paths.database();
     let mut bytes = std::fs::read(&database).unwrap();
-    // Wherever the value stood in between as well.
+    // Corrupt every occurrence, including stale ones.
     let is_marked = |at: &usize| bytes[*at..].starts_with(MARKED.as_bytes());
     for at in (0..bytes.len()).filter(is_marked).collect::<Vec<_>>() {
         bytes[at] ^= 4;
     }
     std::fs::write(&database, bytes).unwrap();
-    cluster.wire.lose_pieces();
-    cluster.start(injured).unwrap();
-    holds_all(&cluster, injured).await;
-    assert!(cluster.wire.pieces() >= 6, "{} pieces", cluster.wire.pieces());
+    cluster.wire.lose_chunks();
+    cluster.start(corrupt).unwrap();
+    holds_all(&cluster, corrupt).await;
+    assert!(cluster.wire.chunks() >= 6, "{} pieces", cluster.wire.chunks());
     cluster.stop_all();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_is_alone_says_what_is_damaged_where() {
+async fn single_member_reports_the_corrupt_file_and_offset() {
     let (mut cluster, _) = cluster_with_value("injured-alone", 1).await;
     cluster.stop(1);
     let database = cluster.options[0].paths.database();
     let whole = std::fs::read(&database).unwrap();
     let flipped = flip(&database);
     let refused = cluster.start(1).err().unwrap().to_string();
-    let says = |page| format!("{} is corrupted at offset {page}:", database.display());
-    assert!(flipped.iter().any(|at| refused.starts_with(&says(at / 4096 * 4096))), "{refused}");
+    let message = |page| format!("{} is corrupted at offset {page}:", database.display());
+    assert!(flipped.iter().any(|at| refused.starts_with(&message(at / 4096 * 4096))), "{refused}");
     std::fs::write(&database, whole).unwrap();
     cluster.start(1).unwrap();
     cluster.stop(1);
@@ -296,11 +297,11 @@ async fn a_member_that_is_alone_says_what_is_damaged_where() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn checksums_are_made_anew_if_another_program_has_written_the_log() {
+async fn checksums_are_rebuilt_after_another_program_wrote_the_wal() {
     let (mut cluster, _) = cluster_with_value("written-by-another", 1).await;
     cluster.stop(1);
     let paths = cluster.options[0].paths.clone();
-    // Other rows under the same meta pages.
+    // Different rows under the same meta pages.
     flip(&paths.database());
     let (at, how) =
         (proto::walpb::Snapshot::default(), wal::Options::new(Arc::new(RealClock::new())));
@@ -317,42 +318,42 @@ async fn checksums_are_made_anew_if_another_program_has_written_the_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn damage_that_is_found_while_it_runs_ends_a_member_before_it_answers() {
-    let (mut cluster, injured) = cluster_with_value("injured-running", 3).await;
-    // A start leaves nothing in its cache but what it needs.
-    cluster.stop(injured);
-    cluster.start(injured).unwrap();
-    soon("a ready member", cluster.node(injured).ready()).await;
-    flip(&cluster.options[injured - 1].paths.database());
+async fn corruption_at_run_time_is_never_returned_as_data() {
+    let (mut cluster, corrupt) = cluster_with_value("injured-running", 3).await;
+    // After a restart, the cache holds only the pages that start-up reads.
+    cluster.stop(corrupt);
+    cluster.start(corrupt).unwrap();
+    soon("a ready member", cluster.node(corrupt).ready()).await;
+    flip(&cluster.options[corrupt - 1].paths.database());
     let request = proto::etcdserverpb::RangeRequest {
         key: "marked".into(),
         ..proto::etcdserverpb::RangeRequest::default()
     };
-    let view = cluster.node(injured).view();
+    let view = cluster.node(corrupt).view();
     match view.read.range(&request) {
         Ok(found) => assert!(found.kvs[0].windows(MARKED.len()).any(|v| v == MARKED.as_bytes())),
         Err(error) => assert!(error.answer().is_none(), "{error}"),
     }
     drop(view);
-    cluster.stop(injured);
-    cluster.start(injured).unwrap();
-    holds_all(&cluster, injured).await;
+    cluster.stop(corrupt);
+    cluster.start(corrupt).unwrap();
+    holds_all(&cluster, corrupt).await;
     cluster.stop_all();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn damage_that_a_defragmentation_finds_ends_the_member() {
+async fn corruption_found_by_defrag_fails_the_member() {
     let (mut cluster, _) = cluster_with_value("injured-defragmented", 1).await;
-    // So that the value has a page which no later commit touches.
+    // Gives the value a page that no later commit touches.
     for key in ["a", "b", "c", "d", "e", "f"] {
         put(cluster.node(1), key, &"v".repeat(3000)).await.unwrap();
     }
     cluster.stop(1);
     cluster.start(1).unwrap();
     soon("a ready member", cluster.node(1).ready()).await;
-    cluster.node(1).ticket().await.unwrap();
+    cluster.node(1).maintenance().committed_snapshot().await.unwrap();
     flip(&cluster.options[0].paths.database());
-    assert!(cluster.node(1).defragment().await.is_err());
+    assert!(cluster.node(1).maintenance().defragment().await.is_err());
     assert!(cluster.node(1).failure().unwrap().contains("is corrupted at offset"));
     cluster.stop_all();
 }
@@ -371,9 +372,9 @@ impl Clock for Ahead {
     }
 }
 
-/// What a member answers to who wants a copy of its database, or a piece of one.
-async fn ask(node: &Node, method: Method, path: String, body: &str) -> Answer {
-    let question = Question {
+/// Sends a request to one of the repair endpoints.
+async fn send(node: &Node, method: Method, path: String, body: &str) -> PeerResponse {
+    let request = PeerRequest {
         url: String::new(),
         method,
         path,
@@ -382,32 +383,32 @@ async fn ask(node: &Node, method: Method, path: String, body: &str) -> Answer {
         body: Some(("text/plain", body.to_owned().into())),
         timeout: Duration::from_secs(5),
     };
-    soon("an answer", node.answer(question)).await
+    soon("a response", node.serve_peer(request)).await
 }
 
-/// Begins to fetch a copy; its number and size, and how long the first piece is.
-async fn borrow(node: &Node, member: &str) -> Result<(u64, u64, u64), u16> {
+/// Starts fetching a copy. Returns its ID, its size and the length of the first chunk.
+async fn begin_copy(node: &Node, member: &str) -> Result<(u64, u64, u64), u16> {
     let body = format!("any {member}");
-    let answer = ask(node, Method::Post, "/members/copies".to_owned(), &body).await;
-    if answer.status != 200 {
-        return Err(answer.status);
+    let response = send(node, Method::Post, "/members/copies".to_owned(), &body).await;
+    if response.status != 200 {
+        return Err(response.status);
     }
-    let word = |at: usize| u64::from_le_bytes(answer.body[at..at + 8].try_into().unwrap());
+    let word = |at: usize| u64::from_le_bytes(response.body[at..at + 8].try_into().unwrap());
     let (copy, size) = (word(0), word(8));
-    Ok((copy, size, piece(node, copy, 0).await.unwrap()))
+    Ok((copy, size, chunk(node, copy, 0).await.unwrap()))
 }
 
-async fn piece(node: &Node, copy: u64, offset: u64) -> Result<u64, u16> {
-    let answer = ask(node, Method::Get, format!("/members/copies/{copy:x}/{offset}"), "").await;
-    if answer.status == 200 { Ok(answer.body.len() as u64) } else { Err(answer.status) }
+async fn chunk(node: &Node, copy: u64, offset: u64) -> Result<u64, u16> {
+    let response = send(node, Method::Get, format!("/members/copies/{copy:x}/{offset}"), "").await;
+    if response.status == 200 { Ok(response.body.len() as u64) } else { Err(response.status) }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_needs_a_copy_waits_for_who_is_fetching_one() {
-    let folder = Folder::new("lending");
+async fn only_one_database_transfer_runs_at_a_time() {
+    let folder = Folder::new("transfer");
     let clock = Arc::new(Ahead::default());
     let (wire, registry) = (Arc::<Wire>::default(), telemetry::Registry::new());
-    let network = wire.end("http://127.0.0.1:2380");
+    let network = wire.endpoint("http://127.0.0.1:2380");
     let member = tokio::task::block_in_place(|| {
         let (disk, clock) = (Arc::new(RealDisk), Arc::clone(&clock));
         node::start(disk, clock, &network, &registry, &options(&folder.0)).unwrap()
@@ -416,18 +417,19 @@ async fn who_needs_a_copy_waits_for_who_is_fetching_one() {
     for key in ["a", "b", "c"] {
         put(node, key, &"v".repeat(1 << 19)).await.unwrap();
     }
-    let (copy, size, mut fetched) = borrow(node, "a1").await.unwrap();
-    assert_eq!(borrow(node, "a2").await, Err(429));
+    let (copy, size, mut fetched) = begin_copy(node, "a1").await.unwrap();
+    assert_eq!(begin_copy(node, "a2").await, Err(429));
     while fetched < size {
-        fetched += piece(node, copy, fetched).await.unwrap();
+        fetched += chunk(node, copy, fetched).await.unwrap();
     }
-    let (copy, _, fetched) = borrow(node, "a2").await.unwrap();
-    assert_eq!(borrow(node, "a3").await, Err(429));
-    // Who begins again does not wait for itself, and who is gone is not waited for.
-    let (again, ..) = borrow(node, "a2").await.unwrap();
-    assert_eq!(piece(node, copy, fetched).await, Err(404));
+    let (copy, _, fetched) = begin_copy(node, "a2").await.unwrap();
+    assert_eq!(begin_copy(node, "a3").await, Err(429));
+    // A member that starts over is not blocked by its own transfer, and an idle transfer blocks no
+    // other member.
+    let (again, ..) = begin_copy(node, "a2").await.unwrap();
+    assert_eq!(chunk(node, copy, fetched).await, Err(404));
     clock.1.store(11, Ordering::Relaxed);
-    borrow(node, "a3").await.unwrap();
-    assert_eq!(piece(node, again, fetched).await, Err(404));
+    begin_copy(node, "a3").await.unwrap();
+    assert_eq!(chunk(node, again, fetched).await, Err(404));
     support::stop(member);
 }

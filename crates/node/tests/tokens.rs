@@ -1,16 +1,16 @@
-//! Tokens at a member that is a little behind with applying. Its turns are taken by the test.
+//! Tokens on a member whose apply is lagging. The test steps the workers.
 #![allow(clippy::unwrap_used)]
 
 mod support;
 
 use std::time::Duration;
 
-use node::by_hand::Part;
+use node::stepped::Worker;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::InternalRaftRequest;
-use support::turns::{ByTurns, COMMITTING};
+use support::stepped::{COMMITTING, SteppedMember};
 
-/// What turns authentication on, with one user.
+/// The requests that create a root user and enable authentication.
 fn enabling() -> [InternalRaftRequest; 4] {
     let root = || "root".to_owned();
     let user =
@@ -28,8 +28,8 @@ fn enabling() -> [InternalRaftRequest; 4] {
 }
 
 /// A member with authentication on.
-async fn with_users() -> ByTurns {
-    let mut member = ByTurns::start().await;
+async fn with_users() -> SteppedMember {
+    let mut member = SteppedMember::start().await;
     for request in enabling() {
         let proposed = member.propose(request);
         member.done(proposed).await.unwrap();
@@ -38,7 +38,7 @@ async fn with_users() -> ByTurns {
 }
 
 #[tokio::test]
-async fn a_token_is_waited_for_as_long_as_its_login_is_not_applied() {
+async fn token_lookup_waits_until_its_login_is_applied() {
     let mut member = with_users().await;
     let node = member.node();
     let before = node.view().index;
@@ -50,9 +50,10 @@ async fn a_token_is_waited_for_as_long_as_its_login_is_not_applied() {
     let login =
         member.propose(InternalRaftRequest { authenticate: Some(login), ..Default::default() });
     while node.raft().committed == before {
-        member.work(&[Part::Raft, Part::Log]).await;
+        member.work(&[Worker::Raft, Worker::Log]).await;
     }
-    let found = tokio::spawn(async move { node.identify(&format!("letters.{before}")).await });
+    let found =
+        tokio::spawn(async move { node.tokens().identify(&format!("letters.{before}")).await });
     let end = member.now() + Duration::from_secs(5);
     while member.now() < end {
         member.work(&COMMITTING).await;
@@ -63,13 +64,13 @@ async fn a_token_is_waited_for_as_long_as_its_login_is_not_applied() {
 }
 
 #[tokio::test]
-async fn a_token_whose_login_is_in_no_log_is_soon_refused() {
+async fn token_with_an_uncommitted_index_is_rejected_quickly() {
     let mut member = with_users().await;
     for ahead in [10, 1_000_000] {
-        let (node, asked) = (member.node(), member.now());
+        let (node, start) = (member.node(), member.now());
         let token = format!("letters.{}", node.view().index.get() + ahead);
-        let found = tokio::spawn(async move { node.identify(&token).await });
+        let found = tokio::spawn(async move { node.tokens().identify(&token).await });
         assert_eq!(member.done(found).await, Err(auth::Error::InvalidAuthToken));
-        assert!(member.now().since(asked) < Duration::from_secs(2));
+        assert!(member.now().since(start) < Duration::from_secs(2));
     }
 }

@@ -1,4 +1,4 @@
-//! What a kill leaves of a snapshot that was received and never taken up.
+//! Restarts with the leftovers of a snapshot that was received but never adopted.
 #![allow(clippy::unwrap_used)]
 
 mod support;
@@ -24,16 +24,17 @@ fn open_log(options: &Options) -> Wal {
     Wal::open(Arc::new(RealDisk), &options.paths.wal, &Default::default(), how).unwrap().0
 }
 
-/// Takes a database as the peers' listener does; what would be installed for that index then.
+/// Stores a database as the peer listener does. Returns the content that would be installed for
+/// that index.
 fn receive_database(options: &Options, index: u64, content: &[u8]) -> Vec<u8> {
     let mut writer = snapshots(options).receive(Index(index)).unwrap();
     writer.write(content).unwrap();
     std::fs::read(writer.finish().unwrap().path).unwrap()
 }
 
-/// Leaves what a kill does right behind the record of a received snapshot, so far behind the log's end;
-/// its record.
-fn receive_in_vain(options: &Options, voters: Vec<u64>, ahead: u64) -> walpb::Snapshot {
+/// Simulates a kill right after recording a received snapshot `ahead` entries past the end of the
+/// log. Returns the record.
+fn receive_unused(options: &Options, voters: Vec<u64>, ahead: u64) -> walpb::Snapshot {
     let mut log = open_log(options);
     let (index, term) = (log.last_index().get() + ahead, log.hard_state().term);
     let conf_state = ConfState { voters, ..ConfState::default() };
@@ -46,19 +47,19 @@ fn receive_in_vain(options: &Options, voters: Vec<u64>, ahead: u64) -> walpb::Sn
     record
 }
 
-/// Its index is that of an entry that lets a member go, or of a later one.
+/// The snapshot's index is that of a forced removal entry, or of a later entry.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_forced_cluster_does_not_start_from_a_snapshot_of_the_one_that_it_has_left() {
+async fn forced_cluster_ignores_snapshots_of_the_old_cluster() {
     let at_3_5: fn(&mut Options) =
         |options| options.settings.max_cluster_version = MaxClusterVersion::At(version::V3_5);
     for (level, ahead) in [(at_3_5, 8), (|_| {}, 2)] {
-        let mut cluster = Cluster::found_with("forced-snapshot", 3, level);
+        let mut cluster = Cluster::bootstrap_with("forced-snapshot", 3, level);
         let alone = cluster.leader().await;
         put(cluster.node(alone), "k", "old").await.unwrap();
         let voters =
             cluster.node(alone).view().cluster.members().map(|member| member.id.get()).collect();
         (1..=3).for_each(|number| cluster.stop(number));
-        let left = receive_in_vain(&cluster.options[alone - 1], voters, ahead);
+        let left = receive_unused(&cluster.options[alone - 1], voters, ahead);
         for force in [true, false] {
             cluster.options[alone - 1].force_new_cluster = force;
             cluster.options[alone - 1].snapshot_count = 1000;
@@ -77,12 +78,12 @@ async fn a_forced_cluster_does_not_start_from_a_snapshot_of_the_one_that_it_has_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_database_from_before_a_start_does_not_pass_for_a_later_one_of_its_index() {
-    let mut cluster = Cluster::found("unused-database", 1);
+async fn stale_received_database_is_not_reused_for_the_same_index() {
+    let mut cluster = Cluster::bootstrap("unused-database", 1);
     put(cluster.node(1), "k", "old").await.unwrap();
     cluster.stop(1);
     for (force, is_wiped) in [(false, false), (true, false), (false, true)] {
-        let left = receive_in_vain(&cluster.options[0], vec![1], 100);
+        let left = receive_unused(&cluster.options[0], vec![1], 100);
         let paths = &cluster.options[0].paths;
         if is_wiped {
             std::fs::remove_dir_all(&paths.wal).unwrap();
@@ -96,16 +97,16 @@ async fn a_database_from_before_a_start_does_not_pass_for_a_later_one_of_its_ind
     }
 }
 
-/// Another leader sent the entries instead, and the member was killed before it had applied them.
+/// Another leader sent the entries instead, and the member was killed before applying them.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_start_needs_no_database_of_a_snapshot_whose_entries_have_come() {
-    let mut cluster = Cluster::found("overtaken", 1);
+async fn restart_needs_no_database_for_an_overtaken_snapshot() {
+    let mut cluster = Cluster::bootstrap("overtaken", 1);
     until("a version", || cluster.node(1).view().cluster.version().is_some()).await;
     put(cluster.node(1), "k", "v").await.unwrap();
     let voters = vec![cluster.node(1).ids().1.get()];
     cluster.stop(1);
     let options = &cluster.options[0];
-    let walpb::Snapshot { index, term, .. } = receive_in_vain(options, voters, 1);
+    let walpb::Snapshot { index, term, .. } = receive_unused(options, voters, 1);
     snapshots(options).discard_behind(Index(index - 1)).unwrap();
     let mut log = open_log(options);
     let state = HardState { commit: index, ..log.hard_state() };

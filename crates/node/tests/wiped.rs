@@ -1,4 +1,5 @@
-//! Members that lost their data and restart under their old ID exit, and members that are new do not.
+//! Members that lost their data and restart under their old ID exit, and members that are new do
+//! not.
 #![allow(clippy::unwrap_used)]
 
 mod support;
@@ -17,7 +18,7 @@ use types::MemberId;
 
 /// A cluster of three with one follower stopped and wiped, and that follower's number.
 async fn with_wiped_follower(name: &str) -> (Cluster, usize) {
-    let mut cluster = Cluster::found_with(name, 3, |options| options.election_ticks = 40);
+    let mut cluster = Cluster::bootstrap_with(name, 3, |options| options.election_ticks = 40);
     let knows_all = |node: &node::Node| {
         let view = node.view();
         view.cluster.members().filter(|member| !member.attributes.client_urls.is_empty()).count()
@@ -48,7 +49,7 @@ async fn wiped_member_that_reached_no_peer_exits_at_the_leaders_heartbeat() {
     let (mut cluster, wiped) = with_wiped_follower("heartbeat").await;
     cluster.wire.isolate(&url(wiped));
     cluster.start(wiped).unwrap();
-    cluster.wire.heal();
+    cluster.wire.restore();
     let reason: String = soon("the failure", cluster.node(wiped).failed()).await;
     assert!(reason.contains("etcdctl member remove"), "{reason}");
     cluster.stop(wiped);
@@ -59,7 +60,7 @@ async fn wiped_member_that_reached_no_peer_exits_at_the_leaders_heartbeat() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_joined_and_lost_its_data_is_refused() {
-    let mut cluster = Cluster::found("lost", 1);
+    let mut cluster = Cluster::bootstrap("lost", 1);
     let learner = cluster.add_learner().await;
     all_have_started(&cluster, 2).await;
     cluster.stop(learner);
@@ -69,7 +70,7 @@ async fn a_member_that_joined_and_lost_its_data_is_refused() {
     cluster.stop_all();
 }
 
-/// Takes a member's data away.
+/// Deletes a member's data directory.
 fn wipe(cluster: &Cluster, number: usize) {
     std::fs::remove_dir_all(&cluster.options[number - 1].paths.data).unwrap();
 }
@@ -79,7 +80,7 @@ async fn until_put(cluster: &Cluster, number: usize, value: &str) {
     until_ok("a put", async || put(cluster.node(number), "k", value).await).await;
 }
 
-/// Waits until all that run know so many members that have said where they serve.
+/// Waits until every running member sees `count` members with published client URLs.
 async fn all_have_started(cluster: &Cluster, count: usize) {
     let know_all = |node: &node::Node| {
         node.view().cluster.members().filter(|member| member.is_started()).count() == count
@@ -87,7 +88,7 @@ async fn all_have_started(cluster: &Cluster, count: usize) {
     until("all have started", || cluster.running().all(know_all)).await;
 }
 
-/// An earlier first start ended when it had made the log, and nothing in it.
+/// Simulates a first start that exited after creating an empty WAL.
 fn leave_an_empty_log(cluster: &Cluster, number: usize, ids: (u64, u64)) {
     drop(begin_log(cluster, number, ids));
 }
@@ -101,8 +102,8 @@ fn begin_log(cluster: &Cluster, number: usize, (of, me): (u64, u64)) -> wal::Wal
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wiped_founder_whose_first_start_ended_early_is_refused() {
-    let mut cluster = Cluster::found("early-end", 3);
+async fn wiped_initial_member_with_an_empty_wal_is_refused() {
+    let mut cluster = Cluster::bootstrap("early-end", 3);
     let leader = cluster.leader().await;
     let wiped = (leader % 3) + 1;
     soon("a ready member", cluster.node(wiped).ready()).await;
@@ -127,11 +128,11 @@ async fn a_wiped_founder_whose_first_start_ended_early_is_refused() {
     cluster.stop_all();
 }
 
-/// Of the first write of two founders there is only the beginning: no hard state, and not of all
-/// entries anything.
+/// The first write of two initial members was torn: both lack the hard state, and one also lacks
+/// some entries.
 #[tokio::test(flavor = "multi_thread")]
-async fn founders_whose_first_write_was_cut_short_begin_anew() {
-    let mut cluster = Cluster::found("cut-short", 3);
+async fn initial_members_bootstrap_again_after_a_torn_first_write() {
+    let mut cluster = Cluster::bootstrap("cut-short", 3);
     cluster.leader().await;
     let ids: Vec<_> = cluster.running().map(|node| node.ids()).collect();
     let entry = |(index, (_, id)): (u64, &(_, MemberId))| {
@@ -140,26 +141,26 @@ async fn founders_whose_first_write_was_cut_short_begin_anew() {
         let (entry_type, data) = change.encode();
         Entry { index, term: 1, entry_type, data }
     };
-    let founding: Vec<Entry> = (1..).zip(&ids).map(entry).collect();
+    let bootstrap_entries: Vec<Entry> = (1..).zip(&ids).map(entry).collect();
     cluster.stop_all_and_wipe();
     for (number, kept) in [(1, 3), (2, 1)] {
         let (of, me) = ids[number - 1];
         let mut log = begin_log(&cluster, number, (of.get(), me.get()));
-        log.append(None, &founding[..kept]).unwrap();
+        log.append(None, &bootstrap_entries[..kept]).unwrap();
         log.flush(wal::Sync::Required).unwrap();
     }
     (1..=3).for_each(|number| cluster.start(number).unwrap());
     soon("a leader", until_put(&cluster, 1, "v")).await;
     cluster.stop(1);
     cluster.start(1).unwrap();
-    assert_eq!(soon("an answer", get(cluster.node(1), "k")).await.as_deref(), Some("v"));
+    assert_eq!(soon("a response", get(cluster.node(1), "k")).await.as_deref(), Some("v"));
     cluster.stop_all();
 }
 
-/// The leader's log ends with its snapshot, so nothing but heartbeats follows that.
+/// The leader's log ends at its snapshot, so only heartbeats follow the snapshot.
 #[tokio::test(flavor = "multi_thread")]
-async fn who_joins_an_idle_cluster_by_a_snapshot_serves_and_votes() {
-    let mut cluster = Cluster::found("idle", 2);
+async fn member_that_joins_an_idle_cluster_by_snapshot_serves_and_votes() {
+    let mut cluster = Cluster::bootstrap("idle", 2);
     all_have_started(&cluster, 2).await;
     for number in 1..=2 {
         cluster.stop(number);
@@ -181,54 +182,54 @@ async fn who_joins_an_idle_cluster_by_a_snapshot_serves_and_votes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_of_two_go_on_though_one_has_just_joined() {
-    let mut cluster = Cluster::found("two", 1);
+async fn two_member_cluster_elects_right_after_a_join() {
+    let mut cluster = Cluster::bootstrap("two", 1);
     put(cluster.node(1), "k", "v").await.unwrap();
     let second = cluster.add(false).await;
-    // The one that knew everything has to be elected by the one that knows nothing yet.
+    // The member with the whole log needs the vote of the member with an empty one.
     cluster.stop(1);
     cluster.start(1).unwrap();
     cluster.start(second).unwrap();
-    let value = soon("an answer", get(cluster.node(second), "k")).await;
+    let value = soon("a response", get(cluster.node(second), "k")).await;
     assert_eq!(value.as_deref(), Some("v"));
     cluster.stop_all();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wiped_founder_that_others_had_joined_votes_for_none_of_them() {
-    let mut cluster = Cluster::found("alone", 1);
-    let [founder, unknowing] = [1, cluster.add(false).await];
+async fn wiped_first_member_votes_for_no_later_member() {
+    let mut cluster = Cluster::bootstrap("alone", 1);
+    let [first, unknowing] = [1, cluster.add(false).await];
     cluster.start(unknowing).unwrap();
     all_have_started(&cluster, 2).await;
     let holder = cluster.add(false).await;
     cluster.start(holder).unwrap();
     all_have_started(&cluster, 3).await;
     cluster.stop(unknowing);
-    until_put(&cluster, founder, "acknowledged").await;
-    cluster.stop(founder);
+    until_put(&cluster, first, "acknowledged").await;
+    cluster.stop(first);
     cluster.stop(holder);
-    wipe(&cluster, founder);
+    wipe(&cluster, first);
     // Six election timeouts.
     cluster.options[unknowing - 1].settings.request_timeout = Duration::from_secs(3);
     cluster.start(unknowing).unwrap();
-    cluster.start(founder).unwrap();
+    cluster.start(first).unwrap();
     assert!(put(cluster.node(unknowing), "k", "other").await.is_err());
     assert_eq!(cluster.node(unknowing).raft().leader, MemberId(0));
     cluster.start(holder).unwrap();
-    let reason: String = soon("the failure", cluster.node(founder).failed()).await;
+    let reason: String = soon("the failure", cluster.node(first).failed()).await;
     assert!(reason.contains("is not known here"), "{reason}");
-    let value = soon("an answer", get(cluster.node(unknowing), "k")).await;
+    let value = soon("a response", get(cluster.node(unknowing), "k")).await;
     assert_eq!(value.as_deref(), Some("acknowledged"));
-    // The next start does not serve what it has until it is told again.
-    cluster.stop(founder);
-    let refused = cluster.start(founder).err().unwrap().to_string();
+    // The next start is refused, instead of serving until a leader reveals the loss again.
+    cluster.stop(first);
+    let refused = cluster.start(first).err().unwrap().to_string();
     assert!(refused.contains("its data is not here"), "{refused}");
     cluster.stop_all();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_founder_alone_that_lost_its_data_serves_nothing_before_the_leader_tells_it() {
-    let mut cluster = Cluster::found("listens", 1);
+async fn wiped_first_member_serves_nothing_before_it_detects_the_leader() {
+    let mut cluster = Cluster::bootstrap("listens", 1);
     for count in 2..=3 {
         let joined = cluster.add(false).await;
         cluster.start(joined).unwrap();
@@ -245,21 +246,21 @@ async fn a_founder_alone_that_lost_its_data_serves_nothing_before_the_leader_tel
     cluster.stop_all();
 }
 
-/// A second member was killed with so much of the first one's log, and none of it applied. Without its
-/// vote there is no leader.
+/// A second member was killed with `commit` entries of the first one's log, none of them applied.
+/// No leader can be elected without its vote.
 async fn votes_after_an_early_kill(name: &str, commit: u64, has_flags: bool) {
-    let mut cluster = Cluster::found(name, 1);
+    let mut cluster = Cluster::bootstrap(name, 1);
     until_put(&cluster, 1, "v").await;
     let second = cluster.add(false).await;
     let (of, first) = cluster.node(1).ids();
     let members = cluster.node(1).view().cluster.clone();
     let me = members.members().find(|member| member.id != first).unwrap().id;
-    let founder = membership::Change::Add(members.member(first).unwrap().clone());
-    let (entry_type, data) = ConfChangeEntry::V1(founder.to_conf_change(0)).encode();
-    let founding = [Entry { index: 1, term: 1, entry_type, data }];
+    let change = membership::Change::Add(members.member(first).unwrap().clone());
+    let (entry_type, data) = ConfChangeEntry::V1(change.to_conf_change(0)).encode();
+    let bootstrap_entries = [Entry { index: 1, term: 1, entry_type, data }];
     let mut log = begin_log(&cluster, second, (of.get(), me.get()));
     let state = proto::raftpb::HardState { term: 2, vote: 0, commit };
-    log.append(Some(state), &founding[..commit as usize]).unwrap();
+    log.append(Some(state), &bootstrap_entries[..commit as usize]).unwrap();
     log.flush(wal::Sync::Required).unwrap();
     drop(log);
     if !has_flags {
@@ -268,12 +269,12 @@ async fn votes_after_an_early_kill(name: &str, commit: u64, has_flags: bool) {
     cluster.stop(1);
     cluster.start(1).unwrap();
     cluster.start(second).unwrap();
-    let value = soon("an answer", get(cluster.node(second), "k")).await;
+    let value = soon("a response", get(cluster.node(second), "k")).await;
     assert_eq!(value.as_deref(), Some("v"));
     cluster.stop_all();
 }
 
-/// It had heard who leads, and had no entry yet.
+/// The member had stored a term, but no entry yet.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_joined_and_knows_only_a_term_votes() {
     votes_after_an_early_kill("term", 0, true).await;
@@ -285,31 +286,31 @@ async fn a_member_that_joined_and_was_killed_before_it_applied_anything_votes() 
     votes_after_an_early_kill("unapplied", 1, true).await;
 }
 
-/// Its log and its flags name nobody either.
+/// Neither its log nor its flags name a peer.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_knows_no_peer_votes() {
     votes_after_an_early_kill("called", 0, false).await;
 }
 
-/// One of the three who founded a cluster of five is away when the other two start.
+/// One of the first three members of a five-member cluster is down when the other two start.
 #[tokio::test(flavor = "multi_thread")]
-async fn late_founders_of_five_vote_though_one_of_the_others_is_away() {
-    let mut cluster = Cluster::found("late-founders", 5);
+async fn late_initial_members_of_five_vote_while_a_peer_is_down() {
+    let mut cluster = Cluster::bootstrap("late-founders", 5);
     cluster.stop_all_and_wipe();
     (1..=3).for_each(|number| cluster.start(number).unwrap());
     until_put(&cluster, 1, "v").await;
     cluster.stop(3);
     (4..=5).for_each(|number| cluster.start(number).unwrap());
     soon("a leader", until_put(&cluster, 1, "w")).await;
-    let value = soon("an answer", get(cluster.node(5), "k")).await;
+    let value = soon("a response", get(cluster.node(5), "k")).await;
     assert_eq!(value.as_deref(), Some("w"));
     cluster.stop_all();
 }
 
-/// Of three members one is away when a fourth starts, without which there is no quorum any more.
+/// One of three members is down when a fourth starts, so the quorum needs the fourth.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fourth_member_votes_though_one_of_the_others_is_away() {
-    let mut cluster = Cluster::found("fourth", 3);
+async fn fourth_member_votes_while_a_peer_is_down() {
+    let mut cluster = Cluster::bootstrap("fourth", 3);
     until_put(&cluster, 1, "v").await;
     all_have_started(&cluster, 3).await;
     let fourth = cluster.add(false).await;
@@ -319,10 +320,10 @@ async fn a_fourth_member_votes_though_one_of_the_others_is_away() {
     cluster.stop_all();
 }
 
-/// The leader that added it is gone, and of the other two one has not heard of that.
+/// The leader that added the member is down, and one of the other two has missed the addition.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fourth_member_votes_though_one_of_the_others_has_missed_that_it_was_added() {
-    let mut cluster = Cluster::found("missed", 3);
+async fn fourth_member_votes_although_a_peer_missed_its_addition() {
+    let mut cluster = Cluster::bootstrap("missed", 3);
     until_put(&cluster, 1, "v").await;
     all_have_started(&cluster, 3).await;
     let leader = cluster.leader().await;
@@ -331,10 +332,10 @@ async fn a_fourth_member_votes_though_one_of_the_others_has_missed_that_it_was_a
     let fourth = cluster.add(false).await;
     assert_eq!(cluster.node(lagging).view().cluster.members().count(), 3);
     cluster.stop(leader);
-    // Who joins goes by the first of the others who answers.
+    // A joining member trusts the first peer that responds.
     cluster.stop(lagging);
     cluster.start(fourth).unwrap();
-    cluster.wire.heal();
+    cluster.wire.restore();
     cluster.start(lagging).unwrap();
     soon("a leader", until_put(&cluster, knowing, "w")).await;
     cluster.stop_all();
@@ -342,8 +343,8 @@ async fn a_fourth_member_votes_though_one_of_the_others_has_missed_that_it_was_a
 
 /// A member that published with an empty WAL would be refused at its next start.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_joined_is_not_known_before_it_has_stored_anything() {
-    let mut cluster = Cluster::found("not-known", 1);
+async fn joined_member_does_not_publish_before_it_stores_an_entry() {
+    let mut cluster = Cluster::bootstrap("not-known", 1);
     until_put(&cluster, 1, "v").await;
     let learner = cluster.add(true).await;
     cluster.wire.starve(&url(learner));
@@ -354,16 +355,16 @@ async fn a_member_that_joined_is_not_known_before_it_has_stored_anything() {
     let known = tokio::time::timeout(Duration::from_secs(1), until("it is known", is_known));
     assert!(known.await.is_err(), "others know it, and its log is empty");
     cluster.stop(learner);
-    cluster.wire.heal();
+    cluster.wire.restore();
     cluster.start(learner).unwrap();
     soon("a ready member", cluster.node(learner).ready()).await;
     cluster.stop_all();
 }
 
-/// Earlier releases left this file in the directories of new members.
+/// Earlier releases left the file `probation` in the directories of new members.
 #[tokio::test(flavor = "multi_thread")]
-async fn directories_with_a_probation_file_open() {
-    let mut cluster = Cluster::found("marks", 3);
+async fn directories_with_a_legacy_marker_file_open() {
+    let mut cluster = Cluster::bootstrap("marks", 3);
     until_put(&cluster, 1, "v").await;
     for (number, content) in [(1, ""), (2, ""), (3, "passed")] {
         cluster.stop(number);

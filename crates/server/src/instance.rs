@@ -127,7 +127,7 @@ impl Instance {
         };
         tokio::select! {
             biased;
-            reason = node.failed() => if node.can_be_healed() {
+            reason = node.failed() => if node.is_repairable() {
                 ExitReason::Corrupt(reason)
             } else {
                 ExitReason::Failed(reason)
@@ -146,7 +146,7 @@ impl Instance {
         let node = self.member.node().clone();
         let is_requested = matches!(reason, ExitReason::Requested);
         if is_requested && *self.is_serving.borrow() {
-            node.hand_over().await;
+            node.cluster().transfer_leadership().await;
         }
         if !is_requested {
             // A removed member cannot finish any call.

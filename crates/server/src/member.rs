@@ -5,10 +5,10 @@ use std::sync::Arc;
 use auth::password::Cost;
 use config::{AutoCompaction, ClusterState, Config, MaxClusterVersion, Quota};
 use env::{Disk, RealClock};
-use node::compactor::Retention;
+use node::Keep;
+use node::Retention;
 use node::data_dir::Paths;
-use node::log::Keep;
-use node::network::Network;
+use node::peer_api::Network;
 use node::{Member, Node, Options, Settings};
 use peer::Transport;
 use proto::version;
@@ -63,7 +63,7 @@ pub async fn start(
 /// Defragments the database if that frees at least `threshold` bytes. A failure of the member is
 /// not an error here: the caller handles it like any later one, which may lead to a repair.
 async fn defragment_at_bootstrap(node: &Node, threshold: u64) -> Result<(), Error> {
-    let (size, in_use) = (node.sizes().size(), node.sizes().in_use());
+    let (size, in_use) = (node.maintenance().sizes().size(), node.maintenance().sizes().in_use());
     if size.saturating_sub(in_use) < threshold {
         tracing::info!(
             "current-db-size-bytes" = size,
@@ -76,7 +76,7 @@ async fn defragment_at_bootstrap(node: &Node, threshold: u64) -> Result<(), Erro
     tokio::select! {
         biased;
         _ = node.failed() => Ok(()),
-        done = node.defragment() => {
+        done = node.maintenance().defragment() => {
             done.map_err(|error| Error::Fatal(format!("defragment the database: {error}")))
         }
     }

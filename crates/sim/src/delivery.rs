@@ -2,7 +2,7 @@
 
 use env::{Disk, Monotonic};
 use node::Node;
-use node::network::{Answer, Incoming, Question};
+use node::peer_api::{Incoming, PeerRequest, PeerResponse};
 use proto::raftpb::Message;
 use snap::Snapshots;
 use std::sync::Arc;
@@ -122,8 +122,8 @@ impl Sim {
         &self,
         from: usize,
         to: usize,
-        question: Question,
-        sender: oneshot::Sender<Answer>,
+        question: PeerRequest,
+        sender: oneshot::Sender<PeerResponse>,
     ) {
         let machine = self.machines.get(to);
         let Some(node) = machine.and_then(|machine| Some(machine.running()?.node())) else {
@@ -134,7 +134,7 @@ impl Sim {
         }
         let (wire, owner) = (Arc::clone(&self.wire), self.machines[to].owner());
         let answering = async move {
-            let answer = node.answer(question).await;
+            let answer = node.serve_peer(question).await;
             let wait = wire.latency();
             wire.kernel.after(wait, move |sim| {
                 if !sim.wire.is_cut(to, from) {

@@ -36,7 +36,7 @@ pub(crate) fn change(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
 }
 
 fn level(machine: &Machine, cluster: Version) -> Version {
-    machine.options.settings.max_cluster_version.level(Some(cluster))
+    machine.options.settings.max_cluster_version.ceiling(Some(cluster))
 }
 
 /// Asks for a downgrade.

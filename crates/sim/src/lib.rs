@@ -2,7 +2,7 @@
 //! all by a seed.
 //!
 //! Members are those of [`node`], each turn of each of their cores taken when chance says so
-//! ([`node::by_hand`]), on disks and clocks of [`simenv`] and with a network of values between them.
+//! ([`node::stepped`]), on disks and clocks of [`simenv`] and with a network of values between them.
 //! [`run`] lets things go wrong for a while, heals all, and demands that everything comes to rest;
 //! meanwhile the oracles look on, and [`checker`] judges what clients saw. [`Life`] records what one
 //! member does to its disk, to start it from whatever a power cut could have left.

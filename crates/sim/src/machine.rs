@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use env::{Clock as _, Monotonic, Rng};
-use node::by_hand::{ByHand, Part};
-use node::{Options, World};
+use node::stepped::{SteppedNode, Worker};
+use node::{Env, Options};
 use simenv::{Clocks, Latency, SimClock, SimDisk};
 use telemetry::Registry;
 use types::{Index, MemberId};
@@ -20,7 +20,7 @@ use crate::streams::Streams;
 use crate::tasks::SimTasks;
 
 /// What came of a start.
-type Outcome = Arc<Mutex<Option<Result<ByHand, node::Error>>>>;
+type Outcome = Arc<Mutex<Option<Result<SteppedNode, node::Error>>>>;
 
 /// How far a process is.
 pub(crate) enum Stage {
@@ -29,9 +29,9 @@ pub(crate) enum Stage {
     /// It opens its files.
     Starting(TaskId, Outcome),
     /// It has opened them, which takes until the disk is done.
-    Opened(Box<ByHand>),
+    Opened(Box<SteppedNode>),
     /// It runs.
-    Up(Box<ByHand>),
+    Up(Box<SteppedNode>),
 }
 
 /// See the module.
@@ -62,7 +62,7 @@ pub struct Machine {
     pub(crate) clocks: Clocks,
     pub(crate) clock: SimClock,
     /// Until when each part is at its last turn.
-    pub(crate) free_at: [Monotonic; Part::ALL.len()],
+    pub(crate) free_at: [Monotonic; Worker::ALL.len()],
     /// Until when the start is at its last reads and writes.
     pub(crate) disk_until: Monotonic,
     /// Which of its database and its checksums was injured.
@@ -141,7 +141,7 @@ impl Machine {
 
     /// The process, if it runs.
     #[must_use]
-    pub fn running(&self) -> Option<&ByHand> {
+    pub fn running(&self) -> Option<&SteppedNode> {
         match &self.stage {
             Stage::Up(by_hand) => Some(by_hand),
             _ => None,
@@ -183,10 +183,10 @@ impl Machine {
         self.errors_before = self.errors();
         self.disk_until = now;
         self.receiving.clear();
-        self.free_at = [now; Part::ALL.len()];
+        self.free_at = [now; Worker::ALL.len()];
         let tasks = Arc::new(SimTasks::new(kernel.clone(), self.owner(), self.clocks));
         let random = kernel.clone();
-        let world = World {
+        let world = Env {
             disk: Arc::new(self.disk.clone()),
             clock: Arc::new(self.clock.clone()),
             tasks: Arc::clone(&tasks) as _,
@@ -199,14 +199,14 @@ impl Machine {
         self.registry = Registry::new();
         let registry = self.registry.clone();
         let task = Box::pin(async move {
-            let started = ByHand::start(&world, &registry, &options).await;
+            let started = SteppedNode::start(&world, &registry, &options).await;
             *told.lock().unwrap_or_else(PoisonError::into_inner) = Some(started);
         });
         (task, outcome)
     }
 
     /// From when on a part has something to do.
-    pub(crate) fn due(&self, part: Part) -> Option<Monotonic> {
+    pub(crate) fn due(&self, part: Worker) -> Option<Monotonic> {
         let Stage::Up(by_hand) = &self.stage else { return None };
         let due = by_hand.due(part)?;
         let due = if due <= self.clock.now() { Monotonic(0) } else { self.clocks.when(due) };
@@ -214,7 +214,7 @@ impl Machine {
     }
 
     /// Whether a part has something to do now.
-    pub(crate) fn is_due(&self, part: Part, now: Monotonic) -> bool {
+    pub(crate) fn is_due(&self, part: Worker, now: Monotonic) -> bool {
         // Who is busy or paused need not be asked.
         self.free_at[part as usize].max(self.paused_until) <= now
             && self.due(part).is_some_and(|due| due <= now)
@@ -230,7 +230,7 @@ impl Machine {
     /// Lets the process run again, all parts of it.
     pub(crate) const fn resume(&mut self) {
         self.paused_until = Monotonic(0);
-        self.free_at = [Monotonic(0); Part::ALL.len()];
+        self.free_at = [Monotonic(0); Worker::ALL.len()];
     }
 
     /// Nothing keeps the process from running any more, nor its start or its end: a disk that was slow

@@ -153,7 +153,7 @@ fn ask(sim: &mut Sim, asked: Served, change: Change) {
     sim.spawn(Box::pin(async move {
         let (who, what) = (format!("m{}", asked.number + 1), format!("{change:?}"));
         kernel.note(&who, format_args!("is asked for {what}"));
-        match asked.node.change_members(change).await {
+        match asked.node.cluster().change_members(change).await {
             Ok(members) => {
                 kernel.note(&who, format_args!("has {} members", members.len()));
                 let is_voter =
@@ -192,7 +192,7 @@ fn promote(sim: &mut Sim, asked: Served, id: MemberId) {
     let kernel = sim.kernel.clone();
     sim.spawn(Box::pin(async move {
         let who = format!("m{}", asked.number + 1);
-        match asked.node.promote_member(id, None).await {
+        match asked.node.cluster().promote_member(id, None).await {
             Ok(_) => {
                 kernel.note(&who, format_args!("has promoted {id}"));
                 kernel.after(Duration::ZERO, move |sim| promoted(sim, id));

@@ -9,7 +9,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use env::{Monotonic, Tasks};
-use node::network::{Asking, Database, Identity, Incoming, Network, Peers, Question, Resolving};
+use node::peer_api::{
+    Database, Identity, Incoming, Network, PeerRequest, Peers, ResolveFuture, ResponseFuture,
+};
 use proto::raftpb::{Message, MessageType};
 use proto::version::Version;
 use tokio::sync::oneshot;
@@ -270,7 +272,7 @@ struct End {
 }
 
 impl Network for End {
-    fn ask(&self, question: Question) -> Asking {
+    fn request(&self, question: PeerRequest) -> ResponseFuture {
         let unreachable = format!("nobody is at {}", question.url);
         let (Owner::Process(from, _), Some(to)) = (self.owner, number_of(&question.url)) else {
             return Box::pin(async move { Err(unreachable) });
@@ -303,7 +305,7 @@ impl Network for End {
         })
     }
 
-    fn resolve(&self, host: &str) -> Resolving {
+    fn resolve(&self, host: &str) -> ResolveFuture {
         let host = host.to_owned();
         Box::pin(async move { Ok(host) })
     }
@@ -410,7 +412,7 @@ impl Peers for Links {
         (is_whole && state.up.contains(&to)).then_some(Monotonic(0))
     }
 
-    fn set_level(&self, _: Version) {}
+    fn set_advertised_version(&self, _: Version) {}
 
     fn stop(&self) {}
 }

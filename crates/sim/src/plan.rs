@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use env::{Rng as _, SeededRng};
-use node::compactor::Retention;
+use node::Keep;
+use node::Retention;
 use node::data_dir::Paths;
-use node::log::Keep;
 use node::{Checks, ClusterState, Limits, MaxClusterVersion, Options, Settings, WatchLimits};
 
 use crate::clients::Crowd;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use env::{Monotonic, Work};
-use node::by_hand::{ByHand, Part, Written};
+use node::stepped::{PendingIo, SteppedNode, Worker};
 use node::{ClusterState, Options};
 use types::{Index, MemberId};
 
@@ -43,7 +43,7 @@ const FORGET_INTERVAL: Duration = Duration::from_millis(500);
 enum Choice {
     Task(TaskId),
     Work(usize),
-    Turn(usize, Part),
+    Turn(usize, Worker),
     Opened(usize),
     Streams(usize),
 }
@@ -233,7 +233,7 @@ impl Sim {
         for machine in machines.iter() {
             match &machine.stage {
                 Stage::Up(_) => {
-                    let parts = Part::ALL.into_iter().filter(|part| machine.is_due(*part, now));
+                    let parts = Worker::ALL.into_iter().filter(|part| machine.is_due(*part, now));
                     choices.extend(parts.map(|part| Choice::Turn(machine.number, part)));
                     if machine.streams.are_woken() && machine.paused_until <= now {
                         choices.push(Choice::Streams(machine.number));
@@ -252,7 +252,7 @@ impl Sim {
         let now = self.kernel.now();
         let of_machine = |machine: &Machine| match &machine.stage {
             Stage::Up(_) => {
-                let due = Part::ALL.iter().filter_map(|part| machine.due(*part)).min();
+                let due = Worker::ALL.iter().filter_map(|part| machine.due(*part)).min();
                 let resumed = Some(machine.paused_until).filter(|until| *until > now);
                 due.into_iter().chain(resumed).min()
             }
@@ -339,14 +339,14 @@ impl Sim {
         self.look_after(number);
     }
 
-    fn turn(&mut self, number: usize, part: Part) {
+    fn turn(&mut self, number: usize, part: Worker) {
         let (now, founders) = (self.kernel.now(), self.machines.len() as u64);
         self.kernel.count([3 + part as u64, number as u64, now.0]);
         let machine = &mut self.machines[number];
         let owner = machine.owner();
         let Stage::Up(by_hand) = &mut machine.stage else { return };
         machine.disk.begin_at(now);
-        let written = by_hand.turn(part);
+        let written = by_hand.step(part);
         machine.free_at[part as usize] = now + Machine::turn_takes(&self.kernel);
         if let Some(written) = written {
             let done = machine.disk.time().max(machine.free_at[part as usize]);
@@ -356,14 +356,14 @@ impl Sim {
         let node = by_hand.node();
         machine.has_begun = machine.has_begun || node.view().index > Index(founders);
         match part {
-            Part::Raft => self.oracles.raft(&self.kernel, number, &node),
-            Part::Apply => self.oracles.applied(&self.kernel, number, &node),
-            Part::Log | Part::Commit | Part::Watch => {}
+            Worker::Raft => self.oracles.raft(&self.kernel, number, &node),
+            Worker::Apply => self.oracles.applied(&self.kernel, number, &node),
+            Worker::Log | Worker::Commit | Worker::Watch => {}
         }
         self.look_after(number);
     }
 
-    fn tell(&mut self, owner: Owner, written: Written) {
+    fn tell(&mut self, owner: Owner, written: PendingIo) {
         let Owner::Process(number, _) = owner else { return };
         if !self.is_alive(owner) {
             return;
@@ -373,7 +373,7 @@ impl Sim {
             return;
         }
         if let Stage::Up(by_hand) = &mut self.machines[number].stage {
-            by_hand.tell(written);
+            by_hand.deliver(written);
         }
         self.look_after(number);
     }
@@ -503,7 +503,7 @@ impl Sim {
         if machine.owner() != owner || machine.running().is_none() {
             return;
         }
-        let can_stop = machine.running().is_some_and(ByHand::can_stop);
+        let can_stop = machine.running().is_some_and(SteppedNode::can_stop);
         if !can_stop || machine.paused_until > now {
             self.kernel.after(STOP_PAUSE, move |sim| sim.stop_now(owner));
             return;
@@ -556,7 +556,7 @@ impl Sim {
     }
 
     /// Keeps one part of a member's process from running for a while.
-    pub(crate) fn pause_part(&mut self, number: usize, part: Part, time: Duration) {
+    pub(crate) fn pause_part(&mut self, number: usize, part: Worker, time: Duration) {
         let machine = &mut self.machines[number];
         if machine.running().is_some() {
             let what = format_args!("does not get to {part:?} for {time:?}");

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use api::Service as _;
 use env::{Clock as _, Monotonic, Rng as _, SeededRng, WallTime};
-use node::by_hand::Part;
+use node::stepped::Worker;
 use proto::etcdserverpb::{DefragmentRequest, MoveLeaderRequest};
 use types::Index;
 
@@ -88,8 +88,8 @@ fn make(sim: &mut Sim, kind: Kind, number: usize, faults: Faults, rng: &mut Seed
             let leader = sim.servers.all().into_iter().find(|one| one.node.raft().is_leader);
             match (rng.below(3), leader) {
                 (0, _) => sim.pause(number, time),
-                (1, Some(leader)) => sim.pause_part(leader.number, Part::Raft, time),
-                _ => sim.pause_part(number, Part::ALL[rng.below(5) as usize], time),
+                (1, Some(leader)) => sim.pause_part(leader.number, Worker::Raft, time),
+                _ => sim.pause_part(number, Worker::ALL[rng.below(5) as usize], time),
             }
         }
         Kind::Cut => cut(sim, number, rng),

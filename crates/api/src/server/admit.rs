@@ -83,7 +83,7 @@ impl Server {
         match (caller.token.as_deref(), &caller.common_name) {
             // Boxed: most calls have no token, and each would carry the place for the search.
             (Some(token), _) if self.node.view().auth.is_enabled() => {
-                Box::pin(self.node.identify(token)).await
+                Box::pin(self.node.tokens().identify(token)).await
             }
             (None, Some(_)) => Ok(certificate_user(&self.node.view(), caller)),
             _ => Ok(Identity::default()),
@@ -95,7 +95,9 @@ impl Server {
         match who.caller.token.as_deref() {
             Some(_) if !view.auth.is_enabled() => Ok(Identity::default()),
             Some(_) if self.has_verified_jwt(who) => Ok(who.identity.clone()),
-            Some(token) => Ok(self.node.identify_again(view, token).map_err(Known::from)?),
+            Some(token) => {
+                Ok(self.node.tokens().identify_again(view, token).map_err(Known::from)?)
+            }
             None => Ok(certificate_user(view, &who.caller)),
         }
     }
@@ -112,7 +114,9 @@ impl Server {
 
     /// True if the identity comes from a JWT, whose signature is then not checked a second time.
     fn has_verified_jwt(&self, who: &Admitted) -> bool {
-        who.caller.token.is_some() && who.identity.revision != 0 && self.node.has_signed_tokens()
+        who.caller.token.is_some()
+            && who.identity.revision != 0
+            && self.node.tokens().has_signed_tokens()
     }
 
     /// Whether this member serves the call at all.

@@ -11,7 +11,7 @@ use crate::server::Server;
 use crate::server::admit::Admitted;
 use crate::server::read::blocking;
 use crate::{Error, check};
-use node::Answer;
+use node::ApplyResult;
 
 /// How many passwords are compared at the same time; each takes a core.
 pub(crate) const LOGINS_AT_ONCE: usize = 2;
@@ -64,7 +64,7 @@ macro_rules! names {
             ) -> Result<pb::$reply, Error> {
                 let request =
                     InternalRaftRequest { $field: Some(request), ..InternalRaftRequest::default() };
-                let Answer { revision, response, .. } = server.propose(who, request).await?;
+                let ApplyResult { revision, response, .. } = server.propose(who, request).await?;
                 let Response::Names($list) = response else { unreachable!("{response:?}") };
                 Ok(pb::$reply { header: server.header(revision), $list })
             }
@@ -97,7 +97,7 @@ pub(crate) async fn role_get(
 ) -> Result<pb::AuthRoleGetResponse, Error> {
     let request =
         InternalRaftRequest { auth_role_get: Some(request), ..InternalRaftRequest::default() };
-    let Answer { revision, response, .. } = server.propose(who, request).await?;
+    let ApplyResult { revision, response, .. } = server.propose(who, request).await?;
     let Response::Permissions(perm) = response else { unreachable!("{response:?}") };
     Ok(pb::AuthRoleGetResponse { header: server.header(revision), perm })
 }
@@ -175,14 +175,14 @@ pub(crate) async fn authenticate(
         let login = pb::InternalAuthenticateRequest {
             name: request.name.clone(),
             password: String::new(),
-            simple_token: server.node.token_prefix(),
+            simple_token: server.node.tokens().token_prefix(),
         };
         let login =
             InternalRaftRequest { authenticate: Some(login), ..InternalRaftRequest::default() };
-        let Answer { revision: at, response, .. } = server.propose(who, login).await?;
+        let ApplyResult { revision: at, response, .. } = server.propose(who, login).await?;
         let Response::Login(login) = response else { unreachable!("{response:?}") };
         if login.revision == revision {
-            let token = server.node.issue_token(login).await?;
+            let token = server.node.tokens().issue_token(login).await?;
             return Ok(pb::AuthenticateResponse { header: server.header(at), token });
         }
         tracing::info!("revision when password checked became stale; retrying");
@@ -207,7 +207,7 @@ impl Server {
         &self,
         who: &Admitted,
         request: InternalRaftRequest,
-    ) -> impl Future<Output = Result<Answer, Error>> + Send + '_ {
+    ) -> impl Future<Output = Result<ApplyResult, Error>> + Send + '_ {
         self.node.propose(who.identity.clone(), request)
     }
 }

@@ -71,13 +71,13 @@ pub(crate) async fn promote(
     request: pb::MemberPromoteRequest,
 ) -> Result<pb::MemberPromoteResponse, Error> {
     let token = who.caller.token.clone();
-    let members = server.node.promote_member(MemberId(request.id), token).await?;
+    let members = server.node.cluster().promote_member(MemberId(request.id), token).await?;
     let members = members.iter().map(to_wire).collect();
     Ok(pb::MemberPromoteResponse { header: Some(server.bare_header()), members })
 }
 
 async fn change(server: &Server, change: Change) -> Result<Vec<pb::Member>, Error> {
-    let members = server.node.change_members(change).await?;
+    let members = server.node.cluster().change_members(change).await?;
     Ok(members.iter().map(to_wire).collect())
 }
 

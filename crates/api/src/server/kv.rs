@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use apply::{NestedCost, Response};
 use mvcc::{Counts, ReadView};
-use node::{Answer, ReadKind, Slow};
+use node::{ApplyResult, ReadKind, Slow};
 use prost::Message;
 use proto::access::{is_read_only, is_serializable};
 use proto::error::Error as Known;
@@ -78,7 +78,7 @@ pub(crate) async fn put(
     server.check_room(apply::put_cost(&request)).await?;
     check::put(&request)?;
     let request = InternalRaftRequest { put: Some(request), ..InternalRaftRequest::default() };
-    let Answer { response, .. } = server.propose(who, request).await?;
+    let ApplyResult { response, .. } = server.propose(who, request).await?;
     let Response::Put(mut answer) = response else { unreachable!("{response:?}") };
     server.fill(&mut answer.header);
     Ok(answer)
@@ -92,7 +92,7 @@ pub(crate) async fn delete_range(
     check::delete_range(&request)?;
     let request =
         InternalRaftRequest { delete_range: Some(request), ..InternalRaftRequest::default() };
-    let Answer { response, .. } = server.propose(who, request).await?;
+    let ApplyResult { response, .. } = server.propose(who, request).await?;
     let Response::DeleteRange(mut answer) = response else { unreachable!("{response:?}") };
     server.fill(&mut answer.header);
     Ok(answer)
@@ -110,7 +110,7 @@ pub(crate) async fn txn(
     } else {
         let newer = check_txn(server, who, &request).await?;
         let request = InternalRaftRequest { txn: Some(request), ..InternalRaftRequest::default() };
-        let Answer { response, .. } =
+        let ApplyResult { response, .. } =
             server.propose(newer.as_ref().unwrap_or(who), request).await?;
         let Response::Txn(answer) = response else { unreachable!("{response:?}") };
         answer
@@ -196,7 +196,7 @@ pub(crate) async fn compact(
         InternalRaftRequest { compaction: Some(request), ..InternalRaftRequest::default() };
     server.propose(who, request).await?;
     if physical {
-        server.node.compacted(revision).await?;
+        server.node.maintenance().compacted(revision).await?;
     }
     Ok(pb::CompactionResponse { header: server.header_now() })
 }

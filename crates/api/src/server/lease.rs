@@ -2,7 +2,7 @@
 
 use ::auth::Identity;
 use apply::{Response, View};
-use node::Answer;
+use node::ApplyResult;
 use proto::error::Error as Known;
 use proto::etcdserverpb::{self as pb, InternalRaftRequest};
 use types::LeaseId;
@@ -23,7 +23,7 @@ pub(crate) async fn grant(
     }
     let request =
         InternalRaftRequest { lease_grant: Some(request), ..InternalRaftRequest::default() };
-    let Answer { revision, response, .. } = server.propose(who, request).await?;
+    let ApplyResult { revision, response, .. } = server.propose(who, request).await?;
     let Response::Lease(lease) = response else { unreachable!("{response:?}") };
     Ok(pb::LeaseGrantResponse {
         header: server.header(revision),
@@ -54,7 +54,7 @@ pub(crate) async fn keep_alive(
     let id = LeaseId(request.id);
     let header = server.header_now();
     let check = |view: &View| check_keys(view, &server.identity_in(view, who)?, id, Touch::Write);
-    let ttl = match server.node.renew_lease(id, &check).await {
+    let ttl = match server.node.leases().renew(id, &check).await {
         Ok(ttl) => ttl,
         Err(error) if error == Known::LeaseNotFound.into() => 0,
         Err(error) => return Err(error),
@@ -88,7 +88,7 @@ pub(crate) async fn time_to_live(
         true => check_keys(view, &server.identity_in(view, who)?, id, Touch::Read),
         false => Ok(()),
     };
-    let found = server.node.lease_time_to_live(request, &check).await?;
+    let found = server.node.leases().time_to_live(request, &check).await?;
     if let Some(found) = &found {
         // A leader that was asked may know of keys that this member has not heard of yet.
         let view = server.node.view();
@@ -119,7 +119,7 @@ pub(crate) async fn leases(
         check_keys(&view, &who, lease.id, Touch::Read)?;
     }
     drop(view);
-    let by_expiry = server.node.leases_by_expiry();
+    let by_expiry = server.node.leases().by_expiry();
     let leases = by_expiry.into_iter().map(|id| pb::LeaseStatus { id: id.get() }).collect();
     Ok(pb::LeaseLeasesResponse { header: server.header_now(), leases })
 }

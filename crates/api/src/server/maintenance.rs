@@ -2,7 +2,7 @@
 
 use apply::{Quota, Response};
 use backend::schema::{Bucket, migration, storage_version as row};
-use node::Answer;
+use node::ApplyResult;
 use proto::error::Error as Known;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{self as pb, AlarmMember, AlarmType, InternalRaftRequest};
@@ -23,7 +23,7 @@ pub(crate) async fn alarm(
         server.node.view().auth.check_admin(&who.identity).map_err(Known::from)?;
     }
     let request = InternalRaftRequest { alarm: Some(request), ..InternalRaftRequest::default() };
-    let Answer { response, .. } = server.propose(who, request).await?;
+    let ApplyResult { response, .. } = server.propose(who, request).await?;
     let Response::Alarms(alarms) = response else { unreachable!("{response:?}") };
     Ok(pb::AlarmResponse { header: server.header_now(), alarms })
 }
@@ -37,7 +37,7 @@ pub(crate) async fn status(
     if view.auth.is_enabled() && who.identity.revision == 0 {
         return Err(Known::UserEmpty.into());
     }
-    let (raft, sizes) = (server.node.raft(), server.node.sizes());
+    let (raft, sizes) = (server.node.raft(), server.node.maintenance().sizes());
     let no_leader = (raft.leader == MemberId(0)).then(|| Known::NoLeader.text().to_owned());
     let alarms = view.alarms.of_kind(AlarmType::None.into());
     let downgrade = view.cluster.downgrade();
@@ -53,7 +53,7 @@ pub(crate) async fn status(
         db_size_in_use: sizes.in_use() as i64,
         is_learner: server.node.is_learner(),
         storage_version: schema_version(server).map_or_else(String::new, |v| v.to_string()),
-        db_size_quota: match server.node.quota() {
+        db_size_quota: match server.node.maintenance().quota() {
             Quota::Unlimited => -1,
             Quota::Bytes(bytes) => bytes as i64,
         },
@@ -96,7 +96,7 @@ pub(crate) async fn defragment(
     _: pb::DefragmentRequest,
 ) -> Result<pb::DefragmentResponse, Error> {
     tracing::info!("starting defragment");
-    let done = server.node.defragment().await;
+    let done = server.node.maintenance().defragment().await;
     done.inspect_err(|error| tracing::warn!(%error, "failed to defragment"))?;
     tracing::info!("finished defragment");
     Ok(pb::DefragmentResponse { header: None })
@@ -107,7 +107,7 @@ pub(crate) async fn hash(
     _: &Admitted,
     _: pb::HashRequest,
 ) -> Result<pb::HashResponse, Error> {
-    let ticket = server.node.ticket().await?;
+    let ticket = server.node.maintenance().committed_snapshot().await?;
     let header = server.header_now();
     let start = server.node.now();
     let hash = server.aside(move || ticket.state.hash()).await?;
@@ -122,7 +122,7 @@ pub(crate) async fn hash_kv(
 ) -> Result<pb::HashKvResponse, Error> {
     let header = server.header_now();
     let start = server.node.now();
-    let hash = match server.node.compaction_hash(request.revision) {
+    let hash = match server.node.maintenance().compaction_hash(request.revision) {
         Some(hash) => hash,
         None => {
             let node = server.node.clone();
@@ -148,7 +148,7 @@ pub(crate) async fn move_leader(
     if !server.node.raft().is_leader {
         return Err(Known::NotLeader.into());
     }
-    server.node.move_leader(MemberId(request.target_id)).await?;
+    server.node.cluster().move_leader(MemberId(request.target_id)).await?;
     Ok(pb::MoveLeaderResponse { header: None })
 }
 

@@ -15,7 +15,7 @@ impl Server {
     /// Refuses a request of this cost that the database has no room for, and sees to it that the
     /// alarm is raised.
     pub(crate) async fn check_room(&self, cost: u64) -> Result<(), Error> {
-        if self.node.quota().has_room(self.node.sizes().size(), cost) {
+        if self.node.maintenance().quota().has_room(self.node.maintenance().sizes().size(), cost) {
             return Ok(());
         }
         env::mark!("quota: no room for a proposal");

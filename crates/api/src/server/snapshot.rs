@@ -35,7 +35,7 @@ pub(crate) async fn open(
     _: &Admitted,
     _: pb::SnapshotRequest,
 ) -> Result<Replies<pb::SnapshotResponse>, Error> {
-    let state = server.node.ticket().await?.state;
+    let state = server.node.maintenance().committed_snapshot().await?.state;
     let stored = state.get(Bucket::Meta, row::KEY);
     let stored = stored.map_err(|error| unreadable(&server.node, &error))?;
     let version = stored.and_then(|stored| row::decode(&stored));

@@ -8,10 +8,10 @@ use ::auth::Identity;
 use api::{Caller, Server, Service};
 use apply::Quota;
 use env::{RealClock, RealDisk};
-use node::World;
-use node::by_hand::{ByHand, Part};
+use node::Env;
 use node::data_dir::Paths;
-use node::network::Alone;
+use node::peer_api::Alone;
+use node::stepped::{SteppedNode, Worker};
 use proto::authpb::{Permission, permission::Type};
 use proto::error::Status;
 use proto::etcdserverpb::request_op::Request;
@@ -21,27 +21,27 @@ use tokio::task::JoinHandle;
 use crate::running::{chunks, options, range, settings};
 
 /// Lets these parts work once, and then the tasks.
-async fn work(member: &mut ByHand, parts: &[Part]) {
+async fn work(member: &mut SteppedNode, parts: &[Worker]) {
     for part in parts {
         if member.due(*part).is_some_and(|due| due <= member.node().now()) {
-            let written = member.turn(*part);
-            written.into_iter().for_each(|written| member.tell(written));
+            let written = member.step(*part);
+            written.into_iter().for_each(|written| member.deliver(written));
         }
     }
     tokio::task::yield_now().await;
 }
 
-async fn done<T>(member: &mut ByHand, task: JoinHandle<T>) -> T {
+async fn done<T>(member: &mut SteppedNode, task: JoinHandle<T>) -> T {
     while !task.is_finished() {
-        work(member, &Part::ALL).await;
+        work(member, &Worker::ALL).await;
     }
     task.await.unwrap()
 }
 
 fn propose(
-    member: &ByHand,
+    member: &SteppedNode,
     request: InternalRaftRequest,
-) -> JoinHandle<Result<node::Answer, Status>> {
+) -> JoinHandle<Result<node::ApplyResult, Status>> {
     let node = member.node();
     tokio::spawn(async move { node.propose(Identity::root(u64::MAX), request).await })
 }
@@ -76,7 +76,7 @@ fn enabling() -> Vec<InternalRaftRequest> {
 }
 
 /// Logs `ann` in.
-async fn login(member: &mut ByHand) -> Caller {
+async fn login(member: &mut SteppedNode) -> Caller {
     let before = member.node().view().index;
     let login = pb::InternalAuthenticateRequest {
         name: "ann".to_owned(),
@@ -115,10 +115,10 @@ fn begin(server: &Server, caller: &Caller) -> Vec<JoinHandle<Result<(), Status>>
 async fn a_change_of_roles_fails_no_call_that_waits_for_it() {
     let folder = std::env::temp_dir().join(format!("oxetcd-api-{}-behind", std::process::id()));
     let _ = std::fs::remove_dir_all(&folder);
-    let world = World::new(Arc::new(RealDisk), Arc::new(RealClock::new()), Arc::new(Alone));
+    let world = Env::new(Arc::new(RealDisk), Arc::new(RealClock::new()), Arc::new(Alone));
     let options = options(Paths::new(Path::new(&folder), None), Quota::Bytes(2 << 30));
     let registry = telemetry::Registry::new();
-    let mut member = Box::pin(ByHand::start(&world, &registry, &options)).await.unwrap();
+    let mut member = Box::pin(SteppedNode::start(&world, &registry, &options)).await.unwrap();
     let server = Server::new(member.node(), settings());
     for request in enabling() {
         let proposed = propose(&member, request);
@@ -133,11 +133,11 @@ async fn a_change_of_roles_fails_no_call_that_waits_for_it() {
         InternalRaftRequest { auth_role_add: Some(role), ..InternalRaftRequest::default() },
     );
     while member.node().raft().committed == before {
-        work(&mut member, &[Part::Raft, Part::Log]).await;
+        work(&mut member, &[Worker::Raft, Worker::Log]).await;
     }
     let calls = begin(&server, &ann);
     for _ in 0..20 {
-        work(&mut member, &[Part::Raft, Part::Log]).await;
+        work(&mut member, &[Worker::Raft, Worker::Log]).await;
     }
     assert!(calls.iter().all(|call| !call.is_finished()), "one did not wait");
     for (number, call) in calls.into_iter().enumerate() {

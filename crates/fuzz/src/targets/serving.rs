@@ -21,7 +21,7 @@ use http_body_util::{BodyExt, Full};
 use httpd::{Address, Endpoints, Listener};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
-use node::network::{Alone, Network};
+use node::peer_api::{Alone, Network};
 use node::{Member, Options};
 use peer::{Inbound, Transport};
 use prost::Message;
@@ -194,13 +194,13 @@ fn options(data: PathBuf) -> Options {
         pre_vote: true,
         snapshot_count: 1000,
         catchup_entries: 100,
-        keep: node::log::Keep { wals: Some(2), snapshots: Some(2) },
+        keep: node::Keep { wals: Some(2), snapshots: Some(2) },
         batch_interval: Duration::from_millis(100),
         batch_limit: 10_000,
         segment_bytes: 1 << 20,
         limits: node::Limits::default(),
         unsafe_no_fsync: true,
-        retention: node::compactor::Retention::Off,
+        retention: node::Retention::Off,
         compaction_batch: 1000,
         compaction_sleep: Duration::ZERO,
         watch_progress_interval: Duration::from_secs(600),

@@ -1,7 +1,7 @@
-//! `--force-new-cluster`: a member that has lost the others for good goes on alone.
+//! `--force-new-cluster`: a member whose peers are permanently lost continues alone.
 //!
-//! What was not known to be committed is given up. The others leave by entries of the log, which
-//! every part of the state then follows as it follows any change of members.
+//! Entries not known to be committed are discarded. The other members are removed by new log
+//! entries, which are applied like any other configuration change.
 
 use membership::{Change, Cluster, Member, Url};
 use proto::raftpb::{ConfState, Entry, HardState};
@@ -9,13 +9,12 @@ use raft::confchange::ConfChangeEntry;
 use types::{Index, MemberId, Term};
 use wal::{Contents, Wal};
 
-use crate::boot::Ground;
-use crate::replay;
-use crate::start::Error;
+use super::{BootContext, replay};
+use crate::error::Error;
 
-impl Ground<'_> {
-    /// Gives up what is not committed, and lets the other members go.
-    pub(crate) fn force(
+impl BootContext<'_> {
+    /// Discards uncommitted entries and appends the removal of all other members.
+    pub(super) fn force_new_cluster(
         &self,
         wal: &mut Wal,
         contents: &mut Contents,
@@ -24,8 +23,8 @@ impl Ground<'_> {
     ) -> Result<(), Error> {
         let (mut cluster, mut conf_state) = (cluster.clone(), conf_state.clone());
         let commit = contents.hard_state.commit.max(applied.get());
-        let (behind, learners_max) = (applied.next(), self.options.settings.learners_max);
-        let range = behind..Index(commit).next();
+        let (after, learners_max) = (applied.next(), self.options.settings.learners_max);
+        let range = after..Index(commit).next();
         replay::entries(&mut cluster, &mut conf_state, wal, range, learners_max)?;
         if cluster.is_removed(me) {
             return Err(Error::Removed { member: me });
@@ -45,10 +44,10 @@ impl Ground<'_> {
         Ok(())
     }
 
-    /// Raises the term where an entry of the new history might pass for the last of a snapshot of the
-    /// old one.
+    /// Raises the term if an entry of the new history could be mistaken for the last entry of a
+    /// snapshot of the old history.
     fn disown_snapshots(&self, state: &mut HardState, commit: u64) -> Result<(), Error> {
-        for (record, _) in wal::snapshot_entries(&*self.world.disk, &self.wal_dir())? {
+        for (record, _) in wal::snapshot_entries(&*self.env.disk, &self.wal_dir())? {
             if record.index > commit && record.term >= state.term {
                 *state = HardState { term: record.term.saturating_add(1), vote: 0, commit };
             }
@@ -57,8 +56,8 @@ impl Ground<'_> {
     }
 }
 
-/// The changes that leave this member alone and with a vote, as entries behind `last`. It comes
-/// before the others go: nobody may ever be without a voter.
+/// Builds the entries after `last` that leave this member as the only voter. It is added or
+/// promoted before the others are removed, so that there is always a voter.
 fn entries(
     me: MemberId,
     peer_urls: &[String],
@@ -107,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn the_others_go_and_this_one_has_a_vote() {
+    fn other_members_are_removed_and_the_local_one_votes() {
         let remove = |id| Change::Remove(MemberId(id));
         assert_eq!(changes(&[1, 2, 3], &[4]), [remove(1), remove(3), remove(4)]);
         assert_eq!(changes(&[2], &[]), []);

@@ -1,5 +1,5 @@
-//! What entries of the log say about members, for directories in which the database is no authority
-//! on that: those of etcd 3.5 and before.
+//! Replays the membership changes in the WAL, for data directories of etcd 3.5 and earlier, whose
+//! database is not the source of truth for membership.
 
 use std::ops::Range;
 
@@ -11,17 +11,17 @@ use raft::confchange::{self, ConfChangeEntry};
 use types::{Index, MemberId};
 use wal::Wal;
 
-use crate::boot::FOUNDING_TERM;
-use crate::document;
-use crate::start::Error;
+use crate::error::Error;
+use crate::pipeline::raft::BOOTSTRAP_TERM;
+use crate::snapshot;
 
-/// How much of the log is read at a time.
+/// How many bytes of entries are read at a time.
 const READ_BYTES_MAX: u64 = 1 << 20;
 
-/// Follows the entries in a range, all of which are in the log.
+/// Replays the entries in `range`, all of which must be in the WAL.
 ///
 /// # Errors
-/// When the log cannot be read, or an entry is not what any etcd writes.
+/// If the WAL cannot be read, or an entry is one that no etcd writes.
 pub(crate) fn entries(
     cluster: &mut Cluster,
     conf_state: &mut ConfState,
@@ -32,10 +32,10 @@ pub(crate) fn entries(
     each(wal, range, |entry| self::entry(cluster, conf_state, entry, learners_max))
 }
 
-/// Whether there are configuration changes in a range, all of which is in the log.
+/// Whether `range`, all of which must be in the WAL, has a configuration change.
 ///
 /// # Errors
-/// When the log cannot be read.
+/// If the WAL cannot be read.
 pub(crate) fn has_changes(wal: &Wal, range: Range<Index>) -> Result<bool, Error> {
     let mut found = false;
     each(wal, range, |entry| {
@@ -45,22 +45,23 @@ pub(crate) fn has_changes(wal: &Wal, range: Range<Index>) -> Result<bool, Error>
     Ok(found)
 }
 
-/// Whether the cluster version was ever above the present one since a snapshot with this document: in
-/// it, or by an entry in the range behind it, all of which is in the log.
+/// Whether the cluster version was above `present` in the snapshot data or after any entry in
+/// `range`, all of which must be in the WAL.
 ///
 /// # Errors
-/// When the log cannot be read.
+/// If the WAL cannot be read.
 pub(crate) fn has_higher_version(
     present: Option<Version>,
-    document: &[u8],
+    data: &[u8],
     wal: &Wal,
     range: Range<Index>,
 ) -> Result<bool, Error> {
     if range.is_empty() || present.is_none_or(|present| present >= version::V3_7) {
         return Ok(false);
     }
-    // All this was in force already: what is not understood is passed over, and is no damage.
-    let mut cluster = document::decode(document).unwrap_or_default();
+    // These entries are already applied, so one that cannot be parsed is skipped rather than
+    // treated as corruption.
+    let mut cluster = snapshot::data::decode(data).unwrap_or_default();
     let mut highest = cluster.version();
     each(wal, range, |entry| {
         if entry.entry_type == EntryType::Normal {
@@ -89,10 +90,10 @@ fn each(
     Ok(())
 }
 
-/// Follows one entry.
+/// Replays one entry.
 ///
 /// # Errors
-/// When it is not what any etcd writes.
+/// If the entry is one that no etcd writes.
 fn entry(
     cluster: &mut Cluster,
     conf_state: &mut ConfState,
@@ -112,23 +113,23 @@ fn entry(
         return Ok(());
     }
     let in_log = ConfChangeEntry::V1(in_log).into_v2();
-    // Apply refuses such a change, too.
+    // Apply rejects such a change too.
     let Ok(after) = confchange::apply_to_conf_state(conf_state, &in_log) else { return Ok(()) };
     cluster.apply(&change);
     *conf_state = after;
     Ok(())
 }
 
-/// The members that the cluster of a log was founded with, as its first entries say.
-pub(crate) fn founders(entries: &[Entry]) -> Vec<Member> {
-    let founder = |entry: &Entry| match ConfChangeEntry::decode(entry) {
+/// The members that the bootstrap entries at the start of `entries` add.
+pub(crate) fn initial_members(entries: &[Entry]) -> Vec<Member> {
+    let initial_member = |entry: &Entry| match ConfChangeEntry::decode(entry) {
         Ok(Some(ConfChangeEntry::V1(change))) => match Change::parse(&change) {
-            Ok(Change::Add(member)) if entry.term == FOUNDING_TERM => Some(member),
+            Ok(Change::Add(member)) if entry.term == BOOTSTRAP_TERM => Some(member),
             _ => None,
         },
         _ => None,
     };
-    entries.iter().map_while(founder).collect()
+    entries.iter().map_while(initial_member).collect()
 }
 
 fn request(cluster: &mut Cluster, entry: &Entry) -> Result<(), String> {
@@ -145,8 +146,8 @@ fn request(cluster: &mut Cluster, entry: &Entry) -> Result<(), String> {
         cluster.set_version(version);
     }
     if let Some(set) = request.cluster_member_attr_set {
-        let said = set.member_attributes.unwrap_or_default();
-        let attributes = Attributes { name: said.name, client_urls: said.client_urls };
+        let attributes = set.member_attributes.unwrap_or_default();
+        let attributes = Attributes { name: attributes.name, client_urls: attributes.client_urls };
         cluster.set_attributes(MemberId(set.member_id), attributes);
     }
     if let Some(v2) = request.v2 {

@@ -1,7 +1,7 @@
-//! Names of hosts in the peer URLs of a first start (Go's netutil).
+//! Resolves host names in the peer URLs of a first start (Go etcd's `netutil`).
 //!
-//! Names are resolved only where two lists of URLs differ as texts. A name that is not known yet, as
-//! that of a machine that comes up at the same time, is tried again for a while.
+//! Names are resolved only if two URL lists differ as text. A failed lookup is retried for a while,
+//! since the host may be booting at the same time.
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -9,68 +9,69 @@ use std::time::Duration;
 use env::Monotonic;
 use membership::{Resolve, Url};
 
-use crate::world::World;
+use crate::environment::Env;
 
-/// How long all names of one comparison may take.
-const LIMIT: Duration = Duration::from_secs(30);
-/// The pause before a name is tried again.
+/// The timeout for all lookups of one comparison.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// The delay before a lookup is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// What Go says of a name that nobody looks up any more.
-const TOO_LATE: &str = "context deadline exceeded";
+/// Go's error text for a lookup that timed out.
+const TIMED_OUT: &str = "context deadline exceeded";
 
-/// What a comparison of URLs gives once it knows all names that it asks for.
+/// Runs a synchronous URL comparison, resolving the names that it needs.
 ///
-/// It is made anew with the answers to all its questions so far, until it has no new one: so it need
-/// not wait, and what it does not ask for is not resolved. It has to ask the same in the same order.
-pub(crate) async fn with_names<T>(world: &World, compare: impl Fn(Resolve<'_>) -> T) -> T {
-    let until = world.clock.now() + LIMIT;
-    let mut answers: Vec<Result<String, String>> = Vec::new();
+/// `compare` is rerun with the results so far until it requests no new lookup. So it never blocks,
+/// and only the names that it needs are resolved. It must request the same lookups in the same
+/// order each time.
+pub(crate) async fn with_names<T>(env: &Env, compare: impl Fn(Resolve<'_>) -> T) -> T {
+    let until = env.clock.now() + TIMEOUT;
+    let mut results: Vec<Result<String, String>> = Vec::new();
     loop {
-        let (result, question) = attempt(&answers, &compare);
-        match question {
+        let (result, unresolved) = attempt(&results, &compare);
+        match unresolved {
             None => return result,
-            Some(url) => answers.push(resolve(world, &url, until).await),
+            Some(url) => results.push(resolve(env, &url, until).await),
         }
     }
 }
 
-/// A comparison with the first answers, and its first question beyond them.
+/// Runs `compare` with the known results. Also returns the first URL that is still unresolved.
 fn attempt<T>(
-    answers: &[Result<String, String>],
+    results: &[Result<String, String>],
     compare: impl Fn(Resolve<'_>) -> T,
 ) -> (T, Option<Url>) {
-    let state = RefCell::new((answers.iter(), None));
+    let state = RefCell::new((results.iter(), None));
     let result = compare(&|url| {
-        let (known, question) = &mut *state.borrow_mut();
+        let (known, unresolved) = &mut *state.borrow_mut();
         known.next().cloned().unwrap_or_else(|| {
-            question.get_or_insert_with(|| url.clone());
+            unresolved.get_or_insert_with(|| url.clone());
             Err("not known yet".to_owned())
         })
     });
     (result, state.into_inner().1)
 }
 
-/// The address of a URL's host, tried for until a point in time.
-async fn resolve(world: &World, url: &Url, until: Monotonic) -> Result<String, String> {
+/// Resolves a URL's host, retrying until the deadline.
+async fn resolve(env: &Env, url: &Url, until: Monotonic) -> Result<String, String> {
     let host = url.host();
     loop {
-        let left = until - world.clock.now();
+        let left = until - env.clock.now();
         if left.is_zero() {
-            return Err(TOO_LATE.to_owned());
+            return Err(TIMED_OUT.to_owned());
         }
-        let lookup = env::timeout(&*world.tasks, left, world.network.resolve(host));
+        let lookup = env::timeout(&*env.tasks, left, env.network.resolve(host));
         let error = match lookup.await {
             Ok(Ok(address)) => {
                 tracing::info!(%url, host, "resolved-addr" = address, "resolved URL Host");
                 return Ok(address);
             }
             Ok(Err(error)) => error,
-            Err(_) => TOO_LATE.to_owned(),
+            Err(_) => TIMED_OUT.to_owned(),
         };
         tracing::warn!(%url, host, "retry-interval" = ?RETRY_INTERVAL, error,
             "failed to resolve URL Host");
-        let left = until - world.clock.now();
-        world.tasks.sleep(left.min(RETRY_INTERVAL)).await;
+        let left = until - env.clock.now();
+        env.tasks.sleep(left.min(RETRY_INTERVAL)).await;
         if left <= RETRY_INTERVAL {
             tracing::warn!(%url, host, "retry-interval" = ?RETRY_INTERVAL, error,
                 "failed to resolve URL Host; returning");
@@ -80,5 +81,5 @@ async fn resolve(world: &World, url: &Url, until: Monotonic) -> Result<String, S
 }
 
 #[cfg(test)]
-#[path = "resolving_test.rs"]
+#[path = "resolve_test.rs"]
 mod tests;

@@ -1,4 +1,4 @@
-//! How long a name is asked for, and that it is asked for only where it matters.
+//! Tests how long lookups are retried, and that names are resolved only when needed.
 
 use std::sync::{Arc, Mutex};
 
@@ -7,12 +7,12 @@ use membership::InitialCluster;
 use simenv::{SimClock, SimDisk};
 
 use super::*;
-use crate::network::{Asking, Identity, Network, Peers, Question, Resolving};
+use crate::peer_api::{Identity, Network, PeerRequest, Peers, ResolveFuture, ResponseFuture};
 
-/// A pause is over at once, and moves the clock.
-struct Skipping(SimClock);
+/// Tasks whose sleeps finish immediately and advance the clock.
+struct InstantTasks(SimClock);
 
-impl Tasks for Skipping {
+impl Tasks for InstantTasks {
     fn spawn(&self, _task: Task) {
         unreachable!("nothing goes on beside");
     }
@@ -27,71 +27,76 @@ impl Tasks for Skipping {
     }
 }
 
-/// A resolver that knows `one` from a second on, and remembers what it was asked for.
-struct Names {
+/// A resolver that knows the host `one` from second `from` on, and records its lookups.
+struct Resolver {
     clock: SimClock,
     from: u64,
-    asked: Mutex<Vec<String>>,
+    lookups: Mutex<Vec<String>>,
 }
 
-impl Network for Names {
-    fn ask(&self, _question: Question) -> Asking {
-        unreachable!("nobody is asked");
+impl Network for Resolver {
+    fn request(&self, _request: PeerRequest) -> ResponseFuture {
+        unreachable!("no request is sent");
     }
 
-    fn resolve(&self, host: &str) -> Resolving {
-        self.asked.lock().unwrap().push(host.to_owned());
+    fn resolve(&self, host: &str) -> ResolveFuture {
+        self.lookups.lock().unwrap().push(host.to_owned());
         let known = host != "one:1" || self.clock.now() >= Monotonic(self.from * 1_000_000_000);
-        let answer = known.then(|| host.replace("one", "10.0.0.1")).ok_or("no such host");
-        Box::pin(std::future::ready(answer.map_err(str::to_owned)))
+        let result = known.then(|| host.replace("one", "10.0.0.1")).ok_or("no such host");
+        Box::pin(std::future::ready(result.map_err(str::to_owned)))
     }
 
     fn enter(&self, _identity: &Identity) -> Arc<dyn Peers> {
-        unreachable!("nobody enters");
+        unreachable!("no transport is started");
     }
 }
 
-/// What becomes of a founder that is listed so and advertises so, with a resolver that knows `one`
-/// from a second on; also which names were asked for, and at which second it was settled.
-async fn found(from: u64, listed: &str, advertised: &str) -> (Result<(), String>, usize, u64) {
+/// Verifies a new cluster's flags with a resolver that knows `one` from second `from` on. Returns
+/// the result, the number of lookups of `one`, and the elapsed seconds.
+async fn verify_with(
+    from: u64,
+    listed: &str,
+    advertised: &str,
+) -> (Result<(), String>, usize, u64) {
     let clock = SimClock::new();
-    let asked = Mutex::default();
-    let network = Arc::new(Names { clock: clock.clone(), from, asked });
-    let world = World {
+    let lookups = Mutex::default();
+    let network = Arc::new(Resolver { clock: clock.clone(), from, lookups });
+    let env = Env {
         disk: Arc::new(SimDisk::new()),
         clock: Arc::new(clock.clone()),
-        tasks: Arc::new(Skipping(clock.clone())),
+        tasks: Arc::new(InstantTasks(clock.clone())),
         network: network.clone(),
         randomness: Arc::new(|| Box::new(RealRng) as Box<dyn Rng>),
     };
     let initial: InitialCluster = listed.parse().unwrap();
     let advertised = Url::parse_list(advertised).unwrap();
     let verify = |resolve: Resolve<'_>| initial.verify_founding("a", &advertised, resolve);
-    let found = with_names(&world, verify).await.map_err(|error| error.to_string());
-    let asked = network.asked.lock().unwrap().iter().filter(|name| *name == "one:1").count();
-    (found, asked, clock.now().0 / 1_000_000_000)
+    let result = with_names(&env, verify).await.map_err(|error| error.to_string());
+    let lookups = network.lookups.lock().unwrap().iter().filter(|name| *name == "one:1").count();
+    (result, lookups, clock.now().0 / 1_000_000_000)
 }
 
 #[tokio::test]
-async fn a_name_that_is_not_known_yet_is_tried_again() {
-    let late = found(12, "a=http://one:1", "http://10.0.0.1:1").await;
+async fn failed_lookup_is_retried() {
+    let late = verify_with(12, "a=http://one:1", "http://10.0.0.1:1").await;
     assert_eq!(late, (Ok(()), 13, 12));
 }
 
 #[tokio::test]
-async fn a_name_that_stays_unknown_ends_the_start_after_thirty_seconds() {
-    let (found, asked, at) = found(31, "a=http://10.0.0.1:1", "http://one:1").await;
+async fn unresolvable_name_fails_the_start_after_thirty_seconds() {
+    let (result, lookups, at) = verify_with(31, "a=http://10.0.0.1:1", "http://one:1").await;
     assert_eq!(
-        found.unwrap_err(),
+        result.unwrap_err(),
         "--initial-cluster has a=http://10.0.0.1:1 but missing from \
          --initial-advertise-peer-urls=http://one:1 (failed to resolve \"http://one:1\" (no such host))"
     );
-    assert_eq!((asked, at), (30, 30));
+    assert_eq!((lookups, at), (30, 30));
 }
 
 #[tokio::test]
-async fn texts_that_are_equal_are_not_resolved() {
+async fn identical_urls_are_not_resolved() {
     let equal =
-        found(u64::MAX / 1_000_000_000, "a=http://one:1,b=http://two:1", "http://one:1").await;
+        verify_with(u64::MAX / 1_000_000_000, "a=http://one:1,b=http://two:1", "http://one:1")
+            .await;
     assert_eq!(equal, (Ok(()), 0, 0));
 }

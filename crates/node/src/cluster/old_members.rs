@@ -1,9 +1,9 @@
-//! Members of etcd 3.4 and before: they end at a request in the log that they do not know, and at each
-//! start again.
+//! Guards against members of etcd 3.4 and earlier, which crash on an unknown request in the log,
+//! and again on every restart.
 //!
-//! This member makes such requests: its name, the cluster version. So it does not begin beside one of
-//! them, and makes none while there may be so many that the cluster would end with them. One cannot be
-//! in a cluster whose version is 3.5 or later.
+//! oxetcd proposes such requests: its attributes and the cluster version. So it refuses to start
+//! next to an old member, and proposes neither while enough members might be old to take the
+//! cluster down. A cluster at version 3.5 or later has no old members.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,18 +12,15 @@ use membership::Cluster;
 use proto::version::{V3_5, Version};
 use types::MemberId;
 
-use crate::ask::Versions;
-use crate::cluster_version;
-use crate::founding;
-use crate::handle::Node;
-use crate::network::Network;
+use super::ClusterService;
+use crate::error::Error;
+use crate::peer_api::{self, Network, PeerVersions};
 use crate::runtime::first_some;
-use crate::start::Error;
 
-/// How soon all are asked again.
+/// The delay before the members' versions are fetched again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Refuses to begin beside one of them. Who does not answer may be any.
+/// Fails if a peer reports an old version. Peers that do not respond are ignored.
 ///
 /// # Errors
 /// [`Error::OldMember`].
@@ -33,71 +30,72 @@ pub(crate) async fn refuse(
     cluster: &Cluster,
     timeout: Duration,
 ) -> Result<(), Error> {
-    if excludes_them(cluster.version()) {
+    if excludes_old_members(cluster.version()) {
         return Ok(());
     }
     let checks = cluster.members().filter(|member| member.id != me).map(|member| async move {
-        check(member.id, &founding::versions_of(network, member, timeout).await?).err()
+        check(member.id, &peer_api::client::member_versions(network, member, timeout).await?).err()
     });
     first_some(checks).await.map_or(Ok(()), Err)
 }
 
-/// Refuses one of them.
+/// Fails if `versions` are those of an old member.
 ///
 /// # Errors
 /// [`Error::OldMember`].
-pub(crate) fn check(member: MemberId, versions: &Versions) -> Result<(), Error> {
+pub(crate) fn check(member: MemberId, versions: &PeerVersions) -> Result<(), Error> {
     match versions.server.parse() {
         Ok(version) if version < V3_5 => Err(Error::OldMember { member, version }),
         _ => Ok(()),
     }
 }
 
-/// Returns when what this member has to say may stand in the log.
-pub(crate) async fn none_is_harmed(node: &Node) {
-    let mut is_told = false;
-    loop {
-        node.wait_for_leader().await;
-        let cluster = node.view().cluster.clone();
-        if excludes_them(cluster.version().or(node.0.joined)) {
-            return;
-        }
-        // Until it is one itself it does not know all members.
-        if cluster.member(node.ids().1).is_some() {
-            let servers =
-                cluster_version::server_versions(node, node.0.settings.peer_timeout()).await;
-            if may_be_told(&cluster, &servers) {
-                return;
-            }
-            if !is_told {
-                is_told = true;
-                tracing::warn!(
-                    ?servers,
-                    "waiting to publish the local member: etcd 3.4 and before \
-                    end at it, and not enough members say that they are of 3.5 or later"
-                );
-            }
-        }
-        node.sleep(RETRY_INTERVAL).await;
-    }
-}
-
-/// Whether requests of this member may stand in the log: none of those who tell their version is old,
-/// and the voters who do not are too few to end the cluster.
-pub(crate) fn may_be_told(
+/// Whether this member's requests can safely be proposed: no member reports an old version, and the
+/// voters with an unknown version are a minority.
+pub(crate) fn may_propose(
     cluster: &Cluster,
     servers: &BTreeMap<MemberId, Option<Version>>,
 ) -> bool {
     let is_old = |version: &Version| *version < V3_5;
     let voters: Vec<_> = cluster.members().filter(|member| !member.is_learner).collect();
-    let has_told = |id| servers.get(id).is_some_and(Option::is_some);
-    let told = voters.iter().filter(|member| has_told(&member.id)).count();
-    excludes_them(cluster.version())
-        || (!servers.values().flatten().any(is_old) && 2 * told > voters.len())
+    let has_reported = |id| servers.get(id).is_some_and(Option::is_some);
+    let reported = voters.iter().filter(|member| has_reported(&member.id)).count();
+    excludes_old_members(cluster.version())
+        || (!servers.values().flatten().any(is_old) && 2 * reported > voters.len())
 }
 
-fn excludes_them(cluster: Option<Version>) -> bool {
+fn excludes_old_members(cluster: Option<Version>) -> bool {
     cluster.is_some_and(|cluster| cluster >= V3_5)
+}
+
+impl ClusterService {
+    /// Waits until this member's requests can safely be proposed.
+    pub(super) async fn wait_until_safe_to_propose(&self) {
+        let mut has_warned = false;
+        loop {
+            self.state.wait_for_leader().await;
+            let cluster = self.state.view().cluster.clone();
+            if excludes_old_members(cluster.version().or(self.state.joined_version())) {
+                return;
+            }
+            // The member list is incomplete until it includes this member.
+            if cluster.member(self.context.member_id()).is_some() {
+                let servers = self.server_versions(self.context.settings().peer_timeout()).await;
+                if may_propose(&cluster, &servers) {
+                    return;
+                }
+                if !has_warned {
+                    has_warned = true;
+                    tracing::warn!(
+                        ?servers,
+                        "waiting to publish the local member: etcd 3.4 and before \
+                    end at it, and not enough members say that they are of 3.5 or later"
+                    );
+                }
+            }
+            self.context.sleep(RETRY_INTERVAL).await;
+        }
+    }
 }
 
 #[cfg(test)]
@@ -106,31 +104,33 @@ mod tests {
 
     use membership::{Contents, Member};
 
-    use crate::network::{Answer, Asking, Identity, Peers, Question, Resolving};
-
     use super::*;
+    use crate::peer_api::{
+        Identity, PeerRequest, PeerResponse, Peers, ResolveFuture, ResponseFuture,
+    };
 
     const TIMEOUT: Duration = Duration::from_secs(2);
 
-    /// Members who tell their version; who has none is away.
+    /// Maps peer URLs to server versions. Other URLs are unreachable.
     struct Script(&'static [(&'static str, &'static str)]);
 
     impl Network for Script {
-        fn ask(&self, question: Question) -> Asking {
-            let told = self.0.iter().find(|(url, _)| *url == question.url);
-            let answer = told.ok_or_else(|| "connection refused".to_owned()).map(|(_, version)| {
-                let body = format!(r#"{{"etcdserver":"{version}","etcdcluster":"3.4.0"}}"#);
-                Answer { status: 200, body: body.into(), ..Answer::default() }
-            });
-            Box::pin(std::future::ready(answer))
+        fn request(&self, request: PeerRequest) -> ResponseFuture {
+            let reported = self.0.iter().find(|(url, _)| *url == request.url);
+            let response =
+                reported.ok_or_else(|| "connection refused".to_owned()).map(|(_, version)| {
+                    let body = format!(r#"{{"etcdserver":"{version}","etcdcluster":"3.4.0"}}"#);
+                    PeerResponse { status: 200, body: body.into(), ..PeerResponse::default() }
+                });
+            Box::pin(std::future::ready(response))
         }
 
-        fn resolve(&self, _host: &str) -> Resolving {
+        fn resolve(&self, _host: &str) -> ResolveFuture {
             unreachable!("nothing is to be resolved")
         }
 
         fn enter(&self, _identity: &Identity) -> Arc<dyn Peers> {
-            unreachable!("nobody enters")
+            unreachable!("no transport is started")
         }
     }
 
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nobody_begins_beside_a_member_of_etcd_3_4() {
+    async fn start_is_refused_next_to_an_etcd_3_4_member() {
         let old = Script(&[("http://2", "3.5.16"), ("http://3", "3.4.23")]);
         let (before, now) = (Version::new(3, 4, 0), V3_5);
         let refused = refuse(&old, MemberId(1), &cluster(before, 3), TIMEOUT).await;
@@ -154,31 +154,31 @@ mod tests {
         alone.expect("a directory of 3.4 whose member is alone");
         refuse(&old, MemberId(1), &cluster(now, 3), TIMEOUT)
             .await
-            .expect("nobody of 3.4 can be in it");
+            .expect("a 3.5 cluster has no 3.4 member");
         let new = Script(&[("http://2", "3.5.16")]);
         refuse(&new, MemberId(1), &cluster(before, 3), TIMEOUT).await.expect("one is away");
     }
 
     #[test]
-    fn nothing_is_told_to_a_cluster_that_may_end_at_it() {
-        let told = |version, versions: &[Option<Version>], learners: &[u64]| {
+    fn nothing_is_proposed_while_old_members_could_break_quorum() {
+        let allowed = |version, versions: &[Option<Version>], learners: &[u64]| {
             let mut contents = cluster(version, versions.len() as u64).contents().clone();
             for learner in learners {
                 contents.members.get_mut(&MemberId(*learner)).unwrap().is_learner = true;
             }
             let servers = (1..).map(MemberId).zip(versions.iter().copied()).collect();
-            may_be_told(&contents.into(), &servers)
+            may_propose(&contents.into(), &servers)
         };
         let (old, new) = (Some(Version::new(3, 4, 23)), Some(Version::new(3, 5, 16)));
         let before = Version::new(3, 4, 0);
-        assert!(told(before, &[new], &[]));
-        assert!(told(before, &[new, new, None], &[]));
-        assert!(!told(before, &[new, new, old], &[]));
-        assert!(!told(before, &[new, None, None], &[]));
-        assert!(!told(before, &[new, None], &[]));
-        assert!(told(V3_5, &[new, None, None], &[]));
-        // A learner that is away is missed by nobody, and one of 3.4 would end all the same.
-        assert!(told(before, &[new, new, None, None], &[4]));
-        assert!(!told(before, &[new, new, None, old], &[4]));
+        assert!(allowed(before, &[new], &[]));
+        assert!(allowed(before, &[new, new, None], &[]));
+        assert!(!allowed(before, &[new, new, old], &[]));
+        assert!(!allowed(before, &[new, None, None], &[]));
+        assert!(!allowed(before, &[new, None], &[]));
+        assert!(allowed(V3_5, &[new, None, None], &[]));
+        // An unreachable learner does not affect the quorum, but a 3.4 learner would still crash.
+        assert!(allowed(before, &[new, new, None, None], &[4]));
+        assert!(!allowed(before, &[new, new, None, old], &[4]));
     }
 }

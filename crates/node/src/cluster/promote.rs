@@ -1,111 +1,91 @@
-//! Making a learner a voter: only the leader knows how far it has got.
+//! Learner promotion. Only the leader knows whether a learner has caught up.
 
 use std::time::Duration;
 
-use auth::Identity;
 use membership::{Change, Member, reconfiguration};
-use proto::error::{Error as Known, Status};
+use proto::error::{Error as EtcdError, Status};
 use types::MemberId;
 
-use crate::ask::{self, Failure};
-use crate::handle::Node;
+use super::ClusterService;
+use crate::peer_api;
 
-/// How soon the leader is asked again.
+/// The delay before the request is forwarded to the leader again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-impl Node {
-    /// Makes a learner a voter, on whichever member leads. `token` is the caller's, whose rights
-    /// the leader checks again.
+impl ClusterService {
+    /// Promotes a learner to a voter, on the leader. `token` is the client's; the leader checks its
+    /// permissions again.
     ///
     /// # Errors
-    /// The refusal; a time-out; that nobody leads. "Not leader" on a follower if authentication is
-    /// on and there is no token to forward, as with a user from a client certificate.
+    /// If the promotion is rejected or there is no leader, or on timeout. "Not leader" on a
+    /// follower if authentication is on and there is no token to forward, as with a user from a
+    /// client certificate.
     pub async fn promote_member(
         &self,
         id: MemberId,
         token: Option<String>,
     ) -> Result<Vec<Member>, Status> {
-        let asking = async {
+        let attempts = async {
             loop {
-                match self.promote_here(id).await {
-                    Err(error) if error == Known::NotLeader.into() => {}
-                    answer => return answer,
+                match self.promote_as_leader(id).await {
+                    Err(error) if error == EtcdError::NotLeader.into() => {}
+                    result => return result,
                 }
-                if token.is_none() && self.view().auth.is_enabled() {
-                    return Err(Known::NotLeader.into());
+                if token.is_none() && self.state.view().auth.is_enabled() {
+                    return Err(EtcdError::NotLeader.into());
                 }
-                self.wait_for_leader().await;
-                for url in self.leader_urls() {
-                    let (token, patience) = (token.clone(), self.patience());
-                    match ask::promote(self.network(), &url, id, token, patience).await {
+                self.state.wait_for_leader().await;
+                for url in self.state.leader_urls() {
+                    let (token, timeout) = (token.clone(), self.context.settings().request_timeout);
+                    match peer_api::client::promote(
+                        self.context.network(),
+                        &url,
+                        id,
+                        token,
+                        timeout,
+                    )
+                    .await
+                    {
                         Ok(members) => return Ok(members),
                         Err(failure) => {
-                            if let Some(refusal) = refusal(&failure) {
+                            if let Some(refusal) = failure.promotion_refusal() {
                                 return Err(refusal.into());
                             }
                             tracing::debug!(%failure, "the leader did not promote the member");
                         }
                     }
                 }
-                self.sleep(RETRY_INTERVAL).await;
+                self.context.sleep(RETRY_INTERVAL).await;
             }
         };
-        self.in_time(asking).await
+        self.raft.with_request_timeout(attempts).await
     }
 
-    /// Makes a learner a voter, as the leader.
-    pub(crate) async fn promote_here(&self, id: MemberId) -> Result<Vec<Member>, Status> {
+    /// Promotes a learner as the leader.
+    pub(crate) async fn promote_as_leader(&self, id: MemberId) -> Result<Vec<Member>, Status> {
         let promoted = self.try_promote(id).await;
         match &promoted {
-            Ok(_) => self.metrics().promoted(),
-            Err(error) if *error == Known::NotLeader.into() => {}
-            Err(error) => self.metrics().not_promoted(&error.message),
+            Ok(_) => self.context.metrics().promoted(),
+            Err(error) if *error == EtcdError::NotLeader.into() => {}
+            Err(error) => self.context.metrics().not_promoted(&error.message),
         }
         promoted
     }
 
     async fn try_promote(&self, id: MemberId) -> Result<Vec<Member>, Status> {
-        self.applied_all().await?;
-        let progress = self.progress().await?.ok_or(Known::NotLeader)?;
+        self.raft.applied_all().await?;
+        let progress = self.raft.progress().await?.ok_or(EtcdError::NotLeader)?;
         let matched = |id| progress.iter().find(|(member, _)| *member == id).map(|(_, at)| *at);
-        let learner = matched(id).ok_or(Known::MemberNotFound)?;
-        let leader = matched(self.ids().1).ok_or(Known::NotLeader)?;
+        let learner = matched(id).ok_or(EtcdError::MemberNotFound)?;
+        let leader = matched(self.context.member_id()).ok_or(EtcdError::NotLeader)?;
         if !reconfiguration::is_learner_ready(learner, leader) {
             tracing::error!(
                 "learner-match" = learner.get(),
                 "leader-match" = leader.get(),
                 "rejecting promote learner: learner is not ready"
             );
-            return Err(Known::LearnerNotReady.into());
+            return Err(EtcdError::LearnerNotReady.into());
         }
         self.change_members(Change::Promote(id)).await
-    }
-
-    /// As [`promote_here`](Self::promote_here), for a member that asks in the name of a caller.
-    pub(crate) async fn promote_for(
-        &self,
-        id: MemberId,
-        token: Option<&str>,
-    ) -> Result<Vec<Member>, Status> {
-        if self.view().auth.is_enabled() {
-            let who = match token {
-                Some(token) => self.identify(token).await.map_err(Known::from)?,
-                None => Identity::default(),
-            };
-            self.view().auth.check_admin(&who).map_err(Known::from)?;
-        }
-        self.promote_here(id).await
-    }
-}
-
-/// What the leader's refusal means; `None` if it is to be asked again.
-fn refusal(failure: &Failure) -> Option<Known> {
-    let Failure::Refused { status, text } = failure else { return None };
-    match status {
-        404 => Some(Known::MemberNotFound),
-        412 if text.contains(Known::LearnerNotReady.text()) => Some(Known::LearnerNotReady),
-        412 if text.contains("can only promote a learner member") => Some(Known::MemberNotLearner),
-        408 => Some(Known::Timeout),
-        _ => None,
     }
 }

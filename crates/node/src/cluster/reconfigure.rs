@@ -1,32 +1,95 @@
-//! The checks that a proposer makes before a change of members (spec/peer.md 5.12).
+//! Configuration changes, and the checks made before proposing one (`docs/formats/peer.md`).
 
-use membership::Change;
 use membership::reconfiguration::{self, Connections};
-use proto::error::{Error as Known, Status};
+use membership::{Change, Member};
+use proto::error::{Error as EtcdError, Status};
+use raft::confchange::ConfChangeEntry;
 use types::MemberId;
 
-use crate::shared::Shared;
+use super::ClusterService;
+use crate::pipeline::raft::RaftEvent;
 
-/// Refuses what would cost the cluster its quorum.
-pub(crate) fn check(shared: &Shared, change: &Change) -> Result<(), Status> {
-    let active_since = |id: MemberId| shared.peers.transport().active_since(id);
-    let connections = Connections {
-        local: shared.member_id,
-        now: shared.clock.now(),
-        active_since: &active_since,
-    };
-    let cluster = &shared.view().cluster;
-    let checked = match change {
-        Change::Add(member) => reconfiguration::may_add(cluster, member.is_learner, connections),
-        Change::Remove(id) => {
-            let may = reconfiguration::may_remove(cluster, *id, connections);
-            if may.is_ok() && cluster.member(*id).is_none() {
-                return Err(Known::MemberNotFound.into());
-            }
-            may
+impl ClusterService {
+    /// Proposes a configuration change and waits until it is applied locally. The strict
+    /// reconfiguration checks run first, if enabled.
+    ///
+    /// # Errors
+    /// If the change is rejected, or on timeout.
+    pub async fn change_members(&self, change: Change) -> Result<Vec<Member>, Status> {
+        self.check_reconfiguration(&change)?;
+        if self.depends_on_learners(&change) {
+            // Catch up with all changes that have been acknowledged to clients.
+            self.raft.linearize().await?;
         }
-        Change::Promote(_) => reconfiguration::may_promote(cluster),
-        Change::Update { .. } => Ok(()),
-    };
-    checked.map_err(|refusal| Known::from(refusal).into())
+        let id = self.context.next_id();
+        let event = |id| {
+            // Check again on each attempt: other changes may have been applied meanwhile.
+            self.check_reconfiguration(&change)?;
+            self.check_learners(&change)?;
+            let change =
+                ConfChangeEntry::V1(change.to_conf_change_in(&self.state.view().cluster, id));
+            Ok(RaftEvent::ProposeConfChange { id, change })
+        };
+        let result = self.raft.submit(id, event).await?;
+        match result.response {
+            apply::Response::Members(members) => Ok(members),
+            // If another change is pending, the leader substitutes an empty entry, whose result
+            // never has this ID.
+            other => unreachable!("{other:?} to a change of members"),
+        }
+    }
+
+    /// Whether the change's entry, or its admission, depends on which members are learners.
+    fn depends_on_learners(&self, change: &Change) -> bool {
+        match change {
+            Change::Add(added) => added.is_learner && self.stricter_learners_max().is_some(),
+            Change::Update { .. } => true,
+            Change::Promote(_) | Change::Remove(_) => false,
+        }
+    }
+
+    /// Rejects a learner that etcd 3.5 members would not accept.
+    fn check_learners(&self, change: &Change) -> Result<(), Status> {
+        let refused = |max| self.state.view().cluster.validate(change, max);
+        match self.stricter_learners_max().map(refused) {
+            Some(Err(membership::Error::TooManyLearners)) => Err(EtcdError::TooManyLearners.into()),
+            _ => Ok(()),
+        }
+    }
+
+    /// The learner limit of the cluster version, if it is lower than `--max-learners`.
+    fn stricter_learners_max(&self) -> Option<usize> {
+        let flag = self.context.settings().learners_max;
+        Some(membership::learners_max(self.state.view().cluster.version(), flag))
+            .filter(|max| *max < flag)
+    }
+
+    /// With `--strict-reconfig-check`, rejects a change that would cost the cluster its quorum.
+    fn check_reconfiguration(&self, change: &Change) -> Result<(), Status> {
+        if !self.context.settings().strict_reconfig_check {
+            return Ok(());
+        }
+        let active_since = |id: MemberId| self.peers.transport().active_since(id);
+        let connections = Connections {
+            local: self.context.member_id(),
+            now: self.context.now(),
+            active_since: &active_since,
+        };
+        let cluster = &self.state.view().cluster;
+        let checked = match change {
+            Change::Add(member) => {
+                reconfiguration::may_add(cluster, member.is_learner, connections)
+            }
+            Change::Remove(id) => {
+                let may = reconfiguration::may_remove(cluster, *id, connections);
+                if may.is_ok() && cluster.member(*id).is_none() {
+                    return Err(EtcdError::MemberNotFound.into());
+                }
+                may
+            }
+            Change::Promote(_) => reconfiguration::may_promote(cluster),
+            Change::Update { .. } => Ok(()),
+        };
+        checked.map_err(|refusal| EtcdError::from(refusal).into())
+    }
 }

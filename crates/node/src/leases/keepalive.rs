@@ -1,9 +1,9 @@
-//! Leases as callers ask about them: answered here by the leader, and by asking the leader
-//! elsewhere. Nothing of this goes through the log, but for taking a checkpoint back.
+//! Lease renewal and time-to-live requests. The leader serves them, and followers forward them to
+//! it. They bypass the raft log, except to clear a checkpoint.
 //!
-//! Invariant: a leader's word about a lease counts only when a quorum has confirmed, in a round that
-//! began after the question, that it still leads. Whoever leads next was then elected after the
-//! question, and gives each lease its whole time from there.
+//! Invariant: the leader responds only after a quorum has confirmed its leadership in a round that
+//! began after the request arrived. Any later leader is then elected after the request, and gives
+//! each lease its full TTL from its election.
 
 use std::time::Duration;
 
@@ -11,229 +11,197 @@ use apply::View;
 use bytes::Bytes;
 use env::Monotonic;
 use lease::{Error, Renewal};
-use proto::error::{Error as Known, Status};
+use proto::error::{Error as EtcdError, Status};
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::InternalRaftRequest;
 use types::{LeaseId, MemberId};
 
-use crate::ask::{self, Failure};
-use crate::handle::Node;
+use super::LeaseService;
+use crate::peer_api::{self, LeaseError, PeerError};
 
-/// How soon the leader is asked again.
+/// The delay before a request is forwarded to the leader again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How many renewals are asked of the leader at once: each has a connection of its own.
-pub(crate) const RENEWALS_MAX: usize = 256;
-
-/// Whether a caller may do something, given the state it would be done in.
+/// An authorization check against the view in which a request would be served.
 pub type Check<'a> = &'a (dyn Fn(&View) -> Result<(), Status> + Sync);
 
-/// Who asks the leader.
+/// Where a request to the leader comes from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Asker {
-    /// A client of its own.
+pub(crate) enum Requester {
+    /// A client of the leader.
     Client,
-    /// Another member, for one of its clients.
+    /// A follower, forwarding for one of its clients.
     Member,
 }
 
-/// Why the leader itself did not answer.
-#[derive(Clone, PartialEq, Debug)]
-pub(crate) enum Refusal {
-    /// What the answer is, for callers.
-    Status(Status),
-    /// There is no such lease.
+/// The outcome of a request forwarded to the leader.
+enum Forwarded<T> {
+    /// The leader's response.
+    Response(T),
+    /// The leader has no such lease.
     NotFound,
-    /// Somebody else leads.
-    NotPrimary,
+    /// The request must be retried.
+    Retry,
 }
 
-impl From<Error> for Refusal {
-    fn from(error: Error) -> Self {
-        match error {
-            Error::NotFound => Self::NotFound,
-            Error::NotPrimary => Self::NotPrimary,
-            other => Self::Status(Known::from(other).into()),
-        }
-    }
-}
-
-impl From<Refusal> for Status {
-    fn from(refusal: Refusal) -> Self {
-        match refusal {
-            Refusal::Status(status) => status,
-            Refusal::NotFound => Known::LeaseNotFound.into(),
-            Refusal::NotPrimary => Known::from(Error::NotPrimary).into(),
-        }
-    }
-}
-
-/// How a question to the leader ended.
-enum Asked<T> {
-    /// With an answer.
-    Answered(T),
-    /// It has no such lease.
-    NotFound,
-    /// It is to be asked again.
-    Again,
-}
-
-impl<T> Asked<T> {
-    fn of(answer: Result<T, Failure>) -> Self {
-        match answer {
-            Ok(answer) => Self::Answered(answer),
-            Err(Failure::Refused { status: 404, .. }) => Self::NotFound,
+impl<T> Forwarded<T> {
+    fn of(result: Result<T, PeerError>) -> Self {
+        match result {
+            Ok(result) => Self::Response(result),
+            Err(error) if error.is_not_found() => Self::NotFound,
             Err(error) => {
                 tracing::debug!(%error, "the leader did not answer about a lease");
-                Self::Again
+                Self::Retry
             }
         }
     }
 }
 
-impl Node {
-    /// Renews a lease, on whichever member leads; gives its time to live in seconds. `check` is
-    /// asked each time before it is tried.
+impl LeaseService {
+    /// Renews a lease on the leader and returns its TTL in seconds. `check` runs before each
+    /// attempt.
     ///
     /// # Errors
-    /// `check`'s; that there is no such lease; a time-out; that nobody leads.
-    pub async fn renew_lease(&self, id: LeaseId, check: Check<'_>) -> Result<i64, Status> {
-        let asking = async {
+    /// If `check` fails, the lease does not exist or there is no leader, or on timeout.
+    pub async fn renew(&self, id: LeaseId, check: Check<'_>) -> Result<i64, Status> {
+        let attempts = async {
             loop {
-                if self.raft().is_leader {
-                    match self.renew_here(id, Asker::Client, check).await {
-                        Err(Refusal::NotPrimary) => {}
-                        answer => return Ok(answer?),
+                if self.state.raft_status().is_leader {
+                    match self.renew_as_leader(id, Requester::Client, check).await {
+                        Err(LeaseError::NotPrimary) => {}
+                        result => return Ok(result?),
                     }
                 }
-                self.wait_for_leader().await;
-                check(&self.view())?;
-                let leader = self.raft().leader;
-                for url in self.leader_urls() {
-                    let asked = ask::renew_lease(self.network(), &url, id, self.patience());
-                    match self.ask_while_leading(leader, asked).await {
-                        Asked::Answered(ttl) => return Ok(ttl),
-                        Asked::NotFound => return Err(Known::LeaseNotFound.into()),
-                        Asked::Again => {}
+                self.state.wait_for_leader().await;
+                check(&self.state.view())?;
+                let leader = self.state.raft_status().leader;
+                for url in self.state.leader_urls() {
+                    let forwarded = peer_api::client::renew_lease(
+                        self.context.network(),
+                        &url,
+                        id,
+                        self.context.settings().request_timeout,
+                    );
+                    match self.forward_renewal(leader, forwarded).await {
+                        Forwarded::Response(ttl) => return Ok(ttl),
+                        Forwarded::NotFound => return Err(EtcdError::LeaseNotFound.into()),
+                        Forwarded::Retry => {}
                     }
                 }
-                self.sleep(RETRY_INTERVAL).await;
+                self.context.sleep(RETRY_INTERVAL).await;
             }
         };
-        self.in_time(asking).await
+        self.raft.with_request_timeout(attempts).await
     }
 
-    /// Asks the leader for a renewal once that may be. One that is replaced is given up: those who
-    /// wait for its answer would keep others from asking the next.
-    async fn ask_while_leading<T>(
+    /// Forwards a renewal once a slot is free. Gives up when the leader changes, or requests stuck
+    /// on the old leader would hold all slots.
+    async fn forward_renewal<T>(
         &self,
         leader: MemberId,
-        answer: impl Future<Output = Result<T, Failure>>,
-    ) -> Asked<T> {
-        let mut leadership = self.0.leadership.subscribe();
-        let answer = async {
+        result: impl Future<Output = Result<T, PeerError>>,
+    ) -> Forwarded<T> {
+        let mut leadership = self.state.watch_leadership();
+        let result = async {
             // The semaphore is never closed.
-            let _place = self.0.renewals.acquire().await;
-            Asked::of(answer.await)
+            let _permit = self.renewals.acquire().await;
+            Forwarded::of(result.await)
         };
         tokio::select! {
             biased;
-            answer = answer => answer,
-            _ = leadership.wait_for(|now| now.leader != leader) => Asked::Again,
+            result = result => result,
+            _ = leadership.wait_for(|now| now.leader != leader) => Forwarded::Retry,
         }
     }
 
-    /// Renews a lease as the leader. It is renewed before anything is waited for, so that it does not
-    /// end meanwhile, and again behind that: only the second counts.
-    pub(crate) async fn renew_here(
+    /// Renews a lease as the leader. The lease is renewed before leadership is confirmed, so that
+    /// it cannot expire during the wait, and again afterwards. Only the second renewal counts.
+    pub(crate) async fn renew_as_leader(
         &self,
         id: LeaseId,
-        asker: Asker,
+        requester: Requester,
         check: Check<'_>,
-    ) -> Result<i64, Refusal> {
+    ) -> Result<i64, LeaseError> {
         let mut confirmed: Option<Monotonic> = None;
         loop {
-            if asker == Asker::Member && confirmed.is_none() {
+            if requester == Requester::Member && confirmed.is_none() {
                 env::fail_point!("beforeServeHTTPLeaseRenew");
             }
-            match check(&self.view()) {
-                // The caller may know of rights that are not applied here yet.
+            match check(&self.state.view()) {
+                // The client may rely on permissions that are not applied here yet.
                 Err(_) if confirmed.is_none() => {
-                    confirmed = Some(self.confirm_leading(self.linearize()).await?);
+                    confirmed = Some(self.confirm_leading(self.raft.linearize()).await?);
                     continue;
                 }
-                checked => checked.map_err(Refusal::Status)?,
+                checked => checked.map_err(LeaseError::Status)?,
             }
             if confirmed.is_none() {
                 env::fail_point!("beforeCheckpointInLeaseRenew");
             }
-            let now = self.0.clock.now();
-            let renewal = self.0.deadlines().renew(now, id);
-            // A leader after this one adds an election timeout to the time of its promotion: what
-            // was confirmed within that is as good as confirmed now.
+            let now = self.context.now();
+            let renewal = self.deadlines.lock().renew(now, id);
+            // The next leader extends all leases by an election timeout on promotion, so a
+            // confirmation within that time is still valid.
             let is_confirmed =
-                confirmed.is_some_and(|began| now.since(began) <= self.0.settings.election);
-            let is_answer = match renewal {
-                Ok(Renewal::Renewed { .. }) => true,
-                Err(Error::NotFound) => !env::planted!("renewal-before-grant"),
-                _ => false,
-            };
-            if is_answer && !is_confirmed {
-                // What was committed when the question came is waited for once. To apply that may take
-                // longer than a confirmation holds, so that one without a wait follows then.
+                confirmed.is_some_and(|began| now.since(began) <= self.context.settings().election);
+            let is_final = matches!(renewal, Ok(Renewal::Renewed { .. }) | Err(Error::NotFound));
+            env::planted!("renewal-before-grant", is_final = is_final && renewal.is_ok());
+            if is_final && !is_confirmed {
+                // Wait only once for the entries committed before the request to be applied. That
+                // may outlast the confirmation, so later confirmations skip the wait.
                 confirmed = Some(match confirmed {
-                    None => self.confirm_leading(self.linearize()).await?,
-                    Some(_) => self.confirm_leading(self.hear_quorum()).await?,
+                    None => self.confirm_leading(self.raft.linearize()).await?,
+                    Some(_) => self.confirm_leading(self.raft.confirm_leader()).await?,
                 });
                 continue;
             }
             match renewal? {
                 Renewal::Renewed { ttl } => {
-                    self.metrics().leases.renewed();
+                    self.context.metrics().leases.renewed();
                     return Ok(ttl);
                 }
-                // What was noted of the lease's remaining time has to be taken back first.
+                // The lease's checkpointed remaining TTL must be cleared first.
                 Renewal::CheckpointFirst => {
                     let cleared = self.while_leading(self.clear_checkpoint(id)).await?;
-                    cleared.map_err(Refusal::Status)?;
+                    cleared.map_err(LeaseError::Status)?;
                 }
                 Renewal::RevokePending => {
-                    self.lease_revoked(id).await.map_err(Refusal::Status)?;
+                    self.lease_revoked(id).await.map_err(LeaseError::Status)?;
                 }
             }
         }
     }
 
-    /// Makes sure that this member leads, and gives the time since when that is certain. With
-    /// [`linearize`](Self::linearize) everything that was committed then is applied: a leader that is
-    /// new may have grants and revocations in its log and not know yet that they are committed. One
-    /// that was replaced and does not know it (etcd #15247) finds out, or gets no answer until it steps
-    /// down.
+    /// Confirms that this member leads, and returns the time as of which that is certain. With a
+    /// linearizable read as `confirming`, all entries committed by then are also applied: a new
+    /// leader's log may hold grants and revocations that it does not yet know to be committed. A
+    /// deposed leader (etcd #15247) either finds out, or gets no confirmation until it steps down.
     async fn confirm_leading(
         &self,
         confirming: impl Future<Output = Result<(), Status>>,
-    ) -> Result<Monotonic, Refusal> {
-        let (now, before) = (self.0.clock.now(), self.raft());
+    ) -> Result<Monotonic, LeaseError> {
+        let (now, before) = (self.context.now(), self.state.raft_status());
         if !before.is_leader {
-            return Err(Refusal::NotPrimary);
+            return Err(LeaseError::NotPrimary);
         }
-        self.while_leading(confirming).await?.map_err(|_| Refusal::NotPrimary)?;
-        // A follower's reads are confirmed by its leader.
-        let after = self.raft();
+        self.while_leading(confirming).await?.map_err(|_| LeaseError::NotPrimary)?;
+        // The read may have been confirmed by another leader, with this member as a follower.
+        let after = self.state.raft_status();
         if after.is_leader && after.term == before.term {
             Ok(now)
         } else {
-            Err(Refusal::NotPrimary)
+            Err(LeaseError::NotPrimary)
         }
     }
 
-    /// Waits for something that only a leader can do, for as long as this member takes itself for one.
-    async fn while_leading<T>(&self, done: impl Future<Output = T>) -> Result<T, Refusal> {
-        let mut leadership = self.0.leadership.subscribe();
+    /// Awaits `done` for as long as this member considers itself the leader.
+    async fn while_leading<T>(&self, done: impl Future<Output = T>) -> Result<T, LeaseError> {
+        let mut leadership = self.state.watch_leadership();
+        let me = self.context.member_id();
         tokio::select! {
             biased;
             done = done => Ok(done),
-            _ = leadership.wait_for(|now| now.leader != self.ids().1) => Err(Refusal::NotPrimary),
+            _ = leadership.wait_for(|now| now.leader != me) => Err(LeaseError::NotPrimary),
         }
     }
 
@@ -244,89 +212,95 @@ impl Node {
             lease_checkpoint: Some(request),
             ..InternalRaftRequest::default()
         };
-        self.propose_as_root(request).await?;
+        self.raft.propose_as_root(request).await?;
         Ok(())
     }
 
-    /// Returns when a lease is gone, or leadership.
+    /// Waits until the lease is revoked or this member loses leadership.
     async fn lease_revoked(&self, id: LeaseId) -> Result<(), Status> {
-        let mut applied = self.0.applied.subscribe();
+        let mut applied = self.state.watch_applied();
         let gone = async {
-            while self.0.view().leases.lookup(id).is_some() && self.0.deadlines().is_primary() {
-                applied.changed().await.map_err(|_| Known::Stopped)?;
+            while self.state.view().leases.lookup(id).is_some()
+                && self.deadlines.lock().is_primary()
+            {
+                applied.changed().await.map_err(|_| EtcdError::Stopped)?;
             }
             Ok(())
         };
-        let waited = self.timeout(self.0.settings.request_timeout, gone).await;
-        Ok(waited.unwrap_or(Err(Known::Timeout))?)
+        let waited = self.context.timeout(self.context.settings().request_timeout, gone).await;
+        Ok(waited.unwrap_or(Err(EtcdError::Timeout))?)
     }
 
-    /// How long a lease still lives, and its keys if asked for, as whichever member leads knows
-    /// it; `None` if there is no such lease. Without a header. `check` is asked of the very state
-    /// whose keys are shown, or before the leader is asked.
+    /// Fetches a lease's remaining TTL, and its keys if requested, from the leader. Returns `None`
+    /// if the lease does not exist. The response has no header. On the leader, `check` runs against
+    /// the view that the keys are read from; on a follower, before and after forwarding.
     ///
     /// # Errors
-    /// `check`'s; a time-out; that nobody leads.
-    pub async fn lease_time_to_live(
+    /// If `check` fails or there is no leader, or on timeout.
+    pub async fn time_to_live(
         &self,
         request: pb::LeaseTimeToLiveRequest,
         check: Check<'_>,
     ) -> Result<Option<pb::LeaseTimeToLiveResponse>, Status> {
-        let asking = async {
+        let attempts = async {
             loop {
-                if self.raft().is_leader {
-                    match self.time_to_live_here(&request, Asker::Client, check).await {
-                        Err(Refusal::NotPrimary) => {}
-                        Err(Refusal::NotFound) => return Ok(None),
-                        answer => return Ok(Some(answer?)),
+                if self.state.raft_status().is_leader {
+                    match self.time_to_live_as_leader(&request, Requester::Client, check).await {
+                        Err(LeaseError::NotPrimary) => {}
+                        Err(LeaseError::NotFound) => return Ok(None),
+                        result => return Ok(Some(result?)),
                     }
                 }
-                self.wait_for_leader().await;
-                check(&self.view())?;
-                for url in self.leader_urls() {
-                    let asked =
-                        ask::lease_time_to_live(self.network(), &url, request, self.patience());
-                    match Asked::of(asked.await) {
-                        Asked::Answered(answer) => {
-                            // The keys may have become others since the check, and who may read
-                            // them, too: the leader knows of both.
-                            if !answer.keys.is_empty() && self.view().auth.is_enabled() {
-                                self.linearize().await?;
+                self.state.wait_for_leader().await;
+                check(&self.state.view())?;
+                for url in self.state.leader_urls() {
+                    let forwarded = peer_api::client::lease_time_to_live(
+                        self.context.network(),
+                        &url,
+                        request,
+                        self.context.settings().request_timeout,
+                    );
+                    match Forwarded::of(forwarded.await) {
+                        Forwarded::Response(result) => {
+                            // The keys and their permissions may both have changed since the check,
+                            // so catch up with the leader.
+                            if !result.keys.is_empty() && self.state.view().auth.is_enabled() {
+                                self.raft.linearize().await?;
                             }
-                            check(&self.view())?;
-                            return Ok(Some(answer));
+                            check(&self.state.view())?;
+                            return Ok(Some(result));
                         }
-                        Asked::NotFound => return Ok(None),
-                        Asked::Again => {}
+                        Forwarded::NotFound => return Ok(None),
+                        Forwarded::Retry => {}
                     }
                 }
-                self.sleep(RETRY_INTERVAL).await;
+                self.context.sleep(RETRY_INTERVAL).await;
             }
         };
-        self.in_time(asking).await
+        self.raft.with_request_timeout(attempts).await
     }
 
-    /// The answer of the leader itself.
-    pub(crate) async fn time_to_live_here(
+    /// Serves a time-to-live request as the leader.
+    pub(crate) async fn time_to_live_as_leader(
         &self,
         request: &pb::LeaseTimeToLiveRequest,
-        asker: Asker,
+        requester: Requester,
         check: Check<'_>,
-    ) -> Result<pb::LeaseTimeToLiveResponse, Refusal> {
+    ) -> Result<pb::LeaseTimeToLiveResponse, LeaseError> {
         let id = LeaseId(request.id);
-        self.applied_all().await.map_err(Refusal::Status)?;
-        self.confirm_leading(self.linearize()).await?;
-        match asker {
-            Asker::Client => env::fail_point!("beforeLookupWhenLeaseTimeToLive"),
-            Asker::Member => env::fail_point!("beforeLookupWhenForwardLeaseTimeToLive"),
+        self.raft.applied_all().await.map_err(LeaseError::Status)?;
+        self.confirm_leading(self.raft.linearize()).await?;
+        match requester {
+            Requester::Client => env::fail_point!("beforeLookupWhenLeaseTimeToLive"),
+            Requester::Member => env::fail_point!("beforeLookupWhenForwardLeaseTimeToLive"),
         }
         let remaining = {
-            let now = self.0.clock.now();
-            self.0.deadlines().remaining(now, id)?
+            let now = self.context.now();
+            self.deadlines.lock().remaining(now, id)?
         };
-        let view = self.view();
-        check(&view).map_err(Refusal::Status)?;
-        let lease = view.leases.lookup(id).ok_or(Refusal::NotFound)?;
+        let view = self.state.view();
+        check(&view).map_err(LeaseError::Status)?;
+        let lease = view.leases.lookup(id).ok_or(LeaseError::NotFound)?;
         let keys = request.keys.then(|| view.leases.keys(id));
         Ok(pb::LeaseTimeToLiveResponse {
             header: None,
@@ -337,44 +311,14 @@ impl Node {
         })
     }
 
-    /// All leases, those that end first in front; on a follower in the order of their ids.
+    /// All leases, ordered by expiry on the leader and by ID on a follower.
     #[must_use]
-    pub fn leases_by_expiry(&self) -> Vec<LeaseId> {
-        let deadlines = self.0.deadlines();
+    pub fn by_expiry(&self) -> Vec<LeaseId> {
+        let deadlines = self.deadlines.lock();
         if deadlines.is_primary() {
             return deadlines.by_expiry();
         }
         drop(deadlines);
-        self.0.view().leases.iter().map(|lease| lease.id).collect()
-    }
-
-    /// Where the leader is; nowhere while this member does not know it.
-    pub(crate) fn leader_urls(&self) -> Vec<String> {
-        let leader = self.raft().leader;
-        if leader == self.ids().1 {
-            return Vec::new();
-        }
-        let view = self.view();
-        view.cluster.member(leader).map(|member| member.peer_urls.clone()).unwrap_or_default()
-    }
-
-    /// Lets what asks the leader go on for as long as a request may take.
-    pub(crate) async fn in_time<T>(
-        &self,
-        asking: impl Future<Output = Result<T, Status>>,
-    ) -> Result<T, Status> {
-        tokio::select! {
-            biased;
-            answer = self.timeout(self.patience(), asking) => match answer {
-                Ok(answer) => answer,
-                Err(_) if self.raft().leader == MemberId(0) => Err(Known::NoLeader.into()),
-                Err(_) => Err(Known::Timeout.into()),
-            },
-            () = self.stopped() => Err(Known::Stopped.into()),
-        }
-    }
-
-    pub(crate) fn patience(&self) -> Duration {
-        self.0.settings.request_timeout
+        self.state.view().leases.iter().map(|lease| lease.id).collect()
     }
 }

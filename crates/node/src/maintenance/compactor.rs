@@ -1,50 +1,45 @@
-//! Auto-compaction: when to compact, and to which revision (spec/apply.md 6.9).
+//! Auto-compaction: when to compact, and to which revision (`docs/formats/apply.md`).
 //!
-//! A state machine over the monotonic clock: the driver calls [`Compactor::poll`] at the time that
-//! the last call asked for, and reports how a compaction ended. Knows nothing of raft.
+//! [`Compactor`] is a state machine over the monotonic clock: a background task polls it at the
+//! time it requests and reports each successful compaction.
 //!
 //! Invariant: `last < target`, and a target is at least 1.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use apply::Response;
 use env::Monotonic;
+use proto::error::Error as EtcdError;
+use proto::etcdserverpb::{CompactionRequest, InternalRaftRequest};
+
+use super::MaintenanceService;
+use crate::options::Retention;
 
 const HOUR: Duration = Duration::from_hours(1);
-/// A periodic compactor samples this many times in its interval, and retries as often.
+/// A periodic compactor samples, and retries, this many times per interval.
 const SAMPLES_PER_INTERVAL: u32 = 10;
-/// How often a compactor by revision looks.
+/// How often a revision-based compactor checks.
 const REVISION_INTERVAL: Duration = Duration::from_mins(5);
 
-/// What to keep.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Retention {
-    /// Everything: no auto-compaction.
-    Off,
-    /// All that is younger than this.
-    Period(Duration),
-    /// This many revisions.
-    Revisions(i64),
-}
-
-/// Decides about auto-compaction.
+/// Decides when to compact.
 #[derive(Debug)]
 pub struct Compactor {
     retention: Retention,
-    /// One revision per sample, oldest first; only for a period.
+    /// One revision per sample, oldest first. Used in periodic mode only.
     samples: VecDeque<i64>,
-    /// The target of the last compaction that ended well.
+    /// The target of the last successful compaction.
     last: i64,
-    /// When that was, or the start.
+    /// The time of that compaction, or of start-up.
     last_at: Monotonic,
-    /// How long after `last_at` the next one may come.
+    /// The minimum time from `last_at` to the next compaction.
     wait: Duration,
     next_poll: Monotonic,
     started: bool,
 }
 
 impl Compactor {
-    /// A compactor that starts now.
+    /// Creates a compactor whose first period starts at `now`.
     #[must_use]
     pub fn new(retention: Retention, now: Monotonic) -> Self {
         let wait = match retention {
@@ -83,7 +78,7 @@ impl Compactor {
         target.filter(|&target| leads && target > 0 && target != self.last)
     }
 
-    /// A compaction to `target` ended well, or had been done already.
+    /// Records that the compaction to `target` succeeded or had already been done.
     pub fn done(&mut self, now: Monotonic, target: i64) {
         self.last = target;
         self.last_at = now;
@@ -95,8 +90,8 @@ impl Compactor {
     fn poll_period(&mut self, now: Monotonic, period: Duration, revision: i64) -> Option<i64> {
         let sampling = period.min(HOUR) / SAMPLES_PER_INTERVAL;
         self.next_poll = now + sampling;
-        // Decided on what was sampled up to one interval ago, as the sample of this moment belongs
-        // to the window that begins now.
+        // Decide on the earlier samples only: the current one belongs to the window that starts
+        // now.
         let oldest = self.samples.front().copied();
         let due = now.since(self.last_at) >= self.wait;
         let samples_max = (period.as_nanos() / sampling.as_nanos().max(1)) as usize + 1;
@@ -113,13 +108,48 @@ impl Compactor {
     }
 }
 
+impl MaintenanceService {
+    /// Proposes a compaction whenever one is due and this member leads.
+    pub(crate) async fn auto_compact(self, retention: Retention) {
+        let mut compactor = Compactor::new(retention, self.context.now());
+        while let Some(next) = compactor.next_poll() {
+            self.context.sleep(next.since(self.context.now())).await;
+            let now = self.context.now();
+            let revision = self.state.view().read.revision();
+            let Some(target) = compactor.poll(now, revision, self.state.raft_status().is_leader)
+            else {
+                continue;
+            };
+            tracing::info!(revision = target, "starting auto compaction");
+            let compaction = CompactionRequest { revision: target, physical: false };
+            let request = InternalRaftRequest {
+                compaction: Some(compaction),
+                ..InternalRaftRequest::default()
+            };
+            match self.raft.propose_as_root(request).await {
+                Ok(result) => {
+                    debug_assert!(matches!(result.response, Response::Empty));
+                    compactor.done(self.context.now(), target);
+                    tracing::info!(revision = target, "completed auto compaction");
+                }
+                Err(error) if error == EtcdError::Compacted.into() => {
+                    compactor.done(self.context.now(), target);
+                }
+                Err(error) => tracing::warn!(revision = target, %error, "failed auto compaction"),
+            }
+        }
+        self.lifecycle.stopped().await;
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     const START: Monotonic = Monotonic(1_000);
 
-    /// Polls whenever asked to, one revision per poll; returns (seconds, target) of each decision.
+    /// Polls whenever due, adding one revision per poll. Returns (seconds, target) for each
+    /// compaction.
     fn run(
         compactor: &mut Compactor,
         polls: usize,
@@ -137,14 +167,14 @@ mod tests {
     }
 
     #[test]
-    fn a_short_period_compacts_each_period_to_one_period_ago() {
+    fn short_period_compacts_once_per_period() {
         let period = Duration::from_mins(10);
         let mut compactor = Compactor::new(Retention::Period(period), START);
         assert_eq!(run(&mut compactor, 31, |_| true), [(600, 1), (1200, 10), (1800, 20)]);
     }
 
     #[test]
-    fn a_long_period_waits_for_itself_and_then_compacts_each_hour() {
+    fn long_period_compacts_hourly_after_the_first_period() {
         let period = Duration::from_hours(2);
         let mut compactor = Compactor::new(Retention::Period(period), START);
         let hours: Vec<u64> =
@@ -160,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn by_revision_every_five_minutes() {
+    fn revision_mode_compacts_every_five_minutes() {
         let mut compactor = Compactor::new(Retention::Revisions(2), START);
         assert_eq!(run(&mut compactor, 5, |_| true), [(600, 1), (900, 2), (1200, 3)]);
     }

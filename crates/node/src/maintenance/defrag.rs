@@ -1,51 +1,52 @@
-//! Defragmentation while the member serves: the copy is made beside the file, and what is written
-//! meanwhile is brought over there, too; the commit thread only swaps.
+//! Online defragmentation. The copy is built next to the database and catches up with concurrent
+//! writes; the commit thread only swaps the files.
 
 use std::sync::Arc;
 
 use backend::{Committer, Defrag, DefragProgress, Done, Error as BackendError};
-use proto::error::{Code, Error as Known, Status};
+use proto::error::{Code, Error as EtcdError, Status};
 use tokio::sync::oneshot;
 
-use crate::commit::{Finished, Task};
-use crate::handle::Node;
+use super::MaintenanceService;
+use crate::pipeline::commit::{CommitTask, Finished};
 use crate::runtime::blocking;
 
-/// How often a copy is begun again because a compaction got ahead of it.
+/// How many copies are attempted when compactions keep making them stale.
 const ATTEMPTS: usize = 5;
-/// How often a copy is brought to the present state before the swap, where so much is written that it
-/// never lacks little.
+/// The most catch-up rounds before the swap, for write loads that the copy cannot catch up with.
 const ROUNDS: usize = 10;
 
-impl Node {
-    /// Rewrites the database without its holes; one caller after another. Once begun it goes on to its
-    /// end, even if the caller leaves: the next one would else meet the copy of this one.
+impl MaintenanceService {
+    /// Rewrites the database without its free pages. Concurrent calls run one at a time. Once
+    /// started, a defragmentation finishes even if the caller leaves, or the next one would find
+    /// its partial copy.
     ///
     /// # Errors
-    /// With the reason, when the copy cannot be made: the database is as before. If that is damaged,
-    /// the member ends.
+    /// If the copy cannot be made; the database is then unchanged. A corrupt database also fails
+    /// the member.
     pub async fn defragment(&self) -> Result<(), Status> {
-        let turn = Arc::clone(&self.0.defragmenting).lock_owned().await;
+        let guard = Arc::clone(&self.defragmenting).lock_owned().await;
         let (sender, receiver) = oneshot::channel();
-        let node = self.clone();
-        self.tasks().spawn(Box::pin(async move {
-            let start = node.now();
-            let under_way = node.metrics().storage.defragmentation();
-            let done = node.rewrite().await;
+        let service = self.clone();
+        self.context.tasks().spawn(Box::pin(async move {
+            let start = service.context.now();
+            let in_flight = service.context.metrics().storage.defragmentation();
+            let done = service.rewrite().await;
             match &done {
-                Ok(()) => under_way.done(node.now().since(start)),
-                Err(status) if node.view().read.committed().is_damaged() => {
-                    node.fail(format!("read the database: {}", status.message));
+                Ok(()) => in_flight.done(service.context.now().since(start)),
+                Err(status) if service.state.view().read.committed().is_damaged() => {
+                    service.lifecycle.fail(format!("read the database: {}", status.message));
                 }
                 Err(_) => {}
             }
-            drop(turn);
-            // Whoever asked may be gone.
+            drop(guard);
+            // The caller may have left.
             let _ = sender.send(done);
         }));
-        receiver.await.map_err(|_| Known::Stopped)??;
-        // Status and quota go by the applying side, which hears of the new file before this is given.
-        self.ticket().await.map(drop)
+        receiver.await.map_err(|_| EtcdError::Stopped)??;
+        // Status and quota use the apply thread's sizes. It learns of the new file before it serves
+        // this request.
+        self.committed_snapshot().await.map(drop)
     }
 
     async fn rewrite(&self) -> Result<(), Status> {
@@ -56,12 +57,13 @@ impl Node {
             };
             match finished {
                 Ok(()) => return Ok(()),
-                // Records were deleted meanwhile: the copy has what the file has not.
+                // A compaction deleted records that the copy still has.
                 Err(BackendError::Stale) => env::mark!("defragmentation: the copy is stale"),
                 Err(error) => return Err(failed(&error)),
             }
         }
-        // On the commit thread no compaction comes between: commits wait for the copy instead.
+        // No compaction can interleave on the commit thread. Commits wait for the whole copy
+        // instead.
         let rewritten = self.swap(|committer| {
             let mut defrag = committer.start_defrag()?;
             while defrag.step()? == DefragProgress::More {}
@@ -70,7 +72,7 @@ impl Node {
         rewritten.await?.map_err(|error| failed(&error))
     }
 
-    /// Makes a copy that lacks little of the present state: commits wait while the rest is brought over.
+    /// Builds a copy that is nearly up to date, because commits wait while the remainder is copied.
     async fn copy(&self) -> Result<Result<Defrag, BackendError>, Status> {
         let started = self.on_committer(|committer| committer.start_defrag().map(Ok)).await?;
         let copying = move || {
@@ -78,7 +80,7 @@ impl Node {
             while defrag.step()? == DefragProgress::More {}
             Ok(defrag)
         };
-        let mut copied = self.beside(copying).await?;
+        let mut copied = self.off_thread(copying).await?;
         for _ in 0..ROUNDS {
             let Ok(mut defrag) = copied else { break };
             let state = self.on_committer(|committer| Ok(Ok(committer.state().clone()))).await?;
@@ -86,7 +88,7 @@ impl Node {
                 let transactions = defrag.catch_up(&state?)?;
                 Ok((defrag, transactions))
             };
-            match self.beside(following).await? {
+            match self.off_thread(following).await? {
                 Ok((defrag, 0..=1)) => return Ok(Ok(defrag)),
                 followed => copied = followed.map(|(defrag, _)| defrag),
             }
@@ -94,26 +96,27 @@ impl Node {
         Ok(copied)
     }
 
-    /// Runs a function beside the commits.
-    async fn beside<T: Send + 'static>(
+    /// Runs `work` on a blocking thread, concurrently with commits.
+    async fn off_thread<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T, BackendError> + Send + 'static,
     ) -> Result<Result<T, BackendError>, Status> {
-        blocking(self.tasks(), work).await.ok_or_else(|| Known::Stopped.into())
+        blocking(self.context.tasks(), work).await.ok_or_else(|| EtcdError::Stopped.into())
     }
 
-    /// What the commit thread tells; once it has failed instead, the reason is known when this returns.
-    async fn told<T>(&self, told: oneshot::Receiver<T>) -> Result<T, Status> {
-        match told.await {
-            Ok(told) => Ok(told),
+    /// Waits for a result from the commit thread. If that thread has failed, the failure is
+    /// recorded before this returns.
+    async fn receive<T>(&self, receiver: oneshot::Receiver<T>) -> Result<T, Status> {
+        match receiver.await {
+            Ok(result) => Ok(result),
             Err(_) => {
-                self.stopped().await;
-                Err(Known::Stopped.into())
+                self.lifecycle.stopped().await;
+                Err(EtcdError::Stopped.into())
             }
         }
     }
 
-    /// Runs a function on the commit thread that leaves the file as it is.
+    /// Runs `work`, which must not modify the file, on the commit thread.
     async fn on_committer<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Committer) -> Result<Result<T, BackendError>, BackendError>
@@ -121,25 +124,25 @@ impl Node {
         + 'static,
     ) -> Result<Result<T, BackendError>, Status> {
         let (sender, receiver) = oneshot::channel();
-        self.0.commit.complete(Task::Maintain(Box::new(move |committer, _| {
+        self.queues.commit().push(CommitTask::Maintain(Box::new(move |committer, _| {
             let result = match work(committer) {
                 Err(error @ (BackendError::Defrag(_) | BackendError::Stale)) => Err(error),
                 other => other?,
             };
-            // Whoever asked may be gone.
+            // The caller may have left.
             let _ = sender.send(result);
             Ok(Finished::Nothing)
         })));
-        self.told(receiver).await
+        self.receive(receiver).await
     }
 
-    /// Runs a function on the commit thread that puts another file in the place of the file.
+    /// Runs `work`, which replaces the database file, on the commit thread.
     async fn swap(
         &self,
         work: impl FnOnce(&mut Committer) -> Result<Done, BackendError> + Send + 'static,
     ) -> Result<Result<(), BackendError>, Status> {
         let (sender, receiver) = oneshot::channel();
-        self.0.commit.complete(Task::Maintain(Box::new(move |committer, _| {
+        self.queues.commit().push(CommitTask::Maintain(Box::new(move |committer, _| {
             let (result, finished) = match work(committer) {
                 Ok(done) => (Ok(()), Finished::Committed(done)),
                 Err(error @ (BackendError::Defrag(_) | BackendError::Stale)) => {
@@ -147,11 +150,11 @@ impl Node {
                 }
                 Err(error) => return Err(error),
             };
-            // Whoever asked may be gone.
+            // The caller may have left.
             let _ = sender.send(result);
             Ok(finished)
         })));
-        self.told(receiver).await
+        self.receive(receiver).await
     }
 }
 

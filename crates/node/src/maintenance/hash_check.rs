@@ -1,7 +1,7 @@
-//! Whether the members have the same data: hashes compared at the start, from time to time, and at
-//! compactions (server/etcdserver/corrupt.go).
+//! Corruption checks: compares KV hashes between members at start-up, periodically and after
+//! compactions (etcd's `server/etcdserver/corrupt.go`).
 //!
-//! What hashes mean is decided by pure functions; only hashes of the same compact revision compare.
+//! Pure functions evaluate the hashes. Only hashes with the same compact revision are comparable.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,49 +13,38 @@ use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest};
 use types::{ClusterId, MemberId};
 
-use crate::ask::{self, PeerHash};
-use crate::handle::Node;
-use crate::network::Network;
+use super::MaintenanceService;
+use crate::peer_api::{self, Network, PeerHash};
 use crate::runtime::blocking;
 
-/// When data is compared with the other members'.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Checks {
-    /// Before anything is served (feature `InitialCorruptCheck`).
-    pub initial: bool,
-    /// `--corrupt-check-time`.
-    pub period: Option<Duration>,
-    /// `--compact-hash-check-time`, with the feature `CompactHashCheck`.
-    pub compaction: Option<Duration>,
-}
-
-/// Who has to be put under alarm. `MemberId(0)` stands for the whole cluster.
+/// The members to raise a CORRUPT alarm for. `MemberId(0)` stands for the whole cluster.
 type Corrupt = Vec<MemberId>;
 
-/// A member and its hash; `None` if it gave none.
-type Told = (MemberId, Option<PeerHash>);
+/// A member and its hash; `None` if it did not respond.
+type Reported = (MemberId, Option<PeerHash>);
 
-/// Whom to ask, and about what.
-pub(crate) struct Inquiry<'a> {
+/// Fetches KV hashes from peers.
+pub(crate) struct HashClient<'a> {
     pub(crate) network: &'a dyn Network,
     pub(crate) tasks: &'a dyn Tasks,
     pub(crate) cluster: ClusterId,
     pub(crate) timeout: Duration,
 }
 
-impl Inquiry<'_> {
-    async fn ask(&self, members: &[Member], revision: i64) -> Vec<Told> {
-        let mut told = Vec::new();
+impl HashClient<'_> {
+    async fn fetch(&self, members: &[Member], revision: i64) -> Vec<Reported> {
+        let mut reported = Vec::new();
         for member in members {
-            told.push((member.id, self.ask_one(member, revision).await));
+            reported.push((member.id, self.fetch_one(member, revision).await));
         }
-        told
+        reported
     }
 
-    async fn ask_one(&self, member: &Member, revision: i64) -> Option<PeerHash> {
+    async fn fetch_one(&self, member: &Member, revision: i64) -> Option<PeerHash> {
         for url in &member.peer_urls {
-            let asked = ask::hash_kv(self.network, url, self.cluster, revision, self.timeout);
-            match asked.await {
+            let request =
+                peer_api::client::hash_kv(self.network, url, self.cluster, revision, self.timeout);
+            match request.await {
                 Ok(hash) => return Some(hash),
                 Err(error) => {
                     tracing::warn!("requested-revision" = revision, "remote-peer-endpoint" = %url,
@@ -66,10 +55,10 @@ impl Inquiry<'_> {
         None
     }
 
-    /// Compares what was loaded with the others before anything is served.
+    /// Compares the loaded store with the peers' before serving.
     ///
     /// # Errors
-    /// How many of them have other data.
+    /// If a peer's hash differs, or the local one cannot be computed.
     pub(crate) async fn initial(
         &self,
         view: ReadView,
@@ -78,8 +67,8 @@ impl Inquiry<'_> {
         tracing::info!("starting initial corruption check");
         let hashed = blocking(self.tasks, move || view.hash(0)).await;
         let mine = hashed.ok_or(InitialError::Stopped)?.map_err(InitialError::Unreadable)?;
-        let told = self.ask(others, mine.revision).await;
-        let different = told.iter().filter(|(id, hash)| {
+        let reported = self.fetch(others, mine.revision).await;
+        let different = reported.iter().filter(|(id, hash)| {
             let differs = hash.is_some_and(|hash| {
                 hash.hash != mine.hash && hash.compact_revision == mine.compact_revision
             });
@@ -98,56 +87,125 @@ impl Inquiry<'_> {
     }
 }
 
-/// Why a member does not start.
+/// Why the initial check failed.
 #[derive(Debug)]
 pub(crate) enum InitialError {
-    /// Another member has other data.
+    /// A peer has different data.
     Different,
-    /// Its own cannot be read.
+    /// The local store cannot be read.
     Unreadable(mvcc::Error),
-    /// The process ends.
+    /// The process is exiting.
     Stopped,
 }
 
-/// The hash of the whole store; `None` if there is none, which ends the member.
-async fn hash_of(node: &Node, view: ReadView) -> Option<KvHash> {
-    let hashed = blocking(node.tasks(), move || view.hash(0)).await?;
-    hashed.map_err(|error| node.read_failed(&error)).ok()
-}
+impl MaintenanceService {
+    /// Compares the whole store periodically while this member leads.
+    pub(crate) async fn check_periodically(self, period: Duration) {
+        tracing::info!(interval = ?period, "enabled corruption checking");
+        loop {
+            self.context.sleep(period).await;
+            if self.state.raft_status().is_leader {
+                self.check_all().await;
+            }
+        }
+    }
 
-/// Compares all of the data from time to time, while this member leads.
-pub(crate) async fn check_periodically(node: Node, period: Duration) {
-    tracing::info!(interval = ?period, "enabled corruption checking");
-    loop {
-        node.sleep(period).await;
-        if node.raft().is_leader {
-            check_all(&node).await;
+    async fn check_all(&self) {
+        let others = self.state.other_members();
+        let Some(first) = self.hash_of(self.state.view().read.clone()).await else { return };
+        let reported = self.hash_client().fetch(&others, first.revision).await;
+        if let Err(error) = self.raft.linearize().await {
+            tracing::warn!(%error, "failed to check hash KV");
+            return;
+        }
+        let now = self.state.view().read.clone();
+        let newest = now.revision();
+        let Some(second) = self.hash_of(now).await else { return };
+        let corrupt = compare_all(self.context.member_id(), (first, second), newest, &reported);
+        self.raise_alarms(corrupt).await;
+        tracing::info!(
+            "number-of-peers-checked" =
+                reported.iter().filter(|reported| reported.1.is_some()).count(),
+            "finished peer corruption check"
+        );
+    }
+
+    /// Compares compaction hashes periodically while this member leads.
+    pub(crate) async fn check_compactions(self, interval: Duration) {
+        let mut checked = i64::MIN;
+        loop {
+            self.context.sleep(interval).await;
+            if self.state.raft_status().is_leader {
+                self.check_newest(&mut checked).await;
+            }
+        }
+    }
+
+    /// Checks the newest compaction that all members have finished.
+    async fn check_newest(&self, checked: &mut i64) {
+        let hashes: Vec<KvHash> = self.state.hashes().all().to_vec();
+        let others = self.state.other_members();
+        let open: Vec<KvHash> =
+            hashes.into_iter().rev().take_while(|hash| hash.revision > *checked).collect();
+        tracing::info!("starting compact hash check");
+        for (count, hash) in open.iter().enumerate() {
+            let reported = self.hash_client().fetch(&others, hash.revision).await;
+            if reported.is_empty() {
+                continue;
+            }
+            match compare_compaction(self.context.member_id(), *hash, &reported) {
+                Compared::Partly => continue,
+                Compared::Equal => *checked = hash.revision.max(*checked),
+                Compared::Different(corrupt) => self.raise_alarms(corrupt).await,
+            }
+            tracing::info!(
+                "number-of-hashes-checked" = count + 1,
+                "finished compaction hash check"
+            );
+            return;
+        }
+        tracing::info!("number-of-hashes-checked" = open.len(), "finished compaction hash check");
+    }
+
+    /// Hashes the whole store. Returns `None` on failure; a read error also fails the member.
+    async fn hash_of(&self, view: ReadView) -> Option<KvHash> {
+        let hashed = blocking(self.context.tasks(), move || view.hash(0)).await?;
+        hashed.map_err(|error| self.read_failed(&error)).ok()
+    }
+
+    async fn raise_alarms(&self, corrupt: Corrupt) {
+        for member in corrupt {
+            let alarm = AlarmRequest {
+                action: AlarmAction::Activate.into(),
+                member_id: member.get(),
+                alarm: AlarmType::Corrupt.into(),
+            };
+            let request =
+                InternalRaftRequest { alarm: Some(alarm), ..InternalRaftRequest::default() };
+            if let Err(error) = self.raft.propose_as_root(request).await {
+                tracing::warn!(%error, "failed to raise the alarm CORRUPT");
+            }
+        }
+    }
+
+    fn hash_client(&self) -> HashClient<'_> {
+        HashClient {
+            network: self.context.network(),
+            tasks: self.context.tasks(),
+            cluster: self.context.cluster_id(),
+            timeout: self.context.settings().request_timeout,
         }
     }
 }
 
-async fn check_all(node: &Node) {
-    let others = node.other_members();
-    let Some(first) = hash_of(node, node.view().read.clone()).await else { return };
-    let told = node.inquiry().ask(&others, first.revision).await;
-    if let Err(error) = node.linearize().await {
-        tracing::warn!(%error, "failed to check hash KV");
-        return;
-    }
-    let now = node.view().read.clone();
-    let newest = now.revision();
-    let Some(second) = hash_of(node, now).await else { return };
-    let corrupt = judge(node.ids().1, (first, second), newest, &told);
-    raise(node, corrupt).await;
-    tracing::info!(
-        "number-of-peers-checked" = told.iter().filter(|told| told.1.is_some()).count(),
-        "finished peer corruption check"
-    );
-}
-
-/// Compares the hashes of the leader, taken before and after those of the others, with theirs. Only
-/// the first that is wrong is named: it may be the reason for all that follows.
-fn judge(me: MemberId, (first, second): (KvHash, KvHash), newest: i64, told: &[Told]) -> Corrupt {
+/// Compares the peers' hashes with the leader's, taken before and after fetching them. Only the
+/// first mismatch is reported, since it may be the cause of the rest.
+fn compare_all(
+    me: MemberId,
+    (first, second): (KvHash, KvHash),
+    newest: i64,
+    reported: &[Reported],
+) -> Corrupt {
     let same_state =
         (first.revision, first.compact_revision) == (second.revision, second.compact_revision);
     if same_state && first.hash != second.hash {
@@ -164,7 +222,7 @@ fn judge(me: MemberId, (first, second): (KvHash, KvHash), newest: i64, told: &[T
             || hash.compact_revision > second.compact_revision
             || (hash.compact_revision == first.compact_revision && hash.hash != first.hash)
     };
-    let wrong = told.iter().find(|(_, hash)| hash.as_ref().is_some_and(is_wrong));
+    let wrong = reported.iter().find(|(_, hash)| hash.as_ref().is_some_and(is_wrong));
     wrong.map_or_else(Vec::new, |(id, hash)| {
         tracing::warn!("follower-peer-id" = %id, "follower" = ?hash, "leader-hash" = first.hash,
             "leader-revision" = first.revision, "same compact revision then hashes must match");
@@ -172,56 +230,22 @@ fn judge(me: MemberId, (first, second): (KvHash, KvHash), newest: i64, told: &[T
     })
 }
 
-/// Compares what compactions left behind, while this member leads.
-pub(crate) async fn check_compactions(node: Node, interval: Duration) {
-    let mut checked = i64::MIN;
-    loop {
-        node.sleep(interval).await;
-        if node.raft().is_leader {
-            check_newest(&node, &mut checked).await;
-        }
-    }
-}
-
-/// Looks for the newest compaction that all members have finished.
-async fn check_newest(node: &Node, checked: &mut i64) {
-    let hashes: Vec<KvHash> = node.0.hashes().all().to_vec();
-    let others = node.other_members();
-    let open: Vec<KvHash> =
-        hashes.into_iter().rev().take_while(|hash| hash.revision > *checked).collect();
-    tracing::info!("starting compact hash check");
-    for (count, hash) in open.iter().enumerate() {
-        let told = node.inquiry().ask(&others, hash.revision).await;
-        if told.is_empty() {
-            continue;
-        }
-        match judge_compaction(node.ids().1, *hash, &told) {
-            Compared::Partly => continue,
-            Compared::Equal => *checked = hash.revision.max(*checked),
-            Compared::Different(corrupt) => raise(node, corrupt).await,
-        }
-        tracing::info!("number-of-hashes-checked" = count + 1, "finished compaction hash check");
-        return;
-    }
-    tracing::info!("number-of-hashes-checked" = open.len(), "finished compaction hash check");
-}
-
-/// What the hashes of one compaction say.
+/// The result of comparing one compaction's hashes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Compared {
-    /// All are there, and equal.
+    /// All peers responded, with equal hashes.
     Equal,
-    /// Some are missing, the others equal.
+    /// Some hashes are missing, and the rest are equal.
     Partly,
-    /// They differ.
+    /// The hashes differ.
     Different(Corrupt),
 }
 
-/// The minority is corrupt; without a majority nobody knows who is.
-fn judge_compaction(me: MemberId, mine: KvHash, told: &[Told]) -> Compared {
+/// The minority is corrupt. Without a majority, the whole cluster is reported.
+fn compare_compaction(me: MemberId, mine: KvHash, reported: &[Reported]) -> Compared {
     let mut by_hash = BTreeMap::from([(mine.hash, vec![me])]);
     let mut counted = 0;
-    for (id, hash) in told {
+    for (id, hash) in reported {
         let Some(hash) = hash.filter(|hash| hash.compact_revision == mine.compact_revision) else {
             tracing::warn!("peer-id" = %id, "Skipped peer's hash");
             continue;
@@ -230,9 +254,9 @@ fn judge_compaction(me: MemberId, mine: KvHash, told: &[Told]) -> Compared {
         by_hash.entry(hash.hash).or_default().push(*id);
     }
     if by_hash.len() == 1 {
-        return if counted == told.len() { Compared::Equal } else { Compared::Partly };
+        return if counted == reported.len() { Compared::Equal } else { Compared::Partly };
     }
-    let quorum = told.len().div_ceil(2) + 1;
+    let quorum = reported.len().div_ceil(2) + 1;
     let majority = by_hash.iter().find(|(_, ids)| ids.len() >= quorum).map(|(hash, _)| *hash);
     tracing::error!("leader-revision" = mine.revision, "hashes" = ?by_hash,
         "quorum-exist" = majority.is_some(), "Detected compaction hash mismatch");
@@ -241,37 +265,6 @@ fn judge_compaction(me: MemberId, mine: KvHash, told: &[Told]) -> Compared {
     let mut corrupt: Vec<MemberId> = by_hash.into_values().flatten().collect();
     corrupt.sort_unstable();
     Compared::Different(corrupt)
-}
-
-async fn raise(node: &Node, corrupt: Corrupt) {
-    for member in corrupt {
-        let alarm = AlarmRequest {
-            action: AlarmAction::Activate.into(),
-            member_id: member.get(),
-            alarm: AlarmType::Corrupt.into(),
-        };
-        let request = InternalRaftRequest { alarm: Some(alarm), ..InternalRaftRequest::default() };
-        if let Err(error) = node.propose_as_root(request).await {
-            tracing::warn!(%error, "failed to raise the alarm CORRUPT");
-        }
-    }
-}
-
-impl Node {
-    /// All members but this one.
-    pub(crate) fn other_members(&self) -> Vec<Member> {
-        let me = self.ids().1;
-        self.view().cluster.members().filter(|member| member.id != me).cloned().collect()
-    }
-
-    fn inquiry(&self) -> Inquiry<'_> {
-        Inquiry {
-            network: self.network(),
-            tasks: self.tasks(),
-            cluster: self.ids().0,
-            timeout: self.patience(),
-        }
-    }
 }
 
 #[cfg(test)]
@@ -284,40 +277,44 @@ mod tests {
         KvHash { hash, compact_revision: 5, revision: 9 }
     }
 
-    fn told(hashes: &[Option<u32>]) -> Vec<Told> {
+    fn reported(hashes: &[Option<u32>]) -> Vec<Reported> {
         let peer = |hash: u32| PeerHash { revision: 9, hash, compact_revision: 5 };
         (2..).map(MemberId).zip(hashes.iter().map(|hash| hash.map(peer))).collect()
     }
 
     #[test]
-    fn of_a_compaction_the_minority_is_corrupt() {
-        let judge = |hashes: &[Option<u32>]| judge_compaction(ME, mine(7), &told(hashes));
-        assert_eq!(judge(&[Some(7), Some(7)]), Compared::Equal);
-        assert_eq!(judge(&[Some(7), None]), Compared::Partly);
-        assert_eq!(judge(&[Some(7), Some(8)]), Compared::Different(vec![MemberId(3)]));
-        assert_eq!(judge(&[Some(8), Some(8)]), Compared::Different(vec![ME]));
-        assert_eq!(judge(&[Some(8), Some(9)]), Compared::Different(vec![MemberId(0)]));
-        assert_eq!(judge(&[Some(8)]), Compared::Different(vec![MemberId(0)]));
-        assert_eq!(judge(&[Some(8), None]), Compared::Different(vec![MemberId(0)]));
+    fn compaction_check_reports_the_minority() {
+        let compare_all =
+            |hashes: &[Option<u32>]| compare_compaction(ME, mine(7), &reported(hashes));
+        assert_eq!(compare_all(&[Some(7), Some(7)]), Compared::Equal);
+        assert_eq!(compare_all(&[Some(7), None]), Compared::Partly);
+        assert_eq!(compare_all(&[Some(7), Some(8)]), Compared::Different(vec![MemberId(3)]));
+        assert_eq!(compare_all(&[Some(8), Some(8)]), Compared::Different(vec![ME]));
+        assert_eq!(compare_all(&[Some(8), Some(9)]), Compared::Different(vec![MemberId(0)]));
+        assert_eq!(compare_all(&[Some(8)]), Compared::Different(vec![MemberId(0)]));
+        assert_eq!(compare_all(&[Some(8), None]), Compared::Different(vec![MemberId(0)]));
     }
 
     #[test]
-    fn other_compact_revisions_do_not_compare() {
+    fn hashes_with_different_compact_revisions_are_skipped() {
         let other = PeerHash { revision: 9, hash: 8, compact_revision: 4 };
-        assert_eq!(judge_compaction(ME, mine(7), &[(MemberId(2), Some(other))]), Compared::Partly);
-        assert_eq!(judge(ME, (mine(7), mine(7)), 9, &[(MemberId(2), Some(other))]), []);
+        assert_eq!(
+            compare_compaction(ME, mine(7), &[(MemberId(2), Some(other))]),
+            Compared::Partly
+        );
+        assert_eq!(compare_all(ME, (mine(7), mine(7)), 9, &[(MemberId(2), Some(other))]), []);
     }
 
     #[test]
-    fn of_the_whole_the_first_that_is_wrong_is_named() {
+    fn periodic_check_reports_the_first_mismatch() {
         let both = (mine(7), mine(7));
-        assert_eq!(judge(ME, both, 9, &told(&[Some(7), None])), []);
-        assert_eq!(judge(ME, both, 9, &told(&[Some(7), Some(8)])), [MemberId(3)]);
-        assert_eq!(judge(ME, both, 9, &told(&[Some(8), Some(9)])), [MemberId(2)]);
-        assert_eq!(judge(ME, (mine(7), mine(8)), 9, &told(&[Some(8)])), [ME]);
+        assert_eq!(compare_all(ME, both, 9, &reported(&[Some(7), None])), []);
+        assert_eq!(compare_all(ME, both, 9, &reported(&[Some(7), Some(8)])), [MemberId(3)]);
+        assert_eq!(compare_all(ME, both, 9, &reported(&[Some(8), Some(9)])), [MemberId(2)]);
+        assert_eq!(compare_all(ME, (mine(7), mine(8)), 9, &reported(&[Some(8)])), [ME]);
         let ahead = PeerHash { revision: 10, hash: 7, compact_revision: 5 };
-        assert_eq!(judge(ME, both, 9, &[(MemberId(2), Some(ahead))]), [MemberId(2)]);
+        assert_eq!(compare_all(ME, both, 9, &[(MemberId(2), Some(ahead))]), [MemberId(2)]);
         let compacted = PeerHash { revision: 9, hash: 1, compact_revision: 6 };
-        assert_eq!(judge(ME, both, 9, &[(MemberId(2), Some(compacted))]), [MemberId(2)]);
+        assert_eq!(compare_all(ME, both, 9, &[(MemberId(2), Some(compacted))]), [MemberId(2)]);
     }
 }

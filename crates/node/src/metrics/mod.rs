@@ -1,32 +1,28 @@
-//! The metrics of a member, under etcd's names (`compat/metrics.tsv`).
+//! A member's metrics, under etcd's names.
 
-mod observed;
 mod requests;
 mod storage;
 mod store;
 
+pub use self::requests::{ReadKind, Requests, Slow};
+pub use self::storage::Storage;
+pub use self::store::{Sent, Store, Watches};
+
 use telemetry::{Counter, Gauge, Labelled, Registry};
 use types::MemberId;
 
-pub use requests::{ReadKind, Requests, Slow};
-pub use storage::Storage;
-pub(crate) use store::Leases;
-pub use store::{Sent, Store, Watches};
-
-pub(crate) use observed::register as register_observed;
-
-use crate::consensus::Status;
-use crate::shared::Settings;
+use self::store::Leases;
+use crate::options::Settings;
 
 /// The registered metrics.
 pub struct Metrics {
-    /// How requests fare.
+    /// Request latencies and failures.
     pub requests: Requests,
-    /// What happens in the store.
+    /// Store operations and compactions.
     pub store: Store,
-    /// Who watches.
+    /// Watch streams and their events.
     pub watches: Watches,
-    /// What files cost.
+    /// Disk latencies.
     pub storage: Storage,
     pub(crate) leases: Leases,
     applied: Gauge,
@@ -81,12 +77,15 @@ impl Metrics {
         self.applied.set(index as f64);
     }
 
-    pub(crate) fn status(&self, before: Status, now: Status) {
-        self.committed.set(now.committed.get() as f64);
-        let has_leader = now.leader != MemberId(0);
+    pub(crate) fn committed(&self, index: u64) {
+        self.committed.set(index as f64);
+    }
+
+    pub(crate) fn leader(&self, before: MemberId, now: MemberId, is_leader: bool) {
+        let has_leader = now != MemberId(0);
         self.has_leader.set(f64::from(u8::from(has_leader)));
-        self.is_leader.set(f64::from(u8::from(now.is_leader)));
-        if has_leader && before.leader != now.leader {
+        self.is_leader.set(f64::from(u8::from(is_leader)));
+        if has_leader && before != now {
             self.leader_changes.inc();
         }
     }
@@ -95,11 +94,11 @@ impl Metrics {
         self.late_heartbeats.inc();
     }
 
-    pub(crate) fn install_begins(&self) {
+    pub(crate) fn install_started(&self) {
         self.installing.set(1.0);
     }
 
-    pub(crate) fn install_ends(&self) {
+    pub(crate) fn install_finished(&self) {
         self.installing.set(0.0);
     }
 

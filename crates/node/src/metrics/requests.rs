@@ -1,4 +1,4 @@
-//! How requests fare: proposals, what is applied, and reads; with a warning when one is slow.
+//! Metrics of proposals, applies and reads, and the warning for slow requests.
 
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -6,12 +6,12 @@ use std::time::Duration;
 use proto::RequestKind;
 use telemetry::{Counter, Gauge, GoDuration, Histogram, Labelled, Registry, exponential_buckets};
 
-/// A read that goes through no log.
+/// The kind of a read-only request, which bypasses the raft log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReadKind {
-    /// A range.
+    /// A range request.
     Range,
-    /// A transaction that only reads.
+    /// A read-only transaction.
     Txn,
 }
 
@@ -31,14 +31,14 @@ impl ReadKind {
     }
 }
 
-/// What a slow request looks like in the log.
+/// The fields of the warning for a slow request.
 #[derive(Debug)]
 pub struct Slow {
-    /// The request's text.
+    /// The request as text.
     pub request: String,
-    /// What is said of the answer.
+    /// A summary of the response.
     pub response: String,
-    /// The refusal's text.
+    /// The error text, if the request failed.
     pub error: Option<String>,
 }
 
@@ -57,7 +57,7 @@ pub struct Requests {
 }
 
 impl Requests {
-    /// Registers them. What takes longer than `warning` is slow.
+    /// Registers the metrics. A request that takes longer than `warning` is slow.
     pub(super) fn new(registry: &Registry, warning: Duration) -> Self {
         let milliseconds = exponential_buckets(0.001, 2.0, 14);
         let fine = exponential_buckets(0.0001, 2.0, 20);
@@ -104,23 +104,23 @@ impl Requests {
         }
     }
 
-    /// A proposal has begun; it ends with what this gives.
+    /// Counts a proposal as pending until the returned guard is dropped.
     pub(crate) fn begin(&self) -> Pending<'_> {
         self.pending.inc();
         Pending(&self.pending)
     }
 
-    /// A proposal was answered.
+    /// Records a finished proposal.
     pub(crate) fn proposed(&self, kind: RequestKind, took: Duration, success: bool) {
         self.proposals.observe(kind, took, success);
     }
 
-    /// A proposal was given up.
+    /// Counts a proposal that was rejected or timed out.
     pub(crate) fn gave_up(&self) {
         self.failed.inc();
     }
 
-    /// A request was applied. `slow` is asked only if it took long.
+    /// Records an applied request. `slow` is called only if it was slow.
     pub(crate) fn applied(
         &self,
         kind: RequestKind,
@@ -132,7 +132,8 @@ impl Requests {
         self.warn(took, "", slow);
     }
 
-    /// A read was answered, the wait for its index included. `slow` is asked only if it took long.
+    /// Records a served read, including its wait for the read index. `slow` is called only if it
+    /// was slow.
     pub fn read(&self, kind: ReadKind, took: Duration, success: bool, slow: impl FnOnce() -> Slow) {
         let found = self.reads[kind as usize][usize::from(success)].get_or_init(|| {
             let labels = [kind.label(), if success { "true" } else { "false" }];
@@ -142,17 +143,17 @@ impl Requests {
         self.warn(took, kind.prefix(), slow);
     }
 
-    /// A range was read from the store.
+    /// Records the time spent reading a range from the store.
     pub fn ranged(&self, took: Duration, success: bool) {
         self.ranges.observe(RequestKind::Range, took, success);
     }
 
-    /// A round of reads is asked for again.
+    /// Counts a retried read index request.
     pub(crate) fn late_read(&self) {
         self.late_reads.inc();
     }
 
-    /// A read was given up.
+    /// Counts a failed linearizable read.
     pub(crate) fn failed_read(&self) {
         self.failed_reads.inc();
     }
@@ -173,7 +174,7 @@ impl Requests {
     }
 }
 
-/// A proposal under way.
+/// Counts one pending proposal while it lives.
 pub(crate) struct Pending<'a>(&'a Gauge);
 
 impl Drop for Pending<'_> {
@@ -182,8 +183,8 @@ impl Drop for Pending<'_> {
     }
 }
 
-/// Histograms by kind and success. Each is made when it is first needed, as in Go, and found without
-/// a lock from then on.
+/// Histograms by request kind and success. As in Go, each is created on first use. Later lookups
+/// take no lock.
 struct Durations {
     family: Labelled<Histogram>,
     labels: fn(RequestKind, &'static str) -> Vec<&'static str>,
@@ -218,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn families_show_what_was_seen_and_nothing_else() {
+    fn only_observed_label_sets_are_rendered() {
         let registry = Registry::new();
         let requests = Requests::new(&registry, Duration::from_millis(100));
         requests.proposed(RequestKind::Put, Duration::from_millis(3), true);
@@ -239,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_takes_longer_than_the_flag_is_slow() {
+    fn only_requests_above_the_threshold_are_slow() {
         let registry = Registry::new();
         let limit = Duration::from_millis(100);
         let requests = Requests::new(&registry, limit);
@@ -250,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proposal_is_pending_until_it_ends() {
+    fn proposal_is_pending_until_its_guard_drops() {
         let registry = Registry::new();
         let requests = Requests::new(&registry, Duration::MAX);
         let (one, other) = (requests.begin(), requests.begin());

@@ -1,13 +1,11 @@
-//! What files cost: the log, the database, snapshots.
+//! Disk metrics of the WAL, the database and snapshots.
 
 use std::time::Duration;
 
 use snap::Saved;
 use telemetry::{Gauge, Histogram, Registry, exponential_buckets};
 
-use crate::log::Round;
-
-/// The metrics of files.
+/// The disk metrics.
 pub struct Storage {
     wal_syncs: Histogram,
     wal_writes: Histogram,
@@ -78,44 +76,44 @@ impl Storage {
         }
     }
 
-    pub(crate) fn log_round(&self, round: &Round) {
-        for sync in &round.syncs {
+    /// Records the syncs and the write of one batch of WAL tasks.
+    pub(crate) fn wal_written(&self, syncs: &[Duration], bytes: u64, write: Duration) {
+        for sync in syncs {
             self.wal_syncs.observe_duration(*sync);
         }
-        if round.bytes > 0 {
-            self.wal_writes.observe_duration(round.write);
-            self.wal_bytes.add(round.bytes as f64);
+        if bytes > 0 {
+            self.wal_writes.observe_duration(write);
+            self.wal_bytes.add(bytes as f64);
         }
-        round.saved.iter().for_each(|saved| self.saved(saved));
     }
 
-    /// The document of a raft snapshot was saved.
+    /// Records the saving of a snapshot file.
     pub(crate) fn saved(&self, saved: &Saved) {
         self.snapshot_encodes.observe_duration(saved.encode);
         self.snapshot_syncs.observe_duration(saved.sync);
         self.snapshot_saves.observe_duration(saved.total);
     }
 
-    /// A commit is durable: its pages, then its meta page.
+    /// Records a commit's two phases: the data pages, then the meta page.
     pub(crate) fn committed(&self, prepare: Duration, finish: Duration) {
         self.prepares.observe_duration(prepare);
         self.finishes.observe_duration(finish);
         self.commits.observe_duration(prepare + finish);
     }
 
-    /// A defragmentation begins; it ends with what this gives.
+    /// Counts a defragmentation as in flight until the returned guard is dropped.
     pub(crate) fn defragmentation(&self) -> Defragmentation<'_> {
         self.defragmenting.inc();
         Defragmentation(self)
     }
 
-    /// A snapshot of the database went to a client.
+    /// Records a database snapshot sent to a client.
     pub fn snapshot_sent(&self, took: Duration) {
         self.snapshots_sent.observe_duration(took);
     }
 }
 
-/// Families that stay empty, for those who look for them.
+/// Registers families that stay empty, for dashboards that expect them.
 fn register_unused(registry: &Registry) {
     let durations = exponential_buckets(0.001, 2.0, 14);
     for (name, help, buckets) in [
@@ -139,7 +137,7 @@ fn register_unused(registry: &Registry) {
     }
 }
 
-/// A defragmentation under way.
+/// Counts one defragmentation in flight while it lives.
 pub(crate) struct Defragmentation<'a>(&'a Storage);
 
 impl Defragmentation<'_> {

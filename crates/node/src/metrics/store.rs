@@ -1,4 +1,4 @@
-//! What happens in the store: operations, compactions, leases, watches.
+//! Metrics of store operations, compactions, leases and watches.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -21,7 +21,7 @@ pub struct Store {
     compaction_total: Histogram,
     compaction_records: Counter,
     compaction_last: Gauge,
-    /// When the compaction under way began.
+    /// When the running compaction began.
     compaction_began: Mutex<Option<Monotonic>>,
 }
 
@@ -75,7 +75,7 @@ impl Store {
         }
     }
 
-    /// Adds the operations of a request.
+    /// Counts the operations of one request.
     pub fn count(&self, counts: Counts) {
         let pairs = [
             (&self.ranges, counts.ranges),
@@ -91,34 +91,34 @@ impl Store {
         }
     }
 
-    /// The database was hashed.
+    /// Records the duration of a `Hash` request.
     pub fn hashed(&self, took: Duration) {
         self.hash.observe_duration(took);
     }
 
-    /// The history was hashed.
+    /// Records the duration of a `HashKV` request.
     pub fn hashed_history(&self, took: Duration) {
         self.hash_revision.observe_duration(took);
     }
 
-    /// A compaction was applied: its records are still there.
+    /// Records the duration of applying a compaction entry, which removes no records yet.
     pub(crate) fn compaction_applied(&self, took: Duration) {
         self.index_pause.observe(milliseconds(took));
     }
 
-    /// A compaction begins to remove records.
-    pub(crate) fn compaction_begins(&self, now: Monotonic) {
+    /// Records when a compaction starts to remove records.
+    pub(crate) fn compaction_started(&self, now: Monotonic) {
         *self.began() = Some(now);
     }
 
-    /// A step of it removed records.
+    /// Records one compaction step.
     pub(crate) fn compaction_step(&self, took: Duration, removed: usize) {
         self.compaction_pause.observe(milliseconds(took));
         self.compaction_records.add(removed as u64);
     }
 
-    /// It has ended.
-    pub(crate) fn compaction_ends(&self, now: Monotonic, unix_seconds: u64) {
+    /// Records that the running compaction has finished.
+    pub(crate) fn compaction_finished(&self, now: Monotonic, unix_seconds: u64) {
         if let Some(began) = self.began().take() {
             self.compaction_total.observe(milliseconds(now.since(began)));
         }
@@ -230,28 +230,28 @@ impl Watches {
         }
     }
 
-    /// How many streams and watches there are, and how many of these are behind.
-    pub(crate) fn counts(&self, streams: usize, watchers: usize, behind: usize) {
+    /// Sets the numbers of streams, watchers and lagging watchers.
+    pub(crate) fn counts(&self, streams: usize, watchers: usize, lagging: usize) {
         self.streams.set(streams as f64);
         self.watchers.set(watchers as f64);
-        self.slow.set(behind as f64);
+        self.slow.set(lagging as f64);
     }
 
-    /// Events wait for their stream.
+    /// Counts events queued for a stream.
     pub(crate) fn queued(&self, events: usize) {
         if events > 0 {
             self.pending.add(events as f64);
         }
     }
 
-    /// Their stream has ended.
+    /// Counts queued events dropped because their stream closed.
     pub(crate) fn dropped(&self, events: usize) {
         if events > 0 {
             self.pending.add(-(events as f64));
         }
     }
 
-    /// Their stream took them.
+    /// Counts queued events received by their stream.
     pub(crate) fn taken(&self, events: usize) {
         if events > 0 {
             self.pending.add(-(events as f64));
@@ -259,7 +259,7 @@ impl Watches {
         }
     }
 
-    /// A response left.
+    /// Records the time taken to send a response.
     pub fn sent(&self, kind: Sent, took: Duration) {
         match kind {
             Sent::Events(count) => {
@@ -272,13 +272,13 @@ impl Watches {
     }
 }
 
-/// What a response of a watch holds.
+/// The kind of a watch response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Sent {
-    /// So many events.
+    /// A response with this many events.
     Events(usize),
-    /// The beginning or the end of a watch.
+    /// The creation or cancellation of a watcher.
     Control,
-    /// How far the stream has been served.
+    /// A progress notification.
     Progress,
 }

@@ -1,62 +1,62 @@
-//! How much a member holds, sends or does at a time: the bounds that no flag sets.
+//! Bounds on memory, message sizes and batch sizes that no flag sets.
 //!
-//! Knows nothing of what keeps to them. Every server has the [default](Limits::default); less is for
-//! tests that are to get to a bound soon.
+//! Every server uses the [defaults](Limits::default). Tests lower them to reach a bound sooner.
 
 use std::time::Duration;
 
-/// See the module.
+/// Internal bounds of a member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
-    /// Bytes of entries that raft keeps in memory; older ones are read back from the log.
+    /// Bytes of entries that raft keeps in memory. Older entries are read back from the WAL.
     pub raft_log_bytes: u64,
-    /// Bytes of entries in one append to a follower; a larger entry goes alone.
+    /// Bytes of entries in one append to a follower. A larger entry is sent alone.
     pub append_bytes: u64,
-    /// Appends on their way to one follower.
+    /// Appends in flight to one follower.
     pub inflight_appends: usize,
-    /// Bytes of entries on their way to one follower: `append_bytes` or more.
+    /// Bytes of entries in flight to one follower. At least `append_bytes`.
     pub inflight_bytes: u64,
-    /// Bytes of entries that a follower holds and has not stored yet.
+    /// Bytes of entries that a follower has received but not yet persisted.
     pub unstored_bytes: u64,
-    /// Bytes of what is applied and waits to be written to the database, while as many are being
-    /// written.
+    /// Bytes of applied writes that may wait for a commit while another buffer of that size is
+    /// being committed.
     pub buffer_bytes: usize,
-    /// Leaves of the index, of up to 64 keys each, that a compaction rewrites between two batches of
+    /// Index leaves, of up to 64 keys each, that a compaction rewrites between two batches of
     /// entries.
     pub compacted_leaves: usize,
-    /// How long before a lease's remaining time is noted again.
+    /// The interval between checkpoints of a lease's remaining TTL.
     pub lease_checkpoint_interval: Duration,
-    /// Leases that a leader ends in a second: 2 or more.
+    /// Expired leases that the leader revokes per second. At least 2.
     pub lease_revokes_per_second: usize,
-    /// What is queued for those who watch.
+    /// Bounds for watches.
     pub watch: WatchLimits,
 }
 
-/// How much is read, made and queued for watches.
+/// Bounds on what is read, built and queued for watches.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WatchLimits {
-    /// Bytes that may be queued for a stream before its watches have to wait.
+    /// Bytes that may be queued for a stream before its watchers are paused.
     pub stream_bytes: usize,
-    /// Bytes that may be queued for all streams: where there are many, each has its share.
+    /// Bytes that may be queued for all streams together. With many streams, each gets a share.
     pub total_bytes: usize,
-    /// Bytes that each stream may have queued, however many there are: `stream_bytes` or less.
+    /// Bytes that each stream may queue however many streams there are. At most `stream_bytes`.
     pub stream_bytes_min: usize,
-    /// Responses that may be queued for a stream; one more ends it. There are `stream_bytes` before, as
-    /// each [weighs](watch::weight) something, so that only a flood of control messages gets here.
+    /// Responses that may be queued for a stream; one more closes it. Every response has a
+    /// [weight](watch::weight), so events reach `stream_bytes` first and only a flood of control
+    /// messages reaches this limit.
     pub stream_responses: usize,
-    /// Bytes of history read at a time, and of events in a response that merges revisions. Well below
-    /// the 4 MiB that gRPC clients accept by default.
+    /// Bytes of history read at a time, and of events in a response that merges revisions. Well
+    /// below the 4 MiB that gRPC clients accept by default.
     pub read_bytes: usize,
-    /// Events that are made at a time.
+    /// Events built in one batch.
     pub events: usize,
-    /// Bytes from which on a response is split for a client that allows it, if the largest request has
-    /// more.
+    /// The size above which a response is fragmented for a client that allows it, if this is below
+    /// the maximum request size.
     pub fragment_bytes: usize,
 }
 
 impl Default for Limits {
-    /// Raft's are those of all members of etcd (spec/peer.md 5.8), which have none for bytes that are on
-    /// their way or not stored. What a compaction rewrites takes less than a millisecond.
+    /// Raft's message limits match Go etcd's (`docs/formats/peer.md`), which does not limit
+    /// in-flight or unpersisted bytes. Rewriting `compacted_leaves` takes less than a millisecond.
     fn default() -> Self {
         Self {
             raft_log_bytes: 16 << 20,

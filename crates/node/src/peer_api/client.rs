@@ -1,54 +1,72 @@
-//! Questions to other members, and what their answers mean (spec/peer.md 5.7).
+//! The client side of the peer endpoints (`docs/formats/peer.md`).
 //!
-//! Each function asks one URL once. Knows no sockets: [`Network`] does.
+//! Each function but [`member_versions`] sends one request to one URL through a [`Network`].
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use membership::Member;
 use prost::Message;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb as pb;
 use proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
 use proto::raftpb::Entry;
 use types::{ClusterId, Index, LeaseId, MemberId};
 
-use crate::lending::{CopyKind, Lent};
-use crate::network::{Answer, Method, Network, Question};
+use super::repair::{BUSY, CopyKind, DbCopy};
+use super::routes::{
+    CHUNKS, COPIES, DOWNGRADE_ENABLED, ENTRIES, HASH_KV, JSON, LEASES, LEASES_INTERNAL, MEMBERS,
+    PROMOTE, PROTOBUF, TEXT, VERSION,
+};
+use super::transport::{Method, Network, PeerRequest, PeerResponse};
 
-pub(crate) const MEMBERS: &str = "/members";
-pub(crate) const PROMOTE: &str = "/members/promote/";
-pub(crate) const COPIES: &str = "/members/copies";
-pub(crate) const PIECES: &str = "/members/copies/";
-pub(crate) const ENTRIES: &str = "/members/entries/";
-pub(crate) const HASH_KV: &str = "/members/hashkv";
-pub(crate) const VERSION: &str = "/version";
-pub(crate) const DOWNGRADE_ENABLED: &str = "/downgrade/enabled";
-pub(crate) const LEASES: &str = "/leases";
-pub(crate) const LEASES_INTERNAL: &str = "/leases/internal";
-
-pub(crate) const JSON: &str = "application/json";
-pub(crate) const TEXT: &str = "text/plain; charset=utf-8";
-pub(crate) const PROTOBUF: &str = "application/protobuf";
-
-/// What another member's answer was, when it is not the one hoped for.
+/// Why a request to a peer failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub(crate) enum Failure {
-    /// There was none, or it makes no sense.
+pub(crate) enum PeerError {
+    /// No response arrived, or it could not be decoded.
     #[error("{0}")]
     NoAnswer(String),
-    /// It was another status.
+    /// The response had a status other than 200.
     #[error("unknown error({}): {}", status, text.trim_end())]
     Refused {
         /// The HTTP status.
         status: u16,
-        /// The body.
+        /// The response body.
         text: String,
     },
 }
 
-type Result<T> = std::result::Result<T, Failure>;
+impl PeerError {
+    /// Whether the peer lacks the route or the requested object.
+    pub(crate) const fn is_not_found(&self) -> bool {
+        matches!(self, Self::Refused { status: 404, .. })
+    }
 
-impl Question {
+    /// Whether the peer is sending a database copy to another member.
+    pub(crate) const fn is_busy(&self) -> bool {
+        matches!(self, Self::Refused { status: BUSY, .. })
+    }
+
+    /// Decodes the leader's rejection of a promotion; `None` if the request should be retried.
+    pub(crate) fn promotion_refusal(&self) -> Option<EtcdError> {
+        let Self::Refused { status, text } = self else { return None };
+        match status {
+            404 => Some(EtcdError::MemberNotFound),
+            412 if text.contains(EtcdError::LearnerNotReady.text()) => {
+                Some(EtcdError::LearnerNotReady)
+            }
+            412 if text.contains("can only promote a learner member") => {
+                Some(EtcdError::MemberNotLearner)
+            }
+            408 => Some(EtcdError::Timeout),
+            _ => None,
+        }
+    }
+}
+
+type Result<T> = std::result::Result<T, PeerError>;
+
+impl PeerRequest {
     fn new(method: Method, url: &str, path: impl Into<String>, timeout: Duration) -> Self {
         Self {
             url: url.to_owned(),
@@ -70,109 +88,127 @@ impl Question {
     }
 }
 
-async fn ask(network: &dyn Network, question: Question) -> Result<Answer> {
-    let answer = network.ask(question).await.map_err(Failure::NoAnswer)?;
-    if answer.status == 200 {
-        return Ok(answer);
+async fn send(network: &dyn Network, request: PeerRequest) -> Result<PeerResponse> {
+    let response = network.request(request).await.map_err(PeerError::NoAnswer)?;
+    if response.status == 200 {
+        return Ok(response);
     }
-    let text = String::from_utf8_lossy(&answer.body).into_owned();
-    Err(Failure::Refused { status: answer.status, text })
+    let text = String::from_utf8_lossy(&response.body).into_owned();
+    Err(PeerError::Refused { status: response.status, text })
 }
 
-fn nonsense(what: &str, error: impl std::fmt::Display) -> Failure {
-    Failure::NoAnswer(format!("{what}: {error}"))
+fn malformed(what: &str, error: impl std::fmt::Display) -> PeerError {
+    PeerError::NoAnswer(format!("{what}: {error}"))
 }
 
-/// The members of the cluster as the one at the URL sees them.
+/// Fetches the cluster ID and the member list as the peer at `url` sees them.
 pub(crate) async fn members(
     network: &dyn Network,
     url: &str,
     timeout: Duration,
 ) -> Result<(ClusterId, Vec<Member>)> {
-    let answer = ask(network, Question::get(url, MEMBERS, timeout)).await?;
-    let members = Member::list_from_json(&answer.body);
-    let members = members.map_err(|error| nonsense("unmarshal cluster response", error))?;
-    let cluster = answer.cluster.ok_or_else(|| nonsense("parse cluster ID", "no such header"))?;
+    let response = send(network, PeerRequest::get(url, MEMBERS, timeout)).await?;
+    let members = Member::list_from_json(&response.body);
+    let members = members.map_err(|error| malformed("unmarshal cluster response", error))?;
+    let cluster =
+        response.cluster.ok_or_else(|| malformed("parse cluster ID", "no such header"))?;
     Ok((cluster, members))
 }
 
-/// Asks for a copy of a member's database. Real etcd answers that there is no such page.
+/// Requests a copy of the peer's database. Go etcd responds with 404.
 pub(crate) async fn copy(
     network: &dyn Network,
     url: &str,
     (cluster, me): (ClusterId, MemberId),
     kind: CopyKind,
     timeout: Duration,
-) -> Result<Lent> {
-    let mut question = Question::post(url, COPIES, timeout);
-    question.cluster = Some(cluster);
-    question.body = Some((TEXT, kind.encode(me)));
-    let answer = ask(network, question).await?;
-    Lent::decode(answer.body).ok_or_else(|| nonsense("unmarshal copy", "other bytes"))
+) -> Result<DbCopy> {
+    let mut request = PeerRequest::post(url, COPIES, timeout);
+    request.cluster = Some(cluster);
+    request.body = Some((TEXT, kind.encode(me)));
+    let response = send(network, request).await?;
+    DbCopy::decode(response.body).ok_or_else(|| malformed("unmarshal copy", "other bytes"))
 }
 
-/// Asks for the bytes of a copy from an offset on, as many as the other likes to give.
-pub(crate) async fn piece(
+/// Fetches a chunk of a database copy from an offset. The peer chooses the chunk size.
+pub(crate) async fn chunk(
     network: &dyn Network,
     url: &str,
     (cluster, copy, offset): (ClusterId, u64, u64),
     timeout: Duration,
 ) -> Result<Bytes> {
-    let mut question = Question::get(url, &format!("{PIECES}{copy:x}/{offset}"), timeout);
-    question.cluster = Some(cluster);
-    Ok(ask(network, question).await?.body)
+    let mut request = PeerRequest::get(url, &format!("{CHUNKS}{copy:x}/{offset}"), timeout);
+    request.cluster = Some(cluster);
+    Ok(send(network, request).await?.body)
 }
 
-/// Asks for a committed entry. Real etcd answers that there is no such page.
+/// Fetches a committed entry. Go etcd responds with 404.
 pub(crate) async fn entry(
     network: &dyn Network,
     url: &str,
     (cluster, index): (ClusterId, Index),
     timeout: Duration,
 ) -> Result<Entry> {
-    let mut question = Question::get(url, &format!("{ENTRIES}{index}"), timeout);
-    question.cluster = Some(cluster);
-    let answer = ask(network, question).await?;
-    Entry::decode(answer.body).map_err(|error| nonsense("unmarshal entry", error))
+    let mut request = PeerRequest::get(url, &format!("{ENTRIES}{index}"), timeout);
+    request.cluster = Some(cluster);
+    let response = send(network, request).await?;
+    Entry::decode(response.body).map_err(|error| malformed("unmarshal entry", error))
 }
 
-/// The versions that a member tells.
+/// The versions that a peer reports.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Versions {
-    /// Its own.
+pub(crate) struct PeerVersions {
+    /// The peer's server version.
     pub(crate) server: String,
-    /// The cluster's as it knows it.
+    /// The cluster version as the peer knows it.
     pub(crate) cluster: String,
 }
 
-/// The versions that the member at the URL tells.
-pub(crate) async fn versions(
-    network: &dyn Network,
-    url: &str,
-    timeout: Duration,
-) -> Result<Versions> {
-    let answer = ask(network, Question::get(url, VERSION, timeout)).await?;
-    let json: serde_json::Value = serde_json::from_slice(&answer.body)
-        .map_err(|error| nonsense("unmarshal version response", error))?;
+/// Fetches the versions of the peer at `url`.
+async fn versions(network: &dyn Network, url: &str, timeout: Duration) -> Result<PeerVersions> {
+    let response = send(network, PeerRequest::get(url, VERSION, timeout)).await?;
+    let json: serde_json::Value = serde_json::from_slice(&response.body)
+        .map_err(|error| malformed("unmarshal version response", error))?;
     let text = |field: &str| json.get(field).and_then(|text| text.as_str()).unwrap_or_default();
-    Ok(Versions { server: text("etcdserver").to_owned(), cluster: text("etcdcluster").to_owned() })
+    Ok(PeerVersions {
+        server: text("etcdserver").to_owned(),
+        cluster: text("etcdcluster").to_owned(),
+    })
 }
 
-/// Whether the cluster is on its way to a lower version.
+/// Fetches a member's versions from the first of its URLs that responds.
+pub(crate) async fn member_versions(
+    network: &dyn Network,
+    member: &Member,
+    timeout: Duration,
+) -> Option<PeerVersions> {
+    for url in &member.peer_urls {
+        match versions(network, url, timeout).await {
+            Ok(versions) => return Some(versions),
+            Err(error) => {
+                tracing::warn!(address = %format!("{url}{}", VERSION),
+                    "remote-member-id" = %member.id, %error, "failed to reach the peer URL");
+            }
+        }
+    }
+    None
+}
+
+/// Fetches whether a downgrade is in progress.
 pub(crate) async fn downgrade_enabled(
     network: &dyn Network,
     url: &str,
     timeout: Duration,
 ) -> Result<bool> {
-    let answer = ask(network, Question::get(url, DOWNGRADE_ENABLED, timeout)).await?;
-    match &answer.body[..] {
+    let response = send(network, PeerRequest::get(url, DOWNGRADE_ENABLED, timeout)).await?;
+    match &response.body[..] {
         b"true" => Ok(true),
         b"false" => Ok(false),
-        other => Err(nonsense("parse the answer", String::from_utf8_lossy(other))),
+        other => Err(malformed("parse the answer", String::from_utf8_lossy(other))),
     }
 }
 
-/// Asks the leader to promote a learner.
+/// Forwards a learner promotion to the leader.
 pub(crate) async fn promote(
     network: &dyn Network,
     url: &str,
@@ -180,12 +216,12 @@ pub(crate) async fn promote(
     token: Option<String>,
     timeout: Duration,
 ) -> Result<Vec<Member>> {
-    let question = Question::post(url, format!("{PROMOTE}{}", id.get()), timeout);
-    let answer = ask(network, Question { token, ..question }).await?;
-    Member::list_from_json(&answer.body).map_err(|error| nonsense("unmarshal members", error))
+    let request = PeerRequest::post(url, format!("{PROMOTE}{}", id.get()), timeout);
+    let response = send(network, PeerRequest { token, ..request }).await?;
+    Member::list_from_json(&response.body).map_err(|error| malformed("unmarshal members", error))
 }
 
-/// Asks the leader to renew a lease; gives its time to live.
+/// Forwards a lease renewal to the leader. Returns the TTL in seconds.
 pub(crate) async fn renew_lease(
     network: &dyn Network,
     url: &str,
@@ -194,17 +230,17 @@ pub(crate) async fn renew_lease(
 ) -> Result<i64> {
     let request = pb::LeaseKeepAliveRequest { id: id.get() };
     let body = Some((PROTOBUF, Bytes::from(request.encode_to_vec())));
-    let question = Question { body, ..Question::post(url, LEASES, timeout) };
-    let answer = ask(network, question).await?;
-    let response = pb::LeaseKeepAliveResponse::decode(answer.body);
-    let response = response.map_err(|error| nonsense("lease", error))?;
+    let request = PeerRequest { body, ..PeerRequest::post(url, LEASES, timeout) };
+    let response = send(network, request).await?;
+    let response = pb::LeaseKeepAliveResponse::decode(response.body);
+    let response = response.map_err(|error| malformed("lease", error))?;
     if response.id != id.get() {
-        return Err(nonsense("lease", "renew id mismatch"));
+        return Err(malformed("lease", "renew id mismatch"));
     }
     Ok(response.ttl)
 }
 
-/// Asks the leader how long a lease still lives.
+/// Forwards a time-to-live request to the leader.
 pub(crate) async fn lease_time_to_live(
     network: &dyn Network,
     url: &str,
@@ -214,28 +250,28 @@ pub(crate) async fn lease_time_to_live(
     let id = request.id;
     let request = LeaseInternalRequest { lease_time_to_live_request: Some(request) };
     let body = Some((PROTOBUF, Bytes::from(request.encode_to_vec())));
-    let question = Question { body, ..Question::post(url, LEASES_INTERNAL, timeout) };
-    let answer = ask(network, question).await?;
-    let response = LeaseInternalResponse::decode(answer.body);
-    let response = response.map_err(|error| nonsense("lease", error))?;
+    let request = PeerRequest { body, ..PeerRequest::post(url, LEASES_INTERNAL, timeout) };
+    let response = send(network, request).await?;
+    let response = LeaseInternalResponse::decode(response.body);
+    let response = response.map_err(|error| malformed("lease", error))?;
     match response.lease_time_to_live_response {
         Some(response) if response.id == id => Ok(response),
-        _ => Err(nonsense("lease", "TTL id mismatch")),
+        _ => Err(malformed("lease", "TTL id mismatch")),
     }
 }
 
-/// A hash that another member tells.
+/// A KV hash reported by a peer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct PeerHash {
-    /// Its newest revision.
+    /// The peer's current revision.
     pub(crate) revision: i64,
-    /// Of what it has up to the revision asked for.
+    /// The hash up to the requested revision.
     pub(crate) hash: u32,
-    /// What it is compacted to.
+    /// The peer's compact revision.
     pub(crate) compact_revision: i64,
 }
 
-/// The hash of the store at a revision; 0 for the newest.
+/// Fetches the peer's KV hash at `revision`, or at its current revision for 0.
 pub(crate) async fn hash_kv(
     network: &dyn Network,
     url: &str,
@@ -245,19 +281,19 @@ pub(crate) async fn hash_kv(
 ) -> Result<PeerHash> {
     let text =
         if revision == 0 { "{}".to_owned() } else { format!(r#"{{"revision":{revision}}}"#) };
-    let question = Question {
+    let request = PeerRequest {
         cluster: Some(cluster),
         body: Some((JSON, Bytes::from(text))),
-        ..Question::get(url, HASH_KV, timeout)
+        ..PeerRequest::get(url, HASH_KV, timeout)
     };
-    let answer = ask(network, question).await?;
-    let json: serde_json::Value =
-        serde_json::from_slice(&answer.body).map_err(|error| nonsense("unmarshal hash", error))?;
+    let response = send(network, request).await?;
+    let json: serde_json::Value = serde_json::from_slice(&response.body)
+        .map_err(|error| malformed("unmarshal hash", error))?;
     let number = |value: Option<&serde_json::Value>| value.and_then(serde_json::Value::as_i64);
     let hash = number(json.get("hash")).unwrap_or_default();
     Ok(PeerHash {
         revision: number(json.pointer("/header/revision")).unwrap_or_default(),
-        hash: u32::try_from(hash).map_err(|error| nonsense("unmarshal hash", error))?,
+        hash: u32::try_from(hash).map_err(|error| malformed("unmarshal hash", error))?,
         compact_revision: number(json.get("compact_revision")).unwrap_or_default(),
     })
 }

@@ -1,245 +1,217 @@
-//! What a member answers to the others outside of raft (spec/peer.md 5.7): the small endpoints of
-//! the peer listener, without HTTP.
+//! The server side of the peer endpoints (`docs/formats/peer.md`): matches the route, decodes the
+//! request, calls a [`Handler`] and encodes the response.
 
 use bytes::Bytes;
 use membership::Member;
 use prost::Message;
-use proto::error::{Code, Error as Known, Status};
+use proto::error::{Error as EtcdError, Status};
 use proto::etcdserverpb as pb;
 use proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
-use types::{LeaseId, MemberId};
+use types::{Index, LeaseId, MemberId};
 
-use crate::ask::{
-    COPIES, DOWNGRADE_ENABLED, ENTRIES, HASH_KV, JSON, LEASES, LEASES_INTERNAL, MEMBERS, PIECES,
-    PROMOTE, PROTOBUF, TEXT, VERSION,
+use super::handler::{Handler, LeaseError, RepairError};
+use super::repair::{BUSY, CopyKind};
+use super::routes::{
+    CHUNKS, COPIES, DOWNGRADE_ENABLED, ENTRIES, HASH_KV, JSON, LEASES, LEASES_INTERNAL, MEMBERS,
+    PROMOTE, PROTOBUF, TEXT, VERSION, method, route,
 };
-use crate::handle::Node;
-use crate::leases::{Asker, Refusal};
-use crate::network::{Answer, Method, Question};
-use crate::runtime::blocking;
+use super::transport::{PeerRequest, PeerResponse};
 
-/// Every path that is served here. One that ends in `/` is a prefix.
-pub const ROUTES: &[&str] = &[
-    MEMBERS,
-    PROMOTE,
-    HASH_KV,
-    VERSION,
-    DOWNGRADE_ENABLED,
-    LEASES,
-    LEASES_INTERNAL,
-    COPIES,
-    PIECES,
-    ENTRIES,
-];
-
-fn route(path: &str) -> Option<&'static str> {
-    let is_match =
-        |route: &&str| path == *route || (route.ends_with('/') && path.starts_with(route));
-    ROUTES.iter().copied().find(is_match)
+/// Serves one request.
+pub(crate) async fn serve(handler: &impl Handler, request: PeerRequest) -> PeerResponse {
+    let Some(route) = route(&request.path) else { return text(404, "404 page not found") };
+    if method(route) != Some(request.method) {
+        return text(405, "Method Not Allowed");
+    }
+    // What follows a prefix route.
+    let argument = &request.path[route.len()..];
+    let response = match route {
+        MEMBERS => json(format!("{}\n", Member::list_to_json(handler.view().cluster.members()))),
+        VERSION => serve_version(handler),
+        DOWNGRADE_ENABLED => serve_downgrade(handler).await,
+        PROMOTE => serve_promote(handler, argument, &request).await,
+        HASH_KV => serve_hash_kv(handler, &request).await,
+        LEASES => serve_renewal(handler, &request).await,
+        LEASES_INTERNAL => serve_time_to_live(handler, &request).await,
+        COPIES => serve_copy(handler, &request).await,
+        CHUNKS => serve_chunk(handler, argument).await,
+        ENTRIES => serve_entry(handler, argument, &request).await,
+        _ => unreachable!("{route} has no handler"),
+    };
+    // As in Go, only some responses carry the cluster ID.
+    let has_cluster_id = match route {
+        VERSION | LEASES | LEASES_INTERNAL => false,
+        HASH_KV => response.status == 200,
+        _ => true,
+    };
+    PeerResponse { cluster: has_cluster_id.then(|| handler.cluster_id()), ..response }
 }
 
-/// The method that a path takes; `None` if there is no such route.
-#[must_use]
-pub fn method(path: &str) -> Option<Method> {
-    route(path).map(|route| match route {
-        LEASES | LEASES_INTERNAL | COPIES | PROMOTE => Method::Post,
-        _ => Method::Get,
-    })
+fn serve_version(handler: &impl Handler) -> PeerResponse {
+    let cluster = handler.view().cluster.version();
+    let cluster = cluster.map_or_else(|| "not_decided".to_owned(), |known| known.to_string());
+    let (server, storage) = handler.versions();
+    json(format!(r#"{{"etcdserver":"{server}","etcdcluster":"{cluster}","storage":"{storage}"}}"#))
 }
 
-/// Whether a path is one of the routes that oxetcd adds for repairs. They serve stored data, so
-/// the transport must admit only other members.
-#[must_use]
-pub fn is_repair_route(path: &str) -> bool {
-    matches!(route(path), Some(COPIES | PIECES | ENTRIES))
-}
-
-impl Node {
-    /// Answers another member. The URL of the question is of no meaning here.
-    pub async fn answer(&self, question: Question) -> Answer {
-        let path = question.path.clone();
-        let Some(method) = method(&path) else {
-            return text(404, "404 page not found");
-        };
-        if method != question.method {
-            return text(405, "Method Not Allowed");
-        }
-        let answer = match path.as_str() {
-            MEMBERS => self.answer_members(),
-            VERSION => json(self.versions_json()),
-            DOWNGRADE_ENABLED => self.answer_downgrade().await,
-            HASH_KV => self.answer_hash(&question).await,
-            COPIES => self.answer_copy(&question).await,
-            path if path.starts_with(ENTRIES) => self.answer_entry(&question).await,
-            path if path.starts_with(PIECES) => self.answer_piece(&question).await,
-            LEASES => self.answer_renewal(&question).await,
-            LEASES_INTERNAL => self.answer_time_to_live(&question).await,
-            _ => self.answer_promotion(&question).await,
-        };
-        // As in Go, not all of them say of which cluster they are.
-        let says_cluster = match path.as_str() {
-            VERSION | LEASES | LEASES_INTERNAL => false,
-            HASH_KV => answer.status == 200,
-            _ => true,
-        };
-        Answer { cluster: says_cluster.then(|| self.ids().0), ..answer }
-    }
-
-    fn answer_members(&self) -> Answer {
-        json(format!("{}\n", Member::list_to_json(self.view().cluster.members())))
-    }
-
-    fn versions_json(&self) -> String {
-        let cluster = self.view().cluster.version();
-        let cluster = cluster.map_or_else(|| "not_decided".to_owned(), |known| known.to_string());
-        let (level, storage) = (self.level(), self.storage_version());
-        format!(r#"{{"etcdserver":"{level}","etcdcluster":"{cluster}","storage":"{storage}"}}"#)
-    }
-
-    async fn answer_downgrade(&self) -> Answer {
-        if let Err(error) = self.linearize().await {
-            return text(500, &format!("failed linearized read: {}", error.message));
-        }
-        let enabled = self.view().cluster.downgrade().is_enabled;
-        Answer {
-            status: 200,
-            content_type: Some("text/plain"),
-            body: Bytes::from(enabled.to_string()),
-            ..Answer::default()
-        }
-    }
-
-    async fn answer_promotion(&self, question: &Question) -> Answer {
-        let number = question.path.strip_prefix(PROMOTE).unwrap_or_default();
-        let Ok(id) = number.parse().map(MemberId) else {
-            return text(404, &format!("member {number} not found in cluster"));
-        };
-        let promoted = self.promote_for(id, question.token.as_deref()).await;
-        match promoted {
-            Ok(members) => json(format!("{}\n", Member::list_to_json(&members))),
-            Err(error) => {
-                tracing::warn!("member-id" = %id, %error, "failed to promote a member");
-                promotion_refusal(&error)
-            }
-        }
-    }
-
-    async fn answer_renewal(&self, question: &Question) -> Answer {
-        let Ok(request) = pb::LeaseKeepAliveRequest::decode(body(question)) else {
-            return text(400, "error unmarshalling request");
-        };
-        let check = |_: &apply::View| Ok(());
-        let renewed = self.renew_here(LeaseId(request.id), Asker::Member, &check);
-        let in_time = self.timeout(self.patience(), renewed).await;
-        match in_time.unwrap_or_else(|_| Err(Refusal::Status(Known::Timeout.into()))) {
-            Ok(ttl) => protobuf(&pb::LeaseKeepAliveResponse { header: None, id: request.id, ttl }),
-            Err(refusal) => lease_refusal(&refusal, 400),
-        }
-    }
-
-    async fn answer_time_to_live(&self, question: &Question) -> Answer {
-        let request = LeaseInternalRequest::decode(body(question));
-        let request = request.ok().and_then(|request| request.lease_time_to_live_request);
-        let Some(request) = request else {
-            return text(400, "error unmarshalling request");
-        };
-        match self.time_to_live_here(&request, Asker::Member, &|_| Ok(())).await {
-            Ok(response) => {
-                let header = Some(pb::ResponseHeader::default());
-                let response = pb::LeaseTimeToLiveResponse { header, ..response };
-                protobuf(&LeaseInternalResponse { lease_time_to_live_response: Some(response) })
-            }
-            Err(refusal) => lease_refusal(&refusal, 500),
-        }
-    }
-
-    async fn answer_hash(&self, question: &Question) -> Answer {
-        if question.cluster.is_some_and(|cluster| cluster != self.ids().0) {
-            return text(412, "cluster ID mismatch");
-        }
-        let request: Result<serde_json::Value, _> = serde_json::from_slice(&body(question));
-        let revision = match &request {
-            Ok(serde_json::Value::Object(fields)) => match fields.get("revision") {
-                None => Some(0),
-                Some(number) => number.as_i64(),
-            },
-            _ => None,
-        };
-        let Some(revision) = revision else {
-            return text(400, "error unmarshalling request");
-        };
-        let now = self.view().read.revision();
-        match self.hash_at(revision).await {
-            Ok(hash) => json(format!(
-                r#"{{"header":{{"revision":{now}}},"hash":{},"compact_revision":{},"hash_revision":{}}}"#,
-                hash.hash, hash.compact_revision, hash.revision
-            )),
-            Err(error) => text(400, &error.message),
-        }
-    }
-
-    /// The hash of the store up to a revision, or the one that a compaction left behind there.
-    pub(crate) async fn hash_at(&self, revision: i64) -> Result<mvcc::KvHash, Status> {
-        if let Some(hash) = self.compaction_hash(revision) {
-            return Ok(hash);
-        }
-        let view = self.view();
-        let hashed = blocking(self.tasks(), move || view.read.hash(revision)).await;
-        let hashed = hashed.ok_or_else(|| Status::from(Known::Stopped))?;
-        hashed.map_err(|error| self.read_failed(&error))
-    }
-
-    /// What to answer when a read of the store failed. A database that cannot be read ends the
-    /// member: what it would answer next is not known, and others of its cluster have the data.
-    pub(crate) fn read_failed(&self, error: &mvcc::Error) -> Status {
-        if error.answer().is_none() {
-            self.fail(format!("read the database: {error}"));
-        }
-        Status::new(Code::Unknown, error.to_string())
+async fn serve_downgrade(handler: &impl Handler) -> PeerResponse {
+    match handler.is_downgrade_enabled().await {
+        Ok(enabled) => ok(Some("text/plain"), enabled.to_string()),
+        Err(error) => text(500, &format!("failed linearized read: {}", error.message)),
     }
 }
 
-pub(crate) fn body(question: &Question) -> Bytes {
-    question.body.as_ref().map(|(_, body)| body.clone()).unwrap_or_default()
+async fn serve_promote(handler: &impl Handler, id: &str, request: &PeerRequest) -> PeerResponse {
+    let Ok(id) = id.parse().map(MemberId) else {
+        return text(404, &format!("member {id} not found in cluster"));
+    };
+    match handler.promote(id, request.token.as_deref()).await {
+        Ok(members) => json(format!("{}\n", Member::list_to_json(&members))),
+        Err(error) => {
+            tracing::warn!("member-id" = %id, %error, "failed to promote a member");
+            promotion_error(&error)
+        }
+    }
 }
 
-fn promotion_refusal(error: &Status) -> Answer {
-    let is = |known: Known| *error == known.into();
-    if is(Known::MemberNotFound) {
+async fn serve_hash_kv(handler: &impl Handler, request: &PeerRequest) -> PeerResponse {
+    if request.cluster.is_some_and(|cluster| cluster != handler.cluster_id()) {
+        return text(412, "cluster ID mismatch");
+    }
+    let revision = match serde_json::from_slice(&body(request)) {
+        Ok(serde_json::Value::Object(fields)) => match fields.get("revision") {
+            None => Some(0),
+            Some(number) => number.as_i64(),
+        },
+        _ => None,
+    };
+    let Some(revision) = revision else { return text(400, "error unmarshalling request") };
+    let now = handler.view().read.revision();
+    match handler.hash_kv(revision).await {
+        Ok(hash) => json(format!(
+            r#"{{"header":{{"revision":{now}}},"hash":{},"compact_revision":{},"hash_revision":{}}}"#,
+            hash.hash, hash.compact_revision, hash.revision
+        )),
+        Err(error) => text(400, &error.message),
+    }
+}
+
+async fn serve_renewal(handler: &impl Handler, request: &PeerRequest) -> PeerResponse {
+    let Ok(request) = pb::LeaseKeepAliveRequest::decode(body(request)) else {
+        return text(400, "error unmarshalling request");
+    };
+    match handler.renew_lease(LeaseId(request.id)).await {
+        Ok(ttl) => protobuf(&pb::LeaseKeepAliveResponse { header: None, id: request.id, ttl }),
+        Err(error) => lease_error(&error, 400),
+    }
+}
+
+async fn serve_time_to_live(handler: &impl Handler, request: &PeerRequest) -> PeerResponse {
+    let request = LeaseInternalRequest::decode(body(request));
+    let request = request.ok().and_then(|request| request.lease_time_to_live_request);
+    let Some(request) = request else { return text(400, "error unmarshalling request") };
+    match handler.lease_time_to_live(&request).await {
+        Ok(response) => {
+            let header = Some(pb::ResponseHeader::default());
+            let response = pb::LeaseTimeToLiveResponse { header, ..response };
+            protobuf(&LeaseInternalResponse { lease_time_to_live_response: Some(response) })
+        }
+        Err(error) => lease_error(&error, 500),
+    }
+}
+
+async fn serve_copy(handler: &impl Handler, request: &PeerRequest) -> PeerResponse {
+    if request.cluster != Some(handler.cluster_id()) {
+        return text(412, "cluster ID mismatch");
+    }
+    let Some((kind, requester)) = CopyKind::decode(&body(request)) else {
+        return text(400, "invalid body");
+    };
+    match handler.begin_copy(kind, requester).await {
+        Ok(copy) => ok(None, copy.encode()),
+        Err(error) => repair_error(&error, "no such copy"),
+    }
+}
+
+/// `argument` is `<copy ID in hex>/<offset>`.
+async fn serve_chunk(handler: &impl Handler, argument: &str) -> PeerResponse {
+    let numbers = argument.split_once('/').and_then(|(copy, offset)| {
+        Some((u64::from_str_radix(copy, 16).ok()?, offset.parse::<u64>().ok()?))
+    });
+    let Some((copy, offset)) = numbers else { return text(400, "invalid path") };
+    match handler.read_chunk(copy, offset).await {
+        Ok(chunk) => ok(None, chunk),
+        Err(error) => repair_error(&error, "no such copy"),
+    }
+}
+
+async fn serve_entry(handler: &impl Handler, index: &str, request: &PeerRequest) -> PeerResponse {
+    if request.cluster != Some(handler.cluster_id()) {
+        return text(412, "cluster ID mismatch");
+    }
+    let Ok(index) = index.parse().map(Index) else { return text(400, "invalid path") };
+    match handler.committed_entry(index).await {
+        Ok(entry) => {
+            let mut body = Vec::with_capacity(entry.encoded_len());
+            entry.encode(&mut body);
+            ok(None, body)
+        }
+        Err(error) => repair_error(&error, "no such entry"),
+    }
+}
+
+fn repair_error(error: &RepairError, not_found: &str) -> PeerResponse {
+    match error {
+        RepairError::Busy => text(BUSY, "another member is fetching a copy"),
+        RepairError::NotFound => text(404, not_found),
+        RepairError::Unavailable(reason) => text(503, reason),
+        RepairError::Unreadable(reason) => text(500, reason),
+    }
+}
+
+fn body(request: &PeerRequest) -> Bytes {
+    request.body.as_ref().map(|(_, body)| body.clone()).unwrap_or_default()
+}
+
+fn promotion_error(error: &Status) -> PeerResponse {
+    let is = |known: EtcdError| *error == known.into();
+    if is(EtcdError::MemberNotFound) {
         text(404, &membership::Error::IdNotFound.to_string())
-    } else if is(Known::MemberNotLearner) {
+    } else if is(EtcdError::MemberNotLearner) {
         text(412, &membership::Error::NotLearner.to_string())
-    } else if is(Known::LearnerNotReady) {
-        text(412, Known::LearnerNotReady.text())
+    } else if is(EtcdError::LearnerNotReady) {
+        text(412, EtcdError::LearnerNotReady.text())
     } else {
         let body = Bytes::from_static(br#"{"message":"Internal Server Error"}"#);
-        Answer { status: 500, content_type: Some(JSON), body, ..Answer::default() }
+        PeerResponse { status: 500, content_type: Some(JSON), body, ..PeerResponse::default() }
     }
 }
 
-/// `demoted` is the status for a member that does not lead.
-fn lease_refusal(refusal: &Refusal, demoted: u16) -> Answer {
-    match refusal {
-        Refusal::NotFound => text(404, "lease not found"),
-        Refusal::NotPrimary => text(demoted, Known::NotPrimaryLessor.text()),
-        Refusal::Status(status) if *status == Known::TimeoutWaitAppliedIndex.into() => {
+/// `demoted` is the HTTP status to use if this member is not the leader.
+fn lease_error(error: &LeaseError, demoted: u16) -> PeerResponse {
+    match error {
+        LeaseError::NotFound => text(404, "lease not found"),
+        LeaseError::NotPrimary => text(demoted, EtcdError::NotPrimaryLessor.text()),
+        LeaseError::Status(status) if *status == EtcdError::TimeoutWaitAppliedIndex.into() => {
             text(408, "waiting for node to catch up its applied index has timed out")
         }
-        Refusal::Status(status) => text(demoted, &status.message),
+        LeaseError::Status(status) => text(demoted, &status.message),
     }
 }
 
-pub(crate) fn text(status: u16, line: &str) -> Answer {
+fn text(status: u16, line: &str) -> PeerResponse {
     let body = Bytes::from(format!("{line}\n"));
-    Answer { status, content_type: Some(TEXT), body, ..Answer::default() }
+    PeerResponse { status, content_type: Some(TEXT), body, ..PeerResponse::default() }
 }
 
-fn json(body: String) -> Answer {
-    let body = Bytes::from(body);
-    Answer { status: 200, content_type: Some(JSON), body, ..Answer::default() }
+fn ok(content_type: Option<&'static str>, body: impl Into<Bytes>) -> PeerResponse {
+    PeerResponse { status: 200, content_type, body: body.into(), ..PeerResponse::default() }
 }
 
-fn protobuf(message: &impl Message) -> Answer {
-    let body = Bytes::from(message.encode_to_vec());
-    Answer { status: 200, content_type: Some(PROTOBUF), body, ..Answer::default() }
+fn json(body: String) -> PeerResponse {
+    ok(Some(JSON), body)
+}
+
+fn protobuf(message: &impl Message) -> PeerResponse {
+    ok(Some(PROTOBUF), message.encode_to_vec())
 }

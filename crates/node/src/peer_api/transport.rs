@@ -1,9 +1,9 @@
-//! What a member needs of the network to the others. Traits, so that tests and the simulator can
-//! put theirs in the place of sockets.
+//! The network as a member sees it: traits, so that tests and the simulator can replace the
+//! sockets.
 //!
-//! [`Network`] asks single questions, also of members of a cluster that this one is not in yet;
-//! [`Peers`] sends what raft wants sent. Sending never waits: what cannot be sent is lost, which
-//! raft allows, and comes back as [`Incoming::Unreachable`].
+//! [`Network`] sends single requests, also to a cluster that this member has not joined yet.
+//! [`Peers`] sends raft messages. Sending never blocks: an undeliverable message is dropped, which
+//! raft tolerates, and reported as [`Incoming::Unreachable`].
 
 use std::future::Future;
 use std::io::Read;
@@ -17,55 +17,55 @@ use proto::raftpb::Message;
 use proto::version::Version;
 use types::{ClusterId, MemberId};
 
-/// The way to the other members.
+/// Access to other members.
 pub trait Network: Send + Sync {
-    /// Asks whoever is at a URL.
-    fn ask(&self, question: Question) -> Asking;
+    /// Sends a request to the peer at `request.url`.
+    fn request(&self, request: PeerRequest) -> ResponseFuture;
 
-    /// Turns `host:port` into `address:port`.
-    fn resolve(&self, host: &str) -> Resolving;
+    /// Resolves `host:port` to `address:port`.
+    fn resolve(&self, host: &str) -> ResolveFuture;
 
-    /// Becomes a member: from now on others reach it.
+    /// Starts the raft transport under this identity. From then on peers can reach the member.
     fn enter(&self, identity: &Identity) -> Arc<dyn Peers>;
 }
 
-/// An answer to come; the error is for people.
-pub type Asking = Pin<Box<dyn Future<Output = Result<Answer, String>> + Send>>;
+/// A pending response. The error is a human-readable message.
+pub type ResponseFuture = Pin<Box<dyn Future<Output = Result<PeerResponse, String>> + Send>>;
 
-/// An address to come; the error is for people.
-pub type Resolving = Pin<Box<dyn Future<Output = Result<String, String>> + Send>>;
+/// A pending name lookup. The error is a human-readable message.
+pub type ResolveFuture = Pin<Box<dyn Future<Output = Result<String, String>> + Send>>;
 
-/// A question to one of the endpoints that each member has for the others (spec/peer.md 5.7).
+/// A request to one of the peer endpoints (`docs/formats/peer.md`).
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Question {
-    /// The peer URL.
+pub struct PeerRequest {
+    /// The peer URL. Ignored on the serving side.
     pub url: String,
-    /// How it is asked.
+    /// The HTTP method.
     pub method: Method,
-    /// The endpoint.
+    /// The endpoint's path.
     pub path: String,
     /// `X-Etcd-Cluster-ID`.
     pub cluster: Option<ClusterId>,
     /// `Authorization`.
     pub token: Option<String>,
-    /// `Content-Type`, and what it is of.
+    /// The `Content-Type` and the body.
     pub body: Option<(&'static str, Bytes)>,
-    /// How long the answer may take.
+    /// The timeout for the whole exchange.
     pub timeout: Duration,
 }
 
-/// Reading or acting.
+/// The HTTP methods that the endpoints use.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Method {
-    /// Changes nothing.
+    /// `GET`.
     Get,
-    /// May.
+    /// `POST`.
     Post,
 }
 
-/// What came back.
+/// The response to a [`PeerRequest`].
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Answer {
+pub struct PeerResponse {
     /// The HTTP status.
     pub status: u16,
     /// `X-Etcd-Cluster-ID`.
@@ -76,84 +76,84 @@ pub struct Answer {
     pub body: Bytes,
 }
 
-/// Who a member is.
+/// What the transport needs to know about the local member.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Identity {
-    /// Its cluster.
+    /// The cluster ID.
     pub cluster: ClusterId,
-    /// Itself.
+    /// The local member's ID.
     pub member: MemberId,
-    /// Members that were removed for good.
+    /// Members that were permanently removed.
     pub removed: Vec<MemberId>,
-    /// The version that it speaks for.
-    pub level: Version,
+    /// The server version to report to peers.
+    pub advertised_version: Version,
 }
 
-/// Other members as this one reaches them.
+/// The raft transport to the other members.
 pub trait Peers: Send + Sync {
-    /// Sends messages, each to whom it names; those to strangers are dropped.
+    /// Sends each message to its `to` member. Messages to unknown members are dropped.
     fn send(&self, messages: Vec<Message>);
 
-    /// Sends a message with a database behind it. How that ended always comes back as
+    /// Sends a snapshot message followed by a database. The outcome is always reported as
     /// [`Incoming::SnapshotSent`].
     fn send_snapshot(&self, message: Message, database: Database);
 
-    /// There is a member at these URLs.
+    /// Adds a peer.
     fn add_peer(&self, id: MemberId, urls: &[String]);
 
-    /// The member is at other URLs.
+    /// Changes a peer's URLs.
     fn update_peer(&self, id: MemberId, urls: &[String]);
 
-    /// The member is none any more.
+    /// Removes a peer permanently.
     fn remove_peer(&self, id: MemberId);
 
-    /// Since when the member is connected; `None` while it is not.
+    /// Since when the peer has been connected; `None` while it is not.
     fn active_since(&self, id: MemberId) -> Option<Monotonic>;
 
-    /// The member speaks for another version now.
-    fn set_level(&self, level: Version);
+    /// Changes the server version reported to peers.
+    fn set_advertised_version(&self, advertised_version: Version);
 
-    /// Ends all connections.
+    /// Closes all connections.
     fn stop(&self);
 }
 
-/// A database to be sent.
+/// A database to send with a snapshot.
 pub struct Database {
-    /// How many bytes there are.
+    /// The size in bytes.
     pub size: u64,
-    /// The bytes.
+    /// The file's content.
     pub content: Box<dyn Read + Send>,
 }
 
-/// What comes from the network.
+/// A message or event from the transport.
 #[derive(Debug)]
 pub enum Incoming {
-    /// A message of another member.
+    /// A raft message from a peer.
     Message(Box<Message>),
-    /// A message whose snapshot's database is on the disk, under its name.
+    /// A snapshot message whose database is already on disk under its final name.
     Snapshot(Box<Message>),
-    /// The last messages to this member did not get through.
+    /// Recent messages to this member were not delivered.
     Unreachable(MemberId),
-    /// A snapshot was sent.
+    /// A snapshot transfer has finished or failed.
     SnapshotSent {
-        /// To whom.
+        /// The receiver.
         to: MemberId,
-        /// It got there.
+        /// Whether the transfer succeeded.
         arrived: bool,
     },
-    /// Another member says that this one was removed from the cluster.
+    /// A peer reports that this member was removed from the cluster.
     Removed,
 }
 
-/// The network of a member that is alone.
+/// A network without peers, for a single member.
 pub struct Alone;
 
 impl Network for Alone {
-    fn ask(&self, question: Question) -> Asking {
-        Box::pin(async move { Err(format!("nobody is at {}", question.url)) })
+    fn request(&self, request: PeerRequest) -> ResponseFuture {
+        Box::pin(async move { Err(format!("nobody is at {}", request.url)) })
     }
 
-    fn resolve(&self, host: &str) -> Resolving {
+    fn resolve(&self, host: &str) -> ResolveFuture {
         let host = host.to_owned();
         Box::pin(async move { Ok(host) })
     }
@@ -172,6 +172,6 @@ impl Peers for Alone {
     fn active_since(&self, _: MemberId) -> Option<Monotonic> {
         None
     }
-    fn set_level(&self, _: Version) {}
+    fn set_advertised_version(&self, _: Version) {}
     fn stop(&self) {}
 }

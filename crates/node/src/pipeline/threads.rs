@@ -1,151 +1,173 @@
-//! The threads of a member: each drives one core, and ends when its queue is closed.
+//! A member's threads. Each runs one driver and exits when its queue is closed.
 //!
-//! A thread that fails or panics ends the member: nothing it was at is acknowledged.
+//! An error or panic in a thread fails the member, and its work in progress is never acknowledged.
 
 use std::sync::Arc;
 use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
-use crate::applying;
-use crate::commit::Begun;
-use crate::shared::Shared;
-use crate::turns::{ApplyTurns, CommitTurns, Cores, LogTurns, RaftTurns, Turn};
-use crate::watching::WatchTurns;
+use super::Drivers;
+use super::lifecycle::Lifecycle;
+use super::owners::Owners;
+use super::queues::Queues;
+use crate::pipeline::apply::{ApplyDriver, ApplyEvent, Step};
+use crate::pipeline::commit::{Begun, CommitDriver};
+use crate::pipeline::raft::RaftDriver;
+use crate::pipeline::wal::WalDriver;
+use crate::pipeline::watch::WatchDriver;
+use crate::state::Context;
 
 /// The running threads.
 pub(crate) struct Threads {
     raft: JoinHandle<()>,
     apply: JoinHandle<()>,
     commit: JoinHandle<()>,
-    log: JoinHandle<()>,
+    wal: JoinHandle<()>,
     watch: JoinHandle<()>,
+    queues: Arc<Queues>,
+    lifecycle: Arc<Lifecycle>,
 }
 
 impl Threads {
-    pub(crate) fn start(shared: &Arc<Shared>, cores: Cores) -> std::io::Result<Self> {
-        let Cores { raft, log, apply, commit } = cores;
+    /// Starts one thread per driver.
+    pub(crate) fn start(drivers: Drivers, owners: &Owners) -> std::io::Result<Self> {
+        let Drivers { raft, wal, apply, commit, watch } = drivers;
+        let runner = || Runner {
+            context: Arc::clone(&owners.context),
+            queues: Arc::clone(&owners.queues),
+            lifecycle: Arc::clone(&owners.lifecycle),
+        };
         Ok(Self {
-            raft: spawn(shared, "raft", move |shared| {
-                run_raft(shared, raft);
+            raft: runner().spawn("raft", |runner| {
+                runner.run_raft(raft);
                 Ok(())
             })?,
-            log: spawn(shared, "log", move |shared| run_log(shared, log))?,
-            apply: spawn(shared, "apply", move |shared| run_apply(shared, apply))?,
-            commit: spawn(shared, "commit", move |shared| run_commit(shared, commit))?,
-            watch: spawn(shared, "watch", |shared| run_watch(shared))?,
+            wal: runner().spawn("log", |runner| runner.run_wal(wal))?,
+            apply: runner().spawn("apply", |runner| runner.run_apply(apply))?,
+            commit: runner().spawn("commit", |runner| runner.run_commit(commit))?,
+            watch: runner().spawn("watch", |runner| runner.run_watch(watch))?,
+            queues: Arc::clone(&owners.queues),
+            lifecycle: Arc::clone(&owners.lifecycle),
         })
     }
 
-    /// Ends the threads in the order in which each has nothing more to do: what was proposed and
-    /// applied is committed to the file, and the log is closed last.
-    pub(crate) fn stop(self, shared: &Shared) {
+    /// Stops the threads, each once it has no more input: applied entries are committed to the
+    /// database, and the WAL is closed last.
+    pub(crate) fn stop(self) {
         let join = |thread: JoinHandle<()>| {
-            // A panic has been reported by the thread itself.
+            // A panicking thread has already failed the member.
             let _ = thread.join();
         };
-        shared.begin_stop();
-        shared.watch.close();
+        self.lifecycle.begin_stop();
+        self.queues.watch().close();
         join(self.watch);
-        shared.consensus.close();
+        self.queues.raft().close();
         join(self.raft);
-        shared.apply.complete(applying::Event::Tick);
+        self.queues.apply().push(ApplyEvent::Tick);
         join(self.apply);
-        shared.commit.close();
+        self.queues.commit().close();
         join(self.commit);
-        shared.log.close();
-        join(self.log);
+        self.queues.wal().close();
+        join(self.wal);
     }
 }
 
-fn spawn(
-    shared: &Arc<Shared>,
-    name: &'static str,
-    body: impl FnOnce(&Arc<Shared>) -> Result<(), String> + Send + 'static,
-) -> std::io::Result<JoinHandle<()>> {
-    let shared = Arc::clone(shared);
-    Builder::new().name(name.to_owned()).spawn(move || {
-        let guard = FailOnPanic { shared: &shared, name };
-        if let Err(reason) = body(&shared) {
-            shared.fail(reason);
-        }
-        std::mem::forget(guard);
-    })
+/// The main loops of the threads.
+struct Runner {
+    context: Arc<Context>,
+    queues: Arc<Queues>,
+    lifecycle: Arc<Lifecycle>,
 }
 
-/// Ends the member when its thread unwinds.
+impl Runner {
+    fn spawn(
+        self,
+        name: &'static str,
+        body: impl FnOnce(&Self) -> Result<(), String> + Send + 'static,
+    ) -> std::io::Result<JoinHandle<()>> {
+        Builder::new().name(name.to_owned()).spawn(move || {
+            let guard = FailOnPanic { lifecycle: &self.lifecycle, name };
+            if let Err(reason) = body(&self) {
+                self.lifecycle.fail(reason);
+            }
+            std::mem::forget(guard);
+        })
+    }
+
+    fn run_raft(&self, mut raft: RaftDriver) {
+        while !self.queues.raft().is_closed() {
+            let wait = raft.due().since(self.context.now());
+            raft.step(wait);
+        }
+    }
+
+    fn run_wal(&self, mut wal: WalDriver) -> Result<(), String> {
+        wal.prepare_segment();
+        while !self.queues.wal().is_closed() {
+            let round = wal.write(None)?;
+            wal.deliver(round);
+        }
+        if self.lifecycle.has_failed() { Ok(()) } else { wal.close() }
+    }
+
+    fn run_apply(&self, mut apply: ApplyDriver) -> Result<(), String> {
+        loop {
+            let wait = apply.due().map_or(Duration::ZERO, |due| due.since(self.context.now()));
+            if apply.step(wait)? == Step::Last {
+                return Ok(());
+            }
+        }
+    }
+
+    fn run_commit(&self, mut commit: CommitDriver) -> Result<(), String> {
+        let result = self.commit_until_closed(&mut commit);
+        // Record the failure before the callers of the remaining tasks get their errors.
+        if let Err(reason) = &result {
+            self.lifecycle.fail(reason.clone());
+        }
+        self.queues.commit().abandon();
+        result
+    }
+
+    fn commit_until_closed(&self, commit: &mut CommitDriver) -> Result<(), String> {
+        loop {
+            let closed = self.queues.commit().is_closed();
+            commit.drain(closed.then_some(Duration::ZERO));
+            while let Some(begun) = commit.begin()? {
+                let finished = match begun {
+                    Begun::Finished(finished) => finished,
+                    Begun::Waiting(index) => {
+                        commit.request_wal_sync(index);
+                        let is_synced = self.queues.durable_index().wait(index);
+                        commit.finish(is_synced)?
+                    }
+                };
+                commit.deliver(finished);
+            }
+            if closed {
+                return Ok(());
+            }
+        }
+    }
+
+    fn run_watch(&self, mut watch: WatchDriver) -> Result<(), String> {
+        while !self.queues.watch().is_closed() {
+            let wait = watch.wait();
+            watch.step(wait).map_err(|error| error.to_string())?;
+        }
+        watch.close();
+        Ok(())
+    }
+}
+
+/// Fails the member if its thread unwinds.
 struct FailOnPanic<'a> {
-    shared: &'a Shared,
+    lifecycle: &'a Lifecycle,
     name: &'static str,
 }
 
 impl Drop for FailOnPanic<'_> {
     fn drop(&mut self) {
-        self.shared.fail(format!("the {} thread panicked", self.name));
+        self.lifecycle.fail(format!("the {} thread panicked", self.name));
     }
-}
-
-fn run_raft(shared: &Shared, mut raft: RaftTurns) {
-    while !shared.consensus.is_closed() {
-        let wait = raft.due().since(shared.clock.now());
-        raft.turn(shared, wait);
-    }
-}
-
-fn run_log(shared: &Arc<Shared>, mut log: LogTurns) -> Result<(), String> {
-    log.prepare_segment(shared);
-    while !shared.log.is_closed() {
-        let round = log.write(shared, None)?;
-        log.tell(shared, round);
-    }
-    if shared.has_failed() { Ok(()) } else { log.close(shared) }
-}
-
-fn run_apply(shared: &Arc<Shared>, mut apply: ApplyTurns) -> Result<(), String> {
-    loop {
-        let wait = apply.due().map_or(Duration::ZERO, |due| due.since(shared.clock.now()));
-        if apply.turn(shared, wait)? == Turn::Last {
-            return Ok(());
-        }
-    }
-}
-
-fn run_commit(shared: &Shared, mut commit: CommitTurns) -> Result<(), String> {
-    let ended = carry_out(shared, &mut commit);
-    // The reason is known before the calls fail that wait for what is left.
-    if let Err(reason) = &ended {
-        shared.fail(reason.clone());
-    }
-    shared.commit.abandon();
-    ended
-}
-
-fn carry_out(shared: &Shared, commit: &mut CommitTurns) -> Result<(), String> {
-    loop {
-        let closed = shared.commit.is_closed();
-        commit.drain(shared, closed.then_some(Duration::ZERO));
-        while let Some(begun) = commit.begin(shared)? {
-            let finished = match begun {
-                Begun::Finished(finished) => finished,
-                Begun::Waiting(index) => {
-                    commit.ask_log(shared, index);
-                    let is_synced = shared.synced.wait(index);
-                    commit.finish(shared, is_synced)?
-                }
-            };
-            commit.tell(shared, finished);
-        }
-        if closed {
-            return Ok(());
-        }
-    }
-}
-
-fn run_watch(shared: &Shared) -> Result<(), String> {
-    let mut watch = WatchTurns::new(shared);
-    while !shared.watch.is_closed() {
-        let wait = watch.wait(shared);
-        watch.turn(shared, wait).map_err(|error| error.to_string())?;
-    }
-    WatchTurns::end(shared);
-    Ok(())
 }

@@ -1,19 +1,21 @@
-//! A member whose files are damaged gets its data from the others before it takes part again.
+//! Repairs a member with corrupt files from its peers, before it takes part in raft again.
 //!
-//! If the log is whole, it keeps all that was promised, and only the database is replaced: by a copy of
-//! any state that the log goes on from. If a record of the log is damaged that another member can
-//! replace, the log is whole again. Else it is not known what it held: entries that count as stored
-//! here, and votes. Then the member begins a new log behind a copy that has an entry which a majority
-//! has stored without it since ([`CopyKind::Settled`]):
+//! If the WAL is intact, it still holds every promise, and only the database is replaced, by a copy
+//! of any state that the log continues from. If a corrupt WAL record can be replaced from a peer,
+//! the WAL is intact again. Otherwise the acknowledged entries and votes in it are unknown. The
+//! member then starts a new WAL after a copy that includes an entry which a majority has since
+//! stored without this member ([`CopyKind::Settled`]):
 //!
-//! - every entry that may have been committed by its word is before that one, and in the copy;
-//! - nobody can still be elected by a vote that it has forgotten, since the majority that has this
-//!   entry votes for none who lacks it, or knows of a later term and would not have stored it.
+//! - every entry that its acknowledgement may have committed precedes that entry, so it is in the
+//!   copy;
+//! - a forgotten vote can no longer elect a leader: the majority that has this entry votes for no
+//!   candidate that lacks it, and would not have stored it had it known of a later term.
 //!
-//! The corrupt segments are kept as `*.wal.damaged`. Where nobody can help, the member does not start.
+//! The corrupt segments are kept as `*.wal.damaged`. If no peer can help, the member does not
+//! start.
 //!
-//! Invariants: until the copy is whole and durable nothing of what is there is touched; a crash at any
-//! point leaves the damaged files, which are found again, or the whole ones.
+//! Invariants: existing files are untouched until the copy is complete and durable; a crash at any
+//! point leaves either the corrupt files, which are detected again, or the repaired ones.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -26,117 +28,74 @@ use membership::{InitialCluster, Store as Members};
 use proto::raftpb::{ConfState, HardState, Snapshot};
 use proto::walpb;
 use snap::Snapshots;
-use telemetry::Registry;
 use types::{ClusterId, Index, MemberId, Term};
 use wal::{Contents, EntryId, Wal};
 
-use crate::ask;
-use crate::boot::{Base, Ground, identity, metadata};
-use crate::lending::{BUSY, CopyKind};
-use crate::log::{Append, Log, Task, record_of};
-use crate::start::{Assembled, Error, Options, assemble_once};
-use crate::world::World;
-use crate::{document, install};
+use crate::bootstrap::{BaseSnapshot, BootContext, decode_metadata, encode_metadata};
+use crate::environment::Env;
+use crate::error::{Certainty, CorruptFile, Error};
+use crate::options::Options;
+use crate::peer_api::{self, CopyKind, PeerError};
+use crate::pipeline::wal::{Append, WalTask, WalWriter, record_of};
+use crate::{database, snapshot};
 
 // Timeouts that wait for peers are given for the default election timeout, and scale with it.
-/// How long others may take to give a copy, before the start is given up.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// How long others are waited for if none answers at all.
-const PATIENCE_ALONE: Duration = Duration::from_secs(5);
-/// How long others may be busy with members that asked before: copies of large databases take minutes.
-const PATIENCE_BUSY: Duration = Duration::from_secs(600);
-/// How long what cannot be read is tried again: its storage may only be out of reach for a moment, and
-/// who gives up a log gives up what it has promised.
-const PATIENCE_UNREAD: Duration = Duration::from_secs(5);
-/// The rest between two attempts.
-const REST: Duration = Duration::from_millis(500);
-/// How long one piece of a copy is asked for again: less than the other member keeps the copy.
-const PATIENCE_PIECE: Duration = Duration::from_secs(20);
-/// How often a member may find damage in one start. More means that what it has just written does not
-/// stay as it is.
-const HEALINGS_MAX: usize = 3;
+/// How long to wait for a peer to provide a copy before the start fails.
+const COPY_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long to wait if no peer responds at all.
+const NO_PEER_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long to wait for peers that are busy repairing other members. Copying a large database takes
+/// minutes.
+const BUSY_TIMEOUT: Duration = Duration::from_secs(600);
+/// How long to retry unreadable files. The storage may be unreachable only briefly, and discarding
+/// a WAL discards the member's promises.
+const UNREADABLE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The delay between two attempts.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// How long to retry one chunk of a copy. Shorter than the time for which the peer keeps the copy.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(20);
+/// The most repairs in one start. Needing more means that freshly written data is being corrupted.
+const REPAIRS_MAX: usize = 3;
 
-/// How many places of a log are mended by single entries, and how many entries one may have held.
-const MENDINGS_MAX: usize = 64;
+/// The most WAL records that are repaired individually, and the most entries that one corrupt range
+/// may have held.
+const RECORD_REPAIRS_MAX: usize = 64;
 const ENTRIES_MAX: usize = 4;
 
-/// What is damaged.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Damage {
-    Database,
-    Log,
-}
-
-/// Whether something is known to be damaged.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Certainty {
-    /// It was read, and is not as it was written.
-    Read,
-    /// It could not be read, and perhaps can be the next time.
-    Unread,
-}
-
-impl Damage {
-    /// What an error says to be damaged, if it is that.
-    fn of(error: &Error) -> Option<(Self, Certainty)> {
-        use backend::Error as File;
-        let file = match error {
-            Error::Backend(file)
-            | Error::Apply(apply::Error::Backend(file))
-            | Error::Unreadable(mvcc::Error::Backend(file)) => file,
-            Error::DatabaseMissing { .. } | Error::Snap(snap::Error::Corrupted { .. }) => {
-                return Some((Self::Database, Certainty::Read));
-            }
-            Error::Metadata(_) | Error::Entry { .. } => return Some((Self::Log, Certainty::Read)),
-            Error::Wal(log) if log.is_damage() => return Some((Self::Log, Certainty::Read)),
-            Error::Wal(log) if log.is_unreadable() => return Some((Self::Log, Certainty::Unread)),
-            _ => return None,
-        };
-        match file {
-            File::Corrupted { .. } => Some((Self::Database, Certainty::Read)),
-            File::File(file) if file.is_damage() => Some((Self::Database, Certainty::Read)),
-            File::File(file) if file.is_unreadable() => Some((Self::Database, Certainty::Unread)),
-            _ => None,
-        }
-    }
-}
-
-/// Whether a start that meets an error asks the others for their data.
-pub(crate) fn is_damage(error: &Error) -> bool {
-    Damage::of(error).is_some_and(|(_, certainty)| certainty == Certainty::Read)
-}
-
-/// Opens a member's files, and lets others heal what is damaged of them.
-pub(crate) async fn assemble(
-    world: &World,
-    registry: &Registry,
+/// Calls `open` until it succeeds, repairing the corrupt files that it fails on.
+pub(crate) async fn with_repair<T, F: Future<Output = Result<T, Error>>>(
+    env: &Env,
     options: &Options,
-) -> Result<Assembled, Error> {
-    finish_wal_replacement(&*world.disk, &options.paths.wal)?;
-    let (mut healings, mut unread_since) = (0, None);
+    open: impl Fn() -> F,
+) -> Result<T, Error> {
+    finish_wal_replacement(&*env.disk, &options.paths.wal)?;
+    let (mut repairs, mut unreadable_since) = (0, None);
     loop {
-        let error = match assemble_once(world, registry, options).await {
-            // Who makes a cluster of its own asks nobody.
-            Err(error) if healings < HEALINGS_MAX && !options.force_new_cluster => error,
+        let error = match open().await {
+            // With `--force-new-cluster` there are no peers to repair from.
+            Err(error) if repairs < REPAIRS_MAX && !options.force_new_cluster => error,
             outcome => return outcome,
         };
-        let Some((damage, certainty)) = Damage::of(&error) else { return Err(error) };
-        let now = world.clock.now();
-        let unread = now.since(*unread_since.get_or_insert(now));
-        if certainty == Certainty::Unread && unread < PATIENCE_UNREAD {
+        let Some((damage, certainty)) = CorruptFile::of(&error) else { return Err(error) };
+        let now = env.clock.now();
+        let unreadable = now.since(*unreadable_since.get_or_insert(now));
+        if certainty == Certainty::Unreadable && unreadable < UNREADABLE_TIMEOUT {
             tracing::warn!(%error, "trying again");
-            world.tasks.sleep(REST).await;
+            env.tasks.sleep(RETRY_INTERVAL).await;
             continue;
         }
-        unread_since = None;
-        healings += 1;
+        unreadable_since = None;
+        repairs += 1;
         tracing::error!(%error, ?damage, "found damaged data; looking for another member's");
         let snapshots =
-            Snapshots::new(Arc::clone(&world.disk), Arc::clone(&world.clock), &options.paths.snap);
-        let ground = Ground { world, options, snapshots: &snapshots };
-        let patient =
-            Patient { ground: &ground, named: named(&ground).await, began: world.clock.now() };
-        match patient.heal(damage).await {
+            Snapshots::new(Arc::clone(&env.disk), Arc::clone(&env.clock), &options.paths.snap);
+        let boot = BootContext { env, options, snapshots: &snapshots };
+        let client = RepairClient {
+            boot: &boot,
+            peer_urls: known_peer_urls(&boot).await,
+            began: env.clock.now(),
+        };
+        match client.repair(damage).await {
             Ok(index) => tracing::warn!(index = index.get(), ?damage, "replaced damaged data"),
             Err(reason) => {
                 tracing::error!(reason, "nobody can replace the damaged data");
@@ -146,152 +105,154 @@ pub(crate) async fn assemble(
     }
 }
 
-/// Why somebody could not help, for people.
+/// A human-readable reason why a repair failed.
 type Reason = String;
 
-/// Why a member gave no copy.
-enum Refusal {
-    /// It gives one to somebody else first.
+/// Why a peer provided no copy.
+enum FetchError {
+    /// The peer is sending a copy to another member.
     Busy,
-    /// It gave a part of one.
+    /// The transfer broke off partway.
     Broken(Reason),
     Other(Reason),
 }
 
-impl From<Reason> for Refusal {
+impl From<Reason> for FetchError {
     fn from(reason: Reason) -> Self {
         Self::Other(reason)
     }
 }
 
-/// A member whose data is damaged.
-struct Patient<'a> {
-    ground: &'a Ground<'a>,
-    /// The URLs of the other members, as far as they are known here.
-    named: BTreeSet<String>,
+/// Repairs this member's files from its peers.
+struct RepairClient<'a> {
+    boot: &'a BootContext<'a>,
+    /// The peer URLs of the other members, as far as they are known locally.
+    peer_urls: BTreeSet<String>,
     began: Monotonic,
 }
 
-/// A log that holds all that was ever promised.
-struct WholeLog {
+/// An intact WAL, which holds all of the member's promises.
+struct IntactWal {
     wal: Wal,
     contents: Contents,
-    base: Base,
+    base: BaseSnapshot,
 }
 
-/// A copy of another member's database that is on the disk.
-struct Copy {
+/// A copy of a peer's database, stored on the local disk.
+struct LocalCopy {
     snapshot: Snapshot,
     index: Index,
 }
 
-impl Patient<'_> {
-    /// Replaces what is damaged; the index of the state that the member has now.
-    async fn heal(&self, damage: Damage) -> Result<Index, Reason> {
-        if self.named.is_empty() {
+impl RepairClient<'_> {
+    /// Replaces the corrupt data. Returns the index of the resulting state.
+    async fn repair(&self, damage: CorruptFile) -> Result<Index, Reason> {
+        if self.peer_urls.is_empty() {
             return Err("there is no other member".to_owned());
         }
-        if damage == Damage::Log
-            && let Some(last) = self.mend_log().await
+        if damage == CorruptFile::Log
+            && let Some(last) = self.repair_records().await
         {
             return Ok(last);
         }
         let log = match damage {
-            Damage::Log => None,
-            Damage::Database => self
+            CorruptFile::Log => None,
+            CorruptFile::Database => self
                 .open_log()
                 .inspect_err(|error| tracing::error!(%error, "the log is damaged as well"))
                 .ok(),
         };
         let known = match &log {
-            Some(log) => identity(&log.contents.metadata).ok(),
+            Some(log) => decode_metadata(&log.contents.metadata).ok(),
             None => self.known_identity(),
         };
         let oldest = log.as_ref().map(|log| Index(log.base.metadata.index));
         let (me, copy) = self.find_copy(known, oldest).await?;
         let index = copy.index;
-        self.take(log, me, copy).map_err(|error| error.to_string())?;
+        self.install(log, me, copy).map_err(|error| error.to_string())?;
         Ok(index)
     }
 
-    /// Puts single entries of other members in the place of damaged records; the last one, if the log
-    /// is whole after that.
-    async fn mend_log(&self) -> Option<Index> {
+    /// Replaces corrupt WAL records with entries from peers. Returns the index of the last one if
+    /// the WAL is then intact.
+    async fn repair_records(&self) -> Option<Index> {
         let cluster = self.known_identity()?.0;
-        let (disk, dir) = (&*self.ground.world.disk, &self.ground.options.paths.wal);
-        let mut mended = None;
-        for _ in 0..MENDINGS_MAX {
-            let Some(damaged) = wal::find_damaged(disk, dir).ok()? else { return mended };
-            let mut is_mended = false;
-            for url in &self.named {
-                if self.mend(&damaged, url, cluster).await {
-                    is_mended = true;
+        let (disk, dir) = (&*self.boot.env.disk, &self.boot.options.paths.wal);
+        let mut repaired = None;
+        for _ in 0..RECORD_REPAIRS_MAX {
+            let Some(damaged) = wal::find_damaged(disk, dir).ok()? else { return repaired };
+            let mut is_repaired = false;
+            for url in &self.peer_urls {
+                if self.repair_record(&damaged, url, cluster).await {
+                    is_repaired = true;
                     break;
                 }
             }
-            if !is_mended {
+            if !is_repaired {
                 return None;
             }
             tracing::warn!(file = %damaged.file().display(), offset = damaged.offset(),
                 index = damaged.index().get(), "replaced a damaged record of the log");
-            mended = Some(damaged.index());
+            repaired = Some(damaged.index());
         }
         None
     }
 
-    async fn mend(&self, damaged: &wal::Damaged, url: &str, cluster: ClusterId) -> bool {
-        let world = self.ground.world;
+    async fn repair_record(&self, damaged: &wal::Damaged, url: &str, cluster: ClusterId) -> bool {
+        let env = self.boot.env;
         let (mut entries, mut index) = (Vec::new(), damaged.index());
         while entries.len() < ENTRIES_MAX {
             let entry =
-                ask::entry(&*world.network, url, (cluster, index), self.peer_timeout()).await;
+                peer_api::client::entry(&*env.network, url, (cluster, index), self.peer_timeout())
+                    .await;
             let Ok(entry) = entry else { return false };
             entries.push(entry);
-            match damaged.mend(&*world.disk, &entries) {
+            match damaged.mend(&*env.disk, &entries) {
                 Ok(false) => index = index.next(),
-                mended => return mended.is_ok(),
+                repaired => return repaired.is_ok(),
             }
         }
         false
     }
 
-    fn open_log(&self) -> Result<WholeLog, Error> {
-        let ground = self.ground;
-        // The copy will be of its index or a later one.
-        let base = ground.base(false, Index(u64::MAX))?;
+    fn open_log(&self) -> Result<IntactWal, Error> {
+        let boot = self.boot;
+        // The copy will be at the base snapshot's index or later.
+        let base = boot.base_snapshot(false, Index(u64::MAX))?;
         let (index, term) = (base.metadata.index, base.metadata.term);
         let at = walpb::Snapshot { index, term, conf_state: None };
-        let (disk, dir) = (Arc::clone(&ground.world.disk), &ground.options.paths.wal);
-        let (wal, contents, _) = Wal::recover(disk, dir, &at, ground.wal_options())?;
-        Ok(WholeLog { wal, contents, base })
+        let (disk, dir) = (Arc::clone(&boot.env.disk), &boot.options.paths.wal);
+        let (wal, contents, _) = Wal::recover(disk, dir, &at, boot.wal_options())?;
+        Ok(IntactWal { wal, contents, base })
     }
 
-    /// Who this member is, as any segment of its log says.
+    /// The cluster and member IDs, from any readable WAL segment.
     fn known_identity(&self) -> Option<(ClusterId, MemberId)> {
-        let found = wal::find_metadata(&*self.ground.world.disk, &self.ground.options.paths.wal);
-        identity(&found.ok()??).ok()
+        let found = wal::find_metadata(&*self.boot.env.disk, &self.boot.options.paths.wal);
+        decode_metadata(&found.ok()??).ok()
     }
 
-    /// Asks one after the other for a copy, until one is there.
+    /// Requests a copy from each peer in turn until one is stored.
     async fn find_copy(
         &self,
         known: Option<(ClusterId, MemberId)>,
         oldest: Option<Index>,
-    ) -> Result<((ClusterId, MemberId), Copy), Reason> {
-        let mut urls = self.named.clone();
+    ) -> Result<((ClusterId, MemberId), LocalCopy), Reason> {
+        let mut urls = self.peer_urls.clone();
         let mut reason = "no other member answers".to_owned();
-        let mut has_answered = false;
+        let mut has_response = false;
         let mut since = self.began;
         loop {
             for url in urls.clone() {
                 let Ok((cluster, members)) =
-                    ask::members(&*self.ground.world.network, &url, self.peer_timeout()).await
+                    peer_api::client::members(&*self.boot.env.network, &url, self.peer_timeout())
+                        .await
                 else {
                     continue;
                 };
-                has_answered = true;
+                has_response = true;
                 let own: Vec<String> =
-                    self.ground.options.peer_urls.iter().map(ToString::to_string).collect();
+                    self.boot.options.peer_urls.iter().map(ToString::to_string).collect();
                 let by_url = members.iter().find(|member| member.peer_urls == own);
                 let me = known.or_else(|| Some((cluster, by_url?.id)));
                 let Some(me) = me.filter(|me| me.0 == cluster) else {
@@ -302,50 +263,49 @@ impl Patient<'_> {
                 urls.extend(others.flat_map(|member| member.peer_urls));
                 match self.fetch(&url, me, oldest).await {
                     Ok(copy) => return Ok((me, copy)),
-                    Err(Refusal::Other(why)) => reason = format!("{url}: {why}"),
-                    Err(Refusal::Broken(why)) => {
+                    Err(FetchError::Other(why)) => reason = format!("{url}: {why}"),
+                    Err(FetchError::Broken(why)) => {
                         reason = format!("{url}: {why}");
-                        since = self.ground.world.clock.now();
+                        since = self.boot.env.clock.now();
                     }
-                    Err(Refusal::Busy) => {
+                    Err(FetchError::Busy) => {
                         reason = format!("{url}: it gives a copy to another member");
-                        // Its turn comes.
-                        since = self.ground.world.clock.now();
+                        // Restart the timeout: this member is next in line.
+                        since = self.boot.env.clock.now();
                     }
                 }
             }
-            let patience = if has_answered { PATIENCE } else { PATIENCE_ALONE };
-            let now = self.ground.world.clock.now();
-            if now.since(since) >= self.scaled(patience)
-                || now.since(self.began) >= self.scaled(PATIENCE_BUSY)
+            let timeout = if has_response { COPY_TIMEOUT } else { NO_PEER_TIMEOUT };
+            let now = self.boot.env.clock.now();
+            if now.since(since) >= self.scaled(timeout)
+                || now.since(self.began) >= self.scaled(BUSY_TIMEOUT)
             {
                 return Err(reason);
             }
-            self.ground.world.tasks.sleep(REST).await;
+            self.boot.env.tasks.sleep(RETRY_INTERVAL).await;
         }
     }
 
-    /// Fetches a copy from one member. With a log that is whole it is of any state from the `oldest`
-    /// on that the log goes on from.
+    /// Fetches a copy from one peer. With an intact WAL, any state at or after `oldest` will do.
     async fn fetch(
         &self,
         url: &str,
         (cluster, me): (ClusterId, MemberId),
         oldest: Option<Index>,
-    ) -> Result<Copy, Refusal> {
-        let Ground { world, options, snapshots } = self.ground;
-        let network = &*world.network;
+    ) -> Result<LocalCopy, FetchError> {
+        let BootContext { env, options, snapshots } = self.boot;
+        let network = &*env.network;
         let kind = if oldest.is_some() { CopyKind::Any } else { CopyKind::Settled };
         let timeout = options.settings.request_timeout + self.peer_timeout();
-        let lent = ask::copy(network, url, (cluster, me), kind, timeout).await;
-        let lent = lent.map_err(|error| match error {
-            ask::Failure::Refused { status: BUSY, .. } => Refusal::Busy,
-            ask::Failure::Refused { status: 404, .. } => {
-                Refusal::Other("etcd itself lends no copies".to_owned())
+        let copy = peer_api::client::copy(network, url, (cluster, me), kind, timeout).await;
+        let copy = copy.map_err(|error| match error {
+            error if error.is_busy() => FetchError::Busy,
+            error if error.is_not_found() => {
+                FetchError::Other("etcd itself lends no copies".to_owned())
             }
-            error => Refusal::Other(error.to_string()),
+            error => FetchError::Other(error.to_string()),
         })?;
-        let metadata = &lent.snapshot.metadata;
+        let metadata = &copy.snapshot.metadata;
         let index = Index(metadata.index);
         if !is_member(&metadata.conf_state, me) {
             return Err(format!("this member, {me}, is none any more at index {index}").into());
@@ -355,57 +315,57 @@ impl Patient<'_> {
         }
         let failed = |error: snap::Error| error.to_string();
         if let Ok(there) = snapshots.database(index) {
-            world.disk.remove_file(&there).map_err(|error| error.to_string())?;
+            env.disk.remove_file(&there).map_err(|error| error.to_string())?;
         }
         let mut writer = snapshots.receive(index).map_err(failed)?;
-        while writer.bytes() < lent.size {
-            let place = (cluster, lent.copy, writer.bytes());
-            let piece = self.fetch_piece(url, place, timeout).await;
+        while writer.bytes() < copy.size {
+            let position = (cluster, copy.id, writer.bytes());
+            let chunk = self.fetch_chunk(url, position, timeout).await;
             let has_begun = writer.bytes() > 0;
-            let refusal = if has_begun { Refusal::Broken } else { Refusal::Other };
-            let piece = piece.map_err(refusal)?;
-            if piece.is_empty() {
+            let to_error = if has_begun { FetchError::Broken } else { FetchError::Other };
+            let chunk = chunk.map_err(to_error)?;
+            if chunk.is_empty() {
                 return Err(format!("the copy ends after {} bytes", writer.bytes()).into());
             }
-            writer.write(&piece).map_err(failed)?;
+            writer.write(&chunk).map_err(failed)?;
         }
         writer.finish().map_err(failed)?;
-        Ok(Copy { snapshot: lent.snapshot, index })
+        Ok(LocalCopy { snapshot: copy.snapshot, index })
     }
 
-    /// Fetches a piece of a copy, at the second or third attempt where a question or its answer is lost.
-    async fn fetch_piece(
+    /// Fetches one chunk of a copy, retrying if the request or response is lost.
+    async fn fetch_chunk(
         &self,
         url: &str,
-        place: (ClusterId, u64, u64),
+        position: (ClusterId, u64, u64),
         timeout: Duration,
     ) -> Result<Bytes, Reason> {
-        let world = self.ground.world;
-        let began = world.clock.now();
+        let env = self.boot.env;
+        let began = env.clock.now();
         loop {
-            match ask::piece(&*world.network, url, place, timeout).await {
-                Ok(piece) => return Ok(piece),
-                Err(ask::Failure::NoAnswer(_))
-                    if world.clock.now().since(began) < self.scaled(PATIENCE_PIECE) =>
+            match peer_api::client::chunk(&*env.network, url, position, timeout).await {
+                Ok(chunk) => return Ok(chunk),
+                Err(PeerError::NoAnswer(_))
+                    if env.clock.now().since(began) < self.scaled(CHUNK_TIMEOUT) =>
                 {
-                    world.tasks.sleep(REST).await;
+                    env.tasks.sleep(RETRY_INTERVAL).await;
                 }
                 Err(error) => return Err(error.to_string()),
             }
         }
     }
 
-    /// Puts a copy in the place of the database, and lets the log go on behind it.
-    fn take(
+    /// Installs a copy as the database and makes the WAL continue after it.
+    fn install(
         &self,
-        log: Option<WholeLog>,
+        log: Option<IntactWal>,
         me: (ClusterId, MemberId),
-        copy: Copy,
+        copy: LocalCopy,
     ) -> Result<(), Error> {
-        let Ground { world, options, snapshots } = self.ground;
+        let BootContext { env, options, snapshots } = self.boot;
         let term = copy.snapshot.metadata.term;
         match log {
-            // It goes on behind the copy by itself.
+            // The WAL already contains the copy's last entry.
             Some(log) if log.contents.has(EntryId { index: copy.index, term: Term(term) }) => {
                 drop(log)
             }
@@ -414,57 +374,64 @@ impl Patient<'_> {
                 let vote = if term > known.term { 0 } else { known.vote };
                 let state =
                     HardState { term: known.term.max(term), vote, commit: copy.index.get() };
-                self.go_on_behind(log.wal, state, copy.snapshot)?;
+                self.continue_after(log.wal, state, copy.snapshot)?;
             }
             None => {
                 let state = HardState { term, vote: 0, commit: copy.index.get() };
                 snapshots.save(&copy.snapshot)?;
                 let start = (&record_of(&copy.snapshot.metadata), state);
-                let wal_options = self.ground.wal_options();
-                wal::replace(&world.disk, &options.paths.wal, &metadata(me), start, wal_options)?;
+                let wal_options = self.boot.wal_options();
+                wal::replace(
+                    &env.disk,
+                    &options.paths.wal,
+                    &encode_metadata(me),
+                    start,
+                    wal_options,
+                )?;
             }
         }
         let checksums = options.paths.checksums();
-        install::replace(&*world.disk, snapshots, &checksums, copy.index)
+        snapshot::install::replace(&*env.disk, snapshots, &checksums, copy.index)
     }
 
     fn peer_timeout(&self) -> Duration {
-        self.ground.options.settings.peer_timeout()
+        self.boot.options.settings.peer_timeout()
     }
 
     fn scaled(&self, timeout: Duration) -> Duration {
-        self.ground.options.settings.scaled(timeout)
+        self.boot.options.settings.scaled(timeout)
     }
 
-    /// Has a log go on behind a snapshot.
-    fn go_on_behind(&self, wal: Wal, state: HardState, snapshot: Snapshot) -> Result<(), Error> {
-        let Ground { world, options, snapshots } = self.ground;
+    /// Records a snapshot in the WAL, so that the log continues after it.
+    fn continue_after(&self, wal: Wal, state: HardState, snapshot: Snapshot) -> Result<(), Error> {
+        let BootContext { env, options, snapshots } = self.boot;
         let mut log =
-            Log::new(Arc::clone(&world.disk), wal, Snapshots::clone(snapshots), options.keep);
+            WalWriter::new(Arc::clone(&env.disk), wal, Snapshots::clone(snapshots), options.keep);
         let snapshot = Some(Box::new(snapshot));
         let append = Append { hard_state: Some(state), snapshot, ..Append::default() };
-        log.run(&mut vec![Task::Append(append)])?;
+        log.run(&mut vec![WalTask::Append(append)])?;
         Ok(log.close()?)
     }
 }
 
-/// The URLs of the other members as flags, the newest snapshot's document and the database name them.
-async fn named(ground: &Ground<'_>) -> BTreeSet<String> {
-    let options = ground.options;
+/// Collects the other members' peer URLs from the flags, the newest snapshot and the database.
+async fn known_peer_urls(boot: &BootContext<'_>) -> BTreeSet<String> {
+    let options = boot.options;
     let mut urls = BTreeSet::new();
     if let Ok(initial) = options.initial_cluster.parse::<InitialCluster>() {
         let others = initial.urls.iter().filter(|(name, _)| **name != options.name);
         urls.extend(others.flat_map(|(_, urls)| urls).map(ToString::to_string));
     }
-    let metadata = wal::find_metadata(&*ground.world.disk, &options.paths.wal).ok().flatten();
-    let me = metadata.and_then(|metadata| identity(&metadata).ok()).map(|(_, member)| member);
-    let newest = ground.snapshots.load_newest().ok().and_then(|found| found.snapshot);
-    let of_snapshot = newest.and_then(|found| document::decode(&found.data).ok());
-    // Its rows of members may be whole though others are not.
-    let database = install::open(ground.world, options).await;
+    let metadata = wal::find_metadata(&*boot.env.disk, &options.paths.wal).ok().flatten();
+    let me =
+        metadata.and_then(|metadata| decode_metadata(&metadata).ok()).map(|(_, member)| member);
+    let newest = boot.snapshots.load_newest().ok().and_then(|found| found.snapshot);
+    let of_snapshot = newest.and_then(|found| snapshot::data::decode(&found.data).ok());
+    // The member rows may be intact even if other pages are corrupt.
+    let database = database::open(boot.env, options).await;
     let of_database = database.ok().and_then(|(backend, _)| Members::open(&backend).ok());
     for cluster in of_snapshot.iter().chain(of_database.as_ref().map(Members::cluster)) {
-        // This member may have been at another URL, where by now somebody else is.
+        // Skip this member's own old URL, which another process may be using by now.
         let is_alone = cluster.members().nth(1).is_none();
         let others = cluster.members().filter(|member| !is_alone && Some(member.id) != me);
         urls.extend(others.flat_map(|member| member.peer_urls.clone()));

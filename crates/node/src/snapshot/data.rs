@@ -1,7 +1,8 @@
-//! The data of a raft snapshot: the members as etcd 3.5 and 3.6 want them (spec/snap.md 4.2).
+//! The data of a raft snapshot: the membership as a v2 store, which etcd 3.5 and 3.6 expect
+//! (`docs/formats/snapshot.md`).
 //!
-//! Until 3.6 etcd wrote the members to the database as well, but not all that became of them, and did
-//! not read them: promotions, names and URLs are in the document alone.
+//! Before 3.6, etcd also wrote members to the database, but neither kept those rows up to date nor
+//! read them. Promotions, names and URLs are only in the snapshot data.
 
 use backend::schema::{cluster as rows, storage_version};
 use backend::{Backend, Bucket};
@@ -10,25 +11,25 @@ use membership::{Attributes, Cluster, Contents, Member};
 use proto::version::{self, Version};
 use snap::v2store;
 
-/// The document of a cluster.
+/// Encodes a cluster's membership as snapshot data.
 #[must_use]
 pub fn encode(cluster: &Cluster) -> Bytes {
     let contents = cluster.contents();
     v2store::encode(&v2store::Membership {
-        members: contents.members.values().map(to_document).collect(),
+        members: contents.members.values().map(to_v2store).collect(),
         removed: contents.removed.iter().copied().collect(),
         version: contents.version.map(|version| version.to_string()),
     })
 }
 
-/// The cluster of a document.
+/// Decodes the membership from snapshot data.
 ///
 /// # Errors
-/// When the bytes are no such document.
+/// If `data` is not a valid v2 store.
 pub fn decode(data: &[u8]) -> snap::Result<Cluster> {
     let v2store::Membership { members, removed, version } = v2store::decode(data)?.membership;
     let contents = Contents {
-        members: members.into_iter().map(|member| (member.id, from_document(member))).collect(),
+        members: members.into_iter().map(|member| (member.id, from_v2store(member))).collect(),
         removed: removed.into_iter().collect(),
         version: version.and_then(|version| version.parse().ok()),
         downgrade: None,
@@ -36,14 +37,14 @@ pub fn decode(data: &[u8]) -> snap::Result<Cluster> {
     Ok(contents.into())
 }
 
-/// Whether the members of a database are those of the document of its snapshot and of the log behind
-/// that, and not those of its rows.
+/// Whether the membership must come from the snapshot data and the entries after it, rather than
+/// from the database.
 ///
-/// That there is no storage version is not all that tells: etcd 3.5 leaves the one of a later etcd in a
-/// database that was restored, but writes its own cluster version.
+/// A missing storage version is not the only sign: etcd 3.5 keeps a later release's storage version
+/// in a restored database, but writes its own cluster version.
 ///
 /// # Errors
-/// When the database cannot be read.
+/// If the database cannot be read.
 pub fn is_authority(backend: &Backend) -> backend::Result<bool> {
     if backend.get(Bucket::Meta, storage_version::KEY)?.is_none() {
         return Ok(true);
@@ -53,11 +54,11 @@ pub fn is_authority(backend: &Backend) -> backend::Result<bool> {
     Ok(version.is_some_and(|version| version.without_patch() <= version::V3_5))
 }
 
-/// The cluster of a snapshot's document, none if that is empty; with the downgrade that the database
-/// knows of.
+/// The membership in snapshot data (empty if `data` is), combined with the downgrade state from the
+/// database.
 ///
 /// # Errors
-/// As [`decode`].
+/// See [`decode`].
 pub fn cluster(data: &[u8], of_rows: &Cluster) -> snap::Result<Cluster> {
     let mut cluster = if data.is_empty() { Cluster::default() } else { decode(data)? };
     if of_rows.downgrade().is_enabled {
@@ -66,7 +67,7 @@ pub fn cluster(data: &[u8], of_rows: &Cluster) -> snap::Result<Cluster> {
     Ok(cluster)
 }
 
-fn to_document(member: &Member) -> v2store::Member {
+fn to_v2store(member: &Member) -> v2store::Member {
     v2store::Member {
         id: member.id,
         peer_urls: member.peer_urls.clone(),
@@ -76,7 +77,7 @@ fn to_document(member: &Member) -> v2store::Member {
     }
 }
 
-fn from_document(member: v2store::Member) -> Member {
+fn from_v2store(member: v2store::Member) -> Member {
     Member {
         id: member.id,
         peer_urls: member.peer_urls,

@@ -1,82 +1,25 @@
-//! Opening a database and loading the state that is in it: at the start, and when another member's
-//! takes the place of this one's.
+//! Replaces this member's database with one that arrived with a snapshot, and loads it.
 
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
-use apply::{Applier, Parts};
-use backend::{Backend, Committer, Generation, Sizes};
-use env::{Disk, Lock, OpenMode};
+use backend::{Committer, Generation, Sizes};
+use env::Disk;
 use membership::Store as Members;
-use proto::raftpb::{ConfState, Snapshot};
+use proto::raftpb::Snapshot;
 use snap::Snapshots;
 use types::{Index, MemberId, Term};
 
-use crate::commit::{Install, Loaded};
-use crate::start::{Error, Options};
-use crate::world::World;
-use crate::{document, healing};
+use super::data;
+use crate::database::{self, Loaded};
+use crate::error::Error;
+use crate::options::Options;
 
-/// How long to wait for the database's lock before saying so, and how often to try.
-const LOCK_WARNING: Duration = Duration::from_secs(10);
-const LOCK_RETRY: Duration = Duration::from_millis(50);
-
-/// Lets go of the checksums if Go's etcd has run since. The meta pages alone need not tell that: it
-/// may have put another file in the database's place.
-pub(crate) fn discard_outdated_checksums(disk: &dyn Disk, options: &Options) -> Result<(), Error> {
-    if wal::is_written_by_another(disk, &options.paths.wal)? {
-        tracing::info!("another program has written the log: checksums are made anew");
-        backend::discard_checksums(disk, &options.paths.checksums())?;
-    }
-    Ok(())
-}
-
-/// Whether another process has the database, and with it the files beside it.
-pub(crate) fn is_in_use(disk: &dyn Disk, options: &Options) -> bool {
-    let file = disk.open(&options.paths.database(), OpenMode::Read);
-    matches!(file.and_then(|file| file.try_lock(Lock::FlockShared)), Ok(false))
-}
-
-/// Opens the database, waiting for whoever has it.
-pub(crate) async fn open(world: &World, options: &Options) -> Result<(Backend, Committer), Error> {
-    let how = how(options);
-    let start = world.clock.now();
-    let mut warned = false;
-    loop {
-        match backend::open(Arc::clone(&world.disk), how.clone()) {
-            Err(backend::Error::Locked { .. }) => {}
-            Ok(opened) if opened.0.last_committed().had_lost_checksums() => {
-                tracing::warn!(path = %options.paths.checksums().display(),
-                    "checksums were damaged or outdated; pages that have lost theirs are taken as they are");
-                return Ok(opened);
-            }
-            opened => return Ok(opened?),
-        }
-        if !warned && world.clock.now().since(start) >= LOCK_WARNING {
-            warned = true;
-            tracing::info!(path = %options.paths.database().display(),
-                "db file is flocked by another process, or taking too long");
-        }
-        world.tasks.sleep(LOCK_RETRY).await;
-    }
-}
-
-fn how(options: &Options) -> backend::Options {
-    let mut how = backend::Options::new(options.paths.database());
-    how.batch_operations = options.batch_limit;
-    how.buffer_bytes_max = options.limits.buffer_bytes;
-    how.checksums = Some(options.paths.checksums());
-    if options.unsafe_no_fsync {
-        how.sync = backend::Sync::Off;
-    }
-    how
-}
-
-/// Puts the database that was received with the snapshot at an index in the place of this member's.
+/// Replaces the database with the one received for the snapshot at `index`.
 ///
-/// Its checksums are made before it is compared with what was received: so they are of that.
+/// The page checksums are computed before the file is verified against what was received, so they
+/// are known to describe the received data.
 pub(crate) fn replace(
     disk: &dyn Disk,
     snapshots: &Snapshots,
@@ -88,40 +31,11 @@ pub(crate) fn replace(
     Ok(())
 }
 
-/// Loads the state from the database, leases before keys.
-pub(crate) fn load(
-    options: &Options,
-    member: MemberId,
-    mut backend: Backend,
-    members: Members,
-    (term, conf_state): (Term, ConfState),
-) -> Result<Loaded, apply::Error> {
-    let mut leases = lease::Leases::open(&backend, lease_ttl_min(options))?;
-    let restored = mvcc::Store::restore(backend.last_committed())?;
-    for (key, id) in &restored.leases {
-        if leases.attach(*id, key).is_err() {
-            tracing::warn!("lease-id" = %id, "a key has a lease that is not there");
-        }
-    }
-    let auth = auth::Store::open(&mut backend)?;
-    let settings = apply::Settings {
-        member,
-        quota: options.settings.quota,
-        persist_checkpoints: options.persist_checkpoints,
-        learners_max: options.settings.learners_max,
-    };
-    let store = restored.store;
-    let parts = Parts { backend, store, leases, auth, members, term, conf_state };
-    Ok(Loaded { applier: Applier::new(parts, settings)?, compaction: restored.compaction })
-}
+/// Installs and loads a received database, which gets the given generation.
+pub type InstallJob =
+    Box<dyn FnOnce(Generation) -> Result<(Loaded, Committer), apply::Error> + Send>;
 
-/// One and a half election timeouts in whole seconds, rounded up (spec/schema.md 2.3).
-fn lease_ttl_min(options: &Options) -> i64 {
-    let timeout = options.tick * (3 * options.election_ticks) / 2;
-    timeout.as_millis().div_ceil(1000) as i64
-}
-
-/// Puts databases that came with snapshots in the place of this member's.
+/// Installs databases that arrive with snapshots while the member runs.
 #[derive(Clone)]
 pub(crate) struct Installer {
     pub(crate) disk: Arc<dyn Disk>,
@@ -129,13 +43,13 @@ pub(crate) struct Installer {
     pub(crate) snapshots: Snapshots,
     pub(crate) member: MemberId,
     pub(crate) sizes: Sizes,
-    /// Set when what was received is damaged: the next start heals that.
-    pub(crate) has_damaged_file: Arc<AtomicBool>,
+    /// Set if a received database is corrupt. The next start repairs that.
+    pub(crate) has_corrupt_file: Arc<AtomicBool>,
 }
 
 impl Installer {
-    /// The job that does it, once the snapshot's document is stored.
-    pub(crate) fn job(&self, snapshot: &Snapshot) -> Install {
+    /// Builds the commit thread's job for a snapshot whose file is already saved.
+    pub(crate) fn job(&self, snapshot: &Snapshot) -> InstallJob {
         let (installer, snapshot) = (self.clone(), snapshot.clone());
         Box::new(move |generation| installer.install(&snapshot, generation))
     }
@@ -150,12 +64,16 @@ impl Installer {
         let wrong = |reason: String| apply::Error::Entry { index, reason };
         let installed =
             replace(&*self.disk, &self.snapshots, &self.options.paths.checksums(), index);
-        if installed.as_ref().is_err_and(healing::is_damage) {
-            self.has_damaged_file.store(true, Ordering::Relaxed);
+        if installed.as_ref().is_err_and(Error::is_corruption) {
+            self.has_corrupt_file.store(true, Ordering::Relaxed);
         }
         installed.map_err(|error| wrong(format!("install the snapshot's database: {error}")))?;
-        let how = backend::Options { generation, sizes: self.sizes.clone(), ..how(&self.options) };
-        let (mut backend, committer) = backend::open(Arc::clone(&self.disk), how)?;
+        let config = backend::Options {
+            generation,
+            sizes: self.sizes.clone(),
+            ..database::backend_options(&self.options)
+        };
+        let (mut backend, committer) = backend::open(Arc::clone(&self.disk), config)?;
         let found = backend.last_committed().position().index;
         if found != index {
             return Err(wrong(format!("the snapshot's database has entries up to {found}")));
@@ -164,13 +82,13 @@ impl Installer {
         released.map_err(|error| wrong(format!("remove databases of before: {error}")))?;
         env::fail_point!("applyAfterOpenSnapshot");
         let mut members = Members::open(&backend)?;
-        if document::is_authority(&backend)? {
-            let cluster = document::cluster(&snapshot.data, members.cluster());
+        if data::is_authority(&backend)? {
+            let cluster = data::cluster(&snapshot.data, members.cluster());
             let cluster = cluster.map_err(|error| wrong(format!("the members: {error}")))?;
             members.reset(&mut backend, cluster);
         }
         let at = (Term(snapshot.metadata.term), snapshot.metadata.conf_state.clone());
-        let loaded = load(&self.options, self.member, backend, members, at)?;
+        let loaded = database::load(&self.options, self.member, backend, members, at)?;
         tracing::info!(index = index.get(), "installed the database of a snapshot");
         Ok((loaded, committer))
     }
@@ -178,7 +96,7 @@ impl Installer {
 
 #[cfg(test)]
 mod tests {
-    use backend::{DefragProgress, Position};
+    use backend::{Backend, DefragProgress, Position};
     use bytes::Bytes;
     use env::{RealClock, SeededRng};
     use simenv::SimDisk;
@@ -189,16 +107,16 @@ mod tests {
     const DATABASE: &str = "/member/snap/db";
     const CHECKSUMS: &str = "/member/db.sums";
     const VALUE: &[u8] = b"what the cluster has agreed on";
-    /// As long, so that its file has the same meta pages.
+    /// Has the same length as `VALUE`, so that both databases have the same meta pages.
     const OTHER: &[u8] = b"what the cluster has agreed to";
 
     fn open_on(disk: &SimDisk) -> Result<(Backend, Committer), backend::Error> {
-        let mut how = backend::Options::new(DATABASE);
-        how.checksums = Some(CHECKSUMS.into());
-        backend::open(Arc::new(disk.clone()), how)
+        let mut config = backend::Options::new(DATABASE);
+        config.checksums = Some(CHECKSUMS.into());
+        backend::open(Arc::new(disk.clone()), config)
     }
 
-    /// A disk with a database to which a value was written by so many commits.
+    /// A disk with a database to which `value` was written in each of `commits` commits.
     fn disk_with(value: &'static [u8], commits: u64) -> SimDisk {
         let disk = SimDisk::new();
         disk.put_dir(Path::new("/member/snap"));
@@ -215,7 +133,7 @@ mod tests {
         disk.crash(disk.operations()).everything()
     }
 
-    /// The value, unless damage is noticed.
+    /// Reads the value; `None` if corruption is detected.
     fn value_on(disk: &SimDisk) -> Option<Vec<u8>> {
         let mut found = Vec::new();
         let read = open_on(disk).and_then(|(backend, _)| {
@@ -250,26 +168,26 @@ mod tests {
         committer.finish_defrag(defrag).unwrap();
     }
 
-    /// What crashes leave, each as it is and with a byte of each value changed wherever it stands.
-    fn sound_and_damaged(disk: &SimDisk) -> Vec<[SimDisk; 2]> {
+    /// Crash images of the disk, each intact and with one byte changed in every copy of the value.
+    fn intact_and_corrupt(disk: &SimDisk) -> Vec<[SimDisk; 2]> {
         let mut rng = SeededRng::new(1);
         let images = disk.crashes().flat_map(|crash| {
             [crash.nothing(), crash.everything(), crash.sampled(&mut rng), crash.sampled(&mut rng)]
         });
-        let both = |sound: SimDisk| {
-            let damaged = sound.killed(sound.operations());
-            for file in sound.files() {
-                let bytes = sound.content(&file).unwrap();
+        let both = |intact: SimDisk| {
+            let corrupt = intact.killed(intact.operations());
+            for file in intact.files() {
+                let bytes = intact.content(&file).unwrap();
                 let places = (0..1 << 16).zip(bytes.windows(4)).filter(|(_, word)| word == b"what");
-                places.for_each(|(at, _)| damaged.damage(&file, at, b"W"));
+                places.for_each(|(at, _)| corrupt.damage(&file, at, b"W"));
             }
-            [sound, damaged]
+            [intact, corrupt]
         };
         images.map(both).collect()
     }
 
     #[test]
-    fn a_received_database_is_guarded_wherever_its_installation_is_cut_short() {
+    fn checksums_survive_a_crash_at_any_point_of_an_install() {
         for commits in [1, 3] {
             let disk = disk_with(VALUE, commits);
             let mut writer = snapshots_on(&disk).receive(Index(3)).unwrap();
@@ -277,32 +195,32 @@ mod tests {
             writer.finish().unwrap();
             install_on(&disk).unwrap();
             assert_eq!(value_on(&disk).as_deref(), Some(OTHER));
-            for [sound, damaged] in sound_and_damaged(&disk) {
-                assert!(matches!(value_on(&sound).as_deref(), Some(VALUE | OTHER)));
-                assert_eq!(value_on(&damaged), None);
-                if snapshots_on(&sound).database(Index(3)).is_ok() {
-                    install_on(&sound).unwrap();
-                    assert_eq!(value_on(&sound).as_deref(), Some(OTHER));
-                    snapshots_on(&damaged).clean().unwrap();
-                    assert!(healing::is_damage(&install_on(&damaged).unwrap_err()));
+            for [intact, corrupt] in intact_and_corrupt(&disk) {
+                assert!(matches!(value_on(&intact).as_deref(), Some(VALUE | OTHER)));
+                assert_eq!(value_on(&corrupt), None);
+                if snapshots_on(&intact).database(Index(3)).is_ok() {
+                    install_on(&intact).unwrap();
+                    assert_eq!(value_on(&intact).as_deref(), Some(OTHER));
+                    snapshots_on(&corrupt).clean().unwrap();
+                    assert!(install_on(&corrupt).unwrap_err().is_corruption());
                 }
             }
         }
     }
 
     #[test]
-    fn a_database_is_guarded_wherever_its_defragmentation_is_cut_short() {
+    fn checksums_survive_a_crash_at_any_point_of_a_defrag() {
         let disk = disk_with(VALUE, 3);
         defragment_on(&disk);
         defragment_on(&disk);
-        for [sound, damaged] in sound_and_damaged(&disk) {
-            assert_eq!(value_on(&sound).as_deref(), Some(VALUE));
-            assert_eq!(value_on(&damaged), None);
+        for [intact, corrupt] in intact_and_corrupt(&disk) {
+            assert_eq!(value_on(&intact).as_deref(), Some(VALUE));
+            assert_eq!(value_on(&corrupt), None);
         }
     }
 
     #[test]
-    fn a_defragmented_database_without_its_newest_meta_page_is_not_taken_for_half_of_it() {
+    fn defragmented_database_does_not_fall_back_to_a_partial_meta_page() {
         let found = [0, 4096].map(|meta| {
             let disk = disk_with(VALUE, 3);
             defragment_on(&disk);
@@ -313,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn the_checksums_of_a_database_that_was_removed_do_not_judge_a_new_one() {
+    fn checksums_of_a_removed_database_do_not_apply_to_a_new_one() {
         let disk = disk_with(VALUE, 3);
         defragment_on(&disk);
         disk.remove_file(Path::new(DATABASE)).unwrap();
@@ -321,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crash_while_a_damaged_database_is_replaced_does_not_make_it_count_as_sound() {
+    fn crash_during_replacement_does_not_hide_corruption() {
         let disk = disk_with(VALUE, 1);
         let copy = disk_with(VALUE, 3).content(Path::new(DATABASE)).unwrap();
         disk.put_file(Path::new("/member/snap/0000000000000003.snap.db"), &copy);

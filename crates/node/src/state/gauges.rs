@@ -1,4 +1,4 @@
-//! What is asked of the member's state when its metrics are read.
+//! Gauges that are computed from the published state at scrape time.
 
 use std::sync::{Arc, Weak};
 
@@ -6,114 +6,108 @@ use proto::etcdserverpb::AlarmType;
 use proto::version;
 use telemetry::{Kind, Registry, Samples};
 
-use crate::shared::Shared;
+use super::published::PublishedState;
 
-/// Registers them. They don't keep the member: what is gone shows nothing.
-pub(crate) fn register(registry: &Registry, shared: &Arc<Shared>) {
-    numbers(registry, shared);
-    sizes(registry, shared);
-    labelled(registry, shared);
+/// Registers the gauges. They hold the state weakly, and report nothing once the member is dropped.
+pub(crate) fn register_gauges(registry: &Registry, state: &Arc<PublishedState>) {
+    numbers(registry, state);
+    sizes(registry, state);
+    labelled(registry, state);
 }
 
-fn numbers(registry: &Registry, shared: &Arc<Shared>) {
+fn numbers(registry: &Registry, state: &Arc<PublishedState>) {
     number(
         registry,
-        shared,
+        state,
         "etcd_debugging_mvcc_current_revision",
         "The store's revision.",
-        |shared| shared.view().read.revision() as f64,
+        |state| state.view().read.revision() as f64,
     );
     number(
         registry,
-        shared,
+        state,
         "etcd_debugging_mvcc_compact_revision",
         "The revision that the store is compacted at; -1 for none.",
-        |shared| shared.view().read.compact_revision() as f64,
+        |state| state.view().read.compact_revision() as f64,
     );
-    number(registry, shared, "etcd_debugging_mvcc_keys_total", "Keys in the store.", |shared| {
-        shared.view().read.live_keys() as f64
+    number(registry, state, "etcd_debugging_mvcc_keys_total", "Keys in the store.", |state| {
+        state.view().read.live_keys() as f64
     });
     number(
         registry,
-        shared,
+        state,
         "etcd_debugging_auth_revision",
         "The revision of users and roles.",
-        |shared| shared.view().auth.revision() as f64,
+        |state| state.view().auth.revision() as f64,
     );
-    number(registry, shared, "etcd_server_is_learner", "1 while this member learns.", |shared| {
-        let view = shared.view();
-        let me = view.cluster.member(shared.member_id);
+    number(registry, state, "etcd_server_is_learner", "1 while this member learns.", |state| {
+        let view = state.view();
+        let me = view.cluster.member(state.context().member_id());
         f64::from(u8::from(me.is_some_and(|member| member.is_learner)))
     });
 }
 
-fn sizes(registry: &Registry, shared: &Arc<Shared>) {
+fn sizes(registry: &Registry, state: &Arc<PublishedState>) {
     number(
         registry,
-        shared,
+        state,
         "etcd_mvcc_db_total_size_in_bytes",
         "The size of the database file.",
-        |shared| shared.sizes.committed() as f64,
+        |state| state.sizes().committed() as f64,
     );
     number(
         registry,
-        shared,
+        state,
         "etcd_mvcc_db_total_size_in_use_in_bytes",
         "What of the database file is in use.",
-        |shared| shared.sizes.in_use() as f64,
+        |state| state.sizes().in_use() as f64,
     );
     number(
         registry,
-        shared,
+        state,
         "etcd_mvcc_db_open_read_transactions",
         "States of the database that somebody reads.",
-        // The published one, and those that readers still have.
-        |shared| (Arc::strong_count(&shared.view()) - 1) as f64,
+        // The published view, plus the references that readers hold.
+        |state| (Arc::strong_count(&state.view()) - 1) as f64,
     );
     number(
         registry,
-        shared,
+        state,
         "etcd_server_quota_backend_bytes",
         "How large the database may get.",
-        |shared| match shared.settings.quota {
+        |state| match state.context().settings().quota {
             apply::Quota::Bytes(bytes) => bytes as f64,
             apply::Quota::Unlimited => -1.0,
         },
     );
 }
 
-fn labelled(registry: &Registry, shared: &Arc<Shared>) {
+fn labelled(registry: &Registry, state: &Arc<PublishedState>) {
     samples(
         registry,
-        shared,
+        state,
         "etcd_cluster_version",
         "1 for the cluster's version.",
-        |shared, samples| {
-            if let Some(version) = shared.view().cluster.version() {
+        |state, samples| {
+            if let Some(version) = state.view().cluster.version() {
                 let version = format!("{}.{}", version.major, version.minor);
                 samples.add("", &[("cluster_version", &version)], 1.0);
             }
         },
     );
-    samples(
-        registry,
-        shared,
-        "etcd_server_version",
-        "1 for the server's version.",
-        |_, samples| {
-            samples.add("", &[("server_version", &version::SERVER.to_string())], 1.0);
-        },
-    );
-    samples(registry, shared, "etcd_server_id", "1 for the member's id.", |shared, samples| {
-        samples.add("", &[("server_id", &shared.member_id.to_string())], 1.0);
+    samples(registry, state, "etcd_server_version", "1 for the server's version.", |_, samples| {
+        samples.add("", &[("server_version", &version::SERVER.to_string())], 1.0);
+    });
+    samples(registry, state, "etcd_server_id", "1 for the member's id.", |state, samples| {
+        samples.add("", &[("server_id", &state.context().member_id().to_string())], 1.0);
     });
     samples(
         registry,
-        shared,
+        state,
         "etcd_debugging_server_alarms",
         "1 for each alarm.",
-        |shared, samples| {
-            for alarm in shared.view().alarms.of_kind(AlarmType::None.into()) {
+        |state, samples| {
+            for alarm in state.view().alarms.of_kind(AlarmType::None.into()) {
                 let kind = AlarmType::try_from(alarm.alarm);
                 let kind = kind.map_or("UNKNOWN", |kind| kind.as_str_name());
                 let member = types::MemberId(alarm.member_id).to_string();
@@ -125,30 +119,30 @@ fn labelled(registry: &Registry, shared: &Arc<Shared>) {
 
 fn number(
     registry: &Registry,
-    shared: &Arc<Shared>,
+    state: &Arc<PublishedState>,
     name: &'static str,
     help: &'static str,
-    value: fn(&Shared) -> f64,
+    value: fn(&PublishedState) -> f64,
 ) {
-    let shared = Arc::downgrade(shared);
+    let state = Arc::downgrade(state);
     registry.collect(name, help, Kind::Gauge, move |samples| {
-        if let Some(shared) = Weak::upgrade(&shared) {
-            samples.add("", &[], value(&shared));
+        if let Some(state) = Weak::upgrade(&state) {
+            samples.add("", &[], value(&state));
         }
     });
 }
 
 fn samples(
     registry: &Registry,
-    shared: &Arc<Shared>,
+    state: &Arc<PublishedState>,
     name: &'static str,
     help: &'static str,
-    collect: fn(&Shared, &mut Samples),
+    collect: fn(&PublishedState, &mut Samples),
 ) {
-    let shared = Arc::downgrade(shared);
+    let state = Arc::downgrade(state);
     registry.collect(name, help, Kind::Gauge, move |samples| {
-        if let Some(shared) = Weak::upgrade(&shared) {
-            collect(&shared, samples);
+        if let Some(state) = Weak::upgrade(&state) {
+            collect(&state, samples);
         }
     });
 }

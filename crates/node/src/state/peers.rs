@@ -1,4 +1,4 @@
-//! The transport's list of peers, kept equal to the members.
+//! Keeps the transport's peers in sync with the cluster's members.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use membership::{Change, Cluster, Member};
 use types::MemberId;
 
-use crate::network::Peers;
+use crate::peer_api::Peers;
 
-/// The peers that the transport knows.
+/// The transport, and the peers that have been added to or removed from it.
 pub(crate) struct KnownPeers {
     me: MemberId,
     peers: Arc<dyn Peers>,
@@ -22,7 +22,7 @@ struct Known {
 }
 
 impl KnownPeers {
-    /// Begins with the members as they are; the transport was told who was removed before.
+    /// Adds the current members. The transport already knows the removed ones.
     pub(crate) fn new(me: MemberId, peers: Arc<dyn Peers>, cluster: &Cluster) -> Self {
         let removed = cluster.contents().removed.clone();
         let known = Mutex::new(Known { removed, ..Known::default() });
@@ -31,26 +31,26 @@ impl KnownPeers {
         this
     }
 
-    /// The transport.
+    /// The raft transport.
     pub(crate) fn transport(&self) -> &dyn Peers {
         &*self.peers
     }
 
-    /// Ends all connections.
+    /// Closes all connections.
     pub(crate) fn stop(&self) {
         self.peers.stop();
     }
 
-    /// Connects to the members of a cluster that this one joins. They may not reach it: then the log
-    /// that names them comes only by the streams that it opens.
+    /// Connects to the members of a cluster that this member is joining. They may be unable to dial
+    /// it, so the log that lists them may arrive only over streams that it opens.
     pub(crate) fn join(&self, members: &[Member]) {
         for member in members {
             self.add(&mut self.known(), member);
         }
     }
 
-    /// Tells the transport what the log has changed. What it says of a member that was known when
-    /// this one joined may be older than what the others said: only a change moves it.
+    /// Passes an applied configuration change to the transport. The log may hold older URLs than
+    /// those fetched when joining, so only an explicit update changes a known peer's URLs.
     pub(crate) fn follow(&self, cluster: &Cluster, change: &Change) {
         self.learn(cluster);
         if let Change::Update { id, .. } = change {
@@ -58,7 +58,7 @@ impl KnownPeers {
         }
     }
 
-    /// Tells the transport of the members as a snapshot names them.
+    /// Passes an installed snapshot's membership to the transport.
     pub(crate) fn install(&self, cluster: &Cluster) {
         self.learn(cluster);
         cluster.members().for_each(|member| self.update(member));
@@ -100,15 +100,14 @@ mod tests {
     use proto::raftpb::Message;
     use proto::version::Version;
 
-    use crate::network::Database;
-
     use super::*;
+    use crate::peer_api::Database;
 
-    /// Remembers where each peer is, and who was removed.
+    /// Records each peer's URL, and the removed peers.
     #[derive(Default)]
-    struct Places(Mutex<BTreeMap<MemberId, String>>, Mutex<BTreeSet<MemberId>>);
+    struct PeerUrls(Mutex<BTreeMap<MemberId, String>>, Mutex<BTreeSet<MemberId>>);
 
-    impl Peers for Places {
+    impl Peers for PeerUrls {
         fn add_peer(&self, id: MemberId, urls: &[String]) {
             self.0.lock().unwrap().entry(id).or_insert_with(|| urls.concat());
         }
@@ -124,7 +123,7 @@ mod tests {
         fn active_since(&self, _: MemberId) -> Option<Monotonic> {
             None
         }
-        fn set_level(&self, _: Version) {}
+        fn set_advertised_version(&self, _: Version) {}
         fn stop(&self) {}
     }
 
@@ -132,15 +131,15 @@ mod tests {
         Member { id: MemberId(id), peer_urls: vec![url.to_owned()], ..Member::default() }
     }
 
-    /// Member 1 joins 2 and 3, who has moved since it was added; 4 comes later.
-    fn joined() -> (KnownPeers, Arc<Places>, Cluster) {
-        let places = Arc::new(Places::default());
+    /// Member 1 joins a cluster of 2, 3 and 4. Member 3 has changed its URL since it was added.
+    fn joined() -> (KnownPeers, Arc<PeerUrls>, Cluster) {
+        let places = Arc::new(PeerUrls::default());
         let peers = KnownPeers::new(MemberId(1), Arc::clone(&places) as _, &Cluster::default());
         peers.join(&[member(2, "two"), member(3, "three"), member(4, "four")]);
         (peers, places, Cluster::default())
     }
 
-    fn places(of: &Places) -> String {
+    fn places(of: &PeerUrls) -> String {
         let places = of.0.lock().unwrap();
         places.iter().map(|(id, url)| format!("{}={url} ", id.get())).collect()
     }
@@ -150,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn who_joins_keeps_its_peers_while_the_log_that_names_them_comes() {
+    fn joining_member_keeps_its_peers_while_replaying_the_log() {
         let (peers, of, mut cluster) = joined();
         assert_eq!(places(&of), "2=two 3=three 4=four ");
         for old in [member(2, "two"), member(3, "before"), member(1, "one")] {
@@ -167,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_that_are_applied_together_are_all_told() {
+    fn changes_applied_in_one_batch_all_reach_the_transport() {
         let (peers, of, mut cluster) = joined();
         let changes = [
             Change::Add(member(2, "two")),
@@ -182,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_that_comes_while_a_member_joins_says_where_the_others_are() {
+    fn snapshot_updates_the_peer_urls_of_a_joining_member() {
         let (peers, of, mut cluster) = joined();
         let changes = [
             Change::Add(member(2, "two")),

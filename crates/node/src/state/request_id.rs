@@ -1,8 +1,8 @@
-//! Request ids: unique over the cluster without asking anybody (spec/apply.md 6.1).
+//! Request IDs that are unique in the cluster without coordination (`docs/formats/apply.md`).
 //!
-//! `(low 16 bits of the member id) << 48 | counter`, the counter starting at
-//! `(unix_ms & (2^40 - 1)) << 8`. A restarted member starts at a later millisecond, and the low
-//! byte overflows into the timestamp on purpose.
+//! `(low 16 bits of the member id) << 48 | counter`, the counter starting at `(unix_ms & (2^40 -
+//! 1)) << 8`. A restarted member starts at a later millisecond, and the low byte overflows into the
+//! timestamp on purpose.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -12,7 +12,7 @@ use types::MemberId;
 const COUNTER_BITS: u32 = 48;
 const TIMESTAMP_MASK: u64 = (1 << 40) - 1;
 
-/// Hands out request ids.
+/// Generates request IDs.
 #[derive(Debug)]
 pub struct RequestIds {
     prefix: u64,
@@ -20,7 +20,7 @@ pub struct RequestIds {
 }
 
 impl RequestIds {
-    /// Ids of this member, from a start at `now`.
+    /// Creates the generator for a member that starts at `now`.
     #[must_use]
     pub fn new(member: MemberId, now: WallTime) -> Self {
         Self {
@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn the_count_runs_over_into_the_time() {
+    fn counter_overflows_into_the_timestamp() {
         let ids = RequestIds::new(MemberId(1), WallTime(7_000_000));
         let last = (0..256).map(|_| ids.next()).last();
         assert_eq!(last, Some(0x0001_0000_0000_0800));

@@ -1,184 +1,184 @@
-//! How a thread's core is fed: a queue that its owner drains whole.
+//! The input queue of a worker thread, which drains it in batches.
 //!
-//! Requests and what comes from other members may be refused at a bound; completions always have
-//! room, since what they complete was admitted before. So no thread ever waits to hand something to
-//! another, and none can deadlock.
+//! Local requests and peer messages are rejected when their limit is reached. Completions are
+//! always accepted, since the work that they complete was admitted earlier. So no thread ever
+//! blocks on handing an item to another, and threads cannot deadlock.
 //!
-//! A consumer whose work on more would only have to wait behind what it has under way says so
-//! ([`Inbox::drain_for`]): what is as patient does not wake it then piece by piece, but gathers until
-//! something else comes. That makes batches larger, and threads change less often, the more there is
-//! to do. One that has taken on too much leaves more work where it is ([`Wants::NoWork`]): that keeps
-//! its order and counts towards the bounds, so that who brings yet more is refused.
+//! A consumer with work in flight can choose what wakes it ([`Inbox::drain_for`]). Other items then
+//! accumulate until it wakes, so batches grow and context switches become rarer under load. An
+//! overloaded consumer leaves new work queued ([`WakeOn::NonWork`]). That work keeps its order and
+//! counts toward the limits, so further producers are rejected.
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// How many bytes from other members may wait, in work and in everything else, and what each item
-/// counts at least.
-const FOREIGN_BYTES_MAX: usize = 64 << 20;
-const FOREIGN_BYTES_MIN: usize = 256;
+/// The limit on queued peer bytes, applied separately to work and to all other items, and the
+/// minimum that one item counts for.
+const PEER_BYTES_MAX: usize = 64 << 20;
+const PEER_BYTES_MIN: usize = 256;
 
-/// As many patient items wake also a busy consumer.
-const GATHERED_MAX: usize = 512;
+/// This many deferrable items wake even a busy consumer.
+const BATCH_MAX: usize = 512;
 
-/// The queue of one consumer.
+/// A queue with many producers and one consumer.
 #[derive(Debug)]
 pub struct Inbox<T> {
     state: Mutex<State<T>>,
     arrived: Condvar,
-    /// How many requests may wait.
+    /// The limit on queued local requests.
     requests_max: usize,
 }
 
 #[derive(Debug)]
 struct State<T> {
-    /// What is [`Urgency::Work`].
+    /// Items of [`Urgency::Work`].
     work: Vec<T>,
-    /// Everything else.
+    /// All other items.
     items: Vec<T>,
-    /// How many of the items are [`Urgency::Answer`].
-    answers: usize,
-    /// How many requests there are in `work`, and how many in `items`.
+    /// How many of `items` are of [`Urgency::Response`].
+    responses: usize,
+    /// The number of local requests in `work`, and (`urgent`) in `items`.
     requests: usize,
     urgent: usize,
-    /// The bytes from other members in `work`, and in `items`.
+    /// The peer bytes in `work`, and (`peer_bytes`) in `items`.
     work_bytes: usize,
-    foreign_bytes: usize,
-    waiting: Option<Wants>,
+    peer_bytes: usize,
+    waiting: Option<WakeOn>,
     closed: bool,
 }
 
-/// How soon a consumer has to hear of something.
+/// How soon an item must wake the consumer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Urgency {
-    /// It is more work, which may wait until work is done.
+    /// New work, which can wait until the work in flight is done.
     Work,
-    /// It ends work of others, which may wait while this one is at work.
-    Answer,
-    /// At once.
-    Pressing,
+    /// A peer's acknowledgement, which can wait while the consumer has a write in flight.
+    Response,
+    /// Wakes the consumer immediately.
+    Urgent,
 }
 
-/// What a consumer that waits is to be woken for. Many patient items wake it, too.
+/// Which items wake a waiting consumer. Except with `NonWork`, a full batch of other items does
+/// too.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Wants {
-    /// Whatever comes.
+pub enum WakeOn {
+    /// Wake for any item.
     Anything,
-    /// What is no more work.
-    Answers,
-    /// What is pressing.
-    Pressing,
-    /// Whatever is no more work. That stays, however much it is.
-    NoWork,
+    /// Wake for anything but new work.
+    Responses,
+    /// Wake only for urgent items.
+    Urgent,
+    /// Wake only for completions and control messages, and leave work queued however much there is.
+    NonWork,
 }
 
 impl<T> State<T> {
-    fn has(&self, wanted: Wants) -> bool {
+    fn has(&self, wanted: WakeOn) -> bool {
         let (work, items) = (self.work.len(), self.items.len());
         match wanted {
-            Wants::Anything => work + items > 0,
-            Wants::Answers => items > 0 || work >= GATHERED_MAX,
-            Wants::Pressing => items > self.answers || work + self.answers >= GATHERED_MAX,
-            Wants::NoWork => items > 0,
+            WakeOn::Anything => work + items > 0,
+            WakeOn::Responses => items > 0 || work >= BATCH_MAX,
+            WakeOn::Urgent => items > self.responses || work + self.responses >= BATCH_MAX,
+            WakeOn::NonWork => items > 0,
         }
     }
 }
 
-/// Why a request was not taken.
+/// Why an item was rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Refused {
-    /// Too many wait already.
+pub enum PushError {
+    /// The queue's limit is reached.
     Full,
-    /// The consumer is gone.
+    /// The queue is closed.
     Closed,
 }
 
 impl<T> Inbox<T> {
-    /// An empty queue for at most so many waiting requests.
+    /// Creates an empty queue that holds at most `requests_max` local requests.
     #[must_use]
     pub fn new(requests_max: usize) -> Self {
         let state = State {
             work: Vec::new(),
             items: Vec::new(),
-            answers: 0,
+            responses: 0,
             requests: 0,
             urgent: 0,
             work_bytes: 0,
-            foreign_bytes: 0,
+            peer_bytes: 0,
             waiting: None,
             closed: false,
         };
         Self { state: Mutex::new(state), arrived: Condvar::new(), requests_max }
     }
 
-    /// Adds a request that a busy consumer need not hear of at once.
+    /// Adds a local request that need not wake a busy consumer.
     ///
     /// # Errors
-    /// [`Refused`], and the request is dropped.
-    pub fn request(&self, item: T) -> Result<(), Refused> {
+    /// If the queue is full or closed. The request is dropped.
+    pub fn try_push(&self, item: T) -> Result<(), PushError> {
         self.admit(item, |state, item| {
             state.requests += 1;
             state.work.push(item);
         })
     }
 
-    /// Adds a request that a busy consumer hears of too.
+    /// Adds a local request that wakes even a busy consumer.
     ///
     /// # Errors
-    /// [`Refused`], and the request is dropped.
-    pub fn urgent(&self, item: T) -> Result<(), Refused> {
+    /// If the queue is full or closed. The request is dropped.
+    pub fn try_push_urgent(&self, item: T) -> Result<(), PushError> {
         self.admit(item, |state, item| {
             state.urgent += 1;
             state.items.push(item);
         })
     }
 
-    fn admit(&self, item: T, add: impl FnOnce(&mut State<T>, T)) -> Result<(), Refused> {
+    fn admit(&self, item: T, add: impl FnOnce(&mut State<T>, T)) -> Result<(), PushError> {
         let mut state = self.lock();
         if state.closed {
-            return Err(Refused::Closed);
+            return Err(PushError::Closed);
         }
         if state.requests + state.urgent >= self.requests_max {
-            return Err(Refused::Full);
+            return Err(PushError::Full);
         }
         add(&mut state, item);
         self.wake(state);
         Ok(())
     }
 
-    /// Adds what came from another member and is this large. Something always finds room.
+    /// Adds a peer message of `bytes` bytes. An empty queue accepts a message of any size.
     ///
     /// # Errors
-    /// [`Refused`], and it is dropped.
-    pub fn foreign(&self, item: T, bytes: usize, urgency: Urgency) -> Result<(), Refused> {
+    /// If the queue is full or closed. The message is dropped.
+    pub fn try_push_peer(&self, item: T, bytes: usize, urgency: Urgency) -> Result<(), PushError> {
         let mut state = self.lock();
         if state.closed {
-            return Err(Refused::Closed);
+            return Err(PushError::Closed);
         }
-        let State { work, items, answers, work_bytes, foreign_bytes, .. } = &mut *state;
+        let State { work, items, responses, work_bytes, peer_bytes, .. } = &mut *state;
         let (queue, waiting) = match urgency {
             Urgency::Work => (work, work_bytes),
-            Urgency::Answer | Urgency::Pressing => (items, foreign_bytes),
+            Urgency::Response | Urgency::Urgent => (items, peer_bytes),
         };
-        if *waiting > 0 && waiting.saturating_add(bytes) > FOREIGN_BYTES_MAX {
-            return Err(Refused::Full);
+        if *waiting > 0 && waiting.saturating_add(bytes) > PEER_BYTES_MAX {
+            return Err(PushError::Full);
         }
-        *waiting += bytes.max(FOREIGN_BYTES_MIN);
-        *answers += usize::from(urgency == Urgency::Answer);
+        *waiting += bytes.max(PEER_BYTES_MIN);
+        *responses += usize::from(urgency == Urgency::Response);
         queue.push(item);
         self.wake(state);
         Ok(())
     }
 
-    /// Whether much more work may come from other members before any is refused.
+    /// Whether queued work from peers is below half of its limit.
     #[must_use]
     pub fn has_room(&self) -> bool {
-        self.lock().work_bytes < FOREIGN_BYTES_MAX / 2
+        self.lock().work_bytes < PEER_BYTES_MAX / 2
     }
 
-    /// Adds a completion, or anything else whose number is bounded by who sends it. Dropped when
-    /// the consumer is gone.
-    pub fn complete(&self, item: T) {
+    /// Adds a completion, or any other item whose number the producer bounds. The item is dropped
+    /// if the queue is closed.
+    pub fn push(&self, item: T) {
         let mut state = self.lock();
         if !state.closed {
             state.items.push(item);
@@ -186,23 +186,23 @@ impl<T> Inbox<T> {
         }
     }
 
-    /// As [`complete`](Self::complete), but a consumer that waits finds it only when something else
-    /// comes.
-    pub fn leave(&self, item: T) {
+    /// Like [`push`](Self::push), but does not wake the consumer.
+    pub fn push_no_wake(&self, item: T) {
         let mut state = self.lock();
         if !state.closed {
             state.items.push(item);
         }
     }
 
-    /// Takes all that is there, waiting for at most `timeout` for the first; the vector is empty
-    /// when none came. `into` is emptied and lends its memory.
+    /// Moves all items to `into`, waiting at most `timeout` for the first. `into` is cleared first,
+    /// and its allocation is reused.
     pub fn drain(&self, into: &mut Vec<T>, timeout: Option<Duration>) {
-        self.drain_for(Wants::Anything, into, timeout);
+        self.drain_for(WakeOn::Anything, into, timeout);
     }
 
-    /// As [`drain`](Self::drain), and waits until there is what is wanted. Work comes last.
-    pub fn drain_for(&self, wanted: Wants, into: &mut Vec<T>, timeout: Option<Duration>) {
+    /// Like [`drain`](Self::drain), but waits for the items that `wanted` selects. Work is returned
+    /// last.
+    pub fn drain_for(&self, wanted: WakeOn, into: &mut Vec<T>, timeout: Option<Duration>) {
         into.clear();
         let mut state = self.lock();
         if !state.has(wanted) && !state.closed && timeout != Some(Duration::ZERO) {
@@ -217,25 +217,25 @@ impl<T> Inbox<T> {
             state.waiting = None;
         }
         std::mem::swap(&mut state.items, into);
-        state.answers = 0;
+        state.responses = 0;
         state.urgent = 0;
-        state.foreign_bytes = 0;
-        if wanted != Wants::NoWork || state.closed {
+        state.peer_bytes = 0;
+        if wanted != WakeOn::NonWork || state.closed {
             into.append(&mut state.work);
             state.requests = 0;
             state.work_bytes = 0;
         }
     }
 
-    /// Ends the queue: what comes from now on is refused or dropped, a waiting consumer wakes.
+    /// Closes the queue: later items are rejected or dropped, and a waiting consumer wakes.
     pub fn close(&self) {
         let mut state = self.lock();
         state.closed = true;
         self.wake(state);
     }
 
-    /// Ends the queue when its consumer is gone: what still waits is dropped, so that nobody waits
-    /// for an answer to it.
+    /// Closes the queue after its consumer has exited, and drops the queued items so that their
+    /// callers stop waiting.
     pub fn abandon(&self) {
         let mut state = self.lock();
         state.closed = true;
@@ -244,19 +244,19 @@ impl<T> Inbox<T> {
         drop(left);
     }
 
-    /// Whether nothing waits.
+    /// Whether no item is queued.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        !self.has(Wants::Anything)
+        !self.has(WakeOn::Anything)
     }
 
-    /// Whether there is what is wanted.
+    /// Whether a consumer waiting for `wanted` would wake.
     #[must_use]
-    pub fn has(&self, wanted: Wants) -> bool {
+    pub fn has(&self, wanted: WakeOn) -> bool {
         self.lock().has(wanted)
     }
 
-    /// Whether it was closed.
+    /// Whether the queue is closed.
     #[must_use]
     pub fn is_closed(&self) -> bool {
         self.lock().closed
@@ -266,7 +266,7 @@ impl<T> Inbox<T> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The consumer is woken only if it waits: under load it finds the item by itself.
+    /// Notifies the consumer only if it is waiting. Under load it finds the item on its next drain.
     fn wake(&self, state: MutexGuard<'_, State<T>>) {
         let is_wanted = state.waiting.is_some_and(|wanted| state.closed || state.has(wanted));
         drop(state);
@@ -281,80 +281,80 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_wait_for_a_busy_consumer_until_something_else_or_many_come() {
-        let inbox = Inbox::new(GATHERED_MAX);
-        inbox.request(1).unwrap();
-        assert!(!inbox.lock().has(Wants::Pressing));
-        assert!(inbox.lock().has(Wants::Anything));
-        inbox.complete(2);
+    fn busy_consumer_wakes_only_for_urgent_items_or_a_full_batch() {
+        let inbox = Inbox::new(BATCH_MAX);
+        inbox.try_push(1).unwrap();
+        assert!(!inbox.lock().has(WakeOn::Urgent));
+        assert!(inbox.lock().has(WakeOn::Anything));
+        inbox.push(2);
         let mut items = Vec::new();
-        inbox.drain_for(Wants::Pressing, &mut items, None);
+        inbox.drain_for(WakeOn::Urgent, &mut items, None);
         assert_eq!(items, [2, 1]);
-        for number in 0..GATHERED_MAX {
-            inbox.request(number).unwrap();
+        for number in 0..BATCH_MAX {
+            inbox.try_push(number).unwrap();
         }
-        inbox.drain_for(Wants::Pressing, &mut items, None);
-        assert_eq!(items.len(), GATHERED_MAX);
-        // Also what did not end the wait is taken when the time is over.
-        inbox.request(3).unwrap();
-        inbox.foreign(4, 0, Urgency::Answer).unwrap();
-        assert!(!inbox.lock().has(Wants::Pressing));
-        inbox.drain_for(Wants::Pressing, &mut items, Some(Duration::from_millis(1)));
+        inbox.drain_for(WakeOn::Urgent, &mut items, None);
+        assert_eq!(items.len(), BATCH_MAX);
+        // On timeout, items that did not wake the consumer are drained too.
+        inbox.try_push(3).unwrap();
+        inbox.try_push_peer(4, 0, Urgency::Response).unwrap();
+        assert!(!inbox.lock().has(WakeOn::Urgent));
+        inbox.drain_for(WakeOn::Urgent, &mut items, Some(Duration::from_millis(1)));
         assert_eq!(items, [4, 3]);
-        inbox.foreign(5, 0, Urgency::Work).unwrap();
-        inbox.foreign(6, 0, Urgency::Answer).unwrap();
-        assert!(!inbox.lock().has(Wants::Pressing));
-        inbox.drain_for(Wants::Answers, &mut items, None);
+        inbox.try_push_peer(5, 0, Urgency::Work).unwrap();
+        inbox.try_push_peer(6, 0, Urgency::Response).unwrap();
+        assert!(!inbox.lock().has(WakeOn::Urgent));
+        inbox.drain_for(WakeOn::Responses, &mut items, None);
         assert_eq!(items, [6, 5]);
     }
 
     #[test]
-    fn work_stays_in_order_and_counts_while_it_is_not_wanted() {
+    fn held_work_keeps_its_order_and_counts_toward_the_limits() {
         let inbox = Inbox::new(2);
-        inbox.request(1).unwrap();
-        inbox.foreign(2, FOREIGN_BYTES_MAX, Urgency::Work).unwrap();
-        assert!(!inbox.has(Wants::NoWork));
-        inbox.foreign(3, FOREIGN_BYTES_MAX, Urgency::Answer).unwrap();
+        inbox.try_push(1).unwrap();
+        inbox.try_push_peer(2, PEER_BYTES_MAX, Urgency::Work).unwrap();
+        assert!(!inbox.has(WakeOn::NonWork));
+        inbox.try_push_peer(3, PEER_BYTES_MAX, Urgency::Response).unwrap();
         let mut items = Vec::new();
-        inbox.drain_for(Wants::NoWork, &mut items, None);
+        inbox.drain_for(WakeOn::NonWork, &mut items, None);
         assert_eq!(items, [3]);
-        inbox.request(4).unwrap();
-        assert_eq!(inbox.request(5), Err(Refused::Full));
-        assert_eq!(inbox.foreign(6, 1, Urgency::Work), Err(Refused::Full));
+        inbox.try_push(4).unwrap();
+        assert_eq!(inbox.try_push(5), Err(PushError::Full));
+        assert_eq!(inbox.try_push_peer(6, 1, Urgency::Work), Err(PushError::Full));
         assert!(!inbox.has_room());
-        inbox.foreign(7, 1, Urgency::Answer).unwrap();
+        inbox.try_push_peer(7, 1, Urgency::Response).unwrap();
         inbox.drain(&mut items, None);
         assert_eq!(items, [7, 1, 2, 4]);
         assert!(inbox.has_room());
-        inbox.request(8).unwrap();
+        inbox.try_push(8).unwrap();
         inbox.close();
-        inbox.drain_for(Wants::NoWork, &mut items, None);
+        inbox.drain_for(WakeOn::NonWork, &mut items, None);
         assert_eq!(items, [8]);
     }
 
     #[test]
-    fn requests_are_refused_at_the_bound_and_completions_never() {
+    fn full_queue_rejects_requests_but_not_completions() {
         let inbox = Inbox::new(2);
-        assert_eq!(inbox.request(1), Ok(()));
-        assert_eq!(inbox.request(2), Ok(()));
-        assert_eq!(inbox.request(3), Err(Refused::Full));
-        inbox.complete(4);
+        assert_eq!(inbox.try_push(1), Ok(()));
+        assert_eq!(inbox.try_push(2), Ok(()));
+        assert_eq!(inbox.try_push(3), Err(PushError::Full));
+        inbox.push(4);
         let mut items = Vec::new();
         inbox.drain(&mut items, None);
         assert_eq!(items, [4, 1, 2]);
-        assert_eq!(inbox.request(5), Ok(()));
+        assert_eq!(inbox.try_push(5), Ok(()));
     }
 
     #[test]
-    fn what_others_send_is_bounded_by_bytes() {
+    fn peer_messages_are_bounded_by_bytes() {
         let inbox = Inbox::new(0);
-        assert_eq!(inbox.foreign(1, FOREIGN_BYTES_MAX + 1, Urgency::Pressing), Ok(()));
-        assert_eq!(inbox.foreign(2, 0, Urgency::Pressing), Err(Refused::Full));
-        inbox.complete(3);
+        assert_eq!(inbox.try_push_peer(1, PEER_BYTES_MAX + 1, Urgency::Urgent), Ok(()));
+        assert_eq!(inbox.try_push_peer(2, 0, Urgency::Urgent), Err(PushError::Full));
+        inbox.push(3);
         let mut items = Vec::new();
         inbox.drain(&mut items, None);
         assert_eq!(items, [1, 3]);
-        assert_eq!(inbox.foreign(4, 0, Urgency::Pressing), Ok(()));
+        assert_eq!(inbox.try_push_peer(4, 0, Urgency::Urgent), Ok(()));
     }
 
     #[test]
@@ -366,17 +366,17 @@ mod tests {
                 inbox.drain(&mut items, None);
                 items
             });
-            inbox.complete(7);
+            inbox.push(7);
             assert_eq!(consumer.join().expect("no panic"), [7]);
         });
     }
 
     #[test]
-    fn nothing_enters_a_closed_queue() {
+    fn closed_queue_accepts_nothing() {
         let inbox = Inbox::new(1);
         inbox.close();
-        assert_eq!(inbox.request(1), Err(Refused::Closed));
-        inbox.complete(2);
+        assert_eq!(inbox.try_push(1), Err(PushError::Closed));
+        inbox.push(2);
         let mut items = vec![9];
         inbox.drain(&mut items, None);
         assert!(items.is_empty() && inbox.is_closed());

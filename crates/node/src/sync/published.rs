@@ -1,31 +1,29 @@
-//! The newest of something that is replaced as a whole, for all who look.
-//!
-//! Knows nothing of what it is.
+//! A shared value that is replaced as a whole.
 
 use std::sync::{Arc, PoisonError, RwLock};
 
-/// See the module.
-pub(crate) struct Present<T>(RwLock<Arc<T>>);
+/// The latest version of a value. Readers get an `Arc` of it.
+pub(crate) struct Published<T>(RwLock<Arc<T>>);
 
-impl<T> Present<T> {
+impl<T> Published<T> {
     pub(crate) fn new(first: T) -> Self {
         Self(RwLock::new(Arc::new(first)))
     }
 
-    /// The newest.
+    /// The current value.
     pub(crate) fn get(&self) -> Arc<T> {
         Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Puts the next in its place. Nobody can look while `tell` says so: who hears of it finds the
-    /// next, and who has seen that comes after those who were told.
-    pub(crate) fn replace(&self, next: T, tell: impl FnOnce()) {
+    /// Replaces the value. `notify` runs under the write lock, so a notified reader never sees the
+    /// old value, and a reader that sees the new value acts after the notification.
+    pub(crate) fn replace(&self, next: T, notify: impl FnOnce()) {
         let next = Arc::new(next);
-        let mut present = self.0.write().unwrap_or_else(PoisonError::into_inner);
-        tell();
-        let before = std::mem::replace(&mut *present, next);
-        drop(present);
-        // Much may go with it, which nobody should have to wait for.
+        let mut published = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        notify();
+        let before = std::mem::replace(&mut *published, next);
+        drop(published);
+        // Dropping the old value may be slow, so do it outside the lock.
         drop(before);
     }
 }
@@ -37,26 +35,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_finds_the_old_one_who_has_heard_of_the_next() {
-        let present = Present::new(1);
-        present.replace(2, || assert!(present.0.try_read().is_err(), "the old one can be seen"));
-        assert_eq!(*present.get(), 2);
+    fn notified_reader_never_sees_the_old_value() {
+        let published = Published::new(1);
+        published
+            .replace(2, || assert!(published.0.try_read().is_err(), "the old one can be seen"));
+        assert_eq!(*published.get(), 2);
     }
 
     #[test]
-    fn nobody_waits_while_the_old_one_is_freed() {
-        struct Large(Option<(Arc<Present<Self>>, mpsc::SyncSender<bool>)>);
+    fn old_value_is_dropped_outside_the_lock() {
+        struct Large(Option<(Arc<Published<Self>>, mpsc::SyncSender<bool>)>);
         impl Drop for Large {
             fn drop(&mut self) {
-                if let Some((present, free)) = self.0.take() {
-                    free.send(present.0.try_read().is_ok()).unwrap();
+                if let Some((published, free)) = self.0.take() {
+                    free.send(published.0.try_read().is_ok()).unwrap();
                 }
             }
         }
         let (free, was_free) = mpsc::sync_channel(1);
-        let present = Arc::new(Present::new(Large(None)));
-        present.replace(Large(Some((Arc::clone(&present), free))), || {});
-        present.replace(Large(None), || {});
+        let published = Arc::new(Published::new(Large(None)));
+        published.replace(Large(Some((Arc::clone(&published), free))), || {});
+        published.replace(Large(None), || {});
         assert_eq!(was_free.recv(), Ok(true));
     }
 }

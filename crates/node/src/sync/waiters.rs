@@ -1,10 +1,9 @@
-//! Requests that wait for their entry to be applied.
+//! A map from request IDs to the callers that wait for their results (etcd's `wait.Wait`).
 //!
-//! Knows nothing of what they wait for. Sharded, since network threads register and the apply
-//! thread answers at the same time.
+//! It is sharded, because network threads register while the apply thread completes.
 //!
-//! Invariant: an id is answered at most once; a waiter that gave up leaves nothing behind. Who waits
-//! when they are closed, or comes later, is never answered and hears so at once.
+//! Invariants: an ID is completed at most once; a dropped waiter leaves nothing behind; after
+//! `close`, current and future waiters get `None` immediately.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,11 +19,12 @@ type Shard<T> = HashMap<u64, oneshot::Sender<T>>;
 #[derive(Debug)]
 pub struct Waiters<T> {
     shards: Box<[Mutex<Shard<T>>]>,
-    /// Set before the shards are emptied, read while one is held: nobody slips in behind.
+    /// Set before the shards are cleared and read under a shard's lock, so that no waiter registers
+    /// after the clearing.
     closed: AtomicBool,
 }
 
-/// A registered waiter. Dropping it takes it off the list.
+/// A registered waiter. Dropping it unregisters it.
 #[derive(Debug)]
 pub struct Waiter<'a, T> {
     waiters: &'a Waiters<T>,
@@ -40,10 +40,10 @@ impl<T> Default for Waiters<T> {
 }
 
 impl<T> Waiters<T> {
-    /// Waits for an id from now on.
+    /// Registers a waiter for `id`.
     ///
     /// # Panics
-    /// When somebody waits for this id already: ids are unique.
+    /// If `id` is already registered: IDs are unique.
     pub fn register(&self, id: u64) -> Waiter<'_, T> {
         let (sender, receiver) = oneshot::channel();
         let mut shard = self.shard(id);
@@ -55,7 +55,7 @@ impl<T> Waiters<T> {
         Waiter { waiters: self, id, receiver }
     }
 
-    /// Tells all who wait, and all to come, that there are no more answers.
+    /// Fails all current and future waiters.
     pub fn close(&self) {
         self.closed.store(true, Ordering::SeqCst);
         for shard in &*self.shards {
@@ -63,18 +63,18 @@ impl<T> Waiters<T> {
         }
     }
 
-    /// Whether somebody here waits for the id.
+    /// Whether a local caller waits for `id`.
     #[must_use]
     pub fn is_registered(&self, id: u64) -> bool {
         self.shard(id).contains_key(&id)
     }
 
-    /// Answers the waiter of an id, if there is one.
-    pub fn answer(&self, id: u64, answer: T) {
+    /// Delivers `result` to the waiter for `id`, if there is one.
+    pub fn complete(&self, id: u64, result: T) {
         let sender = self.shard(id).remove(&id);
         if let Some(sender) = sender {
-            // The receiver may have given up at this moment; then nobody wants the answer.
-            let _ = sender.send(answer);
+            // The waiter may have been dropped just now.
+            let _ = sender.send(result);
         }
     }
 
@@ -85,8 +85,8 @@ impl<T> Waiters<T> {
 }
 
 impl<T> Waiter<'_, T> {
-    /// The answer; `None` when the one who answers is gone.
-    pub async fn answer(&mut self) -> Option<T> {
+    /// Waits for the result. Returns `None` once the waiters are closed.
+    pub async fn wait(&mut self) -> Option<T> {
         (&mut self.receiver).await.ok()
     }
 }
@@ -102,32 +102,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_reaches_its_waiter_once() {
+    fn result_reaches_its_waiter_once() {
         let waiters = Waiters::default();
         let mut waiter = waiters.register(7);
         assert!(waiters.is_registered(7));
-        waiters.answer(8, "another's");
-        waiters.answer(7, "mine");
-        waiters.answer(7, "again");
+        waiters.complete(8, "another's");
+        waiters.complete(7, "mine");
+        waiters.complete(7, "again");
         assert_eq!(waiter.receiver.try_recv(), Ok("mine"));
         assert!(!waiters.is_registered(7));
     }
 
     #[test]
-    fn who_waits_when_they_are_closed_hears_so() {
+    fn close_fails_current_and_future_waiters() {
         let waiters = Waiters::<()>::default();
         let mut before = waiters.register(7);
         waiters.close();
-        let mut behind = waiters.register(8);
-        for waiter in [&mut before, &mut behind] {
-            let answer = std::pin::pin!(waiter.answer());
+        let mut after = waiters.register(8);
+        for waiter in [&mut before, &mut after] {
+            let result = std::pin::pin!(waiter.wait());
             let mut context = std::task::Context::from_waker(std::task::Waker::noop());
-            assert_eq!(answer.poll(&mut context), std::task::Poll::Ready(None));
+            assert_eq!(result.poll(&mut context), std::task::Poll::Ready(None));
         }
     }
 
     #[test]
-    fn a_waiter_that_gives_up_leaves_nothing() {
+    fn dropped_waiter_is_unregistered() {
         let waiters = Waiters::<()>::default();
         drop(waiters.register(7));
         assert!(!waiters.is_registered(7));

@@ -1,25 +1,25 @@
-//! Several members with a network in memory between them.
+//! A cluster of several members on an in-memory network.
 
 use std::sync::Arc;
 
 use membership::Change;
 use node::{ClusterState, Member, Options};
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use types::MemberId;
 
 use super::stall::{StallingDisk, Switch};
 use super::wire::Wire;
 use super::{Folder, options, start_on, stop, until, until_ok};
 
-/// A cluster, with each member's options by which it is started again.
+/// A cluster, with each member's options for restarts.
 pub struct Cluster {
     folder: Folder,
     pub wire: Arc<Wire>,
     pub options: Vec<Options>,
     pub members: Vec<Option<Member>>,
-    /// Of each member's log.
+    /// The fault switch of each member's WAL.
     pub switches: Vec<Arc<Switch>>,
-    /// Of each member's database.
+    /// The fault switch of each member's database.
     pub databases: Vec<Arc<Switch>>,
 }
 
@@ -28,11 +28,11 @@ pub fn url(number: usize) -> String {
 }
 
 impl Cluster {
-    pub fn found(name: &str, size: usize) -> Self {
-        Self::found_with(name, size, |_| {})
+    pub fn bootstrap(name: &str, size: usize) -> Self {
+        Self::bootstrap_with(name, size, |_| {})
     }
 
-    pub fn found_with(name: &str, size: usize, change: fn(&mut Options)) -> Self {
+    pub fn bootstrap_with(name: &str, size: usize, change: fn(&mut Options)) -> Self {
         let initial: Vec<String> =
             (1..=size).map(|number| format!("m{number}={}", url(number))).collect();
         let folder = Folder::new(name);
@@ -74,7 +74,7 @@ impl Cluster {
         let log = Arc::clone(&self.switches[number - 1]);
         let database = Arc::clone(&self.databases[number - 1]);
         let disk = Arc::new(StallingDisk { log, database, copy: Arc::default() });
-        let member = start_on(disk, options, &self.wire.end(&url(number)))?;
+        let member = start_on(disk, options, &self.wire.endpoint(&url(number)))?;
         self.wire.listen(&url(number), member.node(), options.paths.snap.clone());
         self.members[number - 1] = Some(member);
         Ok(())
@@ -108,7 +108,7 @@ impl Cluster {
         self.members.iter().position(is_leader).unwrap() + 1
     }
 
-    /// A number that is not the leader's.
+    /// The number of a running follower.
     pub async fn follower(&self) -> usize {
         let leader = self.leader().await;
         (1..=self.members.len())
@@ -123,7 +123,7 @@ impl Cluster {
         number
     }
 
-    /// Adds a member that is not started yet.
+    /// Adds a member without starting it.
     pub async fn add(&mut self, is_learner: bool) -> usize {
         let number = self.members.len() + 1;
         let peer_urls: Vec<membership::Url> = vec![url(number).parse().unwrap()];
@@ -136,15 +136,19 @@ impl Cluster {
         let leader = self.leader().await;
         let has_version = || self.node(leader).view().cluster.version().is_some();
         until("a version, without which nobody can join", has_version).await;
-        // Connections have to be five seconds old, which strict checks ask for.
-        let add = async || match self.node(leader).change_members(Change::Add(added.clone())).await
+        // The strict reconfiguration check requires connections that are five seconds old.
+        let add = async || match self
+            .node(leader)
+            .cluster()
+            .change_members(Change::Add(added.clone()))
+            .await
         {
-            Err(error) if error == Known::Unhealthy.into() => Err(error),
+            Err(error) if error == EtcdError::Unhealthy.into() => Err(error),
             all => Ok(all.unwrap()),
         };
         let members = until_ok("adding a member", add).await;
         assert!(members.iter().any(|member| member.id == added.id));
-        // Who joins goes by the first of the others who answers.
+        // A joining member trusts the first peer that responds.
         for other in (1..number).filter(|other| !self.wire.is_starved(&url(*other))) {
             let Some(member) = &self.members[other - 1] else { continue };
             let knows = || member.node().view().cluster.member(added.id).is_some();
@@ -163,7 +167,7 @@ impl Cluster {
         number
     }
 
-    /// As if nobody had ever been started.
+    /// Stops all members and deletes their data.
     pub fn stop_all_and_wipe(&mut self) {
         for number in 1..=self.members.len() {
             self.stop(number);

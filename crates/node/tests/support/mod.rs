@@ -3,7 +3,7 @@
 
 pub mod cluster;
 pub mod stall;
-pub mod turns;
+pub mod stepped;
 pub mod wire;
 
 use std::path::{Path, PathBuf};
@@ -13,18 +13,18 @@ use std::time::{Duration, Instant};
 use apply::Quota;
 use auth::Identity;
 use env::{Disk, RealClock, RealDisk};
-use node::compactor::Retention;
+use node::Keep;
+use node::Retention;
 use node::data_dir::Paths;
-use node::log::Keep;
-use node::network::Network;
+use node::peer_api::Network;
 use node::{ClusterState, MaxClusterVersion, Member, Node, Options, Settings};
 use proto::error::Status;
 use proto::etcdserverpb::{InternalRaftRequest, PutRequest, RangeRequest};
 
-/// How long a condition may take to come true.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// How long a test waits for a condition.
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A folder of its own, removed at the end.
+/// A temporary directory, removed on drop.
 pub struct Folder(pub PathBuf);
 
 impl Folder {
@@ -41,7 +41,7 @@ impl Drop for Folder {
     }
 }
 
-/// The options of a member that is alone.
+/// The options of a single-member cluster.
 pub fn options(data: &Path) -> Options {
     let tick = Duration::from_millis(50);
     Options {
@@ -111,7 +111,7 @@ pub fn stop(member: Member) {
     tokio::task::block_in_place(|| member.stop());
 }
 
-/// Puts a key, and gives the revision.
+/// Puts a key and returns the revision.
 pub async fn put(node: &Node, key: &str, value: &str) -> Result<i64, Status> {
     let put = PutRequest {
         key: key.to_owned().into(),
@@ -128,21 +128,22 @@ pub async fn get(node: &Node, key: &str) -> Option<String> {
     get_here(node, key)
 }
 
-/// Reads a key as this member has it.
+/// Reads a key from the local view.
 pub fn get_here(node: &Node, key: &str) -> Option<String> {
     let range = RangeRequest { key: key.to_owned().into(), ..RangeRequest::default() };
-    let answer = node.view().read.range(&range).unwrap();
-    let kv: proto::mvccpb::KeyValue = proto::decode(answer.kvs.first()?.clone()).unwrap();
+    let response = node.view().read.range(&range).unwrap();
+    let kv: proto::mvccpb::KeyValue = proto::decode(response.kvs.first()?.clone()).unwrap();
     Some(String::from_utf8(kv.value.to_vec()).unwrap())
 }
 
-/// Waits for something that comes.
-pub async fn soon<T>(what: &str, coming: impl Future<Output = T>) -> T {
-    let came = tokio::time::timeout(PATIENCE, coming).await;
-    came.unwrap_or_else(|_| panic!("{what} does not come"))
+/// Awaits a future, and panics on timeout.
+pub async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
+    let result = tokio::time::timeout(TIMEOUT, future).await;
+    result.unwrap_or_else(|_| panic!("{what} timed out"))
 }
 
-/// Tries until it succeeds. One try may take as long as a request may, so there is more time.
+/// Retries until `attempt` succeeds. The timeout is longer, since one attempt may take a whole
+/// request timeout.
 pub async fn until_ok<T, E: std::fmt::Debug>(
     what: &str,
     attempt: impl AsyncFn() -> Result<T, E>,
@@ -151,17 +152,17 @@ pub async fn until_ok<T, E: std::fmt::Debug>(
     loop {
         match attempt().await {
             Ok(done) => return done,
-            Err(error) => assert!(start.elapsed() < 3 * PATIENCE, "{what} fails: {error:?}"),
+            Err(error) => assert!(start.elapsed() < 3 * TIMEOUT, "{what} fails: {error:?}"),
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
-/// Waits until something is so.
+/// Polls until `condition` holds, and panics on timeout.
 pub async fn until(what: &str, condition: impl Fn() -> bool) {
     let start = Instant::now();
     while !condition() {
-        assert!(start.elapsed() < PATIENCE, "{what} does not come true");
+        assert!(start.elapsed() < TIMEOUT, "{what} did not become true");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

@@ -1,4 +1,4 @@
-//! A disk whose log, or whose database, can be made to hang in a sync, or to take its time for each.
+//! A disk on which syncs of the WAL or the database can be made to hang, slow down or fail.
 
 use std::io::{self, IoSlice};
 use std::ops::Range;
@@ -10,18 +10,18 @@ use std::time::Duration;
 
 use env::{DirEntry, Disk, File, Lock, Metadata, OpenMode, RealDisk};
 
-/// Whether syncs of a file hang, and how long they take else.
+/// The faults injected into one kind of file.
 #[derive(Default)]
 pub struct Switch {
     stalled: Mutex<bool>,
     is_holding: AtomicBool,
-    /// No sync succeeds any more.
+    /// Every sync fails.
     broken: AtomicBool,
     slowness: Mutex<Duration>,
     changed: Condvar,
-    /// How many syncs commits have waited for.
+    /// The number of syncs on the commit thread.
     by_commits: AtomicUsize,
-    /// What can no longer be read of the files with these numbers, whatever their names.
+    /// Unreadable byte ranges, by inode number.
     lost: Mutex<Vec<(u64, Range<u64>)>>,
 }
 
@@ -40,12 +40,12 @@ impl Switch {
         *self.slowness.lock().unwrap() = slowness;
     }
 
-    /// Whether a sync hangs.
+    /// Whether a sync is blocked now.
     pub fn holds(&self) -> bool {
         self.is_holding.load(Ordering::Relaxed)
     }
 
-    /// Makes a byte of a file unreadable, with those around it.
+    /// Makes the 4 KiB block around an offset unreadable.
     pub fn lose(&self, file: &Path, at: u64) {
         let number = std::fs::metadata(file).unwrap().ino();
         self.lost.lock().unwrap().push((number, at / 4096 * 4096..at / 4096 * 4096 + 4096));
@@ -75,12 +75,12 @@ impl Switch {
     }
 }
 
-/// The real disk behind switches.
+/// The real disk with fault switches.
 #[derive(Default)]
 pub struct StallingDisk {
     pub log: Arc<Switch>,
     pub database: Arc<Switch>,
-    /// Of what a defragmentation makes.
+    /// The switch for a defragmentation's copy.
     pub copy: Arc<Switch>,
 }
 

@@ -1,4 +1,4 @@
-//! A member alone whose turns the test takes, at a time that only the test moves on.
+//! A single member whose workers and clock the test advances.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use auth::Identity;
 use env::{Clock, Monotonic, Task, Tasks, Work};
-use node::by_hand::{ByHand, Part};
-use node::{Answer, Node, World};
+use node::stepped::{SteppedNode, Worker};
+use node::{ApplyResult, Env, Node};
 use proto::error::Status;
 use proto::etcdserverpb::InternalRaftRequest;
 use simenv::{SimClock, SimDisk};
@@ -16,13 +16,13 @@ use tokio::task::JoinHandle;
 use super::options;
 use super::wire::Wire;
 
-/// How much time a round of turns takes.
+/// The simulated duration of one round of steps.
 const ROUND: Duration = Duration::from_millis(10);
 
-/// What an entry needs to be committed, and not applied.
-pub const COMMITTING: [Part; 4] = [Part::Raft, Part::Log, Part::Raft, Part::Commit];
+/// The steps that commit an entry without applying it.
+pub const COMMITTING: [Worker; 4] = [Worker::Raft, Worker::Log, Worker::Raft, Worker::Commit];
 
-/// The runtime with the time of the test.
+/// The tokio runtime with the simulated clock.
 struct SimTasks(SimClock);
 
 impl Tasks for SimTasks {
@@ -45,24 +45,24 @@ impl Tasks for SimTasks {
     }
 }
 
-/// The member.
-pub struct ByTurns {
-    member: ByHand,
+/// A stepped member and its clock.
+pub struct SteppedMember {
+    member: SteppedNode,
     clock: SimClock,
 }
 
-impl ByTurns {
-    /// Starts it, and lets it become the leader of a cluster with a version.
+impl SteppedMember {
+    /// Starts the member and runs it until it leads and has set the cluster version.
     pub async fn start() -> Self {
         let clock = SimClock::new();
-        let network = Arc::<Wire>::default().end("http://127.0.0.1:2380");
-        let mut world = World::new(Arc::new(SimDisk::new()), Arc::new(clock.clone()), network);
-        world.tasks = Arc::new(SimTasks(clock.clone()));
+        let network = Arc::<Wire>::default().endpoint("http://127.0.0.1:2380");
+        let mut env = Env::new(Arc::new(SimDisk::new()), Arc::new(clock.clone()), network);
+        env.tasks = Arc::new(SimTasks(clock.clone()));
         let (registry, options) = (telemetry::Registry::new(), options(Path::new("/data")));
-        let member = Box::pin(ByHand::start(&world, &registry, &options)).await.unwrap();
+        let member = Box::pin(SteppedNode::start(&env, &registry, &options)).await.unwrap();
         let mut member = Self { member, clock };
         while member.node().view().cluster.version().is_none() {
-            member.work(&Part::ALL).await;
+            member.work(&Worker::ALL).await;
         }
         member
     }
@@ -75,31 +75,31 @@ impl ByTurns {
         self.clock.now()
     }
 
-    /// Lets these parts work once each, and then the tasks.
-    pub async fn work(&mut self, parts: &[Part]) {
+    /// Steps each of these workers once, then yields to the tasks.
+    pub async fn work(&mut self, workers: &[Worker]) {
         self.clock.advance(ROUND);
-        parts.iter().for_each(|part| self.turn(*part));
+        workers.iter().for_each(|worker| self.step(*worker));
         tokio::task::yield_now().await;
     }
 
-    /// Lets a part work if it has something to do.
-    pub fn turn(&mut self, part: Part) {
-        if self.member.due(part).is_some_and(|due| due <= self.clock.now()) {
-            let written = self.member.turn(part);
-            written.into_iter().for_each(|written| self.member.tell(written));
+    /// Steps a worker if it is due.
+    pub fn step(&mut self, worker: Worker) {
+        if self.member.due(worker).is_some_and(|due| due <= self.clock.now()) {
+            let io = self.member.step(worker);
+            io.into_iter().for_each(|io| self.member.deliver(io));
         }
     }
 
-    /// Lets all parts work until a task is done.
+    /// Steps all workers until the task has finished.
     pub async fn done<T>(&mut self, task: JoinHandle<T>) -> T {
         while !task.is_finished() {
-            self.work(&Part::ALL).await;
+            self.work(&Worker::ALL).await;
         }
         task.await.unwrap()
     }
 
     /// Proposes a request.
-    pub fn propose(&self, request: InternalRaftRequest) -> JoinHandle<Result<Answer, Status>> {
+    pub fn propose(&self, request: InternalRaftRequest) -> JoinHandle<Result<ApplyResult, Status>> {
         let node = self.node();
         tokio::spawn(async move { node.propose(Identity::default(), request).await })
     }

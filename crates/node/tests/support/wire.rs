@@ -1,4 +1,4 @@
-//! A network in memory: members reach each other by their peer URLs, and connections can be cut.
+//! An in-memory network: members reach each other by peer URL, and links can be cut.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use env::{Monotonic, RealClock, RealDisk};
 use node::Node;
-use node::network::{
-    Answer, Asking, Database, Identity, Incoming, Network, Peers, Question, Resolving,
+use node::peer_api::{
+    Database, Identity, Incoming, Network, PeerRequest, PeerResponse, Peers, ResolveFuture,
+    ResponseFuture,
 };
 use proto::raftpb::{Message, MessageType};
 use proto::version::Version;
@@ -20,8 +21,8 @@ use types::{Index, MemberId};
 #[derive(Default)]
 pub struct Wire {
     state: Mutex<State>,
-    /// One for each question that waits for its answer.
-    questions: Arc<()>,
+    /// Has one extra reference per request in flight.
+    requests: Arc<()>,
 }
 
 /// How slow the network is.
@@ -36,42 +37,42 @@ pub struct Latency {
 #[derive(Default)]
 struct State {
     latency: Latency,
-    /// Who listens at a URL, and where it keeps snapshots.
+    /// The member listening at each URL, and its snapshot directory.
     members: BTreeMap<String, (Node, PathBuf)>,
     /// How many snapshots have arrived.
     snapshots: usize,
-    /// How many questions have waited for their answers at once.
-    questions_max: usize,
-    /// Who was removed, in the eyes of whom.
+    /// The peak number of requests in flight.
+    requests_max: usize,
+    /// Pairs of a member's URL and a peer that it has removed.
     removed: BTreeSet<(String, MemberId)>,
-    /// Who has called the member at a URL since it listens, and from where.
+    /// For each URL, the members that have contacted it since it began listening, with their URLs.
     callers: BTreeMap<String, BTreeMap<MemberId, String>>,
-    /// Who cannot send to whom.
+    /// The cut links, as (from, to).
     cuts: BTreeSet<(String, String)>,
-    /// Who gets neither entries nor snapshots.
+    /// The members that receive neither entries nor snapshots.
     starved: BTreeSet<String>,
-    /// How many pieces of copies were given since every other one is lost.
-    pieces: Option<usize>,
+    /// The number of database chunks served since chunk loss was enabled.
+    chunks: Option<usize>,
 }
 
-/// A member's end of it.
-struct End {
+/// One member's access to the network.
+struct Endpoint {
     wire: Arc<Wire>,
     url: String,
 }
 
 impl Wire {
-    /// The end of the member at a URL.
-    pub fn end(self: &Arc<Self>, url: &str) -> Arc<dyn Network> {
-        Arc::new(End { wire: Arc::clone(self), url: url.to_owned() })
+    /// The network as the member at `url` sees it.
+    pub fn endpoint(self: &Arc<Self>, url: &str) -> Arc<dyn Network> {
+        Arc::new(Endpoint { wire: Arc::clone(self), url: url.to_owned() })
     }
 
-    /// The member at a URL listens now.
+    /// Makes the member reachable at `url`.
     pub fn listen(&self, url: &str, node: &Node, snapshots: PathBuf) {
         self.lock().members.insert(url.to_owned(), (node.clone(), snapshots));
     }
 
-    /// The member at a URL listens no more.
+    /// Makes `url` unreachable.
     pub fn leave(&self, url: &str) {
         let mut state = self.lock();
         state.members.remove(url);
@@ -93,38 +94,38 @@ impl Wire {
         }
     }
 
-    /// Lets a member hear who leads, and get nothing that it could store.
+    /// Drops entries and snapshots to a member, but still delivers heartbeats.
     pub fn starve(&self, url: &str) {
         self.lock().starved.insert(url.to_owned());
     }
 
-    /// Lets it get what it could store again.
+    /// Undoes [`starve`](Self::starve).
     pub fn feed(&self, url: &str) {
         self.lock().starved.remove(url);
     }
 
-    /// Loses every other piece of a copy from now on, the next one at first.
-    pub fn lose_pieces(&self) {
-        self.lock().pieces = Some(0);
+    /// Drops every other database chunk, starting with the next.
+    pub fn lose_chunks(&self) {
+        self.lock().chunks = Some(0);
     }
 
-    /// How many pieces of copies were given since, the lost ones included.
-    pub fn pieces(&self) -> usize {
-        self.lock().pieces.unwrap_or(0)
+    /// The number of chunks served since then, including the dropped ones.
+    pub fn chunks(&self) -> usize {
+        self.lock().chunks.unwrap_or(0)
     }
 
-    /// Whether the answer to a question is lost.
-    fn loses(&self, question: &str) -> bool {
+    /// Whether to drop the response to a request for this path.
+    fn loses(&self, request: &str) -> bool {
         let mut state = self.lock();
-        let Some(pieces) = &mut state.pieces else { return false };
-        let is_piece = question.starts_with("/members/copies/");
-        *pieces += usize::from(is_piece);
-        is_piece && *pieces % 2 == 1
+        let Some(chunks) = &mut state.chunks else { return false };
+        let is_chunk = request.starts_with("/members/copies/");
+        *chunks += usize::from(is_chunk);
+        is_chunk && *chunks % 2 == 1
     }
 
-    /// How many questions have waited for their answers at once.
-    pub fn questions_max(&self) -> usize {
-        self.lock().questions_max
+    /// The peak number of requests in flight.
+    pub fn requests_max(&self) -> usize {
+        self.lock().requests_max
     }
 
     /// How many snapshots have arrived.
@@ -132,22 +133,22 @@ impl Wire {
         self.lock().snapshots
     }
 
-    /// Mends everything.
-    pub fn heal(&self) {
+    /// Undoes all cuts and starvation.
+    pub fn restore(&self) {
         let mut state = self.lock();
         state.cuts.clear();
         state.starved.clear();
     }
 
-    /// Counts a question for as long as this is held.
-    fn asking(&self) -> Arc<()> {
-        let asking = Arc::clone(&self.questions);
+    /// Counts a request as in flight while the result is held.
+    fn in_flight(&self) -> Arc<()> {
+        let in_flight = Arc::clone(&self.requests);
         let mut state = self.lock();
-        state.questions_max = state.questions_max.max(Arc::strong_count(&asking) - 1);
-        asking
+        state.requests_max = state.requests_max.max(Arc::strong_count(&in_flight) - 1);
+        in_flight
     }
 
-    /// Whether it gets nothing that it could store.
+    /// Whether entries and snapshots to this member are dropped.
     pub fn is_starved(&self, url: &str) -> bool {
         self.lock().starved.contains(url)
     }
@@ -165,31 +166,31 @@ impl Wire {
     }
 }
 
-impl Network for End {
-    fn ask(&self, question: Question) -> Asking {
-        let found = self.wire.reach(&self.url, &question.url);
-        let (asking, wire) = (self.wire.asking(), Arc::clone(&self.wire));
+impl Network for Endpoint {
+    fn request(&self, request: PeerRequest) -> ResponseFuture {
+        let found = self.wire.reach(&self.url, &request.url);
+        let (in_flight, wire) = (self.wire.in_flight(), Arc::clone(&self.wire));
         Box::pin(async move {
-            let _asking = asking;
+            let _in_flight = in_flight;
             let (node, _) = found.ok_or_else(|| "connection refused".to_owned())?;
-            let (timeout, path) = (question.timeout, question.path.clone());
+            let (timeout, path) = (request.timeout, request.path.clone());
             let latency = wire.lock().latency;
             let delay = latency.connect + 2 * latency.one_way;
             let exchange = async {
                 if !delay.is_zero() {
                     tokio::time::sleep(delay).await;
                 }
-                node.answer(question).await
+                node.serve_peer(request).await
             };
-            let answer: Result<Answer, _> = tokio::time::timeout(timeout, exchange).await;
+            let response: Result<PeerResponse, _> = tokio::time::timeout(timeout, exchange).await;
             if wire.loses(&path) {
                 return Err("connection reset by peer".to_owned());
             }
-            answer.map_err(|_| "time-out".to_owned())
+            response.map_err(|_| "time-out".to_owned())
         })
     }
 
-    fn resolve(&self, host: &str) -> Resolving {
+    fn resolve(&self, host: &str) -> ResolveFuture {
         let host = host.to_owned();
         Box::pin(async move { Ok(host) })
     }
@@ -227,7 +228,7 @@ impl Links {
         self.urls().remove(&id)
     }
 
-    /// Tells this member something.
+    /// Delivers an event to the local member.
     fn report(&self, incoming: Incoming) {
         let me = self.wire.lock().members.get(&self.url).cloned();
         if let Some((node, _)) = me
@@ -329,7 +330,7 @@ impl Peers for Links {
         self.wire.reach(&self.url, &url).map(|_| Monotonic(0))
     }
 
-    fn set_level(&self, _: Version) {}
+    fn set_advertised_version(&self, _: Version) {}
 
     fn stop(&self) {}
 }

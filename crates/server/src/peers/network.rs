@@ -8,8 +8,9 @@ use env::{Clock, Monotonic};
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue};
 use node::Node;
-use node::network::{
-    Answer, Asking, Database, Identity, Incoming, Method, Network, Peers, Question, Resolving,
+use node::peer_api::{
+    Database, Identity, Incoming, Method, Network, PeerRequest, PeerResponse, Peers, ResolveFuture,
+    ResponseFuture,
 };
 use peer::client::{Client, Request};
 use peer::{Connector, Event, Inbound, SnapshotOutcome, Transport};
@@ -22,7 +23,7 @@ use types::{ClusterId, MemberId};
 
 /// How large another member's answer may be: all keys of a lease are in one.
 const ANSWER_BYTES_MAX: usize = 100 << 20;
-const CLUSTER_ID: &str = "x-etcd-cluster-id";
+const CLUSTER_ID: &str = node::peer_api::CLUSTER_ID_HEADER;
 
 /// The network of a member.
 pub struct PeerNetwork {
@@ -107,12 +108,12 @@ fn incoming(event: Event) -> Incoming {
 }
 
 impl Network for PeerNetwork {
-    fn ask(&self, question: Question) -> Asking {
+    fn request(&self, question: PeerRequest) -> ResponseFuture {
         let client = self.client.clone();
         Box::pin(async move { ask(&client, question).await })
     }
 
-    fn resolve(&self, host: &str) -> Resolving {
+    fn resolve(&self, host: &str) -> ResolveFuture {
         let host = host.to_owned();
         Box::pin(async move {
             let name = host.rsplit_once(':').map_or(&*host, |(name, _)| name);
@@ -131,7 +132,7 @@ impl Network for PeerNetwork {
         let _entered = self.runtime.enter();
         let (transport, inbound) = Transport::start(peer::Options {
             advertised: self.advertised.clone(),
-            level: identity.level,
+            level: identity.advertised_version,
             removed: identity.removed.clone(),
             dial_timeout: self.dial_timeout,
             read_timeout: self.read_timeout,
@@ -155,7 +156,7 @@ fn lookup_failure(name: &str, error: &str) -> String {
     format!("lookup {name}: {reason}")
 }
 
-async fn ask(client: &Client, question: Question) -> Result<Answer, String> {
+async fn ask(client: &Client, question: PeerRequest) -> Result<PeerResponse, String> {
     let url = question.url.parse().map_err(|error: peer::UrlError| error.to_string())?;
     let mut headers = HeaderMap::new();
     let value = |text: &str| HeaderValue::from_str(text).map_err(|error| error.to_string());
@@ -184,7 +185,7 @@ async fn ask(client: &Client, question: Question) -> Result<Answer, String> {
     let answer = client.send(request).await.map_err(|error| error.to_string())?;
     let header = |name| answer.headers.get(name).and_then(|value| value.to_str().ok());
     let cluster = header(CLUSTER_ID);
-    Ok(Answer {
+    Ok(PeerResponse {
         status: answer.status.as_u16(),
         cluster: cluster.and_then(membership::ids::parse).map(ClusterId),
         content_type: None,
@@ -220,7 +221,7 @@ impl Peers for Links {
         self.0.active_since(id)
     }
 
-    fn set_level(&self, level: Version) {
+    fn set_advertised_version(&self, level: Version) {
         self.0.set_level(level);
     }
 

@@ -15,8 +15,8 @@ use http_body_util::{BodyExt, Full, Limited};
 use httpd::Connection;
 use hyper::body::Incoming;
 use node::Node;
-use node::endpoints;
-use node::network::{Answer, Method, Question};
+use node::peer_api;
+use node::peer_api::{Method, PeerRequest, PeerResponse};
 use peer::{ReplyBody, Transport};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
@@ -28,7 +28,7 @@ use super::repair_access;
 const BODY_BYTES_MAX: usize = 64 << 10;
 /// A question's own limit; the asker's counts here.
 const PATIENCE: Duration = Duration::from_secs(60);
-const CLUSTER_ID: &str = "x-etcd-cluster-id";
+const CLUSTER_ID: &str = peer_api::CLUSTER_ID_HEADER;
 
 type Reply = Response<PeerBody>;
 
@@ -100,10 +100,10 @@ async fn answer(
     request: Request<Incoming>,
 ) -> Response<Full<Bytes>> {
     let (parts, body) = request.into_parts();
-    let Some(wanted) = endpoints::method(&path) else {
+    let Some(wanted) = peer_api::method(&path) else {
         return text(StatusCode::NOT_FOUND, "404 page not found");
     };
-    if endpoints::is_repair_route(&path) && !repair_access::is_from_member(node, connection).await {
+    if peer_api::is_repair_route(&path) && !repair_access::is_from_member(node, connection).await {
         let common_name = connection.certificate.as_ref().map(tls::Certificate::common_name);
         tracing::warn!(
             "remote-addr" = connection.remote_text(),
@@ -120,8 +120,7 @@ async fn answer(
     };
     if parts.method != method {
         let mut reply = text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed");
-        // As in Go, the leases' endpoints do not say what they allow.
-        if !path.starts_with("/leases") {
+        if peer_api::has_allow_header(&path) {
             reply.headers_mut().insert(ALLOW, HeaderValue::from_static(name));
         }
         return reply;
@@ -138,7 +137,7 @@ async fn answer(
     let cluster = header(CLUSTER_ID)
         .filter(|text| !text.is_empty())
         .map(|text| ClusterId(membership::ids::parse(text).unwrap_or(0)));
-    let question = Question {
+    let question = PeerRequest {
         url: String::new(),
         method: wanted,
         path,
@@ -147,10 +146,10 @@ async fn answer(
         body: Some(("", body)),
         timeout: PATIENCE,
     };
-    reply(node.answer(question).await)
+    reply(node.serve_peer(question).await)
 }
 
-fn reply(answer: Answer) -> Response<Full<Bytes>> {
+fn reply(answer: PeerResponse) -> Response<Full<Bytes>> {
     let mut reply = Response::new(Full::new(answer.body));
     *reply.status_mut() =
         StatusCode::from_u16(answer.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);

@@ -54,7 +54,7 @@ async fn defragment(session: &Session, served: &Served) {
         // A learner refuses the call, as etcd's does, and would raise the alarm for ever: its operator
         // has the file rewritten by other means.
         if node.is_learner() {
-            return node.defragment().await.map_err(|status| status.to_string());
+            return node.maintenance().defragment().await.map_err(|status| status.to_string());
         }
         let caller = log_in(&server, ROOT).await;
         let done = server.defragment(&caller, DefragmentRequest {}).await;
@@ -62,7 +62,7 @@ async fn defragment(session: &Session, served: &Served) {
     };
     // Who is down, or too slow, raises the alarm again.
     let came = match session.serve(served, defragmented).await {
-        Some(Ok(())) => format!("{} bytes", served.node.sizes().size()),
+        Some(Ok(())) => format!("{} bytes", served.node.maintenance().sizes().size()),
         Some(Err(reason)) => reason,
         None => "not known".to_owned(),
     };

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use node::consensus::Status;
+use node::RaftStatus as Status;
 use types::{Index, Term};
 
 use crate::kernel::Kernel;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request};
 use http_body_util::Full;
-use node::network::{Answer, Question};
+use node::peer_api::{PeerRequest, PeerResponse};
 use prost::Message;
 use proto::etcdserverpb as pb;
 use proto::raftpb::{self, MessageType};
@@ -38,7 +38,7 @@ pub(super) fn peer_questions(input: &[u8]) -> u64 {
     if input.one_in(4) {
         path.push_str(&input.text());
     }
-    let Some(method) = node::endpoints::method(&path) else { return 1 };
+    let Some(method) = node::peer_api::method(&path) else { return 1 };
     let other_cluster = input.one_in(3).then(|| input.one_in(2).then(|| ClusterId(input.number())));
     let token = input.one_in(6).then(|| input.text());
     let offset = input.number();
@@ -47,21 +47,22 @@ pub(super) fn peer_questions(input: &[u8]) -> u64 {
     serving(|serving| {
         let cluster = other_cluster.unwrap_or(Some(serving.node().ids().0));
         let url = String::new();
-        let question = Question { url, method, path, cluster, token, body, timeout: PATIENCE };
+        let question = PeerRequest { url, method, path, cluster, token, body, timeout: PATIENCE };
         let answer = ask(serving, question.clone(), &mut features);
         // The number of a copy is not to be guessed.
         let lent = answer.filter(|answer| question.path == COPIES && answer.status == 200);
         if let Some(copy) = lent.and_then(|lent| lent.body.first_chunk().copied()) {
             let path = format!("{COPIES}/{:x}/{offset}", u64::from_le_bytes(copy));
-            let method = node::network::Method::Get;
-            ask(serving, Question { method, path, ..question }, &mut features);
+            let method = node::peer_api::Method::Get;
+            ask(serving, PeerRequest { method, path, ..question }, &mut features);
         }
     });
     features.number()
 }
 
-fn ask(serving: &Serving, question: Question, features: &mut Features) -> Option<Answer> {
-    let asking = async { tokio::time::timeout(PATIENCE, serving.node().answer(question)).await };
+fn ask(serving: &Serving, question: PeerRequest, features: &mut Features) -> Option<PeerResponse> {
+    let asking =
+        async { tokio::time::timeout(PATIENCE, serving.node().serve_peer(question)).await };
     let answer = serving.runtime.block_on(asking).ok()?;
     features.note(u64::from(answer.status));
     features.size(answer.body.len());

@@ -1,13 +1,12 @@
-//! The apply thread's core: entries into the applier, views and answers out, and what has to be
-//! committed when.
+//! The apply thread's core: feeds entries to the applier, publishes views and results, and decides
+//! when to commit the backend.
 //!
-//! A state machine: [`Event`]s in, [`Action`]s out. Knows nothing of threads or who waits; of the
-//! clock it asks only how long something took.
+//! A state machine: [`ApplyEvent`]s in, [`ApplyAction`]s out. It knows no threads or waiters, and
+//! reads the clock only to measure durations.
 //!
-//! Invariants: a view is published before the answers that it shows; at most one commit is under
-//! way; compactions are carried out one after another, each after a committed state that holds its
-//! mark; nothing is applied while the write buffer is at its bound, or while another member's
-//! database is being installed.
+//! Invariants: a view is published before the results that it contains; at most one commit is in
+//! flight; compactions run one at a time, each after a commit that holds its scheduled revision;
+//! nothing is applied while the write buffer is full or a received database is being installed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -23,114 +22,115 @@ use proto::shown::Shown;
 use proto::version::Version;
 use types::Index;
 
-use crate::Limits;
-use crate::commit::{Installs, Loaded};
+use crate::database::Loaded;
+use crate::options::Limits;
+use crate::pipeline::commit::InstallCount;
 
-/// So long a round applies entries: those that are applied are not answered before its end.
+/// The longest that one round applies entries. Results are delivered only when the round finishes.
 const ROUND_MAX: Duration = Duration::from_millis(50);
 
-/// What the applying side is told. `T` is somebody who waits for a committed state.
-pub enum Event<T> {
-    /// Entries are committed.
+/// Input to the apply core. `T` is a caller that waits for a committed snapshot.
+pub enum ApplyEvent<T> {
+    /// Raft has committed entries.
     Entries {
-        /// In order.
+        /// In log order.
         entries: Vec<Entry>,
-        /// For raft, when they are applied.
+        /// Returned to raft once the entries are applied.
         responses: Vec<Message>,
     },
-    /// The database that came with this snapshot takes the place of the state.
+    /// Replace the state with the database that arrived with this snapshot.
     Install(Box<Snapshot>),
-    /// It did.
+    /// The commit thread has installed the received database.
     Installed(Box<Loaded>),
-    /// A job of the commit thread is done.
+    /// The commit thread has finished a commit.
     Committed(Done),
-    /// A step of a compaction is done.
+    /// The commit thread has finished a compaction step.
     Compacted {
-        /// The compaction.
+        /// The compaction in progress.
         compaction: Box<Compaction>,
-        /// What the step did.
+        /// The outcome of the step.
         step: Box<Step>,
     },
-    /// The batch interval has passed.
+    /// The batch interval has elapsed.
     Tick,
-    /// Somebody wants a committed state with everything applied so far.
-    Ticket(T),
-    /// A member is to get a snapshot of everything applied so far, with this message.
+    /// A caller wants a committed snapshot that includes everything applied so far.
+    CommittedSnapshot(T),
+    /// Send this message to a peer with a snapshot of everything applied so far.
     SendSnapshot(Box<Message>),
-    /// The file's schema should be of this version.
+    /// Migrate the database schema to this version.
     StorageVersion(Version),
-    /// A snapshot of this member's state at this index is durable.
+    /// The local snapshot at this index is durable.
     SnapshotSaved(Index),
 }
 
-/// What the applying side wants done, in this order.
-pub enum Action<T> {
-    /// Let readers see this.
+/// Output of the apply core. The driver must perform actions in order.
+pub enum ApplyAction<T> {
+    /// Publish this view to readers.
     Publish(Box<View>, Origin),
-    /// Do what an applied entry asks.
+    /// Perform the side effects of the entry at this index.
     Effects(Index, Vec<Effect>),
-    /// Let those go on who wait for what is applied up to here. Not before the effects: a lease that
-    /// they look for has no deadline until then, and a token no owner.
+    /// Advance the applied index. Must follow the effects: until they are performed, a new lease
+    /// has no deadline and a new token has no user.
     Applied(Index),
-    /// Tell raft that entries are applied.
-    Done(Vec<Message>),
-    /// Answer who waits for this entry. After raft was told: a change of members that follows on
-    /// the answer would else meet one that raft takes to be pending.
-    Answer(Applied, Cost),
-    /// Commit this.
+    /// Report to raft that entries are applied.
+    AckToRaft(Vec<Message>),
+    /// Deliver an entry's result to its proposer. Must follow the report to raft, or raft would
+    /// drop the client's next configuration change because it still considers this one pending.
+    Respond(Applied, Cost),
+    /// Commit a frozen write buffer.
     Commit(CommitJob),
-    /// Carry out a step of this compaction: at once, or after a rest.
-    Compact(Box<Compaction>, Rest, Installs),
-    /// Install the database of this snapshot, once everything ordered so far is done.
+    /// Run the next step of this compaction, immediately or after a pause.
+    Compact(Box<Compaction>, Delay, InstallCount),
+    /// Install this snapshot's database once all earlier commit tasks have finished.
     Install(Box<Snapshot>),
-    /// The state is another member's now.
+    /// A received database has replaced the state.
     Installed {
-        /// It is compacted up to here, and nothing of that is left to be done.
+        /// The compact revision of the new state, unless a compaction is still unfinished.
         compacted: Option<i64>,
     },
-    /// A compaction has come to its end.
+    /// A compaction has removed its last record.
     CompactionFinished {
-        /// The revision compacted at.
+        /// The compact revision.
         revision: i64,
-        /// Its hash, if it covers all.
+        /// The compaction hash, if it covers every record.
         hash: Option<KvHash>,
     },
-    /// Somebody's wish for a committed state is fulfilled.
-    Ticket(T, Ticket, Cluster),
-    /// A raft snapshot is due, of this state and these members.
+    /// Deliver a committed snapshot and its membership to the caller that requested it.
+    CommittedSnapshot(T, Ticket, Cluster),
+    /// Save a raft snapshot of this state and membership.
     Snapshot(Ticket, Cluster),
-    /// Send this state and these members with this message.
+    /// Send this state and membership to a peer with this message.
     SendSnapshot(Box<Message>, Ticket, Cluster),
 }
 
-/// What it cost to apply an entry.
+/// The cost of applying one entry.
 #[derive(Debug)]
 pub struct Cost {
-    /// How long it took.
+    /// The time spent in the applier.
     pub took: Duration,
-    /// The request's text, if that was longer than it should.
+    /// The request as text, if applying it exceeded the warning threshold.
     pub slow: Option<String>,
 }
 
-/// Where what readers see comes from.
+/// How a published view relates to the previous one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Origin {
-    /// Entries were applied to what they saw before.
+    /// Entries were applied to the previous view.
     Applied,
-    /// Another member's state took the place of that: steps in between are not seen.
+    /// A received snapshot replaced the previous view, skipping the states in between.
     Installed,
 }
 
-/// Whether to pause before a step.
+/// Whether to pause before a compaction step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Rest {
-    /// At once.
+pub enum Delay {
+    /// Run immediately.
     None,
-    /// For `--compaction-sleep-interval`.
+    /// Sleep for `--compaction-sleep-interval` first.
     Pause,
 }
 
-/// Why a committed state is wanted.
+/// Why a committed snapshot was requested.
 enum Purpose<T> {
     Compaction(Box<Compaction>),
     Snapshot,
@@ -138,32 +138,33 @@ enum Purpose<T> {
     Caller(T),
 }
 
-/// The applier, and what is under way around it.
-pub struct Applying<T> {
+/// The applier, with the commits, compactions and snapshots in progress.
+pub struct ApplyCore<T> {
     applier: Applier,
     waiting: VecDeque<Work>,
-    /// A database is being installed; how many were before.
+    /// A received database is being installed.
     installing: bool,
-    installs: Installs,
+    installs: InstallCount,
     purposes: BTreeMap<TicketId, Purpose<T>>,
-    /// The members at the freeze that is being committed.
+    /// The membership as of the write buffer that is being committed.
     frozen_cluster: Option<Cluster>,
-    /// Ordered and not begun; the index is being compacted for the first.
+    /// Scheduled compactions that have not started. The index is being compacted for the first.
     compactions: VecDeque<CompactionOrder>,
-    /// A compaction is under way, from its ticket to its last step.
+    /// A compaction is running, from its initial commit to its last step.
     compacting: bool,
     snapshot_count: u64,
     last_snapshot: Index,
-    /// A snapshot is on its way.
+    /// A raft snapshot is waiting for its commit.
     snapshotting: bool,
-    /// The entry by which the cluster version went down, until a snapshot that has it is durable. One
-    /// is due at once: a server of that version should find nothing in the log from before.
+    /// The index of the entry that lowered the cluster version, until a snapshot that includes it
+    /// is durable. That snapshot is due immediately: a server of the lower version must not replay
+    /// earlier entries.
     lowered: Option<Index>,
-    /// How many leaves of the index a compaction rewrites between two batches of entries.
+    /// How many index leaves a compaction rewrites between two batches of entries.
     compacted_leaves: usize,
-    /// From which duration on it takes too long to apply an entry.
+    /// Applying an entry for longer than this counts as slow.
     slow: Duration,
-    /// The version that the file's schema is to have once its own can be told.
+    /// A pending schema migration, retried until the current schema version can be detected.
     storage_version: Option<Version>,
 }
 
@@ -172,8 +173,8 @@ enum Work {
     Install(Box<Snapshot>),
 }
 
-impl<T> Applying<T> {
-    /// The applying side at the start. `compaction` was found unfinished.
+impl<T> ApplyCore<T> {
+    /// Creates the core at start-up. `compaction` is one that the last run left unfinished.
     #[must_use]
     pub fn new(
         applier: Applier,
@@ -184,12 +185,12 @@ impl<T> Applying<T> {
         if compaction.is_some() {
             env::mark!("compaction: found unfinished at a start");
         }
-        let compaction = compaction.filter(|_| !env::planted!("compaction-forgotten"));
+        env::planted!("compaction-forgotten", compaction = None);
         Self {
             applier,
             waiting: VecDeque::new(),
             installing: false,
-            installs: Installs::default(),
+            installs: InstallCount::default(),
             purposes: BTreeMap::new(),
             frozen_cluster: None,
             compactions: compaction.into_iter().collect(),
@@ -204,50 +205,38 @@ impl<T> Applying<T> {
         }
     }
 
-    /// Lets entries that take longer be told of.
+    /// Reports entries that take longer than `slow` to apply.
     #[must_use]
     pub const fn slow_beyond(mut self, slow: Duration) -> Self {
         self.slow = slow;
         self
     }
 
-    /// Begins with a snapshot, if the one is still to be made that a lower cluster version wants.
+    /// Starts with a snapshot if the one required by a lowered cluster version is still missing.
     #[must_use]
-    pub fn owing_snapshot(mut self, is_owed: bool) -> Self {
-        self.lowered = is_owed.then_some(self.applier.index());
+    pub fn with_snapshot_due(mut self, is_due: bool) -> Self {
+        self.lowered = is_due.then_some(self.applier.index());
         self
     }
 
-    /// Lets a compaction rewrite no more leaves of the index between two batches of entries.
+    /// Limits how many index leaves a compaction rewrites between two batches of entries.
     #[must_use]
     pub const fn compacting_index_by(mut self, leaves: usize) -> Self {
         self.compacted_leaves = leaves;
         self
     }
 
-    /// What readers may see now.
-    #[must_use]
-    pub fn view(&self) -> View {
-        self.applier.view()
-    }
-
-    /// The applier, at the start and for its sizes.
-    #[must_use]
-    pub const fn applier(&self) -> &Applier {
-        &self.applier
-    }
-
-    /// Takes everything that has come, and gives what is to be done about it. `waiter` says
-    /// whether somebody here waits for a request.
+    /// Processes all pending events and returns the resulting actions. `waiter` reports whether a
+    /// local caller waits for a request ID.
     ///
     /// # Errors
-    /// Final.
+    /// If an entry or a migration cannot be applied. The error is fatal.
     pub fn round(
         &mut self,
-        events: impl Iterator<Item = Event<T>>,
+        events: impl Iterator<Item = ApplyEvent<T>>,
         waiter: impl Fn(u64) -> Waiter,
         clock: &dyn Clock,
-    ) -> Result<Vec<Action<T>>, Error> {
+    ) -> Result<Vec<ApplyAction<T>>, Error> {
         let mut actions = Vec::new();
         let mut commit_wanted = false;
         let mut changed = false;
@@ -255,27 +244,27 @@ impl<T> Applying<T> {
         let mut finished = Vec::new();
         for event in events {
             match event {
-                Event::Entries { entries, responses } => {
+                ApplyEvent::Entries { entries, responses } => {
                     self.waiting.push_back(Work::Apply { entries: entries.into(), responses });
                 }
-                Event::Install(snapshot) => self.waiting.push_back(Work::Install(snapshot)),
-                Event::Installed(loaded) => {
+                ApplyEvent::Install(snapshot) => self.waiting.push_back(Work::Install(snapshot)),
+                ApplyEvent::Installed(loaded) => {
                     self.installed(*loaded);
                     installed = true;
                 }
-                Event::Committed(done) => {
+                ApplyEvent::Committed(done) => {
                     self.committed(done, &mut actions);
                     changed = true;
                 }
-                Event::Compacted { compaction, step } => {
+                ApplyEvent::Compacted { compaction, step } => {
                     finished.extend(self.compacted(compaction, *step, &mut actions));
                     changed = true;
                 }
-                Event::Tick => commit_wanted = true,
-                Event::Ticket(who) => self.want(Purpose::Caller(who)),
-                Event::SendSnapshot(message) => self.want(Purpose::Send(message)),
-                Event::StorageVersion(version) => self.migrate(version)?,
-                Event::SnapshotSaved(index) => {
+                ApplyEvent::Tick => commit_wanted = true,
+                ApplyEvent::CommittedSnapshot(caller) => self.want(Purpose::Caller(caller)),
+                ApplyEvent::SendSnapshot(message) => self.want(Purpose::Send(message)),
+                ApplyEvent::StorageVersion(version) => self.migrate(version)?,
+                ApplyEvent::SnapshotSaved(index) => {
                     self.lowered = self.lowered.filter(|lowered| *lowered > index);
                 }
             }
@@ -284,25 +273,26 @@ impl<T> Applying<T> {
         let mut applied = Vec::new();
         let mut done = Vec::new();
         let install = self.apply(waiter, clock, &mut applied, &mut done)?;
-        let has_news = changed || installed || !applied.is_empty();
-        if has_news {
+        let has_changes = changed || installed || !applied.is_empty();
+        if has_changes {
             let origin = if installed { Origin::Installed } else { Origin::Applied };
-            actions.push(Action::Publish(Box::new(self.applier.view()), origin));
+            actions.push(ApplyAction::Publish(Box::new(self.applier.view()), origin));
         }
-        // Who waited for a compaction sees none of the records that it removed.
+        // After the publish, so that a caller waiting for a compaction sees no removed record.
         actions.extend(finished);
-        actions.extend(installed.then(|| self.news_of_install()));
+        actions.extend(installed.then(|| self.installed_action()));
         for (result, _) in &mut applied {
             self.keep_compactions(result);
             actions.extend(effects_of(result));
         }
-        actions.extend(has_news.then(|| Action::Applied(self.applier.index())));
-        actions.extend((!done.is_empty()).then_some(Action::Done(done)));
-        actions.extend(applied.into_iter().map(|(result, cost)| Action::Answer(result, cost)));
+        actions.extend(has_changes.then(|| ApplyAction::Applied(self.applier.index())));
+        actions.extend((!done.is_empty()).then_some(ApplyAction::AckToRaft(done)));
+        let respond = |(result, cost)| ApplyAction::Respond(result, cost);
+        actions.extend(applied.into_iter().map(respond));
         if let Some(snapshot) = install {
             self.installing = true;
             self.last_snapshot = Index(snapshot.metadata.index);
-            actions.push(Action::Install(snapshot));
+            actions.push(ApplyAction::Install(snapshot));
         }
         if !self.installing {
             self.snapshot_if_due();
@@ -312,7 +302,7 @@ impl<T> Applying<T> {
         Ok(actions)
     }
 
-    /// Applies what waits, up to a snapshot that is to be installed, or until the round is over.
+    /// Applies queued entries until the round's time is up or a snapshot must be installed first.
     fn apply(
         &mut self,
         waiter: impl Fn(u64) -> Waiter,
@@ -329,8 +319,8 @@ impl<T> Applying<T> {
                 Work::Apply { entries, responses } => (entries, responses),
                 Work::Install(snapshot) => return Ok(Some(snapshot)),
             };
-            // Raft has to know of a change of members before its caller does: the next one would not
-            // be taken in else.
+            // Raft must learn of a configuration change before the client does, or it would drop
+            // the client's next one. So a batch with such a change is never split.
             let mut has_change = false;
             while let Some(entry) = entries.pop_front() {
                 let is_full = self.applier.is_full();
@@ -347,7 +337,7 @@ impl<T> Applying<T> {
                 let now = clock.now();
                 let took = now.since(before);
                 before = now;
-                let slow = (took > self.slow).then(|| shown(&entry));
+                let slow = (took > self.slow).then(|| request_text(&entry));
                 applied.push((result, Cost { took, slow }));
             }
             done.append(&mut responses);
@@ -355,8 +345,8 @@ impl<T> Applying<T> {
         Ok(None)
     }
 
-    /// Goes on with another member's state. What was under way in the old file is void; who waits
-    /// for a committed state gets one of the new.
+    /// Continues with the installed state. Work in progress on the old file is discarded, and
+    /// callers waiting for a committed snapshot get one of the new file.
     fn installed(&mut self, loaded: Loaded) {
         let Loaded { applier, compaction } = loaded;
         if self.compacting {
@@ -378,12 +368,12 @@ impl<T> Applying<T> {
         }
     }
 
-    fn news_of_install(&self) -> Action<T> {
+    fn installed_action(&self) -> ApplyAction<T> {
         let revision = self.applier.view().read.compact_revision();
-        Action::Installed { compacted: self.compactions.is_empty().then_some(revision) }
+        ApplyAction::Installed { compacted: self.compactions.is_empty().then_some(revision) }
     }
 
-    /// Takes the compactions that were ordered out of the effects: they are this side's own affair.
+    /// Removes compaction orders from the effects, because the core runs those itself.
     fn keep_compactions(&mut self, applied: &mut Applied) {
         let effects = std::mem::take(&mut applied.effects);
         for effect in effects {
@@ -405,7 +395,8 @@ impl<T> Applying<T> {
         self.purposes.insert(id, purpose);
     }
 
-    /// Carries the oldest compaction on by a slice of the index, or begins it once that is done.
+    /// Compacts one slice of the index for the oldest compaction, and starts removing its records
+    /// once the index is done.
     fn begin_compaction(&mut self) {
         if self.compacting {
             return;
@@ -421,7 +412,7 @@ impl<T> Applying<T> {
         self.want(Purpose::Compaction(Box::new(compaction)));
     }
 
-    /// Whether the next round has something to do without any event.
+    /// Whether the next round has work even if no event arrives.
     #[must_use]
     pub fn has_more(&self) -> bool {
         let can_apply = !self.waiting.is_empty() && !self.applier.is_full();
@@ -429,21 +420,22 @@ impl<T> Applying<T> {
         !self.installing && (can_apply || can_compact)
     }
 
-    /// Takes a step in; after the last one, gives the news of it.
+    /// Handles a finished compaction step. After the last step, returns the action that announces
+    /// completion.
     fn compacted(
         &mut self,
         compaction: Box<Compaction>,
         step: Step,
-        actions: &mut Vec<Action<T>>,
-    ) -> Option<Action<T>> {
+        actions: &mut Vec<ApplyAction<T>>,
+    ) -> Option<ApplyAction<T>> {
         let Step { done, more, hash, .. } = step;
         self.committed(done, actions);
         if more {
-            actions.push(Action::Compact(compaction, Rest::Pause, self.installs));
+            actions.push(ApplyAction::Compact(compaction, Delay::Pause, self.installs));
             return None;
         }
         self.compacting = false;
-        Some(Action::CompactionFinished { revision: compaction.revision(), hash })
+        Some(ApplyAction::CompactionFinished { revision: compaction.revision(), hash })
     }
 
     fn snapshot_if_due(&mut self) {
@@ -455,24 +447,32 @@ impl<T> Applying<T> {
         }
     }
 
-    fn committed(&mut self, done: Done, actions: &mut Vec<Action<T>>) {
-        let tickets = self.applier.committed(done);
-        for ticket in tickets {
-            match self.purposes.remove(&ticket.id) {
+    fn committed(&mut self, done: Done, actions: &mut Vec<ApplyAction<T>>) {
+        let snapshots = self.applier.committed(done);
+        for committed in snapshots {
+            match self.purposes.remove(&committed.id) {
                 Some(Purpose::Compaction(compaction)) => {
                     env::fail_point!("compactAfterCommitScheduledCompact");
-                    actions.push(Action::Compact(compaction, Rest::None, self.installs));
+                    actions.push(ApplyAction::Compact(compaction, Delay::None, self.installs));
                 }
                 Some(Purpose::Snapshot) => {
-                    self.last_snapshot = ticket.state.position().index;
+                    self.last_snapshot = committed.state.position().index;
                     self.snapshotting = false;
-                    actions.push(Action::Snapshot(ticket, self.frozen_members()));
+                    actions.push(ApplyAction::Snapshot(committed, self.frozen_members()));
                 }
                 Some(Purpose::Send(message)) => {
-                    actions.push(Action::SendSnapshot(message, ticket, self.frozen_members()));
+                    actions.push(ApplyAction::SendSnapshot(
+                        message,
+                        committed,
+                        self.frozen_members(),
+                    ));
                 }
-                Some(Purpose::Caller(who)) => {
-                    actions.push(Action::Ticket(who, ticket, self.frozen_members()));
+                Some(Purpose::Caller(caller)) => {
+                    actions.push(ApplyAction::CommittedSnapshot(
+                        caller,
+                        committed,
+                        self.frozen_members(),
+                    ));
                 }
                 None => {}
             }
@@ -483,9 +483,9 @@ impl<T> Applying<T> {
         self.frozen_cluster.clone().expect("a freeze came before")
     }
 
-    /// Brings the file's schema to a version; one that cannot be told yet, as nothing is committed,
-    /// with the next commit. A lower one waits for its snapshot: it tells that a server of that version
-    /// can be started.
+    /// Migrates the schema to `version`. The migration is deferred if the current version cannot be
+    /// detected because nothing is committed yet. A downgrade also waits for its snapshot, since
+    /// the lower storage version signals that an older server may be started.
     fn migrate(&mut self, version: Version) -> Result<(), Error> {
         if self.lowered.is_some() {
             self.storage_version = Some(version);
@@ -515,39 +515,39 @@ impl<T> Applying<T> {
         }
     }
 
-    fn commit(&mut self, wanted: bool, actions: &mut Vec<Action<T>>) {
+    fn commit(&mut self, wanted: bool, actions: &mut Vec<ApplyAction<T>>) {
         let due = self.applier.is_commit_due() || self.applier.is_full() || wanted;
-        let has_wishes = !self.purposes.is_empty();
-        let is_needed = has_wishes || (due && self.applier.can_commit());
+        let has_requests = !self.purposes.is_empty();
+        let is_needed = has_requests || (due && self.applier.can_commit());
         if !is_needed {
             return;
         }
         let cluster = self.applier.cluster().clone();
         if let Some(job) = self.applier.freeze() {
             self.frozen_cluster = Some(cluster);
-            actions.push(Action::Commit(job));
+            actions.push(ApplyAction::Commit(job));
         }
     }
 
-    /// Whether everything that came is applied and committed.
+    /// Whether all received entries are applied and committed.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         !self.installing && self.waiting.is_empty() && self.applier.is_committed()
     }
 }
 
-/// What an entry asks of others, if it does.
-fn effects_of<T>(applied: &mut Applied) -> Option<Action<T>> {
+/// Takes the entry's side effects as an action, if it has any.
+fn effects_of<T>(applied: &mut Applied) -> Option<ApplyAction<T>> {
     let effects = std::mem::take(&mut applied.effects);
-    (!effects.is_empty()).then_some(Action::Effects(applied.index, effects))
+    (!effects.is_empty()).then_some(ApplyAction::Effects(applied.index, effects))
 }
 
-/// The text of an entry's request.
-fn shown(entry: &Entry) -> String {
+/// Formats an entry's request for the log.
+fn request_text(entry: &Entry) -> String {
     proto::decode::<InternalRaftRequest>(entry.data.clone())
         .map_or_else(|_| String::new(), |request| request.shown())
 }
 
 #[cfg(test)]
-#[path = "applying_test.rs"]
+#[path = "core_test.rs"]
 mod tests;

@@ -1,92 +1,85 @@
-//! The commit thread's work: frozen buffers, compaction steps and defragmentation, one after
-//! another, into the database file; and the documents of snapshots beside it.
+//! The commit thread's core: writes frozen buffers, compaction steps and defragmentations to the
+//! database file one at a time, and saves snapshot files.
 //!
-//! Owns the file's writer. Knows nothing of raft: before the second half of a commit its driver
-//! waits until the log is synced up to the commit's index.
+//! It owns the file's writer and knows nothing of raft. Before the second half of a commit, the
+//! driver waits until the WAL is durable up to the commit's index.
 //!
-//! Invariant: a job's result is given only when it is durable; after an error nothing more is done.
+//! Invariants: a result is returned only once it is durable; nothing runs after an error.
 
-use apply::Applier;
-use backend::{CommitJob, Committer, Done, Error, Generation};
-use mvcc::{Compaction, CompactionOrder, Step};
+use backend::{CommitJob, Committer, Done, Error};
+use mvcc::{Compaction, Step};
 use proto::raftpb::Snapshot;
 use snap::{Saved, Snapshots};
 use types::Index;
 
-/// What the commit thread is asked to do.
-pub enum Task {
-    /// Commit a frozen buffer.
+use crate::database::Loaded;
+use crate::snapshot::InstallJob;
+
+/// Input to the commit thread.
+pub enum CommitTask {
+    /// Commit a frozen write buffer.
     Commit(CommitJob),
-    /// Anything else that needs the writer, done in one go: a compaction step, the end of a
-    /// defragmentation.
+    /// Other work that needs the writer and runs in one piece, such as a compaction step or the
+    /// last step of a defragmentation.
     Maintain(Maintenance),
-    /// Put another file in the place of this one. What was asked for before is done first.
-    Install(Install),
+    /// Replace the database file with a received one, after all earlier tasks.
+    Install(InstallJob),
 }
 
-/// Opens the file that takes the place of the one of the generation before, and loads what is in it.
-pub type Install = Box<dyn FnOnce(Generation) -> Result<(Loaded, Committer), apply::Error> + Send>;
+/// A maintenance step. It owns its inputs and needs only the committer.
+pub type Maintenance =
+    Box<dyn FnOnce(&mut Committer, InstallCount) -> Result<Finished, Error> + Send>;
 
-/// The state as it was loaded from a file.
-pub struct Loaded {
-    /// The state.
-    pub applier: Applier,
-    /// A compaction that was found unfinished.
-    pub compaction: Option<CompactionOrder>,
-}
-
-/// A step of maintenance: it owns what it needs and works on the committer alone.
-pub type Maintenance = Box<dyn FnOnce(&mut Committer, Installs) -> Result<Finished, Error> + Send>;
-
-/// How many times another file was put in place: what was begun before the last time is void.
+/// How many received databases have been installed. Work started under an earlier count is
+/// obsolete.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Installs(pub u64);
+pub struct InstallCount(pub u64);
 
-impl Installs {
-    /// One more.
+impl InstallCount {
+    /// The count after one more installation.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0 + 1)
     }
 }
 
-/// What came of a task.
+/// The result of a task.
 pub enum Finished {
-    /// The file's state is another.
+    /// The file has a new committed state.
     Committed(Done),
-    /// A step of a compaction was carried out.
+    /// A compaction step has run.
     Compacted {
-        /// The compaction.
+        /// The compaction in progress.
         compaction: Box<Compaction>,
-        /// What the step did.
+        /// The outcome of the step.
         step: Box<Step>,
     },
-    /// Another file is in place.
+    /// A received database has replaced the file.
     Installed(Box<Loaded>),
-    /// The document of a snapshot is durable, or could not be written.
-    Document(Box<Snapshot>, Result<Saved, snap::Error>),
-    /// Nothing: it was given up, or failed without harm.
+    /// A snapshot file is durable, or could not be written.
+    SnapshotFile(Box<Snapshot>, Result<Saved, snap::Error>),
+    /// The task was abandoned, or changed nothing.
     Nothing,
 }
 
-/// How far a task has come.
+/// The state of a task after [`CommitCore::begin`].
 pub enum Begun {
-    /// To its end.
+    /// The task is complete.
     Finished(Finished),
-    /// A commit is written but for its last page, which may follow when the log is durable up to this
-    /// index.
+    /// A commit is written except for its meta page, which must wait until the WAL is durable up to
+    /// this index.
     Waiting(Index),
 }
 
-/// The next step of a compaction as a task. It is given up when the file is not the one any more
-/// whose records it deletes.
+/// Builds the task for the next compaction step. The step is skipped if the file has been replaced
+/// since.
 #[must_use]
-pub fn compaction_step(
+pub fn compaction_task(
     mut compaction: Box<Compaction>,
     batch_records: usize,
-    file: Installs,
-) -> Task {
-    Task::Maintain(Box::new(move |committer, installs| {
+    file: InstallCount,
+) -> CommitTask {
+    CommitTask::Maintain(Box::new(move |committer, installs| {
         if file != installs {
             return Ok(Finished::Nothing);
         }
@@ -95,52 +88,52 @@ pub fn compaction_step(
     }))
 }
 
-/// Writes the document of a snapshot of a committed state, as a task.
+/// Builds the task that writes the snapshot file of a committed state.
 #[must_use]
-pub fn document(snapshot: Box<Snapshot>, snapshots: Snapshots) -> Task {
-    Task::Maintain(Box::new(move |_, _| {
+pub fn save_snapshot_task(snapshot: Box<Snapshot>, snapshots: Snapshots) -> CommitTask {
+    CommitTask::Maintain(Box::new(move |_, _| {
         let saved = snapshots.save(&snapshot);
-        Ok(Finished::Document(snapshot, saved))
+        Ok(Finished::SnapshotFile(snapshot, saved))
     }))
 }
 
-/// The file's writer.
-pub struct Commits {
-    /// Absent only when installing another file has failed, which is final.
+/// The writer of the database file.
+pub struct CommitCore {
+    /// `None` only after a failed installation, which is fatal.
     committer: Option<Committer>,
-    installs: Installs,
-    /// The log will not get as far as a prepared commit: nothing more is done.
+    installs: InstallCount,
+    /// The WAL will never reach the prepared commit's index, so no further task runs.
     given_up: bool,
 }
 
-impl Commits {
-    /// The commit thread's core over an open file.
+impl CommitCore {
+    /// Creates the core over an open file.
     #[must_use]
     pub const fn new(committer: Committer) -> Self {
-        Self { committer: Some(committer), installs: Installs(0), given_up: false }
+        Self { committer: Some(committer), installs: InstallCount(0), given_up: false }
     }
 
-    /// Carries out a task, or the first half of a commit. Tasks that follow after one was given up
-    /// are not carried out.
+    /// Runs a task, or the first half of a commit. After [`give_up`](Self::give_up), tasks are
+    /// skipped.
     ///
     /// # Errors
-    /// Final.
+    /// If the file cannot be written or installed. The error is fatal.
     ///
     /// # Panics
-    /// After an error.
-    pub fn begin(&mut self, task: Task) -> Result<Begun, apply::Error> {
+    /// If called after an error.
+    pub fn begin(&mut self, task: CommitTask) -> Result<Begun, apply::Error> {
         let committer = self.committer.as_mut().expect("nothing is done after an error");
         if self.given_up {
             return Ok(Begun::Finished(Finished::Nothing));
         }
         match task {
-            Task::Commit(job) => {
+            CommitTask::Commit(job) => {
                 let index = job.position().index;
                 committer.prepare(job)?;
                 Ok(Begun::Waiting(index))
             }
-            Task::Maintain(step) => Ok(Begun::Finished(step(committer, self.installs)?)),
-            Task::Install(install) => {
+            CommitTask::Maintain(step) => Ok(Begun::Finished(step(committer, self.installs)?)),
+            CommitTask::Install(install) => {
                 let generation = committer.state().generation().next();
                 self.committer = None;
                 let (loaded, committer) = install(generation)?;
@@ -151,19 +144,19 @@ impl Commits {
         }
     }
 
-    /// Carries out the second half of a commit: the log is durable up to its index.
+    /// Runs the second half of a commit. The WAL must be durable up to the commit's index.
     ///
     /// # Errors
-    /// Final.
+    /// If the file cannot be written. The error is fatal.
     ///
     /// # Panics
-    /// After an error, and when no commit waits.
+    /// If called after an error, or if no commit is prepared.
     pub fn finish(&mut self) -> Result<Finished, apply::Error> {
         let committer = self.committer.as_mut().expect("nothing is done after an error");
         Ok(committer.finish().map(Finished::Committed)?)
     }
 
-    /// The log will not get as far as the commit that waits: it is left unfinished.
+    /// Abandons the prepared commit because the WAL will never reach its index.
     pub const fn give_up(&mut self) {
         self.given_up = true;
     }
@@ -181,20 +174,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_follows_a_commit_that_the_log_does_not_reach() {
+    fn no_task_runs_after_an_abandoned_commit() {
         let disk = SimDisk::new();
         disk.put_dir(Path::new("/data"));
         let options = Options::new("/data/db");
         let (mut backend, committer) = backend::open(Arc::new(disk), options).expect("open");
         backend.put(Bucket::Alarm, &b"a"[..], &b""[..]);
-        let mut commits = Commits::new(committer);
+        let mut commits = CommitCore::new(committer);
         let job = backend.freeze(Position { index: Index(9), ..Position::default() });
-        let begun = commits.begin(Task::Commit(job)).expect("no error");
+        let begun = commits.begin(CommitTask::Commit(job)).expect("no error");
         assert!(matches!(begun, Begun::Waiting(Index(9))));
         commits.give_up();
         let is_run = Arc::new(AtomicBool::new(false));
         let notes = Arc::clone(&is_run);
-        let maintenance = Task::Maintain(Box::new(move |_, _| {
+        let maintenance = CommitTask::Maintain(Box::new(move |_, _| {
             notes.store(true, Ordering::Relaxed);
             Ok(Finished::Nothing)
         }));

@@ -1,51 +1,51 @@
-//! The brake: how long a member that is behind with applying lets new work wait.
+//! Backpressure on new proposals and appends while apply is lagging.
 //!
-//! On a disk that is slower than its clients the log is written faster than the database, and those
-//! who wait for their answer would wait ever longer. So while the database moves, more work waits until
-//! it has caught up. It does not wait for long: others may be able to go on without this member's
-//! database, and who leads sends a copy of its own to a member that stores nothing. And it does not
-//! wait for a database that hangs.
+//! On a disk that is slower than the clients, the WAL outruns the database and request latency
+//! would grow without bound. So while apply makes progress, new work waits for it to catch up. The
+//! wait is short, because the other members may be able to proceed without this database, and the
+//! leader sends a snapshot to a member that stores nothing. Work does not wait for a hung database.
 //!
-//! Knows no queue and no clock.
+//! The caller owns the queue and supplies the time.
 
 use std::time::Duration;
 
 use env::Monotonic;
 use types::Index;
 
-/// So many ticks work waits at most: half of an election timeout, unless flags say otherwise.
+/// The longest wait in ticks: half an election timeout with the default flags.
 const HELD_TICKS: u32 = 5;
 
-/// See the module.
+/// Decides whether the raft thread leaves new work in its queue.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Brake {
-    /// So long work waits at most.
-    longest: Duration,
-    /// Since when it waits, and how much was applied then.
-    begun: Option<(Monotonic, Index)>,
+pub(crate) struct ApplyBackpressure {
+    /// The longest that work is held back at a time.
+    hold_max: Duration,
+    /// When the current wait began, and the applied index at that time.
+    held_since: Option<(Monotonic, Index)>,
 }
 
-impl Brake {
-    /// That of a member with such ticks.
+impl ApplyBackpressure {
+    /// Creates the state for a member with this heartbeat interval.
     pub(crate) fn new(tick: Duration) -> Self {
-        Self { longest: tick * HELD_TICKS, begun: None }
+        Self { hold_max: tick * HELD_TICKS, held_since: None }
     }
 
-    /// Whether more work has to wait at a member that is this much behind, or not.
-    pub(crate) fn holds(&self, now: Monotonic, is_behind: bool) -> bool {
-        is_behind && self.begun.is_none_or(|(since, _)| now.since(since) < self.longest)
+    /// Whether new work must wait now.
+    pub(crate) fn is_active(&self, now: Monotonic, is_lagging: bool) -> bool {
+        is_lagging && self.held_since.is_none_or(|(since, _)| now.since(since) < self.hold_max)
     }
 
-    /// The same; what waits from now on waits for so long again if something was applied meanwhile.
-    pub(crate) fn hold(&mut self, now: Monotonic, is_behind: bool, applied: Index) -> bool {
-        let holds = self.holds(now, is_behind);
-        let is_moving = self.begun.is_none_or(|(_, before)| applied > before);
-        if !is_behind {
-            self.begun = None;
-        } else if self.begun.is_none() || !holds && is_moving {
-            self.begun = Some((now, applied));
+    /// Like [`is_active`](Self::is_active), and starts a new wait if the last one has expired and
+    /// apply has progressed since it began.
+    pub(crate) fn update(&mut self, now: Monotonic, is_lagging: bool, applied: Index) -> bool {
+        let is_active = self.is_active(now, is_lagging);
+        let is_moving = self.held_since.is_none_or(|(_, before)| applied > before);
+        if !is_lagging {
+            self.held_since = None;
+        } else if self.held_since.is_none() || !is_active && is_moving {
+            self.held_since = Some((now, applied));
         }
-        holds
+        is_active
     }
 }
 
@@ -60,26 +60,26 @@ mod tests {
     }
 
     #[test]
-    fn work_waits_until_the_database_has_caught_up() {
-        let mut brake = Brake::new(TICK);
-        assert!(!brake.hold(at(0), false, Index(1)));
-        assert!(brake.hold(at(10), true, Index(1)));
-        assert!(brake.hold(at(50), true, Index(2)));
-        assert!(!brake.hold(at(60), false, Index(3)));
-        assert!(brake.hold(at(120), true, Index(3)), "it waits anew");
+    fn work_is_held_until_apply_catches_up() {
+        let mut backpressure = ApplyBackpressure::new(TICK);
+        assert!(!backpressure.update(at(0), false, Index(1)));
+        assert!(backpressure.update(at(10), true, Index(1)));
+        assert!(backpressure.update(at(50), true, Index(2)));
+        assert!(!backpressure.update(at(60), false, Index(3)));
+        assert!(backpressure.update(at(120), true, Index(3)), "it waits anew");
     }
 
     #[test]
-    fn work_is_taken_now_and_then_while_the_database_is_slow() {
-        let mut brake = Brake::new(TICK);
-        let taken = |millis: &u64| !brake.hold(at(*millis), true, Index(*millis));
+    fn work_is_admitted_periodically_while_apply_is_slow() {
+        let mut backpressure = ApplyBackpressure::new(TICK);
+        let taken = |millis: &u64| !backpressure.update(at(*millis), true, Index(*millis));
         assert_eq!((0..350).filter(taken).collect::<Vec<_>>(), [100, 200, 300]);
     }
 
     #[test]
-    fn nothing_waits_for_a_database_that_hangs() {
-        let mut brake = Brake::new(TICK);
-        let mut waits = |millis, applied| brake.hold(at(millis), true, Index(applied));
+    fn work_is_not_held_for_a_hung_database() {
+        let mut backpressure = ApplyBackpressure::new(TICK);
+        let mut waits = |millis, applied| backpressure.update(at(millis), true, Index(applied));
         assert!(waits(0, 7) && waits(99, 7));
         assert!(!waits(100, 7) && !waits(101, 7) && !waits(5_000, 7));
         assert!(!waits(5_001, 8) && waits(5_002, 8), "it moves again");

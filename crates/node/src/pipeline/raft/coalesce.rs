@@ -1,15 +1,15 @@
-//! Messages that leave together: two that say no more than one are sent as one.
+//! Merges outgoing raft messages where one can do the work of two.
 //!
-//! Knows raft's messages by their form only. Invariant: who takes what is left is in the state in
-//! which all of them one after the other leave it.
+//! Only the messages' fields are inspected. Invariant: the merged messages leave the receiver in
+//! the same state as the original sequence.
 
 use proto::raftpb::{Entry, Message, MessageType};
 
-/// Entries are not added to a message that has this many bytes of them.
+/// No entries are added to a message that already has this many bytes of entries.
 const MERGED_BYTES_MAX: usize = 1 << 20;
 
-/// Merges neighbours on the way to one member: appends that follow on one another, and
-/// acknowledgements of which the second says all.
+/// Merges consecutive messages to the same member: contiguous appends, and acknowledgements where
+/// the second implies the first.
 #[must_use]
 pub fn coalesce(messages: Vec<Message>) -> Vec<Message> {
     let mut merged: Vec<Message> = Vec::with_capacity(messages.len());
@@ -33,7 +33,7 @@ fn are_alike(before: &Message, message: &Message, kind: MessageType) -> bool {
         && message.context.is_empty()
 }
 
-/// Whether an append goes on where another ends.
+/// Whether `message` is an append that continues where `before` stops.
 fn follows(before: &Message, message: &Message) -> bool {
     let last = before.entries.last();
     let end = last.map_or((before.index, before.log_term), |last| (last.index, last.term));
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn appends_that_follow_on_one_another_are_one() {
+    fn contiguous_appends_are_merged() {
         let sent =
             vec![append(2, 5, 0, 5), append(3, 5, 0, 5), append(2, 5, 2, 5), append(3, 5, 2, 5)];
         let sent = sent.into_iter().chain([append(2, 7, 1, 6)]).collect();
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn appends_with_a_gap_or_another_term_stay() {
+    fn appends_with_a_gap_or_another_term_are_not_merged() {
         let mut later = append(2, 7, 1, 5);
         later.term = 3;
         let sent = vec![append(2, 5, 1, 5), append(2, 7, 1, 5), later];
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_acknowledgement_says_all_but_a_refusal_is_kept() {
+    fn acknowledgements_are_merged_but_rejections_are_kept() {
         let sent = vec![acknowledge(4, false), acknowledge(6, false), acknowledge(6, true)];
         assert_eq!(coalesce(sent), [acknowledge(6, false), acknowledge(6, true)]);
         let sent = vec![acknowledge(6, false), acknowledge(4, false)];

@@ -1,15 +1,12 @@
-//! The raft thread's core: raft itself, and the reads that wait for it.
+//! The raft thread's core: the raft node and the reads that wait for a read index.
 //!
-//! A state machine: [`Event`]s in, [`Action`]s out. Knows nothing of what entries mean (whether those
-//! that others propose mean anything is asked of [`apply::check`]), of files or of sockets. Time is
-//! an argument.
+//! A state machine: [`RaftEvent`]s in, [`RaftAction`]s out. It does no I/O and takes the time as an
+//! argument. It does not interpret entries, except that [`apply::check`] validates forwarded
+//! proposals.
 //!
-//! Invariants: what raft wants stored or applied is handed out in order and once; entries enter the
-//! log in memory when they are stored, before raft hears of it; the configuration equals apply's;
-//! a snapshot is handed out for installing before any entry behind it is for applying.
-
-mod foreign;
-mod unknown_leader;
+//! Invariants: entries are handed out for storing and applying in order and once; stored entries
+//! enter the in-memory log before raft learns that they are stored; raft's configuration equals
+//! apply's; a snapshot is handed out for installing before any later entry is for applying.
 
 use std::time::Duration;
 
@@ -20,182 +17,169 @@ use raft::confchange::ConfChangeEntry;
 use raft::{MemoryStorage, RawNode, Role, SnapshotStatus, SoftState, Storage};
 use types::{Index, MemberId, Term};
 
-use crate::in_flight::InFlight;
-use crate::log::Append;
-use crate::reads::Reads;
-use crate::request_id::RequestIds;
+use super::forwarded::ForwardedProposals;
+use super::in_flight::InFlight;
+use super::read_index::Reads;
+use crate::pipeline::wal::Append;
+use crate::state::{RaftStatus, RequestIds};
 
-/// A leader who knows this member tells it so within this time, as often as it sends heartbeats.
-const LISTENING_TICKS: u32 = 3;
+/// A leader that knows this member sends it a heartbeat within this many ticks.
+const LISTEN_TICKS: u32 = 3;
 
-/// Proposals of more bytes do not go to the leader in one message, unless it is a single one: what
-/// finds no room there is lost as a whole.
+/// The most proposal bytes in one message to the leader, unless a single proposal is larger. A
+/// message that finds the leader's queue full is dropped as a whole.
 const PROPOSED_BYTES_MAX: usize = 1 << 20;
 
-/// What raft is told. `R` is a read that waits.
+/// Input to the raft core. `R` is a waiting read.
 #[derive(Debug)]
-pub enum Event<R> {
-    /// A tick has passed.
+pub enum RaftEvent<R> {
+    /// A heartbeat interval has elapsed.
     Tick,
-    /// Somebody proposes a request.
+    /// A local proposal.
     Propose {
-        /// Who waits for it.
+        /// The request ID.
         id: u64,
-        /// The request, encoded.
+        /// The encoded request.
         data: Bytes,
     },
-    /// This member proposes something that only the leader of a term may.
+    /// A proposal that is valid only while this member leads a given term.
     ProposeIfLeader {
-        /// The term.
+        /// The term that this member must be leading.
         term: Term,
-        /// The request, encoded.
+        /// The encoded request.
         data: Bytes,
     },
-    /// Somebody proposes a change of members.
+    /// A local proposal of a configuration change.
     ProposeConfChange {
-        /// Who waits for it.
+        /// The request ID.
         id: u64,
-        /// The change.
+        /// The change to propose.
         change: ConfChangeEntry,
     },
-    /// A message of another member. One with a snapshot comes when the database is on the disk.
+    /// A message from a peer. A snapshot message arrives only after its database is on disk.
     Message(Box<Message>),
-    /// The last messages to this member did not get through.
+    /// Recent messages to this member were not delivered.
     Unreachable(MemberId),
-    /// A snapshot's way to this member has ended.
+    /// A snapshot transfer to this member has finished or failed.
     SnapshotSent(MemberId, SnapshotStatus),
-    /// The log has stored an append.
+    /// An append is durable in the WAL.
     Appended(Append),
-    /// Entries are applied; the messages that waited for that.
+    /// Entries are applied. Holds the messages that waited for that.
     Applied(Vec<Message>),
-    /// A configuration change in the log was made, or (`None`) was refused.
+    /// Apply has processed a configuration change.
     ConfChange {
-        /// Where it stands.
+        /// The index of its entry.
         index: Index,
-        /// The change.
+        /// The change, or `None` if apply rejected it.
         change: Option<ConfChangeEntry>,
-        /// The configuration after it, as apply has it.
+        /// Apply's configuration after the entry.
         conf_state: ConfState,
     },
-    /// A read wants to know what it has to wait for.
+    /// A linearizable read needs a read index.
     Read(R),
-    /// A snapshot was stored: the log in memory may begin later.
+    /// A local snapshot is durable, so the in-memory log may be compacted.
     SnapshotSaved {
-        /// The snapshot.
+        /// The saved snapshot.
         snapshot: Box<Snapshot>,
-        /// Entries up to here are not needed any more.
+        /// Entries up to this index are no longer needed.
         compact_to: Index,
     },
-    /// Leadership is to go to another member.
+    /// Transfer leadership to this member.
     Transfer(MemberId),
-    /// Somebody wants to know how far the members are.
+    /// A query for each member's match index.
     Progress {
-        /// Who asks.
+        /// The request ID.
         id: u64,
     },
-    /// Somebody wants to see raft's state.
-    Show {
-        /// Who asks.
+    /// A query for raft's status as JSON.
+    GetStatusJson {
+        /// The request ID.
         id: u64,
     },
-    /// Somebody wants a committed entry.
-    Lend {
-        /// Who asks.
+    /// A query for a committed entry, for a peer's repair.
+    GetEntry {
+        /// The request ID.
         id: u64,
-        /// Which one.
+        /// The entry's index.
         index: Index,
     },
-    /// Stored entries that raft asked for, from this one on.
+    /// Entries that raft requested from the WAL, starting at this index.
     Fetched(Index, Vec<Entry>),
 }
 
-/// What raft wants done, in this order.
+/// Output of the raft core. The driver must perform actions in order.
 #[derive(Debug)]
-pub enum Action<R> {
-    /// Store this, then tell by [`Event::Appended`].
+pub enum RaftAction<R> {
+    /// Persist this, then report [`RaftEvent::Appended`].
     Append(Append),
-    /// Apply these, then tell by [`Event::Applied`].
+    /// Apply these entries, then report [`RaftEvent::Applied`].
     Apply {
-        /// In order, each once.
+        /// In log order, each handed out once.
         entries: Vec<Entry>,
-        /// To come back.
+        /// To be returned in [`RaftEvent::Applied`].
         responses: Vec<Message>,
     },
-    /// Make the database that came with this stored snapshot the state.
+    /// Install the database that arrived with this persisted snapshot.
     Install(Box<Snapshot>),
-    /// Send these to other members.
+    /// Send these messages to peers.
     Send(Vec<Message>),
-    /// Send this with a snapshot of what is applied in place of the one in it; then tell by
-    /// [`Event::SnapshotSent`].
+    /// Send this message with a snapshot of the applied state, then report
+    /// [`RaftEvent::SnapshotSent`].
     SendSnapshot(Box<Message>),
-    /// Nobody needs stored entries before this one any more.
+    /// WAL entries before this index are no longer needed.
     Release(Index),
-    /// These reads may be answered from a view at or after the index.
+    /// These reads may be served from a view at or after the index.
     Reads(Index, Vec<R>),
-    /// Reads have waited so long that they are asked for again.
+    /// A read index request timed out and is being retried.
     LateRead,
-    /// A proposal was not taken.
+    /// Raft dropped the proposal with this request ID.
     Dropped(u64),
-    /// How far the members are, for who asked; `None` if this one does not lead.
+    /// The response to [`RaftEvent::Progress`]; `None` if this member is not the leader.
     Progress(u64, Option<Vec<(MemberId, Index)>>),
-    /// Raft's state as JSON, for who asked.
-    Shown(u64, String),
-    /// A committed entry, for who asked; `None` if it is not in memory.
-    Lent(u64, Option<Entry>),
-    /// Stored entries are needed in memory.
+    /// The response to [`RaftEvent::GetStatusJson`].
+    StatusJson(u64, String),
+    /// The response to [`RaftEvent::GetEntry`]; `None` if the entry is not in memory.
+    Entry(u64, Option<Entry>),
+    /// Read entries back from the WAL.
     Fetch(raft::LogRead),
-    /// The leader knows this member to have stored entries, and its log holds none.
+    /// The leader has this member's acknowledgement of entries that its log lacks.
     LogLost,
-    /// This one calls itself the leader, and this member decides alone without knowing it.
-    StrangeLeader(MemberId),
-    /// Another leads than before, or nobody, in the words of etcd's raft.
+    /// This member is the sole voter, and an unknown member claims to be its leader.
+    UnknownLeader(MemberId),
+    /// The leader has changed. Holds the log line in the wording of etcd's raft.
     Leader(String),
 }
 
-/// What others may know of raft.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Status {
-    /// The leader; 0 for none.
-    pub leader: MemberId,
-    /// This member leads.
-    pub is_leader: bool,
-    /// The term.
-    pub term: Term,
-    /// What is committed.
-    pub committed: Index,
-    /// The term and the index of the last entry of the log.
-    pub last: (Term, Index),
-}
-
-/// Raft and the reads that wait for it.
-pub struct Consensus<R> {
-    me: MemberId,
-    raw: RawNode<MemoryStorage>,
+/// The raft node and the reads that wait for a read index.
+pub struct RaftCore<R> {
+    pub(super) me: MemberId,
+    pub(super) raw: RawNode<MemoryStorage>,
     reads: Reads<R>,
     ids: RequestIds,
-    /// Proposals of this round, to be made as one.
+    /// This round's proposals, proposed together.
     batch: Vec<(u64, Bytes)>,
-    /// What others proposed and nobody could take.
-    proposals: foreign::Proposals,
-    /// Who leads, as it was last told.
+    /// Forwarded proposals that raft cannot accept yet.
+    pub(super) proposals: ForwardedProposals,
+    /// The leader as of the last `Ready`.
     lead: MemberId,
-    /// Somebody else leads since the last round of reads began.
+    /// The leader has changed since the last read index request.
     leader_changed: bool,
-    /// It has not led since it started.
-    eager: bool,
-    /// So many ticks it listens before it leads a cluster that it has just founded alone.
-    listening: u32,
-    /// The last of the entries that the log was begun with at this start.
-    founding: Index,
-    /// Snapshots on their way to others.
+    /// This member has not been leader since it started.
+    may_campaign_alone: bool,
+    /// Ticks left to listen for an existing leader before leading a newly bootstrapped
+    /// single-member cluster.
+    pub(super) listen_ticks: u32,
+    /// The index of the last bootstrap entry, if this run bootstrapped the cluster.
+    bootstrap_index: Index,
+    /// Snapshots being sent to peers.
     in_flight: InFlight,
-    /// Entries up to here are not needed any more, once no snapshot is on its way.
+    /// Entries up to this index may be compacted once no snapshot is in flight.
     compact_to: Index,
 }
 
-impl<R> Consensus<R> {
-    /// Raft as it starts; `ids` names the rounds of reads, `is_abandoned` tells whether nobody waits
-    /// for a read any more. Nobody waits for a proposal longer than `request_timeout`.
+impl<R> RaftCore<R> {
+    /// Creates the core. `ids` identifies read index requests, and `is_abandoned` reports whether a
+    /// read's caller has left. Forwarded proposals are buffered for at most `request_timeout`.
     #[must_use]
     pub fn new(
         me: MemberId,
@@ -210,23 +194,23 @@ impl<R> Consensus<R> {
             reads: Reads::new(is_abandoned),
             ids,
             batch: Vec::new(),
-            proposals: foreign::Proposals::new(request_timeout),
+            proposals: ForwardedProposals::new(request_timeout),
             lead: MemberId(0),
             leader_changed: false,
-            eager: true,
-            listening: 0,
-            founding: Index(0),
+            may_campaign_alone: true,
+            listen_ticks: 0,
+            bootstrap_index: Index(0),
             in_flight: InFlight::default(),
             compact_to: Index(0),
         }
     }
 
-    /// The log was just begun with the changes that add this many members. Raft has all of them from
-    /// the first moment, apply one after another.
+    /// Records that the log was just bootstrapped with this many members. Raft's configuration has
+    /// them all from the start, while apply adds them one at a time.
     #[must_use]
-    pub fn founded_by(self, members: usize) -> Self {
-        let listening = if members == 1 { LISTENING_TICKS } else { 0 };
-        Self { founding: Index(members as u64), listening, ..self }
+    pub fn bootstrapped_with(self, members: usize) -> Self {
+        let listen_ticks = if members == 1 { LISTEN_TICKS } else { 0 };
+        Self { bootstrap_index: Index(members as u64), listen_ticks, ..self }
     }
 
     /// Sets how long a `ReadIndex` round may take before it is retried.
@@ -236,15 +220,15 @@ impl<R> Consensus<R> {
         self
     }
 
-    /// A sole voter campaigns at once when it starts: there is nobody whose word to wait for. Not
-    /// before everything committed is applied, since that may hold changes of members.
+    /// A sole voter campaigns immediately at start-up, since it has no peer to wait for. It first
+    /// applies all committed entries, which may include configuration changes.
     fn campaign_alone(&mut self) {
-        if !self.eager || self.listening > 0 {
+        if !self.may_campaign_alone || self.listen_ticks > 0 {
             return;
         }
         let status = self.raw.status();
         if status.soft_state.role == Role::Leader {
-            self.eager = false;
+            self.may_campaign_alone = false;
         } else if status.soft_state.role == Role::Follower
             && status.applied.get() >= status.hard_state.commit
             && status.config.conf_state().voters == [self.me.get()]
@@ -253,12 +237,12 @@ impl<R> Consensus<R> {
         }
     }
 
-    /// What others may know.
+    /// The state to publish.
     #[must_use]
-    pub fn status(&self) -> Status {
+    pub fn status(&self) -> RaftStatus {
         let SoftState { lead, role } = self.raw.soft_state();
         let state = self.raw.hard_state();
-        Status {
+        RaftStatus {
             leader: lead,
             is_leader: role == Role::Leader,
             term: self.raw.term(),
@@ -267,19 +251,19 @@ impl<R> Consensus<R> {
         }
     }
 
-    /// The last entry that is applied.
+    /// The index of the last applied entry.
     #[must_use]
     pub fn applied(&self) -> Index {
         self.raw.applied()
     }
 
-    /// Whether it is so far behind with applying that what comes next for that leaves memory, from
-    /// where it would have to be read back. To take on more would only let those wait longer who wait
-    /// already: the log is written faster than the database, above all where the disk is slow. What a
-    /// snapshot stands for is not what it is behind with. Nobody waits for a learner: it is ready the
-    /// sooner, the more it takes.
+    /// True if the next entry to apply is being evicted from the in-memory log and would have to be
+    /// read back. The WAL is then outrunning the database, typically on a slow disk, and accepting
+    /// more work would only delay the requests that already wait. Entries covered by a snapshot do
+    /// not count. Neither does a learner: no request waits for it, and it catches up sooner if it
+    /// accepts more.
     #[must_use]
-    pub fn is_overtaxed(&self) -> bool {
+    pub fn is_apply_lagging(&self) -> bool {
         let next = self.raw.applied().next();
         let storage = self.raw.storage();
         storage.is_leaving(next)
@@ -288,17 +272,17 @@ impl<R> Consensus<R> {
             && self.raw.is_voter()
     }
 
-    fn last(&self) -> (Term, Index) {
+    pub(super) fn last(&self) -> (Term, Index) {
         let index = self.raw.last_index();
         (self.raw.log_term(index).unwrap_or_default(), index)
     }
 
-    /// Takes everything that has come, and gives what is to be done about it.
+    /// Processes all pending events and returns the resulting actions.
     pub fn round(
         &mut self,
         now: Monotonic,
-        events: impl Iterator<Item = Event<R>>,
-    ) -> Vec<Action<R>> {
+        events: impl Iterator<Item = RaftEvent<R>>,
+    ) -> Vec<RaftAction<R>> {
         let mut actions = Vec::new();
         for event in events {
             self.take(now, event, &mut actions);
@@ -315,57 +299,63 @@ impl<R> Consensus<R> {
         actions
     }
 
-    fn is_of_this_term(&self, index: Index) -> bool {
+    pub(super) fn is_of_this_term(&self, index: Index) -> bool {
         self.raw.log_term(index) == Ok(self.raw.term())
     }
 
-    fn take(&mut self, now: Monotonic, event: Event<R>, actions: &mut Vec<Action<R>>) {
+    fn take(&mut self, now: Monotonic, event: RaftEvent<R>, actions: &mut Vec<RaftAction<R>>) {
         match event {
-            Event::Tick => {
-                self.listening = self.listening.saturating_sub(1);
+            RaftEvent::Tick => {
+                self.listen_ticks = self.listen_ticks.saturating_sub(1);
                 self.raw.tick();
             }
-            Event::Propose { id, data } => self.batch.push((id, data)),
-            // Its maker asks again as long as it leads.
-            Event::ProposeIfLeader { term, data } => {
-                let _ = if env::planted!("lease-revoke-forwarded") {
-                    self.raw.propose(data)
-                } else {
-                    self.raw.propose_if_leader(term, data)
-                };
-            }
-            Event::ProposeConfChange { id, change } => {
+            RaftEvent::Propose { id, data } => self.batch.push((id, data)),
+            RaftEvent::ProposeIfLeader { term, data } => self.propose_if_leader(term, data),
+            RaftEvent::ProposeConfChange { id, change } => {
                 if self.raw.propose_conf_change(&change).is_err() {
-                    actions.push(Action::Dropped(id));
+                    actions.push(RaftAction::Dropped(id));
                 }
             }
-            Event::Message(message) if self.is_outsider(MemberId(message.from)) => {
+            RaftEvent::Message(message) if self.is_outsider(MemberId(message.from)) => {
                 self.on_outsider(&message, actions);
             }
-            Event::Message(message) => self.message(now, *message, actions),
-            Event::Unreachable(member) => self.raw.report_unreachable(member),
-            Event::SnapshotSent(member, status) => {
-                self.in_flight.ended(now, member, status);
+            RaftEvent::Message(message) => self.message(now, *message, actions),
+            RaftEvent::Unreachable(member) => self.raw.report_unreachable(member),
+            RaftEvent::SnapshotSent(member, status) => {
+                self.in_flight.finished(now, member, status);
                 self.raw.report_snapshot(member, status);
             }
-            Event::Appended(append) => self.appended(append, actions),
-            Event::Applied(responses) => self.deliver(responses, actions),
-            Event::ConfChange { index, change, conf_state } => {
+            RaftEvent::Appended(append) => self.appended(append, actions),
+            RaftEvent::Applied(responses) => self.deliver(responses, actions),
+            RaftEvent::ConfChange { index, change, conf_state } => {
                 self.conf_change(index, change, &conf_state);
             }
-            Event::Read(read) => self.reads.add(read),
-            Event::SnapshotSaved { snapshot, compact_to } => {
+            RaftEvent::Read(read) => self.reads.add(read),
+            RaftEvent::SnapshotSaved { snapshot, compact_to } => {
                 self.snapshot_saved(*snapshot, compact_to);
             }
-            Event::Transfer(member) => self.raw.transfer_leader(member),
-            Event::Progress { id } => actions.push(Action::Progress(id, self.progress())),
-            Event::Show { id } => actions.push(Action::Shown(id, self.raw.status().to_string())),
-            Event::Lend { id, index } => actions.push(Action::Lent(id, self.committed(index))),
-            Event::Fetched(low, entries) => {
+            RaftEvent::Transfer(member) => self.raw.transfer_leader(member),
+            RaftEvent::Progress { id } => actions.push(RaftAction::Progress(id, self.progress())),
+            RaftEvent::GetStatusJson { id } => {
+                actions.push(RaftAction::StatusJson(id, self.raw.status().to_string()))
+            }
+            RaftEvent::GetEntry { id, index } => {
+                actions.push(RaftAction::Entry(id, self.committed(index)))
+            }
+            RaftEvent::Fetched(low, entries) => {
                 self.raw.storage_mut().insert_fetched(entries);
                 self.raw.log_read_done(low);
             }
         }
+    }
+
+    fn propose_if_leader(&mut self, term: Term, data: Bytes) {
+        env::planted!("lease-revoke-forwarded", {
+            let _ = self.raw.propose(data);
+            return;
+        });
+        // The proposer retries for as long as this member leads.
+        let _ = self.raw.propose_if_leader(term, data);
     }
 
     fn progress(&self) -> Option<Vec<(MemberId, Index)>> {
@@ -381,19 +371,19 @@ impl<R> Consensus<R> {
         is_stored.then(|| storage.entries(index, index.next(), 0).ok()?.pop())?
     }
 
-    fn propose_batch(&mut self, actions: &mut Vec<Action<R>>) {
+    fn propose_batch(&mut self, actions: &mut Vec<RaftAction<R>>) {
         let mut batch = std::mem::take(&mut self.batch);
         while !batch.is_empty() {
             let later = batch.split_off(proposed_at_once(&batch));
             let contents = batch.iter().map(|(_, data)| data.clone()).collect();
             if self.raw.propose_batch(contents).is_err() {
-                actions.extend(batch.into_iter().map(|(id, _)| Action::Dropped(id)));
+                actions.extend(batch.into_iter().map(|(id, _)| RaftAction::Dropped(id)));
             }
             batch = later;
         }
     }
 
-    fn appended(&mut self, append: Append, actions: &mut Vec<Action<R>>) {
+    fn appended(&mut self, append: Append, actions: &mut Vec<RaftAction<R>>) {
         let Append { hard_state, snapshot, entries, responses } = append;
         let storage = self.raw.storage_mut();
         if let Some(snapshot) = snapshot {
@@ -401,7 +391,7 @@ impl<R> Consensus<R> {
             let applied = storage.apply_snapshot((*snapshot).clone());
             applied.expect("raft restores only what is newer than its log");
             env::fail_point!("raftAfterApplySnap");
-            actions.push(Action::Install(snapshot));
+            actions.push(RaftAction::Install(snapshot));
         }
         let storage = self.raw.storage_mut();
         storage.append(&entries);
@@ -412,8 +402,8 @@ impl<R> Consensus<R> {
         self.deliver(responses, actions);
     }
 
-    /// Delivers what waited for storage: to raft here, to members elsewhere.
-    fn deliver(&mut self, responses: Vec<Message>, actions: &mut Vec<Action<R>>) {
+    /// Delivers messages that waited for storage: local ones to raft, the rest to peers.
+    fn deliver(&mut self, responses: Vec<Message>, actions: &mut Vec<RaftAction<R>>) {
         let me = self.me;
         let (mine, others): (Vec<_>, Vec<_>) =
             responses.into_iter().partition(|message| message.to == me.get());
@@ -422,19 +412,19 @@ impl<R> Consensus<R> {
         }
         if !others.is_empty() {
             env::fail_point!("raftBeforeFollowerSend");
-            actions.push(Action::Send(others));
+            actions.push(RaftAction::Send(others));
         }
     }
 
     fn conf_change(&mut self, index: Index, change: Option<ConfChangeEntry>, expected: &ConfState) {
         let Some(change) = change else { return };
-        // A snapshot has overtaken it: raft has the snapshot's configuration.
+        // A snapshot has superseded the change, and raft already has the snapshot's configuration.
         if index < self.raw.first_index() {
             return;
         }
         let made = self.raw.apply_conf_change(index, change);
         let conf_state = made.expect("apply made the same change of the same configuration");
-        let is_ahead = index < self.founding;
+        let is_ahead = index < self.bootstrap_index;
         assert!(
             is_ahead || conf_state == *expected,
             "raft has {conf_state:?}, apply has {expected:?}"
@@ -446,36 +436,37 @@ impl<R> Consensus<R> {
     fn snapshot_saved(&mut self, snapshot: Snapshot, compact_to: Index) {
         let metadata = snapshot.metadata;
         let storage = self.raw.storage_mut();
-        // A newer one may have been stored meanwhile; then this one tells nothing new.
+        // Fails if a newer snapshot was stored meanwhile, which makes this one redundant.
         let index = Index(metadata.index);
         if storage.create_snapshot(index, metadata.conf_state, snapshot.data).is_ok() {
             self.compact_to = self.compact_to.max(compact_to);
         }
     }
 
-    /// Lets go of old entries, unless somebody who gets a snapshot will need them next.
-    fn compact(&mut self, now: Monotonic, actions: &mut Vec<Action<R>>) {
+    /// Compacts the in-memory log, unless a peer that is receiving a snapshot will need those
+    /// entries next.
+    fn compact(&mut self, now: Monotonic, actions: &mut Vec<RaftAction<R>>) {
         if self.compact_to < self.raw.storage().first_index() || self.in_flight.holds(now) {
             return;
         }
         let compacted = self.raw.storage_mut().compact(self.compact_to);
         compacted.expect("it is behind a snapshot that was made of the log");
-        actions.push(Action::Release(self.compact_to));
+        actions.push(RaftAction::Release(self.compact_to));
     }
 
-    /// Asks for the index of the reads that wait. What was asked of a leader that is gone is asked
-    /// again at once.
-    fn read(&mut self, now: Monotonic, actions: &mut Vec<Action<R>>) {
+    /// Requests a read index for the waiting reads. A request to a former leader is retried
+    /// immediately.
+    fn read(&mut self, now: Monotonic, actions: &mut Vec<RaftAction<R>>) {
         let id = if self.reads.is_due() {
             let id = self.ids.next();
             self.reads.begin(id, now);
             id
-        } else if self.reads.is_late(now) || (self.leader_changed && self.reads.is_under_way()) {
+        } else if self.reads.is_late(now) || (self.leader_changed && self.reads.is_in_flight()) {
             let (id, is_late) = (self.ids.next(), self.reads.is_late(now));
             if !self.reads.retry(id, now) {
                 return;
             }
-            actions.extend(is_late.then_some(Action::LateRead));
+            actions.extend(is_late.then_some(RaftAction::LateRead));
             id
         } else {
             return;
@@ -484,24 +475,24 @@ impl<R> Consensus<R> {
         self.raw.read_index(Bytes::copy_from_slice(&id.to_be_bytes()));
     }
 
-    fn ready(&mut self, actions: &mut Vec<Action<R>>) {
+    fn ready(&mut self, actions: &mut Vec<RaftAction<R>>) {
         let ready = self.raw.ready();
         if let Some(soft_state) = ready.soft_state {
             self.leader_changed |= soft_state.lead != MemberId(0);
             let before = std::mem::replace(&mut self.lead, soft_state.lead);
             let term = self.raw.term().get();
             let change = raft::describe::leader_change(self.me, before, soft_state, term);
-            actions.extend(change.map(Action::Leader));
+            actions.extend(change.map(RaftAction::Leader));
         }
         for state in ready.read_states {
             let id = state.context[..].try_into().map(u64::from_be_bytes);
             if let Some((index, reads)) =
-                id.ok().and_then(|id| self.reads.answered(id, state.index))
+                id.ok().and_then(|id| self.reads.complete(id, state.index))
             {
-                actions.push(Action::Reads(index, reads));
+                actions.push(RaftAction::Reads(index, reads));
             }
         }
-        // A leader's messages leave before its own log is synced.
+        // A leader sends its messages before its own WAL is synced.
         if self.raw.soft_state().role == Role::Leader {
             env::fail_point!("raftBeforeLeaderSend");
         }
@@ -509,30 +500,30 @@ impl<R> Consensus<R> {
         if let Some(append) = ready.append {
             let raft::StorageAppend { hard_state, snapshot, entries, responses } = append;
             let snapshot = snapshot.map(Box::new);
-            actions.push(Action::Append(Append { hard_state, snapshot, entries, responses }));
+            actions.push(RaftAction::Append(Append { hard_state, snapshot, entries, responses }));
         }
         if let Some(apply) = ready.apply {
             let raft::StorageApply { entries, responses } = apply;
-            actions.push(Action::Apply { entries, responses });
+            actions.push(RaftAction::Apply { entries, responses });
         }
-        actions.extend(ready.log_reads.into_iter().map(Action::Fetch));
+        actions.extend(ready.log_reads.into_iter().map(RaftAction::Fetch));
     }
 
-    fn send(&mut self, messages: Vec<Message>, actions: &mut Vec<Action<R>>) {
+    fn send(&mut self, messages: Vec<Message>, actions: &mut Vec<RaftAction<R>>) {
         let is_snapshot = |message: &Message| message.message_type == MessageType::Snap;
         let (snapshots, messages): (Vec<_>, Vec<_>) =
             messages.into_iter().partition(|message| is_snapshot(message));
         if !messages.is_empty() {
-            actions.push(Action::Send(messages));
+            actions.push(RaftAction::Send(messages));
         }
         for snapshot in snapshots {
-            self.in_flight.began(MemberId(snapshot.to));
-            actions.push(Action::SendSnapshot(Box::new(snapshot)));
+            self.in_flight.started(MemberId(snapshot.to));
+            actions.push(RaftAction::SendSnapshot(Box::new(snapshot)));
         }
     }
 }
 
-/// How many of these proposals go in one message.
+/// How many proposals at the front of `batch` fit in one message.
 fn proposed_at_once(batch: &[(u64, Bytes)]) -> usize {
     let mut bytes = 0;
     let fits = |(_, data): &&(u64, Bytes)| {
@@ -543,5 +534,5 @@ fn proposed_at_once(batch: &[(u64, Bytes)]) -> usize {
 }
 
 #[cfg(test)]
-#[path = "consensus_test.rs"]
+#[path = "core_test.rs"]
 mod tests;

@@ -1,4 +1,4 @@
-//! What a member has done, and when.
+//! Tests the raft core's actions and their timing.
 
 use std::rc::{Rc, Weak};
 
@@ -10,14 +10,15 @@ use proto::raftpb::{ConfChange, EntryType, SnapshotMetadata};
 use raft::{Config, StorageWrites};
 
 use super::*;
+use crate::pipeline::raft::read_index::READ_RETRY_INTERVAL;
 
-/// A read; whoever waits for it holds it too.
+/// A read. Its caller holds a second reference for as long as it waits.
 type Read = Rc<()>;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
 
-/// The first of these members, who has heard of no leader.
-fn member(voters: &[u64]) -> Consensus<Read> {
+/// Member 1 of a cluster of `voters`, with no known leader.
+fn member(voters: &[u64]) -> RaftCore<Read> {
     let conf_state = ConfState { voters: voters.to_vec(), ..ConfState::default() };
     let metadata = SnapshotMetadata { conf_state, index: 10, term: 1 };
     let mut storage = MemoryStorage::new();
@@ -27,21 +28,21 @@ fn member(voters: &[u64]) -> Consensus<Read> {
     config.storage_writes = StorageWrites::Asynchronous;
     let raw = RawNode::new(config, storage).unwrap();
     let ids = RequestIds::new(MemberId(1), WallTime(0));
-    Consensus::new(MemberId(1), raw, ids, |read| Rc::strong_count(read) == 1, REQUEST_TIMEOUT)
+    RaftCore::new(MemberId(1), raw, ids, |read| Rc::strong_count(read) == 1, REQUEST_TIMEOUT)
 }
 
-/// What is stored at once.
-fn stored(actions: Vec<Action<Read>>) -> Vec<Event<Read>> {
+/// Completes every append immediately.
+fn stored(actions: Vec<RaftAction<Read>>) -> Vec<RaftEvent<Read>> {
     let appends = actions.into_iter().filter_map(|action| match action {
-        Action::Append(append) => Some(Event::Appended(append)),
+        RaftAction::Append(append) => Some(RaftEvent::Appended(append)),
         _ => None,
     });
     appends.collect()
 }
 
-fn votes_asked(actions: &[Action<Read>]) -> usize {
+fn vote_requests(actions: &[RaftAction<Read>]) -> usize {
     let sent = actions.iter().filter_map(|action| match action {
-        Action::Send(messages) => Some(messages),
+        RaftAction::Send(messages) => Some(messages),
         _ => None,
     });
     sent.flatten().filter(|message| message.message_type == MessageType::Vote).count()
@@ -53,14 +54,14 @@ fn a_vote_request_is_not_sent_before_its_term_is_stored() {
     let now = Monotonic(0);
     let mut actions = Vec::new();
     while member.status().term == Term(0) {
-        actions.extend(member.round(now, [Event::Tick].into_iter()));
+        actions.extend(member.round(now, [RaftEvent::Tick].into_iter()));
     }
-    assert_eq!(votes_asked(&actions), 0);
-    assert_eq!(votes_asked(&member.round(now, stored(actions).into_iter())), 2);
+    assert_eq!(vote_requests(&actions), 0);
+    assert_eq!(vote_requests(&member.round(now, stored(actions).into_iter())), 2);
 }
 
 #[test]
-fn what_leases_asked_of_a_leader_is_not_proposed_in_a_later_term() {
+fn leader_only_proposal_is_dropped_in_a_later_term() {
     let mut member = member(&[1]);
     let now = Monotonic(0);
     let mut events = Vec::new();
@@ -72,60 +73,66 @@ fn what_leases_asked_of_a_leader_is_not_proposed_in_a_later_term() {
     for (of, proposed) in [(Term(term.get() - 1), 0), (term, 1)] {
         deadlines.promote(of, now, [], Duration::ZERO);
         let term = deadlines.term().unwrap();
-        let revoke = Event::ProposeIfLeader { term, data: Bytes::from_static(b"revoke") };
+        let revoke = RaftEvent::ProposeIfLeader { term, data: Bytes::from_static(b"revoke") };
         member.round(now, [revoke].into_iter());
         assert_eq!(member.status().last.1, Index(last.get() + proposed), "of {of}");
     }
 }
 
 #[test]
-fn reads_whose_callers_left_are_forgotten_while_there_is_no_leader() {
+fn abandoned_reads_are_dropped_while_there_is_no_leader() {
     let mut member = member(&[1, 2, 3]);
     let mut now = Monotonic(0);
-    let patient = Read::default();
-    member.round(now, [Event::Read(Rc::clone(&patient))].into_iter());
+    let waiting = Read::default();
+    member.round(now, [RaftEvent::Read(Rc::clone(&waiting))].into_iter());
     let mut left: Vec<Weak<()>> = Vec::new();
     for _ in 0..100 {
         now = now + Duration::from_millis(50);
         let callers: Vec<Read> = (0..10).map(|_| Read::default()).collect();
         left.extend(callers.iter().map(Rc::downgrade));
-        member.round(now, callers.iter().cloned().map(Event::Read));
+        member.round(now, callers.iter().cloned().map(RaftEvent::Read));
         drop(callers);
-        // Those of one attempt, and such as came during it.
+        // The reads of one attempt, plus those that arrived during it.
         let held = left.iter().filter(|read| read.strong_count() > 0).count();
         assert!(held <= 110, "{held} reads are held, and one caller waits");
     }
-    assert_eq!(Rc::strong_count(&patient), 2, "somebody waits for it");
-    drop(patient);
-    let late = now + crate::reads::RETRY_INTERVAL;
+    assert_eq!(Rc::strong_count(&waiting), 2, "its caller still waits");
+    drop(waiting);
+    let late = now + READ_RETRY_INTERVAL;
     member.round(late, std::iter::empty());
     assert!(left.iter().all(|read| read.strong_count() == 0));
-    assert!(!member.reads.is_under_way());
+    assert!(!member.reads.is_in_flight());
 }
 
-/// The second member leads.
-fn heartbeat() -> Event<Read> {
+/// A heartbeat from member 2 as the leader.
+fn heartbeat() -> RaftEvent<Read> {
     let (message_type, term) = (MessageType::Heartbeat, 5);
-    Event::Message(Box::new(Message { message_type, from: 2, to: 1, term, ..Message::default() }))
+    RaftEvent::Message(Box::new(Message {
+        message_type,
+        from: 2,
+        to: 1,
+        term,
+        ..Message::default()
+    }))
 }
 
-/// What goes on to the leader.
-fn forwarded(actions: Vec<Action<Read>>) -> Vec<Message> {
+/// The proposals forwarded to the leader.
+fn forwarded(actions: Vec<RaftAction<Read>>) -> Vec<Message> {
     let sent = actions.into_iter().filter_map(|action| match action {
-        Action::Send(messages) => Some(messages),
+        RaftAction::Send(messages) => Some(messages),
         _ => None,
     });
     sent.flatten().filter(|message| message.message_type == MessageType::Prop).collect()
 }
 
 #[test]
-fn large_proposals_go_to_the_leader_in_messages_of_their_own() {
+fn large_proposals_are_forwarded_in_separate_messages() {
     let mut member = member(&[1, 2, 3]);
     let now = Monotonic(0);
     let led = member.round(now, [heartbeat()].into_iter());
     member.round(now, stored(led).into_iter());
     let sizes = [700, 1500, 100, 200, 300, 600];
-    let propose = |size: &usize| Event::Propose { id: 0, data: vec![0; size << 10].into() };
+    let propose = |size: &usize| RaftEvent::Propose { id: 0, data: vec![0; size << 10].into() };
     let actions = member.round(now, sizes.iter().map(propose));
     let forwarded = forwarded(actions).into_iter();
     let forwarded = forwarded
@@ -134,16 +141,16 @@ fn large_proposals_go_to_the_leader_in_messages_of_their_own() {
     assert_eq!(forwarded.collect::<Vec<Vec<usize>>>(), expected);
 }
 
-/// A member that leads two others.
-fn leader() -> Consensus<Read> {
+/// The leader of a three-member cluster.
+fn leader() -> RaftCore<Read> {
     let mut member = member(&[1, 2, 3]);
     let mut events = Vec::new();
     while member.status().term == Term(0) {
-        events = stored(member.round(Monotonic(0), [Event::Tick].into_iter()));
+        events = stored(member.round(Monotonic(0), [RaftEvent::Tick].into_iter()));
     }
     let (message_type, term) = (MessageType::VoteResp, member.status().term.get());
     let vote = Message { message_type, term, from: 2, to: 1, ..Message::default() };
-    events.push(Event::Message(Box::new(vote)));
+    events.push(RaftEvent::Message(Box::new(vote)));
     while !events.is_empty() {
         events = stored(member.round(Monotonic(0), events.into_iter()));
     }
@@ -151,19 +158,19 @@ fn leader() -> Consensus<Read> {
     member
 }
 
-/// How many entries a leader takes when another member proposes a put and this.
-fn taken(member: &mut Consensus<Read>, entry_type: EntryType, data: &[u8]) -> u64 {
+/// How many entries the leader appends when a peer forwards a put followed by this entry.
+fn taken(member: &mut RaftCore<Read>, entry_type: EntryType, data: &[u8]) -> u64 {
     let put = InternalRaftRequest { put: Some(PutRequest::default()), ..Default::default() };
     let put = Entry { data: put.encode_to_vec().into(), ..Entry::default() };
     let other = Entry { entry_type, data: data.to_vec().into(), ..Entry::default() };
     let (message_type, entries) = (MessageType::Prop, vec![put, other]);
     let proposal = Message { message_type, entries, from: 2, to: 1, ..Message::default() };
     let before = member.status().last.1.get();
-    member.round(Monotonic(0), [Event::Message(Box::new(proposal))].into_iter());
+    member.round(Monotonic(0), [RaftEvent::Message(Box::new(proposal))].into_iter());
     member.status().last.1.get() - before
 }
 
-/// A cluster version in the three forms that members propose it in.
+/// A cluster version in each of the three forms in which members propose it.
 fn versions(version: &str) -> [Vec<u8>; 3] {
     let legacy = Request {
         id: Some(7),
@@ -180,7 +187,7 @@ fn versions(version: &str) -> [Vec<u8>; 3] {
 }
 
 #[test]
-fn what_no_member_could_apply_is_not_taken_from_another() {
+fn unappliable_forwarded_proposal_is_dropped() {
     let mut member = leader();
     for data in versions("3.5.0") {
         assert_eq!(taken(&mut member, EntryType::Normal, &data), 2, "{data:?}");
@@ -206,23 +213,23 @@ fn what_no_member_could_apply_is_not_taken_from_another() {
 }
 
 #[test]
-fn what_others_propose_while_leadership_is_handed_over_is_taken_once() {
+fn proposal_forwarded_during_a_transfer_is_appended_once() {
     let mut member = leader();
     let last = member.status().last.1.get();
-    member.round(Monotonic(0), [Event::Transfer(MemberId(2))].into_iter());
+    member.round(Monotonic(0), [RaftEvent::Transfer(MemberId(2))].into_iter());
     assert_eq!(taken(&mut member, EntryType::Normal, &versions("3.5.0")[0]), 0);
-    // Nobody takes over.
+    // The transferee never takes over.
     while member.raw.is_transferring() {
         assert_eq!(member.status().last.1.get(), last);
-        member.round(Monotonic(0), [Event::Tick].into_iter());
+        member.round(Monotonic(0), [RaftEvent::Tick].into_iter());
     }
     for _ in 0..3 {
         assert_eq!(member.status().last.1.get(), last + 2);
-        member.round(Monotonic(0), [Event::Tick].into_iter());
+        member.round(Monotonic(0), [RaftEvent::Tick].into_iter());
     }
 }
 
-/// A put of the third member.
+/// A put forwarded by member 3.
 fn proposed(value: Vec<u8>) -> Message {
     let put = Some(PutRequest { value: value.into(), ..PutRequest::default() });
     let put = InternalRaftRequest { put, ..Default::default() };
@@ -231,11 +238,11 @@ fn proposed(value: Vec<u8>) -> Message {
 }
 
 #[test]
-fn what_others_propose_without_a_leader_goes_to_the_next_one_unless_that_is_too_late() {
+fn buffered_proposals_go_to_the_next_leader_unless_expired() {
     let mut member = member(&[1, 2, 3]);
     let (begin, later) = (Monotonic(0), Monotonic(0) + Duration::from_secs(1));
     for (now, value) in [(begin, b"early"), (later, b"later")] {
-        let proposal = Event::Message(Box::new(proposed(value.to_vec())));
+        let proposal = RaftEvent::Message(Box::new(proposed(value.to_vec())));
         assert_eq!(forwarded(member.round(now, [proposal].into_iter())), []);
     }
     let now = begin + REQUEST_TIMEOUT;
@@ -245,9 +252,9 @@ fn what_others_propose_without_a_leader_goes_to_the_next_one_unless_that_is_too_
 }
 
 #[test]
-fn what_others_propose_without_a_leader_is_bounded() {
+fn forwarded_proposal_buffer_is_bounded() {
     let mut member = member(&[1, 2, 3]);
-    let proposals = (0..40).map(|_| Event::Message(Box::new(proposed(vec![0; 1 << 20]))));
+    let proposals = (0..40).map(|_| RaftEvent::Message(Box::new(proposed(vec![0; 1 << 20]))));
     member.round(Monotonic(0), proposals);
     let sent = forwarded(member.round(Monotonic(0), [heartbeat()].into_iter()));
     assert_eq!(sent.len(), 15, "of 1 MiB and a little each");

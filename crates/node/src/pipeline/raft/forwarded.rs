@@ -1,11 +1,11 @@
-//! Messages of other members. What they propose waits here while nobody can take it: while there is
-//! no leader, and while this member hands over.
+//! Handles peer messages, and buffers forwarded proposals while raft cannot accept them: without a
+//! leader, and during a leadership transfer.
 //!
-//! Who forwards a proposal hears nothing more of it before it is applied. If it were dropped, its
-//! caller would wait until the request times out, at each change of leader.
+//! A follower hears nothing about a forwarded proposal until it is applied. If it were dropped, the
+//! client would wait for the request timeout at every leader change.
 //!
-//! Invariants: raft has not seen what waits, so that nothing gets into the log twice; nothing waits
-//! longer than a request may take.
+//! Invariants: raft has not seen a buffered proposal, so none enters the log twice; none is
+//! buffered for longer than the request timeout.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -14,29 +14,29 @@ use env::Monotonic;
 use proto::raftpb::{Message, MessageType};
 use types::{MemberId, Term};
 
-use super::{Action, Consensus};
-use crate::boot::FOUNDING_TERM;
+use super::BOOTSTRAP_TERM;
+use super::core::{RaftAction, RaftCore};
 
-/// How many bytes of proposals wait; a single one always finds room.
+/// The limit on buffered proposal bytes. An empty buffer accepts a proposal of any size.
 const WAITING_BYTES_MAX: usize = 16 << 20;
-/// What a message and each of its entries weigh beside their data.
+/// The overhead counted for a message and for each of its entries.
 const OVERHEAD_BYTES: usize = 128;
 
-/// Proposals that nobody can take yet, in the order in which they came.
+/// Buffered proposals, in order of arrival.
 #[derive(Debug)]
-pub(super) struct Proposals {
+pub(super) struct ForwardedProposals {
     waiting: VecDeque<(Monotonic, Message)>,
     bytes: usize,
-    /// How long one waits at most.
-    patience: Duration,
+    /// The longest that a proposal is buffered.
+    timeout: Duration,
 }
 
-impl Proposals {
-    pub(super) const fn new(patience: Duration) -> Self {
-        Self { waiting: VecDeque::new(), bytes: 0, patience }
+impl ForwardedProposals {
+    pub(super) const fn new(timeout: Duration) -> Self {
+        Self { waiting: VecDeque::new(), bytes: 0, timeout }
     }
 
-    /// Keeps one if there is room.
+    /// Buffers a proposal if there is room.
     fn add(&mut self, now: Monotonic, message: Message) {
         let bytes = weight(&message);
         if self.bytes > 0 && self.bytes.saturating_add(bytes) > WAITING_BYTES_MAX {
@@ -47,9 +47,9 @@ impl Proposals {
         self.waiting.push_back((now, message));
     }
 
-    /// Lets those go whose callers have given up.
+    /// Drops the proposals whose clients have timed out.
     fn expire(&mut self, now: Monotonic) {
-        let is_late = |(came, _): &mut (Monotonic, _)| now.since(*came) >= self.patience;
+        let is_late = |(arrived, _): &mut (Monotonic, _)| now.since(*arrived) >= self.timeout;
         while let Some((_, message)) = self.waiting.pop_front_if(is_late) {
             self.bytes -= weight(&message);
         }
@@ -66,18 +66,18 @@ fn weight(message: &Message) -> usize {
     OVERHEAD_BYTES + entries.sum::<usize>()
 }
 
-impl<R> Consensus<R> {
+impl<R> RaftCore<R> {
     pub(super) fn message(
         &mut self,
         now: Monotonic,
         message: Message,
-        actions: &mut Vec<Action<R>>,
+        actions: &mut Vec<RaftAction<R>>,
     ) {
         if message.message_type != MessageType::Prop {
             return self.step(message, actions);
         }
         if let Err(reason) = message.entries.iter().try_for_each(apply::check) {
-            // Everybody would end at it once it is committed.
+            // Once committed, this entry would crash every member.
             let from = MemberId(message.from);
             tracing::warn!(reason, %from, "dropped a proposal that no member could apply");
         } else if self.takes_proposals() {
@@ -87,8 +87,8 @@ impl<R> Consensus<R> {
         }
     }
 
-    /// Proposes what has waited for that.
-    pub(super) fn propose_waiting(&mut self, now: Monotonic, actions: &mut Vec<Action<R>>) {
+    /// Passes the buffered proposals to raft if it accepts them now.
+    pub(super) fn propose_waiting(&mut self, now: Monotonic, actions: &mut Vec<RaftAction<R>>) {
         self.proposals.expire(now);
         if self.takes_proposals() {
             for (_, message) in self.proposals.take() {
@@ -97,18 +97,19 @@ impl<R> Consensus<R> {
         }
     }
 
-    /// Whether raft takes proposals, or forwards them.
+    /// Whether raft would append or forward a proposal now.
     fn takes_proposals(&self) -> bool {
         self.raw.soft_state().lead != MemberId(0) && !self.raw.is_transferring()
     }
 
-    fn step(&mut self, message: Message, actions: &mut Vec<Action<R>>) {
+    fn step(&mut self, message: Message, actions: &mut Vec<RaftAction<R>>) {
         let (from, kind) = (MemberId(message.from), message.message_type);
         match self.raw.step(message) {
             Ok(()) => {}
-            // A log with later entries keeps its data: the next leader can still catch it up.
-            Err(raft::Error::LogLost { .. }) if self.last().0 <= Term(FOUNDING_TERM) => {
-                actions.push(Action::LogLost);
+            // A log with entries after the bootstrap term has not lost its data: the next leader
+            // can still catch it up.
+            Err(raft::Error::LogLost { .. }) if self.last().0 <= Term(BOOTSTRAP_TERM) => {
+                actions.push(RaftAction::LogLost);
             }
             Err(error @ (raft::Error::LogLost { .. } | raft::Error::CommittedConflict { .. })) => {
                 tracing::error!(%error, %from, "this member's log is not what it told its leader: \

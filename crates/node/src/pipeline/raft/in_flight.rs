@@ -1,7 +1,7 @@
-//! Snapshots on their way to other members, for whose sake old entries are kept.
+//! Tracks snapshots being sent to peers, for which old entries must be retained.
 //!
-//! Invariant: entries are held from the moment a snapshot is asked for until [`REST`] after it has
-//! arrived, so that its receiver finds the entries behind it.
+//! Invariant: entries are retained from when a snapshot is requested until [`RETENTION`] after it
+//! arrives, so that the receiver can continue from the log.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,10 +10,10 @@ use env::Monotonic;
 use raft::SnapshotStatus;
 use types::MemberId;
 
-/// How long old entries are kept for somebody who has got a snapshot.
-const REST: Duration = Duration::from_secs(30);
+/// How long old entries are retained after a peer has received a snapshot.
+const RETENTION: Duration = Duration::from_secs(30);
 
-/// Who is being sent a snapshot.
+/// The peers that are being sent a snapshot.
 #[derive(Debug, Default)]
 pub(crate) struct InFlight {
     receivers: BTreeSet<MemberId>,
@@ -21,24 +21,24 @@ pub(crate) struct InFlight {
 }
 
 impl InFlight {
-    /// A snapshot is to be sent.
-    pub(crate) fn began(&mut self, to: MemberId) {
+    /// Records the start of a transfer.
+    pub(crate) fn started(&mut self, to: MemberId) {
         self.receivers.insert(to);
     }
 
-    /// Its way has ended.
-    pub(crate) fn ended(&mut self, now: Monotonic, to: MemberId, status: SnapshotStatus) {
+    /// Records that a transfer has finished or failed.
+    pub(crate) fn finished(&mut self, now: Monotonic, to: MemberId, status: SnapshotStatus) {
         if self.receivers.remove(&to) && status == SnapshotStatus::Finish {
-            self.until = Some(now + REST);
+            self.until = Some(now + RETENTION);
         }
     }
 
-    /// Only these are members now.
+    /// Forgets transfers to peers that are no longer members.
     pub(crate) fn retain(&mut self, is_member: impl Fn(MemberId) -> bool) {
         self.receivers.retain(|id| is_member(*id));
     }
 
-    /// Whether old entries have to be kept.
+    /// Whether old entries must be retained.
     pub(crate) fn holds(&self, now: Monotonic) -> bool {
         !self.receivers.is_empty() || self.until.is_some_and(|until| now < until)
     }
@@ -49,15 +49,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entries_are_held_while_a_snapshot_is_on_its_way_and_a_while_after() {
+    fn entries_are_retained_during_and_after_a_snapshot_transfer() {
         let mut in_flight = InFlight::default();
         let at = |seconds| Monotonic(0) + Duration::from_secs(seconds);
         assert!(!in_flight.holds(at(0)));
-        in_flight.began(MemberId(2));
-        in_flight.began(MemberId(3));
-        in_flight.ended(at(5), MemberId(3), SnapshotStatus::Failure);
+        in_flight.started(MemberId(2));
+        in_flight.started(MemberId(3));
+        in_flight.finished(at(5), MemberId(3), SnapshotStatus::Failure);
         assert!(in_flight.holds(at(1000)));
-        in_flight.ended(at(10), MemberId(2), SnapshotStatus::Finish);
+        in_flight.finished(at(10), MemberId(2), SnapshotStatus::Finish);
         assert!(in_flight.holds(at(39)));
         assert!(!in_flight.holds(at(40)));
     }

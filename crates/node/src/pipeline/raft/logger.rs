@@ -1,13 +1,13 @@
-//! Raft's log lines as events.
+//! Routes raft's log output to `tracing`.
 
 use std::fmt::Arguments;
 
 use raft::{Level, Logger};
 
-/// Hands raft's lines on to `tracing`.
-pub(crate) struct RaftLog;
+/// A raft logger that emits `tracing` events.
+pub(crate) struct RaftLogger;
 
-impl Logger for RaftLog {
+impl Logger for RaftLogger {
     fn enabled(&self, level: Level) -> bool {
         match level {
             Level::Debug => tracing::enabled!(tracing::Level::DEBUG),

@@ -1,11 +1,12 @@
-//! Linearizable reads: which index each has to wait for.
+//! Linearizable reads: finds the index that each read must wait for.
 //!
-//! One round of raft's read index serves every read that waits when it begins. A round that gets no
-//! answer is begun again under a fresh id, so that an answer to an old attempt can never be taken
-//! for one to a new (etcd #20418). Knows nothing of views or waiters: reads are tokens.
+//! One `ReadIndex` round serves every read that is waiting when it begins. A round without a
+//! response is retried under a fresh ID, so that a response to an old attempt is never mistaken for
+//! one to a new attempt (etcd #20418). Reads are opaque tokens here.
 //!
-//! Invariants: at most one round is under way; a read gets an index only from a round that began
-//! after it came; who gave up is forgotten with the next attempt, however long there is no answer.
+//! Invariants: at most one round is in flight; a read gets its index only from a round that began
+//! after it arrived; abandoned reads are dropped at the next retry, however long there is no
+//! response.
 
 use std::time::Duration;
 
@@ -14,68 +15,69 @@ use types::Index;
 
 /// How long a round may take before it is retried, at the default election timeout (etcd's
 /// `readIndexRetryTime`).
-pub const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+pub const READ_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Reads of type `T` that wait for their index.
+/// Reads of type `T` that wait for a read index.
 #[derive(Debug)]
 pub struct Reads<T> {
     waiting: Vec<T>,
     round: Option<Round<T>>,
-    /// Must exceed two round trips to the leader: a retry discards the response to the last attempt.
+    /// Must exceed two round trips to the leader: a retry discards the response to the last
+    /// attempt.
     pub(crate) retry_interval: Duration,
-    /// Whether nobody waits for this read any more.
+    /// Whether a read's caller has left.
     is_abandoned: fn(&T) -> bool,
 }
 
 #[derive(Debug)]
 struct Round<T> {
     reads: Vec<T>,
-    /// The id of the newest attempt.
+    /// The ID of the latest attempt.
     id: u64,
     began: Monotonic,
 }
 
 impl<T> Reads<T> {
-    /// None; `is_abandoned` tells whether nobody waits for a read any more.
+    /// Creates an empty set. `is_abandoned` reports whether a read's caller has left.
     #[must_use]
     pub const fn new(is_abandoned: fn(&T) -> bool) -> Self {
-        Self { waiting: Vec::new(), round: None, retry_interval: RETRY_INTERVAL, is_abandoned }
+        Self { waiting: Vec::new(), round: None, retry_interval: READ_RETRY_INTERVAL, is_abandoned }
     }
 
-    /// A read came.
+    /// Adds a read for the next round.
     pub fn add(&mut self, read: T) {
         self.waiting.push(read);
     }
 
-    /// Whether a round should begin: reads wait and none is under way.
+    /// Whether a round should begin: reads are waiting and none is in flight.
     #[must_use]
     pub fn is_due(&self) -> bool {
         self.round.is_none() && !self.waiting.is_empty()
     }
 
-    /// Begins a round for all that wait, under an id never used before.
+    /// Begins a round for all waiting reads. `id` must never have been used before.
     ///
     /// # Panics
-    /// When one is under way.
+    /// If a round is in flight.
     pub fn begin(&mut self, id: u64, now: Monotonic) {
         assert!(self.round.is_none(), "a round of reads is under way");
         self.round = Some(Round { reads: std::mem::take(&mut self.waiting), id, began: now });
     }
 
-    /// Whether a round is under way.
+    /// Whether a round is in flight.
     #[must_use]
-    pub const fn is_under_way(&self) -> bool {
+    pub const fn is_in_flight(&self) -> bool {
         self.round.is_some()
     }
 
-    /// Whether the round under way has to be begun again.
+    /// Whether the round in flight is due for a retry.
     #[must_use]
     pub fn is_late(&self, now: Monotonic) -> bool {
         self.round.as_ref().is_some_and(|round| now.since(round.began) >= self.retry_interval)
     }
 
-    /// Begins the round under way again under a fresh id; those that came meanwhile join it. `false`
-    /// if nobody waits any more: then it is over.
+    /// Retries the round under a fresh ID, adding the reads that arrived meanwhile. Returns
+    /// `false`, and drops the round, if all callers have left.
     pub fn retry(&mut self, id: u64, now: Monotonic) -> bool {
         let Some(mut round) = self.round.take() else { return false };
         round.reads.append(&mut self.waiting);
@@ -86,19 +88,11 @@ impl<T> Reads<T> {
         self.round.is_some()
     }
 
-    /// Raft answered an attempt: the reads of the round, if it is the newest attempt of it.
-    pub fn answered(&mut self, id: u64, index: Index) -> Option<(Index, Vec<T>)> {
-        let round = self
-            .round
-            .take_if(|round| round.id == id || env::planted!("read-index-of-old-round"))?;
+    /// Handles raft's response. Returns the round's reads if `id` is its latest attempt.
+    pub fn complete(&mut self, id: u64, index: Index) -> Option<(Index, Vec<T>)> {
+        env::planted!("read-index-of-old-round", id = self.round.as_ref().map_or(id, |it| it.id));
+        let round = self.round.take_if(|round| round.id == id)?;
         Some((index, round.reads))
-    }
-
-    /// Everything that waits, given up.
-    pub fn drain(&mut self) -> Vec<T> {
-        let mut reads = self.round.take().map_or_else(Vec::new, |round| round.reads);
-        reads.append(&mut self.waiting);
-        reads
     }
 }
 
@@ -107,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_round_serves_all_that_wait_and_no_later_one() {
+    fn round_serves_only_reads_that_arrived_before_it() {
         let mut reads = Reads::new(|_| false);
         reads.add('a');
         reads.add('b');
@@ -115,46 +109,36 @@ mod tests {
         reads.begin(1, Monotonic(0));
         reads.add('c');
         assert!(!reads.is_due());
-        assert_eq!(reads.answered(1, Index(7)), Some((Index(7), vec!['a', 'b'])));
+        assert_eq!(reads.complete(1, Index(7)), Some((Index(7), vec!['a', 'b'])));
         assert!(reads.is_due());
     }
 
     #[test]
-    fn an_answer_to_an_old_attempt_is_nobodys() {
+    fn response_to_an_old_attempt_is_ignored() {
         let mut reads = Reads::new(|_| false);
         reads.add('a');
         reads.begin(1, Monotonic(0));
-        let late = Monotonic(0) + RETRY_INTERVAL;
+        let late = Monotonic(0) + READ_RETRY_INTERVAL;
         assert!(reads.is_late(late));
         reads.add('b');
         assert!(reads.retry(2, late));
         assert!(!reads.is_late(late));
-        assert_eq!(reads.answered(1, Index(5)), None);
-        assert_eq!(reads.answered(2, Index(6)), Some((Index(6), vec!['a', 'b'])));
+        assert_eq!(reads.complete(1, Index(5)), None);
+        assert_eq!(reads.complete(2, Index(6)), Some((Index(6), vec!['a', 'b'])));
     }
 
     #[test]
-    fn a_round_goes_on_for_those_who_still_wait() {
+    fn retry_drops_abandoned_reads() {
         let mut reads = Reads::new(|read: &char| read.is_uppercase());
         reads.add('A');
         reads.add('b');
         reads.begin(1, Monotonic(0));
         reads.add('C');
-        assert!(reads.retry(2, Monotonic(0) + RETRY_INTERVAL));
-        assert_eq!(reads.answered(2, Index(6)), Some((Index(6), vec!['b'])));
+        assert!(reads.retry(2, Monotonic(0) + READ_RETRY_INTERVAL));
+        assert_eq!(reads.complete(2, Index(6)), Some((Index(6), vec!['b'])));
         reads.add('D');
         reads.begin(3, Monotonic(0));
-        assert!(!reads.retry(4, Monotonic(0) + RETRY_INTERVAL));
-        assert!(!reads.is_under_way());
-    }
-
-    #[test]
-    fn all_can_be_given_up() {
-        let mut reads = Reads::new(|_| false);
-        reads.add('a');
-        reads.begin(1, Monotonic(0));
-        reads.add('b');
-        assert_eq!(reads.drain(), ['a', 'b']);
-        assert!(!reads.is_due());
+        assert!(!reads.retry(4, Monotonic(0) + READ_RETRY_INTERVAL));
+        assert!(!reads.is_in_flight());
     }
 }

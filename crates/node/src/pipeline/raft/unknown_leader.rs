@@ -1,12 +1,12 @@
-//! A sole voter has no peers to query for whether it lost its data ([`crate::data_loss`]). It finds
-//! out when a leader that it does not know sends to it.
+//! A sole voter has no peers to query for whether it lost its data (`bootstrap/data_loss.rs`). It
+//! finds out when an unknown leader sends it a message.
 
 use proto::raftpb::{Message, MessageType};
 use types::MemberId;
 
-use super::{Action, Consensus};
+use super::core::{RaftAction, RaftCore};
 
-impl<R> Consensus<R> {
+impl<R> RaftCore<R> {
     /// Whether this member is the sole voter and the sender is not one of its learners.
     pub(super) fn is_outsider(&self, from: MemberId) -> bool {
         let config = self.raw.config();
@@ -15,13 +15,13 @@ impl<R> Consensus<R> {
 
     /// Reports an outsider that leads, once the log is applied and the membership is current. Other
     /// outsiders may date from before this member was restored alone, and are ignored.
-    pub(super) fn on_outsider(&self, message: &Message, actions: &mut Vec<Action<R>>) {
+    pub(super) fn on_outsider(&self, message: &Message, actions: &mut Vec<RaftAction<R>>) {
         use MessageType::{App, Heartbeat, Snap};
         let status = self.raw.status();
         if matches!(message.message_type, App | Heartbeat | Snap)
-            && (self.listening > 0 || status.is_leader() && self.is_of_this_term(status.applied))
+            && (self.listen_ticks > 0 || status.is_leader() && self.is_of_this_term(status.applied))
         {
-            actions.push(Action::StrangeLeader(MemberId(message.from)));
+            actions.push(RaftAction::UnknownLeader(MemberId(message.from)));
         }
     }
 }

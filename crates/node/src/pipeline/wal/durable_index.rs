@@ -1,12 +1,12 @@
-//! How far the log is durable, for the commit thread to wait on.
+//! The index up to which the WAL is durable, which the commit thread waits on.
 
 use std::sync::{Condvar, Mutex, PoisonError};
 
 use types::Index;
 
-/// A position that only rises.
+/// A monotonically increasing index that threads can wait for.
 #[derive(Debug, Default)]
-pub struct Synced {
+pub struct DurableIndex {
     state: Mutex<State>,
     reached: Condvar,
 }
@@ -14,33 +14,33 @@ pub struct Synced {
 #[derive(Debug, Default)]
 struct State {
     index: Index,
-    over: bool,
+    is_closed: bool,
 }
 
-impl Synced {
-    /// The log is durable up to here.
-    pub fn reach(&self, index: Index) {
+impl DurableIndex {
+    /// Records that the WAL is durable up to `index`.
+    pub fn advance(&self, index: Index) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state.index = state.index.max(index);
         self.reached.notify_all();
     }
 
-    /// The log will not get any further.
-    pub fn give_up(&self) {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).over = true;
+    /// Records that the index will not advance any further, and wakes all waiters.
+    pub fn close(&self) {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner).is_closed = true;
         self.reached.notify_all();
     }
 
-    /// Whether the log is durable up to an index.
+    /// Whether the WAL is durable up to `index`.
     #[must_use]
     pub fn has_reached(&self, index: Index) -> bool {
         self.state.lock().unwrap_or_else(PoisonError::into_inner).index >= index
     }
 
-    /// Waits until the log is durable up to an index; `false` if that will not happen.
+    /// Blocks until the WAL is durable up to `index`. Returns `false` if it never will be.
     pub fn wait(&self, index: Index) -> bool {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let waits = |state: &mut State| state.index < index && !state.over;
+        let waits = |state: &mut State| state.index < index && !state.is_closed;
         let state = self.reached.wait_while(state, waits).unwrap_or_else(PoisonError::into_inner);
         state.index >= index
     }

@@ -1,11 +1,11 @@
-//! The log thread's work: what raft wants stored goes into the WAL, many requests with one sync.
+//! The WAL thread's core: persists raft's appends, many with one sync.
 //!
-//! Owns the WAL and the snapshot files. Knows nothing of what entries mean, and nothing of threads:
-//! its driver hands in all tasks that wait and delivers what comes back.
+//! It owns the WAL and the snapshot files, and knows neither the meaning of entries nor threads.
+//! The driver passes in all queued tasks and delivers the results.
 //!
-//! Invariants: a completion is given only after a sync that covers it; tasks take effect in their
-//! order, but that a snapshot is noted, and files are purged, behind what came with them; after an
-//! error nothing is completed any more.
+//! Invariants: a task completes only after a sync that covers it; tasks take effect in order,
+//! except that snapshot records and purges follow the other tasks of their batch; nothing completes
+//! after an error.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -18,120 +18,103 @@ use snap::{Purge, Saved, Snapshots};
 use types::Index;
 use wal::{CheckJob, PrepareJob, Prepared, ReadJob, SegmentName, Sync, Wal};
 
-/// What the log thread is asked to do.
-pub enum Task {
-    /// Store entries and hard state; then the messages may be delivered.
+use crate::error::WalWriterError;
+use crate::options::Keep;
+
+/// Input to the WAL thread.
+pub enum WalTask {
+    /// Persist entries and hard state, after which the attached messages may be delivered.
     Append(Append),
-    /// Note the commit index of this state with whatever is stored next: nothing waits for it.
+    /// Write this hard state's commit index along with the next sync. Nothing waits for it.
     Commit(HardState),
-    /// Make entries and commit index durable up to here, for the commit thread.
+    /// Make the entries and the commit index durable up to this index, for the commit thread.
     Sync(Index),
-    /// Note a snapshot whose document is stored.
+    /// Record a snapshot whose file is saved.
     Snapshot(Box<Snapshot>),
-    /// Let go of entries before this one.
+    /// Release the segments before this index.
     Release(Index),
-    /// Take the outcome of a [`PrepareJob`].
+    /// Accept the outcome of a [`PrepareJob`].
     Prepared(Box<wal::Result<Prepared>>),
-    /// Remove files beyond the number that is kept.
+    /// Remove files beyond the retention limits.
     Purge {
-        /// How far the member has applied: a received database behind that may wait to be installed.
+        /// The applied index. A received database after it may still be waiting to be installed.
         applied: Index,
     },
-    /// Look for damage.
+    /// Create jobs that check the segments for corruption.
     Check,
-    /// Let go of a damaged segment, if nobody needs it.
-    Damaged(SegmentName, wal::Error),
+    /// Set a corrupt segment aside if it is no longer needed.
+    Corrupt(SegmentName, wal::Error),
     /// Read entries back.
     Read {
-        /// The first.
+        /// The first index.
         low: Index,
-        /// The one after the last.
+        /// One past the last index.
         high: Index,
-        /// At most so many bytes, or one entry.
+        /// The size limit. At least one entry is read.
         bytes_max: u64,
     },
 }
 
-/// A request of raft.
+/// A request from raft to persist state.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Append {
     /// The new hard state, if it changed.
     pub hard_state: Option<HardState>,
-    /// A snapshot of another member that takes the place of the whole log.
+    /// A received snapshot, which replaces the whole log.
     pub snapshot: Option<Box<Snapshot>>,
-    /// New entries; one replaces what stood at its index and behind.
+    /// New entries. Each overwrites the log from its index on.
     pub entries: Vec<Entry>,
-    /// Messages that wait for this to be durable.
+    /// Messages to deliver once this is durable.
     pub responses: Vec<Message>,
 }
 
-/// What came of a task.
-pub enum Done {
+/// The result of a task.
+pub enum WalDone {
     /// An append is durable.
     Appended(Append),
-    /// The log is durable up to here.
+    /// The WAL is durable up to this index.
     Synced(Index),
-    /// A snapshot's record is durable.
+    /// A snapshot's WAL record is durable.
     SnapshotSaved(Box<Snapshot>),
-    /// A job that reads entries back, from the one that was named on.
+    /// A job that reads entries back, starting at this index.
     Read(Index, ReadJob),
-    /// Jobs that look for damage.
+    /// Jobs that check the segments for corruption.
     Check(Vec<CheckJob>),
-    /// Something is damaged that is needed.
-    Damaged(wal::Error),
+    /// A segment that is still needed is corrupt.
+    Corrupt(wal::Error),
     /// These files were removed.
     Purged(Vec<PathBuf>),
 }
 
-/// How many files a purge leaves; `None` for all.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Keep {
-    /// Segments of the log (`--max-wals`).
-    pub wals: Option<usize>,
-    /// Snapshot files (`--max-snapshots`).
-    pub snapshots: Option<usize>,
-}
-
-/// Why the process has to stop.
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    /// The log.
-    #[error(transparent)]
-    Wal(#[from] wal::Error),
-    /// A snapshot file.
-    #[error(transparent)]
-    Snap(#[from] snap::Error),
-}
-
-/// The files that the log thread owns.
-pub struct Log {
+/// The writer of the WAL and of received snapshots' files.
+pub struct WalWriter {
     disk: Arc<dyn Disk>,
     wal: Wal,
     snapshots: Snapshots,
     keep: Keep,
-    /// The index of the newest snapshot that was recorded since the start; 0 for none.
+    /// The index of the newest snapshot recorded since start-up, or 0.
     recorded: Index,
 }
 
-/// What a round of work gave.
+/// The results of one batch of tasks.
 #[derive(Default)]
-pub struct Round {
-    /// One for each task but `Commit`, `Prepared`, `Release`, some `Damaged` and some
-    /// `Snapshot`, in no particular order between kinds.
-    pub done: Vec<Done>,
+pub struct WalRound {
+    /// One result per task, except for `Commit`, `Prepared`, `Release`, and some `Corrupt` and
+    /// `Snapshot` tasks. Results of different kinds are in no particular order.
+    pub done: Vec<WalDone>,
     /// How long each sync took.
     pub syncs: Vec<Duration>,
-    /// Bytes written to the log.
+    /// Bytes written to the WAL.
     pub bytes: u64,
-    /// How long writing them took.
+    /// The time spent writing them.
     pub write: Duration,
-    /// Snapshots of other members that were saved.
+    /// Received snapshots whose files were saved.
     pub saved: Vec<Saved>,
-    /// A segment was begun, so that the next may be made ahead.
+    /// A new segment was started, so the next one may be preallocated.
     pub new_segment: bool,
 }
 
-impl Round {
+impl WalRound {
     fn add(&mut self, flushed: wal::Flushed) {
         self.bytes += flushed.bytes;
         self.write += flushed.write;
@@ -140,91 +123,91 @@ impl Round {
     }
 }
 
-impl Log {
-    /// The log thread's core over open files.
+impl WalWriter {
+    /// Creates the writer over open files.
     #[must_use]
     pub fn new(disk: Arc<dyn Disk>, wal: Wal, snapshots: Snapshots, keep: Keep) -> Self {
         Self { disk, wal, snapshots, keep, recorded: Index(0) }
     }
 
-    /// Carries out all tasks that wait, with at most one sync for all appends between two
-    /// snapshots of other members.
+    /// Runs a batch of tasks. All appends between two received snapshots share one sync.
     ///
     /// # Errors
-    /// Final: nothing that was not completed may be acknowledged.
-    pub fn run(&mut self, tasks: &mut Vec<Task>) -> Result<Round, Error> {
-        let mut round = Round::default();
+    /// If a file operation fails. The error is fatal: nothing incomplete may be acknowledged.
+    pub fn run(&mut self, tasks: &mut Vec<WalTask>) -> Result<WalRound, WalWriterError> {
+        let mut round = WalRound::default();
         let mut pending = Vec::new();
         let mut sync = Sync::Skippable;
-        let (mut restored, mut noted, mut damaged) = (None, None, Vec::new());
+        let (mut restored, mut to_record, mut corrupt) = (None, None, Vec::new());
         let mut purges = Vec::new();
         for task in tasks.drain(..) {
             match task {
-                Task::Append(append) => {
+                WalTask::Append(append) => {
                     env::fail_point!("raftBeforeSave");
                     if let Some(snapshot) = &append.snapshot {
                         self.flush(sync, &mut pending, &mut round)?;
                         env::fail_point!("raftBeforeSaveSnap");
                         self.save_snapshot(snapshot, &mut round)?;
                         env::fail_point!("raftAfterSaveSnap");
-                        // The log before it may be let go only when a commit index that covers it
-                        // is durable.
+                        // Earlier segments may be released only once a commit index that covers the
+                        // snapshot is durable.
                         restored = Some(Index(snapshot.metadata.index));
                         sync = Sync::Required;
                         let known = append.hard_state.unwrap_or(self.wal.hard_state());
                         self.wal.append(Some(covering(known, snapshot)), &[])?;
                     }
                     self.wal.append(append.hard_state, &append.entries)?;
-                    pending.push(Done::Appended(append));
+                    pending.push(WalDone::Appended(append));
                 }
-                Task::Commit(hard_state) => self.wal.append(Some(hard_state), &[])?,
-                Task::Sync(index) => {
+                WalTask::Commit(hard_state) => self.wal.append(Some(hard_state), &[])?,
+                WalTask::Sync(index) => {
                     let commit = self.wal.hard_state().commit;
                     assert!(commit >= index.0, "a commit at {index} before the log's {commit}");
                     sync = Sync::Required;
-                    pending.push(Done::Synced(index));
+                    pending.push(WalDone::Synced(index));
                 }
-                Task::Snapshot(snapshot) => noted = Some(snapshot),
-                Task::Release(index) => self.wal.release_to(index),
-                // Without a segment made ahead the log makes one itself, when it needs it.
-                Task::Prepared(outcome) => {
+                WalTask::Snapshot(snapshot) => to_record = Some(snapshot),
+                WalTask::Release(index) => self.wal.release_to(index),
+                // Without a preallocated segment, the WAL creates one on demand.
+                WalTask::Prepared(outcome) => {
                     if let Err(error) = self.wal.accept(*outcome) {
                         tracing::warn!(%error, "failed to prepare the next segment of the log");
                     }
                 }
-                Task::Check => round.done.push(Done::Check(self.wal.check_jobs())),
-                Task::Damaged(segment, error) => damaged.push((segment, error)),
-                Task::Purge { applied } => purges.push(applied),
-                Task::Read { low, high, bytes_max } => {
+                WalTask::Check => round.done.push(WalDone::Check(self.wal.check_jobs())),
+                WalTask::Corrupt(segment, error) => corrupt.push((segment, error)),
+                WalTask::Purge { applied } => purges.push(applied),
+                WalTask::Read { low, high, bytes_max } => {
                     self.flush(sync, &mut pending, &mut round)?;
                     env::mark!("raft: entries are read from the log");
-                    round.done.push(Done::Read(low, self.wal.read(low, high, bytes_max)?));
+                    round.done.push(WalDone::Read(low, self.wal.read(low, high, bytes_max)?));
                 }
             }
         }
-        if let Some(snapshot) = noted {
-            self.note_snapshot(snapshot, &mut pending, &mut round)?;
+        if let Some(snapshot) = to_record {
+            self.record_snapshot(snapshot, &mut pending, &mut round)?;
         }
         self.flush(sync, &mut pending, &mut round)?;
         if let Some(index) = restored {
             self.wal.release_to(index);
             env::fail_point!("raftAfterWALRelease");
         }
-        // Only now is the commit index durable without which nobody starts from a received snapshot.
+        // Purge last: a restart can use a received snapshot only once the commit index that covers
+        // it is durable.
         for applied in purges {
-            round.done.push(Done::Purged(self.purge(applied)?));
+            round.done.push(WalDone::Purged(self.purge(applied)?));
         }
-        damaged.retain(|(segment, error)| !self.set_aside(*segment, error));
-        round.done.extend(damaged.into_iter().map(|(_, error)| Done::Damaged(error)));
+        corrupt.retain(|(segment, error)| !self.set_aside(*segment, error));
+        round.done.extend(corrupt.into_iter().map(|(_, error)| WalDone::Corrupt(error)));
         Ok(round)
     }
 
     fn flush(
         &mut self,
         sync: Sync,
-        pending: &mut Vec<Done>,
-        round: &mut Round,
-    ) -> Result<(), Error> {
+        pending: &mut Vec<WalDone>,
+        round: &mut WalRound,
+    ) -> Result<(), WalWriterError> {
         if pending.is_empty() {
             return Ok(());
         }
@@ -235,16 +218,15 @@ impl Log {
         Ok(())
     }
 
-    /// Notes a snapshot of what this member has applied, with one sync for that and all that was
-    /// appended.
-    fn note_snapshot(
+    /// Records a local snapshot, with one sync for the record and all pending appends.
+    fn record_snapshot(
         &mut self,
         snapshot: Box<Snapshot>,
-        pending: &mut Vec<Done>,
-        round: &mut Round,
-    ) -> Result<(), Error> {
+        pending: &mut Vec<WalDone>,
+        round: &mut WalRound,
+    ) -> Result<(), WalWriterError> {
         let index = Index(snapshot.metadata.index);
-        // A newer one came from another member meanwhile. Go 3.7 starts from the last record.
+        // A newer snapshot was received meanwhile, and Go etcd 3.7 restarts from the last record.
         if index < self.recorded {
             return Ok(());
         }
@@ -252,23 +234,28 @@ impl Log {
         round.add(self.wal.save_snapshot(&record_of(&snapshot.metadata))?);
         self.recorded = index;
         round.done.append(pending);
-        round.done.push(Done::SnapshotSaved(snapshot));
-        // All of it was applied. Databases of snapshots that other members sent are let go of by who
-        // installs them: the one before may wait for that still.
+        round.done.push(WalDone::SnapshotSaved(snapshot));
+        // Everything up to `index` is applied. A received snapshot cannot release databases like
+        // this, because an earlier one may still be waiting to be installed; the installer releases
+        // those.
         self.snapshots.release_databases(index)?;
         Ok(())
     }
 
-    /// Saves another member's snapshot. The document first, its record second: a record without a
-    /// document would be a promise that is not kept (spec/snap.md 4.1).
-    fn save_snapshot(&mut self, snapshot: &Snapshot, round: &mut Round) -> Result<(), Error> {
+    /// Saves a received snapshot: the file first, then the WAL record. A record without its file
+    /// would be a broken promise (`docs/formats/snapshot.md`).
+    fn save_snapshot(
+        &mut self,
+        snapshot: &Snapshot,
+        round: &mut WalRound,
+    ) -> Result<(), WalWriterError> {
         let metadata = &snapshot.metadata;
-        if env::planted!("snapshot-record-first") {
+        env::planted!("snapshot-record-first", {
             self.wal.save_snapshot(&record_of(metadata))?;
-        }
-        if env::planted!("snapshot-database-removed") {
+        });
+        env::planted!("snapshot-database-removed", {
             self.snapshots.release_databases(Index(metadata.index))?;
-        }
+        });
         let saved = self.snapshots.save(snapshot)?;
         env::fail_point!("raftBeforeWALSaveSnaphot");
         let flushed = self.wal.save_snapshot(&record_of(metadata))?;
@@ -280,7 +267,7 @@ impl Log {
         Ok(())
     }
 
-    /// Lets go of a damaged segment; `false` if it is needed.
+    /// Sets a corrupt segment aside. Returns `false` if it is still needed.
     fn set_aside(&self, segment: SegmentName, damage: &wal::Error) -> bool {
         match self.wal.set_aside(segment) {
             Ok(None) => return false,
@@ -292,52 +279,52 @@ impl Log {
         true
     }
 
-    fn purge(&self, applied: Index) -> Result<Vec<PathBuf>, Error> {
+    fn purge(&self, applied: Index) -> Result<Vec<PathBuf>, WalWriterError> {
         let mut removed = Vec::new();
         if let Some(keep) = self.keep.wals {
             removed.extend(wal::purge(&*self.disk, self.wal.dir(), keep)?);
         }
         if let Some(keep) = self.keep.snapshots {
-            // Nobody can start from a document behind the newest record. Before the first record it is not
-            // known which of those found at the start has one.
+            // A restart cannot use a snapshot file newer than the newest record. Until the first
+            // record of this run, it is unknown which existing files have one.
             removed.extend(self.snapshots.purge(Purge::Snapshots(self.recorded), keep)?);
             removed.extend(self.snapshots.purge(Purge::Databases(applied), keep)?);
         }
         Ok(removed)
     }
 
-    /// The job that makes the log's next segment ahead of its need, if that is due. Its outcome
-    /// comes back as [`Task::Prepared`].
+    /// Returns the job that preallocates the next segment, if one is due. Its outcome comes back as
+    /// [`WalTask::Prepared`].
     pub fn prepare(&mut self) -> Option<PrepareJob> {
         self.wal.prepare()
     }
 
-    /// Makes all durable and lets go of the files.
+    /// Syncs and closes the WAL.
     ///
     /// # Errors
-    /// As [`run`](Self::run).
-    pub fn close(self) -> Result<(), Error> {
+    /// See [`run`](Self::run).
+    pub fn close(self) -> Result<(), WalWriterError> {
         self.wal.close()?;
         Ok(())
     }
 }
 
-/// What the log says of a snapshot.
+/// The WAL record of a snapshot.
 pub(crate) fn record_of(metadata: &SnapshotMetadata) -> walpb::Snapshot {
     let SnapshotMetadata { conf_state, index, term } = metadata.clone();
     walpb::Snapshot { index, term, conf_state: Some(conf_state) }
 }
 
-/// A commit index that covers a snapshot: a start goes by the snapshots' records that one covers.
-/// It is written before the entries behind the snapshot. If those came first, and the write were cut
-/// short, the log would go on with entries that fit none of the snapshots that a start finds.
+/// A hard state whose commit index covers the snapshot, since a restart uses only covered snapshot
+/// records. It is written before the entries that follow the snapshot. Otherwise a torn write could
+/// leave entries that fit none of the usable snapshots.
 fn covering(known: HardState, snapshot: &Snapshot) -> HardState {
     HardState { commit: snapshot.metadata.index, ..known }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::path::{Path, PathBuf};
+    use std::path::Path;
 
     use env::{RealClock, RealDisk};
     use proto::raftpb::ConfState;
@@ -354,23 +341,23 @@ mod tests {
         Box::new(Snapshot { data: vec![b'{', b'}'].into(), metadata })
     }
 
-    fn received(index: u64) -> Task {
+    fn received(index: u64) -> WalTask {
         let hard_state = Some(HardState { term: 2, vote: 1, commit: index });
         let snapshot = Some(snapshot_at(index));
-        Task::Append(Append { hard_state, snapshot, ..Append::default() })
+        WalTask::Append(Append { hard_state, snapshot, ..Append::default() })
     }
 
-    fn new_log(dir: &Path) -> (Log, Snapshots) {
+    fn new_log(dir: &Path) -> (WalWriter, Snapshots) {
         let (disk, clock) = (Arc::new(RealDisk), Arc::new(RealClock::new()));
         std::fs::create_dir_all(dir).unwrap();
         let snapshots = Snapshots::new(disk.clone(), clock.clone(), dir);
         let wal = Wal::create(disk.clone(), &dir.join("wal"), b"", wal::Options::new(clock));
         let keep = Keep { wals: None, snapshots: None };
-        (Log::new(disk, wal.unwrap(), snapshots.clone(), keep), snapshots)
+        (WalWriter::new(disk, wal.unwrap(), snapshots.clone(), keep), snapshots)
     }
 
     #[test]
-    fn a_second_snapshot_leaves_the_database_of_the_first_to_who_installs_it() {
+    fn second_received_snapshot_keeps_the_database_of_the_first() {
         let dir = std::env::temp_dir().join(format!("oxetcd-node-two-{}", std::process::id()));
         let _ = std::fs::remove_dir_all(&dir);
         let (mut log, snapshots) = new_log(&dir);
@@ -381,8 +368,8 @@ mod tests {
         for index in [10, 12] {
             assert!(snapshots.database(Index(index)).is_ok(), "the database of {index} is gone");
         }
-        // What it has applied by itself is behind them.
-        log.run(&mut vec![Task::Snapshot(snapshot_at(13))]).unwrap();
+        // A local snapshot after both releases their databases.
+        log.run(&mut vec![WalTask::Snapshot(snapshot_at(13))]).unwrap();
         for index in [10, 12] {
             assert!(snapshots.database(Index(index)).is_err(), "the database of {index} is left");
         }
@@ -390,26 +377,26 @@ mod tests {
         std::fs::remove_dir_all(&dir).unwrap();
     }
 
-    /// A commit of the database may end only after another member's was received.
+    /// The commit for a local snapshot may finish after a newer snapshot was received.
     #[test]
-    fn a_snapshot_older_than_one_that_was_received_is_not_recorded_behind_it() {
+    fn older_local_snapshot_is_not_recorded_after_a_received_one() {
         let dir = std::env::temp_dir().join(format!("oxetcd-node-older-{}", std::process::id()));
         let _ = std::fs::remove_dir_all(&dir);
         let (mut log, _) = new_log(&dir);
         let before = Append { entries: (1..=10).map(entry).collect(), ..Append::default() };
-        log.run(&mut vec![Task::Append(before), received(12)]).unwrap();
-        log.run(&mut vec![Task::Snapshot(snapshot_at(10))]).unwrap();
+        log.run(&mut vec![WalTask::Append(before), received(12)]).unwrap();
+        log.run(&mut vec![WalTask::Snapshot(snapshot_at(10))]).unwrap();
         log.close().unwrap();
         let records = wal::valid_snapshot_entries(&RealDisk, &dir.join("wal")).unwrap();
         std::fs::remove_dir_all(&dir).unwrap();
         assert_eq!(records.last().map(|record| record.index), Some(12));
     }
 
-    /// How many files a purge removes.
-    fn purged(log: &mut Log, applied: Index) -> usize {
-        match log.run(&mut vec![Task::Purge { applied }]).unwrap().done.pop() {
-            Some(Done::Purged(files)) => files.len(),
-            _ => panic!("nothing is told of the purge"),
+    /// Runs a purge and returns how many files it removed.
+    fn purged(log: &mut WalWriter, applied: Index) -> usize {
+        match log.run(&mut vec![WalTask::Purge { applied }]).unwrap().done.pop() {
+            Some(WalDone::Purged(files)) => files.len(),
+            _ => panic!("the purge has no result"),
         }
     }
 
@@ -430,60 +417,60 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_is_kept_until_the_next_is_noted() {
+    fn snapshot_file_is_kept_until_the_next_is_recorded() {
         let dir = std::env::temp_dir().join(format!("oxetcd-node-kept-{}", std::process::id()));
         let _ = std::fs::remove_dir_all(&dir);
         let (mut log, snapshots) = new_log(&dir);
         log.keep.snapshots = Some(1);
-        let purge = |log: &mut Log| purged(log, Index(0));
+        let purge = |log: &mut WalWriter| purged(log, Index(0));
         snapshots.save(&snapshot_at(10)).unwrap();
-        log.run(&mut vec![Task::Snapshot(snapshot_at(10))]).unwrap();
+        log.run(&mut vec![WalTask::Snapshot(snapshot_at(10))]).unwrap();
         snapshots.save(&snapshot_at(12)).unwrap();
         assert_eq!(purge(&mut log), 0);
-        log.run(&mut vec![Task::Snapshot(snapshot_at(12))]).unwrap();
+        log.run(&mut vec![WalTask::Snapshot(snapshot_at(12))]).unwrap();
         assert_eq!(purge(&mut log), 1);
-        // A restart in between.
+        // Simulate a restart.
         snapshots.save(&snapshot_at(14)).unwrap();
-        let Log { disk, wal, snapshots, keep, .. } = log;
-        let mut log = Log::new(disk, wal, snapshots, keep);
+        let WalWriter { disk, wal, snapshots, keep, .. } = log;
+        let mut log = WalWriter::new(disk, wal, snapshots, keep);
         assert_eq!(purge(&mut log), 0);
-        log.run(&mut vec![Task::Snapshot(snapshot_at(14))]).unwrap();
+        log.run(&mut vec![WalTask::Snapshot(snapshot_at(14))]).unwrap();
         assert_eq!(purge(&mut log), 1);
         std::fs::remove_dir_all(&dir).unwrap();
     }
 
     #[test]
-    fn nobody_waits_for_the_record_of_a_snapshot() {
+    fn snapshot_record_shares_the_sync_of_appends() {
         let dir = std::env::temp_dir().join(format!("oxetcd-node-record-{}", std::process::id()));
         let _ = std::fs::remove_dir_all(&dir);
         let (mut log, _) = new_log(&dir);
         let append = |index| {
             let hard_state = Some(HardState { term: 2, vote: 1, commit: index });
-            Task::Append(Append { hard_state, entries: vec![entry(index)], ..Append::default() })
+            WalTask::Append(Append { hard_state, entries: vec![entry(index)], ..Append::default() })
         };
         log.run(&mut vec![append(1)]).unwrap();
-        let round = log.run(&mut vec![append(2), Task::Snapshot(snapshot_at(1)), append(3)]);
+        let round = log.run(&mut vec![append(2), WalTask::Snapshot(snapshot_at(1)), append(3)]);
         let round = round.unwrap();
         std::fs::remove_dir_all(&dir).unwrap();
         assert_eq!((round.done.len(), round.syncs.len()), (3, 1));
     }
 
-    fn simulated_log(dir: &Path) -> (Log, Arc<simenv::SimDisk>) {
+    fn simulated_log(dir: &Path) -> (WalWriter, Arc<simenv::SimDisk>) {
         let (disk, clock) = (Arc::new(simenv::SimDisk::new()), Arc::new(RealClock::new()));
         disk.put_dir(dir);
         let snapshots = Snapshots::new(disk.clone(), clock.clone(), dir);
         let wal = Wal::create(disk.clone(), &dir.join("wal"), b"", wal::Options::new(clock));
         let keep = Keep { wals: None, snapshots: Some(1) };
-        (Log::new(disk.clone(), wal.unwrap(), snapshots, keep), disk)
+        (WalWriter::new(disk.clone(), wal.unwrap(), snapshots, keep), disk)
     }
 
     #[test]
-    fn a_purge_right_behind_a_received_snapshot_leaves_one_to_start_from() {
+    fn purge_after_a_received_snapshot_leaves_a_usable_one() {
         let dir = Path::new("/member");
         let (mut log, disk) = simulated_log(dir);
         log.run(&mut vec![received(10)]).unwrap();
         let before = disk.operations();
-        log.run(&mut vec![received(12), Task::Purge { applied: Index(10) }]).unwrap();
+        log.run(&mut vec![received(12), WalTask::Purge { applied: Index(10) }]).unwrap();
         for moment in before..=disk.operations() {
             let left = Arc::new(disk.killed(moment));
             let records = wal::valid_snapshot_entries(&*left, &dir.join("wal")).unwrap();
@@ -493,52 +480,53 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_whose_document_cannot_be_written_is_not_promised_by_the_log() {
+    fn snapshot_is_not_recorded_if_its_file_cannot_be_written() {
         let dir = Path::new("/member");
         let (mut log, disk) = simulated_log(dir);
-        // A record beyond what is committed would be passed over, and the test could not fail.
+        // A record beyond the commit index would be ignored, and the test could not fail.
         let committed = Append {
             hard_state: Some(HardState { term: 2, vote: 1, commit: 2 }),
             entries: vec![entry(1), entry(2)],
             ..Append::default()
         };
-        log.run(&mut vec![Task::Append(committed)]).unwrap();
+        log.run(&mut vec![WalTask::Append(committed)]).unwrap();
         disk.set_fault(|_, path| {
             let is_log = path.to_string_lossy().contains("wal");
             (!is_log).then_some(simenv::Fault::Error(std::io::ErrorKind::StorageFull))
         });
-        assert!(matches!(log.run(&mut vec![received(2)]), Err(Error::Snap(_))));
+        assert!(matches!(log.run(&mut vec![received(2)]), Err(WalWriterError::Snap(_))));
         disk.clear_fault();
         let promised = wal::valid_snapshot_entries(&*disk, &dir.join("wal")).unwrap();
         assert_eq!(promised.iter().map(|record| record.index).collect::<Vec<_>>(), [0]);
     }
 
-    /// A log of two entries that takes a snapshot at 10 and the entries behind it; its segment.
-    fn taken_over(dir: &Path) -> PathBuf {
+    /// Writes a WAL with two entries, then a received snapshot at index 10 and two more entries.
+    /// Returns the segment's path.
+    fn write_received_snapshot(dir: &Path) -> PathBuf {
         let (mut log, _) = new_log(dir);
         let before = Append {
             hard_state: Some(HardState { term: 2, vote: 1, commit: 1 }),
             entries: vec![entry(1), entry(2)],
             ..Append::default()
         };
-        log.run(&mut vec![Task::Append(before)]).unwrap();
+        log.run(&mut vec![WalTask::Append(before)]).unwrap();
         let append = Append {
             hard_state: Some(HardState { term: 2, vote: 1, commit: 12 }),
             snapshot: Some(snapshot_at(10)),
             entries: vec![entry(11), entry(12)],
             ..Append::default()
         };
-        log.run(&mut vec![Task::Append(append)]).unwrap();
+        log.run(&mut vec![WalTask::Append(append)]).unwrap();
         log.close().unwrap();
         dir.join("wal/0000000000000000-0000000000000000.wal")
     }
 
-    /// Wherever the write is cut short, the log goes on from the snapshot or from before it.
+    /// Wherever the write is torn, the WAL recovers from the snapshot or from the state before it.
     #[test]
-    fn a_snapshot_whose_entries_are_cut_off_can_be_started_from() {
+    fn wal_recovers_from_a_torn_write_after_a_snapshot() {
         let dir = std::env::temp_dir().join(format!("oxetcd-node-log-{}", std::process::id()));
         let _ = std::fs::remove_dir_all(&dir);
-        let segment = taken_over(&dir);
+        let segment = write_received_snapshot(&dir);
         let mut records = wal::records(&RealDisk, &dir.join("wal")).unwrap();
         let mut ends = Vec::new();
         while let Some(record) = records.next().unwrap() {

@@ -1,0 +1,60 @@
+//! Checks that a recovered member may run in its cluster.
+
+use std::sync::Arc;
+
+use raft::Storage as _;
+use types::Index;
+
+use super::Booted;
+use crate::cluster::old_members;
+use crate::environment::Env;
+use crate::error::Error;
+use crate::options::Options;
+use crate::pipeline::raft::LostMarker;
+
+/// Rejects a cluster that this member is incompatible with.
+pub(crate) async fn check_cluster(
+    env: &Env,
+    options: &Options,
+    booted: &Booted,
+) -> Result<(), Error> {
+    check_cluster_version(options, booted)?;
+    check_learners(options, booted)?;
+    if options.force_new_cluster {
+        return Ok(());
+    }
+    let (cluster, timeout) = (booted.members.cluster(), options.settings.peer_timeout());
+    old_members::refuse(&*env.network, booted.member_id, cluster, timeout).await
+}
+
+fn check_cluster_version(options: &Options, booted: &Booted) -> Result<(), Error> {
+    let Some(cluster) = booted.members.cluster().version() else { return Ok(()) };
+    let level = options.settings.max_cluster_version.ceiling(Some(cluster));
+    if membership::versions::is_below_cluster(level, Some(cluster)) {
+        return Err(Error::BelowCluster { level, cluster });
+    }
+    Ok(())
+}
+
+/// Rejects a cluster with more learners than `--max-learners`: members would disagree on whether
+/// the next learner is added.
+fn check_learners(options: &Options, booted: &Booted) -> Result<(), Error> {
+    if booted.conf_state.learners.len() > options.settings.learners_max {
+        return Err(Error::TooManyLearners);
+    }
+    Ok(())
+}
+
+/// Refuses a member that is known to have lost its data. Returns no marker for a log that begins at
+/// a snapshot: that member may have been restored, and then its peers are the stale ones.
+pub(crate) fn lost_marker(
+    env: &Env,
+    options: &Options,
+    booted: &Booted,
+) -> Result<Option<LostMarker>, Error> {
+    let marker = LostMarker { disk: Arc::clone(&env.disk), path: options.paths.lost() };
+    if marker.exists()? && !options.force_new_cluster {
+        return Err(Error::LostData { member: booted.member_id });
+    }
+    Ok((booted.storage.first_index() == Index(1)).then_some(marker))
+}

@@ -1,0 +1,130 @@
+//! The start of a member without a WAL: obtains a plan from `new_cluster` or `join`, then creates
+//! the WAL.
+
+use std::sync::Arc;
+
+use backend::{Backend, Committer};
+use membership::{InitialCluster, InitialError, Member, Store as Members, Url};
+use proto::raftpb::ConfState;
+use proto::version::Version;
+use raft::{MemoryStorage, Peer};
+use types::{ClusterId, Index, MemberId, Term};
+use wal::Wal;
+
+use super::join::join_existing_cluster;
+use super::new_cluster::bootstrap_new_cluster;
+use super::{BootContext, Booted, encode_metadata};
+use crate::error::Error;
+use crate::options::{ClusterState, Settings};
+
+/// The `--initial-*` flags of a first start.
+pub(super) struct InitialFlags<'a> {
+    pub(super) name: &'a str,
+    pub(super) initial: &'a InitialCluster,
+    pub(super) advertised: &'a [Url],
+    pub(super) token: &'a str,
+    pub(super) settings: &'a Settings,
+}
+
+/// The identity and peers of a member that starts for the first time.
+pub(super) struct BootstrapPlan {
+    pub(super) cluster_id: ClusterId,
+    pub(super) member_id: MemberId,
+    /// The members that the log is bootstrapped with. Empty when joining.
+    pub(super) initial_members: Vec<Peer>,
+    /// The other members of the joined cluster.
+    pub(super) remotes: Vec<Member>,
+    /// The version of the joined cluster.
+    pub(super) joined: Option<Version>,
+}
+
+impl BootContext<'_> {
+    /// Starts a member that has no WAL: bootstraps or joins a cluster, then creates the WAL.
+    pub(super) async fn first_start(
+        &self,
+        backend: Backend,
+        committer: Committer,
+    ) -> Result<Booted, Error> {
+        let options = self.options;
+        let index = backend.last_committed().position().index;
+        if index != Index(0) {
+            return Err(Error::LogMissing { index, dir: self.wal_dir() });
+        }
+        let plan = self.plan().await?;
+        self.discard_snapshots_after(Index(0))?;
+        let wal = Wal::create(
+            Arc::clone(&self.env.disk),
+            &self.wal_dir(),
+            &encode_metadata((plan.cluster_id, plan.member_id)),
+            self.wal_options(),
+        )?;
+        let members = Members::open(&backend)?;
+        Ok(Booted {
+            cluster_id: plan.cluster_id,
+            member_id: plan.member_id,
+            wal,
+            storage: MemoryStorage::bounded(options.limits.raft_log_bytes),
+            applied: Index(0),
+            applied_term: Term(0),
+            last_snapshot: Index(0),
+            is_lowered: false,
+            backend,
+            committer,
+            members,
+            conf_state: ConfState::default(),
+            initial_members: plan.initial_members,
+            remotes: plan.remotes,
+            joined: plan.joined,
+        })
+    }
+
+    /// Repeats the first start for a member whose WAL is blank. A blank WAL is treated like none:
+    /// the first start of a new member, or of one that lost its data, was interrupted.
+    pub(super) async fn repeat_first_start(&self, booted: Booted) -> Result<Booted, Error> {
+        if self.options.force_new_cluster {
+            return Ok(booted);
+        }
+        let plan = match self.plan().await {
+            Ok(plan) => plan,
+            Err(error @ (Error::AlreadyBootstrapped { .. } | Error::LostData { .. })) => {
+                return Err(error);
+            }
+            // The cluster's members may be down now and contact this member later.
+            Err(error) if self.options.cluster_state == ClusterState::Existing => {
+                tracing::warn!(%error, "the log is empty, and nobody tells of the cluster");
+                return Ok(booted);
+            }
+            Err(error) => return Err(error),
+        };
+        if (plan.cluster_id, plan.member_id) != (booted.cluster_id, booted.member_id) {
+            let (member, cluster) = (booted.member_id, booted.cluster_id);
+            return Err(Error::OtherBeginning { dir: self.wal_dir(), member, cluster });
+        }
+        tracing::info!("local-member-id" = %booted.member_id,
+            "the log is empty: the first start is made again");
+        let BootstrapPlan { initial_members, remotes, joined, .. } = plan;
+        Ok(Booted { initial_members, remotes, joined, ..booted })
+    }
+
+    async fn plan(&self) -> Result<BootstrapPlan, Error> {
+        let options = self.options;
+        let initial = options.initial_cluster.parse().map_err(Error::InitialClusterText)?;
+        let flags = InitialFlags {
+            name: &options.name,
+            initial: &initial,
+            advertised: &options.peer_urls,
+            token: &options.initial_cluster_token,
+            settings: &options.settings,
+        };
+        match options.cluster_state {
+            ClusterState::New => bootstrap_new_cluster(self.env, &flags).await,
+            ClusterState::Existing => join_existing_cluster(self.env, &flags).await,
+        }
+    }
+}
+
+/// The ID of the member called `name`.
+pub(super) fn local_member_id(members: &[Member], name: &str) -> Result<MemberId, Error> {
+    let me = members.iter().find(|member| member.attributes.name == name);
+    Ok(me.map(|me| me.id).ok_or_else(|| InitialError::NotNamed(name.to_owned()))?)
+}

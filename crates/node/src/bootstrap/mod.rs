@@ -1,0 +1,169 @@
+//! Start-up, from the data directory to a recovered raft log, database and membership.
+//!
+//! [`BootContext::boot`] picks the path:
+//!
+//! | WAL | flags | files |
+//! |---|---|---|
+//! | missing or blank | `--initial-cluster-state=new` | `first_start`, `new_cluster` |
+//! | missing or blank | `--initial-cluster-state=existing` | `first_start`, `join` |
+//! | present | | `restart` |
+//! | present | `--force-new-cluster` | `restart`, `force_new_cluster` |
+//!
+//! Then `checks` rejects a cluster that this member cannot run in.
+
+mod checks;
+mod data_loss;
+mod first_start;
+mod force_new_cluster;
+mod join;
+mod new_cluster;
+mod replay;
+mod resolve;
+mod restart;
+
+pub(crate) use self::checks::{check_cluster, lost_marker};
+pub(crate) use self::restart::BaseSnapshot;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use backend::{Backend, Committer};
+use bytes::Bytes;
+use membership::{Member, Store as Members};
+use prost::Message;
+use proto::etcdserverpb::Metadata;
+use proto::raftpb::{ConfState, HardState};
+use proto::version::Version;
+use raft::{MemoryStorage, Peer, Storage as _};
+use snap::Snapshots;
+use types::{ClusterId, Index, MemberId, Term};
+use wal::Wal;
+
+use crate::data_dir::{self, Kind};
+use crate::database;
+use crate::environment::Env;
+use crate::error::Error;
+use crate::options::{ClusterState, Options};
+
+/// The opened storage and recovered state of a member that is ready to run.
+pub(crate) struct Booted {
+    pub(crate) cluster_id: ClusterId,
+    pub(crate) member_id: MemberId,
+    pub(crate) wal: Wal,
+    pub(crate) storage: MemoryStorage,
+    /// The last entry that the database contains.
+    pub(crate) applied: Index,
+    /// The term of the entry at `applied`.
+    pub(crate) applied_term: Term,
+    pub(crate) last_snapshot: Index,
+    /// The cluster version was lowered after `last_snapshot`, and the snapshot that must follow is
+    /// missing.
+    pub(crate) is_lowered: bool,
+    pub(crate) backend: Backend,
+    pub(crate) committer: Committer,
+    pub(crate) members: Members,
+    pub(crate) conf_state: ConfState,
+    /// The initial members of a new cluster. Empty after a restart or a join.
+    pub(crate) initial_members: Vec<Peer>,
+    /// The other members of a cluster that was just joined.
+    pub(crate) remotes: Vec<Member>,
+    /// The version of a cluster that was just joined.
+    pub(crate) joined: Option<Version>,
+}
+
+impl Booted {
+    /// Whether the WAL never held an entry or a vote, so the member has made no promises. A joining
+    /// member may have stored a term in which it did not vote.
+    pub(crate) fn is_blank(&self, cluster: ClusterState) -> bool {
+        let state = self.storage.initial_state().0;
+        let is_silent = cluster == ClusterState::Existing && state.vote == 0;
+        self.applied == Index(0)
+            && self.storage.last_index() == Index(0)
+            && (is_silent || state == HardState::default())
+    }
+}
+
+/// The inputs shared by all start-up paths.
+pub(crate) struct BootContext<'a> {
+    pub(crate) env: &'a Env,
+    pub(crate) options: &'a Options,
+    pub(crate) snapshots: &'a Snapshots,
+}
+
+impl BootContext<'_> {
+    /// Opens or creates the member's files, by the path that applies.
+    pub(crate) async fn boot(&self) -> Result<Booted, Error> {
+        let (disk, paths) = (&*self.env.disk, &self.options.paths);
+        if data_dir::identify(disk, &paths.data)? == Kind::Proxy {
+            return Err(Error::Proxy(paths.data.clone()));
+        }
+        if !database::is_in_use(disk, self.options) {
+            // Leftover temporary files may fill the disk. The directory may not exist yet.
+            let _ = self.snapshots.clean();
+        }
+        data_dir::create(disk, paths)?;
+        let has_wal = wal::exists(disk, &paths.wal)?;
+        if has_wal {
+            data_dir::check_log(disk, paths)?;
+            database::discard_outdated_checksums(disk, self.options)?;
+        }
+        let has_database = disk
+            .exists(&paths.database())
+            .map_err(|source| Error::io("look for", &paths.database(), source))?;
+        let (backend, committer) = database::open(self.env, self.options).await?;
+        self.snapshots.clean()?;
+        if !has_wal {
+            data_dir::sync_names(disk, paths)?;
+            return self.first_start(backend, committer).await;
+        }
+        let booted = self.restart(backend, committer, has_database).await?;
+        if booted.is_blank(self.options.cluster_state) {
+            self.repeat_first_start(booted).await
+        } else {
+            Ok(booted)
+        }
+    }
+
+    pub(crate) fn wal_options(&self) -> wal::Options {
+        let mut options = wal::Options::new(Arc::clone(&self.env.clock));
+        // Load no more entries than raft keeps in memory.
+        options.segment_bytes = self.options.segment_bytes;
+        options.marks = wal::Marking::On;
+        options.entries_bytes_max = self.options.limits.raft_log_bytes;
+        if self.options.unsafe_no_fsync {
+            options.durability = wal::Durability::UnsafeNoSync;
+        }
+        options
+    }
+
+    pub(crate) fn wal_dir(&self) -> PathBuf {
+        self.options.paths.wal.clone()
+    }
+
+    /// Removes snapshots beyond the commit index, which were received but never adopted. The log
+    /// may continue with a different history. A stale database could then be mistaken for a later
+    /// one with the same index, and a purge could keep a stale snapshot file instead of one that a
+    /// restart needs.
+    fn discard_snapshots_after(&self, commit: Index) -> Result<(), Error> {
+        for path in self.snapshots.discard_behind(commit)? {
+            tracing::info!(path = %path.display(), "removed a snapshot that was never taken up");
+        }
+        Ok(())
+    }
+}
+
+/// Encodes the metadata record that starts each WAL segment.
+pub(crate) fn encode_metadata((cluster, member): (ClusterId, MemberId)) -> Vec<u8> {
+    let (node_id, cluster_id) = (Some(member.get()), Some(cluster.get()));
+    Metadata { node_id, cluster_id }.encode_to_vec()
+}
+
+/// Decodes the cluster and member IDs from a WAL metadata record.
+pub(crate) fn decode_metadata(metadata: &Bytes) -> Result<(ClusterId, MemberId), Error> {
+    let metadata: Metadata =
+        proto::decode(metadata.clone()).map_err(|error| Error::Metadata(error.to_string()))?;
+    let (Some(node), Some(cluster)) = (metadata.node_id, metadata.cluster_id) else {
+        return Err(Error::Metadata("it names no member or no cluster".to_owned()));
+    };
+    Ok((ClusterId(cluster), MemberId(node)))
+}

@@ -1,0 +1,51 @@
+//! Publishes this member's attributes, after which it is ready to serve.
+
+use std::time::Duration;
+
+use proto::etcdserverpb::InternalRaftRequest;
+use proto::membershippb::{Attributes, ClusterMemberAttrSetRequest};
+use telemetry::GoDuration;
+use types::Index;
+
+use super::ClusterService;
+
+/// The delay before a failed proposal is retried.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+impl ClusterService {
+    /// Publishes the member's name and client URLs through raft, retrying until they are applied.
+    pub(crate) async fn publish(self, name: String, client_urls: Vec<String>) {
+        // A published member with an empty WAL counts as having lost its data, so store an entry
+        // first.
+        if self.state.wait_applied(Index(1)).await.is_err() {
+            return;
+        }
+        let (me, cluster) = (self.context.member_id(), self.context.cluster_id());
+        let attributes_text = format!("{{Name:{name} ClientURLs:[{}]}}", client_urls.join(" "));
+        let timeout = GoDuration::from(self.context.settings().request_timeout);
+        let attributes = Attributes { name, client_urls };
+        self.wait_until_safe_to_propose().await;
+        loop {
+            let request = ClusterMemberAttrSetRequest {
+                member_id: me.get(),
+                member_attributes: Some(attributes.clone()),
+            };
+            let request = InternalRaftRequest {
+                cluster_member_attr_set: Some(request),
+                ..InternalRaftRequest::default()
+            };
+            env::fail_point!("beforePublishing");
+            match self.raft.propose_as_root(request).await {
+                Ok(_) => break,
+                Err(error) => tracing::warn!("local-member-id" = %me,
+                "local-member-attributes" = attributes_text, "publish-timeout" = %timeout,
+                error = %error.message, "failed to publish local member to cluster through raft"),
+            }
+            self.context.sleep(RETRY_INTERVAL).await;
+        }
+        tracing::info!("local-member-id" = %me, "local-member-attributes" = attributes_text,
+        "cluster-id" = %cluster, "publish-timeout" = %timeout,
+        "published local member to cluster through raft");
+        self.lifecycle.set_ready();
+    }
+}

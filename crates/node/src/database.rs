@@ -1,0 +1,113 @@
+//! Opens the database file and loads the replicated state from it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use apply::{Applier, Parts};
+use backend::{Backend, Committer};
+use env::{Disk, Lock, OpenMode};
+use membership::Store as Members;
+use mvcc::CompactionOrder;
+use proto::raftpb::ConfState;
+use types::{MemberId, Term};
+
+use crate::environment::Env;
+use crate::error::Error;
+use crate::options::Options;
+
+/// How long to wait for the database's lock before logging that, and how often to retry.
+const LOCK_WARNING: Duration = Duration::from_secs(10);
+
+const LOCK_RETRY: Duration = Duration::from_millis(50);
+
+/// The state loaded from a database file.
+pub struct Loaded {
+    /// The applier over that state.
+    pub applier: Applier,
+    /// A compaction that was scheduled but not finished.
+    pub compaction: Option<CompactionOrder>,
+}
+
+/// Discards the page checksums if Go etcd has run on this directory. The meta pages alone may not
+/// reveal that, since Go etcd may have replaced the database file.
+pub(crate) fn discard_outdated_checksums(disk: &dyn Disk, options: &Options) -> Result<(), Error> {
+    if wal::is_written_by_another(disk, &options.paths.wal)? {
+        tracing::info!("another program has written the log: checksums are made anew");
+        backend::discard_checksums(disk, &options.paths.checksums())?;
+    }
+    Ok(())
+}
+
+/// Whether another process holds the database's lock, and so owns the files next to it.
+pub(crate) fn is_in_use(disk: &dyn Disk, options: &Options) -> bool {
+    let file = disk.open(&options.paths.database(), OpenMode::Read);
+    matches!(file.and_then(|file| file.try_lock(Lock::FlockShared)), Ok(false))
+}
+
+/// Opens the database, waiting while another process holds its lock.
+pub(crate) async fn open(env: &Env, options: &Options) -> Result<(Backend, Committer), Error> {
+    let config = backend_options(options);
+    let start = env.clock.now();
+    let mut warned = false;
+    loop {
+        match backend::open(Arc::clone(&env.disk), config.clone()) {
+            Err(backend::Error::Locked { .. }) => {}
+            Ok(opened) if opened.0.last_committed().had_lost_checksums() => {
+                tracing::warn!(path = %options.paths.checksums().display(),
+                    "checksums were damaged or outdated; pages that have lost theirs are taken as they are");
+                return Ok(opened);
+            }
+            opened => return Ok(opened?),
+        }
+        if !warned && env.clock.now().since(start) >= LOCK_WARNING {
+            warned = true;
+            tracing::info!(path = %options.paths.database().display(),
+                "db file is flocked by another process, or taking too long");
+        }
+        env.tasks.sleep(LOCK_RETRY).await;
+    }
+}
+
+pub(crate) fn backend_options(options: &Options) -> backend::Options {
+    let mut config = backend::Options::new(options.paths.database());
+    config.batch_operations = options.batch_limit;
+    config.buffer_bytes_max = options.limits.buffer_bytes;
+    config.checksums = Some(options.paths.checksums());
+    if options.unsafe_no_fsync {
+        config.sync = backend::Sync::Off;
+    }
+    config
+}
+
+/// Loads the state from the database: leases first, then keys.
+pub(crate) fn load(
+    options: &Options,
+    member: MemberId,
+    mut backend: Backend,
+    members: Members,
+    (term, conf_state): (Term, ConfState),
+) -> Result<Loaded, apply::Error> {
+    let mut leases = lease::Leases::open(&backend, lease_ttl_min(options))?;
+    let restored = mvcc::Store::restore(backend.last_committed())?;
+    for (key, id) in &restored.leases {
+        if leases.attach(*id, key).is_err() {
+            tracing::warn!("lease-id" = %id, "a key has a lease that is not there");
+        }
+    }
+    let auth = auth::Store::open(&mut backend)?;
+    let settings = apply::Settings {
+        member,
+        quota: options.settings.quota,
+        persist_checkpoints: options.persist_checkpoints,
+        learners_max: options.settings.learners_max,
+    };
+    let store = restored.store;
+    let parts = Parts { backend, store, leases, auth, members, term, conf_state };
+    Ok(Loaded { applier: Applier::new(parts, settings)?, compaction: restored.compaction })
+}
+
+/// 1.5 election timeouts, rounded up to whole seconds (`docs/formats/schema.md`).
+fn lease_ttl_min(options: &Options) -> i64 {
+    let timeout = options.tick * (3 * options.election_ticks) / 2;
+    timeout.as_millis().div_ceil(1000) as i64
+}

@@ -1,0 +1,57 @@
+//! Classifies start-up errors as corruption that a peer can repair.
+
+use super::Error;
+
+/// Which file is corrupt.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum CorruptFile {
+    Database,
+    Log,
+}
+
+/// How certain the corruption is.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Certainty {
+    /// The data was read and differs from what was written.
+    Definite,
+    /// The data could not be read; a retry may succeed.
+    Unreadable,
+}
+
+impl CorruptFile {
+    /// Classifies an error as corruption, if it is.
+    pub(crate) fn of(error: &Error) -> Option<(Self, Certainty)> {
+        use backend::Error as File;
+        let file = match error {
+            Error::Backend(file)
+            | Error::Apply(apply::Error::Backend(file))
+            | Error::Unreadable(mvcc::Error::Backend(file)) => file,
+            Error::DatabaseMissing { .. } | Error::Snap(snap::Error::Corrupted { .. }) => {
+                return Some((Self::Database, Certainty::Definite));
+            }
+            Error::Metadata(_) | Error::Entry { .. } => {
+                return Some((Self::Log, Certainty::Definite));
+            }
+            Error::Wal(log) if log.is_damage() => return Some((Self::Log, Certainty::Definite)),
+            Error::Wal(log) if log.is_unreadable() => {
+                return Some((Self::Log, Certainty::Unreadable));
+            }
+            _ => return None,
+        };
+        match file {
+            File::Corrupted { .. } => Some((Self::Database, Certainty::Definite)),
+            File::File(file) if file.is_damage() => Some((Self::Database, Certainty::Definite)),
+            File::File(file) if file.is_unreadable() => {
+                Some((Self::Database, Certainty::Unreadable))
+            }
+            _ => None,
+        }
+    }
+}
+
+impl Error {
+    /// Whether the error shows definite corruption, which the next start repairs from peers.
+    pub(crate) fn is_corruption(&self) -> bool {
+        CorruptFile::of(self).is_some_and(|(_, certainty)| certainty == Certainty::Definite)
+    }
+}

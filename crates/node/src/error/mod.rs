@@ -1,0 +1,163 @@
+//! The errors that keep a member from starting or running.
+
+mod corruption;
+
+pub(crate) use self::corruption::{Certainty, CorruptFile};
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use backend::schema::migration::PlanError;
+use proto::version::Version;
+use types::{ClusterId, Index, MemberId};
+
+use crate::data_dir;
+
+/// The advice for a member that has lost its data.
+const REJOIN: &str = "run `etcdctl member remove` and `etcdctl member add`, then start it with an \
+                      empty data directory and --initial-cluster-state=existing";
+
+/// Why a member cannot start.
+#[derive(Debug, thiserror::Error)]
+#[allow(missing_docs)]
+pub enum Error {
+    #[error(transparent)]
+    DataDir(#[from] data_dir::Error),
+    #[error(transparent)]
+    Backend(#[from] backend::Error),
+    #[error(transparent)]
+    Wal(#[from] wal::Error),
+    #[error(transparent)]
+    Snap(#[from] snap::Error),
+    #[error(transparent)]
+    Log(#[from] WalWriterError),
+    #[error(transparent)]
+    Schema(#[from] PlanError),
+    #[error(transparent)]
+    Apply(#[from] apply::Error),
+    #[error(transparent)]
+    InitialCluster(#[from] membership::InitialError),
+    #[error("{action} {}: {source}", path.display())]
+    Io { action: &'static str, path: PathBuf, source: io::Error },
+    #[error("error setting up initial cluster: {0}")]
+    InitialClusterText(membership::UrlError),
+    #[error("member {member} has already been bootstrapped, and its data is not here: {REJOIN}")]
+    AlreadyBootstrapped { member: MemberId },
+    #[error("member {member} was started before, and its data is not here: {REJOIN}")]
+    LostData { member: MemberId },
+    #[error(
+        "the log in {} is empty, and of member {member} of cluster {cluster}, which is not what the \
+         flags say: remove it if the flags are right", dir.display()
+    )]
+    OtherBeginning { dir: PathBuf, member: MemberId, cluster: ClusterId },
+    #[error("cannot fetch cluster info from peer urls: {0}")]
+    Join(String),
+    #[error("error validating peerURLs {existing}: {reason}")]
+    OtherCluster { existing: String, reason: membership::InitialError },
+    #[error("member {member} was removed from the cluster, and does not come back")]
+    Removed { member: MemberId },
+    #[error(
+        "member {leader} leads the cluster that this member {member} founded, and is not known here: \
+         this one lost its data after others had joined it, and has to be removed and added anew; or it \
+         was restored, and the others still run"
+    )]
+    StrangeLeader { member: MemberId, leader: MemberId },
+    #[error("{member} found data inconsistency with peers")]
+    Inconsistent { member: MemberId },
+    #[error("read the database: {0}")]
+    Unreadable(mvcc::Error),
+    #[error("the process ends")]
+    Stopped,
+    #[error("incompatible with current running cluster")]
+    Incompatible,
+    #[error(
+        "member {member} is of etcd {version}, which would end at what this member puts in the log: \
+         first bring all members to etcd 3.5"
+    )]
+    OldMember { member: MemberId, version: Version },
+    #[error("{}", membership::Error::TooManyLearners)]
+    TooManyLearners,
+    #[error("v2 http proxy has already been deprecated in 3.6: {} is the directory of one", .0.display())]
+    Proxy(PathBuf),
+    #[error(
+        "the database has entries up to index {index}, but there is no log in {}: check --wal-dir. \
+         If the WAL is lost, remove the member and add it anew; restore a sole member with `etcdutl \
+         snapshot restore --skip-hash-check` from member/snap/db",
+        dir.display()
+    )]
+    LogMissing { index: Index, dir: PathBuf },
+    #[error(
+        "failed to find database snapshot file (snap: snapshot file doesn't exist): {} has entries up \
+         to index {applied}, and beside it is no database of the snapshot at index {snapshot}",
+        database.display()
+    )]
+    DatabaseMissing { database: PathBuf, applied: Index, snapshot: Index },
+    #[error("{} is not of this member's log: it knows no member {member}", database.display())]
+    ForeignDatabase { database: PathBuf, member: MemberId },
+    #[error("the snapshot in {} is not of this member's log: it has other members", folder.display())]
+    ForeignSnapshot { folder: PathBuf },
+    #[error("the log's metadata is damaged: {0}")]
+    Metadata(String),
+    #[error("entry {index} cannot be read: {reason}")]
+    Entry { index: u64, reason: String },
+    #[error("raft: {0}")]
+    Raft(String),
+    #[error("{0}")]
+    AuthToken(String),
+    #[error(
+        "invalid downgrade; server version is lower than determined cluster version: \
+         this member is held at {level}, the cluster is at {cluster}"
+    )]
+    BelowCluster { level: Version, cluster: Version },
+}
+
+/// The stage at which Go etcd's start-up reports an error. Each stage has its own wording.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Stage {
+    /// While establishing the member's identity and creating its files.
+    Bootstrap,
+    /// After bootstrap.
+    Later,
+    /// Go etcd exits in another way, or has no such error.
+    None,
+}
+
+impl Error {
+    /// The stage at which Go etcd would report this error.
+    #[must_use]
+    pub const fn stage(&self) -> Stage {
+        match self {
+            Self::DataDir(_)
+            | Self::Io { .. }
+            | Self::Schema(_)
+            | Self::InitialCluster(_)
+            | Self::AlreadyBootstrapped { .. }
+            | Self::LostData { .. }
+            | Self::OtherBeginning { .. }
+            | Self::Join(_)
+            | Self::OtherCluster { .. }
+            | Self::Incompatible
+            | Self::OldMember { .. }
+            | Self::TooManyLearners => Stage::Bootstrap,
+            Self::InitialClusterText(_) | Self::Inconsistent { .. } | Self::AuthToken(_) => {
+                Stage::Later
+            }
+            _ => Stage::None,
+        }
+    }
+
+    pub(crate) fn io(action: &'static str, path: &Path, source: io::Error) -> Self {
+        Self::Io { action, path: path.to_path_buf(), source }
+    }
+}
+
+/// A fatal error of the WAL thread.
+#[derive(Debug, thiserror::Error)]
+pub enum WalWriterError {
+    /// A WAL operation failed.
+    #[error(transparent)]
+    Wal(#[from] wal::Error),
+    /// An operation on a snapshot file failed.
+    #[error(transparent)]
+    Snap(#[from] snap::Error),
+}

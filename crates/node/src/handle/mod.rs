@@ -1,0 +1,276 @@
+//! [`Node`], the handle through which the API and the transport use a running member.
+
+mod peer_handler;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use apply::View;
+use auth::Identity;
+use env::Monotonic;
+use proto::error::Status;
+use proto::etcdserverpb::InternalRaftRequest;
+use types::{ClusterId, MemberId, Term};
+
+use crate::cluster::ClusterService;
+use crate::leases::LeaseService;
+use crate::maintenance::MaintenanceService;
+use crate::metrics::Metrics;
+use crate::peer_api::{Incoming, PeerRequest, PeerResponse, serve};
+use crate::pipeline::watch::{WatchRequests, WatchStream, WatchStreams};
+use crate::pipeline::{ApplyResult, Lifecycle, Owners};
+use crate::raft_client::RaftClient;
+use crate::repair::RepairSource;
+use crate::state::{Context, PublishedState, RaftStatus};
+use crate::tokens::TokenService;
+
+/// How long a removed member keeps running, at the default election timeout.
+const REMOVAL_DELAY: Duration = Duration::from_secs(1);
+
+/// A running member. Cheap to clone.
+///
+/// It serves proposals, reads and the lifecycle itself, and hands out a service for each other
+/// subject.
+#[derive(Clone)]
+pub struct Node(Arc<Inner>);
+
+struct Inner {
+    context: Arc<Context>,
+    state: Arc<PublishedState>,
+    lifecycle: Arc<Lifecycle>,
+    streams: Arc<WatchStreams>,
+    raft: Arc<RaftClient>,
+    leases: LeaseService,
+    cluster: ClusterService,
+    maintenance: MaintenanceService,
+    tokens: TokenService,
+    repair: RepairSource,
+}
+
+impl Node {
+    /// Builds the services over the shared state.
+    pub(crate) fn new(owners: &Owners) -> Self {
+        let raft = Arc::new(RaftClient::new(owners));
+        let maintenance = MaintenanceService::new(owners, &raft);
+        Self(Arc::new(Inner {
+            context: Arc::clone(&owners.context),
+            state: Arc::clone(&owners.state),
+            lifecycle: Arc::clone(&owners.lifecycle),
+            streams: Arc::clone(&owners.streams),
+            leases: LeaseService::new(owners, &raft),
+            cluster: ClusterService::new(owners, &raft),
+            tokens: TokenService::new(owners, &raft),
+            repair: RepairSource::new(owners, &raft, &maintenance),
+            maintenance,
+            raft,
+        }))
+    }
+
+    /// Lease renewal and time to live.
+    #[must_use]
+    pub fn leases(&self) -> &LeaseService {
+        &self.0.leases
+    }
+
+    /// Membership changes, leadership transfer and versions.
+    #[must_use]
+    pub fn cluster(&self) -> &ClusterService {
+        &self.0.cluster
+    }
+
+    /// Database sizes, snapshots, compaction and defragmentation.
+    #[must_use]
+    pub fn maintenance(&self) -> &MaintenanceService {
+        &self.0.maintenance
+    }
+
+    /// Issuing and verifying auth tokens.
+    #[must_use]
+    pub fn tokens(&self) -> &TokenService {
+        &self.0.tokens
+    }
+
+    /// Opens a watch stream and returns its two sides.
+    #[must_use]
+    pub fn open_watch(&self) -> (WatchRequests, WatchStream) {
+        self.0.streams.open()
+    }
+
+    /// The cluster ID and the member ID.
+    #[must_use]
+    pub fn ids(&self) -> (ClusterId, MemberId) {
+        (self.0.context.cluster_id(), self.0.context.member_id())
+    }
+
+    /// The member's metrics.
+    #[must_use]
+    pub fn metrics(&self) -> &Metrics {
+        self.0.context.metrics()
+    }
+
+    /// The time on the member's monotonic clock.
+    #[must_use]
+    pub fn now(&self) -> Monotonic {
+        self.0.context.now()
+    }
+
+    /// A new request ID that is unique in the cluster.
+    #[must_use]
+    pub fn next_id(&self) -> u64 {
+        self.0.context.next_id()
+    }
+
+    /// Runs `work` on a blocking thread. Returns `None` if the runtime has shut down.
+    ///
+    /// # Panics
+    /// If `work` panics.
+    pub async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        self.0.context.blocking(work).await
+    }
+
+    /// The latest applied state.
+    #[must_use]
+    pub fn view(&self) -> Arc<View> {
+        self.0.state.view()
+    }
+
+    /// Raft's latest published status.
+    #[must_use]
+    pub fn raft(&self) -> RaftStatus {
+        self.0.state.raft_status()
+    }
+
+    /// Raft's status as JSON in etcd's format; `None` while the member is stopping.
+    pub async fn raft_json(&self) -> Option<String> {
+        self.0.raft.raft_json().await
+    }
+
+    /// The current raft term.
+    #[must_use]
+    pub fn term(&self) -> Term {
+        self.raft().term
+    }
+
+    /// Whether this member knows of a leader.
+    #[must_use]
+    pub fn has_leader(&self) -> bool {
+        self.0.state.has_leader()
+    }
+
+    /// Resolves once there has been no leader for `duration`.
+    pub async fn leaderless_for(&self, duration: Duration) {
+        self.0.state.leaderless_for(duration).await;
+    }
+
+    /// Whether this member is a learner.
+    #[must_use]
+    pub fn is_learner(&self) -> bool {
+        let (view, id) = (self.view(), self.0.context.member_id());
+        view.cluster.is_member(id)
+            && view.cluster.member(id).is_some_and(|member| member.is_learner)
+    }
+
+    /// Proposes a request on behalf of `identity` and waits until it is applied locally.
+    ///
+    /// # Errors
+    /// The error from applying it; too many or too large requests; or a timeout.
+    pub fn propose(
+        &self,
+        identity: Identity,
+        request: InternalRaftRequest,
+    ) -> impl Future<Output = Result<ApplyResult, Status>> + Send + '_ {
+        self.0.raft.propose(identity, request)
+    }
+
+    /// Like [`propose`](Self::propose), on behalf of the member itself.
+    ///
+    /// # Errors
+    /// See [`propose`](Self::propose).
+    pub fn propose_as_root(
+        &self,
+        request: InternalRaftRequest,
+    ) -> impl Future<Output = Result<ApplyResult, Status>> + Send + '_ {
+        self.0.raft.propose_as_root(request)
+    }
+
+    /// Waits until a read from [`view`](Self::view) is linearizable.
+    ///
+    /// # Errors
+    /// On timeout, or if the member is stopping.
+    pub async fn linearize(&self) -> Result<(), Status> {
+        self.0.raft.linearize().await
+    }
+
+    /// Passes a message or event from the transport to raft.
+    pub fn receive(&self, incoming: Incoming) {
+        self.0.raft.receive(incoming);
+    }
+
+    /// Whether forwarded proposals can be accepted: there is a leader, and room in the raft queue.
+    #[must_use]
+    pub fn takes_proposals(&self) -> bool {
+        self.0.raft.takes_proposals()
+    }
+
+    /// Resolves when [`takes_proposals`](Self::takes_proposals) may be true.
+    pub async fn proposals_wanted(&self) {
+        self.0.raft.proposals_wanted().await;
+    }
+
+    /// Serves a request to one of the peer endpoints.
+    pub async fn serve_peer(&self, request: PeerRequest) -> PeerResponse {
+        serve(self, request).await
+    }
+
+    /// Resolves once the member has published its name and client URLs, and may serve clients.
+    pub async fn ready(&self) {
+        self.0.lifecycle.ready().await;
+    }
+
+    /// Resolves shortly after this member is removed from the cluster. The delay lets its last
+    /// messages reach the other members.
+    pub async fn removed(&self) {
+        self.0.lifecycle.removed().await;
+        self.0.context.sleep(self.0.context.settings().scaled(REMOVAL_DELAY)).await;
+        tracing::warn!("the member has been permanently removed from the cluster");
+        tracing::warn!("data-dir used by this member must be removed");
+    }
+
+    /// Starts the shutdown: streams close, and pending proposals fail.
+    pub fn begin_stop(&self) {
+        self.0.lifecycle.begin_stop();
+    }
+
+    /// Resolves once the member is stopping.
+    pub async fn stopped(&self) {
+        self.0.lifecycle.stopped().await;
+    }
+
+    /// Fails the member after a fatal error, such as an unreadable database page. Nothing is
+    /// acknowledged from now on, and the process should exit.
+    pub fn fail(&self, reason: String) {
+        self.0.lifecycle.fail(reason);
+    }
+
+    /// The fatal error, if the member has failed.
+    #[must_use]
+    pub fn failure(&self) -> Option<String> {
+        self.0.lifecycle.failure()
+    }
+
+    /// Resolves with the fatal error once the member has failed.
+    pub async fn failed(&self) -> String {
+        self.0.lifecycle.failed().await
+    }
+
+    /// Whether the member has corrupt data that the next start could repair from a peer.
+    #[must_use]
+    pub fn is_repairable(&self) -> bool {
+        let is_corrupt =
+            self.view().read.committed().is_damaged() || self.0.lifecycle.has_corrupt_file();
+        is_corrupt && !self.0.state.other_members().is_empty()
+    }
+}

@@ -1,0 +1,80 @@
+//! Routes the operations of the peer endpoints to the services.
+
+use std::sync::Arc;
+
+use apply::View;
+use auth::Identity;
+use bytes::Bytes;
+use membership::Member;
+use mvcc::KvHash;
+use proto::error::{Error as EtcdError, Status};
+use proto::etcdserverpb::{LeaseTimeToLiveRequest, LeaseTimeToLiveResponse};
+use proto::raftpb::Entry;
+use proto::version::Version;
+use types::{ClusterId, Index, LeaseId, MemberId};
+
+use super::Node;
+use crate::leases::Requester;
+use crate::peer_api::{CopyKind, DbCopy, Handler, LeaseError, RepairError};
+
+impl Handler for Node {
+    fn cluster_id(&self) -> ClusterId {
+        self.0.context.cluster_id()
+    }
+
+    fn view(&self) -> Arc<View> {
+        self.0.state.view()
+    }
+
+    fn versions(&self) -> (Version, String) {
+        (self.cluster().advertised_version(), self.cluster().storage_version())
+    }
+
+    async fn is_downgrade_enabled(&self) -> Result<bool, Status> {
+        self.linearize().await?;
+        Ok(self.view().cluster.downgrade().is_enabled)
+    }
+
+    async fn promote(&self, id: MemberId, token: Option<&str>) -> Result<Vec<Member>, Status> {
+        if self.view().auth.is_enabled() {
+            let identity = match token {
+                Some(token) => self.tokens().identify(token).await.map_err(EtcdError::from)?,
+                None => Identity::default(),
+            };
+            self.view().auth.check_admin(&identity).map_err(EtcdError::from)?;
+        }
+        self.cluster().promote_as_leader(id).await
+    }
+
+    async fn renew_lease(&self, id: LeaseId) -> Result<i64, LeaseError> {
+        // The follower has checked its client's permissions.
+        let check = |_: &View| Ok(());
+        let renewed = self.leases().renew_as_leader(id, Requester::Member, &check);
+        let context = &self.0.context;
+        let renewed = context.timeout(context.settings().request_timeout, renewed).await;
+        renewed.unwrap_or_else(|_| Err(LeaseError::Status(EtcdError::Timeout.into())))
+    }
+
+    async fn lease_time_to_live(
+        &self,
+        request: &LeaseTimeToLiveRequest,
+    ) -> Result<LeaseTimeToLiveResponse, LeaseError> {
+        self.leases().time_to_live_as_leader(request, Requester::Member, &|_| Ok(())).await
+    }
+
+    async fn hash_kv(&self, revision: i64) -> Result<KvHash, Status> {
+        self.maintenance().hash_at(revision).await
+    }
+
+    async fn begin_copy(&self, kind: CopyKind, requester: MemberId) -> Result<DbCopy, RepairError> {
+        self.0.repair.begin_copy(kind, requester).await
+    }
+
+    async fn read_chunk(&self, copy: u64, offset: u64) -> Result<Bytes, RepairError> {
+        self.0.repair.read_chunk(copy, offset).await
+    }
+
+    async fn committed_entry(&self, index: Index) -> Result<Entry, RepairError> {
+        self.0.repair.committed_entry(index).await
+    }
+}

@@ -1,0 +1,117 @@
+//! Maintenance of the database: snapshots, hashes, compaction, defragmentation and old files.
+
+mod compactor;
+mod defrag;
+mod hash_check;
+mod purge;
+
+pub(crate) use self::hash_check::{HashClient, InitialError};
+
+use std::sync::Arc;
+
+use backend::{Sizes, Ticket};
+use membership::Cluster;
+use mvcc::KvHash;
+use proto::error::{Code, Error as EtcdError, Status};
+use tokio::sync::oneshot;
+
+use crate::pipeline::apply::ApplyEvent;
+use crate::pipeline::{Lifecycle, Owners, Queues};
+use crate::raft_client::RaftClient;
+use crate::runtime::blocking;
+use crate::state::{Context, PublishedState};
+
+/// Inspects and maintains this member's database.
+#[derive(Clone)]
+pub struct MaintenanceService {
+    context: Arc<Context>,
+    state: Arc<PublishedState>,
+    queues: Arc<Queues>,
+    lifecycle: Arc<Lifecycle>,
+    raft: Arc<RaftClient>,
+    /// Held by the running defragmentation.
+    defragmenting: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl MaintenanceService {
+    pub(crate) fn new(owners: &Owners, raft: &Arc<RaftClient>) -> Self {
+        Self {
+            context: Arc::clone(&owners.context),
+            state: Arc::clone(&owners.state),
+            queues: Arc::clone(&owners.queues),
+            lifecycle: Arc::clone(&owners.lifecycle),
+            raft: Arc::clone(raft),
+            defragmenting: Arc::default(),
+        }
+    }
+
+    /// The sizes of the database file.
+    #[must_use]
+    pub fn sizes(&self) -> &Sizes {
+        self.state.sizes()
+    }
+
+    /// `--quota-backend-bytes`.
+    #[must_use]
+    pub fn quota(&self) -> apply::Quota {
+        self.context.settings().quota
+    }
+
+    /// A committed snapshot of the database that includes everything applied so far.
+    ///
+    /// # Errors
+    /// If the member is stopping.
+    pub async fn committed_snapshot(&self) -> Result<Ticket, Status> {
+        Ok(self.committed_snapshot_with_members().await?.0)
+    }
+
+    /// Like [`committed_snapshot`](Self::committed_snapshot), with the membership of that state.
+    pub(crate) async fn committed_snapshot_with_members(
+        &self,
+    ) -> Result<(Ticket, Cluster), Status> {
+        let (sender, receiver) = oneshot::channel();
+        self.queues.apply().push(ApplyEvent::CommittedSnapshot(sender));
+        receiver.await.map_err(|_| EtcdError::Stopped.into())
+    }
+
+    /// Waits until the physical compaction to `revision` has finished.
+    ///
+    /// # Errors
+    /// If the member is stopping.
+    pub async fn compacted(&self, revision: i64) -> Result<(), Status> {
+        let mut compacted = self.state.watch_compacted();
+        tokio::select! {
+            biased;
+            reached = compacted.wait_for(|done| *done >= revision) => {
+                reached.map(|_| ()).map_err(|_| EtcdError::Stopped.into())
+            }
+            () = self.lifecycle.stopped() => Err(EtcdError::Stopped.into()),
+        }
+    }
+
+    /// The hash that the compaction to `revision` computed, if it is still stored.
+    #[must_use]
+    pub fn compaction_hash(&self, revision: i64) -> Option<KvHash> {
+        self.state.hashes().get(revision)
+    }
+
+    /// The KV hash up to `revision`. Uses the stored compaction hash if there is one.
+    pub(crate) async fn hash_at(&self, revision: i64) -> Result<KvHash, Status> {
+        if let Some(hash) = self.compaction_hash(revision) {
+            return Ok(hash);
+        }
+        let view = self.state.view();
+        let hashed = blocking(self.context.tasks(), move || view.read.hash(revision)).await;
+        let hashed = hashed.ok_or_else(|| Status::from(EtcdError::Stopped))?;
+        hashed.map_err(|error| self.read_failed(&error))
+    }
+
+    /// Converts a store read error to a status. An unreadable database also fails the member: its
+    /// responses can no longer be trusted, and its peers have the data.
+    fn read_failed(&self, error: &mvcc::Error) -> Status {
+        if error.answer().is_none() {
+            self.lifecycle.fail(format!("read the database: {error}"));
+        }
+        Status::new(Code::Unknown, error.to_string())
+    }
+}

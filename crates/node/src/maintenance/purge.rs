@@ -1,0 +1,19 @@
+//! Removes WAL segments and snapshot files beyond `--max-wals` and `--max-snapshots`.
+
+use std::time::Duration;
+
+use super::MaintenanceService;
+use crate::pipeline::wal::WalTask;
+
+/// How often old files are removed.
+const PURGE_INTERVAL: Duration = Duration::from_secs(30);
+
+impl MaintenanceService {
+    /// Has the WAL thread purge old files periodically.
+    pub(crate) async fn purge(self) {
+        loop {
+            self.queues.wal().push(WalTask::Purge { applied: self.state.view().index });
+            self.context.sleep(PURGE_INTERVAL).await;
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! Starts and stops a member. [`open`] is the entry point: it has `assemble` build the member,
+//! then starts the threads and the `background` tasks.
+
+mod assemble;
+mod background;
+
+pub(crate) use self::assemble::{Assembled, assemble};
+pub(crate) use self::background::start_background_tasks;
+
+use std::sync::Arc;
+
+use env::{Clock, Disk};
+use telemetry::Registry;
+
+use crate::environment::Env;
+use crate::error::Error;
+use crate::handle::Node;
+use crate::options::Options;
+use crate::peer_api::Network;
+use crate::pipeline::Threads;
+use crate::state::KnownPeers;
+
+/// A running member and its threads.
+pub struct Member {
+    node: Node,
+    threads: Threads,
+    peers: Arc<KnownPeers>,
+}
+
+impl Member {
+    /// The handle for requests to this member.
+    #[must_use]
+    pub fn node(&self) -> &Node {
+        &self.node
+    }
+
+    /// Shuts down gracefully: commits what was applied to the database, then closes the WAL.
+    /// Blocks.
+    pub fn stop(self) {
+        self.peers.stop();
+        self.threads.stop();
+    }
+}
+
+/// Blocks on [`open`]; to be called on a thread that has entered a tokio runtime.
+///
+/// # Errors
+/// See [`open`].
+pub fn start(
+    disk: Arc<dyn Disk>,
+    clock: Arc<dyn Clock>,
+    network: &Arc<dyn Network>,
+    registry: &Registry,
+    options: &Options,
+) -> Result<Member, Error> {
+    tokio::runtime::Handle::current().block_on(open(disk, clock, network, registry, options))
+}
+
+/// Opens or creates a member's files and starts it. The current tokio runtime runs its timers.
+///
+/// Disk I/O blocks the polling thread. Dropping the future is as safe as a crash.
+///
+/// # Errors
+/// If the member cannot start. No data is lost.
+pub async fn open(
+    disk: Arc<dyn Disk>,
+    clock: Arc<dyn Clock>,
+    network: &Arc<dyn Network>,
+    registry: &Registry,
+    options: &Options,
+) -> Result<Member, Error> {
+    let env = Env::new(disk, clock, Arc::clone(network));
+    let Assembled { node, owners, drivers } = Box::pin(assemble(&env, registry, options)).await?;
+    let threads = Threads::start(drivers, &owners)
+        .map_err(|source| Error::io("start the threads of", &options.paths.data, source))?;
+    start_background_tasks(&node, &owners, options);
+    Ok(Member { node, threads, peers: owners.peers })
+}

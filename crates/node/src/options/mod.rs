@@ -1,0 +1,193 @@
+//! The configuration of a member.
+
+mod limits;
+
+pub use self::limits::{Limits, WatchLimits};
+
+use std::time::Duration;
+
+use membership::Url;
+use proto::version::{self, Version};
+
+use crate::data_dir::Paths;
+
+/// The configuration of a member.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// `--name`.
+    pub name: String,
+    /// `--data-dir` and `--wal-dir`.
+    pub paths: Paths,
+    /// `--initial-cluster`.
+    pub initial_cluster: String,
+    /// `--initial-advertise-peer-urls`.
+    pub peer_urls: Vec<Url>,
+    /// `--initial-cluster-token`.
+    pub initial_cluster_token: String,
+    /// `--initial-cluster-state`.
+    pub cluster_state: ClusterState,
+    /// `--advertise-client-urls`.
+    pub client_urls: Vec<String>,
+    /// `--heartbeat-interval`.
+    pub tick: Duration,
+    /// `--election-timeout` in ticks.
+    pub election_ticks: u32,
+    /// `--pre-vote`.
+    pub pre_vote: bool,
+    /// `--snapshot-count`.
+    pub snapshot_count: u64,
+    /// `--snapshot-catchup-entries`.
+    pub catchup_entries: u64,
+    /// `--max-wals` and `--max-snapshots`.
+    pub keep: Keep,
+    /// `--backend-batch-interval`.
+    pub batch_interval: Duration,
+    /// `--backend-batch-limit`.
+    pub batch_limit: usize,
+    /// The size of a WAL segment. Only tests deviate from etcd's.
+    pub segment_bytes: u64,
+    /// `--unsafe-no-fsync`.
+    pub unsafe_no_fsync: bool,
+    /// `--auto-compaction-*`.
+    pub retention: Retention,
+    /// `--compaction-batch-limit`.
+    pub compaction_batch: usize,
+    /// `--compaction-sleep-interval`.
+    pub compaction_sleep: Duration,
+    /// `--watch-progress-notify-interval`.
+    pub watch_progress_interval: Duration,
+    /// `--auth-token`.
+    pub auth_token: String,
+    /// `--auth-token-ttl`.
+    pub auth_token_ttl: Duration,
+    /// Checkpoint the remaining TTL of leases (feature `LeaseCheckpoint`).
+    pub lease_checkpoints: bool,
+    /// Persist lease checkpoints (feature `LeaseCheckpointPersist`).
+    pub persist_checkpoints: bool,
+    /// The enabled corruption checks.
+    pub checks: Checks,
+    /// The pause between two scrubs of the database and WAL.
+    pub scrub_interval: Duration,
+    /// `--downgrade-check-time`.
+    pub downgrade_check: Option<Duration>,
+    /// `--force-new-cluster`.
+    pub force_new_cluster: bool,
+    /// `--initial-election-tick-advance`.
+    pub skip_first_ticks: bool,
+    /// Bounds that no flag sets.
+    pub limits: Limits,
+    /// The options consulted at run time.
+    pub settings: Settings,
+}
+
+/// The options that a member consults while it runs.
+#[derive(Clone, Copy, Debug)]
+pub struct Settings {
+    /// The request timeout: 5 s plus two election timeouts.
+    pub request_timeout: Duration,
+    /// `--heartbeat-interval`.
+    pub tick: Duration,
+    /// `--election-timeout`.
+    pub election: Duration,
+    /// `--max-request-bytes`.
+    pub request_bytes_max: usize,
+    /// `--quota-backend-bytes`.
+    pub quota: apply::Quota,
+    /// `--strict-reconfig-check`.
+    pub strict_reconfig_check: bool,
+    /// `--max-learners`.
+    pub learners_max: usize,
+    /// `--max-cluster-version`.
+    pub max_cluster_version: MaxClusterVersion,
+    /// `--warning-apply-duration`.
+    pub warning_apply: Duration,
+}
+
+impl Settings {
+    /// Scales a peer timeout that suits the default election timeout of 1 s to a longer one.
+    pub(crate) fn scaled(&self, timeout: Duration) -> Duration {
+        timeout.mul_f64(self.election.as_secs_f64().max(1.0))
+    }
+
+    /// How long a small request to a peer may take, connecting included: etcd's dial timeout.
+    pub(crate) fn peer_timeout(&self) -> Duration {
+        Duration::from_secs(1) + self.election.max(Duration::from_secs(1))
+    }
+}
+
+/// `--initial-cluster-state`: what a member without a WAL does.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ClusterState {
+    /// Bootstrap a new cluster.
+    New,
+    /// Join an existing cluster.
+    Existing,
+}
+
+/// The highest cluster version that this member accepts (`--max-cluster-version`).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum MaxClusterVersion {
+    /// 3.7, except that a cluster found at 3.5 or below is held at 3.5.
+    Auto,
+    /// A fixed version.
+    At(Version),
+}
+
+impl MaxClusterVersion {
+    /// The highest cluster version that this member accepts, given the current one.
+    #[must_use]
+    pub fn ceiling(self, cluster: Option<Version>) -> Version {
+        match (self, cluster) {
+            (Self::At(ceiling), _) => ceiling,
+            (Self::Auto, Some(known)) if known > version::MIN_CLUSTER && known <= version::V3_5 => {
+                version::V3_5
+            }
+            (Self::Auto, _) => version::V3_7,
+        }
+    }
+
+    /// The server version to report to peers: the newest patch release of the
+    /// [`ceiling`](Self::ceiling)'s minor version, which is what tools expect.
+    #[must_use]
+    pub fn advertised_version(self, cluster: Option<Version>) -> Version {
+        match self.ceiling(cluster) {
+            version::V3_5 => Version::new(3, 5, 33),
+            version::V3_6 => Version::new(3, 6, 14),
+            _ => version::SERVER,
+        }
+    }
+}
+
+/// Which corruption checks are enabled.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Checks {
+    /// Check before serving (feature `InitialCorruptCheck`).
+    pub initial: bool,
+    /// `--corrupt-check-time`.
+    pub period: Option<Duration>,
+    /// `--compact-hash-check-time`, with the feature `CompactHashCheck`.
+    pub compaction: Option<Duration>,
+}
+
+/// How much history auto-compaction keeps.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Retention {
+    /// Everything: auto-compaction is off.
+    Off,
+    /// Revisions younger than this.
+    Period(Duration),
+    /// This many revisions.
+    Revisions(i64),
+}
+
+/// How many files a purge keeps; `None` keeps all.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Keep {
+    /// WAL segments (`--max-wals`).
+    pub wals: Option<usize>,
+    /// Snapshot files (`--max-snapshots`).
+    pub snapshots: Option<usize>,
+}
+
+/// The pause between two scrubs. Tests use a shorter one.
+pub const SCRUB_INTERVAL: Duration = Duration::from_secs(600);

@@ -1,0 +1,116 @@
+//! Performs the apply core's actions.
+
+use std::sync::Arc;
+
+use proto::RequestKind;
+use proto::error::Error as EtcdError;
+
+use super::ApplyContext;
+use super::core::{ApplyAction, Cost, Delay, Origin};
+use crate::metrics::Slow;
+use crate::pipeline::commit::{CommitTask, compaction_task};
+use crate::pipeline::raft::RaftEvent;
+use crate::pipeline::{ApplyResult, ProposalOutcome, SnapshotWaiter};
+
+impl ApplyContext {
+    /// Performs one action of the core.
+    pub(super) fn perform(&self, action: ApplyAction<SnapshotWaiter>) {
+        match action {
+            ApplyAction::Publish(view, origin) => {
+                let read = view.read.clone();
+                let event = match origin {
+                    Origin::Applied => watch::Event::View(read),
+                    Origin::Installed => watch::Event::Replaced(read),
+                };
+                self.state.publish_view(*view, || self.queues.watch().push(event));
+            }
+            ApplyAction::Effects(index, effects) => self.perform_effects(index, effects),
+            ApplyAction::Applied(index) => self.state.set_applied(index),
+            ApplyAction::Respond(applied, cost) => {
+                self.record_applied(&applied, cost);
+                let apply::Applied { index, request_id, revision, outcome, .. } = applied;
+                if request_id != 0 {
+                    let result = outcome.map(|response| ApplyResult { index, revision, response });
+                    self.pending.proposals().complete(request_id, ProposalOutcome::Applied(result));
+                }
+            }
+            ApplyAction::AckToRaft(responses) => {
+                self.queues.raft().push(RaftEvent::Applied(responses));
+            }
+            ApplyAction::Commit(job) => self.queues.commit().push(CommitTask::Commit(job)),
+            ApplyAction::Compact(compaction, delay, file) => {
+                let task = compaction_task(compaction, self.intervals.compaction_batch, file);
+                self.compact(task, delay);
+            }
+            ApplyAction::Install(snapshot) => {
+                tracing::info!(
+                    "incoming-leader-snapshot-index" = snapshot.metadata.index,
+                    "applying snapshot"
+                );
+                self.context.metrics().install_started();
+                self.queues.commit().push(CommitTask::Install(self.installer.job(&snapshot)));
+            }
+            ApplyAction::Installed { compacted } => {
+                self.context.metrics().install_finished();
+                self.installed(compacted);
+            }
+            ApplyAction::CompactionFinished { revision, hash } => {
+                if let Some(hash) = hash {
+                    self.state.hashes().insert(hash);
+                }
+                let seconds = self.context.clock().wall().0 / 1_000_000_000;
+                self.context.metrics().store.compaction_finished(self.context.now(), seconds);
+                tracing::info!("compact-revision" = revision, "finished scheduled compaction");
+                self.state.set_compacted(revision);
+            }
+            ApplyAction::CommittedSnapshot(waiter, committed, cluster) => {
+                // The caller may have left.
+                let _ = waiter.send((committed, cluster));
+            }
+            ApplyAction::Snapshot(committed, cluster) => {
+                self.save_snapshot(&committed, &cluster);
+            }
+            ApplyAction::SendSnapshot(message, committed, cluster) => {
+                self.send_snapshot(*message, &committed, &cluster);
+            }
+        }
+    }
+
+    /// Queues a compaction step, after a pause if `delay` calls for one.
+    fn compact(&self, task: CommitTask, delay: Delay) {
+        if delay == Delay::None {
+            self.context.metrics().store.compaction_started(self.context.now());
+        }
+        let sleep = self.intervals.compaction_sleep;
+        if delay == Delay::None || sleep.is_zero() {
+            self.queues.commit().push(task);
+            return;
+        }
+        let (context, queues) = (Arc::clone(&self.context), Arc::clone(&self.queues));
+        self.context.tasks().spawn(Box::pin(async move {
+            context.sleep(sleep).await;
+            queues.commit().push(task);
+        }));
+    }
+
+    /// Updates the metrics for an applied entry, and warns if it was slow.
+    fn record_applied(&self, applied: &apply::Applied, cost: Cost) {
+        let metrics = self.context.metrics();
+        metrics.applied(applied.index.get());
+        metrics.store.count(applied.counts);
+        let Some(kind) = applied.kind else { return };
+        if kind == RequestKind::Compaction {
+            metrics.store.compaction_applied(cost.took);
+        }
+        // As in Go, repeating a compaction does not count as a failure.
+        let is_success = !matches!(&applied.outcome, Err(error) if *error != EtcdError::Compacted);
+        metrics.requests.applied(kind, cost.took, is_success, || Slow {
+            request: cost.slow.unwrap_or_default(),
+            response: match applied.outcome.as_ref().ok().and_then(apply::Response::encoded_len) {
+                Some(bytes) => format!("size:{bytes}"),
+                None => String::new(),
+            },
+            error: applied.outcome.as_ref().err().map(|error| error.text().to_owned()),
+        });
+    }
+}

@@ -1,0 +1,97 @@
+//! Drives the apply core: drains the apply queue, runs a round and has its actions performed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use apply::Waiter;
+use env::Monotonic;
+
+use super::ApplyContext;
+use super::core::{ApplyCore, ApplyEvent};
+use crate::pipeline::{Intervals, Lifecycle, Owners, PendingRequests, Queues, SnapshotWaiter};
+use crate::snapshot::Installer;
+use crate::state::Context;
+
+/// Connects the apply core to the queues and the shared state.
+pub(crate) struct ApplyDriver {
+    core: ApplyCore<SnapshotWaiter>,
+    actions: ApplyContext,
+    batch_interval: Duration,
+    next_commit: Monotonic,
+    events: Vec<ApplyEvent<SnapshotWaiter>>,
+    context: Arc<Context>,
+    queues: Arc<Queues>,
+    pending: Arc<PendingRequests>,
+    lifecycle: Arc<Lifecycle>,
+}
+
+/// Whether the apply thread continues after a step.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Step {
+    /// More steps follow.
+    More,
+    /// The thread has finished.
+    Last,
+}
+
+impl ApplyDriver {
+    pub(crate) fn new(
+        core: ApplyCore<SnapshotWaiter>,
+        intervals: Intervals,
+        installer: Installer,
+        owners: &Owners,
+        now: Monotonic,
+    ) -> Self {
+        let next_commit = now + intervals.batch_interval;
+
+        Self {
+            core,
+            actions: ApplyContext::new(intervals, installer, owners),
+            batch_interval: intervals.batch_interval,
+            next_commit,
+            events: Vec::new(),
+            context: Arc::clone(&owners.context),
+            queues: Arc::clone(&owners.queues),
+            pending: Arc::clone(&owners.pending),
+            lifecycle: Arc::clone(&owners.lifecycle),
+        }
+    }
+
+    /// When the next step is due if no event arrives; `None` for immediately.
+    pub(crate) fn due(&self) -> Option<Monotonic> {
+        (!self.core.has_more()).then_some(self.next_commit)
+    }
+
+    /// Runs one step, blocking for at most `wait` if there are no events.
+    pub(crate) fn step(&mut self, wait: Duration) -> Result<Step, String> {
+        self.queues.apply().drain(&mut self.events, Some(wait));
+        if self.lifecycle.has_failed() {
+            return Ok(Step::Last);
+        }
+        let now = self.context.now();
+        let stopping = self.queues.raft().is_closed();
+        if now >= self.next_commit || stopping {
+            self.events.push(ApplyEvent::Tick);
+            self.next_commit = now + self.batch_interval;
+        }
+        let waiter = |id| {
+            if self.pending.proposals().is_registered(id) {
+                Waiter::Present
+            } else {
+                Waiter::Absent
+            }
+        };
+        let actions = self
+            .core
+            .round(self.events.drain(..), waiter, self.context.clock())
+            .map_err(|error| error.to_string())?;
+        for action in actions {
+            self.actions.perform(action);
+        }
+        if stopping && self.core.is_settled() {
+            self.queues.apply().close();
+            return Ok(Step::Last);
+        }
+        Ok(Step::More)
+    }
+}

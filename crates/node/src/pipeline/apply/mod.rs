@@ -1,0 +1,47 @@
+//! The apply thread: `core` is the state machine, and `driver` connects it to the member. `actions`
+//! performs the core's output, and `effects` the side effects of entries.
+
+mod actions;
+mod core;
+mod driver;
+mod effects;
+
+pub(crate) use self::core::{ApplyCore, ApplyEvent};
+pub(crate) use self::driver::{ApplyDriver, Step};
+
+use std::sync::Arc;
+
+use crate::pipeline::{Intervals, Lifecycle, Owners, PendingRequests, Queues};
+use crate::snapshot::Installer;
+use crate::state::{Context, KnownPeers, LeaseDeadlines, PublishedState, TokenTable};
+
+/// Everything that the apply core's actions touch.
+pub(super) struct ApplyContext {
+    intervals: Intervals,
+    installer: Installer,
+    context: Arc<Context>,
+    state: Arc<PublishedState>,
+    queues: Arc<Queues>,
+    pending: Arc<PendingRequests>,
+    lifecycle: Arc<Lifecycle>,
+    peers: Arc<KnownPeers>,
+    deadlines: Arc<LeaseDeadlines>,
+    tokens: Arc<TokenTable>,
+}
+
+impl ApplyContext {
+    fn new(intervals: Intervals, installer: Installer, owners: &Owners) -> Self {
+        Self {
+            intervals,
+            installer,
+            context: Arc::clone(&owners.context),
+            state: Arc::clone(&owners.state),
+            queues: Arc::clone(&owners.queues),
+            pending: Arc::clone(&owners.pending),
+            lifecycle: Arc::clone(&owners.lifecycle),
+            peers: Arc::clone(&owners.peers),
+            deadlines: Arc::clone(&owners.deadlines),
+            tokens: Arc::clone(&owners.tokens),
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! Drives the commit core, and orders each commit after the WAL sync that covers it.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::Monotonic;
+use proto::raftpb::Snapshot;
+use snap::Saved;
+use types::Index;
+
+use super::core::{Begun, CommitCore, CommitTask, Finished};
+use crate::pipeline::apply::ApplyEvent;
+use crate::pipeline::wal::WalTask;
+use crate::pipeline::{Lifecycle, Owners, Queues};
+use crate::state::Context;
+
+/// Connects the commit core to the queues. Each step runs one task, or one half of a commit; the
+/// second half waits for the WAL to be durable.
+pub(crate) struct CommitDriver {
+    core: CommitCore,
+    tasks: VecDeque<CommitTask>,
+    drained: Vec<CommitTask>,
+    start: Monotonic,
+    /// When the first half of the current commit finished.
+    prepared: Option<Monotonic>,
+    context: Arc<Context>,
+    queues: Arc<Queues>,
+    lifecycle: Arc<Lifecycle>,
+}
+
+impl CommitDriver {
+    pub(crate) fn new(core: CommitCore, owners: &Owners) -> Self {
+        let (tasks, drained) = (VecDeque::new(), Vec::new());
+        Self {
+            core,
+            tasks,
+            drained,
+            start: Monotonic::default(),
+            prepared: None,
+            context: Arc::clone(&owners.context),
+            queues: Arc::clone(&owners.queues),
+            lifecycle: Arc::clone(&owners.lifecycle),
+        }
+    }
+
+    /// Takes the queued tasks, blocking for at most `wait` if there are none.
+    pub(crate) fn drain(&mut self, wait: Option<Duration>) {
+        self.queues.commit().drain(&mut self.drained, wait);
+        self.tasks.extend(self.drained.drain(..));
+    }
+
+    /// Whether all drained tasks have been started.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.tasks.is_empty()
+    }
+
+    /// Runs the next task, or its first half. Returns `None` if there is no task.
+    pub(crate) fn begin(&mut self) -> Result<Option<Begun>, String> {
+        let Some(task) = self.tasks.pop_front() else { return Ok(None) };
+        self.start = self.context.now();
+        self.prepared = None;
+        self.core.begin(task).map(Some).map_err(|error| error.to_string())
+    }
+
+    /// Requests the WAL sync that the second half waits for.
+    pub(crate) fn request_wal_sync(&mut self, index: Index) {
+        self.prepared = Some(self.context.now());
+        self.queues.wal().push(WalTask::Sync(index));
+    }
+
+    /// Runs the second half, or abandons the commit if the WAL never became durable.
+    pub(crate) fn finish(&mut self, is_synced: bool) -> Result<Finished, String> {
+        let now = self.context.now();
+        if !is_synced {
+            self.core.give_up();
+            return Ok(Finished::Nothing);
+        }
+        let finished = self.core.finish().map_err(|error| error.to_string())?;
+        if let Some(prepared) = self.prepared {
+            let after = self.context.now().since(now);
+            self.context.metrics().storage.committed(prepared.since(self.start), after);
+        }
+        Ok(finished)
+    }
+
+    /// Delivers the result of a task.
+    pub(crate) fn deliver(&self, finished: Finished) {
+        match finished {
+            Finished::Committed(done) => self.queues.apply().push(ApplyEvent::Committed(done)),
+            Finished::Compacted { compaction, step } => {
+                let took = self.context.now().since(self.start);
+                self.context.metrics().store.compaction_step(took, step.deleted);
+                self.queues.apply().push(ApplyEvent::Compacted { compaction, step });
+            }
+            Finished::Installed(loaded) => {
+                self.queues.apply().push(ApplyEvent::Installed(loaded));
+            }
+            Finished::SnapshotFile(snapshot, saved) => self.snapshot_file_saved(snapshot, saved),
+            Finished::Nothing => {}
+        }
+    }
+
+    /// Has the WAL record a snapshot whose file is saved. A failed save is fatal.
+    fn snapshot_file_saved(&self, snapshot: Box<Snapshot>, saved: Result<Saved, snap::Error>) {
+        match saved {
+            Ok(saved) => {
+                self.context.metrics().storage.saved(&saved);
+                tracing::info!("snapshot-index" = snapshot.metadata.index,
+                    path = %saved.path.display(), "saved snapshot to disk");
+                self.queues.wal().push(WalTask::Snapshot(snapshot));
+            }
+            Err(error) => self.lifecycle.fail(error.to_string()),
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! Requests that wait for a result from the raft or apply thread.
+
+use apply::Response;
+use proto::error::Error as EtcdError;
+use proto::raftpb::Entry;
+use types::{Index, MemberId};
+
+use crate::sync::Waiters;
+
+/// The result of an applied request.
+#[derive(Debug)]
+pub struct ApplyResult {
+    /// The index of the request's entry.
+    pub index: Index,
+    /// The store's revision after the entry.
+    pub revision: i64,
+    /// The response to the request.
+    pub response: Response,
+}
+
+/// What became of a proposal.
+#[derive(Debug)]
+pub(crate) enum ProposalOutcome {
+    /// Its entry was applied, successfully or not.
+    Applied(Result<ApplyResult, EtcdError>),
+    /// Raft dropped it, so it may be proposed again.
+    Dropped,
+}
+
+/// The waiting callers by request ID: proposals, and the three queries that raft serves.
+#[derive(Default)]
+pub(crate) struct PendingRequests {
+    proposals: Waiters<ProposalOutcome>,
+    progress: Waiters<Option<Vec<(MemberId, Index)>>>,
+    status_json: Waiters<String>,
+    entries: Waiters<Option<Entry>>,
+}
+
+impl PendingRequests {
+    pub(crate) const fn proposals(&self) -> &Waiters<ProposalOutcome> {
+        &self.proposals
+    }
+
+    pub(crate) const fn progress(&self) -> &Waiters<Option<Vec<(MemberId, Index)>>> {
+        &self.progress
+    }
+
+    pub(crate) const fn status_json(&self) -> &Waiters<String> {
+        &self.status_json
+    }
+
+    pub(crate) const fn entries(&self) -> &Waiters<Option<Entry>> {
+        &self.entries
+    }
+}

@@ -1,0 +1,80 @@
+//! The input queues of a member's threads.
+
+use backend::Ticket;
+use membership::Cluster;
+use mvcc::ReadView;
+use tokio::sync::oneshot;
+use types::Index;
+
+use crate::pipeline::apply::ApplyEvent;
+use crate::pipeline::commit::CommitTask;
+use crate::pipeline::raft::RaftEvent;
+use crate::pipeline::wal::{DurableIndex, WalTask};
+use crate::sync::Inbox;
+
+/// How many proposals and reads may be queued for the raft thread.
+const REQUESTS_MAX: usize = 64 << 10;
+
+/// A linearizable read that waits for its read index.
+pub(crate) type ReadWaiter = oneshot::Sender<Index>;
+
+/// A caller that waits for a committed snapshot and its membership.
+pub(crate) type SnapshotWaiter = oneshot::Sender<(Ticket, Cluster)>;
+
+/// One queue per thread, and the WAL's durable index, which the commit thread waits on.
+pub(crate) struct Queues {
+    raft: Inbox<RaftEvent<ReadWaiter>>,
+    wal: Inbox<WalTask>,
+    apply: Inbox<ApplyEvent<SnapshotWaiter>>,
+    commit: Inbox<CommitTask>,
+    watch: Inbox<watch::Event<ReadView>>,
+    durable_index: DurableIndex,
+}
+
+impl Queues {
+    /// Only the raft queue takes client requests. The others take work that it has admitted.
+    pub(super) fn new() -> Self {
+        Self {
+            raft: Inbox::new(REQUESTS_MAX),
+            wal: Inbox::new(0),
+            apply: Inbox::new(0),
+            commit: Inbox::new(0),
+            watch: Inbox::new(0),
+            durable_index: DurableIndex::default(),
+        }
+    }
+
+    pub(crate) const fn raft(&self) -> &Inbox<RaftEvent<ReadWaiter>> {
+        &self.raft
+    }
+
+    pub(crate) const fn wal(&self) -> &Inbox<WalTask> {
+        &self.wal
+    }
+
+    pub(crate) const fn apply(&self) -> &Inbox<ApplyEvent<SnapshotWaiter>> {
+        &self.apply
+    }
+
+    pub(crate) const fn commit(&self) -> &Inbox<CommitTask> {
+        &self.commit
+    }
+
+    pub(crate) const fn watch(&self) -> &Inbox<watch::Event<ReadView>> {
+        &self.watch
+    }
+
+    pub(crate) const fn durable_index(&self) -> &DurableIndex {
+        &self.durable_index
+    }
+
+    /// Closes all queues, which makes the threads exit.
+    pub(super) fn close(&self) {
+        self.raft.close();
+        self.wal.close();
+        self.apply.close();
+        self.commit.close();
+        self.watch.close();
+        self.durable_index.close();
+    }
+}

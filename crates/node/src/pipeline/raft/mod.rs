@@ -1,0 +1,21 @@
+//! The raft thread: `core` is the state machine, and `driver` connects it to the member.
+
+mod backpressure;
+mod coalesce;
+mod core;
+mod data_loss;
+mod driver;
+mod forwarded;
+mod in_flight;
+mod logger;
+mod read_index;
+mod unknown_leader;
+
+pub(crate) use self::core::{RaftCore, RaftEvent};
+pub(crate) use self::data_loss::LostMarker;
+pub(crate) use self::driver::RaftDriver;
+pub(crate) use self::logger::RaftLogger;
+pub(crate) use self::read_index::READ_RETRY_INTERVAL;
+
+/// The term of the entries that bootstrap a new cluster.
+pub(crate) const BOOTSTRAP_TERM: u64 = 1;

@@ -1,0 +1,109 @@
+//! Drives the WAL writer: runs the queued tasks as one batch and delivers the results.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use types::Index;
+
+use super::scrub::WalScrub;
+use super::writer::{WalDone, WalRound, WalTask, WalWriter};
+use crate::pipeline::apply::ApplyEvent;
+use crate::pipeline::raft::RaftEvent;
+use crate::pipeline::{Intervals, Lifecycle, Owners, Queues};
+use crate::state::Context;
+
+/// Connects the WAL writer to the queues.
+pub(crate) struct WalDriver {
+    writer: WalWriter,
+    catchup_entries: u64,
+    tasks: Vec<WalTask>,
+    context: Arc<Context>,
+    queues: Arc<Queues>,
+    lifecycle: Arc<Lifecycle>,
+    wal_scrub: Arc<WalScrub>,
+}
+
+impl WalDriver {
+    pub(crate) fn new(writer: WalWriter, intervals: Intervals, owners: &Owners) -> Self {
+        Self {
+            writer,
+            catchup_entries: intervals.catchup_entries,
+            tasks: Vec::new(),
+            context: Arc::clone(&owners.context),
+            queues: Arc::clone(&owners.queues),
+            lifecycle: Arc::clone(&owners.lifecycle),
+            wal_scrub: Arc::clone(&owners.wal_scrub),
+        }
+    }
+
+    /// Preallocates the next segment in the background, if that is due.
+    pub(crate) fn prepare_segment(&mut self) {
+        let Some(job) = self.writer.prepare() else { return };
+        let queues = Arc::clone(&self.queues);
+        self.context.tasks().spawn_blocking(Box::new(move || {
+            let outcome = Box::new(job.run());
+            Box::new(move || queues.wal().push(WalTask::Prepared(outcome)))
+        }));
+    }
+
+    /// Writes all queued tasks, blocking for at most `wait` if there are none.
+    pub(crate) fn write(&mut self, wait: Option<Duration>) -> Result<WalRound, String> {
+        self.queues.wal().drain(&mut self.tasks, wait);
+        self.writer.run(&mut self.tasks).map_err(|error| error.to_string())
+    }
+
+    /// Delivers the results of a [`write`](Self::write).
+    pub(crate) fn deliver(&mut self, round: WalRound) {
+        let metrics = &self.context.metrics().storage;
+        metrics.wal_written(&round.syncs, round.bytes, round.write);
+        round.saved.iter().for_each(|saved| metrics.saved(saved));
+        for done in round.done {
+            self.deliver_one(done);
+        }
+        if round.new_segment {
+            self.prepare_segment();
+        }
+    }
+
+    /// Writes the remaining tasks and closes the WAL.
+    pub(crate) fn close(mut self) -> Result<(), String> {
+        self.write(Some(Duration::ZERO))?;
+        self.writer.close().map_err(|error| error.to_string())
+    }
+
+    fn deliver_one(&self, done: WalDone) {
+        match done {
+            WalDone::Appended(append) => {
+                self.queues.raft().push(RaftEvent::Appended(append));
+            }
+            WalDone::Synced(index) => self.queues.durable_index().advance(index),
+            WalDone::SnapshotSaved(snapshot) => {
+                let index = snapshot.metadata.index;
+                let compact_to = Index(index.saturating_sub(self.catchup_entries).max(1));
+                self.queues.raft().push(RaftEvent::SnapshotSaved { snapshot, compact_to });
+                self.queues.apply().push(ApplyEvent::SnapshotSaved(Index(index)));
+            }
+            WalDone::Purged(files) => {
+                for file in files {
+                    tracing::info!(path = %file.display(), "purged");
+                }
+            }
+            WalDone::Check(jobs) => {
+                self.context.tasks().spawn(Box::pin(Arc::clone(&self.wal_scrub).check(jobs)));
+            }
+            WalDone::Corrupt(error) => self.lifecycle.fail_to_read_log(&error),
+            WalDone::Read(low, job) => {
+                let (queues, lifecycle) = (Arc::clone(&self.queues), Arc::clone(&self.lifecycle));
+                self.context.tasks().spawn_blocking(Box::new(move || {
+                    let read = job.run();
+                    Box::new(move || match read {
+                        Ok(entries) => {
+                            queues.raft().push(RaftEvent::Fetched(low, entries));
+                        }
+                        Err(error) => lifecycle.fail_to_read_log(&error),
+                    })
+                }));
+            }
+        }
+    }
+}

@@ -1,0 +1,11 @@
+//! The WAL thread: `writer` owns the files, and `driver` connects it to the member.
+
+mod driver;
+mod durable_index;
+mod scrub;
+mod writer;
+
+pub(crate) use self::driver::WalDriver;
+pub(crate) use self::durable_index::DurableIndex;
+pub(crate) use self::scrub::WalScrub;
+pub(crate) use self::writer::{Append, WalRound, WalTask, WalWriter, record_of};

@@ -1,0 +1,73 @@
+//! Passes messages and events from the transport to the raft thread.
+
+use std::time::Duration;
+
+use proto::raftpb::{Message as RaftMessage, MessageType};
+use raft::SnapshotStatus;
+use types::MemberId;
+
+use super::RaftClient;
+use crate::peer_api::Incoming;
+use crate::pipeline::raft::RaftEvent;
+use crate::sync::Urgency;
+
+/// How often the raft queue is polled for room for forwarded proposals.
+const ROOM_PAUSE: Duration = Duration::from_millis(10);
+
+impl RaftClient {
+    /// Passes a message or event from the transport to raft.
+    pub(crate) fn receive(&self, incoming: Incoming) {
+        let (message, is_snapshot) = match incoming {
+            Incoming::Message(message) => (message, false),
+            Incoming::Snapshot(message) => (message, true),
+            Incoming::Unreachable(member) => {
+                self.queues.raft().push(RaftEvent::Unreachable(member));
+                return;
+            }
+            Incoming::SnapshotSent { to, arrived } => {
+                let status = if arrived { SnapshotStatus::Finish } else { SnapshotStatus::Failure };
+                self.queues.raft().push(RaftEvent::SnapshotSent(to, status));
+                return;
+            }
+            Incoming::Removed => {
+                self.lifecycle.set_removed();
+                return;
+            }
+        };
+        // A snapshot cannot be installed without its database.
+        if !is_snapshot && message.message_type == MessageType::Snap {
+            tracing::warn!(from = %MemberId(message.from), "dropped a snapshot without a database");
+            return;
+        }
+        let bytes = message.entries.iter().map(|entry| entry.data.len()).sum();
+        let urgency = urgency(&message);
+        let event = RaftEvent::Message(message);
+        if self.queues.raft().try_push_peer(event, bytes, urgency).is_err() {
+            tracing::debug!("dropped a raft message: too many wait");
+        }
+    }
+
+    /// Whether forwarded proposals can be accepted: there is a leader, and room in the raft queue.
+    pub(crate) fn takes_proposals(&self) -> bool {
+        self.state.has_leader() && self.queues.raft().has_room()
+    }
+
+    /// Resolves when [`takes_proposals`](Self::takes_proposals) may be true.
+    pub(crate) async fn proposals_wanted(&self) {
+        self.state.wait_for_leader().await;
+        while !self.queues.raft().has_room() {
+            self.context.sleep(ROOM_PAUSE).await;
+        }
+    }
+}
+
+/// Classifies a message for batching. Forwarded proposals are batched. Appends and their
+/// acknowledgements need not wake raft while a WAL write is in flight, since they would wait for it
+/// anyway.
+fn urgency(message: &RaftMessage) -> Urgency {
+    match message.message_type {
+        MessageType::Prop | MessageType::App => Urgency::Work,
+        MessageType::AppResp if !message.reject => Urgency::Response,
+        _ => Urgency::Urgent,
+    }
+}

@@ -1,0 +1,65 @@
+//! Linearizable reads, and waiting for apply.
+
+use std::time::Duration;
+
+use proto::error::{Error as EtcdError, Status};
+use tokio::sync::oneshot;
+use types::Index;
+
+use super::RaftClient;
+use crate::pipeline::raft::RaftEvent;
+
+/// How long a lease request waits for committed entries to be applied (etcd's `applyTimeout`).
+pub(crate) const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl RaftClient {
+    /// Waits until a read from the current view is linearizable.
+    ///
+    /// # Errors
+    /// On timeout, or if the member is stopping.
+    pub(crate) async fn linearize(&self) -> Result<(), Status> {
+        self.confirm(async { Ok(self.state.wait_applied(self.read_index().await?).await?) }).await
+    }
+
+    /// Waits until a quorum has confirmed the leader, without waiting for apply.
+    pub(crate) async fn confirm_leader(&self) -> Result<(), Status> {
+        self.confirm(async { self.read_index().await.map(drop) }).await
+    }
+
+    /// The index that a read arriving now must wait for.
+    pub(crate) async fn read_index(&self) -> Result<Index, Status> {
+        let (sender, receiver) = oneshot::channel();
+        if self.queues.raft().try_push_urgent(RaftEvent::Read(sender)).is_err() {
+            return Err(self.refused());
+        }
+        receiver.await.map_err(|_| EtcdError::Stopped.into())
+    }
+
+    async fn confirm(
+        &self,
+        confirmed: impl Future<Output = Result<(), Status>>,
+    ) -> Result<(), Status> {
+        let timeout = self.context.settings().request_timeout;
+        let confirmed = tokio::select! {
+            biased;
+            confirmed = self.context.timeout(timeout, confirmed) => {
+                confirmed.unwrap_or_else(|_| Err(EtcdError::Timeout.into()))
+            }
+            () = self.lifecycle.stopped() => Err(EtcdError::Stopped.into()),
+        };
+        if confirmed.is_err() {
+            self.context.metrics().requests.failed_read();
+        }
+        confirmed
+    }
+
+    /// Waits until everything that is committed now is applied.
+    ///
+    /// # Errors
+    /// `etcdserver: request timed out, waiting for the applied index took too long`.
+    pub(crate) async fn applied_all(&self) -> Result<(), Status> {
+        let committed = self.state.raft_status().committed;
+        let waited = self.context.timeout(APPLY_TIMEOUT, self.state.wait_applied(committed)).await;
+        Ok(waited.unwrap_or(Err(EtcdError::TimeoutWaitAppliedIndex))?)
+    }
+}

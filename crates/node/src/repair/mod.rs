@@ -1,0 +1,12 @@
+//! Detects corrupt files and repairs them from peers.
+//!
+//! `scrub` looks for corruption while the member runs, `client` repairs it at the next start, and
+//! `source` serves the data that a peer's repair needs.
+
+mod client;
+mod scrub;
+mod source;
+
+pub(crate) use self::client::with_repair;
+pub(crate) use self::scrub::Scrubber;
+pub(crate) use self::source::RepairSource;

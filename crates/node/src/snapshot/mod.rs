@@ -1,0 +1,23 @@
+//! Raft snapshots: their data, and the installation of a received database.
+
+pub(crate) mod data;
+pub(crate) mod install;
+
+pub(crate) use self::install::{InstallJob, Installer};
+
+use backend::Ticket;
+use membership::Cluster;
+use proto::raftpb::{Snapshot, SnapshotMetadata};
+
+/// The raft snapshot of a committed state.
+pub(crate) fn of_committed(committed: &Ticket, cluster: &Cluster) -> Snapshot {
+    let position = committed.state.position();
+    Snapshot {
+        data: data::encode(cluster),
+        metadata: SnapshotMetadata {
+            conf_state: position.conf_state.clone(),
+            index: position.index.get(),
+            term: position.term.get(),
+        },
+    }
+}

@@ -1,0 +1,113 @@
+//! What stays fixed while a member runs: its identity, settings, environment and metrics.
+
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::time::Duration;
+
+use env::{Clock, Monotonic, Rng, Task, Tasks, Timeout};
+use telemetry::Registry;
+use types::{ClusterId, MemberId};
+
+use super::request_id::RequestIds;
+use crate::environment::Env;
+use crate::metrics::Metrics;
+use crate::options::{Limits, Options, Settings};
+use crate::peer_api::Network;
+use crate::runtime::blocking;
+
+/// A member's identity and configuration, and its access to time, tasks and the network.
+pub(crate) struct Context {
+    cluster_id: ClusterId,
+    member_id: MemberId,
+    settings: Settings,
+    limits: Limits,
+    env: Env,
+    request_ids: RequestIds,
+    metrics: Metrics,
+}
+
+impl Context {
+    /// Creates the context and registers the member's metrics.
+    pub(crate) fn new(
+        (cluster_id, member_id): (ClusterId, MemberId),
+        options: &Options,
+        env: &Env,
+        registry: &Registry,
+    ) -> Self {
+        Self {
+            cluster_id,
+            member_id,
+            settings: options.settings,
+            limits: options.limits,
+            env: env.clone(),
+            metrics: Metrics::new(registry, &options.settings),
+            request_ids: RequestIds::new(member_id, env.clock.wall()),
+        }
+    }
+
+    pub(crate) const fn cluster_id(&self) -> ClusterId {
+        self.cluster_id
+    }
+
+    pub(crate) const fn member_id(&self) -> MemberId {
+        self.member_id
+    }
+
+    pub(crate) const fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    pub(crate) const fn limits(&self) -> &Limits {
+        &self.limits
+    }
+
+    pub(crate) const fn metrics(&self) -> &Metrics {
+        &self.metrics
+    }
+
+    /// A request ID that is unique in the cluster.
+    pub(crate) fn next_id(&self) -> u64 {
+        self.request_ids.next()
+    }
+
+    pub(crate) fn clock(&self) -> &dyn Clock {
+        &*self.env.clock
+    }
+
+    pub(crate) fn now(&self) -> Monotonic {
+        self.env.clock.now()
+    }
+
+    pub(crate) fn tasks(&self) -> &dyn Tasks {
+        &*self.env.tasks
+    }
+
+    pub(crate) fn network(&self) -> &dyn Network {
+        &*self.env.network
+    }
+
+    /// A new random number generator.
+    pub(crate) fn rng(&self) -> Box<dyn Rng> {
+        (self.env.randomness)()
+    }
+
+    pub(crate) fn sleep(&self, duration: Duration) -> Task {
+        self.tasks().sleep(duration)
+    }
+
+    pub(crate) fn timeout<F: Future>(&self, limit: Duration, future: F) -> Timeout<F> {
+        env::timeout(self.tasks(), limit, future)
+    }
+
+    /// Runs `work` on a blocking thread and propagates its panic. Returns `None` if the runtime has
+    /// shut down.
+    pub(crate) async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        let caught = move || catch_unwind(AssertUnwindSafe(work));
+        match blocking(self.tasks(), caught).await? {
+            Ok(result) => Some(result),
+            Err(panic) => resume_unwind(panic),
+        }
+    }
+}

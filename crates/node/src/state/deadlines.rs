@@ -1,0 +1,28 @@
+//! Lease deadlines. Unlike the leases themselves they are not replicated: only the leader has them.
+
+use std::sync::{Mutex, MutexGuard};
+
+use lease::Deadlines;
+
+use crate::options::Options;
+use crate::sync::locked;
+
+/// The deadlines, shared by apply (grants and revocations), raft (demotion) and the lease service.
+pub(crate) struct LeaseDeadlines(Mutex<Deadlines>);
+
+impl LeaseDeadlines {
+    pub(crate) fn new(options: &Options) -> Self {
+        let limits = &options.limits;
+        Self(Mutex::new(Deadlines::new(lease::Options {
+            checkpoint_interval: options
+                .lease_checkpoints
+                .then_some(limits.lease_checkpoint_interval),
+            revokes_per_second: limits.lease_revokes_per_second,
+            ..lease::Options::default()
+        })))
+    }
+
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Deadlines> {
+        locked(&self.0)
+    }
+}

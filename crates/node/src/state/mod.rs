@@ -1,0 +1,21 @@
+//! The state that a member's threads and request handlers share.
+//!
+//! Each owner has one subject and private fields. A driver or service holds only the owners that it
+//! uses. Those that involve the queues between threads are in `pipeline`.
+
+mod context;
+mod deadlines;
+mod gauges;
+mod peers;
+mod published;
+mod request_id;
+mod token_table;
+
+pub(crate) use self::context::Context;
+pub(crate) use self::deadlines::LeaseDeadlines;
+pub(crate) use self::gauges::register_gauges;
+pub(crate) use self::peers::KnownPeers;
+pub(crate) use self::published::PublishedState;
+pub use self::published::{Leadership, RaftStatus};
+pub(crate) use self::request_id::RequestIds;
+pub(crate) use self::token_table::TokenTable;
