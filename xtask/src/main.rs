@@ -8,6 +8,7 @@ mod outcome;
 mod programs;
 mod running;
 mod source;
+mod structure;
 mod test_command;
 mod tidy;
 mod workspace;

@@ -41,6 +41,7 @@ pub fn run() -> Result<()> {
 pub fn check() -> Result<Vec<String>> {
     let packages = workspace::packages()?;
     let mut faults = layers::check(&packages);
+    faults.extend(crate::structure::check()?);
     for package in &packages {
         for file in workspace::rust_files(&package.folder)? {
             let text = std::fs::read_to_string(&file)
