@@ -8,6 +8,7 @@ mod process;
 mod programs;
 mod schedule;
 mod source;
+mod structure;
 mod test_command;
 mod tidy;
 mod tier;

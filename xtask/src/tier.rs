@@ -26,7 +26,15 @@ const COUNTS: &[(&str, &str, &str)] =
 const FIRST: &[&str] = &[];
 
 /// Jobs that check times, rates or memory, or need a stable leader. Other jobs would disturb them.
-const EXCLUSIVE: &[&str] = &["peer transport"];
+const EXCLUSIVE: &[&str] = &[
+    "e2e cluster basic",
+    "e2e cluster catchup",
+    "e2e cluster faults",
+    "e2e cluster load",
+    "e2e cluster mixed",
+    "e2e startup process_limits",
+    "peer transport",
+];
 
 /// The job that runs etcd-raft's scenarios, which are not in this repository.
 const RAFT_SCENARIOS: &str = "raft scenarios";

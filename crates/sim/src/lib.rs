@@ -2,7 +2,7 @@
 //! virtual time, driven by a seed.
 //!
 //! Members are real [`node`] instances whose threads are stepped in random order
-//! ([`node::by_hand`]). They use the disks and clocks of [`simenv`] and an in-memory network.
+//! ([`node::stepped`]). They use the disks and clocks of [`simenv`] and an in-memory network.
 //! [`run`] injects faults for a while, stops them, and requires the cluster to converge. Oracles
 //! check invariants throughout, and [`checker`] checks what clients observed. [`Recording`] records
 //! one member's disk operations, to restart it from every state that a power cut could leave.

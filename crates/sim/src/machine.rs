@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use env::{Clock as _, Monotonic, Rng};
-use node::by_hand::{ByHand, Part};
-use node::{Options, World};
+use node::stepped::{SteppedNode, Worker};
+use node::{Env, Options};
 use simenv::{Clocks, Latency, SimClock, SimDisk};
 use telemetry::Registry;
 use types::{Index, MemberId};
@@ -20,7 +20,7 @@ use crate::streams::Streams;
 use crate::tasks::SimTasks;
 
 /// The slot that receives the result of a start-up.
-type StartResult = Arc<Mutex<Option<Result<ByHand, node::Error>>>>;
+type StartResult = Arc<Mutex<Option<Result<SteppedNode, node::Error>>>>;
 
 /// The lifecycle stage of a process.
 pub(crate) enum Stage {
@@ -29,9 +29,9 @@ pub(crate) enum Stage {
     /// The process is opening its files.
     Starting(TaskId, StartResult),
     /// Start-up has finished, but its simulated disk time has not yet elapsed.
-    Opened(Box<ByHand>),
+    Opened(Box<SteppedNode>),
     /// The process is running.
-    Up(Box<ByHand>),
+    Up(Box<SteppedNode>),
 }
 
 /// One simulated host, which outlives the processes that run on it.
@@ -62,7 +62,7 @@ pub struct Machine {
     pub(crate) clocks: Clocks,
     pub(crate) clock: SimClock,
     /// The time at which each thread finishes its current step.
-    pub(crate) free_at: [Monotonic; Part::ALL.len()],
+    pub(crate) free_at: [Monotonic; Worker::ALL.len()],
     /// The time at which the start-up task's current I/O finishes.
     pub(crate) disk_until: Monotonic,
     /// Which of the database and its checksum file was corrupted.
@@ -141,7 +141,7 @@ impl Machine {
 
     /// The process, if it is running.
     #[must_use]
-    pub fn running(&self) -> Option<&ByHand> {
+    pub fn running(&self) -> Option<&SteppedNode> {
         match &self.stage {
             Stage::Up(by_hand) => Some(by_hand),
             _ => None,
@@ -183,10 +183,10 @@ impl Machine {
         self.errors_before = self.errors();
         self.disk_until = now;
         self.receiving.clear();
-        self.free_at = [now; Part::ALL.len()];
+        self.free_at = [now; Worker::ALL.len()];
         let tasks = Arc::new(SimTasks::new(kernel.clone(), self.owner(), self.clocks));
         let random = kernel.clone();
-        let world = World {
+        let world = Env {
             disk: Arc::new(self.disk.clone()),
             clock: Arc::new(self.clock.clone()),
             tasks: Arc::clone(&tasks) as _,
@@ -199,14 +199,14 @@ impl Machine {
         self.registry = Registry::new();
         let registry = self.registry.clone();
         let task = Box::pin(async move {
-            let started = ByHand::start(&world, &registry, &options).await;
+            let started = SteppedNode::start(&world, &registry, &options).await;
             *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some(started);
         });
         (task, outcome)
     }
 
     /// The time from which a thread has work to do.
-    pub(crate) fn due(&self, part: Part) -> Option<Monotonic> {
+    pub(crate) fn due(&self, part: Worker) -> Option<Monotonic> {
         let Stage::Up(by_hand) = &self.stage else { return None };
         let due = by_hand.due(part)?;
         let due =
@@ -215,7 +215,7 @@ impl Machine {
     }
 
     /// Whether a thread has work to do now.
-    pub(crate) fn is_due(&self, part: Part, now: Monotonic) -> bool {
+    pub(crate) fn is_due(&self, part: Worker, now: Monotonic) -> bool {
         // Skips the query if the thread is busy or paused.
         self.free_at[part as usize].max(self.paused_until) <= now
             && self.due(part).is_some_and(|due| due <= now)
@@ -231,7 +231,7 @@ impl Machine {
     /// Unpauses the process and all its threads.
     pub(crate) const fn resume(&mut self) {
         self.paused_until = Monotonic(0);
-        self.free_at = [Monotonic(0); Part::ALL.len()];
+        self.free_at = [Monotonic(0); Worker::ALL.len()];
     }
 
     /// Clears disk faults and pauses. A start-up or shutdown that waits for a slow disk completes

@@ -158,7 +158,7 @@ fn request_change(sim: &mut Sim, target: ServerHandle, change: Change) {
     sim.spawn(Box::pin(async move {
         let (actor, message) = (format!("m{}", target.number + 1), format!("{change:?}"));
         kernel.trace(&actor, format_args!("is asked for {message}"));
-        match target.node.change_members(change).await {
+        match target.node.cluster().change_members(change).await {
             Ok(members) => {
                 kernel.trace(&actor, format_args!("has {} members", members.len()));
                 let is_voter =
@@ -197,7 +197,7 @@ fn promote(sim: &mut Sim, target: ServerHandle, id: MemberId) {
     let kernel = sim.kernel.clone();
     sim.spawn(Box::pin(async move {
         let actor = format!("m{}", target.number + 1);
-        match target.node.promote_member(id, None).await {
+        match target.node.cluster().promote_member(id, None).await {
             Ok(_) => {
                 kernel.trace(&actor, format_args!("has promoted {id}"));
                 kernel.after(Duration::ZERO, move |sim| check_promotion(sim, id));

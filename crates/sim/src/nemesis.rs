@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use env::{Clock as _, Monotonic, Rng as _, SeededRng, WallTime};
-use node::by_hand::Part;
+use node::stepped::Worker;
 use proto::etcdserverpb::{DefragmentRequest, MoveLeaderRequest};
 use service::Service as _;
 use types::Index;
@@ -88,8 +88,8 @@ fn inject(sim: &mut Sim, kind: FaultKind, number: usize, faults: Faults, rng: &m
             let leader = sim.servers.all().into_iter().find(|one| one.node.raft().is_leader);
             match (rng.below(3), leader) {
                 (0, _) => sim.pause(number, time),
-                (1, Some(leader)) => sim.pause_part(leader.number, Part::Raft, time),
-                _ => sim.pause_part(number, Part::ALL[rng.below(5) as usize], time),
+                (1, Some(leader)) => sim.pause_part(leader.number, Worker::Raft, time),
+                _ => sim.pause_part(number, Worker::ALL[rng.below(5) as usize], time),
             }
         }
         FaultKind::Cut => cut(sim, number, rng),

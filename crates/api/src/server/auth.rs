@@ -10,7 +10,7 @@ use proto::etcdserverpb::{self as pb, InternalRaftRequest};
 use crate::server::Server;
 use crate::server::authorize::Principal;
 use crate::server::read::blocking;
-use node::Answer;
+use node::ApplyResult;
 use service::Error;
 
 /// The most bcrypt operations that run concurrently. Each occupies a core.
@@ -64,7 +64,7 @@ macro_rules! names {
             ) -> Result<pb::$reply, Error> {
                 let request =
                     InternalRaftRequest { $field: Some(request), ..InternalRaftRequest::default() };
-                let Answer { revision, response, .. } = server.propose(principal, request).await?;
+                let ApplyResult { revision, response, .. } = server.propose(principal, request).await?;
                 let Response::Names($list) = response else { unreachable!("{response:?}") };
                 Ok(pb::$reply { header: server.header(revision), $list })
             }
@@ -97,7 +97,7 @@ pub(crate) async fn role_get(
 ) -> Result<pb::AuthRoleGetResponse, Error> {
     let request =
         InternalRaftRequest { auth_role_get: Some(request), ..InternalRaftRequest::default() };
-    let Answer { revision, response, .. } = server.propose(principal, request).await?;
+    let ApplyResult { revision, response, .. } = server.propose(principal, request).await?;
     let Response::Permissions(perm) = response else { unreachable!("{response:?}") };
     Ok(pb::AuthRoleGetResponse { header: server.header(revision), perm })
 }
@@ -178,14 +178,14 @@ pub(crate) async fn authenticate(
         let login = pb::InternalAuthenticateRequest {
             name: request.name.clone(),
             password: String::new(),
-            simple_token: server.node.token_prefix(),
+            simple_token: server.node.tokens().token_prefix(),
         };
         let login =
             InternalRaftRequest { authenticate: Some(login), ..InternalRaftRequest::default() };
-        let Answer { revision: at, response, .. } = server.propose(principal, login).await?;
+        let ApplyResult { revision: at, response, .. } = server.propose(principal, login).await?;
         let Response::Login(login) = response else { unreachable!("{response:?}") };
         if login.revision == revision {
-            let token = server.node.issue_token(login).await?;
+            let token = server.node.tokens().issue_token(login).await?;
             return Ok(pb::AuthenticateResponse { header: server.header(at), token });
         }
         tracing::info!("revision when password checked became stale; retrying");
@@ -211,7 +211,7 @@ impl Server {
         &self,
         principal: &Principal,
         request: InternalRaftRequest,
-    ) -> impl Future<Output = Result<Answer, Error>> + Send + '_ {
+    ) -> impl Future<Output = Result<ApplyResult, Error>> + Send + '_ {
         self.node.propose(principal.identity.clone(), request)
     }
 }

@@ -85,7 +85,7 @@ impl Server {
             // Boxed, because most calls have no token and would otherwise carry the lookup's state
             // in their future.
             (Some(token), _) if self.node.view().auth.is_enabled() => {
-                Box::pin(self.node.identify(token)).await
+                Box::pin(self.node.tokens().identify(token)).await
             }
             (None, Some(_)) => Ok(certificate_user(&self.node.view(), caller)),
             _ => Ok(Identity::default()),
@@ -102,7 +102,9 @@ impl Server {
         match principal.caller.token.as_deref() {
             Some(_) if !view.auth.is_enabled() => Ok(Identity::default()),
             Some(_) if self.has_verified_jwt(principal) => Ok(principal.identity.clone()),
-            Some(token) => Ok(self.node.identify_again(view, token).map_err(EtcdError::from)?),
+            Some(token) => {
+                Ok(self.node.tokens().identify_again(view, token).map_err(EtcdError::from)?)
+            }
             None => Ok(certificate_user(view, &principal.caller)),
         }
     }
@@ -122,7 +124,7 @@ impl Server {
     fn has_verified_jwt(&self, principal: &Principal) -> bool {
         principal.caller.token.is_some()
             && principal.identity.revision != 0
-            && self.node.has_signed_tokens()
+            && self.node.tokens().has_signed_tokens()
     }
 
     /// Checks whether this member serves the call at all: learner status and the leader

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use apply::{NestedCost, Response};
 use mvcc::{Counts, ReadView};
-use node::{Answer, ReadKind, Slow};
+use node::{ApplyResult, ReadKind, Slow};
 use prost::Message;
 use proto::access::{is_read_only, is_serializable};
 use proto::error::Error as EtcdError;
@@ -78,7 +78,7 @@ pub(crate) async fn put(
     server.check_quota(apply::put_cost(&request)).await?;
     check::put(&request)?;
     let request = InternalRaftRequest { put: Some(request), ..InternalRaftRequest::default() };
-    let Answer { response, .. } = server.propose(principal, request).await?;
+    let ApplyResult { response, .. } = server.propose(principal, request).await?;
     let Response::Put(mut response) = response else { unreachable!("{response:?}") };
     server.fill_header(&mut response.header);
     Ok(response)
@@ -92,7 +92,7 @@ pub(crate) async fn delete_range(
     check::delete_range(&request)?;
     let request =
         InternalRaftRequest { delete_range: Some(request), ..InternalRaftRequest::default() };
-    let Answer { response, .. } = server.propose(principal, request).await?;
+    let ApplyResult { response, .. } = server.propose(principal, request).await?;
     let Response::DeleteRange(mut response) = response else { unreachable!("{response:?}") };
     server.fill_header(&mut response.header);
     Ok(response)
@@ -110,7 +110,7 @@ pub(crate) async fn txn(
     } else {
         let refreshed = check_txn(server, principal, &request).await?;
         let request = InternalRaftRequest { txn: Some(request), ..InternalRaftRequest::default() };
-        let Answer { response, .. } =
+        let ApplyResult { response, .. } =
             server.propose(refreshed.as_ref().unwrap_or(principal), request).await?;
         let Response::Txn(response) = response else { unreachable!("{response:?}") };
         response
@@ -197,7 +197,7 @@ pub(crate) async fn compact(
         InternalRaftRequest { compaction: Some(request), ..InternalRaftRequest::default() };
     server.propose(principal, request).await?;
     if physical {
-        server.node.compacted(revision).await?;
+        server.node.maintenance().compacted(revision).await?;
     }
     Ok(pb::CompactionResponse { header: server.header_now() })
 }

@@ -2,7 +2,7 @@
 
 use ::auth::Identity;
 use apply::{Response, View};
-use node::Answer;
+use node::ApplyResult;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{self as pb, InternalRaftRequest};
 use types::LeaseId;
@@ -23,7 +23,7 @@ pub(crate) async fn grant(
     }
     let request =
         InternalRaftRequest { lease_grant: Some(request), ..InternalRaftRequest::default() };
-    let Answer { revision, response, .. } = server.propose(principal, request).await?;
+    let ApplyResult { revision, response, .. } = server.propose(principal, request).await?;
     let Response::Lease(lease) = response else { unreachable!("{response:?}") };
     Ok(pb::LeaseGrantResponse {
         header: server.header(revision),
@@ -55,7 +55,7 @@ pub(crate) async fn keep_alive(
     let header = server.header_now();
     let check =
         |view: &View| check_keys(view, &server.identity_in(view, principal)?, id, KeyAccess::Write);
-    let ttl = match server.node.renew_lease(id, &check).await {
+    let ttl = match server.node.leases().renew(id, &check).await {
         Ok(ttl) => ttl,
         Err(error) if error == EtcdError::LeaseNotFound.into() => 0,
         Err(error) => return Err(error),
@@ -89,7 +89,7 @@ pub(crate) async fn time_to_live(
         true => check_keys(view, &server.identity_in(view, principal)?, id, KeyAccess::Read),
         false => Ok(()),
     };
-    let found = server.node.lease_time_to_live(request, &check).await?;
+    let found = server.node.leases().time_to_live(request, &check).await?;
     if let Some(found) = &found {
         // The leader's response may list keys that this member has not applied yet.
         let view = server.node.view();
@@ -120,7 +120,7 @@ pub(crate) async fn leases(
         check_keys(&view, &user, lease.id, KeyAccess::Read)?;
     }
     drop(view);
-    let by_expiry = server.node.leases_by_expiry();
+    let by_expiry = server.node.leases().by_expiry();
     let leases = by_expiry.into_iter().map(|id| pb::LeaseStatus { id: id.get() }).collect();
     Ok(pb::LeaseLeasesResponse { header: server.header_now(), leases })
 }

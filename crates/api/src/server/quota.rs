@@ -14,7 +14,7 @@ pub(crate) const LEASE_COST: u64 = 64;
 impl Server {
     /// Rejects a request whose cost in bytes would exceed the quota, and raises the NOSPACE alarm.
     pub(crate) async fn check_quota(&self, cost: u64) -> Result<(), Error> {
-        if self.node.quota().has_room(self.node.sizes().size(), cost) {
+        if self.node.maintenance().quota().has_room(self.node.maintenance().sizes().size(), cost) {
             return Ok(());
         }
         env::cover!("quota: no room for a proposal");

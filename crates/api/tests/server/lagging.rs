@@ -8,10 +8,10 @@ use ::auth::Identity;
 use api::Server;
 use apply::Quota;
 use env::{RealClock, RealDisk};
-use node::World;
-use node::by_hand::{ByHand, Part};
+use node::Env;
 use node::data_dir::Paths;
-use node::network::Alone;
+use node::peer_api::Alone;
+use node::stepped::{SteppedNode, Worker};
 use proto::authpb::{Permission, permission::Type};
 use proto::error::Status;
 use proto::etcdserverpb::request_op::Request;
@@ -22,27 +22,27 @@ use tokio::task::JoinHandle;
 use crate::fixture::{chunks, options, range, settings};
 
 /// Steps each of these workers once if it is due, then yields to the tasks.
-async fn step(member: &mut ByHand, parts: &[Part]) {
+async fn step(member: &mut SteppedNode, parts: &[Worker]) {
     for part in parts {
         if member.due(*part).is_some_and(|due| due <= member.node().now()) {
-            let written = member.turn(*part);
-            written.into_iter().for_each(|written| member.tell(written));
+            let written = member.step(*part);
+            written.into_iter().for_each(|written| member.deliver(written));
         }
     }
     tokio::task::yield_now().await;
 }
 
-async fn run_to_completion<T>(member: &mut ByHand, task: JoinHandle<T>) -> T {
+async fn run_to_completion<T>(member: &mut SteppedNode, task: JoinHandle<T>) -> T {
     while !task.is_finished() {
-        step(member, &Part::ALL).await;
+        step(member, &Worker::ALL).await;
     }
     task.await.unwrap()
 }
 
 fn propose(
-    member: &ByHand,
+    member: &SteppedNode,
     request: InternalRaftRequest,
-) -> JoinHandle<Result<node::Answer, Status>> {
+) -> JoinHandle<Result<node::ApplyResult, Status>> {
     let node = member.node();
     tokio::spawn(async move { node.propose(Identity::root(u64::MAX), request).await })
 }
@@ -78,7 +78,7 @@ fn setup_requests() -> Vec<InternalRaftRequest> {
 }
 
 /// Logs `ann` in.
-async fn login(member: &mut ByHand) -> Caller {
+async fn login(member: &mut SteppedNode) -> Caller {
     let before = member.node().view().index;
     let login = pb::InternalAuthenticateRequest {
         name: "ann".to_owned(),
@@ -117,10 +117,10 @@ fn start_calls(server: &Server, caller: &Caller) -> Vec<JoinHandle<Result<(), St
 async fn role_change_does_not_fail_calls_waiting_for_apply() {
     let data_dir = std::env::temp_dir().join(format!("oxetcd-api-{}-lagging", std::process::id()));
     let _ = std::fs::remove_dir_all(&data_dir);
-    let world = World::new(Arc::new(RealDisk), Arc::new(RealClock::new()), Arc::new(Alone));
+    let world = Env::new(Arc::new(RealDisk), Arc::new(RealClock::new()), Arc::new(Alone));
     let options = options(Paths::new(Path::new(&data_dir), None), Quota::Bytes(2 << 30));
     let registry = telemetry::Registry::new();
-    let mut member = Box::pin(ByHand::start(&world, &registry, &options)).await.unwrap();
+    let mut member = Box::pin(SteppedNode::start(&world, &registry, &options)).await.unwrap();
     let server = Server::new(member.node(), settings());
     for request in setup_requests() {
         let proposed = propose(&member, request);
@@ -135,11 +135,11 @@ async fn role_change_does_not_fail_calls_waiting_for_apply() {
         InternalRaftRequest { auth_role_add: Some(role), ..InternalRaftRequest::default() },
     );
     while member.node().raft().committed == before {
-        step(&mut member, &[Part::Raft, Part::Log]).await;
+        step(&mut member, &[Worker::Raft, Worker::Log]).await;
     }
     let calls = start_calls(&server, &ann);
     for _ in 0..20 {
-        step(&mut member, &[Part::Raft, Part::Log]).await;
+        step(&mut member, &[Worker::Raft, Worker::Log]).await;
     }
     assert!(calls.iter().all(|call| !call.is_finished()), "a call did not wait for the apply");
     for (number, call) in calls.into_iter().enumerate() {

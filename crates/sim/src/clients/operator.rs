@@ -55,7 +55,7 @@ async fn defragment(session: &Session, handle: &ServerHandle) {
         // A learner rejects the call, as in etcd, and would raise the alarm forever. An operator
         // would defragment its file by other means.
         if node.is_learner() {
-            return node.defragment().await.map_err(|status| status.to_string());
+            return node.maintenance().defragment().await.map_err(|status| status.to_string());
         }
         let caller = log_in(&server, ROOT).await;
         let done = server.defragment(&caller, DefragmentRequest {}).await;
@@ -63,7 +63,7 @@ async fn defragment(session: &Session, handle: &ServerHandle) {
     };
     // A member that is down or too slow raises the alarm again.
     let result = match session.serve(handle, defragmented).await {
-        Some(Ok(())) => format!("{} bytes", handle.node.sizes().size()),
+        Some(Ok(())) => format!("{} bytes", handle.node.maintenance().sizes().size()),
         Some(Err(reason)) => reason,
         None => "not known".to_owned(),
     };

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request};
 use http_body_util::Full;
-use node::network::{Answer, Question};
+use node::peer_api::{PeerRequest, PeerResponse};
 use prost::Message;
 use proto::etcdserverpb as pb;
 use proto::raftpb::{self, MessageType};
@@ -38,7 +38,7 @@ pub(super) fn peer_api_requests(input: &[u8]) -> u64 {
     if input.one_in(4) {
         path.push_str(&input.text());
     }
-    let Some(method) = node::endpoints::method(&path) else { return 1 };
+    let Some(method) = node::peer_api::method(&path) else { return 1 };
     let other_cluster = input.one_in(3).then(|| input.one_in(2).then(|| ClusterId(input.number())));
     let token = input.one_in(6).then(|| input.text());
     let offset = input.number();
@@ -48,22 +48,22 @@ pub(super) fn peer_api_requests(input: &[u8]) -> u64 {
         let cluster = other_cluster.unwrap_or(Some(serving.node().ids().0));
         let url = String::new();
         let request =
-            Question { url, method, path, cluster, token, body, timeout: RESPONSE_TIMEOUT };
+            PeerRequest { url, method, path, cluster, token, body, timeout: RESPONSE_TIMEOUT };
         let response = send(serving, request.clone(), &mut features);
         // The ID of a database copy cannot be guessed, so take it from the response.
         let transfer = response.filter(|response| request.path == COPIES && response.status == 200);
         if let Some(copy) = transfer.and_then(|transfer| transfer.body.first_chunk().copied()) {
             let path = format!("{COPIES}/{:x}/{offset}", u64::from_le_bytes(copy));
-            let method = node::network::Method::Get;
-            send(serving, Question { method, path, ..request }, &mut features);
+            let method = node::peer_api::Method::Get;
+            send(serving, PeerRequest { method, path, ..request }, &mut features);
         }
     });
     features.number()
 }
 
-fn send(serving: &Fixture, request: Question, features: &mut Features) -> Option<Answer> {
+fn send(serving: &Fixture, request: PeerRequest, features: &mut Features) -> Option<PeerResponse> {
     let exchange =
-        async { tokio::time::timeout(RESPONSE_TIMEOUT, serving.node().answer(request)).await };
+        async { tokio::time::timeout(RESPONSE_TIMEOUT, serving.node().serve_peer(request)).await };
     let response = serving.runtime.block_on(exchange).ok()?;
     features.note(u64::from(response.status));
     features.size(response.body.len());

@@ -1,0 +1,91 @@
+//! Learner promotion. Only the leader knows whether a learner has caught up.
+
+use std::time::Duration;
+
+use membership::{Change, Member, reconfiguration};
+use proto::error::{Error as EtcdError, Status};
+use types::MemberId;
+
+use super::ClusterService;
+use crate::peer_api;
+
+/// The delay before the request is forwarded to the leader again.
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+impl ClusterService {
+    /// Promotes a learner to a voter, on the leader. `token` is the client's; the leader checks its
+    /// permissions again.
+    ///
+    /// # Errors
+    /// If the promotion is rejected or there is no leader, or on timeout. "Not leader" on a
+    /// follower if authentication is on and there is no token to forward, as with a user from a
+    /// client certificate.
+    pub async fn promote_member(
+        &self,
+        id: MemberId,
+        token: Option<String>,
+    ) -> Result<Vec<Member>, Status> {
+        let attempts = async {
+            loop {
+                match self.promote_as_leader(id).await {
+                    Err(error) if error == EtcdError::NotLeader.into() => {}
+                    result => return result,
+                }
+                if token.is_none() && self.state.view().auth.is_enabled() {
+                    return Err(EtcdError::NotLeader.into());
+                }
+                self.state.wait_for_leader().await;
+                for url in self.state.leader_urls() {
+                    let (token, timeout) = (token.clone(), self.context.settings().request_timeout);
+                    match peer_api::client::promote(
+                        self.context.network(),
+                        &url,
+                        id,
+                        token,
+                        timeout,
+                    )
+                    .await
+                    {
+                        Ok(members) => return Ok(members),
+                        Err(failure) => {
+                            if let Some(refusal) = failure.promotion_refusal() {
+                                return Err(refusal.into());
+                            }
+                            tracing::debug!(%failure, "the leader did not promote the member");
+                        }
+                    }
+                }
+                self.context.sleep(RETRY_INTERVAL).await;
+            }
+        };
+        self.raft.with_request_timeout(attempts).await
+    }
+
+    /// Promotes a learner as the leader.
+    pub(crate) async fn promote_as_leader(&self, id: MemberId) -> Result<Vec<Member>, Status> {
+        let promoted = self.try_promote(id).await;
+        match &promoted {
+            Ok(_) => self.context.metrics().promoted(),
+            Err(error) if *error == EtcdError::NotLeader.into() => {}
+            Err(error) => self.context.metrics().not_promoted(&error.message),
+        }
+        promoted
+    }
+
+    async fn try_promote(&self, id: MemberId) -> Result<Vec<Member>, Status> {
+        self.raft.applied_all().await?;
+        let progress = self.raft.progress().await?.ok_or(EtcdError::NotLeader)?;
+        let matched = |id| progress.iter().find(|(member, _)| *member == id).map(|(_, at)| *at);
+        let learner = matched(id).ok_or(EtcdError::MemberNotFound)?;
+        let leader = matched(self.context.member_id()).ok_or(EtcdError::NotLeader)?;
+        if !reconfiguration::is_learner_ready(learner, leader) {
+            tracing::error!(
+                "learner-match" = learner.get(),
+                "leader-match" = leader.get(),
+                "rejecting promote learner: learner is not ready"
+            );
+            return Err(EtcdError::LearnerNotReady.into());
+        }
+        self.change_members(Change::Promote(id)).await
+    }
+}

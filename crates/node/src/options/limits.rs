@@ -1,0 +1,88 @@
+//! Bounds on memory, message sizes and batch sizes that no flag sets.
+//!
+//! Every server uses the [defaults](Limits::default). Tests lower them to reach a bound sooner.
+
+use std::time::Duration;
+
+/// Internal bounds of a member.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Limits {
+    /// Bytes of entries that raft keeps in memory. Older entries are read back from the WAL.
+    pub raft_log_bytes: u64,
+    /// Bytes of entries in one append to a follower. A larger entry is sent alone.
+    pub append_bytes: u64,
+    /// Appends in flight to one follower.
+    pub inflight_appends: usize,
+    /// Bytes of entries in flight to one follower. At least `append_bytes`.
+    pub inflight_bytes: u64,
+    /// Bytes of entries that a follower has received but not yet persisted.
+    pub unstored_bytes: u64,
+    /// Bytes of applied writes that may wait for a commit while another buffer of that size is
+    /// being committed.
+    pub buffer_bytes: usize,
+    /// Index leaves, of up to 64 keys each, that a compaction rewrites between two batches of
+    /// entries.
+    pub compacted_leaves: usize,
+    /// The interval between checkpoints of a lease's remaining TTL.
+    pub lease_checkpoint_interval: Duration,
+    /// Expired leases that the leader revokes per second. At least 2.
+    pub lease_revokes_per_second: usize,
+    /// Bounds for watches.
+    pub watch: WatchLimits,
+}
+
+/// Bounds on what is read, built and queued for watches.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct WatchLimits {
+    /// Bytes that may be queued for a stream before its watchers are paused.
+    pub stream_bytes: usize,
+    /// Bytes that may be queued for all streams together. With many streams, each gets a share.
+    pub total_bytes: usize,
+    /// Bytes that each stream may queue however many streams there are. At most `stream_bytes`.
+    pub stream_bytes_min: usize,
+    /// Responses that may be queued for a stream; one more closes it. Every response has a
+    /// [weight](watch::weight), so events reach `stream_bytes` first and only a flood of control
+    /// messages reaches this limit.
+    pub stream_responses: usize,
+    /// Bytes of history read at a time, and of events in a response that merges revisions. Well
+    /// below the 4 MiB that gRPC clients accept by default.
+    pub read_bytes: usize,
+    /// Events built in one batch.
+    pub events: usize,
+    /// The size above which a response is fragmented for a client that allows it, if this is below
+    /// the maximum request size.
+    pub fragment_bytes: usize,
+}
+
+impl Default for Limits {
+    /// Raft's message limits match Go etcd's (`docs/formats/peer.md`), which does not limit
+    /// in-flight or unpersisted bytes. Rewriting `compacted_leaves` takes less than a millisecond.
+    fn default() -> Self {
+        Self {
+            raft_log_bytes: 16 << 20,
+            append_bytes: 1 << 20,
+            inflight_appends: 512,
+            inflight_bytes: 32 << 20,
+            unstored_bytes: 64 << 20,
+            buffer_bytes: backend::BUFFER_BYTES_MAX,
+            compacted_leaves: 32,
+            lease_checkpoint_interval: lease::CHECKPOINT_INTERVAL,
+            lease_revokes_per_second: lease::REVOKES_PER_SECOND,
+            watch: WatchLimits::default(),
+        }
+    }
+}
+
+impl Default for WatchLimits {
+    fn default() -> Self {
+        Self {
+            stream_bytes: 4 << 20,
+            total_bytes: 256 << 20,
+            stream_bytes_min: 64 << 10,
+            stream_responses: 64 << 10,
+            read_bytes: 1 << 20,
+            events: 64 << 10,
+            fragment_bytes: usize::MAX,
+        }
+    }
+}

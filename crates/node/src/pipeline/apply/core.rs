@@ -1,0 +1,553 @@
+//! The apply thread's core: feeds entries to the applier, publishes views and results, and decides
+//! when to commit the backend.
+//!
+//! A state machine: [`ApplyEvent`]s in, [`ApplyAction`]s out. It knows no threads or waiters, and
+//! reads the clock only to measure durations.
+//!
+//! Invariants: a view is published before the results that it contains; at most one commit is in
+//! flight; compactions run one at a time, each after a commit that holds its scheduled revision;
+//! nothing is applied while the write buffer is full or a received database is being installed.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use apply::{Applied, Applier, Effect, Error, View, Waiter};
+use backend::{CommitJob, CommittedSnapshot, Done, SnapshotRequestId};
+use env::Clock;
+use membership::Cluster;
+use mvcc::{Compaction, KvHash, ScheduledCompaction, Slice, Step};
+use proto::etcdserverpb::InternalRaftRequest;
+use proto::raftpb::{Entry, EntryType, Message, Snapshot};
+use proto::redacted::Redacted;
+use proto::version::Version;
+use types::Index;
+
+use crate::database::Loaded;
+use crate::options::Limits;
+use crate::pipeline::commit::InstallCount;
+
+/// The longest that one round applies entries. Results are delivered only when the round finishes.
+const ROUND_MAX: Duration = Duration::from_millis(50);
+
+/// Input to the apply core. `T` is a caller that waits for a committed snapshot.
+pub enum ApplyEvent<T> {
+    /// Raft has committed entries.
+    Entries {
+        /// In log order.
+        entries: Vec<Entry>,
+        /// Returned to raft once the entries are applied.
+        responses: Vec<Message>,
+    },
+    /// Replace the state with the database that arrived with this snapshot.
+    Install(Box<Snapshot>),
+    /// The commit thread has installed the received database.
+    Installed(Box<Loaded>),
+    /// The commit thread has finished a commit.
+    Committed(Done),
+    /// The commit thread has finished a compaction step.
+    Compacted {
+        /// The compaction in progress.
+        compaction: Box<Compaction>,
+        /// The outcome of the step.
+        step: Box<Step>,
+    },
+    /// The batch interval has elapsed.
+    Tick,
+    /// A caller wants a committed snapshot that includes everything applied so far.
+    CommittedSnapshot(T),
+    /// Send this message to a peer with a snapshot of everything applied so far.
+    SendSnapshot(Box<Message>),
+    /// Migrate the database schema to this version.
+    StorageVersion(Version),
+    /// The local snapshot at this index is durable.
+    SnapshotSaved(Index),
+}
+
+/// Output of the apply core. The driver must perform actions in order.
+pub enum ApplyAction<T> {
+    /// Publish this view to readers.
+    Publish(Box<View>, Origin),
+    /// Perform the side effects of the entry at this index.
+    Effects(Index, Vec<Effect>),
+    /// Advance the applied index. Must follow the effects: until they are performed, a new lease
+    /// has no deadline and a new token has no user.
+    Applied(Index),
+    /// Report to raft that entries are applied.
+    AckToRaft(Vec<Message>),
+    /// Deliver an entry's result to its proposer. Must follow the report to raft, or raft would
+    /// drop the client's next configuration change because it still considers this one pending.
+    Respond(Applied, Cost),
+    /// Commit a frozen write buffer.
+    Commit(CommitJob),
+    /// Run the next step of this compaction, immediately or after a pause.
+    Compact(Box<Compaction>, Delay, InstallCount),
+    /// Install this snapshot's database once all earlier commit tasks have finished.
+    Install(Box<Snapshot>),
+    /// A received database has replaced the state.
+    Installed {
+        /// The compact revision of the new state, unless a compaction is still unfinished.
+        compacted: Option<i64>,
+    },
+    /// A compaction has removed its last record.
+    CompactionFinished {
+        /// The compact revision.
+        revision: i64,
+        /// The compaction hash, if it covers every record.
+        hash: Option<KvHash>,
+    },
+    /// Deliver a committed snapshot and its membership to the caller that requested it.
+    CommittedSnapshot(T, CommittedSnapshot, Cluster),
+    /// Save a raft snapshot of this state and membership.
+    Snapshot(CommittedSnapshot, Cluster),
+    /// Send this state and membership to a peer with this message.
+    SendSnapshot(Box<Message>, CommittedSnapshot, Cluster),
+}
+
+/// The cost of applying one entry.
+#[derive(Debug)]
+pub struct Cost {
+    /// The time spent in the applier.
+    pub took: Duration,
+    /// The request as text, if applying it exceeded the warning threshold.
+    pub slow: Option<String>,
+}
+
+/// How a published view relates to the previous one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Origin {
+    /// Entries were applied to the previous view.
+    Applied,
+    /// A received snapshot replaced the previous view, skipping the states in between.
+    Installed,
+}
+
+/// Whether to pause before a compaction step.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Delay {
+    /// Run immediately.
+    None,
+    /// Sleep for `--compaction-sleep-interval` first.
+    Pause,
+}
+
+/// Why a committed snapshot was requested.
+enum Purpose<T> {
+    Compaction(Box<Compaction>),
+    Snapshot,
+    Send(Box<Message>),
+    Caller(T),
+}
+
+/// The applier, with the commits, compactions and snapshots in progress.
+pub struct ApplyCore<T> {
+    applier: Applier,
+    waiting: VecDeque<Work>,
+    /// A received database is being installed.
+    installing: bool,
+    installs: InstallCount,
+    purposes: BTreeMap<SnapshotRequestId, Purpose<T>>,
+    /// The membership as of the write buffer that is being committed.
+    frozen_cluster: Option<Cluster>,
+    /// Scheduled compactions that have not started. The index is being compacted for the first.
+    compactions: VecDeque<ScheduledCompaction>,
+    /// A compaction is running, from its initial commit to its last step.
+    compacting: bool,
+    snapshot_count: u64,
+    last_snapshot: Index,
+    /// A raft snapshot is waiting for its commit.
+    snapshotting: bool,
+    /// The index of the entry that lowered the cluster version, until a snapshot that includes it
+    /// is durable. That snapshot is due immediately: a server of the lower version must not replay
+    /// earlier entries.
+    lowered: Option<Index>,
+    /// How many index leaves a compaction rewrites between two batches of entries.
+    compacted_leaves: usize,
+    /// Applying an entry for longer than this counts as slow.
+    slow: Duration,
+    /// A pending schema migration, retried until the current schema version can be detected.
+    storage_version: Option<Version>,
+}
+
+enum Work {
+    Apply { entries: VecDeque<Entry>, responses: Vec<Message> },
+    Install(Box<Snapshot>),
+}
+
+impl<T> ApplyCore<T> {
+    /// Creates the core at start-up. `compaction` is one that the last run left unfinished.
+    #[must_use]
+    pub fn new(
+        applier: Applier,
+        compaction: Option<ScheduledCompaction>,
+        snapshot_count: u64,
+        last_snapshot: Index,
+    ) -> Self {
+        if compaction.is_some() {
+            env::cover!("compaction: found unfinished at a start");
+        }
+        env::planted!("compaction-forgotten", compaction = None);
+        Self {
+            applier,
+            waiting: VecDeque::new(),
+            installing: false,
+            installs: InstallCount::default(),
+            purposes: BTreeMap::new(),
+            frozen_cluster: None,
+            compactions: compaction.into_iter().collect(),
+            compacting: false,
+            snapshot_count,
+            last_snapshot,
+            snapshotting: false,
+            lowered: None,
+            compacted_leaves: Limits::default().compacted_leaves,
+            slow: Duration::MAX,
+            storage_version: None,
+        }
+    }
+
+    /// Reports entries that take longer than `slow` to apply.
+    #[must_use]
+    pub const fn slow_beyond(mut self, slow: Duration) -> Self {
+        self.slow = slow;
+        self
+    }
+
+    /// Starts with a snapshot if the one required by a lowered cluster version is still missing.
+    #[must_use]
+    pub fn with_snapshot_due(mut self, is_due: bool) -> Self {
+        self.lowered = is_due.then_some(self.applier.index());
+        self
+    }
+
+    /// Limits how many index leaves a compaction rewrites between two batches of entries.
+    #[must_use]
+    pub const fn compacting_index_by(mut self, leaves: usize) -> Self {
+        self.compacted_leaves = leaves;
+        self
+    }
+
+    /// Processes all pending events and returns the resulting actions. `waiter` reports whether a
+    /// local caller waits for a request ID.
+    ///
+    /// # Errors
+    /// If an entry or a migration cannot be applied. The error is fatal.
+    pub fn round(
+        &mut self,
+        events: impl Iterator<Item = ApplyEvent<T>>,
+        waiter: impl Fn(u64) -> Waiter,
+        clock: &dyn Clock,
+    ) -> Result<Vec<ApplyAction<T>>, Error> {
+        let mut actions = Vec::new();
+        let mut commit_wanted = false;
+        let mut changed = false;
+        let mut installed = false;
+        let mut finished = Vec::new();
+        for event in events {
+            match event {
+                ApplyEvent::Entries { entries, responses } => {
+                    self.waiting.push_back(Work::Apply { entries: entries.into(), responses });
+                }
+                ApplyEvent::Install(snapshot) => self.waiting.push_back(Work::Install(snapshot)),
+                ApplyEvent::Installed(loaded) => {
+                    self.installed(*loaded);
+                    installed = true;
+                }
+                ApplyEvent::Committed(done) => {
+                    self.committed(done, &mut actions);
+                    changed = true;
+                }
+                ApplyEvent::Compacted { compaction, step } => {
+                    finished.extend(self.compacted(compaction, *step, &mut actions));
+                    changed = true;
+                }
+                ApplyEvent::Tick => commit_wanted = true,
+                ApplyEvent::CommittedSnapshot(caller) => self.want(Purpose::Caller(caller)),
+                ApplyEvent::SendSnapshot(message) => self.want(Purpose::Send(message)),
+                ApplyEvent::StorageVersion(version) => self.migrate(version)?,
+                ApplyEvent::SnapshotSaved(index) => {
+                    self.lowered = self.lowered.filter(|lowered| *lowered > index);
+                }
+            }
+        }
+        self.migrate_late()?;
+        let mut applied = Vec::new();
+        let mut done = Vec::new();
+        let install = self.apply(waiter, clock, &mut applied, &mut done)?;
+        let has_changes = changed || installed || !applied.is_empty();
+        if has_changes {
+            let origin = if installed { Origin::Installed } else { Origin::Applied };
+            actions.push(ApplyAction::Publish(Box::new(self.applier.view()), origin));
+        }
+        // After the publish, so that a caller waiting for a compaction sees no removed record.
+        actions.extend(finished);
+        actions.extend(installed.then(|| self.installed_action()));
+        for (result, _) in &mut applied {
+            self.keep_compactions(result);
+            actions.extend(effects_of(result));
+        }
+        actions.extend(has_changes.then(|| ApplyAction::Applied(self.applier.index())));
+        actions.extend((!done.is_empty()).then_some(ApplyAction::AckToRaft(done)));
+        let respond = |(result, cost)| ApplyAction::Respond(result, cost);
+        actions.extend(applied.into_iter().map(respond));
+        if let Some(snapshot) = install {
+            self.installing = true;
+            self.last_snapshot = Index(snapshot.metadata.index);
+            actions.push(ApplyAction::Install(snapshot));
+        }
+        if !self.installing {
+            self.snapshot_if_due();
+            self.begin_compaction();
+            self.commit(commit_wanted, &mut actions);
+        }
+        Ok(actions)
+    }
+
+    /// Applies queued entries until the round's time is up or a snapshot must be installed first.
+    fn apply(
+        &mut self,
+        waiter: impl Fn(u64) -> Waiter,
+        clock: &dyn Clock,
+        applied: &mut Vec<(Applied, Cost)>,
+        done: &mut Vec<Message>,
+    ) -> Result<Option<Box<Snapshot>>, Error> {
+        let began = clock.now();
+        let mut before = began;
+        while !self.installing
+            && let Some(work) = self.waiting.pop_front()
+        {
+            let (mut entries, mut responses) = match work {
+                Work::Apply { entries, responses } => (entries, responses),
+                Work::Install(snapshot) => return Ok(Some(snapshot)),
+            };
+            // Raft must learn of a configuration change before the client does, or it would drop
+            // the client's next one. So a batch with such a change is never split.
+            let mut has_change = false;
+            while let Some(entry) = entries.pop_front() {
+                let is_full = self.applier.is_full();
+                if !has_change && (is_full || before.since(began) >= ROUND_MAX) {
+                    if is_full {
+                        env::cover!("apply: the write buffer is full");
+                    }
+                    entries.push_front(entry);
+                    self.waiting.push_front(Work::Apply { entries, responses });
+                    return Ok(None);
+                }
+                let result = self.applier.apply(&entry, &waiter)?;
+                has_change |= entry.entry_type != EntryType::Normal;
+                let now = clock.now();
+                let took = now.since(before);
+                before = now;
+                let slow = (took > self.slow).then(|| request_text(&entry));
+                applied.push((result, Cost { took, slow }));
+            }
+            done.append(&mut responses);
+        }
+        Ok(None)
+    }
+
+    /// Continues with the installed state. Work in progress on the old file is discarded, and
+    /// callers waiting for a committed snapshot get one of the new file.
+    fn installed(&mut self, loaded: Loaded) {
+        let Loaded { applier, compaction } = loaded;
+        if self.compacting {
+            env::cover!("snapshot: installed during a compaction");
+        }
+        self.applier = applier;
+        self.installing = false;
+        self.installs = self.installs.next();
+        self.compactions = compaction.into_iter().collect();
+        self.compacting = false;
+        self.snapshotting = false;
+        self.lowered = None;
+        self.frozen_cluster = None;
+        for purpose in std::mem::take(&mut self.purposes).into_values() {
+            match purpose {
+                Purpose::Compaction(_) | Purpose::Snapshot => {}
+                purpose @ (Purpose::Send(_) | Purpose::Caller(_)) => self.want(purpose),
+            }
+        }
+    }
+
+    fn installed_action(&self) -> ApplyAction<T> {
+        let revision = self.applier.view().read.compact_revision();
+        ApplyAction::Installed { compacted: self.compactions.is_empty().then_some(revision) }
+    }
+
+    /// Removes compaction orders from the effects, because the core runs those itself.
+    fn keep_compactions(&mut self, applied: &mut Applied) {
+        let effects = std::mem::take(&mut applied.effects);
+        for effect in effects {
+            match effect {
+                Effect::Compact(order) => self.compactions.push_back(order),
+                Effect::ClusterVersion { from, to } => {
+                    if from.is_some_and(|from| to < from) {
+                        self.lowered = Some(applied.index);
+                    }
+                    applied.effects.push(Effect::ClusterVersion { from, to });
+                }
+                effect => applied.effects.push(effect),
+            }
+        }
+    }
+
+    fn want(&mut self, purpose: Purpose<T>) {
+        let id = self.applier.request_snapshot();
+        self.purposes.insert(id, purpose);
+    }
+
+    /// Compacts one slice of the index for the oldest compaction, and starts removing its records
+    /// once the index is done.
+    fn begin_compaction(&mut self) {
+        if self.compacting {
+            return;
+        }
+        let Some(order) = self.compactions.front() else { return };
+        if self.applier.compact_index(order, self.compacted_leaves) == Slice::More {
+            env::cover!("compaction: the index is done in slices");
+            return;
+        }
+        let compaction = self.applier.begin_compaction(*order);
+        self.compactions.pop_front();
+        self.compacting = true;
+        self.want(Purpose::Compaction(Box::new(compaction)));
+    }
+
+    /// Whether the next round has work even if no event arrives.
+    #[must_use]
+    pub fn has_more(&self) -> bool {
+        let can_apply = !self.waiting.is_empty() && !self.applier.is_full();
+        let can_compact = !self.compacting && !self.compactions.is_empty();
+        !self.installing && (can_apply || can_compact)
+    }
+
+    /// Handles a finished compaction step. After the last step, returns the action that announces
+    /// completion.
+    fn compacted(
+        &mut self,
+        compaction: Box<Compaction>,
+        step: Step,
+        actions: &mut Vec<ApplyAction<T>>,
+    ) -> Option<ApplyAction<T>> {
+        let Step { done, more, hash, .. } = step;
+        self.committed(done, actions);
+        if more {
+            actions.push(ApplyAction::Compact(compaction, Delay::Pause, self.installs));
+            return None;
+        }
+        self.compacting = false;
+        Some(ApplyAction::CompactionFinished { revision: compaction.revision(), hash })
+    }
+
+    fn snapshot_if_due(&mut self) {
+        let since = self.applier.index().get().saturating_sub(self.last_snapshot.get());
+        let is_lowered = self.lowered.is_some_and(|lowered| lowered > self.last_snapshot);
+        if !self.snapshotting && (since > self.snapshot_count || is_lowered) {
+            self.snapshotting = true;
+            self.want(Purpose::Snapshot);
+        }
+    }
+
+    fn committed(&mut self, done: Done, actions: &mut Vec<ApplyAction<T>>) {
+        let snapshots = self.applier.committed(done);
+        for committed in snapshots {
+            match self.purposes.remove(&committed.id) {
+                Some(Purpose::Compaction(compaction)) => {
+                    env::fail_point!("compactAfterCommitScheduledCompact");
+                    actions.push(ApplyAction::Compact(compaction, Delay::None, self.installs));
+                }
+                Some(Purpose::Snapshot) => {
+                    self.last_snapshot = committed.state.position().index;
+                    self.snapshotting = false;
+                    actions.push(ApplyAction::Snapshot(committed, self.frozen_members()));
+                }
+                Some(Purpose::Send(message)) => {
+                    actions.push(ApplyAction::SendSnapshot(
+                        message,
+                        committed,
+                        self.frozen_members(),
+                    ));
+                }
+                Some(Purpose::Caller(caller)) => {
+                    actions.push(ApplyAction::CommittedSnapshot(
+                        caller,
+                        committed,
+                        self.frozen_members(),
+                    ));
+                }
+                None => {}
+            }
+        }
+    }
+
+    fn frozen_members(&self) -> Cluster {
+        self.frozen_cluster.clone().expect("a freeze came before")
+    }
+
+    /// Migrates the schema to `version`. The migration is deferred if the current version cannot be
+    /// detected because nothing is committed yet. A downgrade also waits for its snapshot, since
+    /// the lower storage version signals that an older server may be started.
+    fn migrate(&mut self, version: Version) -> Result<(), Error> {
+        if self.lowered.is_some() {
+            self.storage_version = Some(version);
+            return Ok(());
+        }
+        let Ok(current) = self.applier.backend().schema_version()? else {
+            self.storage_version = Some(version);
+            return Ok(());
+        };
+        if let Ok(steps) = backend::schema::migration::plan(current, version)
+            && !steps.is_empty()
+        {
+            self.applier.backend().migrate(&steps);
+            tracing::info!("new-storage-version" = %version, "updated storage version");
+            if let Some(target) = self.applier.cluster().downgrade().target_version() {
+                tracing::info!("target-version" = %target, "server-version" = %proto::version::SERVER,
+                    "The server is ready to downgrade");
+            }
+        }
+        Ok(())
+    }
+
+    fn migrate_late(&mut self) -> Result<(), Error> {
+        match self.storage_version.take() {
+            Some(version) => self.migrate(version),
+            None => Ok(()),
+        }
+    }
+
+    fn commit(&mut self, wanted: bool, actions: &mut Vec<ApplyAction<T>>) {
+        let due = self.applier.is_commit_due() || self.applier.is_full() || wanted;
+        let has_requests = !self.purposes.is_empty();
+        let is_needed = has_requests || (due && self.applier.can_commit());
+        if !is_needed {
+            return;
+        }
+        let cluster = self.applier.cluster().clone();
+        if let Some(job) = self.applier.freeze() {
+            self.frozen_cluster = Some(cluster);
+            actions.push(ApplyAction::Commit(job));
+        }
+    }
+
+    /// Whether all received entries are applied and committed.
+    #[must_use]
+    pub fn is_settled(&self) -> bool {
+        !self.installing && self.waiting.is_empty() && self.applier.is_committed()
+    }
+}
+
+/// Takes the entry's side effects as an action, if it has any.
+fn effects_of<T>(applied: &mut Applied) -> Option<ApplyAction<T>> {
+    let effects = std::mem::take(&mut applied.effects);
+    (!effects.is_empty()).then_some(ApplyAction::Effects(applied.index, effects))
+}
+
+/// Formats an entry's request for the log.
+fn request_text(entry: &Entry) -> String {
+    proto::decode::<InternalRaftRequest>(entry.data.clone())
+        .map_or_else(|_| String::new(), |request| request.redacted())
+}
+
+#[cfg(test)]
+#[path = "core_test.rs"]
+mod tests;

@@ -1,0 +1,538 @@
+//! The raft thread's core: the raft node and the reads that wait for a read index.
+//!
+//! A state machine: [`RaftEvent`]s in, [`RaftAction`]s out. It does no I/O and takes the time as an
+//! argument. It does not interpret entries, except that [`apply::check`] validates forwarded
+//! proposals.
+//!
+//! Invariants: entries are handed out for storing and applying in order and once; stored entries
+//! enter the in-memory log before raft learns that they are stored; raft's configuration equals
+//! apply's; a snapshot is handed out for installing before any later entry is for applying.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use env::Monotonic;
+use proto::raftpb::{ConfState, Entry, Message, MessageType, Snapshot};
+use raft::confchange::ConfChangeEntry;
+use raft::{MemoryStorage, RawNode, Role, SnapshotStatus, SoftState, Storage};
+use types::{Index, MemberId, Term};
+
+use super::forwarded::ForwardedProposals;
+use super::in_flight::InFlight;
+use super::read_index::Reads;
+use crate::pipeline::wal::Append;
+use crate::state::{RaftStatus, RequestIds};
+
+/// A leader that knows this member sends it a heartbeat within this many ticks.
+const LISTEN_TICKS: u32 = 3;
+
+/// The most proposal bytes in one message to the leader, unless a single proposal is larger. A
+/// message that finds the leader's queue full is dropped as a whole.
+const PROPOSED_BYTES_MAX: usize = 1 << 20;
+
+/// Input to the raft core. `R` is a waiting read.
+#[derive(Debug)]
+pub enum RaftEvent<R> {
+    /// A heartbeat interval has elapsed.
+    Tick,
+    /// A local proposal.
+    Propose {
+        /// The request ID.
+        id: u64,
+        /// The encoded request.
+        data: Bytes,
+    },
+    /// A proposal that is valid only while this member leads a given term.
+    ProposeIfLeader {
+        /// The term that this member must be leading.
+        term: Term,
+        /// The encoded request.
+        data: Bytes,
+    },
+    /// A local proposal of a configuration change.
+    ProposeConfChange {
+        /// The request ID.
+        id: u64,
+        /// The change to propose.
+        change: ConfChangeEntry,
+    },
+    /// A message from a peer. A snapshot message arrives only after its database is on disk.
+    Message(Box<Message>),
+    /// Recent messages to this member were not delivered.
+    Unreachable(MemberId),
+    /// A snapshot transfer to this member has finished or failed.
+    SnapshotSent(MemberId, SnapshotStatus),
+    /// An append is durable in the WAL.
+    Appended(Append),
+    /// Entries are applied. Holds the messages that waited for that.
+    Applied(Vec<Message>),
+    /// Apply has processed a configuration change.
+    ConfChange {
+        /// The index of its entry.
+        index: Index,
+        /// The change, or `None` if apply rejected it.
+        change: Option<ConfChangeEntry>,
+        /// Apply's configuration after the entry.
+        conf_state: ConfState,
+    },
+    /// A linearizable read needs a read index.
+    Read(R),
+    /// A local snapshot is durable, so the in-memory log may be compacted.
+    SnapshotSaved {
+        /// The saved snapshot.
+        snapshot: Box<Snapshot>,
+        /// Entries up to this index are no longer needed.
+        compact_to: Index,
+    },
+    /// Transfer leadership to this member.
+    Transfer(MemberId),
+    /// A query for each member's match index.
+    Progress {
+        /// The request ID.
+        id: u64,
+    },
+    /// A query for raft's status as JSON.
+    GetStatusJson {
+        /// The request ID.
+        id: u64,
+    },
+    /// A query for a committed entry, for a peer's repair.
+    GetEntry {
+        /// The request ID.
+        id: u64,
+        /// The entry's index.
+        index: Index,
+    },
+    /// Entries that raft requested from the WAL, starting at this index.
+    Fetched(Index, Vec<Entry>),
+}
+
+/// Output of the raft core. The driver must perform actions in order.
+#[derive(Debug)]
+pub enum RaftAction<R> {
+    /// Persist this, then report [`RaftEvent::Appended`].
+    Append(Append),
+    /// Apply these entries, then report [`RaftEvent::Applied`].
+    Apply {
+        /// In log order, each handed out once.
+        entries: Vec<Entry>,
+        /// To be returned in [`RaftEvent::Applied`].
+        responses: Vec<Message>,
+    },
+    /// Install the database that arrived with this persisted snapshot.
+    Install(Box<Snapshot>),
+    /// Send these messages to peers.
+    Send(Vec<Message>),
+    /// Send this message with a snapshot of the applied state, then report
+    /// [`RaftEvent::SnapshotSent`].
+    SendSnapshot(Box<Message>),
+    /// WAL entries before this index are no longer needed.
+    Release(Index),
+    /// These reads may be served from a view at or after the index.
+    Reads(Index, Vec<R>),
+    /// A read index request timed out and is being retried.
+    LateRead,
+    /// Raft dropped the proposal with this request ID.
+    Dropped(u64),
+    /// The response to [`RaftEvent::Progress`]; `None` if this member is not the leader.
+    Progress(u64, Option<Vec<(MemberId, Index)>>),
+    /// The response to [`RaftEvent::GetStatusJson`].
+    StatusJson(u64, String),
+    /// The response to [`RaftEvent::GetEntry`]; `None` if the entry is not in memory.
+    Entry(u64, Option<Entry>),
+    /// Read entries back from the WAL.
+    Fetch(raft::LogRead),
+    /// The leader has this member's acknowledgement of entries that its log lacks.
+    LogLost,
+    /// This member is the sole voter, and an unknown member claims to be its leader.
+    UnknownLeader(MemberId),
+    /// The leader has changed. Holds the log line in the wording of etcd's raft.
+    Leader(String),
+}
+
+/// The raft node and the reads that wait for a read index.
+pub struct RaftCore<R> {
+    pub(super) me: MemberId,
+    pub(super) raw: RawNode<MemoryStorage>,
+    reads: Reads<R>,
+    ids: RequestIds,
+    /// This round's proposals, proposed together.
+    batch: Vec<(u64, Bytes)>,
+    /// Forwarded proposals that raft cannot accept yet.
+    pub(super) proposals: ForwardedProposals,
+    /// The leader as of the last `Ready`.
+    lead: MemberId,
+    /// The leader has changed since the last read index request.
+    leader_changed: bool,
+    /// This member has not been leader since it started.
+    may_campaign_alone: bool,
+    /// Ticks left to listen for an existing leader before leading a newly bootstrapped
+    /// single-member cluster.
+    pub(super) listen_ticks: u32,
+    /// The index of the last bootstrap entry, if this run bootstrapped the cluster.
+    bootstrap_index: Index,
+    /// Snapshots being sent to peers.
+    in_flight: InFlight,
+    /// Entries up to this index may be compacted once no snapshot is in flight.
+    compact_to: Index,
+}
+
+impl<R> RaftCore<R> {
+    /// Creates the core. `ids` identifies read index requests, and `is_abandoned` reports whether a
+    /// read's caller has left. Forwarded proposals are buffered for at most `request_timeout`.
+    #[must_use]
+    pub fn new(
+        me: MemberId,
+        raw: RawNode<MemoryStorage>,
+        ids: RequestIds,
+        is_abandoned: fn(&R) -> bool,
+        request_timeout: Duration,
+    ) -> Self {
+        Self {
+            me,
+            raw,
+            reads: Reads::new(is_abandoned),
+            ids,
+            batch: Vec::new(),
+            proposals: ForwardedProposals::new(request_timeout),
+            lead: MemberId(0),
+            leader_changed: false,
+            may_campaign_alone: true,
+            listen_ticks: 0,
+            bootstrap_index: Index(0),
+            in_flight: InFlight::default(),
+            compact_to: Index(0),
+        }
+    }
+
+    /// Records that the log was just bootstrapped with this many members. Raft's configuration has
+    /// them all from the start, while apply adds them one at a time.
+    #[must_use]
+    pub fn bootstrapped_with(self, members: usize) -> Self {
+        let listen_ticks = if members == 1 { LISTEN_TICKS } else { 0 };
+        Self { bootstrap_index: Index(members as u64), listen_ticks, ..self }
+    }
+
+    /// Sets how long a `ReadIndex` round may take before it is retried.
+    #[must_use]
+    pub fn retrying_reads_after(mut self, interval: Duration) -> Self {
+        self.reads.retry_interval = interval;
+        self
+    }
+
+    /// A sole voter campaigns immediately at start-up, since it has no peer to wait for. It first
+    /// applies all committed entries, which may include configuration changes.
+    fn campaign_alone(&mut self) {
+        if !self.may_campaign_alone || self.listen_ticks > 0 {
+            return;
+        }
+        let status = self.raw.status();
+        if status.soft_state.role == Role::Leader {
+            self.may_campaign_alone = false;
+        } else if status.soft_state.role == Role::Follower
+            && status.applied.get() >= status.hard_state.commit
+            && status.config.conf_state().voters == [self.me.get()]
+        {
+            self.raw.campaign();
+        }
+    }
+
+    /// The state to publish.
+    #[must_use]
+    pub fn status(&self) -> RaftStatus {
+        let SoftState { lead, role } = self.raw.soft_state();
+        let state = self.raw.hard_state();
+        RaftStatus {
+            leader: lead,
+            is_leader: role == Role::Leader,
+            term: self.raw.term(),
+            committed: Index(state.commit),
+            last: self.last(),
+        }
+    }
+
+    /// The index of the last applied entry.
+    #[must_use]
+    pub fn applied(&self) -> Index {
+        self.raw.applied()
+    }
+
+    /// True if the next entry to apply is being evicted from the in-memory log and would have to be
+    /// read back. The WAL is then outrunning the database, typically on a slow disk, and accepting
+    /// more work would only delay the requests that already wait. Entries covered by a snapshot do
+    /// not count. Neither does a learner: no request waits for it, and it catches up sooner if it
+    /// accepts more.
+    #[must_use]
+    pub fn is_apply_lagging(&self) -> bool {
+        let next = self.raw.applied().next();
+        let storage = self.raw.storage();
+        storage.is_leaving(next)
+            && next >= storage.first_index()
+            && next.get() <= self.raw.hard_state().commit
+            && self.raw.is_voter()
+    }
+
+    pub(super) fn last(&self) -> (Term, Index) {
+        let index = self.raw.last_index();
+        (self.raw.log_term(index).unwrap_or_default(), index)
+    }
+
+    /// Processes all pending events and returns the resulting actions.
+    pub fn round(
+        &mut self,
+        now: Monotonic,
+        events: impl Iterator<Item = RaftEvent<R>>,
+    ) -> Vec<RaftAction<R>> {
+        let mut actions = Vec::new();
+        for event in events {
+            self.take(now, event, &mut actions);
+        }
+        self.campaign_alone();
+        self.propose_waiting(now, &mut actions);
+        self.propose_batch(&mut actions);
+        self.read(now, &mut actions);
+        while self.raw.has_ready() {
+            self.ready(&mut actions);
+            self.read(now, &mut actions);
+        }
+        self.compact(now, &mut actions);
+        actions
+    }
+
+    pub(super) fn is_of_this_term(&self, index: Index) -> bool {
+        self.raw.log_term(index) == Ok(self.raw.term())
+    }
+
+    fn take(&mut self, now: Monotonic, event: RaftEvent<R>, actions: &mut Vec<RaftAction<R>>) {
+        match event {
+            RaftEvent::Tick => {
+                self.listen_ticks = self.listen_ticks.saturating_sub(1);
+                self.raw.tick();
+            }
+            RaftEvent::Propose { id, data } => self.batch.push((id, data)),
+            RaftEvent::ProposeIfLeader { term, data } => self.propose_if_leader(term, data),
+            RaftEvent::ProposeConfChange { id, change } => {
+                if self.raw.propose_conf_change(&change).is_err() {
+                    actions.push(RaftAction::Dropped(id));
+                }
+            }
+            RaftEvent::Message(message) if self.is_outsider(MemberId(message.from)) => {
+                self.on_outsider(&message, actions);
+            }
+            RaftEvent::Message(message) => self.message(now, *message, actions),
+            RaftEvent::Unreachable(member) => self.raw.report_unreachable(member),
+            RaftEvent::SnapshotSent(member, status) => {
+                self.in_flight.finished(now, member, status);
+                self.raw.report_snapshot(member, status);
+            }
+            RaftEvent::Appended(append) => self.appended(append, actions),
+            RaftEvent::Applied(responses) => self.deliver(responses, actions),
+            RaftEvent::ConfChange { index, change, conf_state } => {
+                self.conf_change(index, change, &conf_state);
+            }
+            RaftEvent::Read(read) => self.reads.add(read),
+            RaftEvent::SnapshotSaved { snapshot, compact_to } => {
+                self.snapshot_saved(*snapshot, compact_to);
+            }
+            RaftEvent::Transfer(member) => self.raw.transfer_leader(member),
+            RaftEvent::Progress { id } => actions.push(RaftAction::Progress(id, self.progress())),
+            RaftEvent::GetStatusJson { id } => {
+                actions.push(RaftAction::StatusJson(id, self.raw.status().to_string()))
+            }
+            RaftEvent::GetEntry { id, index } => {
+                actions.push(RaftAction::Entry(id, self.committed(index)))
+            }
+            RaftEvent::Fetched(low, entries) => {
+                self.raw.storage_mut().insert_fetched(entries);
+                self.raw.log_read_done(low);
+            }
+        }
+    }
+
+    fn propose_if_leader(&mut self, term: Term, data: Bytes) {
+        env::planted!("lease-revoke-forwarded", {
+            let _ = self.raw.propose(data);
+            return;
+        });
+        // The proposer retries for as long as this member leads.
+        let _ = self.raw.propose_if_leader(term, data);
+    }
+
+    fn progress(&self) -> Option<Vec<(MemberId, Index)>> {
+        let status = self.raw.status();
+        let progress = status.progress.iter().map(|(id, progress)| (*id, progress.matched));
+        status.is_leader().then(|| progress.collect())
+    }
+
+    fn committed(&self, index: Index) -> Option<Entry> {
+        let is_committed = index.get() <= self.raw.hard_state().commit;
+        let storage = self.raw.storage();
+        let is_stored = is_committed && index <= storage.last_index();
+        is_stored.then(|| storage.entries(index, index.next(), 0).ok()?.pop())?
+    }
+
+    fn propose_batch(&mut self, actions: &mut Vec<RaftAction<R>>) {
+        let mut batch = std::mem::take(&mut self.batch);
+        while !batch.is_empty() {
+            let later = batch.split_off(proposed_at_once(&batch));
+            let contents = batch.iter().map(|(_, data)| data.clone()).collect();
+            if self.raw.propose_batch(contents).is_err() {
+                actions.extend(batch.into_iter().map(|(id, _)| RaftAction::Dropped(id)));
+            }
+            batch = later;
+        }
+    }
+
+    fn appended(&mut self, append: Append, actions: &mut Vec<RaftAction<R>>) {
+        let Append { hard_state, snapshot, entries, responses } = append;
+        let storage = self.raw.storage_mut();
+        if let Some(snapshot) = snapshot {
+            env::fail_point!("raftBeforeApplySnap");
+            let applied = storage.apply_snapshot((*snapshot).clone());
+            applied.expect("raft restores only what is newer than its log");
+            env::fail_point!("raftAfterApplySnap");
+            actions.push(RaftAction::Install(snapshot));
+        }
+        let storage = self.raw.storage_mut();
+        storage.append(&entries);
+        if let Some(hard_state) = hard_state {
+            storage.set_hard_state(hard_state);
+        }
+        env::fail_point!("raftBeforeAdvance");
+        self.deliver(responses, actions);
+    }
+
+    /// Delivers messages that waited for storage: local ones to raft, the rest to peers.
+    fn deliver(&mut self, responses: Vec<Message>, actions: &mut Vec<RaftAction<R>>) {
+        let me = self.me;
+        let (mine, others): (Vec<_>, Vec<_>) =
+            responses.into_iter().partition(|message| message.to == me.get());
+        for response in mine {
+            self.raw.storage_response(response);
+        }
+        if !others.is_empty() {
+            env::fail_point!("raftBeforeFollowerSend");
+            actions.push(RaftAction::Send(others));
+        }
+    }
+
+    fn conf_change(&mut self, index: Index, change: Option<ConfChangeEntry>, expected: &ConfState) {
+        let Some(change) = change else { return };
+        // A snapshot has superseded the change, and raft already has the snapshot's configuration.
+        if index < self.raw.first_index() {
+            return;
+        }
+        let made = self.raw.apply_conf_change(index, change);
+        let conf_state = made.expect("apply made the same change of the same configuration");
+        let is_ahead = index < self.bootstrap_index;
+        assert!(
+            is_ahead || conf_state == *expected,
+            "raft has {conf_state:?}, apply has {expected:?}"
+        );
+        let ids = [&conf_state.voters, &conf_state.learners];
+        self.in_flight.retain(|id| ids.iter().any(|ids| ids.contains(&id.get())));
+    }
+
+    fn snapshot_saved(&mut self, snapshot: Snapshot, compact_to: Index) {
+        let metadata = snapshot.metadata;
+        let storage = self.raw.storage_mut();
+        // Fails if a newer snapshot was stored meanwhile, which makes this one redundant.
+        let index = Index(metadata.index);
+        if storage.create_snapshot(index, metadata.conf_state, snapshot.data).is_ok() {
+            self.compact_to = self.compact_to.max(compact_to);
+        }
+    }
+
+    /// Compacts the in-memory log, unless a peer that is receiving a snapshot will need those
+    /// entries next.
+    fn compact(&mut self, now: Monotonic, actions: &mut Vec<RaftAction<R>>) {
+        if self.compact_to < self.raw.storage().first_index() || self.in_flight.holds(now) {
+            return;
+        }
+        let compacted = self.raw.storage_mut().compact(self.compact_to);
+        compacted.expect("it is behind a snapshot that was made of the log");
+        actions.push(RaftAction::Release(self.compact_to));
+    }
+
+    /// Requests a read index for the waiting reads. A request to a former leader is retried
+    /// immediately.
+    fn read(&mut self, now: Monotonic, actions: &mut Vec<RaftAction<R>>) {
+        let id = if self.reads.is_due() {
+            let id = self.ids.next();
+            self.reads.begin(id, now);
+            id
+        } else if self.reads.is_late(now) || (self.leader_changed && self.reads.is_in_flight()) {
+            let (id, is_late) = (self.ids.next(), self.reads.is_late(now));
+            if !self.reads.retry(id, now) {
+                return;
+            }
+            actions.extend(is_late.then_some(RaftAction::LateRead));
+            id
+        } else {
+            return;
+        };
+        self.leader_changed = false;
+        self.raw.read_index(Bytes::copy_from_slice(&id.to_be_bytes()));
+    }
+
+    fn ready(&mut self, actions: &mut Vec<RaftAction<R>>) {
+        let ready = self.raw.ready();
+        if let Some(soft_state) = ready.soft_state {
+            self.leader_changed |= soft_state.lead != MemberId(0);
+            let before = std::mem::replace(&mut self.lead, soft_state.lead);
+            let term = self.raw.term().get();
+            let change = raft::describe::leader_change(self.me, before, soft_state, term);
+            actions.extend(change.map(RaftAction::Leader));
+        }
+        for state in ready.read_states {
+            let id = state.context[..].try_into().map(u64::from_be_bytes);
+            if let Some((index, reads)) =
+                id.ok().and_then(|id| self.reads.complete(id, state.index))
+            {
+                actions.push(RaftAction::Reads(index, reads));
+            }
+        }
+        // A leader sends its messages before its own WAL is synced.
+        if self.raw.soft_state().role == Role::Leader {
+            env::fail_point!("raftBeforeLeaderSend");
+        }
+        self.send(ready.messages, actions);
+        if let Some(append) = ready.append {
+            let raft::StorageAppend { hard_state, snapshot, entries, responses } = append;
+            let snapshot = snapshot.map(Box::new);
+            actions.push(RaftAction::Append(Append { hard_state, snapshot, entries, responses }));
+        }
+        if let Some(apply) = ready.apply {
+            let raft::StorageApply { entries, responses } = apply;
+            actions.push(RaftAction::Apply { entries, responses });
+        }
+        actions.extend(ready.log_reads.into_iter().map(RaftAction::Fetch));
+    }
+
+    fn send(&mut self, messages: Vec<Message>, actions: &mut Vec<RaftAction<R>>) {
+        let is_snapshot = |message: &Message| message.message_type == MessageType::Snap;
+        let (snapshots, messages): (Vec<_>, Vec<_>) =
+            messages.into_iter().partition(|message| is_snapshot(message));
+        if !messages.is_empty() {
+            actions.push(RaftAction::Send(messages));
+        }
+        for snapshot in snapshots {
+            self.in_flight.started(MemberId(snapshot.to));
+            actions.push(RaftAction::SendSnapshot(Box::new(snapshot)));
+        }
+    }
+}
+
+/// How many proposals at the front of `batch` fit in one message.
+fn proposed_at_once(batch: &[(u64, Bytes)]) -> usize {
+    let mut bytes = 0;
+    let fits = |(_, data): &&(u64, Bytes)| {
+        bytes += data.len();
+        bytes <= PROPOSED_BYTES_MAX
+    };
+    batch.iter().take_while(fits).count().max(1)
+}
+
+#[cfg(test)]
+#[path = "core_test.rs"]
+mod tests;

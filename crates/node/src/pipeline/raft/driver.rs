@@ -1,0 +1,225 @@
+//! Drives the raft core: drains the raft queue, runs a round and performs its actions.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::Monotonic;
+use go_format::GoDuration;
+use proto::raftpb::Message;
+use types::Index;
+
+use super::backpressure::ApplyBackpressure;
+use super::coalesce::coalesce;
+use super::core::{RaftAction, RaftCore, RaftEvent};
+use super::data_loss::{DataLossGuard, LostMarker};
+use crate::pipeline::apply::ApplyEvent;
+use crate::pipeline::wal::{Append, WalTask};
+use crate::pipeline::{Intervals, Owners, PendingRequests, ProposalOutcome, Queues, ReadWaiter};
+use crate::state::{Context, KnownPeers, LeaseDeadlines, PublishedState};
+use crate::sync::WakeOn;
+
+/// The longest that proposals are held back while the previous append is being replicated.
+const BATCH_DELAY_MAX: Duration = Duration::from_millis(1);
+
+/// Connects the raft core to the queues, the transport and the published state.
+pub(crate) struct RaftDriver {
+    core: RaftCore<ReadWaiter>,
+    tick: Duration,
+    next_tick: Monotonic,
+    events: Vec<RaftEvent<ReadWaiter>>,
+    /// Appends sent to the WAL thread that are not durable yet.
+    appending: usize,
+    /// The last term and vote sent to the WAL thread.
+    last_vote: Option<(u64, u64)>,
+    /// The last entry sent to the WAL thread.
+    last: Index,
+    /// Until this time, proposals may wait for the followers to acknowledge the previous append.
+    next_append: Monotonic,
+    /// Holds back new work while apply is lagging.
+    backpressure: ApplyBackpressure,
+    /// The messages to send at the end of this step.
+    messages: Vec<Message>,
+    data_loss: DataLossGuard,
+    context: Arc<Context>,
+    state: Arc<PublishedState>,
+    queues: Arc<Queues>,
+    pending: Arc<PendingRequests>,
+    peers: Arc<KnownPeers>,
+    deadlines: Arc<LeaseDeadlines>,
+}
+
+impl RaftDriver {
+    pub(crate) fn new(
+        core: RaftCore<ReadWaiter>,
+        intervals: Intervals,
+        lost: Option<LostMarker>,
+        owners: &Owners,
+        now: Monotonic,
+    ) -> Self {
+        let next_tick = now + intervals.tick;
+        Self {
+            core,
+            tick: intervals.tick,
+            next_tick,
+            events: Vec::new(),
+            appending: 0,
+            last_vote: None,
+            last: Index(0),
+            next_append: now,
+            backpressure: ApplyBackpressure::new(intervals.tick),
+            messages: Vec::new(),
+            data_loss: DataLossGuard::new(lost, owners),
+            context: Arc::clone(&owners.context),
+            state: Arc::clone(&owners.state),
+            queues: Arc::clone(&owners.queues),
+            pending: Arc::clone(&owners.pending),
+            peers: Arc::clone(&owners.peers),
+            deadlines: Arc::clone(&owners.deadlines),
+        }
+    }
+
+    /// When the next step is due if no event arrives.
+    pub(crate) const fn due(&self) -> Monotonic {
+        self.next_tick
+    }
+
+    /// Whether the queue has events that a step would take.
+    pub(crate) fn has_work(&self) -> bool {
+        let is_held = self.backpressure.is_active(self.context.now(), self.core.is_apply_lagging());
+        self.queues.raft().has(if is_held { WakeOn::NonWork } else { WakeOn::Anything })
+    }
+
+    /// Runs one step, blocking for at most `wait` if there are no events.
+    pub(crate) fn step(&mut self, wait: Duration) {
+        let (wake_on, wait) = self.wake_on(wait);
+        self.queues.raft().drain_for(wake_on, &mut self.events, Some(wait));
+        let is_stored = |event: &&_| matches!(event, RaftEvent::Appended(_));
+        self.appending -= self.events.iter().filter(is_stored).count();
+        let now = self.context.now();
+        if now >= self.next_tick {
+            if now.since(self.next_tick) > self.tick {
+                self.late_tick(now.since(self.next_tick));
+            }
+            self.events.push(RaftEvent::Tick);
+            self.next_tick = now + self.tick;
+        }
+        loop {
+            let actions = self.core.round(now, self.events.drain(..));
+            let stepped_down = self.state.publish_raft_status(self.core.status(), now);
+            if stepped_down {
+                self.deadlines.lock().demote();
+            }
+            for action in actions {
+                self.perform(action);
+            }
+            if self.events.is_empty() {
+                break;
+            }
+        }
+        if !self.messages.is_empty() {
+            self.peers.transport().send(coalesce(std::mem::take(&mut self.messages)));
+        }
+    }
+
+    fn perform(&mut self, action: RaftAction<ReadWaiter>) {
+        match action {
+            RaftAction::Append(append) => self.append(append),
+            RaftAction::Send(messages) => self.messages.extend(messages),
+            RaftAction::Apply { entries, responses } => {
+                self.queues.apply().push(ApplyEvent::Entries { entries, responses });
+            }
+            RaftAction::Install(snapshot) => {
+                self.queues.apply().push(ApplyEvent::Install(snapshot))
+            }
+            RaftAction::SendSnapshot(message) => {
+                self.queues.apply().push(ApplyEvent::SendSnapshot(message));
+            }
+            RaftAction::Release(index) => self.queues.wal().push(WalTask::Release(index)),
+            RaftAction::Reads(index, reads) => {
+                for read in reads {
+                    // The reader may have left.
+                    let _ = read.send(index);
+                }
+            }
+            RaftAction::LateRead => {
+                self.context.metrics().requests.late_read();
+                tracing::warn!("waiting for ReadIndex response took too long, retrying");
+            }
+            RaftAction::Dropped(id) => {
+                self.pending.proposals().complete(id, ProposalOutcome::Dropped)
+            }
+            RaftAction::Progress(id, progress) => self.pending.progress().complete(id, progress),
+            RaftAction::Entry(id, entry) => self.pending.entries().complete(id, entry),
+            RaftAction::StatusJson(id, state) => self.pending.status_json().complete(id, state),
+            RaftAction::Fetch(read) => {
+                self.queues.wal().push(WalTask::Read {
+                    low: read.low,
+                    high: read.high,
+                    bytes_max: read.size_max,
+                });
+            }
+            RaftAction::LogLost => self.data_loss.on_log_lost(),
+            RaftAction::UnknownLeader(leader) => self.data_loss.on_unknown_leader(leader),
+            RaftAction::Leader(line) => tracing::info!("{line}"),
+        }
+    }
+
+    /// Chooses which events wake the raft thread. While a WAL append is in flight, proposals do
+    /// not, so they batch into the next append. Followers could start on them slightly sooner, but
+    /// each append costs every member a round (etcd also takes the next `Ready` only after
+    /// persisting the last). Proposals also wait for the followers to acknowledge the previous
+    /// append, but only briefly, since the followers may be far away.
+    fn wake_on(&mut self, wait: Duration) -> (WakeOn, Duration) {
+        let (is_lagging, applied) = (self.core.is_apply_lagging(), self.core.applied());
+        if self.backpressure.update(self.context.now(), is_lagging, applied) {
+            return (WakeOn::NonWork, wait);
+        }
+        if self.appending > 0 {
+            return (WakeOn::Urgent, wait);
+        }
+        let status = self.core.status();
+        if status.is_leader && status.committed < self.last {
+            let left = self.next_append.since(self.context.now());
+            if !left.is_zero() {
+                return (WakeOn::Responses, wait.min(left));
+            }
+        }
+        (WakeOn::Anything, wait)
+    }
+
+    /// Sends an append to the WAL thread. One that only advances the commit index completes
+    /// immediately, because raft rediscovers the commit index after a crash.
+    fn append(&mut self, append: Append) {
+        let is_commit = append.entries.is_empty() && append.snapshot.is_none();
+        let vote = append.hard_state.map(|state| (state.term, state.vote));
+        let is_known = vote.is_none() || vote == self.last_vote;
+        self.last_vote = vote.or(self.last_vote);
+        if is_commit && is_known && self.appending == 0 {
+            if let Some(hard_state) = append.hard_state {
+                self.queues.wal().push_no_wake(WalTask::Commit(hard_state));
+            }
+            self.events.push(RaftEvent::Appended(append));
+        } else {
+            if let Some(last) = append.entries.last() {
+                self.last = Index(last.index);
+                self.next_append = self.context.now() + BATCH_DELAY_MAX;
+            }
+            self.appending += 1;
+            self.queues.wal().push(WalTask::Append(append));
+        }
+    }
+
+    /// Reports a late heartbeat if this member leads other members. Called when a tick is more than
+    /// one interval late.
+    fn late_tick(&self, late: Duration) {
+        let has_followers = self.state.view().cluster.members().nth(1).is_some();
+        if self.state.raft_status().is_leader && has_followers {
+            self.context.metrics().late_heartbeat();
+            tracing::warn!(
+                "exceeded-duration" = %GoDuration::from(late),
+                "leader failed to send out heartbeat on time; took too long, leader is overloaded \
+                 likely from slow disk"
+            );
+        }
+    }
+}

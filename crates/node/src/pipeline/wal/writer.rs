@@ -1,0 +1,549 @@
+//! The WAL thread's core: persists raft's appends, many with one sync.
+//!
+//! It owns the WAL and the snapshot files, and knows neither the meaning of entries nor threads.
+//! The driver passes in all queued tasks and delivers the results.
+//!
+//! Invariants: a task completes only after a sync that covers it; tasks take effect in order,
+//! except that snapshot records and purges follow the other tasks of their batch; nothing completes
+//! after an error.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::Disk;
+use proto::raftpb::{Entry, HardState, Message, Snapshot, SnapshotMetadata};
+use proto::walpb;
+use snap::{Purge, Saved, Snapshots};
+use types::Index;
+use wal::{CheckJob, PrepareJob, Prepared, ReadJob, SegmentName, Sync, Wal};
+
+use crate::error::WalWriterError;
+use crate::options::Keep;
+
+/// Input to the WAL thread.
+pub enum WalTask {
+    /// Persist entries and hard state, after which the attached messages may be delivered.
+    Append(Append),
+    /// Write this hard state's commit index along with the next sync. Nothing waits for it.
+    Commit(HardState),
+    /// Make the entries and the commit index durable up to this index, for the commit thread.
+    Sync(Index),
+    /// Record a snapshot whose file is saved.
+    Snapshot(Box<Snapshot>),
+    /// Release the segments before this index.
+    Release(Index),
+    /// Accept the outcome of a [`PrepareJob`].
+    Prepared(Box<wal::Result<Prepared>>),
+    /// Remove files beyond the retention limits.
+    Purge {
+        /// The applied index. A received database after it may still be waiting to be installed.
+        applied: Index,
+    },
+    /// Create jobs that check the segments for corruption.
+    Check,
+    /// Set a corrupt segment aside if it is no longer needed.
+    Corrupt(SegmentName, wal::Error),
+    /// Read entries back.
+    Read {
+        /// The first index.
+        low: Index,
+        /// One past the last index.
+        high: Index,
+        /// The size limit. At least one entry is read.
+        bytes_max: u64,
+    },
+}
+
+/// A request from raft to persist state.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Append {
+    /// The new hard state, if it changed.
+    pub hard_state: Option<HardState>,
+    /// A received snapshot, which replaces the whole log.
+    pub snapshot: Option<Box<Snapshot>>,
+    /// New entries. Each overwrites the log from its index on.
+    pub entries: Vec<Entry>,
+    /// Messages to deliver once this is durable.
+    pub responses: Vec<Message>,
+}
+
+/// The result of a task.
+pub enum WalDone {
+    /// An append is durable.
+    Appended(Append),
+    /// The WAL is durable up to this index.
+    Synced(Index),
+    /// A snapshot's WAL record is durable.
+    SnapshotSaved(Box<Snapshot>),
+    /// A job that reads entries back, starting at this index.
+    Read(Index, ReadJob),
+    /// Jobs that check the segments for corruption.
+    Check(Vec<CheckJob>),
+    /// A segment that is still needed is corrupt.
+    Corrupt(wal::Error),
+    /// These files were removed.
+    Purged(Vec<PathBuf>),
+}
+
+/// The writer of the WAL and of received snapshots' files.
+pub struct WalWriter {
+    disk: Arc<dyn Disk>,
+    wal: Wal,
+    snapshots: Snapshots,
+    keep: Keep,
+    /// The index of the newest snapshot recorded since start-up, or 0.
+    recorded: Index,
+}
+
+/// The results of one batch of tasks.
+#[derive(Default)]
+pub struct WalRound {
+    /// One result per task, except for `Commit`, `Prepared`, `Release`, and some `Corrupt` and
+    /// `Snapshot` tasks. Results of different kinds are in no particular order.
+    pub done: Vec<WalDone>,
+    /// How long each sync took.
+    pub syncs: Vec<Duration>,
+    /// Bytes written to the WAL.
+    pub bytes: u64,
+    /// The time spent writing them.
+    pub write: Duration,
+    /// Received snapshots whose files were saved.
+    pub saved: Vec<Saved>,
+    /// A new segment was started, so the next one may be preallocated.
+    pub new_segment: bool,
+}
+
+impl WalRound {
+    fn add(&mut self, flushed: wal::Flushed) {
+        self.bytes += flushed.bytes;
+        self.write += flushed.write;
+        self.syncs.extend(flushed.syncs);
+        self.new_segment |= flushed.new_segment.is_some();
+    }
+}
+
+impl WalWriter {
+    /// Creates the writer over open files.
+    #[must_use]
+    pub fn new(disk: Arc<dyn Disk>, wal: Wal, snapshots: Snapshots, keep: Keep) -> Self {
+        Self { disk, wal, snapshots, keep, recorded: Index(0) }
+    }
+
+    /// Runs a batch of tasks. All appends between two received snapshots share one sync.
+    ///
+    /// # Errors
+    /// If a file operation fails. The error is fatal: nothing incomplete may be acknowledged.
+    pub fn run(&mut self, tasks: &mut Vec<WalTask>) -> Result<WalRound, WalWriterError> {
+        let mut round = WalRound::default();
+        let mut pending = Vec::new();
+        let mut sync = Sync::Skippable;
+        let (mut restored, mut to_record, mut corrupt) = (None, None, Vec::new());
+        let mut purges = Vec::new();
+        for task in tasks.drain(..) {
+            match task {
+                WalTask::Append(append) => {
+                    env::fail_point!("raftBeforeSave");
+                    if let Some(snapshot) = &append.snapshot {
+                        self.flush(sync, &mut pending, &mut round)?;
+                        env::fail_point!("raftBeforeSaveSnap");
+                        self.save_snapshot(snapshot, &mut round)?;
+                        env::fail_point!("raftAfterSaveSnap");
+                        // Earlier segments may be released only once a commit index that covers the
+                        // snapshot is durable.
+                        restored = Some(Index(snapshot.metadata.index));
+                        sync = Sync::Required;
+                        let known = append.hard_state.unwrap_or(self.wal.hard_state());
+                        self.wal.append(Some(covering(known, snapshot)), &[])?;
+                    }
+                    self.wal.append(append.hard_state, &append.entries)?;
+                    pending.push(WalDone::Appended(append));
+                }
+                WalTask::Commit(hard_state) => self.wal.append(Some(hard_state), &[])?,
+                WalTask::Sync(index) => {
+                    let commit = self.wal.hard_state().commit;
+                    assert!(commit >= index.0, "a commit at {index} before the log's {commit}");
+                    sync = Sync::Required;
+                    pending.push(WalDone::Synced(index));
+                }
+                WalTask::Snapshot(snapshot) => to_record = Some(snapshot),
+                WalTask::Release(index) => self.wal.release_to(index),
+                // Without a preallocated segment, the WAL creates one on demand.
+                WalTask::Prepared(outcome) => {
+                    if let Err(error) = self.wal.accept(*outcome) {
+                        tracing::warn!(%error, "failed to prepare the next segment of the log");
+                    }
+                }
+                WalTask::Check => round.done.push(WalDone::Check(self.wal.check_jobs())),
+                WalTask::Corrupt(segment, error) => corrupt.push((segment, error)),
+                WalTask::Purge { applied } => purges.push(applied),
+                WalTask::Read { low, high, bytes_max } => {
+                    self.flush(sync, &mut pending, &mut round)?;
+                    env::cover!("raft: entries are read from the log");
+                    round.done.push(WalDone::Read(low, self.wal.read(low, high, bytes_max)?));
+                }
+            }
+        }
+        if let Some(snapshot) = to_record {
+            self.record_snapshot(snapshot, &mut pending, &mut round)?;
+        }
+        self.flush(sync, &mut pending, &mut round)?;
+        if let Some(index) = restored {
+            self.wal.release_to(index);
+            env::fail_point!("raftAfterWALRelease");
+        }
+        // Purge last: a restart can use a received snapshot only once the commit index that covers
+        // it is durable.
+        for applied in purges {
+            round.done.push(WalDone::Purged(self.purge(applied)?));
+        }
+        corrupt.retain(|(segment, error)| !self.set_aside(*segment, error));
+        round.done.extend(corrupt.into_iter().map(|(_, error)| WalDone::Corrupt(error)));
+        Ok(round)
+    }
+
+    fn flush(
+        &mut self,
+        sync: Sync,
+        pending: &mut Vec<WalDone>,
+        round: &mut WalRound,
+    ) -> Result<(), WalWriterError> {
+        if pending.is_empty() {
+            return Ok(());
+        }
+        let flushed = self.wal.flush(sync)?;
+        env::fail_point!("raftAfterSave");
+        round.add(flushed);
+        round.done.append(pending);
+        Ok(())
+    }
+
+    /// Records a local snapshot, with one sync for the record and all pending appends.
+    fn record_snapshot(
+        &mut self,
+        snapshot: Box<Snapshot>,
+        pending: &mut Vec<WalDone>,
+        round: &mut WalRound,
+    ) -> Result<(), WalWriterError> {
+        let index = Index(snapshot.metadata.index);
+        // A newer snapshot was received meanwhile, and Go etcd 3.7 restarts from the last record.
+        if index < self.recorded {
+            return Ok(());
+        }
+        env::fail_point!("raftBeforeWALSaveSnaphot");
+        round.add(self.wal.save_snapshot(&record_of(&snapshot.metadata))?);
+        self.recorded = index;
+        round.done.append(pending);
+        round.done.push(WalDone::SnapshotSaved(snapshot));
+        // Everything up to `index` is applied. A received snapshot cannot release databases like
+        // this, because an earlier one may still be waiting to be installed; the installer releases
+        // those.
+        self.snapshots.release_databases(index)?;
+        Ok(())
+    }
+
+    /// Saves a received snapshot: the file first, then the WAL record. A record without its file
+    /// would be a broken promise (`docs/formats/snapshot.md`).
+    fn save_snapshot(
+        &mut self,
+        snapshot: &Snapshot,
+        round: &mut WalRound,
+    ) -> Result<(), WalWriterError> {
+        let metadata = &snapshot.metadata;
+        env::planted!("snapshot-record-first", {
+            self.wal.save_snapshot(&record_of(metadata))?;
+        });
+        env::planted!("snapshot-database-removed", {
+            self.snapshots.release_databases(Index(metadata.index))?;
+        });
+        let saved = self.snapshots.save(snapshot)?;
+        env::fail_point!("raftBeforeWALSaveSnaphot");
+        let flushed = self.wal.save_snapshot(&record_of(metadata))?;
+        round.add(flushed);
+        self.recorded = self.recorded.max(Index(metadata.index));
+        tracing::info!("snapshot-index" = metadata.index, path = %saved.path.display(),
+            "saved snapshot to disk");
+        round.saved.push(saved);
+        Ok(())
+    }
+
+    /// Sets a corrupt segment aside. Returns `false` if it is still needed.
+    fn set_aside(&self, segment: SegmentName, damage: &wal::Error) -> bool {
+        match self.wal.set_aside(segment) {
+            Ok(None) => return false,
+            Ok(Some(renamed)) => tracing::warn!(%damage, ?renamed,
+                "set segments of the log aside: one is damaged, and nobody needs them any more"),
+            Err(error) => tracing::warn!(%damage, %error,
+                "failed to set a damaged segment of the log aside, which nobody needs any more"),
+        }
+        true
+    }
+
+    fn purge(&self, applied: Index) -> Result<Vec<PathBuf>, WalWriterError> {
+        let mut removed = Vec::new();
+        if let Some(keep) = self.keep.wals {
+            removed.extend(wal::purge(&*self.disk, self.wal.dir(), keep)?);
+        }
+        if let Some(keep) = self.keep.snapshots {
+            // A restart cannot use a snapshot file newer than the newest record. Until the first
+            // record of this run, it is unknown which existing files have one.
+            removed.extend(self.snapshots.purge(Purge::Snapshots(self.recorded), keep)?);
+            removed.extend(self.snapshots.purge(Purge::Databases(applied), keep)?);
+        }
+        Ok(removed)
+    }
+
+    /// Returns the job that preallocates the next segment, if one is due. Its outcome comes back as
+    /// [`WalTask::Prepared`].
+    pub fn prepare(&mut self) -> Option<PrepareJob> {
+        self.wal.prepare()
+    }
+
+    /// Syncs and closes the WAL.
+    ///
+    /// # Errors
+    /// See [`run`](Self::run).
+    pub fn close(self) -> Result<(), WalWriterError> {
+        self.wal.close()?;
+        Ok(())
+    }
+}
+
+/// The WAL record of a snapshot.
+pub(crate) fn record_of(metadata: &SnapshotMetadata) -> walpb::Snapshot {
+    let SnapshotMetadata { conf_state, index, term } = metadata.clone();
+    walpb::Snapshot { index, term, conf_state: Some(conf_state) }
+}
+
+/// A hard state whose commit index covers the snapshot, since a restart uses only covered snapshot
+/// records. It is written before the entries that follow the snapshot. Otherwise a torn write could
+/// leave entries that fit none of the usable snapshots.
+fn covering(known: HardState, snapshot: &Snapshot) -> HardState {
+    HardState { commit: snapshot.metadata.index, ..known }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use env::{RealClock, RealDisk};
+    use proto::raftpb::ConfState;
+
+    use super::*;
+
+    fn entry(index: u64) -> Entry {
+        Entry { index, term: 2, data: vec![7; 700].into(), ..Entry::default() }
+    }
+
+    fn snapshot_at(index: u64) -> Box<Snapshot> {
+        let conf_state = ConfState { voters: vec![1], ..ConfState::default() };
+        let metadata = SnapshotMetadata { conf_state, index, term: 2 };
+        Box::new(Snapshot { data: vec![b'{', b'}'].into(), metadata })
+    }
+
+    fn received(index: u64) -> WalTask {
+        let hard_state = Some(HardState { term: 2, vote: 1, commit: index });
+        let snapshot = Some(snapshot_at(index));
+        WalTask::Append(Append { hard_state, snapshot, ..Append::default() })
+    }
+
+    fn new_log(dir: &Path) -> (WalWriter, Snapshots) {
+        let (disk, clock) = (Arc::new(RealDisk), Arc::new(RealClock::new()));
+        std::fs::create_dir_all(dir).unwrap();
+        let snapshots = Snapshots::new(disk.clone(), clock.clone(), dir);
+        let wal = Wal::create(disk.clone(), &dir.join("wal"), b"", wal::Options::new(clock));
+        let keep = Keep { wals: None, snapshots: None };
+        (WalWriter::new(disk, wal.unwrap(), snapshots.clone(), keep), snapshots)
+    }
+
+    #[test]
+    fn second_received_snapshot_keeps_the_database_of_the_first() {
+        let dir = std::env::temp_dir().join(format!("oxetcd-node-two-{}", std::process::id()));
+        let _ = std::fs::remove_dir_all(&dir);
+        let (mut log, snapshots) = new_log(&dir);
+        for index in [10, 12] {
+            std::fs::write(dir.join(format!("{index:016x}.snap.db")), "its database").unwrap();
+            log.run(&mut vec![received(index)]).unwrap();
+        }
+        for index in [10, 12] {
+            assert!(snapshots.database(Index(index)).is_ok(), "the database of {index} is gone");
+        }
+        // A local snapshot after both releases their databases.
+        log.run(&mut vec![WalTask::Snapshot(snapshot_at(13))]).unwrap();
+        for index in [10, 12] {
+            assert!(snapshots.database(Index(index)).is_err(), "the database of {index} is left");
+        }
+        log.close().unwrap();
+        std::fs::remove_dir_all(&dir).unwrap();
+    }
+
+    /// The commit for a local snapshot may finish after a newer snapshot was received.
+    #[test]
+    fn older_local_snapshot_is_not_recorded_after_a_received_one() {
+        let dir = std::env::temp_dir().join(format!("oxetcd-node-older-{}", std::process::id()));
+        let _ = std::fs::remove_dir_all(&dir);
+        let (mut log, _) = new_log(&dir);
+        let before = Append { entries: (1..=10).map(entry).collect(), ..Append::default() };
+        log.run(&mut vec![WalTask::Append(before), received(12)]).unwrap();
+        log.run(&mut vec![WalTask::Snapshot(snapshot_at(10))]).unwrap();
+        log.close().unwrap();
+        let records = wal::valid_snapshot_entries(&RealDisk, &dir.join("wal")).unwrap();
+        std::fs::remove_dir_all(&dir).unwrap();
+        assert_eq!(records.last().map(|record| record.index), Some(12));
+    }
+
+    /// Runs a purge and returns how many files it removed.
+    fn purged(log: &mut WalWriter, applied: Index) -> usize {
+        match log.run(&mut vec![WalTask::Purge { applied }]).unwrap().done.pop() {
+            Some(WalDone::Purged(files)) => files.len(),
+            _ => panic!("the purge has no result"),
+        }
+    }
+
+    #[test]
+    fn a_database_that_waits_to_be_installed_is_not_purged() {
+        let dir = std::env::temp_dir().join(format!("oxetcd-node-waits-{}", std::process::id()));
+        let _ = std::fs::remove_dir_all(&dir);
+        let (mut log, snapshots) = new_log(&dir);
+        log.keep.snapshots = Some(1);
+        let all = [4, 5, 10, 12].map(Index);
+        for index in all {
+            snapshots.receive(index).unwrap().finish().unwrap();
+        }
+        log.run(&mut vec![received(10), received(12)]).unwrap();
+        purged(&mut log, Index(9));
+        assert_eq!(all.map(|index| snapshots.database(index).is_ok()), [false, true, true, true]);
+        std::fs::remove_dir_all(&dir).unwrap();
+    }
+
+    #[test]
+    fn snapshot_file_is_kept_until_the_next_is_recorded() {
+        let dir = std::env::temp_dir().join(format!("oxetcd-node-kept-{}", std::process::id()));
+        let _ = std::fs::remove_dir_all(&dir);
+        let (mut log, snapshots) = new_log(&dir);
+        log.keep.snapshots = Some(1);
+        let purge = |log: &mut WalWriter| purged(log, Index(0));
+        snapshots.save(&snapshot_at(10)).unwrap();
+        log.run(&mut vec![WalTask::Snapshot(snapshot_at(10))]).unwrap();
+        snapshots.save(&snapshot_at(12)).unwrap();
+        assert_eq!(purge(&mut log), 0);
+        log.run(&mut vec![WalTask::Snapshot(snapshot_at(12))]).unwrap();
+        assert_eq!(purge(&mut log), 1);
+        // Simulate a restart.
+        snapshots.save(&snapshot_at(14)).unwrap();
+        let WalWriter { disk, wal, snapshots, keep, .. } = log;
+        let mut log = WalWriter::new(disk, wal, snapshots, keep);
+        assert_eq!(purge(&mut log), 0);
+        log.run(&mut vec![WalTask::Snapshot(snapshot_at(14))]).unwrap();
+        assert_eq!(purge(&mut log), 1);
+        std::fs::remove_dir_all(&dir).unwrap();
+    }
+
+    #[test]
+    fn snapshot_record_shares_the_sync_of_appends() {
+        let dir = std::env::temp_dir().join(format!("oxetcd-node-record-{}", std::process::id()));
+        let _ = std::fs::remove_dir_all(&dir);
+        let (mut log, _) = new_log(&dir);
+        let append = |index| {
+            let hard_state = Some(HardState { term: 2, vote: 1, commit: index });
+            WalTask::Append(Append { hard_state, entries: vec![entry(index)], ..Append::default() })
+        };
+        log.run(&mut vec![append(1)]).unwrap();
+        let round = log.run(&mut vec![append(2), WalTask::Snapshot(snapshot_at(1)), append(3)]);
+        let round = round.unwrap();
+        std::fs::remove_dir_all(&dir).unwrap();
+        assert_eq!((round.done.len(), round.syncs.len()), (3, 1));
+    }
+
+    fn simulated_log(dir: &Path) -> (WalWriter, Arc<simenv::SimDisk>) {
+        let (disk, clock) = (Arc::new(simenv::SimDisk::new()), Arc::new(RealClock::new()));
+        disk.put_dir(dir);
+        let snapshots = Snapshots::new(disk.clone(), clock.clone(), dir);
+        let wal = Wal::create(disk.clone(), &dir.join("wal"), b"", wal::Options::new(clock));
+        let keep = Keep { wals: None, snapshots: Some(1) };
+        (WalWriter::new(disk.clone(), wal.unwrap(), snapshots, keep), disk)
+    }
+
+    #[test]
+    fn purge_after_a_received_snapshot_leaves_a_usable_one() {
+        let dir = Path::new("/member");
+        let (mut log, disk) = simulated_log(dir);
+        log.run(&mut vec![received(10)]).unwrap();
+        let before = disk.operations();
+        log.run(&mut vec![received(12), WalTask::Purge { applied: Index(10) }]).unwrap();
+        for moment in before..=disk.operations() {
+            let left = Arc::new(disk.killed(moment));
+            let records = wal::valid_snapshot_entries(&*left, &dir.join("wal")).unwrap();
+            let snapshots = Snapshots::new(left, Arc::new(RealClock::new()), dir);
+            assert!(snapshots.load_newest_of(&records).unwrap().snapshot.is_some(), "at {moment}");
+        }
+    }
+
+    #[test]
+    fn snapshot_is_not_recorded_if_its_file_cannot_be_written() {
+        let dir = Path::new("/member");
+        let (mut log, disk) = simulated_log(dir);
+        // A record beyond the commit index would be ignored, and the test could not fail.
+        let committed = Append {
+            hard_state: Some(HardState { term: 2, vote: 1, commit: 2 }),
+            entries: vec![entry(1), entry(2)],
+            ..Append::default()
+        };
+        log.run(&mut vec![WalTask::Append(committed)]).unwrap();
+        disk.set_fault(|_, path| {
+            let is_log = path.to_string_lossy().contains("wal");
+            (!is_log).then_some(simenv::Fault::Error(std::io::ErrorKind::StorageFull))
+        });
+        assert!(matches!(log.run(&mut vec![received(2)]), Err(WalWriterError::Snap(_))));
+        disk.clear_fault();
+        let promised = wal::valid_snapshot_entries(&*disk, &dir.join("wal")).unwrap();
+        assert_eq!(promised.iter().map(|record| record.index).collect::<Vec<_>>(), [0]);
+    }
+
+    /// Writes a WAL with two entries, then a received snapshot at index 10 and two more entries.
+    /// Returns the segment's path.
+    fn write_received_snapshot(dir: &Path) -> PathBuf {
+        let (mut log, _) = new_log(dir);
+        let before = Append {
+            hard_state: Some(HardState { term: 2, vote: 1, commit: 1 }),
+            entries: vec![entry(1), entry(2)],
+            ..Append::default()
+        };
+        log.run(&mut vec![WalTask::Append(before)]).unwrap();
+        let append = Append {
+            hard_state: Some(HardState { term: 2, vote: 1, commit: 12 }),
+            snapshot: Some(snapshot_at(10)),
+            entries: vec![entry(11), entry(12)],
+            ..Append::default()
+        };
+        log.run(&mut vec![WalTask::Append(append)]).unwrap();
+        log.close().unwrap();
+        dir.join("wal/0000000000000000-0000000000000000.wal")
+    }
+
+    /// Wherever the write is torn, the WAL recovers from the snapshot or from the state before it.
+    #[test]
+    fn wal_recovers_from_a_torn_write_after_a_snapshot() {
+        let dir = std::env::temp_dir().join(format!("oxetcd-node-log-{}", std::process::id()));
+        let _ = std::fs::remove_dir_all(&dir);
+        let segment = write_received_snapshot(&dir);
+        let mut records = wal::records(&RealDisk, &dir.join("wal")).unwrap();
+        let mut ends = Vec::new();
+        while let Some(record) = records.next().unwrap() {
+            ends.push(record.position.offset);
+        }
+        let mut found = Vec::new();
+        for end in ends.into_iter().rev() {
+            std::fs::OpenOptions::new().write(true).open(&segment).unwrap().set_len(end).unwrap();
+            let disk = Arc::new(RealDisk);
+            let Ok(valid) = wal::valid_snapshot_entries(&*disk, &dir.join("wal")) else { continue };
+            let Some(at) = valid.last() else { continue };
+            let options = wal::Options::new(Arc::new(RealClock::new()));
+            let opened = Wal::recover(disk, &dir.join("wal"), at, options);
+            let (_, contents, _) = opened.unwrap_or_else(|error| panic!("cut at {end}: {error}"));
+            found.push((at.index, contents.entries.len()));
+        }
+        std::fs::remove_dir_all(&dir).unwrap();
+        assert_eq!(found[..5], [(10, 2), (10, 1), (10, 0), (0, 2), (0, 2)]);
+    }
+}

@@ -1,0 +1,127 @@
+//! Drives the watch hub: feeds it views and client requests, and delivers its responses to the
+//! streams.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::Monotonic;
+use mvcc::ReadView;
+use watch::{Event, Hub, Limits};
+
+use super::stream::{WatchStreams, permits_of};
+use crate::pipeline::{Owners, Queues};
+use crate::state::Context;
+
+/// The delay before the stream and watcher gauges are updated. Counting visits every stream.
+const GAUGES_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Connects the watch hub to its queue and the streams.
+pub(crate) struct WatchDriver {
+    hub: Hub<ReadView>,
+    /// The compact revision of the last view received.
+    compacted: i64,
+    events: Vec<Event<ReadView>>,
+    /// When the gauges are next updated; `None` while nothing has changed.
+    gauges_due: Option<Monotonic>,
+    context: Arc<Context>,
+    queues: Arc<Queues>,
+    streams: Arc<WatchStreams>,
+}
+
+impl WatchDriver {
+    /// Creates the hub at the currently published view.
+    pub(crate) fn new(owners: &Owners) -> Self {
+        let of_requests = owners.context.settings().request_bytes_max.saturating_add(512 << 10);
+        let limits = &owners.context.limits().watch;
+        let limits = Limits {
+            stream_bytes_max: limits.stream_bytes,
+            total_bytes_max: limits.total_bytes,
+            stream_bytes_min: limits.stream_bytes_min,
+            events_max: limits.events,
+            read_bytes_max: limits.read_bytes,
+            fragment_bytes_max: of_requests.min(limits.fragment_bytes),
+        };
+        let first = owners.state.view().read.clone();
+        Self {
+            compacted: first.compact_revision(),
+            hub: Hub::new(first, limits),
+            events: Vec::new(),
+            gauges_due: None,
+            context: Arc::clone(&owners.context),
+            queues: Arc::clone(&owners.queues),
+            streams: Arc::clone(&owners.streams),
+        }
+    }
+
+    /// How long until the next step is due if no event arrives; `None` for indefinitely.
+    pub(crate) fn wait(&self) -> Option<Duration> {
+        if self.hub.needs_catch_up() {
+            return Some(Duration::ZERO);
+        }
+        self.gauges_due.map(|due| due.since(self.context.now()))
+    }
+
+    /// Feeds the hub and delivers its responses, blocking for at most `wait` if there are no
+    /// events.
+    ///
+    /// # Errors
+    /// If the history cannot be read. The error is fatal.
+    pub(crate) fn step(&mut self, wait: Option<Duration>) -> Result<(), mvcc::Error> {
+        let was_lagging = self.hub.needs_catch_up();
+        self.queues.watch().drain(&mut self.events, wait);
+        keep_needed_views(&mut self.events, &mut self.compacted);
+        if (was_lagging || !self.events.is_empty()) && self.gauges_due.is_none() {
+            self.gauges_due = Some(self.context.now() + GAUGES_INTERVAL);
+        }
+        for event in self.events.drain(..) {
+            let permits = permits_of(&event);
+            self.streams.deliver(self.hub.handle(event)?);
+            if let Some((stream, permits)) = permits {
+                self.streams.release_permits(stream, permits);
+            }
+        }
+        if self.hub.needs_catch_up() {
+            self.streams.deliver(self.hub.catch_up()?);
+        }
+        self.update_gauges_if_due();
+        Ok(())
+    }
+
+    /// Closes all streams.
+    pub(crate) fn close(&self) {
+        self.streams.close_all();
+    }
+
+    fn update_gauges_if_due(&mut self) {
+        if self.gauges_due.is_some_and(|due| due <= self.context.now()) {
+            self.gauges_due = None;
+            let (watchers, lagging) = self.hub.counts();
+            self.context.metrics().watches.counts(self.hub.streams(), watchers, lagging);
+        }
+    }
+}
+
+/// Drops redundant views from a batch. Kept are the last view, which has everything; the first with
+/// each compact revision, which still has the records that compaction removes; and the last before
+/// a client request, because the client may already know that revision and the response reports
+/// one.
+fn keep_needed_views(events: &mut Vec<Event<ReadView>>, compacted: &mut i64) {
+    let mut is_outdated = false;
+    let mut outdated = Vec::new();
+    for event in events.iter().rev() {
+        if let Event::View(_) = event {
+            outdated.push(std::mem::replace(&mut is_outdated, true));
+        } else if permits_of(event).is_some() {
+            is_outdated = false;
+        }
+    }
+    events.retain(|event| {
+        if let Event::Replaced(view) = event {
+            *compacted = view.compact_revision();
+        }
+        let Event::View(view) = event else { return true };
+        let is_first = *compacted != view.compact_revision();
+        *compacted = view.compact_revision();
+        outdated.pop() == Some(false) || is_first
+    });
+}

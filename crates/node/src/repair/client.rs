@@ -1,0 +1,461 @@
+//! Repairs a member with corrupt files from its peers, before it takes part in raft again.
+//!
+//! If the WAL is intact, it still holds every promise, and only the database is replaced, by a copy
+//! of any state that the log continues from. If a corrupt WAL record can be replaced from a peer,
+//! the WAL is intact again. Otherwise the acknowledged entries and votes in it are unknown. The
+//! member then starts a new WAL after a copy that includes an entry which a majority has since
+//! stored without this member ([`CopyKind::Settled`]):
+//!
+//! - every entry that its acknowledgement may have committed precedes that entry, so it is in the
+//!   copy;
+//! - a forgotten vote can no longer elect a leader: the majority that has this entry votes for no
+//!   candidate that lacks it, and would not have stored it had it known of a later term.
+//!
+//! The corrupt segments are kept as `*.wal.damaged`. If no peer can help, the member does not
+//! start.
+//!
+//! Invariants: existing files are untouched until the copy is complete and durable; a crash at any
+//! point leaves either the corrupt files, which are detected again, or the repaired ones.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use env::{Disk, Monotonic};
+use membership::{InitialCluster, Store as Members};
+use proto::raftpb::{ConfState, HardState, Snapshot};
+use proto::walpb;
+use snap::Snapshots;
+use types::{ClusterId, Index, MemberId, Term};
+use wal::{Contents, EntryId, Wal};
+
+use crate::bootstrap::{BaseSnapshot, BootContext, decode_metadata, encode_metadata};
+use crate::environment::Env;
+use crate::error::{Certainty, CorruptFile, Error};
+use crate::options::Options;
+use crate::peer_api::{self, CopyKind, PeerError};
+use crate::pipeline::wal::{Append, WalTask, WalWriter, record_of};
+use crate::{database, snapshot};
+
+// Timeouts that wait for peers are given for the default election timeout, and scale with it.
+/// How long to wait for a peer to provide a copy before the start fails.
+const COPY_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long to wait if no peer responds at all.
+const NO_PEER_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long to wait for peers that are busy repairing other members. Copying a large database takes
+/// minutes.
+const BUSY_TIMEOUT: Duration = Duration::from_secs(600);
+/// How long to retry unreadable files. The storage may be unreachable only briefly, and discarding
+/// a WAL discards the member's promises.
+const UNREADABLE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The delay between two attempts.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// How long to retry one chunk of a copy. Shorter than the time for which the peer keeps the copy.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(20);
+/// The most repairs in one start. Needing more means that freshly written data is being corrupted.
+const REPAIRS_MAX: usize = 3;
+
+/// The most WAL records that are repaired individually, and the most entries that one corrupt range
+/// may have held.
+const RECORD_REPAIRS_MAX: usize = 64;
+const ENTRIES_MAX: usize = 4;
+
+/// Calls `open` until it succeeds, repairing the corrupt files that it fails on.
+pub(crate) async fn with_repair<T, F: Future<Output = Result<T, Error>>>(
+    env: &Env,
+    options: &Options,
+    open: impl Fn() -> F,
+) -> Result<T, Error> {
+    finish_wal_replacement(&*env.disk, &options.paths.wal)?;
+    let (mut repairs, mut unreadable_since) = (0, None);
+    loop {
+        let error = match open().await {
+            // With `--force-new-cluster` there are no peers to repair from.
+            Err(error) if repairs < REPAIRS_MAX && !options.force_new_cluster => error,
+            outcome => return outcome,
+        };
+        let Some((damage, certainty)) = CorruptFile::of(&error) else { return Err(error) };
+        let now = env.clock.now();
+        let unreadable = now.since(*unreadable_since.get_or_insert(now));
+        if certainty == Certainty::Unreadable && unreadable < UNREADABLE_TIMEOUT {
+            tracing::warn!(%error, "trying again");
+            env.tasks.sleep(RETRY_INTERVAL).await;
+            continue;
+        }
+        unreadable_since = None;
+        repairs += 1;
+        tracing::error!(%error, ?damage, "found damaged data; looking for another member's");
+        let snapshots =
+            Snapshots::new(Arc::clone(&env.disk), Arc::clone(&env.clock), &options.paths.snap);
+        let boot = BootContext { env, options, snapshots: &snapshots };
+        let client = RepairClient {
+            boot: &boot,
+            peer_urls: known_peer_urls(&boot).await,
+            began: env.clock.now(),
+        };
+        match client.repair(damage).await {
+            Ok(index) => tracing::warn!(index = index.get(), ?damage, "replaced damaged data"),
+            Err(reason) => {
+                tracing::error!(reason, "nobody can replace the damaged data");
+                return Err(error);
+            }
+        }
+    }
+}
+
+/// A human-readable reason why a repair failed.
+type Reason = String;
+
+/// Why a peer provided no copy.
+enum FetchError {
+    /// The peer is sending a copy to another member.
+    Busy,
+    /// The transfer broke off partway.
+    Broken(Reason),
+    Other(Reason),
+}
+
+impl From<Reason> for FetchError {
+    fn from(reason: Reason) -> Self {
+        Self::Other(reason)
+    }
+}
+
+/// Repairs this member's files from its peers.
+struct RepairClient<'a> {
+    boot: &'a BootContext<'a>,
+    /// The peer URLs of the other members, as far as they are known locally.
+    peer_urls: BTreeSet<String>,
+    began: Monotonic,
+}
+
+/// An intact WAL, which holds all of the member's promises.
+struct IntactWal {
+    wal: Wal,
+    contents: Contents,
+    base: BaseSnapshot,
+}
+
+/// A copy of a peer's database, stored on the local disk.
+struct LocalCopy {
+    snapshot: Snapshot,
+    index: Index,
+}
+
+impl RepairClient<'_> {
+    /// Replaces the corrupt data. Returns the index of the resulting state.
+    async fn repair(&self, damage: CorruptFile) -> Result<Index, Reason> {
+        if self.peer_urls.is_empty() {
+            return Err("there is no other member".to_owned());
+        }
+        if damage == CorruptFile::Log
+            && let Some(last) = self.repair_records().await
+        {
+            return Ok(last);
+        }
+        let log = match damage {
+            CorruptFile::Log => None,
+            CorruptFile::Database => self
+                .open_log()
+                .inspect_err(|error| tracing::error!(%error, "the log is damaged as well"))
+                .ok(),
+        };
+        let known = match &log {
+            Some(log) => decode_metadata(&log.contents.metadata).ok(),
+            None => self.known_identity(),
+        };
+        let oldest = log.as_ref().map(|log| Index(log.base.metadata.index));
+        let (me, copy) = self.find_copy(known, oldest).await?;
+        let index = copy.index;
+        self.install(log, me, copy).map_err(|error| error.to_string())?;
+        Ok(index)
+    }
+
+    /// Replaces corrupt WAL records with entries from peers. Returns the index of the last one if
+    /// the WAL is then intact.
+    async fn repair_records(&self) -> Option<Index> {
+        let cluster = self.known_identity()?.0;
+        let (disk, dir) = (&*self.boot.env.disk, &self.boot.options.paths.wal);
+        let mut repaired = None;
+        for _ in 0..RECORD_REPAIRS_MAX {
+            let Some(damaged) = wal::find_damaged(disk, dir).ok()? else { return repaired };
+            let mut is_repaired = false;
+            for url in &self.peer_urls {
+                if self.repair_record(&damaged, url, cluster).await {
+                    is_repaired = true;
+                    break;
+                }
+            }
+            if !is_repaired {
+                return None;
+            }
+            tracing::warn!(file = %damaged.file().display(), offset = damaged.offset(),
+                index = damaged.index().get(), "replaced a damaged record of the log");
+            repaired = Some(damaged.index());
+        }
+        None
+    }
+
+    async fn repair_record(&self, damaged: &wal::Damaged, url: &str, cluster: ClusterId) -> bool {
+        let env = self.boot.env;
+        let (mut entries, mut index) = (Vec::new(), damaged.index());
+        while entries.len() < ENTRIES_MAX {
+            let entry =
+                peer_api::client::entry(&*env.network, url, (cluster, index), self.peer_timeout())
+                    .await;
+            let Ok(entry) = entry else { return false };
+            entries.push(entry);
+            match damaged.repair(&*env.disk, &entries) {
+                Ok(false) => index = index.next(),
+                repaired => return repaired.is_ok(),
+            }
+        }
+        false
+    }
+
+    fn open_log(&self) -> Result<IntactWal, Error> {
+        let boot = self.boot;
+        // The copy will be at the base snapshot's index or later.
+        let base = boot.base_snapshot(false, Index(u64::MAX))?;
+        let (index, term) = (base.metadata.index, base.metadata.term);
+        let at = walpb::Snapshot { index, term, conf_state: None };
+        let (disk, dir) = (Arc::clone(&boot.env.disk), &boot.options.paths.wal);
+        let (wal, contents, _) = Wal::recover(disk, dir, &at, boot.wal_options())?;
+        Ok(IntactWal { wal, contents, base })
+    }
+
+    /// The cluster and member IDs, from any readable WAL segment.
+    fn known_identity(&self) -> Option<(ClusterId, MemberId)> {
+        let found = wal::find_metadata(&*self.boot.env.disk, &self.boot.options.paths.wal);
+        decode_metadata(&found.ok()??).ok()
+    }
+
+    /// Requests a copy from each peer in turn until one is stored.
+    async fn find_copy(
+        &self,
+        known: Option<(ClusterId, MemberId)>,
+        oldest: Option<Index>,
+    ) -> Result<((ClusterId, MemberId), LocalCopy), Reason> {
+        let mut urls = self.peer_urls.clone();
+        let mut reason = "no other member answers".to_owned();
+        let mut has_response = false;
+        let mut since = self.began;
+        loop {
+            for url in urls.clone() {
+                let Ok((cluster, members)) =
+                    peer_api::client::members(&*self.boot.env.network, &url, self.peer_timeout())
+                        .await
+                else {
+                    continue;
+                };
+                has_response = true;
+                let own: Vec<String> =
+                    self.boot.options.peer_urls.iter().map(ToString::to_string).collect();
+                let by_url = members.iter().find(|member| member.peer_urls == own);
+                let me = known.or_else(|| Some((cluster, by_url?.id)));
+                let Some(me) = me.filter(|me| me.0 == cluster) else {
+                    reason = format!("{url} is of another cluster, or does not know this member");
+                    continue;
+                };
+                let others = members.into_iter().filter(|member| member.id != me.1);
+                urls.extend(others.flat_map(|member| member.peer_urls));
+                match self.fetch(&url, me, oldest).await {
+                    Ok(copy) => return Ok((me, copy)),
+                    Err(FetchError::Other(why)) => reason = format!("{url}: {why}"),
+                    Err(FetchError::Broken(why)) => {
+                        reason = format!("{url}: {why}");
+                        since = self.boot.env.clock.now();
+                    }
+                    Err(FetchError::Busy) => {
+                        reason = format!("{url}: it gives a copy to another member");
+                        // Restart the timeout: this member is next in line.
+                        since = self.boot.env.clock.now();
+                    }
+                }
+            }
+            let timeout = if has_response { COPY_TIMEOUT } else { NO_PEER_TIMEOUT };
+            let now = self.boot.env.clock.now();
+            if now.since(since) >= self.scaled(timeout)
+                || now.since(self.began) >= self.scaled(BUSY_TIMEOUT)
+            {
+                return Err(reason);
+            }
+            self.boot.env.tasks.sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    /// Fetches a copy from one peer. With an intact WAL, any state at or after `oldest` will do.
+    async fn fetch(
+        &self,
+        url: &str,
+        (cluster, me): (ClusterId, MemberId),
+        oldest: Option<Index>,
+    ) -> Result<LocalCopy, FetchError> {
+        let BootContext { env, options, snapshots } = self.boot;
+        let network = &*env.network;
+        let kind = if oldest.is_some() { CopyKind::Any } else { CopyKind::Settled };
+        let timeout = options.settings.request_timeout + self.peer_timeout();
+        let copy = peer_api::client::copy(network, url, (cluster, me), kind, timeout).await;
+        let copy = copy.map_err(|error| match error {
+            error if error.is_busy() => FetchError::Busy,
+            error if error.is_not_found() => {
+                FetchError::Other("etcd itself lends no copies".to_owned())
+            }
+            error => FetchError::Other(error.to_string()),
+        })?;
+        let metadata = &copy.snapshot.metadata;
+        let index = Index(metadata.index);
+        if !is_member(&metadata.conf_state, me) {
+            return Err(format!("this member, {me}, is none any more at index {index}").into());
+        }
+        if oldest.is_some_and(|oldest| index < oldest) {
+            return Err(format!("its state is of index {index}, too old for the log here").into());
+        }
+        let failed = |error: snap::Error| error.to_string();
+        if let Ok(there) = snapshots.database(index) {
+            env.disk.remove_file(&there).map_err(|error| error.to_string())?;
+        }
+        let mut writer = snapshots.receive(index).map_err(failed)?;
+        while writer.bytes() < copy.size {
+            let position = (cluster, copy.id, writer.bytes());
+            let chunk = self.fetch_chunk(url, position, timeout).await;
+            let has_begun = writer.bytes() > 0;
+            let to_error = if has_begun { FetchError::Broken } else { FetchError::Other };
+            let chunk = chunk.map_err(to_error)?;
+            if chunk.is_empty() {
+                return Err(format!("the copy ends after {} bytes", writer.bytes()).into());
+            }
+            writer.write(&chunk).map_err(failed)?;
+        }
+        writer.finish().map_err(failed)?;
+        Ok(LocalCopy { snapshot: copy.snapshot, index })
+    }
+
+    /// Fetches one chunk of a copy, retrying if the request or response is lost.
+    async fn fetch_chunk(
+        &self,
+        url: &str,
+        position: (ClusterId, u64, u64),
+        timeout: Duration,
+    ) -> Result<Bytes, Reason> {
+        let env = self.boot.env;
+        let began = env.clock.now();
+        loop {
+            match peer_api::client::chunk(&*env.network, url, position, timeout).await {
+                Ok(chunk) => return Ok(chunk),
+                Err(PeerError::NoAnswer(_))
+                    if env.clock.now().since(began) < self.scaled(CHUNK_TIMEOUT) =>
+                {
+                    env.tasks.sleep(RETRY_INTERVAL).await;
+                }
+                Err(error) => return Err(error.to_string()),
+            }
+        }
+    }
+
+    /// Installs a copy as the database and makes the WAL continue after it.
+    fn install(
+        &self,
+        log: Option<IntactWal>,
+        me: (ClusterId, MemberId),
+        copy: LocalCopy,
+    ) -> Result<(), Error> {
+        let BootContext { env, options, snapshots } = self.boot;
+        let term = copy.snapshot.metadata.term;
+        match log {
+            // The WAL already contains the copy's last entry.
+            Some(log) if log.contents.has(EntryId { index: copy.index, term: Term(term) }) => {
+                drop(log)
+            }
+            Some(log) => {
+                let known = log.contents.hard_state;
+                let vote = if term > known.term { 0 } else { known.vote };
+                let state =
+                    HardState { term: known.term.max(term), vote, commit: copy.index.get() };
+                self.continue_after(log.wal, state, copy.snapshot)?;
+            }
+            None => {
+                let state = HardState { term, vote: 0, commit: copy.index.get() };
+                snapshots.save(&copy.snapshot)?;
+                let start = (&record_of(&copy.snapshot.metadata), state);
+                let wal_options = self.boot.wal_options();
+                wal::replace(
+                    &env.disk,
+                    &options.paths.wal,
+                    &encode_metadata(me),
+                    start,
+                    wal_options,
+                )?;
+            }
+        }
+        let checksums = options.paths.checksums();
+        snapshot::install::replace(&*env.disk, snapshots, &checksums, copy.index)
+    }
+
+    fn peer_timeout(&self) -> Duration {
+        self.boot.options.settings.peer_timeout()
+    }
+
+    fn scaled(&self, timeout: Duration) -> Duration {
+        self.boot.options.settings.scaled(timeout)
+    }
+
+    /// Records a snapshot in the WAL, so that the log continues after it.
+    fn continue_after(&self, wal: Wal, state: HardState, snapshot: Snapshot) -> Result<(), Error> {
+        let BootContext { env, options, snapshots } = self.boot;
+        let mut log =
+            WalWriter::new(Arc::clone(&env.disk), wal, Snapshots::clone(snapshots), options.keep);
+        let snapshot = Some(Box::new(snapshot));
+        let append = Append { hard_state: Some(state), snapshot, ..Append::default() };
+        log.run(&mut vec![WalTask::Append(append)])?;
+        Ok(log.close()?)
+    }
+}
+
+/// Collects the other members' peer URLs from the flags, the newest snapshot and the database.
+async fn known_peer_urls(boot: &BootContext<'_>) -> BTreeSet<String> {
+    let options = boot.options;
+    let mut urls = BTreeSet::new();
+    if let Ok(initial) = options.initial_cluster.parse::<InitialCluster>() {
+        let others = initial.urls.iter().filter(|(name, _)| **name != options.name);
+        urls.extend(others.flat_map(|(_, urls)| urls).map(ToString::to_string));
+    }
+    let metadata = wal::find_metadata(&*boot.env.disk, &options.paths.wal).ok().flatten();
+    let me =
+        metadata.and_then(|metadata| decode_metadata(&metadata).ok()).map(|(_, member)| member);
+    let newest = boot.snapshots.load_newest().ok().and_then(|found| found.snapshot);
+    let of_snapshot = newest.and_then(|found| snapshot::data::decode(&found.data).ok());
+    // The member rows may be intact even if other pages are corrupt.
+    let database = database::open(boot.env, options).await;
+    let of_database = database.ok().and_then(|(backend, _)| Members::open(&backend).ok());
+    for cluster in of_snapshot.iter().chain(of_database.as_ref().map(Members::cluster)) {
+        // Skip this member's own old URL, which another process may be using by now.
+        let is_alone = cluster.members().nth(1).is_none();
+        let others = cluster.members().filter(|member| !is_alone && Some(member.id) != me);
+        urls.extend(others.flat_map(|member| member.peer_urls.clone()));
+    }
+    for own in &options.peer_urls {
+        urls.remove(&own.to_string());
+    }
+    urls
+}
+
+fn is_member(conf_state: &ConfState, id: MemberId) -> bool {
+    let ConfState { voters, learners, .. } = conf_state;
+    voters.iter().chain(learners).any(|member| *member == id.get())
+}
+
+/// Completes a WAL replacement that a crash interrupted.
+fn finish_wal_replacement(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
+    // Earlier releases swapped directories, and could stop with `<dir>.new` not yet renamed.
+    let (new, damaged) = (dir.with_added_extension("new"), dir.with_added_extension("damaged"));
+    let has_wal = |dir: &Path| matches!(wal::exists(disk, dir), Ok(true));
+    if matches!(disk.exists(dir), Ok(false)) && has_wal(&new) && has_wal(&damaged) {
+        disk.rename(&new, dir).map_err(|source| Error::io("rename", &new, source))?;
+        let parent = dir.parent().unwrap_or(dir);
+        disk.sync_dir(parent).map_err(|source| Error::io("sync", parent, source))?;
+    }
+    Ok(wal::finish_replace(disk, dir)?)
+}

@@ -1,0 +1,265 @@
+//! Replaces this member's database with one that arrived with a snapshot, and loads it.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use backend::{Committer, Generation, Sizes};
+use env::Disk;
+use membership::Store as Members;
+use proto::raftpb::Snapshot;
+use snap::Snapshots;
+use types::{Index, MemberId, Term};
+
+use super::data;
+use crate::database::{self, Loaded};
+use crate::error::Error;
+use crate::options::Options;
+
+/// Replaces the database with the one received for the snapshot at `index`.
+///
+/// The page checksums are computed before the file is verified against what was received, so they
+/// are known to describe the received data.
+pub(crate) fn replace(
+    disk: &dyn Disk,
+    snapshots: &Snapshots,
+    checksums: &Path,
+    index: Index,
+) -> Result<(), Error> {
+    backend::stage_checksums(disk, &snapshots.database(index)?, checksums)?;
+    snapshots.install_database(index)?;
+    Ok(())
+}
+
+/// Installs and loads a received database, which gets the given generation.
+pub type InstallJob =
+    Box<dyn FnOnce(Generation) -> Result<(Loaded, Committer), apply::Error> + Send>;
+
+/// Installs databases that arrive with snapshots while the member runs.
+#[derive(Clone)]
+pub(crate) struct Installer {
+    pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) options: Options,
+    pub(crate) snapshots: Snapshots,
+    pub(crate) member: MemberId,
+    pub(crate) sizes: Sizes,
+    /// Set if a received database is corrupt. The next start repairs that.
+    pub(crate) has_corrupt_file: Arc<AtomicBool>,
+}
+
+impl Installer {
+    /// Builds the commit thread's job for a snapshot whose file is already saved.
+    pub(crate) fn job(&self, snapshot: &Snapshot) -> InstallJob {
+        let (installer, snapshot) = (self.clone(), snapshot.clone());
+        Box::new(move |generation| installer.install(&snapshot, generation))
+    }
+
+    fn install(
+        &self,
+        snapshot: &Snapshot,
+        generation: Generation,
+    ) -> Result<(Loaded, Committer), apply::Error> {
+        env::fail_point!("applyBeforeOpenSnapshot");
+        let index = Index(snapshot.metadata.index);
+        let wrong = |reason: String| apply::Error::Entry { index, reason };
+        let installed =
+            replace(&*self.disk, &self.snapshots, &self.options.paths.checksums(), index);
+        if installed.as_ref().is_err_and(Error::is_corruption) {
+            self.has_corrupt_file.store(true, Ordering::Relaxed);
+        }
+        installed.map_err(|error| wrong(format!("install the snapshot's database: {error}")))?;
+        let config = backend::Options {
+            generation,
+            sizes: self.sizes.clone(),
+            ..database::backend_options(&self.options)
+        };
+        let (mut backend, committer) = backend::open(Arc::clone(&self.disk), config)?;
+        let found = backend.last_committed().position().index;
+        if found != index {
+            return Err(wrong(format!("the snapshot's database has entries up to {found}")));
+        }
+        let released = self.snapshots.release_databases(index);
+        released.map_err(|error| wrong(format!("remove databases of before: {error}")))?;
+        env::fail_point!("applyAfterOpenSnapshot");
+        let mut members = Members::open(&backend)?;
+        if data::is_authority(&backend)? {
+            let cluster = data::cluster(&snapshot.data, members.cluster());
+            let cluster = cluster.map_err(|error| wrong(format!("the members: {error}")))?;
+            members.reset(&mut backend, cluster);
+        }
+        let at = (Term(snapshot.metadata.term), snapshot.metadata.conf_state.clone());
+        let loaded = database::load(&self.options, self.member, backend, members, at)?;
+        tracing::info!(index = index.get(), "installed the database of a snapshot");
+        Ok((loaded, committer))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use backend::{Backend, DefragProgress, Position};
+    use bytes::Bytes;
+    use env::{RealClock, SeededRng};
+    use simenv::SimDisk;
+    use types::{RecordKey, Revision};
+
+    use super::*;
+
+    const DATABASE: &str = "/member/snap/db";
+    const CHECKSUMS: &str = "/member/db.sums";
+    const VALUE: &[u8] = b"what the cluster has agreed on";
+    /// Has the same length as `VALUE`, so that both databases have the same meta pages.
+    const OTHER: &[u8] = b"what the cluster has agreed to";
+
+    fn open_on(disk: &SimDisk) -> Result<(Backend, Committer), backend::Error> {
+        let mut config = backend::Options::new(DATABASE);
+        config.checksums = Some(CHECKSUMS.into());
+        backend::open(Arc::new(disk.clone()), config)
+    }
+
+    /// A disk with a database to which `value` was written in each of `commits` commits.
+    fn disk_with(value: &'static [u8], commits: u64) -> SimDisk {
+        let disk = SimDisk::new();
+        disk.put_dir(Path::new("/member/snap"));
+        let (mut backend, mut committer) = open_on(&disk).unwrap();
+        for index in 1..=commits {
+            let revision = Revision::new(index as i64 + 1, 0);
+            let key = RecordKey { revision, tombstone: false };
+            backend.put_record(key, Bytes::from_static(value));
+            let position = Position { index: Index(index), ..Position::default() };
+            committer.prepare(backend.freeze(position)).unwrap();
+            backend.committed(committer.finish().unwrap());
+        }
+        drop((backend, committer));
+        disk.crash(disk.operations()).everything()
+    }
+
+    /// Reads the value; `None` if corruption is detected.
+    fn value_on(disk: &SimDisk) -> Option<Vec<u8>> {
+        let mut found = Vec::new();
+        let read = open_on(disk).and_then(|(backend, _)| {
+            backend.last_committed().scan_records(|_, value| {
+                found = value.to_vec();
+                Ok(())
+            })
+        });
+        match read {
+            Ok(()) => Some(found),
+            Err(backend::Error::File(error)) if error.is_damage() => None,
+            Err(error) => panic!("{error}"),
+        }
+    }
+
+    fn snapshots_on(disk: &SimDisk) -> Snapshots {
+        Snapshots::new(
+            Arc::new(disk.clone()),
+            Arc::new(RealClock::new()),
+            Path::new("/member/snap"),
+        )
+    }
+
+    fn install_on(disk: &SimDisk) -> Result<(), Error> {
+        replace(disk, &snapshots_on(disk), Path::new(CHECKSUMS), Index(3))
+    }
+
+    fn defragment_on(disk: &SimDisk) {
+        let (_, mut committer) = open_on(disk).unwrap();
+        let mut defrag = committer.start_defrag().unwrap();
+        while defrag.step().unwrap() == DefragProgress::More {}
+        committer.finish_defrag(defrag).unwrap();
+    }
+
+    /// Crash images of the disk, each intact and with one byte changed in every copy of the value.
+    fn intact_and_corrupt(disk: &SimDisk) -> Vec<[SimDisk; 2]> {
+        let mut rng = SeededRng::new(1);
+        let images = disk.crashes().flat_map(|crash| {
+            [crash.nothing(), crash.everything(), crash.sampled(&mut rng), crash.sampled(&mut rng)]
+        });
+        let both = |intact: SimDisk| {
+            let corrupt = intact.killed(intact.operations());
+            for file in intact.files() {
+                let bytes = intact.content(&file).unwrap();
+                let places = (0..1 << 16).zip(bytes.windows(4)).filter(|(_, word)| word == b"what");
+                places.for_each(|(at, _)| corrupt.damage(&file, at, b"W"));
+            }
+            [intact, corrupt]
+        };
+        images.map(both).collect()
+    }
+
+    #[test]
+    fn checksums_survive_a_crash_at_any_point_of_an_install() {
+        for commits in [1, 3] {
+            let disk = disk_with(VALUE, commits);
+            let mut writer = snapshots_on(&disk).receive(Index(3)).unwrap();
+            writer.write(&disk_with(OTHER, 3).content(Path::new(DATABASE)).unwrap()).unwrap();
+            writer.finish().unwrap();
+            install_on(&disk).unwrap();
+            assert_eq!(value_on(&disk).as_deref(), Some(OTHER));
+            for [intact, corrupt] in intact_and_corrupt(&disk) {
+                assert!(matches!(value_on(&intact).as_deref(), Some(VALUE | OTHER)));
+                assert_eq!(value_on(&corrupt), None);
+                if snapshots_on(&intact).database(Index(3)).is_ok() {
+                    install_on(&intact).unwrap();
+                    assert_eq!(value_on(&intact).as_deref(), Some(OTHER));
+                    snapshots_on(&corrupt).clean().unwrap();
+                    assert!(install_on(&corrupt).unwrap_err().is_corruption());
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn checksums_survive_a_crash_at_any_point_of_a_defrag() {
+        let disk = disk_with(VALUE, 3);
+        defragment_on(&disk);
+        defragment_on(&disk);
+        for [intact, corrupt] in intact_and_corrupt(&disk) {
+            assert_eq!(value_on(&intact).as_deref(), Some(VALUE));
+            assert_eq!(value_on(&corrupt), None);
+        }
+    }
+
+    #[test]
+    fn defragmented_database_does_not_fall_back_to_a_partial_meta_page() {
+        let found = [0, 4096].map(|meta| {
+            let disk = disk_with(VALUE, 3);
+            defragment_on(&disk);
+            disk.damage(Path::new(DATABASE), meta, &[0xff; 512]);
+            value_on(&disk)
+        });
+        assert!(found.contains(&None) && found.contains(&Some(VALUE.to_vec())), "{found:?}");
+    }
+
+    #[test]
+    fn checksums_of_a_removed_database_do_not_apply_to_a_new_one() {
+        let disk = disk_with(VALUE, 3);
+        defragment_on(&disk);
+        disk.remove_file(Path::new(DATABASE)).unwrap();
+        assert_eq!(value_on(&disk), Some(Vec::new()));
+    }
+
+    #[test]
+    fn crash_during_replacement_does_not_hide_corruption() {
+        let disk = disk_with(VALUE, 1);
+        let copy = disk_with(VALUE, 3).content(Path::new(DATABASE)).unwrap();
+        disk.put_file(Path::new("/member/snap/0000000000000003.snap.db"), &copy);
+        let bytes = disk.content(Path::new(DATABASE)).unwrap();
+        let at = bytes.windows(VALUE.len()).rposition(|window| window == VALUE).unwrap();
+        disk.damage(Path::new(DATABASE), at as u64, b"W");
+        assert_eq!(value_on(&disk), None, "the damage is noticed");
+
+        let disk = disk.crash(disk.operations()).everything();
+        install_on(&disk).unwrap();
+        assert_eq!(value_on(&disk).as_deref(), Some(VALUE));
+        let mut noticed = 0;
+        for crash in disk.crashes() {
+            for image in [crash.nothing(), crash.everything()] {
+                match value_on(&image) {
+                    Some(value) => assert_eq!(value, VALUE),
+                    None => noticed += 1,
+                }
+            }
+        }
+        assert!(noticed > 0, "the damaged database is there until the copy is");
+    }
+}

@@ -1,0 +1,148 @@
+//! Gauges that are computed from the published state at scrape time.
+
+use std::sync::{Arc, Weak};
+
+use proto::etcdserverpb::AlarmType;
+use proto::version;
+use telemetry::{Kind, Registry, Samples};
+
+use super::published::PublishedState;
+
+/// Registers the gauges. They hold the state weakly, and report nothing once the member is dropped.
+pub(crate) fn register_gauges(registry: &Registry, state: &Arc<PublishedState>) {
+    numbers(registry, state);
+    sizes(registry, state);
+    labelled(registry, state);
+}
+
+fn numbers(registry: &Registry, state: &Arc<PublishedState>) {
+    number(
+        registry,
+        state,
+        "etcd_debugging_mvcc_current_revision",
+        "The store's revision.",
+        |state| state.view().read.revision() as f64,
+    );
+    number(
+        registry,
+        state,
+        "etcd_debugging_mvcc_compact_revision",
+        "The revision that the store is compacted at; -1 for none.",
+        |state| state.view().read.compact_revision() as f64,
+    );
+    number(registry, state, "etcd_debugging_mvcc_keys_total", "Keys in the store.", |state| {
+        state.view().read.live_keys() as f64
+    });
+    number(
+        registry,
+        state,
+        "etcd_debugging_auth_revision",
+        "The revision of users and roles.",
+        |state| state.view().auth.revision() as f64,
+    );
+    number(registry, state, "etcd_server_is_learner", "1 while this member learns.", |state| {
+        let view = state.view();
+        let me = view.cluster.member(state.context().member_id());
+        f64::from(u8::from(me.is_some_and(|member| member.is_learner)))
+    });
+}
+
+fn sizes(registry: &Registry, state: &Arc<PublishedState>) {
+    number(
+        registry,
+        state,
+        "etcd_mvcc_db_total_size_in_bytes",
+        "The size of the database file.",
+        |state| state.sizes().committed() as f64,
+    );
+    number(
+        registry,
+        state,
+        "etcd_mvcc_db_total_size_in_use_in_bytes",
+        "What of the database file is in use.",
+        |state| state.sizes().in_use() as f64,
+    );
+    number(
+        registry,
+        state,
+        "etcd_mvcc_db_open_read_transactions",
+        "States of the database that somebody reads.",
+        // The published view, plus the references that readers hold.
+        |state| (Arc::strong_count(&state.view()) - 1) as f64,
+    );
+    number(
+        registry,
+        state,
+        "etcd_server_quota_backend_bytes",
+        "How large the database may get.",
+        |state| match state.context().settings().quota {
+            apply::Quota::Bytes(bytes) => bytes as f64,
+            apply::Quota::Unlimited => -1.0,
+        },
+    );
+}
+
+fn labelled(registry: &Registry, state: &Arc<PublishedState>) {
+    samples(
+        registry,
+        state,
+        "etcd_cluster_version",
+        "1 for the cluster's version.",
+        |state, samples| {
+            if let Some(version) = state.view().cluster.version() {
+                let version = format!("{}.{}", version.major, version.minor);
+                samples.add("", &[("cluster_version", &version)], 1.0);
+            }
+        },
+    );
+    samples(registry, state, "etcd_server_version", "1 for the server's version.", |_, samples| {
+        samples.add("", &[("server_version", &version::SERVER.to_string())], 1.0);
+    });
+    samples(registry, state, "etcd_server_id", "1 for the member's id.", |state, samples| {
+        samples.add("", &[("server_id", &state.context().member_id().to_string())], 1.0);
+    });
+    samples(
+        registry,
+        state,
+        "etcd_debugging_server_alarms",
+        "1 for each alarm.",
+        |state, samples| {
+            for alarm in state.view().alarms.of_kind(AlarmType::None.into()) {
+                let kind = AlarmType::try_from(alarm.alarm);
+                let kind = kind.map_or("UNKNOWN", |kind| kind.as_str_name());
+                let member = types::MemberId(alarm.member_id).to_string();
+                samples.add("", &[("alarm_type", kind), ("server_id", &member)], 1.0);
+            }
+        },
+    );
+}
+
+fn number(
+    registry: &Registry,
+    state: &Arc<PublishedState>,
+    name: &'static str,
+    help: &'static str,
+    value: fn(&PublishedState) -> f64,
+) {
+    let state = Arc::downgrade(state);
+    registry.collect(name, help, Kind::Gauge, move |samples| {
+        if let Some(state) = Weak::upgrade(&state) {
+            samples.add("", &[], value(&state));
+        }
+    });
+}
+
+fn samples(
+    registry: &Registry,
+    state: &Arc<PublishedState>,
+    name: &'static str,
+    help: &'static str,
+    collect: fn(&PublishedState, &mut Samples),
+) {
+    let state = Arc::downgrade(state);
+    registry.collect(name, help, Kind::Gauge, move |samples| {
+        if let Some(state) = Weak::upgrade(&state) {
+            collect(&state, samples);
+        }
+    });
+}

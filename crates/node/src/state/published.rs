@@ -1,0 +1,210 @@
+//! The state that the raft and apply threads publish for readers.
+//!
+//! The raft thread alone writes the raft status and the leadership. The apply thread alone writes
+//! the view, the applied index, the compacted revision and the compaction hashes.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::time::Duration;
+
+use apply::View;
+use backend::Sizes;
+use env::Monotonic;
+use membership::Member;
+use mvcc::Hashes;
+use proto::error::Error as EtcdError;
+use proto::version::Version;
+use tokio::sync::watch::{Receiver, Sender};
+use types::{Index, MemberId, Term};
+
+use super::context::Context;
+use crate::sync::{Published, locked};
+
+/// A snapshot of raft's state, published after each round.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct RaftStatus {
+    /// The leader's ID, or 0 if there is none.
+    pub leader: MemberId,
+    /// Whether this member is the leader.
+    pub is_leader: bool,
+    /// The current term.
+    pub term: Term,
+    /// The commit index.
+    pub committed: Index,
+    /// The term and index of the last entry in the raft log.
+    pub last: (Term, Index),
+}
+
+/// The current leader, and when it last changed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Leadership {
+    /// The leader's ID, or 0 if there is none.
+    pub leader: MemberId,
+    /// When `leader` took this value.
+    pub since: Monotonic,
+}
+
+/// The latest published state, and ways to wait for its changes.
+pub(crate) struct PublishedState {
+    context: Arc<Context>,
+    raft_status: RwLock<RaftStatus>,
+    leadership: Sender<Leadership>,
+    view: Published<View>,
+    /// Entries up to this index are visible in the view, and their effects are performed.
+    applied: Sender<Index>,
+    /// The revision of the last finished physical compaction.
+    compacted: Sender<i64>,
+    hashes: Mutex<Hashes>,
+    sizes: Sizes,
+    /// The cluster version at the time this member joined, if it joined in this run.
+    joined_version: Option<Version>,
+}
+
+impl PublishedState {
+    pub(crate) fn new(
+        context: Arc<Context>,
+        view: View,
+        sizes: Sizes,
+        joined_version: Option<Version>,
+    ) -> Self {
+        Self {
+            raft_status: RwLock::default(),
+            leadership: Sender::new(Leadership { leader: MemberId(0), since: context.now() }),
+            applied: Sender::new(view.index),
+            view: Published::new(view),
+            compacted: Sender::new(0),
+            hashes: Mutex::default(),
+            sizes,
+            joined_version,
+            context,
+        }
+    }
+
+    pub(super) fn context(&self) -> &Context {
+        &self.context
+    }
+
+    pub(crate) fn raft_status(&self) -> RaftStatus {
+        *self.raft_status.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Publishes raft's status. Returns whether this member has just stepped down as the leader.
+    pub(crate) fn publish_raft_status(&self, status: RaftStatus, now: Monotonic) -> bool {
+        let before = self.raft_status();
+        if status == before {
+            return false;
+        }
+        *self.raft_status.write().unwrap_or_else(PoisonError::into_inner) = status;
+        let metrics = self.context.metrics();
+        metrics.committed(status.committed.get());
+        metrics.leader(before.leader, status.leader, status.is_leader);
+        if before.leader != status.leader {
+            self.leadership.send_replace(Leadership { leader: status.leader, since: now });
+        }
+        before.is_leader && !status.is_leader
+    }
+
+    pub(crate) fn has_leader(&self) -> bool {
+        self.raft_status().leader != MemberId(0)
+    }
+
+    pub(crate) fn leadership(&self) -> Leadership {
+        *self.leadership.borrow()
+    }
+
+    pub(crate) fn watch_leadership(&self) -> Receiver<Leadership> {
+        self.leadership.subscribe()
+    }
+
+    pub(crate) async fn wait_for_leader(&self) {
+        let mut leadership = self.leadership.subscribe();
+        // Cannot fail: `self` owns the sender.
+        let _ = leadership.wait_for(|now| now.leader != MemberId(0)).await;
+    }
+
+    /// Resolves once there has been no leader for `duration`.
+    pub(crate) async fn leaderless_for(&self, duration: Duration) {
+        let mut leadership = self.leadership.subscribe();
+        loop {
+            let _ = leadership.wait_for(|now| now.leader == MemberId(0)).await;
+            let back = leadership.wait_for(|now| now.leader != MemberId(0));
+            if self.context.timeout(duration, back).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    pub(crate) fn view(&self) -> Arc<View> {
+        self.view.get()
+    }
+
+    /// Publishes a view. See [`Published::replace`] for when `notify` runs.
+    pub(crate) fn publish_view(&self, view: View, notify: impl FnOnce()) {
+        self.view.replace(view, notify);
+    }
+
+    pub(crate) fn applied(&self) -> Index {
+        *self.applied.borrow()
+    }
+
+    pub(crate) fn set_applied(&self, index: Index) {
+        self.applied.send_replace(index);
+    }
+
+    pub(crate) fn watch_applied(&self) -> Receiver<Index> {
+        self.applied.subscribe()
+    }
+
+    /// Waits until the entry at `index` is visible and its effects are performed.
+    pub(crate) async fn wait_applied(&self, index: Index) -> Result<(), EtcdError> {
+        if *self.applied.borrow() >= index {
+            return Ok(());
+        }
+        let mut applied = self.applied.subscribe();
+        let reached = applied.wait_for(|applied| *applied >= index).await;
+        reached.map(|_| ()).map_err(|_| EtcdError::Stopped)
+    }
+
+    pub(crate) fn set_compacted(&self, revision: i64) {
+        self.compacted.send_replace(revision);
+    }
+
+    pub(crate) fn watch_compacted(&self) -> Receiver<i64> {
+        self.compacted.subscribe()
+    }
+
+    /// The hashes of recent compactions.
+    pub(crate) fn hashes(&self) -> MutexGuard<'_, Hashes> {
+        locked(&self.hashes)
+    }
+
+    /// The sizes of the database file.
+    pub(crate) const fn sizes(&self) -> &Sizes {
+        &self.sizes
+    }
+
+    pub(crate) const fn joined_version(&self) -> Option<Version> {
+        self.joined_version
+    }
+
+    /// The server version that this member reports to its peers.
+    pub(crate) fn advertised_version(&self) -> Version {
+        let cluster = self.view().cluster.version().or(self.joined_version);
+        self.context.settings().max_cluster_version.advertised_version(cluster)
+    }
+
+    /// All members but this one.
+    pub(crate) fn other_members(&self) -> Vec<Member> {
+        let me = self.context.member_id();
+        self.view().cluster.members().filter(|member| member.id != me).cloned().collect()
+    }
+
+    /// The leader's peer URLs. Empty if the leader is unknown or is this member.
+    pub(crate) fn leader_urls(&self) -> Vec<String> {
+        let leader = self.raft_status().leader;
+        if leader == self.context.member_id() {
+            return Vec::new();
+        }
+        let view = self.view();
+        view.cluster.member(leader).map(|member| member.peer_urls.clone()).unwrap_or_default()
+    }
+}

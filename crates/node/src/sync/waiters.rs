@@ -1,0 +1,135 @@
+//! A map from request IDs to the callers that wait for their results (etcd's `wait.Wait`).
+//!
+//! It is sharded, because network threads register while the apply thread completes.
+//!
+//! Invariants: an ID is completed at most once; a dropped waiter leaves nothing behind; after
+//! `close`, current and future waiters get `None` immediately.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::oneshot;
+
+const SHARDS: usize = 64;
+
+type Shard<T> = HashMap<u64, oneshot::Sender<T>>;
+
+/// Waiters by request id.
+#[derive(Debug)]
+pub struct Waiters<T> {
+    shards: Box<[Mutex<Shard<T>>]>,
+    /// Set before the shards are cleared and read under a shard's lock, so that no waiter registers
+    /// after the clearing.
+    closed: AtomicBool,
+}
+
+/// A registered waiter. Dropping it unregisters it.
+#[derive(Debug)]
+pub struct Waiter<'a, T> {
+    waiters: &'a Waiters<T>,
+    id: u64,
+    receiver: oneshot::Receiver<T>,
+}
+
+impl<T> Default for Waiters<T> {
+    fn default() -> Self {
+        let shards = (0..SHARDS).map(|_| Mutex::default()).collect();
+        Self { shards, closed: AtomicBool::new(false) }
+    }
+}
+
+impl<T> Waiters<T> {
+    /// Registers a waiter for `id`.
+    ///
+    /// # Panics
+    /// If `id` is already registered: IDs are unique.
+    pub fn register(&self, id: u64) -> Waiter<'_, T> {
+        let (sender, receiver) = oneshot::channel();
+        let mut shard = self.shard(id);
+        if !self.closed.load(Ordering::SeqCst) {
+            let before = shard.insert(id, sender);
+            assert!(before.is_none(), "request id {id:x} is given twice");
+        }
+        drop(shard);
+        Waiter { waiters: self, id, receiver }
+    }
+
+    /// Fails all current and future waiters.
+    pub fn close(&self) {
+        self.closed.store(true, Ordering::SeqCst);
+        for shard in &*self.shards {
+            shard.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        }
+    }
+
+    /// Whether a local caller waits for `id`.
+    #[must_use]
+    pub fn is_registered(&self, id: u64) -> bool {
+        self.shard(id).contains_key(&id)
+    }
+
+    /// Delivers `result` to the waiter for `id`, if there is one.
+    pub fn complete(&self, id: u64, result: T) {
+        let sender = self.shard(id).remove(&id);
+        if let Some(sender) = sender {
+            // The waiter may have been dropped just now.
+            let _ = sender.send(result);
+        }
+    }
+
+    fn shard(&self, id: u64) -> MutexGuard<'_, Shard<T>> {
+        let shard = &self.shards[(id % SHARDS as u64) as usize];
+        shard.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<T> Waiter<'_, T> {
+    /// Waits for the result. Returns `None` once the waiters are closed.
+    pub async fn wait(&mut self) -> Option<T> {
+        (&mut self.receiver).await.ok()
+    }
+}
+
+impl<T> Drop for Waiter<'_, T> {
+    fn drop(&mut self) {
+        self.waiters.shard(self.id).remove(&self.id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn result_reaches_its_waiter_once() {
+        let waiters = Waiters::default();
+        let mut waiter = waiters.register(7);
+        assert!(waiters.is_registered(7));
+        waiters.complete(8, "another's");
+        waiters.complete(7, "mine");
+        waiters.complete(7, "again");
+        assert_eq!(waiter.receiver.try_recv(), Ok("mine"));
+        assert!(!waiters.is_registered(7));
+    }
+
+    #[test]
+    fn close_fails_current_and_future_waiters() {
+        let waiters = Waiters::<()>::default();
+        let mut before = waiters.register(7);
+        waiters.close();
+        let mut after = waiters.register(8);
+        for waiter in [&mut before, &mut after] {
+            let result = std::pin::pin!(waiter.wait());
+            let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+            assert_eq!(result.poll(&mut context), std::task::Poll::Ready(None));
+        }
+    }
+
+    #[test]
+    fn dropped_waiter_is_unregistered() {
+        let waiters = Waiters::<()>::default();
+        drop(waiters.register(7));
+        assert!(!waiters.is_registered(7));
+    }
+}
