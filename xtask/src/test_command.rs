@@ -79,6 +79,8 @@ fn cargo_test(arguments: &[&str]) -> Command {
     command.args(arguments).env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver");
     // Incremental state makes a cold build slower, and takes about 10 GB.
     command.env("CARGO_INCREMENTAL", "0");
+    // Panic messages still name their file and line.
+    command.env("CARGO_PROFILE_DEV_DEBUG", "false");
     command
 }
 

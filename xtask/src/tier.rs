@@ -1,6 +1,6 @@
 //! The two test tiers: the tests that each runs, their counts and their order.
 //!
-//! Tests that need root or third-party programs are `#[ignore]`d, and only the full tier includes
+//! Tests that need root or third-party programs, and long variants of other tests, are `#[ignore]`d, and only the full tier includes
 //! them.
 
 use crate::programs::{Build, Program};
@@ -19,8 +19,17 @@ pub enum Tier {
 }
 
 /// Variables that size tests, with their values in the quick and the full tier.
-const COUNTS: &[(&str, &str, &str)] =
-    &[("OXETCD_SEEDS", "2", "150"), ("OXETCD_IMAGES", "60", "1250")];
+const COUNTS: &[(&str, &str, &str)] = &[
+    ("OXETCD_CATCHUP_ENTRIES", "6000", "20000"),
+    ("OXETCD_CATCHUP_MIB", "8", "64"),
+    ("OXETCD_FLAG_STRIDE", "40", "5"),
+    ("OXETCD_FLOOD", "1000", "5000"),
+    ("OXETCD_IMAGES", "20", "1250"),
+    ("OXETCD_INJURIES", "20", "80"),
+    ("OXETCD_KILL_ROUNDS", "3", "8"),
+    ("OXETCD_SEEDS", "1", "150"),
+    ("OXETCD_SEQUENCES", "4", "40"),
+];
 
 /// The longest jobs, which start first. Names of jobs that a tier does not have are ignored.
 const FIRST: &[&str] = &[];

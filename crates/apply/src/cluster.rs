@@ -49,7 +49,7 @@ impl Applier {
             LegacyRequest::SetAttributes { id, attributes } => self.set_attributes(id, attributes),
             LegacyRequest::SetVersion(version) => self.set_version(version, effects),
             LegacyRequest::Other { method, path } => {
-                tracing::debug!(method, path, "passed over a request of API version 2");
+                tracing::debug!(method, path, "ignored a v2 request");
             }
         }
     }
@@ -62,7 +62,7 @@ impl Applier {
 
     fn set_attributes(&mut self, id: MemberId, attributes: Attributes) {
         if !self.members.set_attributes(&mut self.backend, id, attributes) {
-            tracing::warn!("member-id" = %id, "passed over the attributes of an unknown member");
+            tracing::warn!("member-id" = %id, "ignored the attributes of an unknown member");
         }
     }
 
@@ -93,7 +93,7 @@ impl Applier {
         let (change, conf_state) = match validated {
             Ok(validated) => validated,
             Err((refusal, client_error)) => {
-                tracing::warn!(refusal, index = index.get(), "refused a change of members");
+                tracing::warn!(refusal, index = index.get(), "rejected a membership change");
                 let conf_state = self.conf_state.clone();
                 effects.push(Effect::ConfChange { change: None, conf_state });
                 return Ok((id, Err(client_error)));

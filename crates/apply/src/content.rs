@@ -15,7 +15,7 @@ use raft::confchange::ConfChangeEntry;
 pub fn check(entry: &Entry) -> Result<(), String> {
     if entry.entry_type != EntryType::Normal {
         if entry.data.is_empty() {
-            return Err("a change of nothing".to_owned());
+            return Err("empty configuration change".to_owned());
         }
         return conf_change(entry).map(drop);
     }
@@ -41,7 +41,7 @@ pub fn check(entry: &Entry) -> Result<(), String> {
 }
 
 /// The error text for a request of an unknown type.
-pub(crate) const UNKNOWN: &str = "unknown kind of request";
+pub(crate) const UNKNOWN: &str = "unknown request type";
 
 pub(crate) fn cluster_version(version: &str) -> Result<Version, String> {
     version.parse().map_err(|_| format!("cluster version {version:?}"))
@@ -54,6 +54,6 @@ pub(crate) fn legacy(request: &proto::etcdserverpb::Request) -> Result<LegacyReq
 pub(crate) fn conf_change(entry: &Entry) -> Result<ConfChange, String> {
     match ConfChangeEntry::decode(entry).map_err(|error| error.to_string())? {
         Some(ConfChangeEntry::V1(change)) => Ok(change),
-        _ => Err("a configuration change that etcd does not make".to_owned()),
+        _ => Err("unsupported type of configuration change".to_owned()),
     }
 }

@@ -52,8 +52,7 @@ impl Applier {
             }
             Err(mvcc::Error::Backend(error)) => Err(error.into()),
             Err(refusal) => {
-                let error =
-                    refusal.client_error().expect("all but the file's errors have an answer");
+                let error = refusal.client_error().expect("only backend errors are fatal");
                 Ok(Some(Err(error)))
             }
         }
@@ -74,7 +73,7 @@ impl Applier {
             if !lease.is_some() {
                 self.leases.detach(key);
             } else if self.leases.attach(*lease, key).is_err() {
-                tracing::warn!("lease-id" = %lease, "a key keeps a lease that is not there");
+                tracing::warn!("lease-id" = %lease, "a key references a lease that does not exist");
                 self.leases.detach(key);
             }
         }

@@ -37,7 +37,7 @@ impl Applier {
         if outcome.is_ok() && !has_room {
             // The request stays applied, as on every other member. Only the response reports the
             // error.
-            env::cover!("quota: exceeded by what is applied");
+            env::cover!("quota: exceeded by an applied request");
             effects.push(Effect::NoSpace);
             return Ok(Err(EtcdError::NoSpace));
         }

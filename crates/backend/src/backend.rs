@@ -274,7 +274,7 @@ impl Backend {
     /// If a buffer is already frozen, or the position precedes the one in the file.
     #[must_use]
     pub fn freeze(&mut self, position: Position) -> CommitJob {
-        assert!(self.can_freeze(), "a buffer is frozen already");
+        assert!(self.can_freeze(), "a buffer is already frozen");
         let before = self.committed.position();
         assert!(position.index >= before.index, "{position:?} is before {before:?} in the file");
         let next = Active { number: self.active.number + 1, ..Active::default() };
@@ -300,7 +300,7 @@ impl Backend {
             let expected = self.frozen.take().map(|job| job.number);
             assert!(
                 expected == Some(number),
-                "buffer {number} was committed, frozen is {expected:?}"
+                "buffer {number} was committed, but the frozen buffer is {expected:?}"
             );
         }
         let before = (self.committed.generation(), self.committed.position().index);

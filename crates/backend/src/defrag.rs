@@ -88,7 +88,7 @@ impl Defrag {
                 self.stage = Stage::Copied(writer);
                 Ok(DefragProgress::Copied)
             }
-            Stage::Failed => Err(Error::Defrag("the copy failed before".to_owned())),
+            Stage::Failed => Err(Error::Defrag("an earlier step of the copy failed".to_owned())),
         }
     }
 

@@ -150,7 +150,7 @@ impl Records {
         }
         let chunk = self.prefix.chunks.last().expect("a chunk was added when the last was full");
         let empty = chunk.slots[slot].set((key, value)).is_ok();
-        assert!(empty, "slot {slot} behind the buffer's end was already filled");
+        assert!(empty, "slot {slot} past the buffer's end was already filled");
         self.prefix.len += 1;
         self.bytes += bytes;
     }

@@ -36,7 +36,7 @@ impl Connection {
     /// If the address is invalid or the connection fails.
     pub async fn open(endpoint: &str) -> Result<Self> {
         let address = endpoint.strip_prefix("http://").unwrap_or(endpoint);
-        let authority: Authority = address.parse().context("not a host and a port")?;
+        let authority: Authority = address.parse().context("expected host:port")?;
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         let (requests, connection) = h2::client::Builder::new()
@@ -103,11 +103,11 @@ async fn read<A: Message + Default>(mut body: RecvStream) -> Result<A> {
         body.flow_control().release_capacity(chunk.len())?;
         bytes.extend_from_slice(&chunk);
     }
-    fail_unless_ok(&body.trailers().await?.context("the answer ends without a status")?, true)?;
-    ensure!(bytes.len() >= PREFIX_BYTES, "the answer has no message");
-    ensure!(bytes.get_u8() == 0, "the answer is compressed");
+    fail_unless_ok(&body.trailers().await?.context("the response has no status")?, true)?;
+    ensure!(bytes.len() >= PREFIX_BYTES, "the response has no message");
+    ensure!(bytes.get_u8() == 0, "the response is compressed");
     let length = bytes.get_u32();
-    ensure!(u32::try_from(bytes.len()) == Ok(length), "the answer is not one whole message");
+    ensure!(u32::try_from(bytes.len()) == Ok(length), "the response is not exactly one message");
     Ok(A::decode(bytes)?)
 }
 
@@ -117,7 +117,7 @@ fn fail_unless_ok(headers: &HeaderMap, is_trailers: bool) -> Result<()> {
     match Status::from_header_map(headers) {
         Some(status) if status.code() == Code::Ok => Ok(()),
         Some(status) => Err(status.into()),
-        None if is_trailers => bail!("the answer ends without a status"),
+        None if is_trailers => bail!("the response has no status"),
         None => Ok(()),
     }
 }

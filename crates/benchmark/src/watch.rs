@@ -130,7 +130,7 @@ async fn open(channel: &Channel, watches: usize) -> Result<Stream> {
     let mut responses: Streaming<WatchResponse> =
         client.streaming(request, method, ProstCodec::default()).await?.into_inner();
     for _ in 0..watches {
-        let response = responses.message().await?.context("the stream of watches ended")?;
+        let response = responses.message().await?.context("the watch stream was closed")?;
         ensure!(response.created && !response.canceled, "refused: {}", response.cancel_reason);
     }
     creates.await.context("the task that creates watches panicked")?;
@@ -149,7 +149,7 @@ async fn read(
     let mut events = 0;
     let mut samples = 0;
     while events < puts.all * watches {
-        let response = responses.message().await?.context("a stream of watches ended")?;
+        let response = responses.message().await?.context("a watch stream was closed")?;
         ensure!(!response.canceled, "a watch was cancelled: {}", response.cancel_reason);
         let count = response.events.len();
         events += count as u64;

@@ -27,7 +27,7 @@ impl Sender {
                 ("/etcdserverpb.KV/Put", Bytes::from(vec![b'v'; val_size]))
             }
             Workload::Range { .. } => ("/etcdserverpb.KV/Range", Bytes::new()),
-            Workload::Watch { .. } => unreachable!("it has senders of its own"),
+            Workload::Watch { .. } => unreachable!("the watch workload has its own senders"),
         };
         let method = connection.method(method)?;
         Ok(Self { workload, connection, method, value })
@@ -59,7 +59,7 @@ impl Sender {
                 };
                 self.connection.call::<RangeResponse>(&self.method, &request).await?.header
             }
-            Workload::Watch { .. } => unreachable!("it has senders of its own"),
+            Workload::Watch { .. } => unreachable!("the watch workload has its own senders"),
         };
         Ok(header.unwrap_or_default().revision)
     }

@@ -72,7 +72,7 @@ pub(crate) fn create(disk: &dyn Disk, path: &Path, options: &Options) -> Result<
     }
     // Another process may have created the file between the first check and the lock. The file
     // opened here may even be that one, opened before it was renamed.
-    if is_initialized(disk, path, options).map_err(failed("look at"))? {
+    if is_initialized(disk, path, options).map_err(failed("inspect"))? {
         return Err(Error::Locked { file: path.to_path_buf() });
     }
     file.set_len(0).map_err(failed("create"))?;

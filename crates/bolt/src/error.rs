@@ -44,7 +44,7 @@ pub enum Error {
     },
     /// An earlier write or sync failed, or a prepared commit was never finished, so the writer's
     /// state is unknown.
-    #[error("the writer failed before and takes nothing more")]
+    #[error("an earlier commit failed or is unfinished; no further writes are accepted")]
     Poisoned,
     /// There is no such bucket.
     #[error("bucket {0:?} not found")]
@@ -56,7 +56,7 @@ pub enum Error {
     #[error("a value of {0} bytes cannot be stored")]
     ValueSize(usize),
     /// [`Options::page_size`](crate::Options::page_size) is not a supported power of two.
-    #[error("{0} is no page size")]
+    #[error("{0} is not a valid page size")]
     PageSize(usize),
 }
 

@@ -85,7 +85,7 @@ pub(crate) fn forget_released(file: &PageFile, freelist: &mut Freelist) {
 
 /// The error for a page that is freed twice.
 pub(crate) fn freed_twice(view: &View, page: PageId) -> Error {
-    let found = "one that is free already";
+    let found = "a free page";
     view.file().corrupted(page, Fault::new(0, "a page in use", found))
 }
 

@@ -84,7 +84,11 @@ impl Meta {
             return Err(Fault::new(HEADER_BYTES + 32, expected, id));
         }
         if self.txid.0 == u64::MAX || self.high_water.checked_mul(size as u64).is_none() {
-            return Err(Fault::new(HEADER_BYTES + 40, "numbers that can grow", "their maximum"));
+            return Err(Fault::new(
+                HEADER_BYTES + 40,
+                "a txid and file size that fit 64 bits",
+                "an overflow",
+            ));
         }
         Ok(())
     }

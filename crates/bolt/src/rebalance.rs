@@ -167,7 +167,7 @@ impl Transaction<'_> {
     }
 
     fn uneven(&self) -> Error {
-        let fault = Fault::new(0, "a tree with all leaves at one depth", "another");
+        let fault = Fault::new(0, "a tree with all leaves at one depth", "uneven depths");
         self.base.file().corrupted(self.base.meta().root, fault)
     }
 

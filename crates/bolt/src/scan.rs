@@ -229,7 +229,7 @@ impl LeafScan {
     }
 
     fn uneven(&self, id: PageId, expected: &'static str, found: &str) -> Error {
-        let expected = format!("{expected}, as the tree is elsewhere at this depth");
+        let expected = format!("{expected}, like the other pages at this depth");
         self.view.file().corrupted(id, Fault::new(8, expected, found))
     }
 }
@@ -268,5 +268,5 @@ impl Footprint {
 
 /// The error for a page that has two parents.
 pub(crate) fn referenced_twice(view: &View, id: PageId) -> Error {
-    view.file().corrupted(id, Fault::new(0, "a page with one parent", "a second one"))
+    view.file().corrupted(id, Fault::new(0, "a page with one parent", "a second parent"))
 }

@@ -220,7 +220,7 @@ impl Writer {
         let Some(sums) = self.file.sums() else { return Ok(()) };
         let (raw, meta) = (self.file.raw()?, self.view.meta());
         if raw.meta.state_id() != meta.state_id() {
-            let fault = Fault::new(0, "the meta page of the last commit", "another one");
+            let fault = Fault::new(0, "the meta page of the last commit", "another meta page");
             return Err(self.file.corrupted(meta.page_id(), fault));
         }
         sums.attach(disk, &checksum_swap::staged_path(checksums), &raw)

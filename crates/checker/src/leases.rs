@@ -110,12 +110,14 @@ pub fn check(
                 let ttl = renewal.ttl;
                 report.add(Kind::LeaseLost, || {
                     let renewed = show(renewal.call, &history.operations[renewal.call]);
-                    format!("{} says that it is gone, but {renewed} gave it {ttl:?}", name())
+                    format!("{} reports it missing, but {renewed} gave it {ttl:?}", name())
                 });
             }
         } else if uses(&operation.call, &operation.outcome) && lease.gone_at() < begin {
             let gone_at = lease.gone_at();
-            report.add(Kind::LeaseDeadUsed, || format!("{}: it had ended at {gone_at}", name()));
+            report.add(Kind::LeaseDeadUsed, || {
+                format!("{}: the lease was gone by {gone_at}", name())
+            });
         }
         if let Outcome::Done { reply, .. } = &operation.outcome {
             check_ttl(lease, begin, end, reply, report, name);
@@ -208,7 +210,7 @@ fn check_expiry(
         report.add(Kind::LeaseExpiredEarly, || {
             let given = show(renewal.call, &history.operations[renewal.call]);
             format!(
-                "lease {id} ended at {revision}, seen at {seen}, though {given} gave {:?}",
+                "lease {id} expired at {revision}, seen at {seen}, though {given} gave {:?}",
                 renewal.ttl
             )
         });

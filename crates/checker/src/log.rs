@@ -52,7 +52,7 @@ pub fn build(history: &History, report: &mut Report) -> Store {
         let Some(changes) = seen.or_else(acknowledged) else {
             // A call that changed nothing returns the revision it found. Without a write at this
             // revision, the previous one may still be the newest.
-            report.add(Kind::UnseenRevision, || format!("revision {revision} is nobody's"));
+            report.add(Kind::UnseenRevision, || format!("revision {revision} was not observed"));
             break;
         };
         check_changes(&store, revision, &changes, report);

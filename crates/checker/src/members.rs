@@ -104,7 +104,10 @@ pub fn check_finals(history: &History, store: &Store, places: &Places, report: &
                 let expected: Vec<_> = store.range(&types::KeyRange::All, revision).collect();
                 let odd = found.kvs.iter().zip(&expected).find(|(a, b)| a != *b);
                 let count = found.kvs.len();
-                format!("{member} holds {count} keys of {}; first other: {odd:?}", expected.len())
+                format!(
+                    "{member} holds {count} keys of {}; first difference: {odd:?}",
+                    expected.len()
+                )
             });
         }
     }
@@ -120,7 +123,7 @@ pub fn check_hashes(history: &History, report: &mut Report) {
         if expected != hash.hash {
             report.add(Kind::HashesDiffer, || {
                 format!(
-                    "revision {} compacted at {}: {member} says {expected:08x}, {} {:08x}",
+                    "revision {} compacted at {}: {member} has {expected:08x}, {} {:08x}",
                     hash.revision, hash.compact_revision, hash.member, hash.hash
                 )
             });

@@ -65,11 +65,7 @@ fn out_of_order(history: &History, before: Option<usize>, call: usize, place: Po
     let describe = |number: usize| show(number, &history.operations[number]);
     let before = before.map_or("the beginning".to_owned(), describe);
     let kind = if place.is_after { "sees" } else { "made" };
-    format!(
-        "{} {kind} revision {}, though it began behind {before}",
-        describe(call),
-        place.revision
-    )
+    format!("{} {kind} revision {}, but started after {before}", describe(call), place.revision)
 }
 
 /// Checks that no revision was observed before the write that created it was sent.
@@ -98,7 +94,7 @@ fn future_call(number: usize, operation: &Operation, times: &Times) -> String {
     let revision = operation.header().map_or(0, |header| header.revision);
     let not_before = times.not_before(revision);
     format!(
-        "{} shows revision {revision}, which was asked for at {not_before}",
+        "{} shows revision {revision}, which was requested at {not_before}",
         show(number, operation)
     )
 }

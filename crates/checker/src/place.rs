@@ -182,7 +182,7 @@ impl<'a> Placing<'a> {
                     Err(refusal) => format!("{refusal:?}"),
                 };
                 format!(
-                    "{}: the state at {at} gives {expected}, the answer was {}",
+                    "{}: the state at {at} gives {expected}, the response was {}",
                     show(number, operation),
                     brief(reply)
                 )
@@ -299,10 +299,10 @@ impl<'a> Placing<'a> {
                     .map(|kv| crate::history::show(&kv.key))
                     .collect();
                 let gone = describe(changes);
-                format!("revision {revision}: lease {id} had {keys:?}, but this went: {gone}")
+                format!("revision {revision}: lease {id} had {keys:?}, but the changes are {gone}")
             }),
             None => self.report.add(Kind::UnclaimedRevision, || {
-                format!("nobody asked for revision {revision}: {}", describe(changes))
+                format!("no call explains revision {revision}: {}", describe(changes))
             }),
         }
     }

@@ -82,13 +82,13 @@ pub fn check(history: &History, compactions: &Compactions, floors: &Floors, repo
                 let is_compaction = matches!(operation.call, Call::Compact(_));
                 let limit = compactions.possible(*end) + i64::from(is_compaction);
                 if lowest >= limit {
-                    refused(report, number, operation, &format!("compacted is up to {limit}"));
+                    refused(report, number, operation, &format!("the compaction limit is {limit}"));
                 }
             }
             Outcome::Refused { reason: Refusal::Future, .. } => {
                 let floor = floors.floor(number);
                 if operation.call.is_linearizable() && highest <= floor {
-                    refused(report, number, operation, &format!("revision {floor} was there"));
+                    refused(report, number, operation, &format!("revision {floor} existed"));
                 }
             }
             Outcome::Done { .. } => {
@@ -98,9 +98,7 @@ pub fn check(history: &History, compactions: &Compactions, floors: &Floors, repo
                 if reads && operation.call.is_linearizable() && lowest < compacted {
                     report.add(Kind::ReadOfCompacted, || {
                         let description = show(number, operation);
-                        format!(
-                            "{description} was answered, though {compacted} was compacted before"
-                        )
+                        format!("{description} succeeded after the compaction at {compacted}")
                     });
                 }
             }

@@ -177,8 +177,8 @@ impl fmt::Display for Counts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} operations ({} answers compared, {} refused, {} unknown of which {} applied), {} \
-             revisions ({} by leases that ended), {} watches with {} events and {} bookmarks, {} \
+            "{} operations ({} replies compared, {} refused, {} unknown of which {} applied), {} \
+             revisions ({} by lease expiry), {} watches with {} events and {} bookmarks, {} \
              renewals, {} hashes",
             self.operations,
             self.responses,

@@ -106,14 +106,14 @@ impl<'a> Reader<'a> {
         }
         let missing = self.wanted(before.next, (self.start, 0)).next();
         if let Some(place) = missing {
-            self.add(Kind::WatchGap, &format!("{place:?} is between it and the one before it"));
+            self.add(Kind::WatchGap, &format!("{place:?} was skipped on resume"));
         }
     }
 
     fn read_all(&mut self, settled: i64) {
         for response in &self.watch.responses {
             if self.canceled {
-                self.add(Kind::WatchPhantom, "a response behind the end");
+                self.add(Kind::WatchPhantom, "a response after the cancellation");
             }
             self.read(response);
         }
@@ -122,7 +122,7 @@ impl<'a> Reader<'a> {
             let missing = self.wanted(self.next, last).next();
             if let Some(place) = missing {
                 let at = self.watch.responses.last().map(|response| response.at);
-                let detail = format!("{place:?} never came; the last response was at {at:?}");
+                let detail = format!("{place:?} is missing; the last response was at {at:?}");
                 self.add(Kind::WatchIncomplete, &detail);
             }
         }
@@ -181,7 +181,7 @@ impl<'a> Reader<'a> {
                 let count = skipped.len();
                 self.add(
                     Kind::WatchGap,
-                    &format!("{count} from {first:?} on left out before {place:?}"),
+                    &format!("{count} events from {first:?} are missing before {place:?}"),
                 );
             }
             self.missed.extend(skipped);
@@ -219,11 +219,12 @@ impl<'a> Reader<'a> {
         let after = (revision + 1, 0);
         let missing = self.wanted(self.next, after).next();
         if let Some(place) = missing {
-            let detail = format!("says {revision} at {}, but {place:?} has not come", response.at);
+            let detail =
+                format!("progress {revision} at {}, but {place:?} is missing", response.at);
             self.add(Kind::WatchProgress, &detail);
         }
         if revision < self.bookmark {
-            let detail = format!("says {revision} after {}", self.bookmark);
+            let detail = format!("progress {revision} after {}", self.bookmark);
             self.add(Kind::WatchProgress, &detail);
         }
         self.bookmark = self.bookmark.max(revision);

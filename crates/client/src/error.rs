@@ -26,7 +26,7 @@ pub enum Error {
         source: tonic::transport::Error,
     },
     /// The token contains characters that are not allowed in gRPC metadata.
-    #[error("the token is not text")]
+    #[error("the token is not a valid metadata value")]
     Token,
     /// The deadline passed. The request may or may not have taken effect.
     #[error("context deadline exceeded")]

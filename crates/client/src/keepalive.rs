@@ -95,7 +95,7 @@ impl KeepAlive {
     }
 
     async fn renew(&mut self) -> Result<LeaseKeepAliveResponse, Error> {
-        let closed = || Error::from(tonic::Status::unavailable("the stream has ended"));
+        let closed = || Error::from(tonic::Status::unavailable("the keepalive stream was closed"));
         let request = LeaseKeepAliveRequest { id: self.lease.0 };
         let open = match &mut self.stream {
             Some(open) => {

@@ -76,8 +76,8 @@ fn write_flag(out: &mut String, flag: &Flag) {
         Status::Supported | Status::Ignored => String::new(),
         Status::Alias(of) => format!(" Use --{of}."),
         Status::Gate(gate) => format!(" Use --feature-gates={gate}=true."),
-        Status::NotYet => " Not yet: has no effect.".to_owned(),
-        Status::Refused => " Not yet: refused.".to_owned(),
+        Status::NotYet => " Not supported yet; has no effect.".to_owned(),
+        Status::Refused => " Not supported yet; rejected if set.".to_owned(),
     };
     writeln!(out, "  --{}{default}\n    {}.{remark}", flag.name, flag.help)
         .expect("writing to a string cannot fail");

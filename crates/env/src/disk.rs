@@ -219,6 +219,6 @@ pub trait File: Send + Sync + 'static {
         if self.read_at(buffer, offset)? == buffer.len() {
             return Ok(());
         }
-        Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the file ends before the range does"))
+        Err(io::Error::new(io::ErrorKind::UnexpectedEof, "unexpected end of file"))
     }
 }

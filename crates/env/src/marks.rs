@@ -26,9 +26,9 @@ pub const MARKS: [&str; 20] = [
     "defragmentation: the copy is stale",
     "index: a leaf is split",
     "lease: a checkpoint is proposed",
-    "lease: a checkpoint is taken back",
-    "lease: ends are spread",
-    "quota: exceeded by what is applied",
+    "lease: a checkpoint is reset by a renewal",
+    "lease: deadlines are spread",
+    "quota: exceeded by an applied request",
     "quota: no room for a proposal",
     "quota: refused under the alarm",
     "raft: a follower's window is full",
@@ -37,9 +37,9 @@ pub const MARKS: [&str; 20] = [
     "snapshot: installed during a compaction",
     "watch: a response is split",
     "watch: a stream is full",
-    "watch: a stretch is cut",
-    "watch: history is read in pieces",
-    "watch: one behind finds no room",
+    "watch: batch size limit is reached",
+    "watch: history is read in chunks",
+    "watch: no room for a lagging watcher",
 ];
 
 /// The index of a name in [`MARKS`].
@@ -55,7 +55,7 @@ pub const fn number(name: &str) -> usize {
         }
         at += 1;
     }
-    panic!("there is no mark of this name");
+    panic!("unknown coverage mark");
 }
 
 /// Returns zeros, because this build does not count hits.

@@ -30,7 +30,7 @@ pub fn run(config: Config, environment: Environment) -> ExitCode {
 /// Returns the signal that stopped the server, if there was one.
 fn serve(config: Config, environment: Environment) -> Result<Option<Signal>, Error> {
     if let Err(error) = signals::ignore_harmless() {
-        tracing::warn!(%error, "failed to catch the signals that would end the server for nothing");
+        tracing::warn!(%error, "failed to ignore harmless signals");
     }
     raise_descriptor_limit();
     let fatal = |action, error| Error::Fatal(format!("{action}: {error}"));

@@ -23,11 +23,13 @@ fn watches_locks_and_elections_match_go() {
 }
 
 #[test]
+#[ignore = "full tier: long run"]
 fn leases_members_and_maintenance_match_go() {
     compare("cluster", 150);
 }
 
 #[test]
+#[ignore = "full tier: long run"]
 fn users_roles_and_authentication_match_go() {
     compare("access", 200);
 }

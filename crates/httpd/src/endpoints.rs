@@ -124,17 +124,15 @@ impl Scrapes {
     fn new(registry: &Registry) -> Self {
         let done = registry.counters(
             "promhttp_metric_handler_requests_total",
-            "How often the metrics were read, by HTTP status.",
+            "Total scrapes, by HTTP status code.",
             &["code"],
         );
         // A scrape cannot fail here, but alerts on these codes should find zeros.
         for code in ["500", "503"] {
             let _ = done.with(&[code]);
         }
-        let in_flight = registry.gauge(
-            "promhttp_metric_handler_requests_in_flight",
-            "Readings of the metrics that are under way.",
-        );
+        let in_flight =
+            registry.gauge("promhttp_metric_handler_requests_in_flight", "Scrapes in progress.");
         let (page, started) = (Arc::default(), Arc::default());
         Self { page, started, in_flight, done: done.with(&["200"]) }
     }

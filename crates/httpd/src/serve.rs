@@ -174,7 +174,7 @@ async fn connection<S, B>(
         }
     };
     if let Err(error) = result {
-        tracing::debug!(%error, "a connection ended with an error");
+        tracing::debug!(%error, "connection closed with an error");
     }
 }
 

@@ -142,7 +142,7 @@ impl Deadlines {
         all.sort_by_key(|(left, lease)| (*left, lease.id));
         let mut delays = Vec::new();
         if all.len() >= self.options.revokes_per_second {
-            env::cover!("lease: ends are spread");
+            env::cover!("lease: deadlines are spread");
             let remaining: Vec<Duration> = all.iter().map(|(left, _)| *left).collect();
             delays = spread::delays(&remaining, self.options.revokes_per_second);
         }
@@ -217,7 +217,7 @@ impl Deadlines {
         deadline.due = deadline.expiry;
         self.queue.insert((deadline.due, id));
         if deadline.remaining_ttl > 0 {
-            env::cover!("lease: a checkpoint is taken back");
+            env::cover!("lease: a checkpoint is reset by a renewal");
             return Ok(Renewal::CheckpointFirst);
         }
         Ok(Renewal::Renewed { ttl: deadline.ttl })
@@ -232,7 +232,7 @@ impl Deadlines {
             self.queue.remove(&(*due, *id));
             let retry_at = now + self.options.revoke_interval;
             self.queue.insert((retry_at, *id));
-            self.leases.get_mut(id).expect("what is queued is there").due = retry_at;
+            self.leases.get_mut(id).expect("a queued lease exists").due = retry_at;
         }
         due.into_iter().map(|(_, id)| id).collect()
     }
@@ -244,7 +244,7 @@ impl Deadlines {
         let due: Vec<LeaseId> = due.map(|(_, id)| *id).collect();
         let mut checkpoints = Vec::new();
         for id in due {
-            let deadline = self.leases.get(&id).expect("what is scheduled is there");
+            let deadline = self.leases.get(&id).expect("a scheduled lease exists");
             let left = deadline.expiry.since(now);
             let remaining_ttl = seconds_up(left);
             let needs_checkpoint = !left.is_zero() && remaining_ttl < deadline.ttl;
@@ -254,7 +254,7 @@ impl Deadlines {
                 checkpoints.push(LeaseCheckpoint { id: id.0, remaining_ttl });
                 // A renewal that arrives before this checkpoint is applied must propose to clear it
                 // afterwards.
-                self.leases.get_mut(&id).expect("the lease is there").remaining_ttl = remaining_ttl;
+                self.leases.get_mut(&id).expect("the lease exists").remaining_ttl = remaining_ttl;
             }
         }
         checkpoints
@@ -322,7 +322,7 @@ impl Deadlines {
     /// Schedules the next checkpoint of an existing lease, if its TTL exceeds the checkpoint
     /// interval.
     fn schedule_checkpoint(&mut self, now: Monotonic, id: LeaseId) {
-        let deadline = self.leases.get_mut(&id).expect("the lease is there");
+        let deadline = self.leases.get_mut(&id).expect("the lease exists");
         if let Some(time) = deadline.checkpoint.take() {
             self.checkpoints.remove(&(time, id));
         }

@@ -178,7 +178,7 @@ impl Leases {
         for lease in self.view.iter() {
             assert!(lease.ttl >= self.ttl_min, "{lease:?} is below {}", self.ttl_min);
             for key in self.view.keys(lease.id) {
-                assert!(self.lease_of(key) == lease.id, "{key:?} is not of {lease:?}");
+                assert!(self.lease_of(key) == lease.id, "{key:?} is not attached to {lease:?}");
                 attached += 1;
             }
         }

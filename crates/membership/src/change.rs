@@ -98,18 +98,18 @@ impl Change {
         let member = Member::of(&fields)?;
         let malformed = |reason| Err(Malformed::new("member change", reason));
         if member.id != id {
-            return malformed(format!("it names {id} and {}", member.id));
+            return malformed(format!("node id {id} differs from member id {}", member.id));
         }
         // An update of id 0 is left to validation, which finds no such member.
         if id == MemberId(0) && change.change_type != ConfChangeType::UpdateNode {
-            return malformed("it names no member".to_owned());
+            return malformed("the member id is 0".to_owned());
         }
         let is_learner = change.change_type == ConfChangeType::AddLearnerNode;
         match change.change_type {
             ConfChangeType::UpdateNode => Ok(Self::Update { id, peer_urls: member.peer_urls }),
             ConfChangeType::AddNode if fields.boolean("isPromote")? => Ok(Self::Promote(id)),
             _ if is_learner != member.is_learner => {
-                malformed(format!("{id} is a learner in one place only"))
+                malformed(format!("change type and isLearner disagree for {id}"))
             }
             _ => Ok(Self::Add(member)),
         }

@@ -70,7 +70,7 @@ impl Downgrade {
         let (target, is_enabled) = (fields.string("target-version")?, fields.boolean("enabled")?);
         let downgrade = Self { target, is_enabled };
         if downgrade.is_enabled && downgrade.target_version().is_none() {
-            return Err(Malformed::new("downgrade", "the target is no version"));
+            return Err(Malformed::new("downgrade", "the target is not a version"));
         }
         Ok(downgrade)
     }
@@ -207,7 +207,7 @@ impl Cluster {
         match change {
             Change::Add(member) => {
                 let before = contents.members.insert(member.id, member.clone());
-                assert!(before.is_none(), "member {} is there already", member.id);
+                assert!(before.is_none(), "member {} already exists", member.id);
             }
             Change::Promote(id) => contents.existing(*id).is_learner = false,
             Change::Remove(id) => {
@@ -258,7 +258,7 @@ impl Cluster {
 impl Contents {
     fn existing(&mut self, id: MemberId) -> &mut Member {
         let member = self.members.get_mut(&id);
-        member.unwrap_or_else(|| panic!("the change of {id} was validated, but it is no member"))
+        member.unwrap_or_else(|| panic!("validated change for unknown member {id}"))
     }
 }
 

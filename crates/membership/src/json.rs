@@ -78,7 +78,7 @@ impl Fields {
         match serde_json::from_slice(text) {
             Ok(Value::Object(fields)) => Ok(Self { what, fields }),
             Ok(Value::Null) => Ok(Self { what, fields: Map::new() }),
-            Ok(_) => Err(Malformed::new(what, "no JSON object")),
+            Ok(_) => Err(Malformed::new(what, "not a JSON object")),
             Err(error) => Err(Malformed::new(what, error.to_string())),
         }
     }
@@ -124,7 +124,7 @@ impl Fields {
     }
 
     fn wrong(&self, name: &str) -> Malformed {
-        Malformed::new(self.what, format!("field {name} is of another type"))
+        Malformed::new(self.what, format!("field {name} has the wrong type"))
     }
 }
 
@@ -156,6 +156,6 @@ mod tests {
             assert!(Fields::parse("thing", text.as_bytes()).is_err(), "{text}");
         }
         let error = Fields::parse("thing", br#"{"id":1.5}"#).unwrap().number("id").unwrap_err();
-        assert_eq!(error.to_string(), "malformed thing: field id is of another type");
+        assert_eq!(error.to_string(), "malformed thing: field id has the wrong type");
     }
 }

@@ -40,7 +40,7 @@ impl LegacyRequest {
     /// be parsed.
     pub fn parse(data: &[u8]) -> Result<(u64, Self), Malformed> {
         let request = Request::decode(data)
-            .map_err(|error| Malformed::new("request of API version 2", error.to_string()))?;
+            .map_err(|error| Malformed::new("v2 request", error.to_string()))?;
         Ok((request.id(), Self::of(&request)?))
     }
 

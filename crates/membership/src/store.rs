@@ -122,7 +122,7 @@ impl Store {
         let stored = load(backend).expect("the rows can be read");
         assert!(
             stored == *self.cluster.contents(),
-            "{stored:?} is stored, {:?} held",
+            "{stored:?} is stored, but {:?} is in memory",
             self.cluster
         );
     }
@@ -148,7 +148,7 @@ fn load(backend: &Backend) -> backend::Result<Contents> {
         let wrong = |expected| corrupted(Row::new(Bucket::Members, &key, expected, &value));
         let member = Member::from_json(&value).map_err(|_| wrong("a member's JSON"))?;
         if member.id != id {
-            return Err(wrong("the member of the key's id"));
+            return Err(wrong("a member whose id matches the key"));
         }
         contents.members.insert(id, member);
     }

@@ -113,7 +113,7 @@ impl RangeStream {
 
 /// A record's key.
 fn key(kv: &[u8]) -> &[u8] {
-    Record::parse(kv).expect("a range gives records that were read").key
+    Record::parse(kv).expect("a range returns validated records").key
 }
 
 /// The smallest key greater than `key`.

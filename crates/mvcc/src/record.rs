@@ -44,7 +44,7 @@ impl<'a> Record<'a> {
         put_number(&mut out, VERSION, self.version);
         put_bytes(&mut out, VALUE, self.value);
         put_number(&mut out, LEASE, self.lease.get());
-        debug_assert_eq!(out.len(), self.encoded_len(), "a record is not as long as computed");
+        debug_assert_eq!(out.len(), self.encoded_len(), "wrong encoded length of a record");
         out.into()
     }
 

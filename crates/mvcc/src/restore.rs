@@ -77,10 +77,10 @@ impl Scan {
         let record = Record::parse(value).ok_or_else(|| bad("an encoded KeyValue"))?;
         let RecordKey { revision, tombstone } = key;
         if revision.main < 0 || revision.sub < 0 {
-            return Err(bad("a revision that is not negative"));
+            return Err(bad("a non-negative revision"));
         }
         if self.loader.last().is_some_and(|last| last >= revision) {
-            return Err(bad("a revision above the one before"));
+            return Err(bad("a revision above the previous record's"));
         }
         self.revision = self.revision.max(revision.main);
         if tombstone {
@@ -89,7 +89,7 @@ impl Scan {
             return Ok(());
         }
         if !(0..=revision.main).contains(&record.create_revision) || record.version < 0 {
-            return Err(bad("a creation at or before the revision"));
+            return Err(bad("a valid create revision and version"));
         }
         if record.lease.is_some() {
             self.leases.insert(Bytes::copy_from_slice(record.key), record.lease);

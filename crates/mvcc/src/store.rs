@@ -94,7 +94,7 @@ impl Store {
     pub fn begin_compaction(&self, scheduled: ScheduledCompaction) -> Compaction {
         assert!(
             self.index.is_compacted(scheduled.revision),
-            "{scheduled:?} begins before its index"
+            "{scheduled:?} started before its index was compacted"
         );
         Compaction::new(scheduled, self.index.clone())
     }

@@ -167,10 +167,10 @@ impl ReadView {
     ) -> Result<Bytes> {
         let key = RecordKey { revision, tombstone: false };
         let Some(bytes) = bytes else {
-            return Err(self.corrupted(key, "a record that the index knows", b""));
+            return Err(self.corrupted(key, "a record for the indexed revision", b""));
         };
         if !is_key(self.parse(key, &bytes)?.key) {
-            return Err(self.corrupted(key, "the key that the index has", &bytes));
+            return Err(self.corrupted(key, "the key stored in the index", &bytes));
         }
         self.spend(bytes.len())?;
         Ok(bytes)

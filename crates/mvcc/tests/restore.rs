@@ -120,9 +120,9 @@ fn compacted_key_keeps_its_create_revision_and_version() {
 fn corrupt_record_is_reported_with_its_location() {
     let cases: [(Bytes, &str); 4] = [
         (Bytes::from_static(&[0x0a, 0x7f, b'x']), "an encoded KeyValue"),
-        (kv("key", 9, 2, 1), "a creation at or before the revision"),
-        (kv("key", -1, 2, 1), "a creation at or before the revision"),
-        (kv("key", 2, 2, -5), "a creation at or before the revision"),
+        (kv("key", 9, 2, 1), "a valid create revision and version"),
+        (kv("key", -1, 2, 1), "a valid create revision and version"),
+        (kv("key", 2, 2, -5), "a valid create revision and version"),
     ];
     for (value, expected) in cases {
         let mut fixture = Fixture::new();
@@ -141,7 +141,7 @@ fn put_and_tombstone_at_one_revision_are_corruption() {
     delete_record(&mut fixture, 2, "key");
     fixture.commit();
     let error = Store::restore(fixture.backend.last_committed()).err().unwrap().to_string();
-    assert!(error.contains("a revision above the one before"), "{error}");
+    assert!(error.contains("a revision above the previous record's"), "{error}");
 }
 
 #[test]
@@ -169,8 +169,8 @@ fn record_with_another_key_is_reported_as_corruption() {
     let view = fixture.store.view(&other.backend);
     let request = RangeRequest { key: "key".into(), ..RangeRequest::default() };
     let error = view.range(&request).unwrap_err().to_string();
-    assert!(error.contains("the key that the index has"), "{error}");
+    assert!(error.contains("the key stored in the index"), "{error}");
     let view = fixture.store.view(&Fixture::new().backend);
     let error = view.get(b"key", 0).unwrap_err().to_string();
-    assert!(error.contains("a record that the index knows"), "{error}");
+    assert!(error.contains("a record for the indexed revision"), "{error}");
 }

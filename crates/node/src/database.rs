@@ -32,7 +32,7 @@ pub struct Loaded {
 /// reveal that, since Go etcd may have replaced the database file.
 pub(crate) fn discard_outdated_checksums(disk: &dyn Disk, options: &Options) -> Result<(), Error> {
     if wal::is_written_by_another(disk, &options.paths.wal)? {
-        tracing::info!("another program has written the log: checksums are made anew");
+        tracing::info!("another program has written the WAL; rebuilding the page checksums");
         backend::discard_checksums(disk, &options.paths.checksums())?;
     }
     Ok(())
@@ -54,7 +54,7 @@ pub(crate) async fn open(env: &Env, options: &Options) -> Result<(Backend, Commi
             Err(backend::Error::Locked { .. }) => {}
             Ok(opened) if opened.0.last_committed().had_lost_checksums() => {
                 tracing::warn!(path = %options.paths.checksums().display(),
-                    "checksums were damaged or outdated; pages that have lost theirs are taken as they are");
+                    "page checksums were corrupt or stale; pages without one are trusted");
                 return Ok(opened);
             }
             opened => return Ok(opened?),
@@ -91,7 +91,7 @@ pub(crate) fn load(
     let restored = mvcc::Store::restore(backend.last_committed())?;
     for (key, id) in &restored.leases {
         if leases.attach(*id, key).is_err() {
-            tracing::warn!("lease-id" = %id, "a key has a lease that is not there");
+            tracing::warn!("lease-id" = %id, "a key is attached to a missing lease");
         }
     }
     let auth = auth::Store::open(&mut backend)?;

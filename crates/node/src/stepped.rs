@@ -154,7 +154,7 @@ impl SteppedNode {
         match worker {
             Worker::Raft => self.drivers.raft.step(AT_ONCE),
             Worker::Log => {
-                assert!(!self.wal_busy, "what was written is told before the next turn");
+                assert!(!self.wal_busy, "a write must be delivered before the next step");
                 let round = self.drivers.wal.write(Some(AT_ONCE))?;
                 self.wal_busy = true;
                 return Ok(Some(PendingIo(Completion::Log(round))));
@@ -172,7 +172,7 @@ impl SteppedNode {
     }
 
     fn step_commit(&mut self) -> Result<Option<PendingIo>, String> {
-        assert!(!self.commit_busy, "what was written is told before the next turn");
+        assert!(!self.commit_busy, "a write must be delivered before the next step");
         let completion = match self.commit_phase {
             CommitPhase::Waiting(index) if self.queues.durable_index().has_reached(index) => {
                 Completion::Finished(self.drivers.commit.finish(true)?)
@@ -226,7 +226,7 @@ impl SteppedNode {
     /// # Panics
     /// Unless [`can_stop`](Self::can_stop).
     pub fn stop(mut self) -> Result<(), String> {
-        assert!(self.can_stop(), "what was written is told before the end");
+        assert!(self.can_stop(), "all writes must be delivered before stopping");
         self.peers.stop();
         self.lifecycle.set_stopping();
         self.queues.watch().close();

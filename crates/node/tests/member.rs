@@ -524,7 +524,7 @@ async fn a_database_of_another_members_log_is_refused() {
     // Remove the checksums, which may be enough to reject the database on their own.
     std::fs::remove_file(options(&mine.0).paths.checksums()).unwrap();
     let refused = support::start(&options(&mine.0), &network).map(drop).unwrap_err().to_string();
-    assert!(refused.contains("member/snap/db is not of this member's log"), "{refused}");
+    assert!(refused.contains("member/snap/db does not match this member's WAL"), "{refused}");
 }
 
 /// Another cluster's WAL is placed next to a member's snapshots and database.
@@ -537,7 +537,7 @@ async fn a_log_of_another_member_is_refused() {
     std::fs::remove_dir_all(&log).unwrap();
     std::fs::rename(foreign, log).unwrap();
     let refused = support::start(&options(&mine.0), &network).map(drop).unwrap_err().to_string();
-    assert!(refused.contains("is not of this member's log"), "{refused}");
+    assert!(refused.contains("does not match this member's WAL"), "{refused}");
 }
 
 /// Rows of members that were removed long ago may be left over.

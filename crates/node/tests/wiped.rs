@@ -124,7 +124,7 @@ async fn wiped_initial_member_with_an_empty_wal_is_refused() {
     cluster.options[wiped - 1] = initial;
     cluster.options[wiped - 1].initial_cluster_token = "another".to_owned();
     let refused = cluster.start(wiped).err().unwrap().to_string();
-    assert!(refused.contains("which is not what the flags say"), "{refused}");
+    assert!(refused.contains("does not match the flags"), "{refused}");
     cluster.stop_all();
 }
 
@@ -217,7 +217,7 @@ async fn wiped_first_member_votes_for_no_later_member() {
     assert_eq!(cluster.node(unknowing).raft().leader, MemberId(0));
     cluster.start(holder).unwrap();
     let reason: String = soon("the failure", cluster.node(first).failed()).await;
-    assert!(reason.contains("is not known here"), "{reason}");
+    assert!(reason.contains("unknown member"), "{reason}");
     let value = soon("a response", get(cluster.node(unknowing), "k")).await;
     assert_eq!(value.as_deref(), Some("acknowledged"));
     // The next start is refused, instead of serving until a leader reveals the loss again.
@@ -242,7 +242,7 @@ async fn wiped_first_member_serves_nothing_before_it_detects_the_leader() {
     let served = put(cluster.node(1), "k", "lost").await;
     assert!(served.is_err(), "{served:?}");
     let reason: String = soon("the failure", cluster.node(1).failed()).await;
-    assert!(reason.contains("is not known here"), "{reason}");
+    assert!(reason.contains("unknown member"), "{reason}");
     cluster.stop_all();
 }
 

@@ -68,7 +68,8 @@ impl Client {
     /// If no response arrives in time, or its body exceeds the size limit.
     pub async fn send(&self, request: Request<'_>) -> Result<Response, Error> {
         let response = tokio::time::timeout(request.timeout, self.exchange(&request)).await;
-        let response = response.unwrap_or(Err(Error::Timeout { action: "ask a peer" }));
+        let response =
+            response.unwrap_or(Err(Error::Timeout { action: "send a request to a peer" }));
         if response.is_err() {
             // The other idle connections to this peer are probably dead too.
             self.pool.clear(request.url);

@@ -50,7 +50,7 @@ impl Connector for Plain {
     fn connect<'a>(&'a self, url: &'a PeerUrl) -> Connecting<'a> {
         Box::pin(async move {
             if url.is_secure() {
-                let reason = format!("{url}: there is no TLS here");
+                let reason = format!("{url}: no TLS is configured");
                 return Err(io::Error::new(io::ErrorKind::Unsupported, reason));
             }
             open(url.address()).await
@@ -156,10 +156,10 @@ pub enum Error {
         action: &'static str,
     },
     /// The response body exceeds the size limit or is truncated.
-    #[error("read the answer's body: {0}")]
+    #[error("read the response body: {0}")]
     Body(Box<dyn std::error::Error + Send + Sync>),
     /// The request could not be built.
-    #[error("make a request: {0}")]
+    #[error("build a request: {0}")]
     Request(#[from] http::Error),
 }
 

@@ -16,7 +16,7 @@ pub enum Error {
     #[error("failed to parse type {0} in msgappv2 stream")]
     UnknownKind(u8),
     /// An entry does not continue the stream's position.
-    #[error("entry {index} of term {term} where {expected_index} of term {expected_term} follows")]
+    #[error("got entry {index} of term {term}, expected {expected_index} of term {expected_term}")]
     Gap {
         /// The entry's index.
         index: u64,

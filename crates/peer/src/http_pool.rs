@@ -54,7 +54,7 @@ impl CachedConnection {
             self.finish(url, connection, response).await
         };
         let outcome = tokio::time::timeout(timeout, exchange).await;
-        outcome.unwrap_or(Err(Error::Timeout { action: "wait for an answer" }))
+        outcome.unwrap_or(Err(Error::Timeout { action: "wait for a response" }))
     }
 
     async fn finish(
@@ -89,7 +89,7 @@ pub(crate) enum PostError {
     Precondition(String),
     #[error("the member has been permanently removed from the cluster")]
     Removed,
-    #[error("another member answers there: {0}")]
+    #[error("the URL belongs to another member: {0}")]
     OtherMember(String),
     #[error("unexpected http status {status} while posting to {url:?}")]
     Status { status: StatusCode, url: String },
@@ -137,7 +137,7 @@ mod tests {
             Err(removed.to_owned())
         );
         let other = check(403, br#"{"message":"cannot process message to mismatch member"}"#);
-        assert!(other.unwrap_err().starts_with("another member answers there"));
+        assert!(other.unwrap_err().starts_with("the URL belongs to another member"));
         assert_eq!(
             check(500, b"error processing raft message\n").unwrap_err(),
             "unexpected http status 500 Internal Server Error while posting to \

@@ -118,7 +118,7 @@ mod tests {
     static TEST_LOOKUPS: Lookups = Lookups::new(|host| match host {
         "silent" => {
             drop(SILENCE.lock());
-            Err(io::Error::new(io::ErrorKind::TimedOut, "no answer"))
+            Err(io::Error::new(io::ErrorKind::TimedOut, "no response"))
         }
         _ => Ok(vec![SocketAddr::from(([10, 0, 0, 1], 0))]),
     });
@@ -152,7 +152,7 @@ mod tests {
         let error = runtime.block_on(TEST_LOOKUPS.find("silent", 1)).unwrap_err();
         assert_eq!(
             (error.kind(), error.to_string().as_str()),
-            (io::ErrorKind::TimedOut, "no answer")
+            (io::ErrorKind::TimedOut, "no response")
         );
         assert!(TEST_LOOKUPS.ongoing().is_empty());
     }

@@ -68,7 +68,7 @@ impl Members {
             return tracing::warn!(
                 "local-member-id" = %self.shared.local,
                 "remote-peer-id" = %id,
-                "refused to add this member itself or a removed one as a peer"
+                "refused to add the local member or a removed member as a peer"
             );
         }
         let mut maps = self.write();

@@ -88,7 +88,7 @@ async fn probe(
     let error = match outcome {
         Ok(response) if response.status == StatusCode::OK => match time_in(&response.body) {
             Some(remote) => return state.record(round_trip, shared.clock.wall(), remote),
-            None => "invalid answer".to_owned(),
+            None => "invalid response".to_owned(),
         },
         Ok(response) => format!("unexpected status {}", response.status),
         Err(error) => error.to_string(),

@@ -156,7 +156,7 @@ async fn dial_url(
         StatusCode::PRECONDITION_FAILED => {
             let text = Limited::new(body, RESPONSE_BYTES_MAX).collect();
             let text = tokio::time::timeout(shared.read_timeout, text).await;
-            let text = text.map_err(|_| connect::Error::Timeout { action: "read an answer" })?;
+            let text = text.map_err(|_| connect::Error::Timeout { action: "read a response" })?;
             let text = text.map_err(connect::Error::Body)?.to_bytes();
             Err(refused(peer_status, &text, headers::text(&head.headers, headers::CLUSTER_ID)))
         }

@@ -134,7 +134,7 @@ where
     let reason = match tokio::time::timeout(shared.scaled(POST_TIMEOUT), pushing).await {
         Ok(Ok(())) => return reply::no_content(),
         Ok(Err(error)) => error.to_string(),
-        Err(_) => "raft takes no messages".to_owned(),
+        Err(_) => "timed out queueing the message for raft".to_owned(),
     };
     unprocessed(shared, &reason)
 }

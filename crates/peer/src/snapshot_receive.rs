@@ -205,7 +205,7 @@ enum WriteError {
     Read(#[from] ReadError),
     #[error("{0}")]
     Disk(#[from] snap::Error),
-    #[error("the writer broke off")]
+    #[error("the snapshot writer was interrupted")]
     Cut,
 }
 
@@ -271,7 +271,7 @@ async fn deliver(shared: &Shared, credits: &Credits, message: Message) -> Result
     let reason = match tokio::time::timeout(shared.scaled(POST_TIMEOUT), pushing).await {
         Ok(Ok(())) => return Ok(()),
         Ok(Err(error)) => error.to_string(),
-        Err(_) => "raft takes no messages".to_owned(),
+        Err(_) => "timed out queueing the message for raft".to_owned(),
     };
     Err(unprocessed(shared, from, &reason))
 }

@@ -122,7 +122,7 @@ enum SendError {
     TooMany,
     #[error("{0}")]
     Post(#[from] PostError),
-    #[error("the database cannot be read whole")]
+    #[error("failed to read the whole database")]
     Database,
     #[error("no progress for {0:?}")]
     Stalled(Duration),
@@ -158,7 +158,7 @@ async fn post_to(
         let status = response.status();
         let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect();
         let body = tokio::time::timeout(shared.read_timeout, body).await;
-        let body = body.map_err(|_| connect::Error::Timeout { action: "read an answer" })?;
+        let body = body.map_err(|_| connect::Error::Timeout { action: "read a response" })?;
         Ok(BufferedResponse { status, body: body.map_err(connect::Error::Body)?.to_bytes() })
     };
     let response = tokio::select! {
@@ -238,7 +238,7 @@ fn read(mut body: Box<dyn Read + Send>, size: u64, chunks: &mpsc::Sender<io::Res
             Ok(0) if missing == 0 => return,
             Ok(0) => Err(io::ErrorKind::UnexpectedEof.into()),
             Ok(count) if count as u64 > missing => {
-                Err(io::Error::other("the database is longer than it was said to be"))
+                Err(io::Error::other("the database is longer than its declared size"))
             }
             Ok(count) => {
                 missing -= count as u64;

@@ -114,7 +114,7 @@ fn check(bytes: &[u8], row: usize) -> Result<(), DecodeError> {
         let (row, end) = (level.row, level.end);
         if scan.at == end {
             if row.is_none() {
-                return Err(scan.malformed("a group does not end"));
+                return Err(scan.malformed("unterminated group"));
             }
             levels.pop();
             continue;
@@ -127,7 +127,7 @@ fn check(bytes: &[u8], row: usize) -> Result<(), DecodeError> {
             },
             Field::GroupBegin => levels.push(Level { row: None, end }),
             Field::GroupEnd if row.is_none() => _ = levels.pop(),
-            Field::GroupEnd => return Err(scan.malformed("a group ends that never began")),
+            Field::GroupEnd => return Err(scan.malformed("unexpected end of group")),
         }
         if levels.len() > NESTING_MAX as usize {
             return Err(DecodeError::TooDeep { limit: NESTING_MAX });

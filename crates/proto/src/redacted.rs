@@ -77,7 +77,7 @@ impl Text {
 
     fn always(&mut self, name: &str, value: impl Into<i128>) {
         self.name(name);
-        write!(self.text, "{}", value.into()).expect("a string takes everything");
+        write!(self.text, "{}", value.into()).expect("writing to a string cannot fail");
     }
 
     fn word(&mut self, name: &str, word: &str) {
@@ -106,7 +106,7 @@ impl Text {
                 b'\r' => self.text.push_str("\\r"),
                 b'\t' => self.text.push_str("\\t"),
                 b' '..=b'~' => self.text.push(char::from(*byte)),
-                _ => write!(self.text, "\\{byte:03o}").expect("a string takes everything"),
+                _ => write!(self.text, "\\{byte:03o}").expect("writing to a string cannot fail"),
             }
         }
         self.text.push('"');

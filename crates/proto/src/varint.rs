@@ -45,7 +45,7 @@ impl Error {
     pub(crate) const fn reason(self) -> &'static str {
         match self {
             Self::Truncated => "the message ends inside a field",
-            Self::Overflow => "a number is longer than 64 bits",
+            Self::Overflow => "varint is longer than 64 bits",
         }
     }
 }

@@ -188,7 +188,7 @@ impl<'a> Value<'a> {
     pub(crate) fn varint(self) -> Result<u64, DecodeError> {
         match self {
             Self::Varint { value, .. } => Ok(value),
-            other => Err(other.mismatch("a number is missing")),
+            other => Err(other.mismatch("expected a varint")),
         }
     }
 
@@ -236,7 +236,7 @@ impl<'a> Value<'a> {
     fn reader(self) -> Result<Reader<'a>, DecodeError> {
         match self {
             Self::Bytes(reader) => Ok(reader),
-            other => Err(other.mismatch("a length-delimited field is missing")),
+            other => Err(other.mismatch("expected a length-delimited field")),
         }
     }
 
@@ -283,7 +283,7 @@ impl<'a> Reader<'a> {
         let value = match wire_type {
             VARINT => Value::Varint { value: self.raw_varint()?, offset },
             BYTES => Value::Bytes(self.delimited()?),
-            GROUP_END => return Err(self.malformed("a group ends that never began")),
+            GROUP_END => return Err(self.malformed("unexpected end of group")),
             _ => {
                 self.skip(wire_type)?;
                 Value::Other { offset }
@@ -296,7 +296,7 @@ impl<'a> Reader<'a> {
         let key = self.raw_varint()?;
         let number = u32::try_from(key >> 3).unwrap_or(u32::MAX);
         if number == 0 || number > 0x1fff_ffff {
-            return Err(self.malformed("not a field number"));
+            return Err(self.malformed("invalid field number"));
         }
         Ok((number, (key & 7) as u32))
     }

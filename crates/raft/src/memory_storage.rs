@@ -157,7 +157,7 @@ impl MemoryStorage {
     /// # Panics
     /// If any entries are already cached, because the cache must end at the last index.
     pub fn leave_out(&mut self, last: Index, term: Term) {
-        assert!(self.cached.is_empty(), "entries up to {last} are left out behind others");
+        assert!(self.cached.is_empty(), "cannot leave out entries up to {last} after cached ones");
         self.terms.extend(last, term);
     }
 

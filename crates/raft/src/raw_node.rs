@@ -200,7 +200,7 @@ impl<S: Storage> RawNode<S> {
     /// Steps a locally generated message, which must not be a proposal.
     fn step_infallible(&mut self, message: Message) {
         let outcome = self.raft.step(message);
-        debug_assert!(outcome.is_ok(), "only messages from outside can be wrong: {outcome:?}");
+        debug_assert!(outcome.is_ok(), "a local message was rejected: {outcome:?}");
     }
 
     /// Whether [`ready`](Self::ready) would return any work.

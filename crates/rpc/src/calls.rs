@@ -327,7 +327,7 @@ impl Calls {
         if handling_times {
             let family = registry.histograms(
                 "grpc_server_handling_seconds",
-                "How long calls took.",
+                "Latency of gRPC calls, in seconds.",
                 &["grpc_method", "grpc_service", "grpc_type"],
                 &HANDLING_BOUNDS,
             );

@@ -165,7 +165,7 @@ fn spawn_renewal<A: Send + 'static>(
     work.spawn(response);
     async move {
         let result = work.join_next().await.and_then(Result::ok);
-        result.unwrap_or_else(|| Err(Status::internal("the renewal broke off")))
+        result.unwrap_or_else(|| Err(Status::internal("lease renewal failed")))
     }
 }
 

@@ -68,24 +68,24 @@ impl Traffic {
     pub(crate) fn new(registry: &Registry) -> Self {
         registry.counter_fn(
             "etcd_network_client_grpc_received_bytes_total",
-            "Bytes of the messages that clients sent.",
+            "Total bytes of messages received from gRPC clients.",
             || RECEIVED.value() as f64,
         );
         registry.counter_fn(
             "etcd_network_client_grpc_sent_bytes_total",
-            "Bytes of the messages that went to clients.",
+            "Total bytes of messages sent to gRPC clients.",
             || SENT.value() as f64,
         );
         Self {
             calls: registry.counters(
                 "etcd_server_client_requests_total",
-                "Calls by the version that their client speaks.",
+                "Total client requests, by client API version.",
                 &["type", "client_api_version"],
             ),
             known: RwLock::default(),
             failures: registry.counters(
                 "etcd_network_server_stream_failures_total",
-                "Streams that broke.",
+                "Total stream failures.",
                 &["Type", "API"],
             ),
         }

@@ -99,7 +99,9 @@ fn message_of(data: &Bytes, bytes_max: usize) -> Option<Bytes> {
 fn framed(message: &Bytes) -> Bytes {
     let mut framed = Vec::with_capacity(FRAME_BYTES + message.len());
     framed.push(0);
-    framed.extend(u32::try_from(message.len()).expect("it was read as 32 bits").to_be_bytes());
+    framed.extend(
+        u32::try_from(message.len()).expect("the length was read from 32 bits").to_be_bytes(),
+    );
     framed.extend_from_slice(message);
     framed.into()
 }

@@ -112,7 +112,7 @@ impl Supervisor {
             }
             ExitReason::Corrupt(reason) if may_restart(&self.config) => {
                 tracing::error!(error = %reason,
-                    "the data is damaged; starting again to get that of another member");
+                    "the data is corrupt; restarting to repair it from another member");
                 Next::Restart
             }
             ExitReason::Corrupt(reason) | ExitReason::Failed(reason) => {

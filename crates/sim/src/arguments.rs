@@ -54,7 +54,7 @@ impl Arguments {
                 minimize = Some(runs.map_or(Ok(RUNS_MAX), |runs| count(&name, &runs))?);
                 continue;
             }
-            let value = arguments.next().ok_or_else(|| format!("{name} wants a value"))?;
+            let value = arguments.next().ok_or_else(|| format!("{name} needs a value"))?;
             match name.as_str() {
                 "--seed" => seed = Some(number(&name, &value)?),
                 "--seeds" => seeds = Some(count(&name, &value)?),
@@ -68,20 +68,22 @@ impl Arguments {
         }
         let is_one_run = seeds.is_none() && hunt.is_none();
         if !is_one_run && (page.is_some() || minimize.is_some() || !scenario_options.is_empty()) {
-            return Err("--page, --minimize and parts are for one seed".to_owned());
+            return Err(
+                "--page, --minimize, --time, --strikes and --without need a single seed".to_owned()
+            );
         }
         if hunt.is_some() && (seeds.is_some() || plant.is_some()) {
-            return Err("--hunt chooses seeds and bugs by itself".to_owned());
+            return Err("--hunt cannot be combined with --seeds or --plant".to_owned());
         }
         let seed: u64 = seed.or(hunt.as_ref().map(|_| 0)).ok_or("--seed is missing")?;
         let seeds = seeds.unwrap_or(1);
-        seed.checked_add(seeds).ok_or("there are no such seeds")?;
+        seed.checked_add(seeds).ok_or("the seed range overflows")?;
         let scenario = scenario_options.into_iter().try_fold(
             Scenario::all(seed),
             |scenario, (name, value)| {
                 scenario
                     .with(&name, &value)
-                    .ok_or_else(|| format!("{name} {value} says nothing here"))
+                    .ok_or_else(|| format!("invalid option: {name} {value}"))
             },
         )?;
         Ok(Self { scenario, seeds, jobs, minimize, page, plant, hunt, seconds })
@@ -89,11 +91,15 @@ impl Arguments {
 }
 
 fn number<N: FromStr>(name: &str, value: &str) -> Result<N, String> {
-    value.parse().map_err(|_| format!("{name} {value}: not a number for it"))
+    value.parse().map_err(|_| format!("{name} {value}: invalid number"))
 }
 
 /// Parses a positive number. A run of zero items would test nothing.
 fn count<N: FromStr + Default + PartialEq>(name: &str, value: &str) -> Result<N, String> {
     let count = number(name, value)?;
-    if count == N::default() { Err(format!("{name} {value}: at least 1")) } else { Ok(count) }
+    if count == N::default() {
+        Err(format!("{name} {value}: must be at least 1"))
+    } else {
+        Ok(count)
+    }
 }

@@ -64,7 +64,7 @@ pub(crate) fn wait_until_complete(sim: &mut Sim, revision: i64) -> Option<()> {
         (handle.number + 1, read.compact_revision(), read.leftover())
     });
     let left = left.collect::<Vec<_>>();
-    sim.oracles.report(format!("compactions leave something (member, revision, record): {left:?}"));
+    sim.oracles.report(format!("compacted records remain (member, revision, record): {left:?}"));
     None
 }
 

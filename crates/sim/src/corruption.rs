@@ -42,11 +42,11 @@ const UNDETECTED_RUN: Duration = Duration::from_secs(3);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Corruption {
     /// One bit is flipped.
-    Flip,
+    BitFlip,
     /// The sector reverts to one of its earlier contents.
-    Stale,
+    StaleSector,
     /// The sector is zeroed.
-    Empty,
+    ZeroedSector,
 }
 
 /// The kind of file that is corrupted.
@@ -155,7 +155,7 @@ impl DiskFixture {
         let number = self.laggard.unwrap_or(rng.below(self.disks.len() as u64) as usize);
         let (disk, paths) = (&self.disks[number], &self.options[number].paths);
         let fault = CorruptSector::of((&disk.killed_at(self.end), disk), paths, rng);
-        let fault = fault.ok_or("there is nothing to injure")?;
+        let fault = fault.ok_or("found no sector to corrupt")?;
         let mut sim = Sim::new(seed, self.options.clone(), Lines::Last(60));
         sim.oracles = self.oracles.as_of(self.oracles.ledger.newest());
         sim.oracles.corrupted = Some(number);
@@ -225,7 +225,7 @@ impl DiskFixture {
         let is_left =
             || fault.is_on(disk) && fault.is_in_use(&disk.crash_at(sim.kernel.now()), paths);
         if is_in_use && !is_detected && is_left() {
-            return Err("it runs on, and has not noticed".to_owned());
+            return Err("the running member missed the corruption".to_owned());
         }
         sim.terminate(number, Exit::Killed);
         self.wait_for_convergence(sim)?;
@@ -247,7 +247,7 @@ impl DiskFixture {
         }
         let crash = self.disks[number].crash_at(self.end);
         if fault.is_in_use(&crash, &self.options[number].paths) {
-            return Err("nobody has noticed".to_owned());
+            return Err("the corruption was not detected".to_owned());
         }
         Ok(CorruptionOutcome::Undetected)
     }
@@ -270,7 +270,7 @@ impl DiskFixture {
         let directory = fault.file.parent().and_then(|directory| directory.to_str());
         let has_location = ["offset ", "up to index "].iter().any(|place| log.contains(place));
         if !has_location || !directory.is_some_and(|directory| log.contains(directory)) {
-            return Err(format!("it does not say where: {log}"));
+            return Err(format!("the error does not locate the corruption: {log}"));
         }
         sim.machines[0].disk.damage(&fault.file, fault.sector * SECTOR, &fault.before);
         start_all(sim, None);
@@ -287,7 +287,7 @@ impl DiskFixture {
         match sim.oracles.violations().first() {
             Some(violation) => Err(violation.clone()),
             None if met => Ok(()),
-            None => Err("not all members come back to what they held".to_owned()),
+            None => Err("the members did not recover their state".to_owned()),
         }
     }
 
@@ -349,7 +349,8 @@ impl CorruptSector {
             let files = files.get(&file_kind)?;
             let file = files[rng.below(files.len() as u64) as usize].clone();
             let corruption =
-                [Corruption::Flip, Corruption::Stale, Corruption::Empty][rng.below(3) as usize];
+                [Corruption::BitFlip, Corruption::StaleSector, Corruption::ZeroedSector]
+                    [rng.below(3) as usize];
             let (sector, before, bytes) = corrupt_sector((now, history), &file, corruption, rng)?;
             Some(Self { file_kind, corruption, file, sector, bytes, before })
         })
@@ -449,12 +450,12 @@ fn corrupt_sector(
     let before = content.get(start..content.len().min(start + SECTOR as usize))?.to_vec();
     let mut after = before.clone();
     match corruption {
-        Corruption::Flip => {
+        Corruption::BitFlip => {
             let at = rng.below(before.len() as u64) as usize;
             *after.get_mut(at)? ^= 1 << rng.below(8);
         }
-        Corruption::Empty => after.fill(0),
-        Corruption::Stale => {
+        Corruption::ZeroedSector => after.fill(0),
+        Corruption::StaleSector => {
             let earlier = history.sector_history(file, sector);
             let stale = earlier.get(rng.below(earlier.len().max(1) as u64) as usize)?;
             after.copy_from_slice(&stale[..before.len()]);

@@ -91,7 +91,7 @@ impl Sim {
         };
         self.kernel.trace(
             &machine.name(),
-            format_args!("is sent a snapshot at {index}, {kept} of {} bytes", content.len()),
+            format_args!("receives a snapshot at {index}, {kept} of {} bytes", content.len()),
         );
         let done = machine.disk.time().max(self.kernel.now());
         machine.busy_until = machine.busy_until.max(done);

@@ -24,7 +24,7 @@ pub(crate) fn slow(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     sim.injected.slow_disks += 1;
     let longest = [20, 500, 5000, 60_000][rng.below(4) as usize];
     let name = sim.machines[number].name();
-    sim.kernel.trace(&name, format_args!("has a disk whose syncs take up to {longest} ms"));
+    sim.kernel.trace(&name, format_args!("disk: syncs take up to {longest} ms"));
     let mut disk_rng = SeededRng::new(rng.next_u64());
     let disk = sim.machines[number].disk.clone();
     disk.set_fault(move |operation, _| {
@@ -38,7 +38,7 @@ pub(crate) fn slow(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
 fn unreadable(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     sim.injected.read_errors += 1;
     let name = sim.machines[number].name();
-    sim.kernel.trace(&name, format_args!("has a disk that cannot be read well"));
+    sim.kernel.trace(&name, format_args!("disk: some reads fail"));
     let mut disk_rng = SeededRng::new(rng.next_u64());
     let disk = sim.machines[number].disk.clone();
     let spared = sim.oracles.is_reading();
@@ -73,7 +73,7 @@ fn fail_once(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     };
     *count += 1;
     let name = sim.machines[number].name();
-    let message = format_args!("has a disk that fails after {changes} changes: {kind}");
+    let message = format_args!("disk: fails after {changes} changes: {kind}");
     sim.kernel.trace(&name, message);
     sim.machines[number].disk.fail_after(changes, kind);
 }
@@ -84,7 +84,7 @@ fn full(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     let disk = &sim.machines[number].disk;
     let room = rng.below(FREE_BYTES_MAX);
     disk.set_capacity(disk.used() + room);
-    sim.kernel.trace(&sim.machines[number].name(), format_args!("has room for {room} bytes"));
+    sim.kernel.trace(&sim.machines[number].name(), format_args!("is limited to {room} free bytes"));
     let time = Duration::from_millis(rng.below(FULL_MAX_MILLIS));
     sim.kernel.after(time, move |sim| sim.machines[number].disk.set_capacity(u64::MAX));
 }
@@ -94,7 +94,7 @@ fn half(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     sim.injected.half_writes += 1;
     let mut left = rng.below(40);
     let name = sim.machines[number].name();
-    sim.kernel.trace(&name, format_args!("has a disk that does half of a write after {left}"));
+    sim.kernel.trace(&name, format_args!("disk: partial write after {left} writes"));
     sim.machines[number].disk.set_fault(move |operation, _| {
         if operation != Operation::Write {
             return None;

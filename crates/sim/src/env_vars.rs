@@ -18,6 +18,6 @@ pub fn number(variable: &str, default: u64) -> u64 {
 #[must_use]
 pub fn count(variable: &str, default: u64) -> u64 {
     let count = number(variable, default);
-    assert!(count > 0, "{variable}=0 would be a run of nothing");
+    assert!(count > 0, "{variable}=0 would test nothing");
     count
 }

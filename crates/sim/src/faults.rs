@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use env::{Rng as _, SeededRng};
 
-use crate::network::Weather;
+use crate::network::NetworkFaults;
 
 /// The relative weight of each kind of fault (0 disables it), and related settings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -162,8 +162,8 @@ impl Faults {
     }
 
     /// The network faults that apply outside the periods of bad network.
-    pub(crate) const fn baseline_network(&self) -> Weather {
-        Weather { interrupt: self.interrupt, ..Weather::NONE }
+    pub(crate) const fn baseline_network(&self) -> NetworkFaults {
+        NetworkFaults { interrupt: self.interrupt, ..NetworkFaults::NONE }
     }
 
     /// Chooses a kind of fault by weight.
@@ -175,7 +175,7 @@ impl Faults {
             (self.kill_in_start, FaultKind::KillInStart),
             (self.stall, FaultKind::Stall),
             (self.cut, FaultKind::Cut),
-            (self.network_faults, FaultKind::Weather),
+            (self.network_faults, FaultKind::NetworkFaults),
             (self.slow, FaultKind::Slow),
             (self.error, FaultKind::Error),
             (self.maintenance, FaultKind::Maintenance),
@@ -246,7 +246,7 @@ pub enum FaultKind {
     KillInStart,
     Stall,
     Cut,
-    Weather,
+    NetworkFaults,
     Slow,
     Error,
     Maintenance,

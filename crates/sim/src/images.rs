@@ -133,21 +133,24 @@ impl Recording {
         first_violation(sim)?;
         let (paths, disk) = (&self.options[0].paths, &sim.machines[0].disk);
         let Some(running) = sim.machines[0].running().filter(|_| runs) else {
-            return Err(format!("{:?}: it does not run", self.workload));
+            return Err(format!("{:?}: the member does not start", self.workload));
         };
         let Some(persisted) = Persisted::of(synced, paths) else {
             return match wal::exists(synced, &paths.wal) {
                 Ok(false) => Ok(()),
-                _ => Err(format!("{:?}: what its log had promised cannot be read", self.workload)),
+                _ => Err(format!("{:?}: the synced WAL is unreadable", self.workload)),
             };
         };
         let index = running.node().view().index;
         if index < persisted.state {
             let had = persisted.state;
-            return Err(format!("{:?}: it had stored index {had}, and has {index}", self.workload));
+            return Err(format!(
+                "{:?}: persisted index {had}, but recovered {index}",
+                self.workload
+            ));
         }
         if !persisted.is_kept_by(disk, paths) {
-            return Err(format!("{:?}: its log lacks what was synced", self.workload));
+            return Err(format!("{:?}: the WAL lacks synced data", self.workload));
         }
         Ok(())
     }
@@ -183,7 +186,7 @@ impl Recording {
             format!("m{}: index {index}, revision {revision}, {raft:?}", number + 1)
         };
         let states = nodes.iter().map(state).collect::<Vec<_>>();
-        Err(format!("{:?}: revision {acknowledged} does not come back: {states:?}", self.workload))
+        Err(format!("{:?}: revision {acknowledged} was not recovered: {states:?}", self.workload))
     }
 }
 
@@ -242,7 +245,7 @@ fn run_workload(workload: Workload, sim: &mut Sim, record: &Arc<Record>) -> Opti
             put(sim, record, 60);
             sim.net.restore_links();
             let revision = sim.oracles.ledger.newest();
-            wait(sim, "it catches up", move |sim| {
+            wait(sim, "the member catches up", move |sim| {
                 let running = sim.machines[0].running();
                 running.is_some_and(|running| running.node().view().read.revision() >= revision)
             });
@@ -281,7 +284,7 @@ fn serve<F: Future<Output = bool> + Send + 'static>(
 ) {
     let handle = sim.servers.get(0).expect("the member runs");
     let done = call(handle.server);
-    until_done(sim, async move { assert!(done.await, "it is refused") });
+    until_done(sim, async move { assert!(done.await, "the call failed") });
 }
 
 fn until_done(sim: &mut Sim, task: impl Future<Output = ()> + Send + 'static) {
@@ -291,7 +294,7 @@ fn until_done(sim: &mut Sim, task: impl Future<Output = ()> + Send + 'static) {
         task.await;
         flag.store(true, Ordering::Relaxed);
     }));
-    wait(sim, "it is done", move |_| done.load(Ordering::Relaxed));
+    wait(sim, "the task finishes", move |_| done.load(Ordering::Relaxed));
 }
 
 fn wait(sim: &mut Sim, message: &str, met: impl FnMut(&mut Sim) -> bool) {

@@ -61,13 +61,13 @@ fn mute_leader(sim: &mut Sim, rng: &mut SeededRng) {
     sim.injected.muted_leaders += 1;
     let late = Duration::from_millis(rng.below(LATE_MAX.as_millis() as u64));
     let growth = 1 + rng.below(GROWTH_MAX) as u32;
-    sim.kernel.trace(&format!("m{}", number + 1), format_args!("hears the others later and later"));
+    sim.kernel.trace(&format!("m{}", number + 1), format_args!("receives with a growing delay"));
     sim.net.add_growing_delay(number, growth);
     let caller = Arc::new(OnceLock::new());
     log_in_at(sim, number, Arc::clone(&caller));
     sim.kernel.after(late, move |sim| {
         if !sim.faults_stopped {
-            sim.kernel.trace(&format!("m{}", number + 1), format_args!("is heard by nobody"));
+            sim.kernel.trace(&format!("m{}", number + 1), format_args!("is muted"));
             (0..sim.machines.len()).for_each(|other| sim.net.cut(number, other));
         }
     });
@@ -80,7 +80,7 @@ fn mute_leader(sim: &mut Sim, rng: &mut SeededRng) {
     }
     sim.kernel.after(end, |sim| {
         if !sim.faults_stopped {
-            sim.kernel.trace("network", format_args!("is whole"));
+            sim.kernel.trace("network", format_args!("is restored"));
             sim.net.restore_links();
         }
     });
@@ -107,7 +107,7 @@ fn read(sim: &mut Sim, number: usize, caller: Option<&Caller>) {
         if revision < newest {
             let actor = number + 1;
             let message =
-                format!("m{actor} is read at revision {revision}, with {newest} acknowledged");
+                format!("m{actor} serves revision {revision}, but {newest} was acknowledged");
             kernel.after(Duration::ZERO, move |sim| sim.oracles.report(message));
         }
     }));

@@ -83,10 +83,10 @@ fn run_seeds(arguments: &Arguments) -> bool {
     }
     print_line(format_args!("{outcome}"));
     if let Some(minimized) = &minimized {
-        print_line(format_args!("{} runs, {} faults are left", minimized.runs, schedule.len()));
+        print_line(format_args!("{} runs, {} faults remain", minimized.runs, schedule.len()));
         schedule.iter().for_each(|event| print_line(format_args!("{event:?}")));
         print_line(format_args!(
-            "again: {}",
+            "reproduce with: {}",
             command(&minimized.scenario, arguments.plant.as_deref())
         ));
     }
@@ -99,7 +99,7 @@ fn minimize(scenario: &Scenario, runs: u32) -> Option<Minimized> {
     let minimized = sim::minimize(scenario.clone(), runs);
     let _ = std::panic::take_hook();
     if minimized.is_none() {
-        print_line(format_args!("nothing goes wrong"));
+        print_line(format_args!("no failure to minimize"));
     }
     minimized
 }

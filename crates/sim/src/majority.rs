@@ -7,7 +7,7 @@ use std::time::Duration;
 use env::{Rng as _, SeededRng};
 
 use crate::nemesis::restart_down_members;
-use crate::network::Weather;
+use crate::network::NetworkFaults;
 use crate::sim::{Exit, Sim};
 
 /// Longer than a majority needs to start serving.
@@ -18,11 +18,11 @@ const PAUSE: Duration = Duration::from_secs(3600);
 pub(crate) fn restore(sim: &mut Sim) -> bool {
     let mut rng = sim.kernel.rng();
     let Some(broken) = choose(sim, &mut rng) else { return false };
-    sim.kernel.trace("all", format_args!("but {broken:?} are healed"));
+    sim.kernel.trace("all", format_args!("except {broken:?} are restored"));
     sim.injected.majority_recoveries += 1;
     sim.faults_stopped = true;
     sim.net.restore_links();
-    sim.net.set_faults(Weather::default());
+    sim.net.set_faults(NetworkFaults::default());
     for number in &broken {
         leave_broken(sim, *number, &mut rng);
     }

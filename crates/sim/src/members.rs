@@ -84,7 +84,7 @@ impl Sim {
                 Role::Member if machine.id.is_some_and(|id| cluster.is_removed(id)) => {
                     machine.role = Role::Removed;
                     let name = machine.name();
-                    self.kernel.trace(&name, format_args!("is a member no more"));
+                    self.kernel.trace(&name, format_args!("is removed"));
                     self.kernel
                         .after(REMOVAL_DELAY, move |sim| sim.terminate(number, Exit::Killed));
                 }
@@ -157,7 +157,7 @@ fn request_change(sim: &mut Sim, target: ServerHandle, change: Change) {
     let learner = updated.filter(is_learner);
     sim.spawn(Box::pin(async move {
         let (actor, message) = (format!("m{}", target.number + 1), format!("{change:?}"));
-        kernel.trace(&actor, format_args!("is asked for {message}"));
+        kernel.trace(&actor, format_args!("proposes {message}"));
         match target.node.cluster().change_members(change).await {
             Ok(members) => {
                 kernel.trace(&actor, format_args!("has {} members", members.len()));
@@ -167,7 +167,7 @@ fn request_change(sim: &mut Sim, target: ServerHandle, change: Change) {
                     kernel.after(Duration::ZERO, move |sim| check_became_voter(sim, id));
                 }
             }
-            Err(error) => kernel.trace(&actor, format_args!("does not: {error}")),
+            Err(error) => kernel.trace(&actor, format_args!("membership change failed: {error}")),
         }
         kernel.after(Duration::ZERO, |sim| sim.changing -= 1);
     }));
@@ -176,7 +176,7 @@ fn request_change(sim: &mut Sim, target: ServerHandle, change: Change) {
 /// An update left a learner as a voter, which is valid only if a promotion was requested.
 fn check_became_voter(sim: &mut Sim, id: MemberId) {
     if !sim.promoting.contains(&id) {
-        sim.oracles.report(format!("{id} is a voter, and nobody asked for it"));
+        sim.oracles.report(format!("{id} became a voter without a promotion"));
     }
 }
 
@@ -187,7 +187,7 @@ fn check_promotion(sim: &mut Sim, id: MemberId) {
         crate::network::number_of(member.peer_urls.first()?)
     });
     if let Some(number) = at.filter(|number| !sim.machines[*number].has_run) {
-        sim.oracles.report(format!("m{} has a vote, and never ran", number + 1));
+        sim.oracles.report(format!("m{} was promoted but never ran", number + 1));
     }
 }
 
@@ -202,7 +202,7 @@ fn promote(sim: &mut Sim, target: ServerHandle, id: MemberId) {
                 kernel.trace(&actor, format_args!("has promoted {id}"));
                 kernel.after(Duration::ZERO, move |sim| check_promotion(sim, id));
             }
-            Err(error) => kernel.trace(&actor, format_args!("does not promote {id}: {error}")),
+            Err(error) => kernel.trace(&actor, format_args!("fails to promote {id}: {error}")),
         }
     }));
 }

@@ -21,7 +21,9 @@ pub fn bounded(run: impl FnOnce() -> Outcome) -> Outcome {
     outcome.peak_memory = peak_memory;
     if peak_memory > PEAK_MEMORY_MAX {
         let (peak_memory, limit) = (peak_memory >> 20, PEAK_MEMORY_MAX >> 20);
-        outcome.violations.push(format!("too much memory at once: {peak_memory} of {limit} MiB"));
+        outcome
+            .violations
+            .push(format!("peak memory is over the limit: {peak_memory} of {limit} MiB"));
     }
     if leaked > LEAK_BYTES_MAX {
         outcome.violations.push(format!("{} KiB of memory were never freed", leaked >> 10));

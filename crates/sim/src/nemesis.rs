@@ -18,7 +18,7 @@ use crate::faults::{FaultEvent, FaultKind, Faults};
 use crate::leaders;
 use crate::majority;
 use crate::members::{self, Role};
-use crate::network::Weather;
+use crate::network::NetworkFaults;
 use crate::sim::{Exit, Sim};
 use crate::versions;
 
@@ -93,7 +93,7 @@ fn inject(sim: &mut Sim, kind: FaultKind, number: usize, faults: Faults, rng: &m
             }
         }
         FaultKind::Cut => cut(sim, number, rng),
-        FaultKind::Weather => {
+        FaultKind::NetworkFaults => {
             sim.injected.bad_networks += 1;
             let network_faults = network_faults(rng);
             sim.kernel.trace("network", format_args!("{network_faults:?}"));
@@ -153,7 +153,7 @@ fn corrupt(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     let (disk, paths) = (&machine.disk, &machine.options.paths);
     if let Some(message) = corruption::corrupt(disk, paths, &mut machine.corrupted, rng) {
         sim.injected.corruptions += 1;
-        sim.kernel.trace(&machine.name(), format_args!("is injured: {message}"));
+        sim.kernel.trace(&machine.name(), format_args!("is corrupted: {message}"));
         // The database may have lost its newest transaction, which is still in the WAL.
         machine.closed = machine.closed.map(|(done, _)| (done, Index(0)));
     }
@@ -167,7 +167,7 @@ fn jump(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     }
     sim.injected.jumps += 1;
     let off = rng.below(2 * HOUR_NANOS) as i64 - HOUR_NANOS as i64;
-    sim.kernel.trace(&machine.name(), format_args!("has a wall clock that jumps by {off} ns"));
+    sim.kernel.trace(&machine.name(), format_args!("wall clock jumps by {off} ns"));
     let wall = WallTime(machine.clock.wall().0.saturating_add_signed(off));
     machine.clock.set_wall(wall);
 }
@@ -192,7 +192,7 @@ fn move_leader(sim: &mut Sim, number: usize) {
     let (Some(leader), Some(target)) = (leader.cloned(), target) else { return };
     sim.injected.moves += 1;
     let request = MoveLeaderRequest { target_id: target.node.ids().1.get() };
-    sim.kernel.trace(&format!("m{}", number + 1), format_args!("is to lead"));
+    sim.kernel.trace(&format!("m{}", number + 1), format_args!("is the leader transfer target"));
     sim.spawn(Box::pin(async move {
         // The transfer may fail.
         let caller = log_in(&leader.server, ROOT).await;
@@ -200,9 +200,9 @@ fn move_leader(sim: &mut Sim, number: usize) {
     }));
 }
 
-fn network_faults(rng: &mut SeededRng) -> Weather {
+fn network_faults(rng: &mut SeededRng) -> NetworkFaults {
     let mut chance = |limit: u64| if rng.below(2) == 0 { 0 } else { rng.below(limit) };
-    Weather {
+    NetworkFaults {
         drop: chance(300_000),
         duplicate: chance(200_000),
         reorder: chance(300_000),
@@ -223,11 +223,11 @@ fn cut(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
             net.cut(number, other);
         }
         1 => {
-            sim.kernel.trace("network", format_args!("m{} hears nobody", number + 1));
+            sim.kernel.trace("network", format_args!("m{} receives nothing", number + 1));
             (0..members).for_each(|other| net.cut(other, number));
         }
         2 => {
-            sim.kernel.trace("network", format_args!("m{} is alone", number + 1));
+            sim.kernel.trace("network", format_args!("m{} is isolated", number + 1));
             for other in 0..members {
                 net.cut(other, number);
                 net.cut(number, other);
@@ -237,7 +237,7 @@ fn cut(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
             let side = rng.next_u64();
             // One member may remain connected to both sides.
             let bridge = (kind == 3).then_some(number);
-            let message = format_args!("is in two, {:b}, bridge {bridge:?}", side % (1 << members));
+            let message = format_args!("is split, {:b}, bridge {bridge:?}", side % (1 << members));
             sim.kernel.trace("network", message);
             let is_left = |number: usize| side >> number & 1 == 0;
             for one in (0..members).filter(|one| Some(*one) != bridge) {
@@ -251,7 +251,7 @@ fn cut(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     sim.kernel.after(Duration::from_millis(rng.below(20_000)), |sim| {
         // Links that stay cut while a majority is restored must not be restored here.
         if !sim.faults_stopped {
-            sim.kernel.trace("network", format_args!("is whole"));
+            sim.kernel.trace("network", format_args!("is restored"));
             sim.net.restore_links();
         }
     });
@@ -260,12 +260,12 @@ fn cut(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
 /// Clears all faults and starts every member that is down, except a wiped one, whose data cannot be
 /// restored.
 pub fn stop_faults(sim: &mut Sim) {
-    sim.kernel.trace("all", format_args!("is healed"));
+    sim.kernel.trace("all", format_args!("faults stop"));
     sim.faults_stopped = true;
     majority::reregister_broken(sim);
     sim.net.restore_links();
     sim.net.reconnect();
-    sim.net.set_faults(Weather::default());
+    sim.net.set_faults(NetworkFaults::default());
     if let Some(number) = sim.wiped {
         sim.terminate(number, Exit::Killed);
         sim.machines[number].role = Role::Removed;

@@ -31,7 +31,7 @@ const BYTE_NANOS: u64 = 10;
 
 /// Network fault probabilities, in parts per million.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Weather {
+pub struct NetworkFaults {
     /// A message is lost.
     pub drop: u64,
     /// A message is duplicated. Never applies to a forwarded proposal: the copy would be
@@ -47,7 +47,7 @@ pub struct Weather {
     pub interrupt: u64,
 }
 
-impl Weather {
+impl NetworkFaults {
     /// No faults.
     pub const NONE: Self = Self {
         drop: 0,
@@ -101,7 +101,7 @@ struct GrowingDelay {
 
 #[derive(Default)]
 struct State {
-    network_faults: Weather,
+    network_faults: NetworkFaults,
     growing_delay: Option<GrowingDelay>,
     /// The cut links, as (sender, receiver).
     cuts: BTreeSet<(usize, usize)>,
@@ -152,7 +152,7 @@ impl SimNetwork {
     }
 
     /// Sets the fault probabilities.
-    pub fn set_faults(&self, network_faults: Weather) {
+    pub fn set_faults(&self, network_faults: NetworkFaults) {
         self.state().network_faults = network_faults;
     }
 
@@ -275,7 +275,7 @@ struct Endpoint {
 
 impl Network for Endpoint {
     fn request(&self, question: PeerRequest) -> ResponseFuture {
-        let unreachable = format!("nobody is at {}", question.url);
+        let unreachable = format!("{} is unreachable", question.url);
         let (Owner::Process(from, _), Some(to)) = (self.owner, number_of(&question.url)) else {
             return Box::pin(async move { Err(unreachable) });
         };
@@ -302,7 +302,7 @@ impl Network for Endpoint {
                     Ok(answer)
                 }
                 Ok(Err(_)) => Err(unreachable),
-                Err(_) => Err("time-out".to_owned()),
+                Err(_) => Err("timeout".to_owned()),
             }
         })
     }

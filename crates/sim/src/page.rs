@@ -46,13 +46,13 @@ impl State {
         } else if begins(&[
             "Killed",
             "PowerCut",
-            "ends:",
+            "exits:",
             "does not start",
             "does not stop",
             "stops,",
         ]) {
             Some(Self::Down)
-        } else if begins(&["is a member no more"]) {
+        } else if begins(&["is removed"]) {
             Some(Self::Removed)
         } else {
             None
@@ -189,8 +189,7 @@ impl Drawing {
                 self.mark(row, line.at, "power", line.message);
             } else if after("Killed").is_some() {
                 self.mark(row, line.at, "kill", line.message);
-            } else if ["ends:", "has a disk", "has a wall"].iter().any(|with| after(with).is_some())
-            {
+            } else if ["exits:", "disk:", "wall clock"].iter().any(|with| after(with).is_some()) {
                 self.mark(row, line.at, "disk", line.message);
             }
         }
@@ -202,9 +201,9 @@ impl Drawing {
         self.text(0.0, row, "network");
         let mut cut: Option<&Line<'_>> = None;
         for line in lines.iter().filter(|line| line.actor == "network") {
-            if line.message.starts_with("Weather") {
+            if line.message.starts_with("NetworkFaults") {
                 self.mark(row, line.at, "netfault", line.message);
-            } else if line.message == "is whole" {
+            } else if line.message == "is restored" {
                 if let Some(since) = cut.take() {
                     self.bar(row, (since.at, line.at), "cut", since.message);
                 }

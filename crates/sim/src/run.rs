@@ -191,7 +191,7 @@ fn run_phases(
     within(sim, DISKS_TIMEOUT, "all disks are done", all_are_done)?;
     record.stop();
     let idle = Arc::clone(record);
-    within(sim, CONVERGE_TIMEOUT, "all clients end", move |_| {
+    within(sim, CONVERGE_TIMEOUT, "all clients stop", move |_| {
         idle.writing.load(Ordering::Relaxed) == 0
     })?;
     let leases = |machine: &Machine| Some(machine.running()?.node().view().leases.len());
@@ -199,7 +199,7 @@ fn run_phases(
     // A new leader expires the leases that it inherits at three quarters of the rate limit.
     let rate = (3 * plan.flags.limits.lease_revokes_per_second / 4).max(1);
     let leases_max = LEASES_TIMEOUT + Duration::from_secs(most as u64) / rate as u32;
-    within(sim, leases_max, "all leases end", |sim| {
+    within(sim, leases_max, "all leases expire", |sim| {
         members(sim).all(|machine| leases(machine) == Some(0))
     })?;
     let (finals, converged_at) = (wait_for_convergence(sim)?, record.now());
@@ -243,7 +243,7 @@ const fn commit_timeout(plan: &Plan) -> Duration {
 /// Waits until all members have the same state.
 fn wait_for_convergence(sim: &mut Sim) -> Option<Vec<Final>> {
     let mut finals = Vec::new();
-    within(sim, CONVERGE_TIMEOUT, "all members agree", |sim| {
+    within(sim, CONVERGE_TIMEOUT, "all members converge", |sim| {
         converged_states(sim).is_some_and(|found| {
             finals = found;
             true
@@ -257,7 +257,7 @@ fn wait_for_watches(sim: &mut Sim, record: &Arc<Record>, newest: i64) -> Option<
     record.target.store(newest, Ordering::Relaxed);
     let idle = Arc::clone(record);
     let all_ended = move |_: &mut Sim| idle.watching.load(Ordering::Relaxed) == 0;
-    within(sim, CONVERGE_TIMEOUT, "all watches have everything", all_ended)?;
+    within(sim, CONVERGE_TIMEOUT, "all watches catch up", all_ended)?;
     // Poll rarely, because each poll renders all metrics.
     for _ in 0..WATCHER_POLLS {
         let end = sim.kernel.now() + WATCHER_POLL_INTERVAL;
@@ -267,7 +267,7 @@ fn wait_for_watches(sim: &mut Sim, record: &Arc<Record>, newest: i64) -> Option<
         }
     }
     let left: Vec<_> = members(sim).map(|machine| machine.metric(WATCHES)).collect();
-    sim.oracles.report(format!("members have watches that nobody has: {left:?}"));
+    sim.oracles.report(format!("members leak watchers: {left:?}"));
     None
 }
 
@@ -391,7 +391,7 @@ fn content(number: usize, node: &Node) -> Result<Final, String> {
     let found = view.read.range(&range);
     let found = found.map_err(|error| format!("m{} cannot read: {error}", number + 1))?;
     let kvs = found.kvs.into_iter().map(proto::decode).collect::<Result<_, _>>();
-    let kvs = kvs.map_err(|error| format!("m{} has no record: {error}", number + 1))?;
+    let kvs = kvs.map_err(|error| format!("m{} has an invalid record: {error}", number + 1))?;
     Ok(Final { member: Member(number as u32), revision: view.read.revision(), kvs })
 }
 

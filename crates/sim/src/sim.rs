@@ -200,7 +200,7 @@ impl Sim {
         let chosen = self.kernel.below(self.choices.len() as u64) as usize;
         self.steps += 1;
         if self.steps == STEPS_MAX {
-            self.oracles.report(format!("no end after {STEPS_MAX} steps"));
+            self.oracles.report(format!("stuck after {STEPS_MAX} steps"));
         }
         match self.choices[chosen] {
             Choice::Task(id) => self.poll(id),
@@ -294,7 +294,7 @@ impl Sim {
         machine.busy_until = machine.busy_until.max(machine.disk_until);
         if is_over {
             let outcome = outcome.lock().unwrap_or_else(PoisonError::into_inner).take();
-            match outcome.expect("a start that is over has an outcome") {
+            match outcome.expect("a finished start-up has a result") {
                 Ok(by_hand) => machine.stage = Stage::Opened(Box::new(by_hand)),
                 Err(error) => self.failed(number, &format!("does not start: {error}")),
             }
@@ -412,7 +412,7 @@ impl Sim {
     fn check_failure(&mut self, number: usize) {
         let Stage::Up(by_hand) = &self.machines[number].stage else { return };
         if let Some(reason) = by_hand.node().failure() {
-            self.failed(number, &format!("ends: {reason}"));
+            self.failed(number, &format!("exits: {reason}"));
         }
     }
 
@@ -492,7 +492,7 @@ impl Sim {
     pub(crate) fn stop(&mut self, number: usize) {
         let owner = self.machines[number].owner();
         let Some(node) = self.node(number) else { return };
-        self.kernel.trace(&self.machines[number].name(), format_args!("is to stop"));
+        self.kernel.trace(&self.machines[number].name(), format_args!("begins shutdown"));
         node.begin_stop();
         self.kernel.after(STOP_POLL, move |sim| sim.stop_now(owner));
     }
@@ -560,7 +560,7 @@ impl Sim {
     pub(crate) fn pause_part(&mut self, number: usize, part: Worker, time: Duration) {
         let machine = &mut self.machines[number];
         if machine.running().is_some() {
-            let message = format_args!("does not get to {part:?} for {time:?}");
+            let message = format_args!("pauses thread {part:?} for {time:?}");
             self.kernel.trace(&machine.name(), message);
             let free_at = &mut machine.free_at[part as usize];
             *free_at = (self.kernel.now() + time).max(*free_at);

@@ -19,7 +19,7 @@ impl Streams {
     #[must_use]
     pub fn new() -> Self {
         let runtime = Builder::new_current_thread().event_interval(POLLS_MAX).build();
-        let runtime = runtime.expect("a runtime without I/O takes nothing from the system");
+        let runtime = runtime.expect("a runtime without I/O cannot fail to build");
         Self { metrics: runtime.metrics(), runtime }
     }
 

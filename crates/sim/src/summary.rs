@@ -105,8 +105,8 @@ impl fmt::Display for Summary {
         let speed = self.time.as_secs_f64() / took.max(f64::MIN_POSITIVE);
         writeln!(
             f,
-            "{} seeds, {} went wrong; {hours:.3} virtual hours in {took:.1} s, {speed:.0} times \
-             real time; {} MiB at most in one; traces {:016x}",
+            "{} seeds, {} failed; {hours:.3} virtual hours in {took:.1} s, {speed:.0} times \
+             real time; peak memory {} MiB; traces {:016x}",
             self.seeds,
             self.failed.len(),
             self.peak_memory >> 20,
@@ -129,14 +129,10 @@ impl fmt::Display for Outcome {
             writeln!(f, "{line}")?;
         }
         for violation in &self.violations {
-            writeln!(f, "WRONG: {violation}")?;
+            writeln!(f, "VIOLATION: {violation}")?;
         }
         let (hash, peak_memory) = (self.hash, self.peak_memory >> 20);
-        write!(
-            f,
-            "seed {}, {:?}, trace {hash:016x}, {peak_memory} MiB at most",
-            self.seed, self.time
-        )
+        write!(f, "seed {}, {:?}, trace {hash:016x}, peak {peak_memory} MiB", self.seed, self.time)
     }
 }
 
@@ -153,25 +149,25 @@ impl Counts {
         let Self { exits, injected, traffic, compared, checked, tally, .. } = self;
         [
             ("steps", self.steps),
-            ("calls answered", self.completed),
-            ("answers lost", self.lost_responses),
+            ("calls completed", self.completed),
+            ("responses lost", self.lost_responses),
             ("logins", self.logins),
-            ("asked for: change of users", self.auth_changes),
+            ("requested: auth change", self.auth_changes),
             ("operations checked", checked.operations),
             ("watch events checked", checked.events),
             ("watches checked", checked.watches),
             ("revisions checked", checked.revisions),
-            ("lease ends checked", checked.expiries),
-            ("leases: keys given to another", tally.keys_moved),
-            ("leases: keys taken away", tally.keys_freed),
+            ("lease expiries checked", checked.expiries),
+            ("leases: keys moved", tally.keys_moved),
+            ("leases: keys detached", tally.keys_freed),
             ("compaction: rounds won", tally.rounds_won),
             ("compaction: rounds lost", tally.rounds_lost),
             ("calls denied", tally.calls_denied),
-            ("compared: rights with what was done", tally.permissions_checked),
-            ("alarm: taken back", tally.alarms_disarmed),
-            ("alarm: calls under it", tally.calls_under_alarm),
+            ("compared: key permissions", tally.permissions_checked),
+            ("alarm: disarmed", tally.alarms_disarmed),
+            ("alarm: calls while active", tally.calls_under_alarm),
             ("watches: streams refused", tally.streams_refused),
-            ("watches: streams cut", tally.streams_aborted),
+            ("watches: streams aborted", tally.streams_aborted),
             ("watches: denied", tally.watches_denied),
             ("crashes: killed", exits.kills),
             ("crashes: power cut", exits.power_cuts),
@@ -185,20 +181,20 @@ impl Counts {
             ("faults: slow disk", injected.slow_disks),
             ("faults: disk error", injected.disk_errors),
             ("faults: full disk", injected.full_disks),
-            ("faults: half of a write", injected.half_writes),
+            ("faults: partial write", injected.half_writes),
             ("faults: unreadable disk", injected.read_errors),
-            ("faults: jump of a wall clock", injected.jumps),
-            ("faults: clock of another speed", injected.drifts),
+            ("faults: wall clock jump", injected.jumps),
+            ("faults: clock drift", injected.drifts),
             ("faults: loss of all data", injected.wipes),
-            ("faults: damaged file", injected.corruptions),
-            ("asked for: defragmentation", injected.defragmentations),
-            ("asked for: move of leadership", injected.moves),
-            ("faults: fall of a leader", injected.leader_kills),
-            ("faults: leader whom nobody hears", injected.muted_leaders),
-            ("asked for: change of members", injected.changes),
-            ("asked for: downgrade", injected.downgrades),
+            ("faults: corrupted file", injected.corruptions),
+            ("requested: defragmentation", injected.defragmentations),
+            ("requested: leadership transfer", injected.moves),
+            ("faults: leader killed", injected.leader_kills),
+            ("faults: leader muted", injected.muted_leaders),
+            ("requested: membership change", injected.changes),
+            ("requested: downgrade", injected.downgrades),
             ("restarts at another version", injected.version_changes),
-            ("majorities healed alone", injected.majority_recoveries),
+            ("majorities restored alone", injected.majority_recoveries),
             ("messages sent", traffic.sent),
             ("messages dropped", traffic.dropped),
             ("messages over a cut", traffic.cut),
@@ -207,8 +203,8 @@ impl Counts {
             ("messages delayed", traffic.delayed),
             ("snapshots sent", traffic.snapshots),
             ("snapshots interrupted", traffic.interrupted),
-            ("copies asked for", traffic.copies),
-            ("entries asked for", traffic.entries),
+            ("repair: database copies requested", traffic.copies),
+            ("repair: entries requested", traffic.entries),
             ("compared: states at an index", compared.states),
             ("compared: changes at a revision", compared.revisions),
             ("compared: whole stores", compared.hashes),
@@ -216,7 +212,7 @@ impl Counts {
             ("terms with a leader", compared.terms),
             ("outcomes unknown", checked.unknown),
             ("outcomes unknown, found applied", checked.unknown_applied),
-            ("compared: rights to leases with what was done", tally.lease_permissions_checked),
+            ("compared: lease permissions", tally.lease_permissions_checked),
         ]
     }
 }

@@ -50,7 +50,7 @@ fn request_downgrade(sim: &mut Sim, number: usize, target: Version) {
         let action = DowngradeAction::Enable.into();
         let request = DowngradeRequest { action, version: target.to_string() };
         let done = handle.server.downgrade(&caller, request).await;
-        let result = if done.is_ok() { "begins" } else { "does not begin" };
+        let result = if done.is_ok() { "begins" } else { "fails to begin" };
         kernel.trace(&name, format_args!("{result} a downgrade to {target}"));
     }));
 }
@@ -72,7 +72,7 @@ fn restart_at(sim: &mut Sim, number: usize, to: Version) {
     sim.injected.version_changes += 1;
     let machine = &mut sim.machines[number];
     machine.options.settings.max_cluster_version = MaxClusterVersion::At(to);
-    sim.kernel.trace(&machine.name(), format_args!("is {to} from its next start on"));
+    sim.kernel.trace(&machine.name(), format_args!("restarts at version {to}"));
     sim.terminate(number, Exit::Killed);
 }
 

@@ -17,7 +17,10 @@ fn violations_are_classified_by_kind() {
             "m3 has lost the put of k07 at revision 8, which was acknowledged",
             "m1 has lost the put of a/b at revision 1092, which was acknowledged",
         ),
-        ("not within 40s: all members agree; [\n \"a\"]", "not within 40s: all members agree; []"),
+        (
+            "not within 40s: all members converge; [\n \"a\"]",
+            "not within 40s: all members converge; []",
+        ),
     ] {
         assert_eq!(kind_of(one), kind_of(other));
     }
@@ -25,8 +28,8 @@ fn violations_are_classified_by_kind() {
         ("Violation { kind: LostWrite, detail", "Violation { kind: WrongReply, detail");
     assert_ne!(kind_of(lost), kind_of(wrong));
     assert_ne!(
-        kind_of("not within 40s: all members agree"),
-        kind_of("not within 40s: all clients end")
+        kind_of("not within 40s: all members converge"),
+        kind_of("not within 40s: all clients stop")
     );
 }
 

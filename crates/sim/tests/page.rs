@@ -14,7 +14,7 @@ fn page_shows_member_states_and_escapes_the_trace() {
         "    0.600000 m1       runs, applied 0 at revision 1",
         "    1.000000 m1       leads in term 2, leader 1",
         "    1.500000 m1       is paused for 250ms",
-        "    2.000000 network  m1 is alone",
+        "    2.000000 network  m1 is isolated",
         "    3.000000 c1       put at m1: <b>",
     ];
     let lines = lines.map(str::to_owned).to_vec();
@@ -24,7 +24,7 @@ fn page_shows_member_states_and_escapes_the_trace() {
         "class=starting><title>0.500 starts",
         "class=leads><title>1.000 leads in term 2",
         "class=paused><title>1.500 is paused",
-        "class=cut><title>2.000 m1 is alone",
+        "class=cut><title>2.000 m1 is isolated",
         "put at m1: &lt;b&gt;",
         "a &amp; b",
     ] {

@@ -31,7 +31,7 @@ pub(crate) fn decode(path: &Path, bytes: Bytes) -> Result<Snapshot> {
     let file = snappb::Snapshot::decode(bytes)
         .map_err(|error| Error::corrupted(path, "a snapshot file", error.to_string()))?;
     if file.data.is_empty() || file.crc == 0 {
-        return Err(Error::corrupted(path, "a snapshot", "an empty one"));
+        return Err(Error::corrupted(path, "a snapshot", "an empty snapshot"));
     }
     let crc = crc32c::crc32c(&file.data);
     if crc != file.crc {

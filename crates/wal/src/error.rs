@@ -30,10 +30,10 @@ pub enum Error {
         path: PathBuf,
     },
     /// An earlier write or sync failed, so the state of the file is unknown.
-    #[error("wal: an earlier write failed; the log takes no more")]
+    #[error("wal: an earlier write failed; no further writes are accepted")]
     Poisoned,
     /// The directory already contains a WAL.
-    #[error("wal: {} holds a log already", dir.display())]
+    #[error("wal: {} already contains a WAL", dir.display())]
     Exists {
         /// The WAL directory.
         dir: PathBuf,
@@ -74,7 +74,7 @@ pub enum Error {
     },
     /// Entries are missing. This happens when reading from a snapshot older than one received from
     /// a peer, because the WAL lacks the entries that the received snapshot skipped.
-    #[error("wal: slice bounds out of range: {} at offset {offset} has entry {found}, the next one is {expected}", file.display())]
+    #[error("wal: slice bounds out of range: {} at offset {offset} has entry {found}, expected {expected}", file.display())]
     Gap {
         /// The segment that holds the entry after the gap.
         file: PathBuf,
@@ -87,7 +87,7 @@ pub enum Error {
     },
     /// A snapshot received from a peer superseded the entries, which either end before it or were
     /// never committed. The WAL can be opened at that snapshot, but not at an older one.
-    #[error("wal: {} goes on at offset {offset} behind a snapshot at index {index}, whose file is missing or damaged", file.display())]
+    #[error("wal: {} continues at offset {offset} from a snapshot at index {index}, whose file is missing or corrupt", file.display())]
     Bypassed {
         /// The segment that holds the snapshot record.
         file: PathBuf,
@@ -109,7 +109,7 @@ pub enum Error {
         needed: Index,
     },
     /// The WAL has no record of the requested snapshot.
-    #[error("wal: snapshot not found: {} ends at offset {offset} without a record of the one at index {index}", file.display())]
+    #[error("wal: snapshot not found: {} ends at offset {offset} without a snapshot record at index {index}", file.display())]
     SnapshotNotFound {
         /// The last segment.
         file: PathBuf,
@@ -119,7 +119,7 @@ pub enum Error {
         index: Index,
     },
     /// The WAL has a snapshot record with the requested index but a different term.
-    #[error("wal: snapshot mismatch: the record at offset {offset} of {} has another term", file.display())]
+    #[error("wal: snapshot mismatch: the record at offset {offset} of {} has a different term", file.display())]
     SnapshotMismatch {
         /// The segment that holds the record.
         file: PathBuf,
@@ -128,7 +128,7 @@ pub enum Error {
     },
     /// The requested entries are covered by the snapshot at which the WAL was opened, or their
     /// segments were released.
-    #[error("wal: entries before {first} are gone")]
+    #[error("wal: entries before {first} are compacted")]
     Compacted {
         /// The first entry that can be read.
         first: Index,

@@ -52,7 +52,7 @@ impl Kind {
         match (self, place) {
             (Self::Metadata, Place::AfterCrc) => None,
             (_, Place::AfterCrc) => Some("the metadata"),
-            (Self::Metadata, _) | (Self::Crc, Place::Later) => Some("no record of a head"),
+            (Self::Metadata, _) | (Self::Crc, Place::Later) => Some("a non-header record"),
             (Self::Snapshot, Place::First) if data.is_empty() => Some("the running crc"),
             (Self::State, _) if is_entry(data) => Some("an entry"),
             (Self::Entry, _) if is_state(data) => Some("a state"),

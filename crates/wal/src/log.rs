@@ -118,7 +118,7 @@ impl Wal {
         for entry in entries {
             assert!(
                 entry.index != 0 && entry.index - 1 <= self.last_index.0,
-                "entry {} leaves a gap behind {}",
+                "entry {} leaves a gap after {}",
                 entry.index,
                 self.last_index
             );
@@ -311,7 +311,7 @@ impl Wal {
 
         let mut name = self.tail().name;
         name.sequence = name.sequence.checked_add(1).ok_or_else(|| {
-            Error::corrupted(&self.tail().path, 0, "a name that has a successor", "the last one")
+            Error::corrupted(&self.tail().path, 0, "a sequence number below 2^64-1", "2^64-1")
         })?;
         name.first = Index(self.last_index.0.saturating_add(1));
         let path = self.dir.join(name.to_string());

@@ -76,7 +76,7 @@ pub(crate) fn select(disk: &dyn Disk, dir: &Path, index: Index) -> Result<Vec<Se
 pub(crate) fn check_sequence(dir: &Path, names: &[SegmentName]) -> Result<()> {
     for pair in names.windows(2) {
         if pair[0].sequence.checked_add(1) != Some(pair[1].sequence) {
-            let expected = format!("the segment behind sequence number {}", pair[0].sequence);
+            let expected = format!("the segment after sequence number {}", pair[0].sequence);
             let found = format!("sequence number {}", pair[1].sequence);
             return Err(Error::corrupted(&dir.join(pair[1].to_string()), 0, expected, found));
         }

@@ -176,7 +176,7 @@ impl Records {
                 // A length field is written atomically, so an invalid one is corrupt, not torn.
                 if decoded.is_some_and(|(len, _)| frame::encode(len as usize) != field) {
                     let found = format!("{:#018x}", u64::from_le_bytes(field));
-                    return Err(self.corrupted("a length with its padding", &found));
+                    return Err(self.corrupted("a valid length field", &found));
                 }
                 Ok(decoded)
             }
@@ -195,11 +195,11 @@ impl Records {
         let mut body = vec![0; (record_len + padding) as usize];
         let body_at = self.offset + frame::FRAME_BYTES as u64;
         if self.read(body_at, &mut body)? < body.len() {
-            return Err(self.torn("a whole record", "the end of the file"));
+            return Err(self.torn("a complete record", "the end of the file"));
         }
         let body = Bytes::from(body);
         let Ok(decoded) = walpb::Record::decode(body.slice(..record_len as usize)) else {
-            return Err(self.bad_record(&body, "a record", "other bytes"));
+            return Err(self.bad_record(&body, "a record", "undecodable bytes"));
         };
         let record = self.check(decoded, &body)?;
         self.crc = record.crc;
@@ -248,7 +248,7 @@ impl Records {
             Some(len) if len != record_len => {
                 self.corrupted(&format!("a length of {len}"), &format!("a length of {record_len}"))
             }
-            _ => self.torn("a whole record", "a part of one"),
+            _ => self.torn("a complete record", "a partial record"),
         })
     }
 

@@ -111,7 +111,12 @@ impl Scan {
             (Ok(()) | Err(Error::Torn { .. }), Some(durable)) => {
                 let Position { sequence, offset } = durable.end;
                 let expected = format!("records up to byte {offset} of segment {sequence}");
-                Err(Error::corrupted(records.path(), records.offset(), expected, "their end"))
+                Err(Error::corrupted(
+                    records.path(),
+                    records.offset(),
+                    expected,
+                    "the end of the WAL",
+                ))
             }
             (outcome, _) => outcome,
         }
@@ -168,9 +173,9 @@ impl Scan {
                 None => Error::SnapshotNotFound { file, offset, index: self.at.index },
             });
         }
-        let metadata = self.metadata.ok_or_else(|| {
-            Error::corrupted(&file, offset, "a metadata record", "a log without one")
-        })?;
+        let metadata = self
+            .metadata
+            .ok_or_else(|| Error::corrupted(&file, offset, "a metadata record", "none"))?;
         let Kept { before, entries, terms } = self.entries.finish();
         let Self { hard_state, first_vote, .. } = self;
         let contents = Contents { metadata, hard_state, first_vote, before, entries, terms };
@@ -206,7 +211,7 @@ impl Scan {
             .map_err(|error| decode_error(records, "state", &error))?;
         if state.term < self.hard_state.term {
             let expected = format!("a state of term {} or later", self.hard_state.term);
-            let found = format!("one of term {}", state.term);
+            let found = format!("term {}", state.term);
             return Err(records.corrupted_record(&expected, &found));
         }
         self.hard_state = state;

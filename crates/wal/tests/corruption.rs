@@ -364,7 +364,7 @@ fn torn_record_in_an_earlier_segment_is_corruption() {
     let Err(Error::Corrupted { expected, .. }) = dir.open() else {
         panic!("a segment is missing");
     };
-    assert!(expected.contains("behind sequence number 0"), "{expected}");
+    assert!(expected.contains("after sequence number 0"), "{expected}");
 }
 
 /// Covers every place where a zero length field would end a segment early, with and without the

@@ -80,7 +80,7 @@ impl Batch {
                 self.add_change(change, matcher, &mut charge)?;
             }
             if is_merging && (is_full || self.bytes > self.limits.read_bytes_max) {
-                env::cover!("watch: a stretch is cut");
+                env::cover!("watch: batch size limit is reached");
                 return Ok(false);
             }
         }

@@ -88,7 +88,10 @@ impl<'a> Scan<'a> {
                 let matcher = Matcher { view, value_at: H::value_at, index, watchers };
                 let mut overdrawn = Vec::new();
                 let charge = |stream, bytes| {
-                    let budget = self.budgets.get_mut(&stream).expect("its watcher has joined");
+                    let budget = self
+                        .budgets
+                        .get_mut(&stream)
+                        .expect("a joined watcher's stream has a budget");
                     budget.first.get_or_insert(revision);
                     if budget.used <= budget.room && budget.used + bytes > budget.room {
                         overdrawn.push(stream);
@@ -116,7 +119,8 @@ impl<'a> Scan<'a> {
         self.waiting = waiting;
         for (_, id) in joining {
             let watcher = &self.watchers[id];
-            let budget = self.budgets.get_mut(&watcher.stream).expect("its stream is ready");
+            let budget =
+                self.budgets.get_mut(&watcher.stream).expect("the watcher's stream is ready");
             if budget.through.is_none() {
                 budget.watchers.push(*id);
                 self.index.insert(&watcher.range, *id);
@@ -128,7 +132,7 @@ impl<'a> Scan<'a> {
     /// Removes a stream that has no room for `revision` from the scan. If `revision` is the
     /// stream's first, the stream still gets it, since it would otherwise never advance.
     fn leave(&mut self, stream: StreamId, revision: i64) {
-        let budget = self.budgets.get_mut(&stream).expect("it was charged");
+        let budget = self.budgets.get_mut(&stream).expect("a charged stream has a budget");
         budget.through = Some(if budget.first == Some(revision) { revision } else { revision - 1 });
         self.active -= budget.watchers.len();
         for id in &budget.watchers {

@@ -19,14 +19,14 @@ pub(crate) fn split(response: WatchResponse, bytes_max: usize) -> Vec<WatchRespo
     let mut size = overhead;
     for event in response.events {
         let weight = event_bytes(&event);
-        let last = fragments.last_mut().expect("there is always one");
+        let last = fragments.last_mut().expect("there is at least one fragment");
         if !last.events.is_empty() && size + weight >= bytes_max {
             last.fragment = true;
             fragments.push(empty.clone());
             size = overhead;
         }
         size += weight;
-        fragments.last_mut().expect("there is always one").events.push(event);
+        fragments.last_mut().expect("there is at least one fragment").events.push(event);
     }
     fragments
 }

@@ -206,7 +206,7 @@ impl<H: History> Hub<H> {
     }
 
     fn remove(&mut self, id: u64) {
-        let watcher = self.watchers.remove(&id).expect("it is known");
+        let watcher = self.watchers.remove(&id).expect("the watcher exists");
         self.index.remove(&watcher.range, id);
         if let Some(stream) = self.streams.get_mut(&watcher.stream) {
             stream.watchers.remove(&watcher.watch_id);
@@ -220,7 +220,7 @@ impl<H: History> Hub<H> {
         let Some(closed) = self.streams.remove(&stream) else { return };
         self.ready.remove(&stream);
         for id in closed.watchers.into_values() {
-            let watcher = self.watchers.remove(&id).expect("its stream has it");
+            let watcher = self.watchers.remove(&id).expect("a stream's watchers exist");
             self.index.remove(&watcher.range, id);
         }
     }
@@ -264,7 +264,7 @@ impl<H: History> Hub<H> {
                 continue;
             }
             for id in entry.watchers.values() {
-                let watcher = self.watchers.get_mut(id).expect("its stream has it");
+                let watcher = self.watchers.get_mut(id).expect("a stream's watchers exist");
                 let idle = std::mem::replace(&mut watcher.idle, true);
                 env::planted!("idle-watch-not-told", idle = false);
                 if watcher.progress_notify && idle && watcher.synced && watcher.next <= revision + 1

@@ -41,7 +41,7 @@ fn read(events: Events<'_>, through: i64, bytes_max: usize) -> Result<Changes, E
         let event = event?;
         let revision = event.revision.main;
         if let Some(last) = last.filter(|last| *last != revision && bytes > bytes_max) {
-            env::cover!("watch: history is read in pieces");
+            env::cover!("watch: history is read in chunks");
             read.through = last;
             break;
         }

@@ -62,7 +62,7 @@ impl<H: History> Views<H> {
         let past = self.past.iter().find(|retained| from <= retained.view.revision());
         let last = past.map_or(last, |retained| retained.view.revision());
         let RetainedView { view, from: first } = past.unwrap_or(&self.newest);
-        assert!(*first <= from, "revision {from} is read where {first} is the first");
+        assert!(*first <= from, "revision {from} is below the view's first revision {first}");
         let read = if from < view.compacted() {
             view.new_changes(from, last, bytes_max)?
         } else {

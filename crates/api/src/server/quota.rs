@@ -35,7 +35,7 @@ impl Server {
             let request =
                 InternalRaftRequest { alarm: Some(alarm), ..InternalRaftRequest::default() };
             if let Err(error) = self.node.propose_as_root(request).await {
-                tracing::warn!(%error, "failed to raise the alarm NOSPACE");
+                tracing::warn!(%error, "failed to raise the NOSPACE alarm");
             }
         }
     }

@@ -105,7 +105,7 @@ impl Transfer {
         };
         let (transfer, block) = server.spawn_large_read(reading).await??;
         if block.is_empty() {
-            return Err(Error::new(Code::Internal, "the database ended before its length"));
+            return Err(Error::new(Code::Internal, "the database file is shorter than expected"));
         }
         Ok((transfer, block))
     }
@@ -129,7 +129,9 @@ async fn send(
     match tokio::time::timeout(SEND_TIMEOUT, sender.send(Ok(message))).await {
         Ok(Ok(())) => Ok(Client::Connected),
         Ok(Err(_)) => Ok(Client::Disconnected),
-        Err(_) => Err(Error::new(Code::DeadlineExceeded, "the snapshot is read too slowly")),
+        Err(_) => {
+            Err(Error::new(Code::DeadlineExceeded, "timed out sending the snapshot to the client"))
+        }
     }
 }
 

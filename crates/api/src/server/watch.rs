@@ -124,7 +124,7 @@ impl Reader {
                 }
                 Some(RequestUnion::CancelRequest(cancel)) => self.hub.cancel(cancel.watch_id).await,
                 Some(RequestUnion::ProgressRequest(_)) => self.hub.progress().await,
-                None => tracing::info!("passed over an empty watch request"),
+                None => tracing::info!("ignored an empty watch request"),
             }
         }
     }

@@ -103,7 +103,7 @@ impl FlagSet {
     /// # Panics
     /// If there is no such flag.
     pub fn set(&mut self, name: &str, text: &str) -> Result<(), String> {
-        let (flag, value) = self.values.get_mut(name).expect("only flags of the table are set");
+        let (flag, value) = self.values.get_mut(name).expect("the flag is in the table");
         *value = flag.kind.parse(text, value)?;
         self.set.insert(flag.name);
         Ok(())
@@ -111,7 +111,7 @@ impl FlagSet {
 
     /// Marks a flag as set without changing its value.
     pub fn mark(&mut self, name: &str) {
-        let (flag, _) = self.values.get(name).expect("only flags of the table are marked");
+        let (flag, _) = self.values.get(name).expect("the flag is in the table");
         self.set.insert(flag.name);
     }
 
@@ -123,7 +123,7 @@ impl FlagSet {
     /// Copies the value of the deprecated alias `from` to the flag `to`.
     pub fn copy(&mut self, from: &str, to: &str) {
         let value = self.value(from).clone();
-        let (flag, place) = self.values.get_mut(to).expect("only flags of the table are copied to");
+        let (flag, place) = self.values.get_mut(to).expect("the flag is in the table");
         *place = value;
         self.set.insert(flag.name);
     }
@@ -148,6 +148,6 @@ impl FlagSet {
     /// # Panics
     /// If there is no such flag.
     pub fn value(&self, name: &str) -> &Value {
-        &self.values.get(name).expect("only flags of the table are asked for").1
+        &self.values.get(name).expect("the flag is in the table").1
     }
 }

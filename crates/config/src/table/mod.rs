@@ -58,7 +58,7 @@ pub const FLAGS: &[Group] = &[
     Group { title: "Security and auth", flags: security::FLAGS },
     Group { title: "Logging, profiling and monitoring", flags: observing::FLAGS },
     Group { title: "Checks, limits and unsafe flags", flags: tuning::FLAGS },
-    Group { title: "Old names, and flags of earlier versions", flags: legacy::FLAGS },
+    Group { title: "Deprecated aliases and flags of earlier versions", flags: legacy::FLAGS },
 ];
 
 impl Flag {

@@ -5,9 +5,9 @@ use super::{Flag, Kind, Status, flag};
 /// Sorted by name.
 #[rustfmt::skip]
 pub const FLAGS: &[Flag] = &[
-    flag("auth-token", Kind::Text, "simple", Status::Supported, "Auth token kind plus options (simple or jwt,...)"),
+    flag("auth-token", Kind::Text, "simple", Status::Supported, "Auth token type and options (simple or jwt,...)"),
     flag("auth-token-ttl", Kind::Uint, "300", Status::Supported, "Seconds a simple token stays valid"),
-    flag("auto-tls", Kind::Bool, "false", Status::Supported, "Serve clients with self-made certificates"),
+    flag("auto-tls", Kind::Bool, "false", Status::Supported, "Serve clients with self-signed certificates"),
     flag("bcrypt-cost", Kind::Uint, "10", Status::Supported, "Password hashing cost, 4 to 31"),
     flag("cert-file", Kind::Text, "", Status::Supported, "Client listener certificate"),
     flag("cipher-suites", Kind::List, "", Status::Supported, "Allowed TLS cipher names, Go naming"),
@@ -19,7 +19,7 @@ pub const FLAGS: &[Flag] = &[
     flag("cors", Kind::Origins, "*", Status::Supported, "Origins allowed for cross-site HTTP"),
     flag("host-whitelist", Kind::Set, "*", Status::Supported, "Host header values allowed on plain HTTP"),
     flag("key-file", Kind::Text, "", Status::Supported, "Client listener key"),
-    flag("peer-auto-tls", Kind::Bool, "false", Status::Supported, "Peer TLS with self-made certificates"),
+    flag("peer-auto-tls", Kind::Bool, "false", Status::Supported, "Peer TLS with self-signed certificates"),
     flag("peer-cert-allowed-cn", Kind::List, "", Status::Supported, "Accepted peer certificate common names"),
     flag("peer-cert-allowed-hostname", Kind::List, "", Status::Supported, "Accepted peer certificate SAN hosts"),
     flag("peer-cert-file", Kind::Text, "", Status::Supported, "Peer listener certificate"),
@@ -30,7 +30,7 @@ pub const FLAGS: &[Flag] = &[
     flag("peer-key-file", Kind::Text, "", Status::Supported, "Peer listener key"),
     flag("peer-skip-client-san-verification", Kind::Bool, "false", Status::Supported, "Skip SAN check of connecting peers"),
     flag("peer-trusted-ca-file", Kind::Text, "", Status::Supported, "CA for peer certificates"),
-    flag("self-signed-cert-validity", Kind::Uint, "1", Status::Supported, "Years self-made certificates last"),
+    flag("self-signed-cert-validity", Kind::Uint, "1", Status::Supported, "Validity of self-signed certificates in years"),
     flag("tls-max-version", Kind::Text, "", Status::Supported, "Highest TLS version: TLS1.2 or TLS1.3"),
     flag("tls-min-version", Kind::Text, "TLS1.2", Status::Supported, "Lowest TLS version: TLS1.2 or TLS1.3"),
     flag("trusted-ca-file", Kind::Text, "", Status::Supported, "CA for client certificates"),

@@ -15,8 +15,29 @@ use std::path::Path;
 const SEQUENCE: &str = include_str!("../../testdata/etcdctl-sequence.txt");
 
 #[test]
+fn put_and_get_output_matches_go_etcd() {
+    let (first_sections, _) = SEQUENCE.split_once("# --- del ---").unwrap();
+    assert!(compare(first_sections).len() >= 150);
+}
+
+#[test]
+#[ignore = "full tier: long run"]
 fn etcdctl_output_matches_go_etcd() {
-    let sequence = Sequence::parse(SEQUENCE).unwrap_or_else(|error| panic!("{error:#}"));
+    let results = compare(SEQUENCE);
+    assert!(results.len() >= 250);
+    for command in pins().cases().unwrap() {
+        let ran = results.iter().any(|result| result.case == command);
+        assert!(ran, "{command:?} is listed as changed, but is not in the sequence");
+    }
+}
+
+fn pins() -> Pins {
+    Pins::new([testdata("changed-since-3.5.txt")])
+}
+
+/// Runs a sequence against both servers, and asserts that each output is equal or pinned.
+fn compare(sequence: &str) -> Vec<Compared> {
+    let sequence = Sequence::parse(sequence).unwrap_or_else(|error| panic!("{error:#}"));
     let reference = reference().unwrap();
     let etcdctl = reference.program("etcdctl");
     let with_itself = std::env::var_os("OXETCD_DIFF_SELF").is_some();
@@ -31,7 +52,7 @@ fn etcdctl_output_matches_go_etcd() {
     if let Some(file) = std::env::var_os("OXETCD_DIFF_DUMP") {
         std::fs::write(file, expected.iter().map(show).collect::<String>()).unwrap();
     }
-    assert!(expected.len() >= 250 && expected.len() == found.len());
+    assert_eq!(expected.len(), found.len());
     let response = |outcome: &Outcome| {
         let text = outcome.response().replace(&format!(":{}", client.number()), ":<client port>");
         text.replace(&format!(":{}", peer.number()), ":<peer port>")
@@ -42,13 +63,9 @@ fn etcdctl_output_matches_go_etcd() {
         found: response(found),
     };
     let results: Vec<Compared> = expected.iter().zip(&found).map(compared).collect();
-    let pins = Pins::new([testdata("changed-since-3.5.txt")]);
     let check = if with_itself { Pins::check_unlisted } else { Pins::check };
-    check(&pins, "etcdctl", &results).unwrap_or_else(|error| panic!("{error:#}"));
-    for command in pins.cases().unwrap() {
-        let ran = results.iter().any(|result| result.case == command);
-        assert!(ran, "{command:?} is listed as changed, but is not in the sequence");
-    }
+    check(&pins(), "etcdctl", &results).unwrap_or_else(|error| panic!("{error:#}"));
+    results
 }
 
 fn show(outcome: &Outcome) -> String {

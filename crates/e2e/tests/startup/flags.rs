@@ -26,7 +26,7 @@ fn flag_values_are_handled_like_go_etcd() {
         |(index, line): &(usize, Line)| index % stride == 0 || listed.contains(&line.show());
     let sampled = values::lines().into_iter().enumerate().filter(is_sampled);
     let lines: Vec<Line> = sampled.map(|(_, line)| line).collect();
-    assert!(lines.len() >= 500, "{}", lines.len());
+    assert!(lines.len() * stride >= 2500, "{}", lines.len());
     compare("values", &lines);
 }
 
@@ -36,6 +36,7 @@ fn command_lines_are_handled_like_go_etcd() {
 }
 
 #[test]
+#[ignore = "full tier: long run"]
 fn startup_outcomes_match_go_etcd() {
     starts::compare();
 }

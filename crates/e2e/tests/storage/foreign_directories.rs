@@ -163,7 +163,7 @@ const NAMES: [Case; 5] = [
             let name = "member/wal/0000000000000002-00000000000000ff.wal";
             fs::copy(data.join(SEGMENT), data.join(name)).unwrap();
         },
-        Some("expected the segment behind sequence number 0"),
+        Some("expected the segment after sequence number 0"),
     ),
 ];
 
@@ -191,7 +191,12 @@ fn a_missing_or_corrupt_middle_segment_is_refused() {
     let end = segment::frames(&unpacked.data_dir().join("member/wal").join(&names[1]));
     let last = *end.last().unwrap();
     let cases: [(&str, usize, Change, &str); 4] = [
-        ("the middle one is missing", 1, Box::new(|file| fs::remove_file(file).unwrap()), "behind"),
+        (
+            "the middle one is missing",
+            1,
+            Box::new(|file| fs::remove_file(file).unwrap()),
+            "segment after",
+        ),
         ("the middle one is empty", 1, Box::new(|file| truncate(file, 0)), "crc"),
         ("the middle one's head", 1, Box::new(|file| flip(file, 11, 1)), "crc"),
         (

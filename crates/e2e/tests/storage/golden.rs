@@ -130,11 +130,13 @@ fn single(path: &'static str, made_by: &'static str) {
 }
 
 #[test]
+#[ignore = "full tier: long run"]
 fn opens_3_5_stopped_by_sigterm() {
     single("single-sigterm", "3.5");
 }
 
 #[test]
+#[ignore = "full tier: long run"]
 fn opens_3_5_without_a_snapshot() {
     single("single-sigterm-nosnap", "3.5");
 }
@@ -145,6 +147,7 @@ fn opens_3_5_stopped_by_sigkill() {
 }
 
 #[test]
+#[ignore = "full tier: long run"]
 fn opens_3_5_with_a_lagging_backend() {
     single("single-sigkill-lagging", "3.5");
 }

@@ -177,7 +177,7 @@ fn execute(name: &str, takes: Takes, config: &Config) -> Option<String> {
         Effect::Return(Value::Unit) if takes == Takes::Nothing => return Some(String::new()),
         Effect::Return(Value::Text(text)) if takes == Takes::Text => return Some(text),
         Effect::Return(value) => {
-            println!("failpoint: {name:?} got value {value}, which it cannot take")
+            println!("failpoint: {name:?} got value {value}, which has the wrong type")
         }
         Effect::Sleep(length) => std::thread::sleep(length),
         Effect::BadSleep(value) => println!("failpoint: ignoring sleep({value}) on {name}"),

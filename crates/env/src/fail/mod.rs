@@ -87,7 +87,7 @@ pub const fn point(name: &str) -> usize {
         }
         at += 1;
     }
-    panic!("there is no fail point of this name");
+    panic!("unknown fail point");
 }
 
 pub(crate) const fn is_same(one: &[u8], other: &[u8]) -> bool {

@@ -13,10 +13,10 @@ use crate::failure::Failure;
 pub fn spec() -> Spec {
     Spec {
         name: "alarm",
-        summary: "Shows alarms and switches them off",
+        summary: "Lists and disarms alarms",
         commands: vec![
-            Spec { name: "disarm", summary: "Switches all alarms off", ..Spec::default() },
-            Spec { name: "list", summary: "Shows all alarms", ..Spec::default() },
+            Spec { name: "disarm", summary: "Disarms all alarms", ..Spec::default() },
+            Spec { name: "list", summary: "Lists all alarms", ..Spec::default() },
         ],
         ..Spec::default()
     }

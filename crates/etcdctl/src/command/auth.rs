@@ -17,11 +17,11 @@ pub fn spec() -> Spec {
     let command = |name, summary| Spec { name, summary, ..Spec::default() };
     Spec {
         name: "auth",
-        summary: "Switches authentication on and off",
+        summary: "Enables or disables authentication",
         commands: vec![
-            command("disable", "Switches authentication off"),
-            command("enable", "Switches authentication on"),
-            command("status", "Tells whether authentication is on"),
+            command("disable", "Disables authentication"),
+            command("enable", "Enables authentication"),
+            command("status", "Shows whether authentication is enabled"),
         ],
         ..Spec::default()
     }

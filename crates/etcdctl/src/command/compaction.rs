@@ -12,8 +12,8 @@ pub fn spec() -> Spec {
     Spec {
         name: "compaction",
         arguments: "[options] <revision>",
-        summary: "Drops the history up to a revision",
-        flags: vec![bool_flag("physical", "wait until it is gone from the disk as well")],
+        summary: "Compacts the key history up to a revision",
+        flags: vec![bool_flag("physical", "wait until old revisions are physically removed")],
         ..Spec::default()
     }
 }

@@ -15,7 +15,7 @@ use crate::failure::{ERROR, Failure};
 pub fn spec() -> Spec {
     Spec {
         name: "defrag",
-        summary: "Gives the free space in members' files back to the system",
+        summary: "Defragments the members' databases to release free space",
         flags: vec![CLUSTER],
         ..Spec::default()
     }

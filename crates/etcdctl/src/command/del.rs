@@ -21,10 +21,10 @@ pub fn spec() -> Spec {
         arguments: "[options] <key> [range_end]",
         summary: "Deletes a key or the keys of a range [key, range_end)",
         flags: vec![
-            bool_flag("prefix", "all keys that begin with the key"),
-            bool_flag("prev-kv", "show the deleted pairs"),
-            bool_flag("from-key", "all keys from the key on, in byte order"),
-            bool_flag("range", "a range is meant: do not wait before deleting it"),
+            bool_flag("prefix", "select all keys with the given prefix"),
+            bool_flag("prev-kv", "print the deleted key-value pairs"),
+            bool_flag("from-key", "select all keys >= the given key, in byte order"),
+            bool_flag("range", "delete a range without the confirmation delay"),
         ],
         ..Spec::default()
     }

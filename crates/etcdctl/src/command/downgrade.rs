@@ -15,11 +15,11 @@ pub fn spec() -> Spec {
     let command = |name, arguments, summary| Spec { name, arguments, summary, ..Spec::default() };
     Spec {
         name: "downgrade",
-        summary: "Prepares the way back to an older version",
+        summary: "Manages a downgrade of the cluster version",
         commands: vec![
-            command("cancel", "", "Gives up a downgrade that was begun"),
-            command("enable", "<TARGET_VERSION>", "Begins a downgrade"),
-            command("validate", "<TARGET_VERSION>", "Tells whether a downgrade is possible"),
+            command("cancel", "", "Cancels the downgrade in progress"),
+            command("enable", "<TARGET_VERSION>", "Starts a downgrade"),
+            command("validate", "<TARGET_VERSION>", "Checks whether a downgrade is possible"),
         ],
         ..Spec::default()
     }

@@ -11,11 +11,11 @@ use crate::failure::{ERROR, Failure};
 
 /// Declares the command and its flags.
 pub fn spec() -> Spec {
-    let listen = Flag { short: Some('l'), ..bool_flag("listen", "only show who leads") };
+    let listen = Flag { short: Some('l'), ..bool_flag("listen", "only observe the leader") };
     Spec {
         name: "elect",
         arguments: "<election-name> [proposal]",
-        summary: "Takes part in an election, or shows who leads",
+        summary: "Campaigns in an election, or observes its leader",
         flags: vec![listen],
         ..Spec::default()
     }

@@ -21,14 +21,14 @@ use crate::print::{Hashes, Health, HealthList, Statuses};
 
 /// The `--cluster` flag, shared with `defrag`.
 pub const CLUSTER: Flag =
-    bool_flag("cluster", "ask every member that the cluster lists instead of --endpoints");
+    bool_flag("cluster", "use all endpoints from the member list instead of --endpoints");
 
 /// Declares the subcommands and their flags.
 pub fn spec() -> Spec {
-    let revision = int_flag("rev", "hash the history up to a revision; 0 means all of it");
+    let revision = int_flag("rev", "hash the history up to a revision; 0 means the latest");
     Spec {
         name: "endpoint",
-        summary: "Shows how members are",
+        summary: "Shows the health, status or KV hash of endpoints",
         inherited: vec![CLUSTER],
         commands: vec![
             Spec {
@@ -39,13 +39,13 @@ pub fn spec() -> Spec {
             },
             Spec {
                 name: "health",
-                summary: "Tells whether members take requests",
+                summary: "Checks the health of each endpoint",
                 ..Spec::default()
             },
             Spec {
                 name: "status",
-                summary: "Shows what members say of themselves",
-                details: "Shows what members say of themselves. In the format simple a line holds: \
+                summary: "Shows the status of each endpoint",
+                details: "Shows the status of each endpoint. In the simple format, a line has: \
                           endpoint, ID, version, storage version, db size, size in use, percentage \
                           not in use, quota, is leader, is learner, raft term, raft index, raft \
                           applied index, errors, downgrade target version, downgrade enabled.",

@@ -18,18 +18,18 @@ pub fn spec() -> Spec {
     let command = |name, arguments, summary| Spec { name, arguments, summary, ..Spec::default() };
     Spec {
         name: "lease",
-        summary: "Works with leases",
+        summary: "Manages leases",
         commands: vec![
-            command("grant", "<ttl>", "Makes a lease that lives for so many seconds"),
+            command("grant", "<ttl>", "Grants a lease with a TTL in seconds"),
             Spec {
-                flags: vec![bool_flag("once", "renew one time and end")],
-                ..command("keep-alive", "[options] <leaseID>", "Renews a lease again and again")
+                flags: vec![bool_flag("once", "renew once and exit")],
+                ..command("keep-alive", "[options] <leaseID>", "Keeps a lease alive")
             },
-            command("list", "", "Shows all leases"),
-            command("revoke", "<leaseID>", "Ends a lease and deletes its keys"),
+            command("list", "", "Lists all leases"),
+            command("revoke", "<leaseID>", "Revokes a lease and deletes its keys"),
             Spec {
-                flags: vec![bool_flag("keys", "show the keys of the lease")],
-                ..command("timetolive", "<leaseID> [options]", "Shows how long a lease has left")
+                flags: vec![bool_flag("keys", "list the keys attached to the lease")],
+                ..command("timetolive", "<leaseID> [options]", "Shows a lease's remaining TTL")
             },
         ],
         ..Spec::default()

@@ -17,12 +17,12 @@ use crate::failure::{ERROR, Failure};
 pub fn spec() -> Spec {
     let ttl = Flag {
         default: "10",
-        ..int_flag("ttl", "seconds after which the lock is free when its holder is gone")
+        ..int_flag("ttl", "session TTL in seconds; frees the lock if its holder dies")
     };
     Spec {
         name: "lock",
         arguments: "<lockname> [exec-command arg1 arg2 ...]",
-        summary: "Takes a lock and holds it, or runs a command under it",
+        summary: "Acquires a lock and holds it, or runs a command while holding it",
         flags: vec![ttl],
         ..Spec::default()
     }

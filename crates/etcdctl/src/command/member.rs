@@ -17,13 +17,13 @@ use go_format::quote;
 /// Declares the subcommands and their flags.
 pub fn spec() -> Spec {
     let command = |name, arguments, summary| Spec { name, arguments, summary, ..Spec::default() };
-    let peer_urls = text_flag("peer-urls", "", "where other members reach it, with commas between");
-    let learner = bool_flag("learner", "it only learns, and has no vote");
+    let peer_urls = text_flag("peer-urls", "", "comma-separated peer URLs of the member");
+    let learner = bool_flag("learner", "add the member as a non-voting learner");
     let consistency =
         text_flag("consistency", "l", "l: linearizable; s: serializable, from one member");
     Spec {
         name: "member",
-        summary: "Shows and changes the members of the cluster",
+        summary: "Manages cluster membership",
         commands: vec![
             Spec {
                 flags: vec![peer_urls, learner],
@@ -31,11 +31,11 @@ pub fn spec() -> Spec {
             },
             Spec {
                 flags: vec![consistency],
-                details: "Shows all members. In the format simple a line holds: ID, status, name, \
+                details: "Lists all members. In the simple format, a line has: ID, status, name, \
                           peer addresses, client addresses, is learner.",
-                ..command("list", "", "Shows all members")
+                ..command("list", "", "Lists all members")
             },
-            command("promote", "<memberID>", "Gives a learner a vote"),
+            command("promote", "<memberID>", "Promotes a learner to a voting member"),
             command("remove", "<memberID>", "Removes a member"),
             Spec {
                 flags: vec![peer_urls],

@@ -36,7 +36,7 @@ use crate::failure::{ERROR, Failure};
 pub fn root() -> Spec {
     Spec {
         name: "etcdctl",
-        summary: "A client for etcd, for people and scripts.",
+        summary: "A command-line client for etcd.",
         inherited: Globals::flags(),
         commands: vec![
             alarm::spec(),
@@ -51,18 +51,14 @@ pub fn root() -> Spec {
             Spec {
                 name: "help",
                 arguments: "[command]",
-                summary: "Shows what a command does and takes",
+                summary: "Shows the help for a command",
                 ..Spec::default()
             },
             lease::spec(),
             lock::spec(),
             member::spec(),
             move_leader::spec(),
-            Spec {
-                name: "options",
-                summary: "Shows the flags that every command takes",
-                ..Spec::default()
-            },
+            Spec { name: "options", summary: "Lists the global flags", ..Spec::default() },
             put::spec(),
             role::spec(),
             snapshot::spec(),

@@ -14,7 +14,7 @@ pub fn spec() -> Spec {
     Spec {
         name: "move-leader",
         arguments: "<transferee-member-id>",
-        summary: "Makes another member the leader",
+        summary: "Transfers leadership to another member",
         ..Spec::default()
     }
 }

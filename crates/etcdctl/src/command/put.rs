@@ -20,10 +20,10 @@ pub fn spec() -> Spec {
                   that begins with '-' looks like a flag; put '--' before it:\n\n$ etcdctl put key \
                   -- -1",
         flags: vec![
-            text_flag("lease", "0", "lease that the key lives with, in hexadecimal"),
-            bool_flag("prev-kv", "show the pair as it was before"),
-            bool_flag("ignore-value", "keep the value, change the rest"),
-            bool_flag("ignore-lease", "keep the lease, change the rest"),
+            text_flag("lease", "0", "ID of the lease to attach the key to, in hexadecimal"),
+            bool_flag("prev-kv", "print the previous key-value pair"),
+            bool_flag("ignore-value", "keep the key's current value"),
+            bool_flag("ignore-lease", "keep the key's current lease"),
         ],
         ..Spec::default()
     }

@@ -21,31 +21,31 @@ use crate::print::{RoleGranted, RoleInfo, RolePlain, RoleRevoked};
 pub fn spec() -> Spec {
     let command = |name, arguments, summary| Spec { name, arguments, summary, ..Spec::default() };
     let ranges = vec![
-        bool_flag("prefix", "all keys that begin with the key"),
-        bool_flag("from-key", "all keys from the key on, in byte order"),
+        bool_flag("prefix", "select all keys with the given prefix"),
+        bool_flag("from-key", "select all keys >= the given key, in byte order"),
     ];
     Spec {
         name: "role",
-        summary: "Works with roles and what they permit",
+        summary: "Manages roles and their permissions",
         commands: vec![
             command("add", "<role name>", "Adds a role"),
             command("delete", "<role name>", "Deletes a role"),
-            command("get", "<role name>", "Shows what a role permits"),
+            command("get", "<role name>", "Shows a role's permissions"),
             Spec {
                 flags: ranges.clone(),
                 ..command(
                     "grant-permission",
                     "[options] <role name> <permission type> <key> [endkey]",
-                    "Lets a role read or write keys",
+                    "Grants a role read or write permission on keys",
                 )
             },
-            command("list", "", "Shows all roles"),
+            command("list", "", "Lists all roles"),
             Spec {
                 flags: ranges,
                 ..command(
                     "revoke-permission",
                     "<role name> <key> [endkey]",
-                    "Takes a permission from a role",
+                    "Revokes a permission from a role",
                 )
             },
         ],

@@ -31,8 +31,8 @@ pub fn spec() -> Spec {
             name: "save",
             arguments: "<filename>",
             summary: "Writes a member's database to a file",
-            details: "Writes a member's database to a file. The file appears when all of it is \
-                      there, checked and on disk.",
+            details: "Writes a member's database to a file. The file appears only once it is \
+                      complete, verified and synced.",
             ..Spec::default()
         }],
         ..Spec::default()
@@ -181,7 +181,7 @@ impl PartFile {
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
             folder => folder
                 .and_then(|folder| folder.sync_all())
-                .map_err(|error| failed(format!("could not fsync the folder: {error}"))),
+                .map_err(|error| failed(format!("could not fsync the directory: {error}"))),
         }
     }
 }

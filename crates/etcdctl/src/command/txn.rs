@@ -18,17 +18,18 @@ use go_format::{quote, unquote};
 
 /// Declares the command and its flags.
 pub fn spec() -> Spec {
-    let interactive = Flag { short: Some('i'), ..bool_flag("interactive", "say what comes next") };
+    let interactive =
+        Flag { short: Some('i'), ..bool_flag("interactive", "prompt for each section") };
     Spec {
         name: "txn",
         arguments: "[options]",
-        summary: "Does several requests at once, if conditions hold",
-        details: "Reads conditions and requests from standard input and does them at once: first \
-                  the conditions, then the requests for the case that all of them hold, then those \
-                  for the case that one does not. An empty line ends each list.\n\n\
+        summary: "Runs several requests atomically, depending on comparisons",
+        details: "Reads a transaction from standard input and runs it atomically: first the \
+                  comparisons, then the requests to run if all of them hold, then the requests \
+                  to run otherwise. An empty line terminates each list.\n\n\
                   $ etcdctl txn -i\ncompares:\nmod(\"key1\") > \"0\"\n\nsuccess requests (get, put, \
                   del):\nput key1 \"overwritten\"\n\nfailure requests (get, put, del):\nput key1 \
-                  \"created\"\n\nA condition is about the value, version, create or mod (revision) \
+                  \"created\"\n\nA comparison tests the value, version, create or mod (revision) \
                   or lease of a key, with =, !=, < or >.",
         flags: vec![interactive],
         ..Spec::default()

@@ -21,32 +21,32 @@ pub fn spec() -> Spec {
     let command = |name, arguments, summary| Spec { name, arguments, summary, ..Spec::default() };
     let interactive = Flag {
         default: "true",
-        ..bool_flag("interactive", "ask for the password; if false, take it from standard input")
+        ..bool_flag("interactive", "prompt for the password; if false, read it from standard input")
     };
     Spec {
         name: "user",
-        summary: "Works with users",
+        summary: "Manages users",
         commands: vec![
             Spec {
                 flags: vec![
                     interactive,
-                    text_flag("new-user-password", "", "the password"),
-                    bool_flag("no-password", "the user has none, and proves itself otherwise"),
+                    text_flag("new-user-password", "", "the new user's password"),
+                    bool_flag("no-password", "create a user without a password (certificate auth)"),
                 ],
                 ..command("add", "<user name or user:password> [options]", "Adds a user")
             },
             command("delete", "<user name>", "Deletes a user"),
             Spec {
-                flags: vec![bool_flag("detail", "show what the user's roles permit")],
+                flags: vec![bool_flag("detail", "show the permissions of the user's roles")],
                 ..command("get", "<user name> [options]", "Shows a user's roles")
             },
-            command("grant-role", "<user name> <role name>", "Gives a user a role"),
-            command("list", "", "Shows all users"),
+            command("grant-role", "<user name> <role name>", "Grants a role to a user"),
+            command("list", "", "Lists all users"),
             Spec {
                 flags: vec![interactive],
                 ..command("passwd", "<user name> [options]", "Changes a user's password")
             },
-            command("revoke-role", "<user name> <role name>", "Takes a role from a user"),
+            command("revoke-role", "<user name> <role name>", "Revokes a role from a user"),
         ],
         ..Spec::default()
     }

@@ -29,23 +29,25 @@ const NO_COMMAND: &str = "bad number of arguments (found separator --, but no co
 
 /// Declares the command and its flags.
 pub fn spec() -> Spec {
-    let interactive =
-        Flag { short: Some('i'), ..bool_flag("interactive", "take watches from lines") };
+    let interactive = Flag {
+        short: Some('i'),
+        ..bool_flag("interactive", "read watch commands from standard input")
+    };
     Spec {
         name: "watch",
         arguments: "[options] [key or prefix] [range_end] [--] [exec-command arg1 arg2 ...]",
         summary: "Shows changes of keys as they happen",
-        details: "Shows changes of keys as they happen. A command behind '--' is run for each \
+        details: "Shows changes of keys as they happen. A command after '--' is run for each \
                   change, with ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and \
                   ETCD_WATCH_VALUE set.\n\nWith -i, each line of standard input is a watch of its \
                   own (\"watch key --prefix\") or \"progress\". ETCDCTL_WATCH_KEY and \
                   ETCDCTL_WATCH_RANGE_END stand for the arguments.",
         flags: vec![
             interactive,
-            bool_flag("prefix", "all keys that begin with the key"),
-            int_flag("rev", "show the changes from a revision on"),
-            bool_flag("prev-kv", "show each pair as it was before, too"),
-            bool_flag("progress-notify", "let the server say from time to time where it is"),
+            bool_flag("prefix", "select all keys with the given prefix"),
+            int_flag("rev", "revision to start watching from"),
+            bool_flag("prev-kv", "also print the previous key-value pair"),
+            bool_flag("progress-notify", "request periodic progress notifications"),
         ],
         ..Spec::default()
     }

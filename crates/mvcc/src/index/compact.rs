@@ -114,7 +114,7 @@ fn joined<'s>(left: &Child, right: &Child, separator: impl FnOnce() -> &'s [u8])
             let children = left.children.iter().chain(&right.children).cloned().collect();
             Node::Branch(Branch { separators, children })
         }
-        _ => unreachable!("all leaves lie equally deep"),
+        _ => unreachable!("all leaves are at the same depth"),
     };
     Some(Child { node: Arc::new(node), summary })
 }

@@ -101,5 +101,5 @@ impl Entry {
 /// Reads a varint that the index itself wrote, so the input is trusted.
 #[inline(always)]
 pub(super) fn unpack_varint(rest: &mut &[u8]) -> u64 {
-    varint::take(rest).expect("the index packs whole numbers")
+    varint::take(rest).expect("truncated varint in the index")
 }

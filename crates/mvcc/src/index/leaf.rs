@@ -119,7 +119,7 @@ impl Leaf {
     fn history(&self, slot: usize) -> &Arc<History> {
         let of = |(slot, _): &(u32, Arc<History>)| *slot as usize;
         let at = self.histories.binary_search_by_key(&slot, of);
-        &self.histories[at.expect("a row with the bit has a history")].1
+        &self.histories[at.expect("a row with the history bit has a history")].1
     }
 
     /// The histories of the keys in `slots`.

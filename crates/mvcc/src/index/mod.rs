@@ -140,7 +140,7 @@ impl Index {
         let changes: Vec<Change<'_>> = changes.collect();
         let before = self.live();
         self.apply(&changes);
-        assert!(before - self.live() == keys.len() as i64, "deleted a key that is not there");
+        assert!(before - self.live() == keys.len() as i64, "deleted a key that does not exist");
     }
 
     /// Applies changes sorted by key and then by revision. Returns the new entry of the last key.

@@ -99,7 +99,7 @@ impl<'w> Execution<'_, 'w> {
     fn write(&mut self) -> (&mut Write<'w>, &mut Counts) {
         match &mut self.target {
             Target::Write(write, _) => (write, &mut self.counts),
-            Target::View(_) => panic!("a transaction that was taken for read-only writes"),
+            Target::View(_) => panic!("write in a read-only transaction"),
         }
     }
 }
@@ -118,7 +118,7 @@ pub(super) fn put(
     };
     let kept = before
         .as_ref()
-        .map(|bytes| Record::parse(bytes).expect("a view gives records that were read"));
+        .map(|bytes| Record::parse(bytes).expect("a view returns validated records"));
     let (mut value, mut lease) = (&request.value[..], LeaseId(request.lease));
     if request.ignore_value {
         value = kept.ok_or(Error::KeyNotFound)?.value;

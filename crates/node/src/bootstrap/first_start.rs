@@ -91,7 +91,7 @@ impl BootContext<'_> {
             }
             // The cluster's members may be down now and contact this member later.
             Err(error) if self.options.cluster_state == ClusterState::Existing => {
-                tracing::warn!(%error, "the log is empty, and nobody tells of the cluster");
+                tracing::warn!(%error, "the WAL is empty, and no peer provided the cluster's members");
                 return Ok(booted);
             }
             Err(error) => return Err(error),
@@ -101,7 +101,7 @@ impl BootContext<'_> {
             return Err(Error::OtherBeginning { dir: self.wal_dir(), member, cluster });
         }
         tracing::info!("local-member-id" = %booted.member_id,
-            "the log is empty: the first start is made again");
+            "the WAL is empty; repeating the first start");
         let BootstrapPlan { initial_members, remotes, joined, .. } = plan;
         Ok(Booted { initial_members, remotes, joined, ..booted })
     }

@@ -146,7 +146,7 @@ impl BootContext<'_> {
     /// restart needs.
     fn discard_snapshots_after(&self, commit: Index) -> Result<(), Error> {
         for path in self.snapshots.discard_after(commit)? {
-            tracing::info!(path = %path.display(), "removed a snapshot that was never taken up");
+            tracing::info!(path = %path.display(), "removed a snapshot that was never adopted");
         }
         Ok(())
     }
@@ -163,7 +163,7 @@ pub(crate) fn decode_metadata(metadata: &Bytes) -> Result<(ClusterId, MemberId),
     let metadata: Metadata =
         proto::decode(metadata.clone()).map_err(|error| Error::Metadata(error.to_string()))?;
     let (Some(node), Some(cluster)) = (metadata.node_id, metadata.cluster_id) else {
-        return Err(Error::Metadata("it names no member or no cluster".to_owned()));
+        return Err(Error::Metadata("it lacks the member ID or the cluster ID".to_owned()));
     };
     Ok((ClusterId(cluster), MemberId(node)))
 }

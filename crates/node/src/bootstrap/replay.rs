@@ -82,7 +82,7 @@ fn each(
     while next < range.end {
         let read = wal.read(next, range.end, READ_BYTES_MAX)?.run()?;
         let Some(last) = read.last() else {
-            return Err(Error::Entry { index: next.get(), reason: "it is not there".to_owned() });
+            return Err(Error::Entry { index: next.get(), reason: "it is missing".to_owned() });
         };
         next = Index(last.index).next();
         read.iter().try_for_each(&mut visit)?;

@@ -36,7 +36,7 @@ impl BootContext<'_> {
         let base = self.base_snapshot(snapshot::data::is_authority(&backend)?, applied)?;
         let (backend, committer) = self.database_at_snapshot(backend, committer, &base).await?;
         if !has_database && base.metadata.index == 0 {
-            tracing::warn!("there is no database: it is made anew from the log");
+            tracing::warn!("the database is missing; rebuilding it from the WAL");
         }
         check_schema(&backend)?;
         self.recover(backend, committer, &base)
@@ -92,7 +92,7 @@ impl BootContext<'_> {
         let opened = Wal::recover(Arc::clone(&self.env.disk), &self.wal_dir(), &at, options)?;
         let (mut wal, mut contents, repaired) = opened;
         if let Some(repaired) = repaired {
-            tracing::warn!(?repaired, "repaired the end of the log");
+            tracing::warn!(?repaired, "repaired a torn write at the end of the WAL");
         }
         let (cluster_id, member_id) = decode_metadata(&contents.metadata)?;
         let (members, conf_state) = self.members(&mut backend, base, &wal, applied)?;

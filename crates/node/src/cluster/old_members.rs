@@ -89,7 +89,7 @@ impl ClusterService {
                     tracing::warn!(
                         ?servers,
                         "waiting to publish the local member: etcd 3.4 and before \
-                    end at it, and not enough members say that they are of 3.5 or later"
+                    crash on that request, and too few members report 3.5 or later"
                     );
                 }
             }
@@ -149,7 +149,7 @@ mod tests {
         let (before, now) = (Version::new(3, 4, 0), V3_5);
         let refused = refuse(&old, MemberId(1), &cluster(before, 3), TIMEOUT).await;
         let text = refused.expect_err("one is of 3.4").to_string();
-        assert!(text.starts_with("member 3 is of etcd 3.4.23"), "{text}");
+        assert!(text.starts_with("member 3 runs etcd 3.4.23"), "{text}");
         let alone = refuse(&old, MemberId(1), &cluster(before, 1), TIMEOUT).await;
         alone.expect("a directory of 3.4 whose member is alone");
         refuse(&old, MemberId(1), &cluster(now, 3), TIMEOUT)

@@ -58,7 +58,7 @@ impl ClusterService {
         // Raft aborts a transfer after one election timeout.
         if let Err(error) = self.move_leader_within(to, 2 * self.context.settings().election).await
         {
-            tracing::warn!(%error, "failed to hand leadership over");
+            tracing::warn!(%error, "failed to transfer leadership");
         }
     }
 }

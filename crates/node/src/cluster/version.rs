@@ -73,7 +73,7 @@ impl ClusterService {
         let decided = match versions::decide(cluster.version(), lowest, &cluster.downgrade()) {
             Ok(decided) => decided,
             Err(error) => {
-                tracing::error!(%error, "the cluster version stays");
+                tracing::error!(%error, "the cluster version is left unchanged");
                 None
             }
         };
@@ -175,8 +175,8 @@ fn warn_of_old_patches(servers: &BTreeMap<MemberId, Option<Version>>, logged: &m
     {
         logged.old_patch = true;
         tracing::warn!("remote-member-id" = %id, "remote-member-version" = %version,
-            "a member judges the rights of transactions and the new URLs of learners otherwise than \
-            this one, so that data may come to differ: update it to 3.5.31, 3.6.12 or later");
+            "a member checks transaction permissions and updates learner URLs differently from \
+             this one, so their data may diverge: update it to 3.5.31, 3.6.12 or later");
     }
 }
 

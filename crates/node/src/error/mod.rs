@@ -46,33 +46,33 @@ pub enum Error {
     #[error("member {member} was started before, and its data is not here: {REJOIN}")]
     LostData { member: MemberId },
     #[error(
-        "the log in {} is empty, and of member {member} of cluster {cluster}, which is not what the \
-         flags say: remove it if the flags are right", dir.display()
+        "the WAL in {} is empty and belongs to member {member} of cluster {cluster}, which does \
+         not match the flags: remove it if the flags are correct", dir.display()
     )]
     OtherBeginning { dir: PathBuf, member: MemberId, cluster: ClusterId },
     #[error("cannot fetch cluster info from peer urls: {0}")]
     Join(String),
     #[error("error validating peerURLs {existing}: {reason}")]
     OtherCluster { existing: String, reason: membership::InitialError },
-    #[error("member {member} was removed from the cluster, and does not come back")]
+    #[error("member {member} was permanently removed from the cluster")]
     Removed { member: MemberId },
     #[error(
-        "member {leader} leads the cluster that this member {member} founded, and is not known here: \
-         this one lost its data after others had joined it, and has to be removed and added anew; or it \
-         was restored, and the others still run"
+        "unknown member {leader} leads the cluster that this member {member} bootstrapped: either \
+         this member lost its data after others joined, and must be removed and added again; or \
+         it was restored while the old members are still running"
     )]
     StrangeLeader { member: MemberId, leader: MemberId },
     #[error("{member} found data inconsistency with peers")]
     Inconsistent { member: MemberId },
     #[error("read the database: {0}")]
     Unreadable(mvcc::Error),
-    #[error("the process ends")]
+    #[error("the process is exiting")]
     Stopped,
     #[error("incompatible with current running cluster")]
     Incompatible,
     #[error(
-        "member {member} is of etcd {version}, which would end at what this member puts in the log: \
-         first bring all members to etcd 3.5"
+        "member {member} runs etcd {version}, which would crash on this member's log entries: \
+         upgrade all members to etcd 3.5 first"
     )]
     OldMember { member: MemberId, version: Version },
     #[error("{}", membership::Error::TooManyLearners)]
@@ -92,11 +92,12 @@ pub enum Error {
         database.display()
     )]
     DatabaseMissing { database: PathBuf, applied: Index, snapshot: Index },
-    #[error("{} is not of this member's log: it knows no member {member}", database.display())]
+    #[error("{} does not match this member's WAL: it has no member {member}", database.display())]
     ForeignDatabase { database: PathBuf, member: MemberId },
-    #[error("the snapshot in {} is not of this member's log: it has other members", folder.display())]
+    #[error("the snapshot in {} does not match this member's WAL: its members differ",
+        folder.display())]
     ForeignSnapshot { folder: PathBuf },
-    #[error("the log's metadata is damaged: {0}")]
+    #[error("the WAL's metadata is corrupt: {0}")]
     Metadata(String),
     #[error("entry {index} cannot be read: {reason}")]
     Entry { index: u64, reason: String },

@@ -50,7 +50,7 @@ impl<T> Forwarded<T> {
             Ok(result) => Self::Response(result),
             Err(error) if error.is_not_found() => Self::NotFound,
             Err(error) => {
-                tracing::debug!(%error, "the leader did not answer about a lease");
+                tracing::debug!(%error, "failed to forward a lease request to the leader");
                 Self::Retry
             }
         }

@@ -64,13 +64,13 @@ impl Requests {
         let fine = exponential_buckets(0.0001, 2.0, 20);
         let proposals = registry.histograms(
             "etcd_server_request_duration_seconds",
-            "How long requests took, by what they ask for.",
+            "How long requests took, by request type.",
             &["type", "success"],
             &milliseconds,
         );
         let applies = registry.histograms(
             "etcd_server_apply_duration_seconds",
-            "How long it took to apply requests, by what they ask for.",
+            "How long it took to apply requests, by request type.",
             &["version", "op", "success"],
             &fine,
         );
@@ -89,18 +89,18 @@ impl Requests {
             reads: Default::default(),
             ranges: Durations::new(ranges, |_, success| vec![success]),
             pending: registry
-                .gauge("etcd_server_proposals_pending", "Proposals that wait for their answer."),
+                .gauge("etcd_server_proposals_pending", "Proposals waiting for their result."),
             failed: registry.counter(
                 "etcd_server_proposals_failed_total",
-                "Proposals that were given up: nobody took them, or the answer took too long.",
+                "Proposals that were rejected or timed out.",
             ),
             late_reads: registry.counter(
                 "etcd_server_slow_read_indexes_total",
-                "Rounds of reads that had to be asked for again.",
+                "Read index requests that were retried.",
             ),
             failed_reads: registry.counter(
                 "etcd_server_read_indexes_failed_total",
-                "Reads that were given up before it was sure that they are current.",
+                "Linearizable reads that failed before they were confirmed.",
             ),
         }
     }

@@ -50,7 +50,7 @@ impl Store {
             ),
             index_pause: registry.histogram(
                 "etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds",
-                "How long compactions kept others from being applied.",
+                "How long compactions blocked the apply thread.",
                 &exponential_buckets(0.5, 2.0, 14),
             ),
             compaction_pause: registry.histogram(
@@ -69,7 +69,7 @@ impl Store {
             ),
             compaction_last: registry.gauge(
                 "etcd_debugging_mvcc_db_compaction_last",
-                "When the last compaction ended, in seconds of Unix time; 0 for none since the start.",
+                "Unix time in seconds of the last finished compaction; 0 if there was none.",
             ),
             compaction_began: Mutex::new(None),
         }
@@ -204,7 +204,7 @@ impl Watches {
                 .gauge("etcd_debugging_mvcc_watch_stream_total", "Streams of watches."),
             watchers: registry.gauge("etcd_debugging_mvcc_watcher_total", "Watches."),
             slow: registry
-                .gauge("etcd_debugging_mvcc_slow_watcher_total", "Watches that are behind."),
+                .gauge("etcd_debugging_mvcc_slow_watcher_total", "Watchers that are lagging."),
             pending: registry.gauge(
                 "etcd_debugging_mvcc_pending_events_total",
                 "Events that wait for their streams.",

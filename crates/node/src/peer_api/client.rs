@@ -204,7 +204,7 @@ pub(crate) async fn downgrade_enabled(
     match &response.body[..] {
         b"true" => Ok(true),
         b"false" => Ok(false),
-        other => Err(malformed("parse the answer", String::from_utf8_lossy(other))),
+        other => Err(malformed("parse the response", String::from_utf8_lossy(other))),
     }
 }
 

@@ -150,7 +150,7 @@ pub struct Alone;
 
 impl Network for Alone {
     fn request(&self, request: PeerRequest) -> ResponseFuture {
-        Box::pin(async move { Err(format!("nobody is at {}", request.url)) })
+        Box::pin(async move { Err(format!("no peer at {}", request.url)) })
     }
 
     fn resolve(&self, host: &str) -> ResolveFuture {

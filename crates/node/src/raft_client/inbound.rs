@@ -43,7 +43,7 @@ impl RaftClient {
         let urgency = urgency(&message);
         let event = RaftEvent::Message(message);
         if self.queues.raft().try_push_peer(event, bytes, urgency).is_err() {
-            tracing::debug!("dropped a raft message: too many wait");
+            tracing::debug!("dropped a raft message: the queue is full");
         }
     }
 

@@ -86,7 +86,7 @@ pub(crate) async fn with_repair<T, F: Future<Output = Result<T, Error>>>(
         }
         unreadable_since = None;
         repairs += 1;
-        tracing::error!(%error, ?damage, "found damaged data; looking for another member's");
+        tracing::error!(%error, ?damage, "found corrupt data; repairing it from a peer");
         let snapshots =
             Snapshots::new(Arc::clone(&env.disk), Arc::clone(&env.clock), &options.paths.snap);
         let boot = BootContext { env, options, snapshots: &snapshots };
@@ -96,9 +96,9 @@ pub(crate) async fn with_repair<T, F: Future<Output = Result<T, Error>>>(
             began: env.clock.now(),
         };
         match client.repair(damage).await {
-            Ok(index) => tracing::warn!(index = index.get(), ?damage, "replaced damaged data"),
+            Ok(index) => tracing::warn!(index = index.get(), ?damage, "repaired corrupt data"),
             Err(reason) => {
-                tracing::error!(reason, "nobody can replace the damaged data");
+                tracing::error!(reason, "no peer can repair the corrupt data");
                 return Err(error);
             }
         }
@@ -159,7 +159,7 @@ impl RepairClient<'_> {
             CorruptFile::Log => None,
             CorruptFile::Database => self
                 .open_log()
-                .inspect_err(|error| tracing::error!(%error, "the log is damaged as well"))
+                .inspect_err(|error| tracing::error!(%error, "the WAL is corrupt as well"))
                 .ok(),
         };
         let known = match &log {
@@ -192,7 +192,7 @@ impl RepairClient<'_> {
                 return None;
             }
             tracing::warn!(file = %damaged.file().display(), offset = damaged.offset(),
-                index = damaged.index().get(), "replaced a damaged record of the log");
+                index = damaged.index().get(), "repaired a corrupt WAL record");
             repaired = Some(damaged.index());
         }
         None
@@ -239,7 +239,7 @@ impl RepairClient<'_> {
         oldest: Option<Index>,
     ) -> Result<((ClusterId, MemberId), LocalCopy), Reason> {
         let mut urls = self.peer_urls.clone();
-        let mut reason = "no other member answers".to_owned();
+        let mut reason = "no other member responds".to_owned();
         let mut has_response = false;
         let mut since = self.began;
         loop {
@@ -269,7 +269,7 @@ impl RepairClient<'_> {
                         since = self.boot.env.clock.now();
                     }
                     Err(FetchError::Busy) => {
-                        reason = format!("{url}: it gives a copy to another member");
+                        reason = format!("{url}: it is sending a copy to another member");
                         // Restart the timeout: this member is next in line.
                         since = self.boot.env.clock.now();
                     }
@@ -301,17 +301,17 @@ impl RepairClient<'_> {
         let copy = copy.map_err(|error| match error {
             error if error.is_busy() => FetchError::Busy,
             error if error.is_not_found() => {
-                FetchError::Other("etcd itself lends no copies".to_owned())
+                FetchError::Other("Go etcd does not serve database copies".to_owned())
             }
             error => FetchError::Other(error.to_string()),
         })?;
         let metadata = &copy.snapshot.metadata;
         let index = Index(metadata.index);
         if !is_member(&metadata.conf_state, me) {
-            return Err(format!("this member, {me}, is none any more at index {index}").into());
+            return Err(format!("{me} is no longer a member at index {index}").into());
         }
         if oldest.is_some_and(|oldest| index < oldest) {
-            return Err(format!("its state is of index {index}, too old for the log here").into());
+            return Err(format!("its state at index {index} is too old for this WAL").into());
         }
         let failed = |error: snap::Error| error.to_string();
         if let Ok(there) = snapshots.database(index) {

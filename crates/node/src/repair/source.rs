@@ -167,7 +167,7 @@ impl RepairSource {
                 self.lifecycle.fail(format!("read the database: {error}"));
                 Err(RepairError::Unreadable(error.to_string()))
             }
-            None => Err(RepairError::Unavailable("the member stops".to_owned())),
+            None => Err(RepairError::Unavailable("the member is stopping".to_owned())),
         }
     }
 

@@ -40,11 +40,17 @@ fn numbers(registry: &Registry, state: &Arc<PublishedState>) {
         "The revision of users and roles.",
         |state| state.view().auth.revision() as f64,
     );
-    number(registry, state, "etcd_server_is_learner", "1 while this member learns.", |state| {
-        let view = state.view();
-        let me = view.cluster.member(state.context().member_id());
-        f64::from(u8::from(me.is_some_and(|member| member.is_learner)))
-    });
+    number(
+        registry,
+        state,
+        "etcd_server_is_learner",
+        "1 while this member is a learner.",
+        |state| {
+            let view = state.view();
+            let me = view.cluster.member(state.context().member_id());
+            f64::from(u8::from(me.is_some_and(|member| member.is_learner)))
+        },
+    );
 }
 
 fn sizes(registry: &Registry, state: &Arc<PublishedState>) {
@@ -59,14 +65,14 @@ fn sizes(registry: &Registry, state: &Arc<PublishedState>) {
         registry,
         state,
         "etcd_mvcc_db_total_size_in_use_in_bytes",
-        "What of the database file is in use.",
+        "Bytes of the database file that are in use.",
         |state| state.sizes().in_use() as f64,
     );
     number(
         registry,
         state,
         "etcd_mvcc_db_open_read_transactions",
-        "States of the database that somebody reads.",
+        "Database snapshots held by readers.",
         // The published view, plus the references that readers hold.
         |state| (Arc::strong_count(&state.view()) - 1) as f64,
     );

@@ -41,7 +41,7 @@ pub enum Error {
     #[error("more than one voter changed without entering joint config")]
     TooManyVoters,
     /// A persisted or received configuration is inconsistent.
-    #[error("conf state contradicts itself")]
+    #[error("inconsistent conf state")]
     InvalidConfState,
     /// An entry's data does not decode as the change that its type names.
     #[error("malformed configuration change")]

@@ -24,7 +24,7 @@ impl<S: Storage> Raft<S> {
             } else {
                 warning!(
                     self.logger,
-                    "{} too many reads wait; dropping index reading msg",
+                    "{} too many pending reads; dropping index reading msg",
                     self.id
                 );
             }
@@ -42,7 +42,7 @@ impl<S: Storage> Raft<S> {
             return;
         }
         if !self.read_only.add(committed, m) {
-            warning!(self.logger, "{} too many reads wait; dropping index reading msg", self.id);
+            warning!(self.logger, "{} too many pending reads; dropping index reading msg", self.id);
             return;
         }
         let context = self.read_only.heartbeat_context();

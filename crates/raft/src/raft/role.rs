@@ -81,7 +81,7 @@ impl<S: Storage> Raft<S> {
         // cheaper than scanning them.
         self.pending_conf_index = self.log.last_index();
         let first = vec![proto::raftpb::Entry::default()];
-        assert!(self.append_entries(first), "an empty entry always finds room");
+        assert!(self.append_entries(first), "an empty entry is always accepted");
         info!(self.logger, "{} became leader at term {}", self.id, self.term);
     }
 

@@ -101,14 +101,14 @@ impl<S: Storage> Raft<S> {
         let wrong = match m.message_type {
             _ if m.term.max(m.index).max(m.reject_hint) > POSITION_MAX => Some("out of range"),
             kind if has_term(kind) && m.term == 0 => Some("no term"),
-            MessageType::Prop | MessageType::ReadIndex if m.term != 0 => Some("a term"),
+            MessageType::Prop | MessageType::ReadIndex if m.term != 0 => Some("unexpected term"),
             _ if has_gaps => Some("entries with gaps"),
             kind if has_term(kind) && m.from == 0 => Some("no sender"),
             MessageType::AppResp if is_leader && !m.reject && Index(m.index) > last => {
                 Some("acknowledges entries that do not exist")
             }
             MessageType::Prop if m.entries.is_empty() => Some("empty proposal"),
-            MessageType::ReadIndex if m.entries.len() != 1 => Some("not one read"),
+            MessageType::ReadIndex if m.entries.len() != 1 => Some("expected exactly one entry"),
             MessageType::Snap if !is_snapshot(m) => Some("no snapshot"),
             _ => None,
         };

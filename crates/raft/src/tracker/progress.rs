@@ -120,7 +120,7 @@ impl Progress {
                 }
             }
             ProgressState::Probe => self.flow_paused |= entries > 0,
-            ProgressState::Snapshot => panic!("an append was sent to a follower without a log"),
+            ProgressState::Snapshot => panic!("an append was sent during a snapshot"),
         }
     }
 

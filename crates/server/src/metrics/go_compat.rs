@@ -52,8 +52,8 @@ const HEAP_GAUGES: &[&str] = &[
     "go_memstats_sys_bytes",
 ];
 
-const ZERO_HELP: &str = "Always 0: this server has no such thing, or does not count it.";
-const HEAP_HELP: &str = "Memory of the process that is in RAM.";
+const ZERO_HELP: &str = "Always 0: oxetcd has no equivalent or does not measure it.";
+const HEAP_HELP: &str = "Resident memory of the process, in bytes.";
 
 /// Registers the metrics. Must be called in the runtime that serves clients.
 pub fn register(registry: &Registry) {
@@ -73,11 +73,11 @@ pub fn register(registry: &Registry) {
         samples.add("_sum", &[], 0.0);
         samples.add("_count", &[], 0.0);
     });
-    register_version_gauge(registry, "go_info", "What this server is made with.", "version");
+    register_version_gauge(registry, "go_info", "The toolchain that built this server.", "version");
     register_version_gauge(
         registry,
         "etcd_server_go_version",
-        "What this server is made with.",
+        "The toolchain that built this server.",
         "server_go_version",
     );
     registry.gauge_fn("go_threads", "Threads of the process.", || {
@@ -90,7 +90,7 @@ pub fn register(registry: &Registry) {
     });
     registry.gauge_fn(
         "go_sched_gomaxprocs_threads",
-        "Threads that the network runtime's tasks share.",
+        "Worker threads of the network runtime.",
         move || workers.num_workers() as f64,
     );
 }

@@ -16,7 +16,7 @@ pub fn registry(config: &Config) -> Registry {
     go_compat::register(&registry);
     let features = registry.gauges(
         "etcd_server_feature_enabled",
-        "1 for features that are on, 0 for others.",
+        "Whether a feature is enabled. 1 if so, 0 otherwise.",
         &["name", "stage"],
     );
     for (name, stage, on) in config.feature_gates.with_stages() {

@@ -17,32 +17,32 @@ pub fn register(registry: &Registry) {
     counter("process_cpu_seconds_total", "CPU time used, user and system, in seconds.", || {
         Some(Stat::read()?.cpu_seconds())
     });
-    gauge("process_start_time_seconds", "When the process began, in seconds of Unix time.", || {
-        Some(boot_time()? + Stat::read()?.start_seconds())
-    });
-    gauge("process_resident_memory_bytes", "Memory of the process that is in RAM.", || {
+    gauge(
+        "process_start_time_seconds",
+        "Process start time, in seconds since the Unix epoch.",
+        || Some(boot_time()? + Stat::read()?.start_seconds()),
+    );
+    gauge("process_resident_memory_bytes", "Resident memory of the process, in bytes.", || {
         Some(Stat::read()?.resident_bytes())
     });
-    gauge("process_virtual_memory_bytes", "Address space of the process.", || {
+    gauge("process_virtual_memory_bytes", "Virtual memory size, in bytes.", || {
         Some(Stat::read()?.virtual_bytes)
     });
-    gauge("process_virtual_memory_max_bytes", "Address space that the process may have.", || {
+    gauge("process_virtual_memory_max_bytes", "Virtual memory limit, in bytes.", || {
         limit(Resource::As)
     });
-    gauge("process_max_fds", "File descriptors that the process may have.", || {
-        limit(Resource::Nofile)
-    });
-    gauge("os_fd_limit", "File descriptors that the process may have.", || limit(Resource::Nofile));
-    gauge("process_open_fds", "File descriptors that the process has.", open_descriptors);
-    gauge("os_fd_used", "File descriptors that the process has.", open_descriptors);
+    gauge("process_max_fds", "Limit on open file descriptors.", || limit(Resource::Nofile));
+    gauge("os_fd_limit", "Limit on open file descriptors.", || limit(Resource::Nofile));
+    gauge("process_open_fds", "Number of open file descriptors.", open_descriptors);
+    gauge("os_fd_used", "Number of open file descriptors.", open_descriptors);
     counter(
         "process_network_receive_bytes_total",
-        "Bytes that came by IP in the network namespace of the process.",
+        "IP bytes received in the network namespace of the process.",
         || octets("InOctets"),
     );
     counter(
         "process_network_transmit_bytes_total",
-        "Bytes that left by IP in the network namespace of the process.",
+        "IP bytes sent in the network namespace of the process.",
         || octets("OutOctets"),
     );
 }

@@ -72,7 +72,7 @@ impl PeerNetwork {
     /// If the node has not started the transport yet, or on a second call.
     pub fn attach(&self, node: &Node) -> Transport {
         let entered = self.entered.lock().unwrap_or_else(PoisonError::into_inner).take();
-        let (transport, inbound) = entered.expect("a member enters the network when it starts");
+        let (transport, inbound) = entered.expect("the node starts the transport during startup");
         self.runtime.spawn(deliver_inbound(node.clone(), inbound));
         transport
     }

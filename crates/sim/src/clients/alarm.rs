@@ -66,7 +66,7 @@ pub(super) fn violation(
         // Before 3.6, nested transactions do not count against the quota.
         Ok(_) if is_alarmed && grows(call, false) => Some("allowed under NOSPACE"),
         Err(status) if is_refusal(&status.message) && !grows(call, true) => {
-            Some("refused for NOSPACE, and needs none")
+            Some("rejected with NOSPACE but needs no space")
         }
         _ => None,
     }

@@ -65,10 +65,10 @@ async fn defragment(session: &Session, handle: &ServerHandle) {
     let result = match session.serve(handle, defragmented).await {
         Some(Ok(())) => format!("{} bytes", handle.node.maintenance().sizes().size()),
         Some(Err(reason)) => reason,
-        None => "not known".to_owned(),
+        None => "unknown".to_owned(),
     };
     let actor = format!("m{}", handle.number + 1);
-    session.record.kernel.trace(&actor, format_args!("is defragmented for room: {result}"));
+    session.record.kernel.trace(&actor, format_args!("is defragmented to free space: {result}"));
 }
 
 /// Disarms every member's alarm. Stops at the first request that does not succeed.

@@ -112,7 +112,7 @@ mod tests {
             failure: vec![operation(Request::RequestTxn(inner))],
             ..TxnRequest::default()
         };
-        let requirements = Requirements::of(&Call::Txn(txn)).expect("it is about keys");
+        let requirements = Requirements::of(&Call::Txn(txn)).expect("the call involves keys");
         assert_eq!(requirements.read, ["a", "d", "b", "c"].map(key));
         assert_eq!(requirements.written, ["b", "c"].map(key));
         assert_eq!(

@@ -68,11 +68,11 @@ pub(super) async fn send(
 /// Encodes a response and decodes it as a client would.
 pub(super) fn plain<T: Message + Name + Default>(raw: &impl Message) -> Result<T, Status> {
     proto::decode(Bytes::from(raw.encode_to_vec()))
-        .map_err(|error| Status::new(Code::Internal, format!("no reply: {error}")))
+        .map_err(|error| Status::new(Code::Internal, format!("undecodable response: {error}")))
 }
 
 fn header(header: Option<&ResponseHeader>) -> Result<Header, Status> {
-    let none = || Status::new(Code::Internal, "an answer without a header");
+    let none = || Status::new(Code::Internal, "response without a header");
     let ResponseHeader { member_id, revision, raft_term, .. } = *header.ok_or_else(none)?;
     Ok(Header { member_id, revision, raft_term })
 }

@@ -173,10 +173,7 @@ impl Session {
         });
         if verdict == Some(false) {
             let done = if is_denied { "denied" } else { "allowed" };
-            self.report_violation(
-                handle,
-                &format!("has {done} {} what it should not have: {call:?}", self.user),
-            );
+            self.report_violation(handle, &format!("wrongly {done} {}: {call:?}", self.user));
         }
     }
 
@@ -187,7 +184,7 @@ impl Session {
         if before.is_some_and(|before| before.has_same_auth_state(now)) && !now.is_allowed() {
             self.report_violation(
                 handle,
-                &format!("has shown {} keys of others: {keys:?}", self.user),
+                &format!("showed {} forbidden keys: {keys:?}", self.user),
             );
         }
     }
@@ -303,7 +300,7 @@ impl Session {
                 self.record.kernel.trace(&actor, format_args!("{name} at m{member}: {reason:?}"));
             }
             Outcome::Unknown => {
-                self.record.kernel.trace(&actor, format_args!("{name} at m{member}: not known"));
+                self.record.kernel.trace(&actor, format_args!("{name} at m{member}: unknown"));
             }
         }
     }

@@ -295,7 +295,7 @@ impl Watcher {
     fn check_created(&self, created: Option<i64>, exposed: i64) {
         if created.is_none_or(|created| created < exposed) {
             let message =
-                format!("a watch is created at {created:?} behind an answer of {exposed}");
+                format!("a watch is created at {created:?}, below served revision {exposed}");
             self.session
                 .record
                 .kernel
@@ -314,7 +314,7 @@ impl Watcher {
             response = next;
         }
         if !response.canceled {
-            let message = format!("{trial:?}: a watch that is not to be goes on: {response:?}");
+            let message = format!("{trial:?}: the watch was not cancelled: {response:?}");
             self.session
                 .record
                 .kernel

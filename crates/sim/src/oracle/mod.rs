@@ -145,7 +145,7 @@ impl Oracles {
             self.record(result);
             if view.read.revision() < self.ledger.newest() {
                 self.report(format!(
-                    "m{} is at rest at revision {}, and {} was acknowledged",
+                    "m{} settled at revision {}, but {} was acknowledged",
                     number + 1,
                     view.read.revision(),
                     self.ledger.newest()

@@ -53,7 +53,7 @@ impl Raft {
         let before = self.committed.range(..now.term).map(|(_, committed)| *committed).max();
         let before = before.unwrap_or_default();
         if now.last.1 < before {
-            return Err(format!("{name} leads with {now:?}, and {before} was committed before it"));
+            return Err(format!("{name} leads with {now:?}, but {before} was already committed"));
         }
         Ok(())
     }

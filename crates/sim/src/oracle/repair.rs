@@ -12,6 +12,6 @@ pub(crate) fn check_data_request(sim: &mut Sim, number: usize) {
     let machine = &sim.machines[number];
     let was_unreadable = machine.unreadable_until != Monotonic(0);
     if sim.oracles.corrupted != Some(number) && !was_unreadable {
-        sim.oracles.report(format!("{} asks for data, and its files are sound", machine.name()));
+        sim.oracles.report(format!("{} requests repair of intact files", machine.name()));
     }
 }

@@ -60,7 +60,7 @@ impl States {
             ));
         }
         if view.alarms.is_active(AlarmType::Corrupt) {
-            return Err(format!("m{} is under the alarm of having other data", number + 1));
+            return Err(format!("m{} is under the CORRUPT alarm", number + 1));
         }
         let digest = digest(view);
         kernel.hash_numbers([30 + number as u64, now.0, digest]);
@@ -116,7 +116,7 @@ impl States {
         let at = (hash.revision, hash.compact_revision);
         let digest = u64::from(hash.hash);
         let first = first_at(&mut self.whole, at, number, digest, &mut compared.hashes);
-        check_equal("rest", hash.revision, first, number, digest)
+        check_equal("final revision", hash.revision, first, number, digest)
     }
 }
 

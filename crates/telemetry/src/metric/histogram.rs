@@ -38,7 +38,10 @@ impl Histogram {
     #[must_use]
     pub fn new(bounds: &[f64]) -> Self {
         assert!(bounds.iter().all(|bound| bound.is_finite()), "bounds are finite: {bounds:?}");
-        assert!(bounds.windows(2).all(|pair| pair[0] < pair[1]), "bounds rise: {bounds:?}");
+        assert!(
+            bounds.windows(2).all(|pair| pair[0] < pair[1]),
+            "bounds are strictly increasing: {bounds:?}"
+        );
         let shard = || Shard {
             buckets: (0..=bounds.len()).map(|_| AtomicU64::new(0)).collect(),
             sum: AtomicU64::new(0),

@@ -143,15 +143,19 @@ impl<H: History> Hub<H> {
             let stream = self.watchers[id].stream;
             let through = scanned.through(stream);
             if !self.deliver(*id, &scanned.batch, through, actions) {
-                env::cover!("watch: one behind finds no room");
+                env::cover!("watch: no room for a lagging watcher");
                 continue;
             }
-            let watcher = self.watchers.get_mut(id).expect("it is lagging");
+            let watcher = self.watchers.get_mut(id).expect("a lagging watcher exists");
             watcher.next = watcher.next.max(through + 1);
             if watcher.next > self.revision {
                 watcher.synced = true;
                 self.index.insert(&watcher.range, *id);
-                self.streams.get_mut(&stream).expect("it has watchers").lagging.remove(id);
+                self.streams
+                    .get_mut(&stream)
+                    .expect("a watcher's stream is open")
+                    .lagging
+                    .remove(id);
             }
         }
     }
@@ -167,7 +171,7 @@ impl<H: History> Hub<H> {
         if !self.has_room(&self.streams[&stream]) {
             return false;
         }
-        let watcher = self.watchers.get_mut(&id).expect("it has events");
+        let watcher = self.watchers.get_mut(&id).expect("a recipient exists");
         watcher.idle = false;
         let events: Vec<Bytes> = events.cloned().collect();
         let whole = response::events(through, watcher.watch_id, events);
@@ -182,13 +186,13 @@ impl<H: History> Hub<H> {
     }
 
     fn mark_lagging(&mut self, id: u64, from: i64) {
-        let watcher = self.watchers.get_mut(&id).expect("it is synced");
+        let watcher = self.watchers.get_mut(&id).expect("a synced watcher exists");
         let next = watcher.next.max(from);
         env::planted!("watch-goes-back", next = watcher.next);
         watcher.next = next;
         watcher.synced = false;
         self.index.remove(&watcher.range, id);
-        let stream = self.streams.get_mut(&watcher.stream).expect("it has watchers");
+        let stream = self.streams.get_mut(&watcher.stream).expect("a watcher's stream is open");
         stream.lagging.insert(id);
     }
 
@@ -203,12 +207,15 @@ impl<H: History> Hub<H> {
             .collect();
         for id in ids {
             env::planted!("watch-skips-compacted", {
-                self.watchers.get_mut(&id).expect("it is behind").next = compacted;
+                self.watchers.get_mut(&id).expect("a lagging watcher exists").next = compacted;
                 continue;
             });
             let (stream, watch_id) = (self.watchers[&id].stream, self.watchers[&id].watch_id);
             self.remove(id);
-            self.streams.get_mut(&stream).expect("it is ready").record_compacted(watch_id);
+            self.streams
+                .get_mut(&stream)
+                .expect("a ready stream is open")
+                .record_compacted(watch_id);
             self.send(stream, response::compacted(watch_id, compacted), actions);
         }
     }

@@ -72,7 +72,7 @@ impl ApplyContext {
                     "updated cluster version");
                 self.peers.transport().set_advertised_version(self.state.advertised_version());
             }
-            Effect::Compact(_) => unreachable!("the applying side keeps compactions to itself"),
+            Effect::Compact(_) => unreachable!("the apply core runs compactions itself"),
             Effect::AlarmsChanged | Effect::DowngradeChanged => {}
         }
     }

@@ -450,7 +450,7 @@ impl<R> RaftCore<R> {
             return;
         }
         let compacted = self.raw.storage_mut().compact(self.compact_to);
-        compacted.expect("it is behind a snapshot that was made of the log");
+        compacted.expect("a snapshot of this log covers the index");
         actions.push(RaftAction::Release(self.compact_to));
     }
 

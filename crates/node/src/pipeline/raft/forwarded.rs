@@ -40,7 +40,7 @@ impl ForwardedProposals {
     fn add(&mut self, now: Monotonic, message: Message) {
         let bytes = weight(&message);
         if self.bytes > 0 && self.bytes.saturating_add(bytes) > WAITING_BYTES_MAX {
-            tracing::debug!("dropped a proposal: too many wait for a leader");
+            tracing::debug!("dropped a forwarded proposal: the buffer is full");
             return;
         }
         self.bytes += bytes;
@@ -112,7 +112,7 @@ impl<R> RaftCore<R> {
                 actions.push(RaftAction::LogLost);
             }
             Err(error @ (raft::Error::LogLost { .. } | raft::Error::CommittedConflict { .. })) => {
-                tracing::error!(%error, %from, "this member's log is not what it told its leader: \
+                tracing::error!(%error, %from, "this member's log contradicts its acknowledgements: \
                     remove the member and add it anew");
             }
             Err(error) => tracing::debug!(%error, %from, %kind, "refused a raft message"),

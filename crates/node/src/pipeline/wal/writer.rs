@@ -171,7 +171,7 @@ impl WalWriter {
                 // Without a preallocated segment, the WAL creates one on demand.
                 WalTask::Prepared(outcome) => {
                     if let Err(error) = self.wal.accept(*outcome) {
-                        tracing::warn!(%error, "failed to prepare the next segment of the log");
+                        tracing::warn!(%error, "failed to preallocate the next WAL segment");
                     }
                 }
                 WalTask::Check => round.done.push(WalDone::Check(self.wal.check_jobs())),
@@ -272,9 +272,9 @@ impl WalWriter {
         match self.wal.set_aside(segment) {
             Ok(None) => return false,
             Ok(Some(renamed)) => tracing::warn!(%damage, ?renamed,
-                "set segments of the log aside: one is damaged, and nobody needs them any more"),
+                "set aside obsolete WAL segments, one of which is corrupt"),
             Err(error) => tracing::warn!(%damage, %error,
-                "failed to set a damaged segment of the log aside, which nobody needs any more"),
+                "failed to set aside a corrupt, obsolete WAL segment"),
         }
         true
     }

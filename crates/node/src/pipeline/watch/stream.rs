@@ -137,7 +137,7 @@ impl WatchRequests {
     }
 
     async fn send(&self, event: Event<ReadView>) {
-        let (_, permits) = permits_of(&event).expect("it is a client's");
+        let (_, permits) = permits_of(&event).expect("the event is a client request");
         // An error means that the stream is closed.
         let Ok(taken) = self.permits.acquire_many(permits).await else { return };
         taken.forget();
