@@ -7,11 +7,11 @@ use crate::workspace::{DependencyKind, Package};
 const LAYERS: [&[&str]; 9] = [
     &["types", "proto", "go-format", "env", "telemetry"],
     &["raft", "wal", "snap", "bolt", "tls", "concurrency"],
-    &["backend", "service", "client"],
-    &["mvcc", "lease", "auth", "membership", "rpc", "httpd", "gateway"],
-    &["apply", "watch", "peer", "config"],
+    &["backend", "service"],
+    &["mvcc", "lease", "auth", "membership"],
+    &["apply", "watch", "peer"],
     &["node"],
-    &["api"],
+    &["api", "rpc", "httpd", "gateway", "client", "config"],
     &["server"],
     &["etcd", "etcdctl", "etcdutl", "benchmark"],
 ];

@@ -18,8 +18,10 @@ pub enum Tier {
     Full,
 }
 
-/// Variables that size tests, with their values in the quick and the full tier.
+/// Variables that size tests, with their values in the quick and the full tier. An empty value
+/// leaves the test's default.
 const COUNTS: &[(&str, &str, &str)] = &[
+    ("OXETCD_BUGS", "log-repair-missing", ""),
     ("OXETCD_CATCHUP_ENTRIES", "6000", "20000"),
     ("OXETCD_CATCHUP_MIB", "8", "64"),
     ("OXETCD_FLAG_STRIDE", "40", "5"),
@@ -27,12 +29,29 @@ const COUNTS: &[(&str, &str, &str)] = &[
     ("OXETCD_IMAGES", "20", "1250"),
     ("OXETCD_INJURIES", "20", "80"),
     ("OXETCD_KILL_ROUNDS", "3", "8"),
+    ("OXETCD_RAFT_SEEDS", "100", "400"),
     ("OXETCD_SEEDS", "1", "150"),
     ("OXETCD_SEQUENCES", "4", "40"),
+    ("OXETCD_WATCH_SEEDS", "20", "100"),
 ];
 
 /// The longest jobs, which start first. Names of jobs that a tier does not have are ignored.
-const FIRST: &[&str] = &[];
+const FIRST: &[&str] = &[
+    "e2e third_party clients",
+    "e2e third_party patroni",
+    "e2e third_party kubernetes",
+    "e2e api everyday",
+    "e2e api etcdctl",
+    "e2e storage golden",
+    "e2e cluster golden",
+    "e2e security tls",
+    "e2e security authorization",
+    "sim seeds",
+    "sim planted",
+    "etcdctl differential",
+    "node wiped",
+    "e2e cluster downgrade",
+];
 
 /// Jobs that check times, rates or memory, or need a stable leader. Other jobs would disturb them.
 const EXCLUSIVE: &[&str] = &[
@@ -89,7 +108,10 @@ impl Tier {
     fn job(self, name: &str, program: &Program) -> Job {
         let mut command = program.command();
         for (variable, quick, full) in COUNTS {
-            command.env(variable, if self == Self::Full { full } else { quick });
+            match *if self == Self::Full { full } else { quick } {
+                "" => command.env_remove(variable),
+                value => command.env(variable, value),
+            };
         }
         let includes_ignored =
             if name == RAFT_SCENARIOS { has_raft_scenarios() } else { self == Self::Full };

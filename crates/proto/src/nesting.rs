@@ -234,9 +234,9 @@ impl Scan<'_> {
 
     fn varint(&mut self, end: usize) -> Result<u64, DecodeError> {
         let mut rest = &self.bytes[self.at..end];
-        let value = varint::take(&mut rest).map_err(|error| self.malformed(error.reason()))?;
+        let value = varint::take(&mut rest);
         self.at = end - rest.len();
-        Ok(value)
+        value.map_err(|error| self.malformed(error.reason()))
     }
 
     fn skip(&mut self, count: u64, end: usize) -> Result<(), DecodeError> {

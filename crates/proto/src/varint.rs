@@ -53,27 +53,23 @@ impl Error {
 /// Decodes the varint at the start of `rest` and advances past it.
 ///
 /// # Errors
-/// If the varint is truncated or overflows. `rest` is then unchanged.
+/// If the varint is truncated or overflows. `rest` then starts after the last byte that was read.
 #[inline(always)]
 pub fn take(rest: &mut &[u8]) -> Result<u64, Error> {
-    let bytes = *rest;
     // Most keys, lengths and index fields take one byte.
-    if let [byte @ ..0x80, after @ ..] = bytes {
+    if let [byte @ ..0x80, after @ ..] = *rest {
         *rest = after;
         return Ok(u64::from(*byte));
     }
     let mut value = 0;
-    for (position, &byte) in bytes.iter().enumerate() {
-        if position == LEN_MAX - 1 && byte > 1 {
-            return Err(Error::Overflow);
-        }
+    for position in 0..LEN_MAX {
+        let byte = *rest.split_off_first().ok_or(Error::Truncated)?;
         value |= u64::from(byte & 0x7f) << (7 * position);
-        if byte < 0x80 {
-            *rest = &bytes[position + 1..];
+        if byte < 0x80 && (position < LEN_MAX - 1 || byte <= 1) {
             return Ok(value);
         }
     }
-    Err(Error::Truncated)
+    Err(Error::Overflow)
 }
 
 #[cfg(test)]

@@ -303,9 +303,9 @@ impl<'a> Reader<'a> {
 
     fn raw_varint(&mut self) -> Result<u64, DecodeError> {
         let mut rest = &self.bytes[self.at..self.end];
-        let value = varint::take(&mut rest).map_err(|error| self.malformed(error.reason()))?;
+        let value = varint::take(&mut rest);
         self.at = self.end - rest.len();
-        Ok(value)
+        value.map_err(|error| self.malformed(error.reason()))
     }
 
     fn take(&mut self, count: usize) -> Result<&'a [u8], DecodeError> {

@@ -143,7 +143,7 @@ impl Machine {
     #[must_use]
     pub fn running(&self) -> Option<&SteppedNode> {
         match &self.stage {
-            Stage::Up(by_hand) => Some(by_hand),
+            Stage::Up(stepped) => Some(stepped),
             _ => None,
         }
     }
@@ -207,8 +207,8 @@ impl Machine {
 
     /// The time from which a thread has work to do.
     pub(crate) fn due(&self, part: Worker) -> Option<Monotonic> {
-        let Stage::Up(by_hand) = &self.stage else { return None };
-        let due = by_hand.due(part)?;
+        let Stage::Up(stepped) = &self.stage else { return None };
+        let due = stepped.due(part)?;
         let due =
             if due <= self.clock.now() { Monotonic(0) } else { self.clocks.to_true_time(due) };
         Some(due.max(self.free_at[part as usize]).max(self.paused_until))
@@ -252,11 +252,11 @@ impl Machine {
             Stage::Down => {}
             Stage::Starting(_, outcome) => {
                 let mut outcome = outcome.lock().unwrap_or_else(PoisonError::into_inner);
-                if let Some(Ok(by_hand)) = outcome.take() {
-                    by_hand.kill();
+                if let Some(Ok(stepped)) = outcome.take() {
+                    stepped.kill();
                 }
             }
-            Stage::Opened(by_hand) | Stage::Up(by_hand) => by_hand.kill(),
+            Stage::Opened(stepped) | Stage::Up(stepped) => stepped.kill(),
         }
     }
 

@@ -43,7 +43,7 @@ const FORGET_INTERVAL: Duration = Duration::from_millis(500);
 enum Choice {
     Task(TaskId),
     Work(usize),
-    Turn(usize, Worker),
+    Step(usize, Worker),
     Opened(usize),
     Streams(usize),
 }
@@ -205,7 +205,7 @@ impl Sim {
         match self.choices[chosen] {
             Choice::Task(id) => self.poll(id),
             Choice::Work(index) => self.do_work(index),
-            Choice::Turn(number, part) => self.turn(number, part),
+            Choice::Step(number, part) => self.step_worker(number, part),
             Choice::Opened(number) => self.opened(number),
             Choice::Streams(number) => self.serve_streams(number),
         }
@@ -234,7 +234,7 @@ impl Sim {
             match &machine.stage {
                 Stage::Up(_) => {
                     let parts = Worker::ALL.into_iter().filter(|part| machine.is_due(*part, now));
-                    choices.extend(parts.map(|part| Choice::Turn(machine.number, part)));
+                    choices.extend(parts.map(|part| Choice::Step(machine.number, part)));
                     if machine.streams.has_ready_tasks() && machine.paused_until <= now {
                         choices.push(Choice::Streams(machine.number));
                     }
@@ -295,7 +295,7 @@ impl Sim {
         if is_over {
             let outcome = outcome.lock().unwrap_or_else(PoisonError::into_inner).take();
             match outcome.expect("a finished start-up has a result") {
-                Ok(by_hand) => machine.stage = Stage::Opened(Box::new(by_hand)),
+                Ok(stepped) => machine.stage = Stage::Opened(Box::new(stepped)),
                 Err(error) => self.failed(number, &format!("does not start: {error}")),
             }
         }
@@ -339,21 +339,21 @@ impl Sim {
         self.check_failure(number);
     }
 
-    fn turn(&mut self, number: usize, part: Worker) {
+    fn step_worker(&mut self, number: usize, part: Worker) {
         let (now, bootstrap_entries) = (self.kernel.now(), self.machines.len() as u64);
         self.kernel.hash_numbers([3 + part as u64, number as u64, now.0]);
         let machine = &mut self.machines[number];
         let owner = machine.owner();
-        let Stage::Up(by_hand) = &mut machine.stage else { return };
+        let Stage::Up(stepped) = &mut machine.stage else { return };
         machine.disk.begin_at(now);
-        let written = by_hand.step(part);
+        let pending_io = stepped.step(part);
         machine.free_at[part as usize] = now + Machine::step_duration(&self.kernel);
-        if let Some(written) = written {
+        if let Some(pending_io) = pending_io {
             let done = machine.disk.time().max(machine.free_at[part as usize]);
             machine.busy_until = machine.busy_until.max(done);
-            self.kernel.at(done, move |sim| sim.tell(owner, written));
+            self.kernel.at(done, move |sim| sim.deliver_io(owner, pending_io));
         }
-        let node = by_hand.node();
+        let node = stepped.node();
         machine.is_past_bootstrap =
             machine.is_past_bootstrap || node.view().index > Index(bootstrap_entries);
         match part {
@@ -364,17 +364,17 @@ impl Sim {
         self.check_failure(number);
     }
 
-    fn tell(&mut self, owner: Owner, written: PendingIo) {
+    fn deliver_io(&mut self, owner: Owner, pending_io: PendingIo) {
         let Owner::Process(number, _) = owner else { return };
         if !self.is_alive(owner) {
             return;
         }
         if self.machines[number].paused_until > self.kernel.now() {
-            self.kernel.after(PAUSE_POLL, move |sim| sim.tell(owner, written));
+            self.kernel.after(PAUSE_POLL, move |sim| sim.deliver_io(owner, pending_io));
             return;
         }
-        if let Stage::Up(by_hand) = &mut self.machines[number].stage {
-            by_hand.deliver(written);
+        if let Stage::Up(stepped) = &mut self.machines[number].stage {
+            stepped.deliver(pending_io);
         }
         self.check_failure(number);
     }
@@ -384,10 +384,10 @@ impl Sim {
             return nemesis::undo_wiped_start(self, number);
         }
         let machine = &mut self.machines[number];
-        let Stage::Opened(by_hand) = std::mem::replace(&mut machine.stage, Stage::Down) else {
+        let Stage::Opened(stepped) = std::mem::replace(&mut machine.stage, Stage::Down) else {
             return;
         };
-        let node = by_hand.node();
+        let node = stepped.node();
         (machine.id, machine.has_run) = (Some(node.ids().1), true);
         machine.opened_at = node.view().index;
         self.kernel.trace(
@@ -403,15 +403,15 @@ impl Sim {
         let closed = machine.closed.take().filter(is_own).map(|(_, applied)| applied);
         self.oracles.started(&self.kernel, number, &node, closed);
         self.servers.register(machine, &node);
-        machine.stage = Stage::Up(by_hand);
+        machine.stage = Stage::Up(stepped);
         self.net.set_up(number, true);
         self.check_failure(number);
     }
 
     /// Handles a process that has hit a fatal error.
     fn check_failure(&mut self, number: usize) {
-        let Stage::Up(by_hand) = &self.machines[number].stage else { return };
-        if let Some(reason) = by_hand.node().failure() {
+        let Stage::Up(stepped) = &self.machines[number].stage else { return };
+        if let Some(reason) = stepped.node().failure() {
             self.failed(number, &format!("exits: {reason}"));
         }
     }
@@ -510,9 +510,9 @@ impl Sim {
             return;
         }
         machine.disk.begin_at(now);
-        let Stage::Up(by_hand) = std::mem::replace(&mut machine.stage, Stage::Down) else { return };
-        let applied = by_hand.node().view().index;
-        let stopped = by_hand.stop();
+        let Stage::Up(stepped) = std::mem::replace(&mut machine.stage, Stage::Down) else { return };
+        let applied = stepped.node().view().index;
+        let stopped = stepped.stop();
         let done = machine.disk.time().max(now);
         let disk = machine.disk.killed_at(done);
         // A corrupted member may lose its database's newest transaction, which its WAL has.

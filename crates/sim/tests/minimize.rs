@@ -74,6 +74,7 @@ mod planted {
     }
 
     #[test]
+    #[ignore = "full tier: long run"]
     fn minimized_failure_reproduces_from_its_printed_arguments() {
         env::planted::plant(Some(BUG));
         std::panic::set_hook(Box::new(|_| {}));

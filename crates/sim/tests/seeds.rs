@@ -1,7 +1,9 @@
 //! Seeds pass: under any faults no acknowledged write is lost and no response is wrong, and the
 //! cluster converges once the faults stop.
 
-use sim::{Lines, Plan, Summary, count, number, run};
+use std::time::Duration;
+
+use sim::{Lines, Plan, Scenario, Summary, count, number, run, run_with};
 
 /// Seeds in a debug build. `OXETCD_SEEDS` overrides it.
 const SEEDS: u64 = 4;
@@ -112,6 +114,19 @@ fn assert_full_coverage(summary: &Summary) {
 }
 
 #[test]
+fn a_short_run_gives_the_same_trace_each_time() {
+    let trace = |seed| {
+        let (plan, faults) =
+            Scenario { time: Duration::from_secs(8), ..Scenario::all(seed) }.plan();
+        run_with(&plan, &faults, Lines::Last(0)).hash
+    };
+    let first = trace(9);
+    assert_ne!(trace(10), first);
+    assert_eq!(trace(9), first);
+}
+
+#[test]
+#[ignore = "full tier: long run"]
 fn a_seed_gives_the_same_trace_each_time() {
     for seed in [9, 12] {
         let once = run(&Plan::of(seed), Lines::Last(0));
@@ -123,6 +138,7 @@ fn a_seed_gives_the_same_trace_each_time() {
 
 /// A run leaves no thread-local state behind and is unaffected by concurrent runs.
 #[test]
+#[ignore = "full tier: long run"]
 fn trace_is_independent_of_earlier_and_concurrent_runs() {
     let (sequential, parallel) = (Summary::of(20..24, 1), Summary::of(20..24, 4));
     assert_eq!((sequential.hash, sequential.counts), (parallel.hash, parallel.counts));
@@ -130,6 +146,7 @@ fn trace_is_independent_of_earlier_and_concurrent_runs() {
 
 /// The only member restarts so often that no token lasts until the database is full.
 #[test]
+#[ignore = "full tier: long run"]
 fn operator_retries_compaction_after_its_token_is_rejected() {
     let outcome = run(&Plan::of(40_003_211), Lines::Last(0));
     assert_eq!(outcome.violations, Vec::<String>::new());
@@ -137,6 +154,7 @@ fn operator_retries_compaction_after_its_token_is_rejected() {
 
 /// A member loses power while a received snapshot waits for a one-minute sync.
 #[test]
+#[ignore = "full tier: long run"]
 fn snapshot_sender_does_not_wait_for_the_disk_of_an_exited_receiver() {
     let outcome = run(&Plan::of(48_000_297), Lines::Last(0));
     assert_eq!(outcome.violations, Vec::<String>::new());
@@ -145,6 +163,7 @@ fn snapshot_sender_does_not_wait_for_the_disk_of_an_exited_receiver() {
 /// Two leaders send the same snapshot while the first one's file waits for a sync. Then the member
 /// shuts down.
 #[test]
+#[ignore = "full tier: long run"]
 fn snapshot_receiver_does_not_see_a_file_before_its_rename() {
     let outcome = run(&Plan::of(50_005_333), Lines::Last(0));
     assert_eq!(outcome.violations, Vec::<String>::new());

@@ -341,17 +341,22 @@ fn run(seed: u64, compacts: bool) -> usize {
     cancelled
 }
 
+/// The number of seeds of the randomized tests.
+fn seeds() -> u64 {
+    std::env::var("OXETCD_WATCH_SEEDS").map_or(100, |seeds| seeds.parse().unwrap())
+}
+
 #[test]
 fn every_watcher_receives_its_events_in_order_exactly_once() {
-    for seed in 0..100 {
+    for seed in 0..seeds() {
         assert_eq!(run(seed, false), 0, "seed {seed}: a watch was cancelled");
     }
 }
 
 #[test]
 fn compaction_cancels_lagging_watchers_without_leaving_gaps() {
-    let cancelled: usize = (0..100).map(|seed| run(seed, true)).sum();
-    assert!(cancelled > 30, "only {cancelled} cancels");
+    let cancelled: usize = (0..seeds()).map(|seed| run(seed, true)).sum();
+    assert!(cancelled as u64 * 100 > 30 * seeds(), "only {cancelled} cancels");
 }
 
 fn create(range: KeyRange, watch_id: i64, start_revision: i64) -> Create {

@@ -160,9 +160,14 @@ fn opens_3_6_directories() {
 
 #[test]
 fn opens_3_7_directories() {
+    single("v3.7.1/single-sigkill", "3.7");
+}
+
+#[test]
+#[ignore = "full tier: long run"]
+fn opens_3_7_directories_in_other_states() {
     single("v3.7.1/single-sigterm", "3.7");
     single("v3.7.1/single-sigterm-nosnap", "3.7");
-    single("v3.7.1/single-sigkill", "3.7");
     single("v3.7.1/single-sigkill-lagging", "3.7");
 }
 

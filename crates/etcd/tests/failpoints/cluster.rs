@@ -102,6 +102,7 @@ fn every_cluster_fail_point_is_reached() {
 }
 
 #[test]
+#[ignore = "full tier: long run"]
 fn member_restarts_after_a_panic_at_any_cluster_fail_point() {
     for name in CLUSTER_POINTS {
         // Use a new cluster each time: after sending a snapshot, a leader keeps its entries for a
