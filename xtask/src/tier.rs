@@ -18,11 +18,9 @@ pub enum Tier {
     Full,
 }
 
-/// Variables that size tests, with their values in the quick and the full tier. An empty value
-/// leaves the test's default.
+/// Variables that size tests, with their values in the quick and the full tier.
 const COUNTS: &[(&str, &str, &str)] = &[
-    ("OXETCD_BUGS", "log-repair-missing", ""),
-    ("OXETCD_CATCHUP_ENTRIES", "6000", "20000"),
+    ("OXETCD_CATCHUP_ENTRIES", "5500", "20000"),
     ("OXETCD_CATCHUP_MIB", "8", "64"),
     ("OXETCD_FLAG_STRIDE", "40", "5"),
     ("OXETCD_FLOOD", "1000", "5000"),
@@ -47,7 +45,6 @@ const FIRST: &[&str] = &[
     "e2e security tls",
     "e2e security authorization",
     "sim seeds",
-    "sim planted",
     "etcdctl differential",
     "node wiped",
     "e2e cluster downgrade",
@@ -108,10 +105,7 @@ impl Tier {
     fn job(self, name: &str, program: &Program) -> Job {
         let mut command = program.command();
         for (variable, quick, full) in COUNTS {
-            match *if self == Self::Full { full } else { quick } {
-                "" => command.env_remove(variable),
-                value => command.env(variable, value),
-            };
+            command.env(variable, if self == Self::Full { full } else { quick });
         }
         let includes_ignored =
             if name == RAFT_SCENARIOS { has_raft_scenarios() } else { self == Self::Full };

@@ -1,6 +1,9 @@
 //! The simulator finds a quick subset of the planted bugs, each within a few runs.
 
+use std::sync::Mutex;
 use std::time::Duration;
+
+use sim::{Lines, Scenario, run_with};
 
 /// Bugs that few seeds or images expose. `OXETCD_BUGS` selects others, or `all`.
 const QUICK: &str = "ack-before-sync,auth-off-after-restore,closed-stream-watches-on,\
@@ -11,8 +14,26 @@ const QUICK: &str = "ack-before-sync,auth-off-after-restore,closed-stream-watche
 /// The search time limit per bug.
 const TIME_MAX: Duration = Duration::from_secs(90);
 
+/// The planted bug is global, so the tests take turns.
+static PLANTED: Mutex<()> = Mutex::new(());
+
 #[test]
+fn a_short_run_fails_only_with_a_planted_bug() {
+    let _guard = PLANTED.lock();
+    let (plan, faults) = Scenario { time: Duration::from_secs(8), ..Scenario::all(9) }.plan();
+    let violations = |bug| {
+        env::planted::plant(bug);
+        run_with(&plan, &faults, Lines::Last(0)).violations
+    };
+    let (with_bug, without) = (violations(Some("compare-of-records-holds")), violations(None));
+    assert!(!with_bug.is_empty());
+    assert_eq!(without, Vec::<String>::new());
+}
+
+#[test]
+#[ignore = "full tier: long run"]
 fn planted_bugs_are_found() {
+    let _guard = PLANTED.lock();
     let wanted = std::env::var("OXETCD_BUGS").unwrap_or_else(|_| QUICK.to_owned());
     let is_wanted = |name: &str| wanted == "all" || wanted.split(',').any(|one| one == name);
     let jobs = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);

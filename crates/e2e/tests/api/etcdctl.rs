@@ -17,32 +17,42 @@ const SEQUENCE: &str = include_str!("../../testdata/etcdctl-sequence.txt");
 #[test]
 fn put_and_get_output_matches_go_etcd() {
     let (first_sections, _) = SEQUENCE.split_once("# --- del ---").unwrap();
-    assert!(compare(first_sections).len() >= 150);
+    let results = run_on_both(first_sections);
+    assert!(results.len() >= 150);
+    pins().check_unlisted("etcdctl", &results).unwrap_or_else(|error| panic!("{error:#}"));
 }
 
 #[test]
 #[ignore = "full tier: long run"]
 fn etcdctl_output_matches_go_etcd() {
-    let results = compare(SEQUENCE);
+    let results = run_on_both(SEQUENCE);
     assert!(results.len() >= 250);
+    let check = if is_self_comparison() { Pins::check_unlisted } else { Pins::check };
+    check(&pins(), "etcdctl", &results).unwrap_or_else(|error| panic!("{error:#}"));
     for command in pins().cases().unwrap() {
         let ran = results.iter().any(|result| result.case == command);
         assert!(ran, "{command:?} is listed as changed, but is not in the sequence");
     }
 }
 
+fn is_self_comparison() -> bool {
+    std::env::var_os("OXETCD_DIFF_SELF").is_some()
+}
+
 fn pins() -> Pins {
     Pins::new([testdata("changed-since-3.5.txt")])
 }
 
-/// Runs a sequence against both servers, and asserts that each output is equal or pinned.
-fn compare(sequence: &str) -> Vec<Compared> {
+/// Runs a sequence against both servers, and pairs the outputs.
+fn run_on_both(sequence: &str) -> Vec<Compared> {
     let sequence = Sequence::parse(sequence).unwrap_or_else(|error| panic!("{error:#}"));
     let reference = reference().unwrap();
     let etcdctl = reference.program("etcdctl");
-    let with_itself = std::env::var_os("OXETCD_DIFF_SELF").is_some();
-    let other =
-        if with_itself { reference.program("etcd") } else { oxetcd().unwrap().join("etcd") };
+    let other = if is_self_comparison() {
+        reference.program("etcd")
+    } else {
+        oxetcd().unwrap().join("etcd")
+    };
     let (client, peer) = (Port::take().unwrap(), Port::take().unwrap());
     let run = |server: &Path| {
         let outcomes = sequence.run(server, &etcdctl, &client, &peer);
@@ -62,10 +72,7 @@ fn compare(sequence: &str) -> Vec<Compared> {
         expected: response(expected),
         found: response(found),
     };
-    let results: Vec<Compared> = expected.iter().zip(&found).map(compared).collect();
-    let check = if with_itself { Pins::check_unlisted } else { Pins::check };
-    check(&pins(), "etcdctl", &results).unwrap_or_else(|error| panic!("{error:#}"));
-    results
+    expected.iter().zip(&found).map(compared).collect()
 }
 
 fn show(outcome: &Outcome) -> String {

@@ -88,7 +88,7 @@ fn assert_repairs_itself(etcd: &mut Etcd) {
     }
     // Defragmentation reads every page. Its result depends on whether etcdctl retries in time.
     etcd.etcdctl(2, &["defrag"]);
-    eventually("a repair", || (count_logged(etcd, 2, "replaced damaged data") == 1).then_some(()));
+    eventually("a repair", || (count_logged(etcd, 2, "repaired corrupt data") == 1).then_some(()));
     let value = etcd.etcdctl_eventually(2, &["get", "secret", "--print-value-only"]);
     assert_eq!(value.trim_end(), SECRET.repeat(1000));
     etcd.etcdctl_eventually(2, &["put", "after", "repair"]);

@@ -153,6 +153,7 @@ fn opens_3_5_with_a_lagging_backend() {
 }
 
 #[test]
+#[ignore = "full tier: long run"]
 fn opens_3_6_directories() {
     single("v3.6.14/single-sigterm", "3.6");
     single("v3.6.14/single-sigkill-lagging", "3.6");
@@ -208,6 +209,7 @@ fn opens_a_wal_with_several_segments() {
 /// A directory made by `etcdutl snapshot restore` and never opened. It has no cluster version, so
 /// oxetcd uses its own unless `--max-cluster-version` keeps it at 3.5.
 #[test]
+#[ignore = "full tier: long run"]
 fn opens_a_freshly_restored_directory() {
     restored("", "3.5");
     if !reference_is_under_test() {
