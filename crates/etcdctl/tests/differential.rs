@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use harness::{Compared, Outcome, Pins, Port, Sequence, reference};
 
 #[test]
+#[ignore = "full tier: long run"]
 fn keys_and_transactions_match_go() {
     compare("keys", 200);
 }

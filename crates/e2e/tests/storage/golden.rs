@@ -232,6 +232,7 @@ fn restored(folder: &str, version: &'static str) {
 }
 
 #[test]
+#[ignore = "full tier: long run"]
 fn opens_a_3_4_directory() {
     let mut old = Member::started("old", etcd_3_4::program(), &["--snapshot-count=20"]);
     let expected = runtime().block_on(etcd_3_4::fill(&old));

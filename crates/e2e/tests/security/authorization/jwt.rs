@@ -57,6 +57,7 @@ async fn put(channel: &Channel, token: &str, key: &str) -> Result<(), String> {
 }
 
 #[tokio::test]
+#[ignore = "full tier: long run"]
 async fn tokens_are_interchangeable_with_go_for_every_method() {
     let folder = Folder::new("jwt").unwrap();
     let ca = Ca::new(folder.path(), "ca").unwrap();
