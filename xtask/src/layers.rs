@@ -6,7 +6,7 @@ use crate::workspace::{DependencyKind, Package};
 /// use layer 0. A new crate must be added here.
 const LAYERS: [&[&str]; 9] = [
     &["types", "proto", "go-format", "env", "telemetry"],
-    &["raft", "wal", "snap", "bolt", "tls", "concurrency"],
+    &["raft", "wal", "snap", "bolt", "tls", "concurrency", "cli"],
     &["backend", "service", "client"],
     &["mvcc", "lease", "auth", "membership", "rpc", "httpd", "gateway"],
     &["apply", "watch", "peer", "config"],

@@ -1,19 +1,18 @@
 //! The context of a command: its flags, clients, timeout and output.
 
 use bytes::Bytes;
+use cli::failure::{BAD_CONNECTION, BAD_FEATURE, ERROR, Failure};
+use cli::{Arguments, errln, write_out};
 use client::grpc::etcdserverpb::kv_client::KvClient;
 use client::{Channel, Client, Config, Options, Security, Tls, TlsOptions, User};
 use prost::Message;
 use std::future::Future;
-use std::io::{self, Write};
 use std::sync::{Arc, OnceLock};
 use tonic::Status;
 
-use crate::cli::{Arguments, Globals};
 use crate::command::password;
-use crate::failure::{BAD_CONNECTION, BAD_FEATURE, ERROR, Failure};
+use crate::global::Globals;
 use crate::print::{self, Reply};
-use crate::stderr::{self, errln};
 use go_format::quote;
 
 /// The default request size limit, in bytes (the same as clientv3's).
@@ -224,17 +223,4 @@ impl Context {
     pub fn count(&self) -> usize {
         self.arguments.positional.len()
     }
-}
-
-/// Writes to standard output and flushes it.
-///
-/// # Errors
-/// If the write fails, for example because the pipe is closed.
-pub fn write_out(bytes: &[u8]) -> Result<(), Failure> {
-    let mut out = io::stdout().lock();
-    let written = out.write_all(bytes).and_then(|()| out.flush());
-    written.map_err(|error| match error.kind() {
-        io::ErrorKind::BrokenPipe => Failure::silent(stderr::BROKEN_PIPE),
-        _ => Failure::new(ERROR, error),
-    })
 }

@@ -1,15 +1,15 @@
 //! `etcdctl`: the command-line client.
 //!
 //! Messages, output formats and exit codes match Go's `etcdctl` 3.7. `command` has one file per
-//! command, `print` formats responses, and `cli` parses the command line.
+//! command, `print` formats responses, and `global` reads the global flags.
 
-mod cli;
+mod argify;
 mod command;
 mod context;
-mod failure;
+mod global;
 mod print;
-mod stderr;
 
+use cli::failure;
 use std::process::ExitCode;
 
 #[global_allocator]

@@ -1,13 +1,13 @@
 //! `alarm list` and `alarm disarm`.
 
+use cli::Spec;
+use cli::failure::Failure;
 use client::grpc::etcdserverpb::maintenance_client::MaintenanceClient;
 use client::{Client, Safety};
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmResponse};
 
-use crate::cli::Spec;
 use crate::context::Context;
-use crate::failure::Failure;
 
 /// Declares the subcommands and their flags.
 pub fn spec() -> Spec {

@@ -1,5 +1,7 @@
 //! `auth enable`, `auth disable` and `auth status`.
 
+use cli::failure::Failure;
+use cli::{Spec, write_out};
 use client::grpc::etcdserverpb::auth_client::AuthClient;
 use client::{Client, Error, Safety};
 use proto::error::Error as EtcdError;
@@ -8,9 +10,7 @@ use proto::etcdserverpb::{
     AuthUserGrantRoleRequest,
 };
 
-use crate::cli::Spec;
-use crate::context::{Context, write_out};
-use crate::failure::Failure;
+use crate::context::Context;
 
 /// Declares the subcommands and their flags.
 pub fn spec() -> Spec {

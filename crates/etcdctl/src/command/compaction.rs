@@ -1,11 +1,11 @@
 //! `compaction`.
 
+use cli::failure::{ERROR, Failure};
+use cli::{Spec, bool_flag, parse_int, write_out};
 use client::Safety;
 use proto::etcdserverpb::CompactionRequest;
 
-use crate::cli::{Spec, bool_flag, parse_int};
-use crate::context::{Context, write_out};
-use crate::failure::{ERROR, Failure};
+use crate::context::Context;
 
 /// Declares the command and its flags.
 pub fn spec() -> Spec {

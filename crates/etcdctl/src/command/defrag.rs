@@ -1,15 +1,14 @@
 //! `defrag`.
 
-use crate::stderr::errln;
+use cli::failure::{ERROR, Failure};
+use cli::{Spec, errln, write_out};
 use client::Safety;
 use client::grpc::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::DefragmentRequest;
 use std::time::Instant;
 
 use super::endpoint::{CLUSTER, endpoints, took};
-use crate::cli::Spec;
-use crate::context::{Context, write_out};
-use crate::failure::{ERROR, Failure};
+use crate::context::Context;
 
 /// Declares the command and its flags.
 pub fn spec() -> Spec {

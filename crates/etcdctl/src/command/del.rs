@@ -1,14 +1,13 @@
 //! `del`.
 
-use crate::stderr::errln;
+use cli::failure::Failure;
+use cli::{Arguments, Spec, bool_flag, errln};
 use client::Safety;
 use proto::etcdserverpb::DeleteRangeRequest;
 use std::time::Duration;
 
 use super::range::{key_range, reject_prefix_with_from_key};
-use crate::cli::{Arguments, Spec, bool_flag};
 use crate::context::Context;
-use crate::failure::Failure;
 use go_format::quote;
 
 /// The time that the user has to cancel when a range is given without `--range`.

@@ -1,13 +1,13 @@
 //! `downgrade validate`, `downgrade enable` and `downgrade cancel`.
 
+use cli::Spec;
+use cli::failure::Failure;
 use client::Safety;
 use client::grpc::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::DowngradeRequest;
 use proto::etcdserverpb::downgrade_request::DowngradeAction;
 
-use crate::cli::Spec;
 use crate::context::Context;
-use crate::failure::Failure;
 use crate::print::Downgraded;
 
 /// Declares the subcommands and their flags.

@@ -1,13 +1,13 @@
 //! `elect`.
 
+use cli::failure::{ERROR, Failure};
+use cli::{Flag, Spec, bool_flag};
 use client::{Client, Leadership, Observer, SESSION_TTL, Safety, Session};
 use proto::etcdserverpb::RangeRequest;
 use std::sync::Arc;
 
 use super::signal;
-use crate::cli::{Flag, Spec, bool_flag};
 use crate::context::Context;
-use crate::failure::{ERROR, Failure};
 
 /// Declares the command and its flags.
 pub fn spec() -> Spec {

@@ -1,6 +1,7 @@
 //! `endpoint health`, `endpoint status` and `endpoint hashkv`.
 
-use crate::stderr::errln;
+use cli::failure::{ERROR, Failure};
+use cli::{Flag, Spec, bool_flag, errln, int_flag};
 use client::grpc::etcdserverpb::cluster_client::ClusterClient;
 use client::grpc::etcdserverpb::maintenance_client::MaintenanceClient;
 use client::{Client, Safety};
@@ -14,9 +15,7 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
 use super::alarm;
-use crate::cli::{Flag, Spec, bool_flag, int_flag};
 use crate::context::{Context, Dialer};
-use crate::failure::{ERROR, Failure};
 use crate::print::{Hashes, Health, HealthList, Statuses};
 
 /// The `--cluster` flag, shared with `defrag`.

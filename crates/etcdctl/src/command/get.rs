@@ -1,14 +1,14 @@
 //! `get`.
 
+use cli::failure::{BAD_FEATURE, Failure};
+use cli::{Arguments, Format, Spec, bool_flag, int_flag, text_flag};
 use client::grpc::etcdserverpb::kv_client::KvClient;
 use client::{Channel, Client, Safety};
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use proto::etcdserverpb::{RangeRequest, RangeResponse};
 
 use super::range::{key_range, reject_prefix_with_from_key};
-use crate::cli::{Arguments, Format, Spec, bool_flag, int_flag, text_flag};
 use crate::context::Context;
-use crate::failure::{BAD_FEATURE, Failure};
 use crate::print::Values;
 use go_format::quote;
 

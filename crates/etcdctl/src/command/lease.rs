@@ -1,5 +1,7 @@
 //! `lease grant`, `revoke`, `timetolive`, `list` and `keep-alive`.
 
+use cli::failure::{BAD_CONNECTION, ERROR, Failure};
+use cli::{Format, Spec, bool_flag, parse_int, write_out};
 use client::grpc::etcdserverpb::lease_client::LeaseClient;
 use client::{KeepAlive, Safety};
 use proto::error::Error as EtcdError;
@@ -8,9 +10,7 @@ use proto::etcdserverpb::{
 };
 use types::LeaseId;
 
-use crate::cli::{Format, Spec, bool_flag, parse_int};
-use crate::context::{Context, write_out};
-use crate::failure::{BAD_CONNECTION, ERROR, Failure};
+use crate::context::Context;
 use crate::print::{Revoked, TimeToLive};
 
 /// Declares the subcommands and their flags.

@@ -1,5 +1,7 @@
 //! `lock`.
 
+use cli::failure::{ERROR, Failure};
+use cli::{Flag, Spec, int_flag};
 use client::{Client, Mutex, Safety, Session};
 use proto::etcdserverpb::{RangeRequest, RangeResponse};
 use std::ffi::OsStr;
@@ -9,9 +11,7 @@ use std::process::ExitStatus;
 use tokio::process::Command;
 
 use super::signal;
-use crate::cli::{Flag, Spec, int_flag};
 use crate::context::Context;
-use crate::failure::{ERROR, Failure};
 
 /// Declares the command and its flags.
 pub fn spec() -> Spec {

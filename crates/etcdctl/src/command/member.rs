@@ -1,5 +1,7 @@
 //! `member list`, `add`, `remove`, `update` and `promote`.
 
+use cli::failure::Failure;
+use cli::{Format, Spec, bool_flag, parse_uint, text_flag, write_out};
 use client::Safety;
 use client::grpc::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::{
@@ -8,9 +10,7 @@ use proto::etcdserverpb::{
 };
 
 use super::get::serializable;
-use crate::cli::{Format, Spec, bool_flag, parse_uint, text_flag};
-use crate::context::{Context, write_out};
-use crate::failure::Failure;
+use crate::context::Context;
 use crate::print::{Added, Changed};
 use go_format::quote;
 

@@ -24,13 +24,13 @@ mod user;
 mod version;
 mod watch;
 
-use crate::stderr::errln;
+use cli::failure::Failure;
+use cli::{Flag, Parsed, Spec, handle_help, options, parse, write_out};
 use std::ffi::OsString;
 use std::sync::Arc;
 
-use crate::cli::{Flag, Globals, Parsed, Spec, help, options, parse};
-use crate::context::{Context, write_out};
-use crate::failure::{ERROR, Failure};
+use crate::context::Context;
+use crate::global::Globals;
 
 /// The root of the command tree.
 pub fn root() -> Spec {
@@ -77,27 +77,14 @@ pub fn root() -> Spec {
 /// If parsing or the command fails.
 pub async fn run(words: Vec<OsString>) -> Result<(), Failure> {
     let root = root();
-    let Parsed { path, spec, help: wants_help, mut arguments } = parse(&root, words.clone())?;
-    if wants_help {
-        return write_out(help(&root, &path).as_bytes()).and_then(|()| write_out(b"\n"));
+    let parsed = parse(&root, words.clone())?;
+    if let Some(outcome) = handle_help(&root, &parsed) {
+        return outcome;
     }
+    let Parsed { path, mut arguments, .. } = parsed;
     match path.as_slice() {
-        [] if !arguments.positional.is_empty() => {
-            let name = arguments.argument(0);
-            let message = format!("unknown command {name:?} for \"etcdctl\"");
-            let hint = "Run 'etcdctl --help' for usage.".to_owned();
-            return Err(Failure::new(ERROR, message).with_usage(hint));
-        }
-        ["help"] => {
-            let topic: Vec<String> =
-                (0..arguments.positional.len()).map(|at| arguments.argument(at)).collect();
-            return show_help(&root, &topic);
-        }
         ["options"] => return write_out(options(&root).as_bytes()),
         ["version"] => return version::run(),
-        path if !spec.commands.is_empty() => {
-            return write_out(help(&root, path).as_bytes()).and_then(|()| write_out(b"\n"));
-        }
         _ => {}
     }
     let inherited: Vec<Flag> = inherited(&root, &path);
@@ -117,22 +104,6 @@ fn inherited(root: &Spec, path: &[&str]) -> Vec<Flag> {
         flags.extend(&spec.inherited);
     }
     flags
-}
-
-fn show_help(root: &Spec, topic: &[String]) -> Result<(), Failure> {
-    let path: Vec<&str> = topic.iter().map(String::as_str).collect();
-    let mut spec = root;
-    for name in &path {
-        match spec.command(name) {
-            Some(below) => spec = below,
-            None => {
-                errln!("Unknown help topic [`{}`]", path.join(" "));
-                errln!("{}", crate::cli::usage(root, &[]));
-                return Ok(());
-            }
-        }
-    }
-    write_out(help(root, &path).as_bytes()).and_then(|()| write_out(b"\n"))
 }
 
 async fn dispatch(

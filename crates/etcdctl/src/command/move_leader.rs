@@ -1,12 +1,12 @@
 //! `move-leader`.
 
+use cli::failure::Failure;
+use cli::{Spec, parse_uint};
 use client::grpc::etcdserverpb::maintenance_client::MaintenanceClient;
 use client::{Client, Safety};
 use proto::etcdserverpb::{MoveLeaderRequest, MoveLeaderResponse, StatusRequest};
 
-use crate::cli::{Spec, parse_uint};
 use crate::context::Context;
-use crate::failure::Failure;
 use crate::print::LeaderMoved;
 
 /// Declares the command and its flags.

@@ -1,10 +1,9 @@
 //! Reads passwords from the terminal with echo disabled.
 
+use cli::failure::Failure;
+use cli::write_out;
 use rustix::termios::{LocalModes, OptionalActions, isatty, tcgetattr, tcsetattr};
 use std::io::{self, BufRead};
-
-use crate::context::write_out;
-use crate::failure::Failure;
 
 /// Prompts for a password. If standard input is not a terminal, reads its next line.
 ///

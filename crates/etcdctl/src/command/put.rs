@@ -1,13 +1,13 @@
 //! `put`.
 
 use bytes::Bytes;
+use cli::failure::Failure;
+use cli::{Arguments, Spec, bool_flag, parse_int, text_flag};
 use client::Safety;
 use proto::etcdserverpb::PutRequest;
 use std::io::Read;
 
-use crate::cli::{Arguments, Spec, bool_flag, parse_int, text_flag};
 use crate::context::Context;
-use crate::failure::Failure;
 
 /// Declares the command and its flags.
 pub fn spec() -> Spec {

@@ -1,10 +1,9 @@
 //! The key range selected by `--prefix`, `--from-key` or a second argument.
 
 use bytes::Bytes;
+use cli::Arguments;
+use cli::failure::Failure;
 use client::end_of_prefix;
-
-use crate::cli::Arguments;
-use crate::failure::Failure;
 
 /// As a range end, no upper bound. As a key, the smallest possible key.
 const ZERO: Bytes = Bytes::from_static(b"\0");

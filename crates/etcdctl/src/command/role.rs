@@ -1,6 +1,8 @@
 //! `role add`, `delete`, `get`, `list`, `grant-permission` and `revoke-permission`.
 
 use bytes::Bytes;
+use cli::failure::Failure;
+use cli::{Spec, bool_flag};
 use client::grpc::etcdserverpb::auth_client::AuthClient;
 use client::{Channel, Client, Safety, end_of_prefix};
 use proto::authpb::Permission;
@@ -12,9 +14,7 @@ use proto::etcdserverpb::{
 use std::future::Future;
 use tonic::{Response, Status};
 
-use crate::cli::{Spec, bool_flag};
 use crate::context::Context;
-use crate::failure::Failure;
 use crate::print::{RoleGranted, RoleInfo, RolePlain, RoleRevoked};
 
 /// Declares the subcommands and their flags.

@@ -1,8 +1,7 @@
 //! Waits for the user to interrupt a command.
 
+use cli::failure::{ERROR, Failure};
 use tokio::signal::unix::{SignalKind, signal};
-
-use crate::failure::{ERROR, Failure};
 
 /// Waits for SIGINT or SIGTERM and returns the exit code that a shell reports for that signal.
 ///

@@ -1,5 +1,7 @@
 //! `snapshot save`.
 
+use cli::failure::{Failure, INTERRUPTED};
+use cli::{Spec, write_out};
 use client::grpc::etcdserverpb::maintenance_client::MaintenanceClient;
 use client::{Client, Safety};
 use proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
@@ -12,9 +14,7 @@ use std::path::{Path, PathBuf};
 use tonic::Streaming;
 
 use super::signal;
-use crate::cli::Spec;
-use crate::context::{Context, write_out};
-use crate::failure::{Failure, INTERRUPTED};
+use crate::context::Context;
 
 /// The length of the SHA-256 hash that follows the database.
 const HASH_BYTES: usize = 32;

@@ -2,6 +2,8 @@
 //! terminates each list.
 
 use bytes::Bytes;
+use cli::failure::{BAD_CONNECTION, Failure, INVALID_INPUT};
+use cli::{Flag, Spec, bool_flag, parse, parse_int, write_out};
 use client::Safety;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
@@ -11,9 +13,8 @@ use std::io::BufRead;
 use std::os::unix::ffi::OsStringExt;
 
 use super::{del, get, put};
-use crate::cli::{Flag, Spec, argify, bool_flag, parse, parse_int};
-use crate::context::{Context, write_out};
-use crate::failure::{BAD_CONNECTION, Failure, INVALID_INPUT};
+use crate::argify::argify;
+use crate::context::Context;
 use go_format::{quote, unquote};
 
 /// Declares the command and its flags.

@@ -1,5 +1,7 @@
 //! `user add`, `delete`, `get`, `list`, `passwd`, `grant-role` and `revoke-role`.
 
+use cli::failure::Failure;
+use cli::{Flag, Spec, bool_flag, text_flag, write_out};
 use client::grpc::etcdserverpb::auth_client::AuthClient;
 use client::{Channel, Client, Safety};
 use proto::authpb::UserAddOptions;
@@ -11,9 +13,7 @@ use std::future::Future;
 use tonic::{Response, Status};
 
 use super::password;
-use crate::cli::{Flag, Spec, bool_flag, text_flag};
-use crate::context::{Context, write_out};
-use crate::failure::Failure;
+use crate::context::Context;
 use crate::print::{RoleInfo, UserPlain, UserRoles};
 
 /// Declares the subcommands and their flags.

@@ -1,8 +1,7 @@
 //! `version`.
 
-use crate::cli::Spec;
-use crate::context::write_out;
-use crate::failure::Failure;
+use cli::failure::Failure;
+use cli::{Spec, write_out};
 
 /// Declares the command and its flags.
 pub fn spec() -> Spec {

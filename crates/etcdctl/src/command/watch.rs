@@ -1,7 +1,8 @@
 //! `watch`: one watch from the command line, or any number from lines on standard input.
 
-use crate::stderr::errln;
 use bytes::Bytes;
+use cli::failure::{BAD_CONNECTION, ERROR, Failure, INTERRUPTED, INVALID_INPUT};
+use cli::{Arguments, Flag, Spec, bool_flag, errln, int_flag, parse, write_out};
 use client::{Watch, end_of_prefix, status_text};
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{WatchCreateRequest, WatchResponse};
@@ -14,9 +15,8 @@ use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::task::JoinSet;
 
 use super::lock::{describe, not_started};
-use crate::cli::{Arguments, Flag, Spec, argify, bool_flag, int_flag, parse};
-use crate::context::{Context, write_out};
-use crate::failure::{BAD_CONNECTION, ERROR, Failure, INTERRUPTED, INVALID_INPUT};
+use crate::argify::argify;
+use crate::context::Context;
 use crate::print::event_type;
 use go_format::quote;
 

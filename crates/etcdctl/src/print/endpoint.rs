@@ -1,9 +1,9 @@
 //! Output of endpoint health, status and hashes.
 
+use cli::{Table, errln, human_size};
+
 use super::json::{Object, array_or_null, string};
-use super::table::Table;
 use super::{Hex, Output, Reply, header};
-use crate::stderr::errln;
 use go_format::quote;
 use proto::etcdserverpb::{HashKvResponse, StatusResponse};
 
@@ -142,10 +142,10 @@ fn status_row((endpoint, status): &(String, StatusResponse)) -> Vec<String> {
         format!("{id:x}"),
         status.version.clone(),
         status.storage_version.clone(),
-        size(status.db_size),
-        size(status.db_size_in_use),
+        human_size(status.db_size),
+        human_size(status.db_size_in_use),
         format!("{}%", 100 - used),
-        size(status.db_size_quota),
+        human_size(status.db_size_quota),
         (status.leader == id).to_string(),
         status.is_learner.to_string(),
         status.raft_term.to_string(),
@@ -179,23 +179,6 @@ fn status_json(status: &StatusResponse) -> String {
         .number("dbSizeQuota", status.db_size_quota)
         .maybe("downgradeInfo", downgrade)
         .finish()
-}
-
-/// Formats a size in SI units: `20 kB`, `2.1 MB`.
-fn size(bytes: i64) -> String {
-    const UNITS: [&str; 7] = ["B", "kB", "MB", "GB", "TB", "PB", "EB"];
-    if bytes < 10 {
-        return format!("{bytes} B");
-    }
-    let mut unit = 0;
-    let mut scaled = bytes as f64;
-    while scaled >= 1000.0 && unit + 1 < UNITS.len() {
-        scaled /= 1000.0;
-        unit += 1;
-    }
-    let rounded = (scaled * 10.0 + 0.5).floor() / 10.0;
-    let digits = usize::from(rounded < 10.0);
-    format!("{rounded:.digits$} {}", UNITS[unit])
 }
 
 /// The `HashKV` response of each endpoint.
@@ -260,7 +243,7 @@ mod tests {
             (9_950_000, "10 MB"),
         ];
         for (bytes, expected) in cases {
-            assert_eq!(size(bytes), expected);
+            assert_eq!(human_size(bytes), expected);
         }
     }
 }

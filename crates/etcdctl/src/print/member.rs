@@ -1,7 +1,8 @@
 //! Output of member responses.
 
+use cli::Table;
+
 use super::json::{Object, array, string};
-use super::table::Table;
 use super::{Hex, Output, Reply, header};
 use go_format::quote;
 use prost::Message;

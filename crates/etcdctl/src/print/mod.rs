@@ -12,7 +12,6 @@ mod kv;
 mod lease;
 mod maintenance;
 mod member;
-mod table;
 
 pub use auth::{RoleGranted, RoleInfo, RolePlain, RoleRevoked, UserPlain, UserRoles};
 pub use endpoint::{Hashes, Health, HealthList, Statuses};
@@ -21,8 +20,8 @@ pub use lease::{Revoked, TimeToLive};
 pub use maintenance::{Downgraded, LeaderMoved};
 pub use member::{Added, Changed};
 
-use crate::cli::Format;
-use crate::failure::{BAD_FEATURE, Failure};
+use cli::Format;
+use cli::failure::{BAD_FEATURE, Failure};
 use std::fmt::Display;
 
 /// A response that can be printed.
@@ -44,7 +43,7 @@ pub trait Reply {
     }
 
     /// The response as a table; `None` if Go does not support this format for the response.
-    fn table(&self) -> Option<table::Table> {
+    fn table(&self) -> Option<cli::Table> {
         None
     }
 }

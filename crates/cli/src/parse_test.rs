@@ -1,7 +1,7 @@
 //! Tests of command-line parsing and its error messages.
 
 use super::*;
-use crate::cli::{bool_flag, int_flag, text_flag};
+use crate::{bool_flag, int_flag, text_flag};
 
 fn root() -> Spec {
     let get = Spec {

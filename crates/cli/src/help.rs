@@ -3,14 +3,58 @@
 use std::fmt::Write as _;
 
 use super::spec::{Flag, Kind, Spec};
+use crate::failure::{ERROR, Failure};
+use crate::{Parsed, errln, write_out};
+
+/// Handles a command line that runs no command: `--help`, `help`, a group without a subcommand, or
+/// an unknown command. Returns `None` for any other command line.
+pub fn handle_help(root: &Spec, parsed: &Parsed<'_>) -> Option<Result<(), Failure>> {
+    let arguments = &parsed.arguments;
+    Some(match parsed.path.as_slice() {
+        path if parsed.help => print_help(root, path),
+        [] if !arguments.positional.is_empty() => {
+            let message =
+                format!("unknown command {:?} for {:?}", arguments.argument(0), root.name);
+            let hint = format!("Run '{} --help' for usage.", root.name);
+            Err(Failure::new(ERROR, message).with_usage(hint))
+        }
+        ["help"] => {
+            let topic: Vec<String> =
+                (0..arguments.positional.len()).map(|at| arguments.argument(at)).collect();
+            print_help(root, &topic.iter().map(String::as_str).collect::<Vec<_>>())
+        }
+        path if !parsed.spec.commands.is_empty() => print_help(root, path),
+        _ => return None,
+    })
+}
+
+fn print_help(root: &Spec, path: &[&str]) -> Result<(), Failure> {
+    if path.iter().try_fold(root, |spec, name| spec.command(name)).is_none() {
+        errln!("Unknown help topic [`{}`]", path.join(" "));
+        errln!("{}", usage(root, &[]));
+        return Ok(());
+    }
+    write_out(format!("{}\n", help(root, path)).as_bytes())
+}
+
+/// Whether the global flags are listed by a command of their own instead of in every usage.
+fn has_options_command(root: &Spec) -> bool {
+    root.command("options").is_some()
+}
 
 /// The help of the command at `path`: its description and usage.
 pub fn help(root: &Spec, path: &[&str]) -> String {
     let spec = find(root, path);
     let about = if spec.details.is_empty() { spec.summary } else { spec.details };
-    let hint = "Use \"etcdctl options\" for a list of global command-line options \
-                (applies to all commands).";
-    format!("{}\n\n{}\n{hint}", about.trim(), usage(root, path).trim_end())
+    let text = format!("{}\n\n{}", about.trim(), usage(root, path).trim_end());
+    if !has_options_command(root) {
+        return text;
+    }
+    format!(
+        "{text}\nUse \"{} options\" for a list of global command-line options \
+         (applies to all commands).",
+        root.name
+    )
 }
 
 /// The usage of the command at `path`: its syntax, subcommands and flags.
@@ -32,7 +76,7 @@ pub fn usage(root: &Spec, path: &[&str]) -> String {
         }
     }
     let mut flags = spec.flags.clone();
-    if !path.is_empty() {
+    if !path.is_empty() || !has_options_command(root) {
         flags.push(Flag {
             name: "help",
             short: Some('h'),
@@ -42,9 +86,9 @@ pub fn usage(root: &Spec, path: &[&str]) -> String {
         });
         flags.extend(&spec.inherited);
         out.push_str(&format!("\nFlags:\n{}", list(&flags)));
-        let above = path.len().saturating_sub(1);
+        let ancestors = usize::from(has_options_command(root))..path.len();
         let above: Vec<Flag> =
-            (1..=above).flat_map(|end| find(root, &path[..end]).inherited.clone()).collect();
+            ancestors.flat_map(|end| find(root, &path[..end]).inherited.clone()).collect();
         if !above.is_empty() {
             out.push_str(&format!("\nGlobal Flags:\n{}", list(&above)));
         }
@@ -87,6 +131,7 @@ fn head(flag: &Flag) -> String {
     let kind = match flag.kind {
         Kind::Bool => "",
         Kind::Int => " int",
+        Kind::Uint => " uint",
         Kind::Duration => " duration",
         Kind::Text => " string",
         Kind::Texts => " strings",

@@ -4,7 +4,8 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::value::{parse_bool, parse_int};
+use super::parse::check;
+use super::value::{parse_bool, parse_int, parse_uint};
 
 /// The type of a flag's value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -13,6 +14,8 @@ pub enum Kind {
     Bool,
     /// A signed 64-bit integer.
     Int,
+    /// An unsigned 64-bit integer.
+    Uint,
     /// A Go duration, such as `1m30s`.
     Duration,
     /// Any bytes.
@@ -103,6 +106,14 @@ impl Arguments {
         self.given(name).changed
     }
 
+    /// Sets a flag as if it had been given. A value that is invalid for the flag is ignored.
+    pub fn set_if_valid(&mut self, name: &str, value: Bytes) {
+        let flag = self.given(name).flag;
+        if check(&flag, &String::from_utf8_lossy(&value)).is_ok() {
+            self.flags.insert(flag.name, Given { flag, values: vec![value], changed: true });
+        }
+    }
+
     /// The raw value of a flag of any kind. If the flag was repeated, the last value wins.
     pub fn bytes(&self, name: &str) -> Bytes {
         self.given(name).values.last().cloned().unwrap_or_default()
@@ -121,6 +132,11 @@ impl Arguments {
     /// The value of a [`Kind::Int`] flag.
     pub fn int(&self, name: &str) -> i64 {
         parse_int(&self.text(name), 0).unwrap_or(0)
+    }
+
+    /// The value of a [`Kind::Uint`] flag.
+    pub fn uint(&self, name: &str) -> u64 {
+        parse_uint(&self.text(name), 0).unwrap_or(0)
     }
 
     /// The value of a [`Kind::Duration`] flag. Negative durations become zero.

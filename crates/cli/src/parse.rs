@@ -10,7 +10,7 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 
 use super::help::usage;
 use super::spec::{Arguments, Flag, Given, Kind, Spec};
-use super::value::{parse_bool, parse_int};
+use super::value::{parse_bool, parse_int, parse_uint};
 use crate::failure::{ERROR, Failure};
 use go_format::quote;
 
@@ -137,6 +137,7 @@ pub(super) fn check(flag: &Flag, value: &str) -> Result<(), String> {
     let checked = match flag.kind {
         Kind::Bool => parse_bool(value).map(drop),
         Kind::Int => parse_int(value, 0).map(drop),
+        Kind::Uint => parse_uint(value, 0).map(drop),
         Kind::Duration => go_format::parse_duration(value).map(drop),
         Kind::Text | Kind::Texts => Ok(()),
     };

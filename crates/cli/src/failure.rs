@@ -1,6 +1,6 @@
 //! Command failures: a message on standard error and an exit code, both matching Go's.
 
-use crate::stderr::errln;
+use crate::errln;
 use std::fmt::Display;
 use std::process::ExitCode;
 
@@ -65,8 +65,8 @@ impl Failure {
     }
 }
 
-impl From<client::Error> for Failure {
-    fn from(error: client::Error) -> Self {
+impl<E: std::error::Error> From<E> for Failure {
+    fn from(error: E) -> Self {
         Self::new(ERROR, error)
     }
 }

@@ -1,7 +1,8 @@
 //! The global flags and their environment variables (`--dial-timeout` is `ETCDCTL_DIAL_TIMEOUT`).
 
-use crate::stderr::errln;
 use bytes::Bytes;
+use cli::failure::{BAD_ARGUMENTS, ERROR, Failure};
+use cli::{Arguments, Flag, Format, Kind, bool_flag, errln, int_flag, text_flag};
 use client::TlsOptions;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -9,9 +10,6 @@ use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::parse::check;
-use super::spec::{Arguments, Flag, Kind, bool_flag, int_flag, text_flag};
-use crate::failure::{BAD_ARGUMENTS, ERROR, Failure};
 use go_format::quote;
 
 /// The prefix of the environment variables.
@@ -21,34 +19,6 @@ const REDACTED: &str = "[redacted]";
 
 /// Recognized environment variables that have no corresponding flag.
 const OTHER_VARIABLES: [&str; 3] = ["ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END", "ETCDCTL_API"];
-
-/// The output format, chosen by `--write-out`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Format {
-    /// Human-readable text.
-    Simple,
-    /// One field per line.
-    Fields,
-    /// One JSON object per response.
-    Json,
-    /// The encoded protobuf message.
-    Protobuf,
-    /// A table, for lists of members and endpoints.
-    Table,
-}
-
-impl Format {
-    fn named(name: &str) -> Option<Self> {
-        match name {
-            "simple" => Some(Self::Simple),
-            "fields" => Some(Self::Fields),
-            "json" => Some(Self::Json),
-            "protobuf" => Some(Self::Protobuf),
-            "table" => Some(Self::Table),
-            _ => None,
-        }
-    }
-}
 
 /// The values of the flags that every command takes.
 #[derive(Clone, Debug)]
@@ -173,8 +143,7 @@ fn apply_variables(arguments: &mut Arguments, flags: &[Flag]) -> Result<(), Fail
     for flag in flags {
         let name = variable_of(flag.name);
         let value = std::env::var_os(&name).filter(|value| !value.is_empty());
-        let Some(given) = arguments.flags.get_mut(flag.name) else { continue };
-        if given.changed {
+        if arguments.changed(flag.name) {
             if value.is_some() {
                 let message = "conflicting environment variable is shadowed by corresponding \
                                command-line flag (either unset environment variable or disable \
@@ -183,11 +152,7 @@ fn apply_variables(arguments: &mut Arguments, flags: &[Flag]) -> Result<(), Fail
                 return Err(Failure::silent(ERROR));
             }
         } else if let Some(value) = value {
-            let value = Bytes::from(OsString::into_vec(value));
-            if check(&given.flag, &String::from_utf8_lossy(&value)).is_ok() {
-                given.values = vec![value];
-                given.changed = true;
-            }
+            arguments.set_if_valid(flag.name, Bytes::from(OsString::into_vec(value)));
         }
         known.insert(name);
     }
@@ -216,6 +181,7 @@ fn show(arguments: &Arguments, flags: &[Flag]) {
             Kind::Texts => format!("[{}]", arguments.texts(flag.name).join(",")),
             Kind::Bool => arguments.is_set(flag.name).to_string(),
             Kind::Int => arguments.int(flag.name).to_string(),
+            Kind::Uint => arguments.uint(flag.name).to_string(),
             Kind::Text | Kind::Duration => arguments.text(flag.name),
         };
         let value = match (flag.name, value.split_once(':')) {

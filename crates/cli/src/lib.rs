@@ -1,0 +1,22 @@
+//! What `etcdctl` and `etcdutl` share: command lines and help in the manner of Go's cobra, exit
+//! codes, and output. Parsing and help are driven by [`Spec`]s that declare the commands and flags.
+//!
+//! This crate knows no specific command. Invariant: every flag that is looked up by name has been
+//! declared; anything else is a bug and panics.
+
+pub mod failure;
+mod format;
+mod help;
+pub mod output;
+mod parse;
+mod spec;
+mod table;
+mod value;
+
+pub use format::{Format, human_size};
+pub use help::{handle_help, help, options, usage};
+pub use output::write_out;
+pub use parse::{Parsed, parse};
+pub use spec::{Arguments, Flag, Kind, Spec, bool_flag, int_flag, text_flag};
+pub use table::Table;
+pub use value::{parse_int, parse_uint};

@@ -1,0 +1,38 @@
+//! Writes to standard output and standard error.
+
+use std::fmt::Arguments;
+use std::io::{ErrorKind, Write as _};
+
+use crate::failure::{ERROR, Failure};
+
+/// The exit code after a write to a closed pipe: what a shell reports for SIGPIPE.
+pub const BROKEN_PIPE: u8 = 141;
+
+/// Writes a line to standard error. Exits the process if the pipe is closed, as SIGPIPE would.
+#[macro_export]
+macro_rules! errln {
+    ($($words:tt)*) => {
+        $crate::output::line(format_args!($($words)*))
+    };
+}
+
+/// The implementation of [`errln!`].
+pub fn line(words: Arguments<'_>) {
+    let written = writeln!(std::io::stderr().lock(), "{words}");
+    if written.is_err_and(|error| error.kind() == ErrorKind::BrokenPipe) {
+        std::process::exit(BROKEN_PIPE.into());
+    }
+}
+
+/// Writes to standard output and flushes it.
+///
+/// # Errors
+/// If the write fails, for example because the pipe is closed.
+pub fn write_out(bytes: &[u8]) -> Result<(), Failure> {
+    let mut out = std::io::stdout().lock();
+    let written = out.write_all(bytes).and_then(|()| out.flush());
+    written.map_err(|error| match error.kind() {
+        ErrorKind::BrokenPipe => Failure::silent(BROKEN_PIPE),
+        _ => Failure::new(ERROR, error),
+    })
+}
