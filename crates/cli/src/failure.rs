@@ -63,6 +63,12 @@ impl Failure {
         }
         ExitCode::from(self.code)
     }
+
+    /// Prints the failure now, and returns a silent one with the same exit code.
+    pub fn into_reported(self) -> Self {
+        self.report();
+        Self::silent(self.code)
+    }
 }
 
 impl<E: std::error::Error> From<E> for Failure {

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::spec::{Flag, Kind, Spec};
+use super::spec::{Flag, HELP, Kind, Spec};
 use crate::failure::{ERROR, Failure};
 use crate::{Parsed, errln, write_out};
 
@@ -77,13 +77,7 @@ pub fn usage(root: &Spec, path: &[&str]) -> String {
     }
     let mut flags = spec.flags.clone();
     if !path.is_empty() || !has_options_command(root) {
-        flags.push(Flag {
-            name: "help",
-            short: Some('h'),
-            kind: Kind::Bool,
-            default: "",
-            help: "show this help",
-        });
+        flags.push(HELP);
         flags.extend(&spec.inherited);
         out.push_str(&format!("\nFlags:\n{}", list(&flags)));
         let ancestors = usize::from(has_options_command(root))..path.len();

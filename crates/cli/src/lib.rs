@@ -4,11 +4,13 @@
 //! This crate knows no specific command. Invariant: every flag that is looked up by name has been
 //! declared; anything else is a bug and panics.
 
+pub mod completion;
 pub mod failure;
 mod format;
 mod help;
 pub mod output;
 mod parse;
+mod progress;
 mod spec;
 mod table;
 mod value;
@@ -17,6 +19,7 @@ pub use format::{Format, human_size};
 pub use help::{handle_help, help, options, usage};
 pub use output::write_out;
 pub use parse::{Parsed, parse};
+pub use progress::Progress;
 pub use spec::{Arguments, Flag, Kind, Spec, bool_flag, int_flag, text_flag};
 pub use table::Table;
 pub use value::{parse_int, parse_uint};

@@ -1,7 +1,7 @@
 //! Writes to standard output and standard error.
 
 use std::fmt::Arguments;
-use std::io::{ErrorKind, Write as _};
+use std::io::{ErrorKind, Write};
 
 use crate::failure::{ERROR, Failure};
 
@@ -29,7 +29,14 @@ pub fn line(words: Arguments<'_>) {
 /// # Errors
 /// If the write fails, for example because the pipe is closed.
 pub fn write_out(bytes: &[u8]) -> Result<(), Failure> {
-    let mut out = std::io::stdout().lock();
+    write_to(&mut std::io::stdout().lock(), bytes)
+}
+
+/// As [`write_out`], for any writer.
+///
+/// # Errors
+/// As [`write_out`].
+pub fn write_to(out: &mut impl Write, bytes: &[u8]) -> Result<(), Failure> {
     let written = out.write_all(bytes).and_then(|()| out.flush());
     written.map_err(|error| match error.kind() {
         ErrorKind::BrokenPipe => Failure::silent(BROKEN_PIPE),

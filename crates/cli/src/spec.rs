@@ -37,21 +37,26 @@ pub struct Flag {
     pub default: &'static str,
     /// The description in the help.
     pub help: &'static str,
+    /// The values that shell completion offers. Other values are still accepted.
+    pub choices: &'static [&'static str],
 }
+
+/// The flag that every command has.
+pub(crate) const HELP: Flag = Flag { short: Some('h'), ..bool_flag("help", "show this help") };
 
 /// Declares a boolean flag that defaults to false.
 pub const fn bool_flag(name: &'static str, help: &'static str) -> Flag {
-    Flag { name, short: None, kind: Kind::Bool, default: "", help }
+    Flag { name, short: None, kind: Kind::Bool, default: "", help, choices: &[] }
 }
 
 /// Declares an integer flag that defaults to 0.
 pub const fn int_flag(name: &'static str, help: &'static str) -> Flag {
-    Flag { name, short: None, kind: Kind::Int, default: "", help }
+    Flag { name, short: None, kind: Kind::Int, default: "", help, choices: &[] }
 }
 
 /// Declares a string flag.
 pub const fn text_flag(name: &'static str, default: &'static str, help: &'static str) -> Flag {
-    Flag { name, short: None, kind: Kind::Text, default, help }
+    Flag { name, short: None, kind: Kind::Text, default, help, choices: &[] }
 }
 
 /// A command or a group of commands.

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use cli::failure::{BAD_CONNECTION, BAD_FEATURE, ERROR, Failure};
-use cli::{Arguments, errln, write_out};
+use cli::{Arguments, Format, errln, write_out};
 use client::grpc::etcdserverpb::kv_client::KvClient;
 use client::{Channel, Client, Config, Options, Security, Tls, TlsOptions, User};
 use prost::Message;
@@ -30,6 +30,7 @@ pub struct Context {
 }
 
 /// The settings from which a client is created.
+#[derive(Clone)]
 pub struct Dialer {
     /// Endpoints, timeouts and user.
     pub config: Config,
@@ -68,14 +69,22 @@ impl Context {
     /// # Errors
     /// If no member responds within the dial timeout or the command timeout, whichever is longer.
     pub async fn connected_client(&self) -> Result<Arc<Client>, Failure> {
-        let client = self.client().await?;
+        self.connect(self.dialer(self.globals.endpoints.clone())?).await
+    }
+
+    /// As [`connected_client`](Self::connected_client), with the given settings.
+    ///
+    /// # Errors
+    /// As [`connected_client`](Self::connected_client).
+    pub async fn connect(&self, dialer: Dialer) -> Result<Arc<Client>, Failure> {
+        let client = dialer.client().await.map_err(|error| Failure::new(BAD_CONNECTION, error))?;
         let limit = self.globals.dial_timeout.max(self.globals.command_timeout);
         let connected = tokio::time::timeout(limit, client.wait_connected()).await;
         connected.unwrap_or(Err(client::Error::Deadline)).map_err(|error| {
             let endpoints = self.globals.endpoints.join(",");
             Failure::new(BAD_CONNECTION, format!("failed to connect to {endpoints}: {error}"))
         })?;
-        Ok(client)
+        Ok(Arc::new(client))
     }
 
     /// Creates a client for the given endpoints.
@@ -208,10 +217,15 @@ impl Context {
     /// # Errors
     /// If the format is unknown or not supported for this response.
     pub fn print(&self, reply: &dyn Reply) -> Result<(), Failure> {
-        let format = self.globals.format;
-        let format =
-            format.ok_or_else(|| Failure::new(BAD_FEATURE, "unsupported output format"))?;
-        write_out(&print::render(reply, format, self.globals.hex)?)
+        write_out(&print::render(reply, self.format()?, self.globals.hex)?)
+    }
+
+    /// The format of `--write-out`.
+    ///
+    /// # Errors
+    /// If the format is unknown.
+    pub fn format(&self) -> Result<Format, Failure> {
+        self.globals.format.ok_or_else(|| Failure::new(BAD_FEATURE, "unsupported output format"))
     }
 
     /// The positional argument at `position`. The caller has checked the argument count.

@@ -57,27 +57,19 @@ impl Globals {
     /// The declarations of the global flags.
     pub fn flags() -> Vec<Flag> {
         let duration =
-            |name, default, help| Flag { name, short: None, kind: Kind::Duration, default, help };
+            |name, default, help| Flag { kind: Kind::Duration, ..text_flag(name, default, help) };
         let on = |flag: Flag| Flag { default: "true", ..flag };
         let short = |letter, flag: Flag| Flag { short: Some(letter), ..flag };
-        let endpoints = Flag {
-            name: "endpoints",
-            short: None,
-            kind: Kind::Texts,
-            default: "127.0.0.1:2379",
-            help: "gRPC endpoints of the members",
+        let endpoints = text_flag("endpoints", "127.0.0.1:2379", "gRPC endpoints of the members");
+        let formats = "output format: fields, json, protobuf, simple or table";
+        let write_out = Flag {
+            choices: &["fields", "json", "protobuf", "simple", "table"],
+            ..text_flag("write-out", "simple", formats)
         };
         vec![
-            endpoints,
+            Flag { kind: Kind::Texts, ..endpoints },
             bool_flag("debug", "print the effective settings to standard error"),
-            short(
-                'w',
-                text_flag(
-                    "write-out",
-                    "simple",
-                    "output format: fields, json, protobuf, simple or table",
-                ),
-            ),
+            short('w', write_out),
             bool_flag("hex", "print bytes in hexadecimal"),
             duration("dial-timeout", "2s", "timeout for establishing a connection"),
             duration("command-timeout", "5s", "timeout for a short-running command"),
@@ -155,6 +147,9 @@ fn apply_variables(arguments: &mut Arguments, flags: &[Flag]) -> Result<(), Fail
             arguments.set_if_valid(flag.name, Bytes::from(OsString::into_vec(value)));
         }
         known.insert(name);
+    }
+    if std::env::var_os("ETCDCTL_API").is_some_and(|version| version == "2") {
+        log("warn", "the v2 mode is not supported; using the v3 API", "ETCDCTL_API=2");
     }
     let names = std::env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned());
     let unknown: BTreeSet<String> =

@@ -1,12 +1,14 @@
 //! `etcdctl`: the command-line client.
 //!
 //! Messages, output formats and exit codes match Go's `etcdctl` 3.7. `command` has one file per
-//! command, `print` formats responses, and `global` reads the global flags.
+//! command, `print` formats responses, `pages` reads large ranges, and `global` reads the global
+//! flags.
 
 mod argify;
 mod command;
 mod context;
 mod global;
+mod pages;
 mod print;
 
 use cli::failure;

@@ -8,6 +8,7 @@ use proto::etcdserverpb::DefragmentRequest;
 use std::time::Instant;
 
 use super::endpoint::{CLUSTER, endpoints, took};
+use super::offline::DEFRAG_DATA_DIR;
 use crate::context::Context;
 
 /// Declares the command and its flags.
@@ -15,7 +16,7 @@ pub fn spec() -> Spec {
     Spec {
         name: "defrag",
         summary: "Defragments the members' databases to release free space",
-        flags: vec![CLUSTER],
+        flags: vec![CLUSTER, DEFRAG_DATA_DIR],
         ..Spec::default()
     }
 }

@@ -1,15 +1,16 @@
-//! `get`.
+//! `get`. A range is printed as it arrives, so a failure can leave the output incomplete.
 
 use cli::failure::{BAD_FEATURE, Failure};
-use cli::{Arguments, Format, Spec, bool_flag, int_flag, text_flag};
-use client::grpc::etcdserverpb::kv_client::KvClient;
-use client::{Channel, Client, Safety};
+use cli::{Arguments, Flag, Format, Spec, bool_flag, int_flag, text_flag};
+use client::{Client, Safety};
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
-use proto::etcdserverpb::{RangeRequest, RangeResponse};
+use proto::etcdserverpb::{RangeRequest, ResponseHeader};
+use std::io::Stdout;
 
 use super::range::{key_range, reject_prefix_with_from_key};
 use crate::context::Context;
-use crate::print::Values;
+use crate::pages::Pages;
+use crate::print::{RangeFormat, RangeWriter};
 use go_format::quote;
 
 /// Declares the command and its flags.
@@ -19,9 +20,15 @@ pub fn spec() -> Spec {
         arguments: "[options] <key> [range_end]",
         summary: "Shows a key or a range of keys",
         flags: vec![
-            text_flag("consistency", "l", "l: linearizable; s: serializable, from one member"),
-            text_flag("order", "", "ASCEND or DESCEND"),
-            text_flag("sort-by", "", "CREATE, KEY, MODIFY, VALUE or VERSION"),
+            Flag {
+                choices: &["l", "s"],
+                ..text_flag("consistency", "l", "l: linearizable; s: serializable, from one member")
+            },
+            Flag { choices: &["ASCEND", "DESCEND"], ..text_flag("order", "", "ASCEND or DESCEND") },
+            Flag {
+                choices: &["CREATE", "KEY", "MODIFY", "VALUE", "VERSION"],
+                ..text_flag("sort-by", "", "CREATE, KEY, MODIFY, VALUE or VERSION")
+            },
             int_flag("limit", "maximum number of keys"),
             bool_flag("prefix", "select all keys with the given prefix"),
             bool_flag("from-key", "select all keys >= the given key, in byte order"),
@@ -44,53 +51,75 @@ pub fn spec() -> Spec {
 /// # Errors
 /// If the arguments are invalid or a request fails.
 pub async fn run(context: &Context) -> Result<(), Failure> {
-    let arguments = &context.arguments;
-    let request = request(arguments)?;
+    let request = request(&context.arguments)?;
     let client = context.client().await?;
-    let kv = |channel| context.kv(channel);
-    let response = if arguments.is_set("stream") {
-        context.timed(stream(&client, &request, kv)).await?
-    } else {
-        let send = |channel| {
-            let (mut kv, request) = (kv(channel), request.clone());
-            async move { kv.range(request).await }
-        };
-        context.timed(client.call(Safety::Read, send)).await?
+    if context.arguments.is_set("stream") {
+        return print_stream(context, &client, request).await;
+    }
+    // `--max-recv-bytes` limits the whole result, as in Go.
+    let mut pages = match context.globals.max_recv_bytes {
+        0 => Pages::new(request),
+        _ => Pages::single(request),
     };
-    let is = |format| context.globals.format.is_none_or(|given| given == format);
-    if arguments.is_set("count-only") && !is(Format::Fields) {
-        return Err(Failure::arguments("--count-only is only for `--write-out=fields`"));
+    let first = context.timed(pages.next(context, &client)).await?;
+    let first = first.expect("a range has at least one page");
+    let (mut more, count) = (first.more, first.count);
+    let mut writer = writer(context, first.header.unwrap_or_default())?;
+    writer.keys(&first.kvs)?;
+    drop(first);
+    while let Some(page) = context.timed(pages.next(context, &client)).await? {
+        writer.keys(&page.kvs)?;
+        more = page.more;
     }
-    if !arguments.is_set("print-value-only") {
-        return context.print(&response);
-    }
-    if !is(Format::Simple) {
-        return Err(Failure::arguments("print-value-only is only for `--write-out=simple`"));
-    }
-    context.print(&Values(response))
+    writer.finish(more, count)
 }
 
-/// Reads a streamed range and merges the chunks. The last chunk has the header, `more` and the
-/// count.
-async fn stream(
+/// Prints a range from `RangeStream`, whose last chunk has the header, `more` and the count.
+///
+/// The output starts with the header, so a read of one key supplies it and fixes the revision.
+async fn print_stream(
+    context: &Context,
     client: &Client,
-    request: &RangeRequest,
-    kv: impl Fn(Channel) -> KvClient<Channel>,
-) -> Result<RangeResponse, client::Error> {
+    mut request: RangeRequest,
+) -> Result<(), Failure> {
+    let RangeRequest { revision, serializable, .. } = request;
+    let key = request.key.clone();
+    let probe =
+        RangeRequest { key, revision, serializable, count_only: true, ..Default::default() };
+    let probe = context.timed(Pages::single(probe).next(context, client)).await?;
+    let header = probe.and_then(|response| response.header).unwrap_or_default();
+    if request.revision == 0 {
+        request.revision = header.revision;
+    }
     let open = |channel| {
-        let (mut kv, request) = (kv(channel), request.clone());
+        let (mut kv, request) = (context.kv(channel), request.clone());
         async move { kv.range_stream(request).await }
     };
-    let mut chunks = client.call(Safety::Read, open).await?;
-    let mut merged = RangeResponse::default();
-    while let Some(chunk) = chunks.message().await? {
+    let mut chunks = context.timed(client.call(Safety::Read, open)).await?;
+    let mut writer = writer(context, header)?;
+    let (mut more, mut count) = (false, 0);
+    while let Some(chunk) = context.timed(async { Ok(chunks.message().await?) }).await? {
         let chunk = chunk.range_response.unwrap_or_default();
-        merged.header = chunk.header.or(merged.header);
-        merged.more |= chunk.more;
-        merged.count = merged.count.max(chunk.count);
-        merged.kvs.extend(chunk.kvs);
+        writer.keys(&chunk.kvs)?;
+        (more, count) = (chunk.more, chunk.count);
     }
-    Ok(merged)
+    writer.finish(more, count)
+}
+
+/// Starts the output. Go checks the output flags only after the request has succeeded.
+fn writer(context: &Context, header: ResponseHeader) -> Result<RangeWriter<Stdout>, Failure> {
+    let format = context.format()?;
+    if context.arguments.is_set("count-only") && format != Format::Fields {
+        return Err(Failure::arguments("--count-only is only for `--write-out=fields`"));
+    }
+    let format = match (context.arguments.is_set("print-value-only"), format) {
+        (false, format) => RangeFormat::Full(format),
+        (true, Format::Simple) => RangeFormat::Values,
+        (true, _) => {
+            return Err(Failure::arguments("print-value-only is only for `--write-out=simple`"));
+        }
+    };
+    RangeWriter::new(std::io::stdout(), format, context.globals.hex, header)
 }
 
 /// Builds the request from the arguments.

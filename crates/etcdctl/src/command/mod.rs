@@ -2,6 +2,7 @@
 
 mod alarm;
 mod auth;
+mod check;
 mod compaction;
 mod defrag;
 mod del;
@@ -11,8 +12,10 @@ mod endpoint;
 mod get;
 mod lease;
 mod lock;
+mod make_mirror;
 mod member;
 mod move_leader;
+mod offline;
 pub mod password;
 mod put;
 mod range;
@@ -25,7 +28,7 @@ mod version;
 mod watch;
 
 use cli::failure::Failure;
-use cli::{Flag, Parsed, Spec, handle_help, options, parse, write_out};
+use cli::{Flag, Parsed, Spec, completion, handle_help, options, parse, write_out};
 use std::ffi::OsString;
 use std::sync::Arc;
 
@@ -41,7 +44,9 @@ pub fn root() -> Spec {
         commands: vec![
             alarm::spec(),
             auth::spec(),
+            check::spec(),
             compaction::spec(),
+            completion::spec(),
             defrag::spec(),
             del::spec(),
             downgrade::spec(),
@@ -56,6 +61,7 @@ pub fn root() -> Spec {
             },
             lease::spec(),
             lock::spec(),
+            make_mirror::spec(),
             member::spec(),
             move_leader::spec(),
             Spec { name: "options", summary: "Lists the global flags", ..Spec::default() },
@@ -81,11 +87,12 @@ pub async fn run(words: Vec<OsString>) -> Result<(), Failure> {
     if let Some(outcome) = handle_help(&root, &parsed) {
         return outcome;
     }
-    let Parsed { path, mut arguments, .. } = parsed;
+    let Parsed { path, spec, mut arguments, .. } = parsed;
     match path.as_slice() {
+        ["completion"] => return completion::run(&root, &arguments),
         ["options"] => return write_out(options(&root).as_bytes()),
         ["version"] => return version::run(),
-        _ => {}
+        path => offline::exec_if_offline(path, spec, &arguments)?,
     }
     let inherited: Vec<Flag> = inherited(&root, &path);
     let globals = Globals::read(&mut arguments, &inherited)?;
@@ -114,6 +121,7 @@ async fn dispatch(
     match path {
         ["alarm", which] => alarm::run(context, which).await,
         ["auth", which] => auth::run(context, which).await,
+        ["check", which] => check::run(context, which).await,
         ["compaction"] => compaction::run(context).await,
         ["defrag"] => defrag::run(context).await,
         ["del"] => del::run(context).await,
@@ -123,6 +131,7 @@ async fn dispatch(
         ["get"] => get::run(context).await,
         ["lease", which] => lease::run(context, which).await,
         ["lock"] => lock::run(context).await,
+        ["make-mirror"] => make_mirror::run(context).await,
         ["member", which] => member::run(context, which).await,
         ["move-leader"] => move_leader::run(context).await,
         ["put"] => put::run(context).await,

@@ -22,11 +22,16 @@ pub fn key_range(arguments: &Arguments) -> Result<(Bytes, Bytes), Failure> {
     }
     let key = arguments.positional[0].clone();
     Ok(match (key.is_empty(), end) {
-        (true, _) if prefix || from_key => (ZERO, ZERO),
-        _ if prefix => (key.clone(), end_of_prefix(&key)),
+        _ if prefix => prefix_range(&key),
+        (true, _) if from_key => (ZERO, ZERO),
         _ if from_key => (key, ZERO),
         (_, end) => (key, end.cloned().unwrap_or_default()),
     })
+}
+
+/// The key and the range end that select the keys with `prefix`, or all keys if it is empty.
+pub fn prefix_range(prefix: &Bytes) -> (Bytes, Bytes) {
+    if prefix.is_empty() { (ZERO, ZERO) } else { (prefix.clone(), end_of_prefix(prefix)) }
 }
 
 /// Rejects `--prefix` together with `--from-key`.

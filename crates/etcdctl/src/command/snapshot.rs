@@ -13,7 +13,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use tonic::Streaming;
 
-use super::signal;
+use super::{offline, signal};
 use crate::context::Context;
 
 /// The length of the SHA-256 hash that follows the database.
@@ -26,15 +26,19 @@ const SECTOR_BYTES: usize = 512;
 pub fn spec() -> Spec {
     Spec {
         name: "snapshot",
-        summary: "Saves a member's database",
-        commands: vec![Spec {
-            name: "save",
-            arguments: "<filename>",
-            summary: "Writes a member's database to a file",
-            details: "Writes a member's database to a file. The file appears only once it is \
+        summary: "Saves, inspects or restores a copy of a member's database",
+        commands: vec![
+            offline::restore_spec(),
+            Spec {
+                name: "save",
+                arguments: "<filename>",
+                summary: "Writes a member's database to a file",
+                details: "Writes a member's database to a file. The file appears only once it is \
                       complete, verified and synced.",
-            ..Spec::default()
-        }],
+                ..Spec::default()
+            },
+            offline::status_spec(),
+        ],
         ..Spec::default()
     }
 }

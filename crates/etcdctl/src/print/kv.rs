@@ -11,22 +11,6 @@ use proto::etcdserverpb::{
 use proto::mvccpb::event::EventType;
 use proto::mvccpb::{Event, KeyValue};
 
-/// A range response of which only the values are printed.
-#[derive(Debug)]
-pub struct Values(pub RangeResponse);
-
-impl Reply for Values {
-    fn simple(&self, out: &mut Output) {
-        for kv in &self.0.kvs {
-            bytes(&kv.value, out);
-        }
-    }
-
-    fn json(&self, hex: Hex) -> String {
-        self.0.json(hex)
-    }
-}
-
 impl Reply for RangeResponse {
     fn simple(&self, out: &mut Output) {
         self.kvs.iter().for_each(|kv| pair(kv, out));
@@ -224,12 +208,14 @@ pub fn event_type(event: &Event) -> &'static str {
     }
 }
 
-fn pair(kv: &KeyValue, out: &mut Output) {
+/// Writes a key and its value, each on a line.
+pub fn pair(kv: &KeyValue, out: &mut Output) {
     bytes(&kv.key, out);
     bytes(&kv.value, out);
 }
 
-fn bytes(bytes: &[u8], out: &mut Output) {
+/// Writes bytes as a line.
+pub fn bytes(bytes: &[u8], out: &mut Output) {
     match out.hex {
         Hex::On => {
             let digits: Vec<String> = bytes.iter().map(|byte| format!("\\x{byte:02x}")).collect();
@@ -239,7 +225,8 @@ fn bytes(bytes: &[u8], out: &mut Output) {
     }
 }
 
-fn kv_json(kv: &KeyValue) -> String {
+/// A key-value as a JSON object.
+pub fn kv_json(kv: &KeyValue) -> String {
     Object::new()
         .bytes("key", &kv.key)
         .number("create_revision", kv.create_revision)
@@ -250,7 +237,8 @@ fn kv_json(kv: &KeyValue) -> String {
         .finish()
 }
 
-fn kv_lines(prefix: &str, kv: &KeyValue, out: &mut Output) {
+/// Writes a key-value in the `fields` format, with `prefix` before each name.
+pub fn kv_lines(prefix: &str, kv: &KeyValue, out: &mut Output) {
     out.field(&format!("{prefix}Key"), quote(&kv.key));
     out.field(&format!("{prefix}CreateRevision"), kv.create_revision);
     out.field(&format!("{prefix}ModRevision"), kv.mod_revision);

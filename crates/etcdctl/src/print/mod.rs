@@ -12,13 +12,15 @@ mod kv;
 mod lease;
 mod maintenance;
 mod member;
+mod range;
 
 pub use auth::{RoleGranted, RoleInfo, RolePlain, RoleRevoked, UserPlain, UserRoles};
 pub use endpoint::{Hashes, Health, HealthList, Statuses};
-pub use kv::{Values, event_type};
+pub use kv::event_type;
 pub use lease::{Revoked, TimeToLive};
 pub use maintenance::{Downgraded, LeaderMoved};
 pub use member::{Added, Changed};
+pub use range::{RangeFormat, RangeWriter};
 
 use cli::Format;
 use cli::failure::{BAD_FEATURE, Failure};
@@ -93,9 +95,6 @@ impl Output {
 pub fn render(reply: &dyn Reply, format: Format, hex: bool) -> Result<Vec<u8>, Failure> {
     let hex = if hex { Hex::On } else { Hex::Off };
     let mut out = Output { bytes: Vec::new(), hex };
-    let unsupported = |name: &str| {
-        Failure::new(BAD_FEATURE, format_args!("{name} not supported as output format"))
-    };
     match format {
         Format::Simple => reply.simple(&mut out),
         Format::Json => out.line(reply.json(hex)),
@@ -109,4 +108,8 @@ pub fn render(reply: &dyn Reply, format: Format, hex: bool) -> Result<Vec<u8>, F
         }
     }
     Ok(out.bytes)
+}
+
+fn unsupported(format: &str) -> Failure {
+    Failure::new(BAD_FEATURE, format_args!("{format} not supported as output format"))
 }

@@ -1,0 +1,80 @@
+//! `check perf` and `check datascale`: write keys under an unused prefix, measure the cluster, and
+//! delete the keys again. The workloads and the limits for passing are Go's.
+
+mod datascale;
+mod memory;
+mod perf;
+mod stats;
+mod workload;
+
+use cli::failure::{BAD_FEATURE, Failure};
+use cli::{Flag, Spec, bool_flag, text_flag, write_out};
+use std::fmt::Display;
+use std::sync::Arc;
+
+use crate::context::Context;
+
+/// The values of `--load`: the long names of the four sizes, then their short names.
+const LOADS: [&str; 8] = ["small", "medium", "large", "xLarge", "s", "m", "l", "xl"];
+
+/// The number of concurrent clients, by size.
+const CLIENTS: [usize; 4] = [50, 200, 500, 1000];
+
+/// Declares the subcommands and their flags.
+pub fn spec() -> Spec {
+    let load = text_flag("load", "s", "workload: s (small), m (medium), l (large) or xl (xLarge)");
+    let flags = |prefix| {
+        vec![
+            Flag { choices: &LOADS, ..load },
+            text_flag("prefix", prefix, "unused prefix for the check's keys"),
+            bool_flag("auto-compact", "compact the whole history after the check"),
+            bool_flag("auto-defrag", "defragment the endpoints after the check"),
+        ]
+    };
+    Spec {
+        name: "check",
+        summary: "Checks a cluster's performance or memory use",
+        commands: vec![
+            Spec {
+                name: "datascale",
+                arguments: "[options]",
+                summary: "Measures the memory that the first endpoint needs for a set of keys",
+                flags: flags("/etcdctl-check-datascale/"),
+                ..Spec::default()
+            },
+            Spec {
+                name: "perf",
+                arguments: "[options]",
+                summary: "Checks the throughput and latency of writes for 60 seconds",
+                flags: flags("/etcdctl-check-perf/"),
+                ..Spec::default()
+            },
+        ],
+        ..Spec::default()
+    }
+}
+
+/// Runs the subcommand `which`.
+///
+/// # Errors
+/// If the arguments are invalid, the prefix has keys, or the check fails.
+pub async fn run(context: &Arc<Context>, which: &str) -> Result<(), Failure> {
+    let load = context.arguments.text("load");
+    let Some(position) = LOADS.iter().position(|name| *name == load) else {
+        return Err(Failure::new(BAD_FEATURE, format_args!("unknown load option {load}")));
+    };
+    let size = position % CLIENTS.len();
+    // The larger workloads would saturate the program's single thread and measure that instead.
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let check = match which {
+        "perf" => runtime.spawn(perf::run(context.clone(), size)),
+        _ => runtime.spawn(datascale::run(context.clone(), size)),
+    };
+    let outcome = check.await;
+    runtime.shutdown_background();
+    outcome?
+}
+
+fn print_line(line: impl Display) -> Result<(), Failure> {
+    write_out(format!("{line}\n").as_bytes())
+}

@@ -1,0 +1,222 @@
+//! `make-mirror`: copies a prefix to another cluster, then replays its changes there.
+//!
+//! The copy is read at one revision and the watch starts at the next, so no change is missed. Each
+//! source revision becomes one transaction, unless it exceeds `--max-txn-ops`. Leases are not
+//! mirrored; a key is deleted when its lease expires at the source.
+
+use bytes::Bytes;
+use cli::failure::{ERROR, Failure};
+use cli::{Arguments, Flag, Kind, Spec, bool_flag, int_flag, text_flag, write_out};
+use client::{Client, Safety, TlsOptions, Watch};
+use proto::error::Error as EtcdError;
+use proto::etcdserverpb::request_op::Request;
+use proto::etcdserverpb::{
+    DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest,
+};
+use proto::mvccpb::event::EventType;
+use proto::mvccpb::{Event, KeyValue};
+use std::cell::Cell;
+use std::convert::Infallible;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::password::prompt_password;
+use super::range::prefix_range;
+use crate::context::Context;
+use crate::global::Globals;
+use crate::pages::Pages;
+
+/// How often the number of mirrored changes is printed.
+const REPORT_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Declares the command and its flags.
+pub fn spec() -> Spec {
+    let max_txn_ops = text_flag("max-txn-ops", "128", "most operations in one transaction");
+    let insecure = bool_flag("dest-insecure-transport", "connect to the destination without TLS");
+    Spec {
+        name: "make-mirror",
+        arguments: "[options] <destination>",
+        summary: "Copies keys to another cluster and keeps them up to date",
+        details: "Copies keys to another cluster and keeps them up to date until it is stopped. \
+                  Prints the number of mirrored changes every 30 seconds.",
+        flags: vec![
+            text_flag("prefix", "", "mirror only the keys with this prefix"),
+            int_flag("rev", "skip the initial copy and replay the changes from this revision"),
+            Flag { kind: Kind::Uint, ..max_txn_ops },
+            text_flag("dest-prefix", "", "replace --prefix with this at the destination"),
+            bool_flag("no-dest-prefix", "remove --prefix at the destination"),
+            text_flag("dest-cert", "", "TLS client certificate file for the destination"),
+            text_flag("dest-key", "", "TLS client key file for the destination"),
+            text_flag("dest-cacert", "", "CA bundle for verifying the destination"),
+            Flag { default: "true", ..insecure },
+            text_flag("dest-user", "", "user[:password] at the destination; prompts if needed"),
+            text_flag("dest-password", "", "password of --dest-user"),
+        ],
+        ..Spec::default()
+    }
+}
+
+/// Mirrors until the process is stopped.
+///
+/// # Errors
+/// If the arguments are invalid, a request fails, or a needed revision has been compacted.
+pub async fn run(context: &Context) -> Result<(), Failure> {
+    if context.count() != 1 {
+        return Err(Failure::arguments("make-mirror takes one destination argument"));
+    }
+    let arguments = &context.arguments;
+    let prefix = arguments.bytes("prefix");
+    let destination_prefix = match arguments.bytes("dest-prefix") {
+        given if !arguments.is_set("no-dest-prefix") && given.is_empty() => prefix.clone(),
+        given if !arguments.is_set("no-dest-prefix") || given.is_empty() => given,
+        _ => {
+            let flags = "`--dest-prefix` and `--no-dest-prefix`";
+            let message = format!("{flags} cannot be set at the same time, choose one");
+            return Err(Failure::arguments(message));
+        }
+    };
+    let remote = Context::new(destination_globals(context)?, Arguments::default());
+    let destination = remote.connected_client().await.map_err(|failure| {
+        remote.report_dial_failures(&failure);
+        failure.into_reported()
+    })?;
+    let source = context.connected_client().await?;
+    let changes = Cell::new(0);
+    let mirror = Mirror { context, source, destination, prefix, destination_prefix, changes };
+    let Err(failure) = tokio::select! {
+        failed = mirror.run() => failed,
+        failed = mirror.report() => failed,
+    };
+    Err(failure)
+}
+
+/// The global flags, with the destination's endpoint and credentials in place of the source's.
+fn destination_globals(context: &Context) -> Result<Globals, Failure> {
+    let arguments = &context.arguments;
+    let file = |name| Some(arguments.text(name)).filter(|path| !path.is_empty()).map(PathBuf::from);
+    let tls = TlsOptions {
+        cert_file: file("dest-cert"),
+        key_file: file("dest-key"),
+        trusted_ca_file: file("dest-cacert"),
+        ..TlsOptions::default()
+    };
+    if tls.cert_file.is_some() != tls.key_file.is_some() {
+        return Err(Failure::arguments("--dest-cert and --dest-key must be given together"));
+    }
+    let has_tls = tls != TlsOptions::default() || !arguments.is_set("dest-insecure-transport");
+    let (mut user, password) = (arguments.text("dest-user"), arguments.text("dest-password"));
+    if !user.is_empty() && !user.contains(':') && password.is_empty() {
+        user = format!("{user}:{}", prompt_password("Destination Password: ")?);
+    }
+    Ok(Globals {
+        endpoints: vec![arguments.argument(0)],
+        user,
+        password,
+        token: String::new(),
+        tls: has_tls.then_some(tls),
+        ..context.globals.clone()
+    })
+}
+
+struct Mirror<'a> {
+    context: &'a Context,
+    source: Arc<Client>,
+    destination: Arc<Client>,
+    prefix: Bytes,
+    /// Replaces `prefix` in the destination's keys.
+    destination_prefix: Bytes,
+    /// The number of puts and deletes written to the destination.
+    changes: Cell<usize>,
+}
+
+impl Mirror<'_> {
+    async fn run(&self) -> Result<Infallible, Failure> {
+        let start_revision = match self.context.arguments.int("rev") {
+            ..=1 => self.copy().await? + 1,
+            revision => revision,
+        };
+        self.follow(start_revision).await
+    }
+
+    async fn report(&self) -> Result<Infallible, Failure> {
+        loop {
+            tokio::time::sleep(REPORT_INTERVAL).await;
+            write_out(format!("{}\n", self.changes.get()).as_bytes())?;
+        }
+    }
+
+    /// Copies the current keys and returns the revision at which they were read.
+    async fn copy(&self) -> Result<i64, Failure> {
+        let (key, range_end) = prefix_range(&self.prefix);
+        let mut pages = Pages::new(RangeRequest { key, range_end, ..RangeRequest::default() });
+        let mut revision = None;
+        while let Some(page) = pages.next(self.context, &self.source).await? {
+            revision.get_or_insert(page.header.unwrap_or_default().revision);
+            for kv in &page.kvs {
+                self.write(vec![self.operation(EventType::Put, kv)]).await?;
+            }
+        }
+        Ok(revision.expect("a range has at least one page"))
+    }
+
+    /// Replays the changes from `start_revision` on.
+    async fn follow(&self, start_revision: i64) -> Result<Infallible, Failure> {
+        let (key, range_end) = prefix_range(&self.prefix);
+        let request = WatchCreateRequest { key, range_end, start_revision, ..Default::default() };
+        let mut watch = Watch::new(self.source.clone(), request);
+        let ops_max = match self.context.arguments.uint("max-txn-ops") {
+            0 => usize::MAX,
+            ops => usize::try_from(ops).unwrap_or(usize::MAX),
+        };
+        let revision = |event: &Event| event.kv.as_ref().map(|kv| kv.mod_revision);
+        loop {
+            let response = watch.next().await?.expect("the loop returns at the cancellation");
+            if response.compact_revision != 0 {
+                return Err(Failure::new(ERROR, EtcdError::Compacted));
+            }
+            if response.canceled {
+                let reason = response.cancel_reason;
+                return Err(Failure::new(
+                    ERROR,
+                    format!("the source canceled the watch: {reason}"),
+                ));
+            }
+            // A failed write is never retried, so wait here for a destination that is restarting.
+            self.destination.wait_connected().await?;
+            let revisions = response.events.chunk_by(|a, b| revision(a) == revision(b));
+            for events in revisions.flat_map(|events| events.chunks(ops_max)) {
+                let operation =
+                    |event: &Event| Some(self.operation(event.r#type(), event.kv.as_ref()?));
+                self.write(events.iter().filter_map(operation).collect()).await?;
+            }
+        }
+    }
+
+    fn operation(&self, kind: EventType, kv: &KeyValue) -> RequestOp {
+        let suffix = kv.key.strip_prefix(&self.prefix[..]).unwrap_or(&kv.key);
+        let key = Bytes::from([&self.destination_prefix[..], suffix].concat());
+        let request = match kind {
+            EventType::Put => {
+                let value = kv.value.clone();
+                Request::RequestPut(PutRequest { key, value, ..PutRequest::default() })
+            }
+            EventType::Delete => {
+                Request::RequestDeleteRange(DeleteRangeRequest { key, ..Default::default() })
+            }
+        };
+        RequestOp { request: Some(request) }
+    }
+
+    async fn write(&self, success: Vec<RequestOp>) -> Result<(), Failure> {
+        let request = TxnRequest { success, ..TxnRequest::default() };
+        self.context.check_request_size(&request)?;
+        let send = |channel| {
+            let (mut kv, request) = (self.context.kv(channel), request.clone());
+            async move { kv.txn(request).await }
+        };
+        self.destination.call(Safety::Write, send).await?;
+        self.changes.set(self.changes.get() + request.success.len());
+        Ok(())
+    }
+}
