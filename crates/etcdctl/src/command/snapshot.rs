@@ -1,4 +1,4 @@
-//! `snapshot save`.
+//! `snapshot save`. The other subcommands are in `offline`.
 
 use cli::failure::{Failure, INTERRUPTED};
 use cli::{Spec, write_out};

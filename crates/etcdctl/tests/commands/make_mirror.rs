@@ -1,0 +1,104 @@
+//! `make-mirror` between two clusters.
+
+use std::io::Write;
+use std::path::Path;
+
+use crate::fixture::{Background, Member, etcdctl, go, outcome, run, wait_until};
+
+fn mirror(program: &Path, source: &Member, destination: &Member, flags: &str) -> Background {
+    let line = format!("make-mirror {} {flags}", destination.endpoint());
+    Background::start(source.command(program, &line))
+}
+
+fn wait_for_key(member: &Member, key: &str) {
+    wait_until(&format!("{key} is mirrored"), || !member.ok(&format!("get {key}")).is_empty());
+}
+
+/// All keys with their values, revisions and leases, without the header.
+fn contents(member: &Member) -> String {
+    let fields = member.ok("get --from-key ! -w fields");
+    fields.lines().skip(4).collect::<Vec<_>>().join("\n")
+}
+
+#[test]
+fn destination_has_the_same_keys_and_revisions_as_with_go() {
+    let (source, by_oxetcd, by_go) = (Member::go(), Member::go(), Member::go());
+    for (name, flags, mapped) in [
+        ("a/", "", "a/"),
+        ("b/", "--prefix=b/", "b/"),
+        ("c/", "--prefix=c/ --dest-prefix=to/", "to/"),
+        ("d/", "--prefix=d/ --no-dest-prefix", ""),
+    ] {
+        let lease = source.ok("lease grant 600").split(' ').nth(1).unwrap().to_owned();
+        source.txn([1, 2].map(|number| format!("put {name}{number} old --lease={lease}")));
+        source.ok("put other 1");
+        let _mirrors = [(etcdctl(), &by_oxetcd), (go("etcdctl"), &by_go)].map(|(program, to)| {
+            let running = mirror(&program, &source, to, flags);
+            wait_for_key(to, &format!("{mapped}2"));
+            running
+        });
+        source.txn([format!("put {name}3 new"), format!("put {name}{name} new")]);
+        source.ok(&format!("lease revoke {lease}"));
+        source.ok(&format!("put {name}last 1"));
+        for destination in [&by_oxetcd, &by_go] {
+            wait_for_key(destination, &format!("{mapped}last"));
+        }
+        assert_eq!(contents(&by_oxetcd), contents(&by_go), "{flags}");
+    }
+    for flags in ["", "a b", &format!("{} --dest-prefix=a --no-dest-prefix", by_oxetcd.endpoint())]
+    {
+        let line = format!("make-mirror {flags}");
+        let [found, expected] =
+            [etcdctl(), go("etcdctl")].map(|program| run(source.command(&program, &line)));
+        assert_eq!((outcome(&found), found.code), (outcome(&expected), 128), "{line}");
+    }
+}
+
+#[test]
+fn replay_splits_large_revisions_survives_restarts_and_fails_after_compaction() {
+    let (mut source, mut destination) = (Member::go(), Member::go());
+    source.ok("put p/skipped 1");
+    source.txn((1..=5).map(|number| format!("put p/{number} 1")));
+    let flags = "--prefix=p/ --rev=3 --max-txn-ops=2";
+    let running = mirror(&etcdctl(), &source, &destination, flags);
+    wait_for_key(&destination, "p/5");
+    assert_eq!(destination.ok("get p/skipped"), "");
+    assert_eq!(destination.ok("get --prefix p/ --min-mod-rev=3"), "p/3\n1\np/4\n1\np/5\n1\n");
+    destination.stop();
+    source.stop();
+    let source = source.started();
+    source.ok("put p/late 1");
+    let destination = destination.started();
+    wait_for_key(&destination, "p/late");
+    drop(running);
+    source.ok("compaction 4");
+    let (code, _, message) = outcome(&mirror(&etcdctl(), &source, &destination, flags).finish());
+    assert_eq!(code, 1);
+    assert_eq!(message, "Error: etcdserver: mvcc: required revision has been compacted");
+}
+
+#[test]
+fn copy_adapts_to_the_response_limit_and_uses_the_destinations_credentials() {
+    let (source, mut destination) = (Member::go(), Member::go_with_tls());
+    let value = "v".repeat(1000);
+    source.txn((10..30).map(|number| format!("put {number} {value}")));
+    let tls = destination.flags[1..].join(" ").replace("--", "--dest-");
+    for line in ["user add root:secret", "user grant-role root root", "auth enable"] {
+        destination.ok(line);
+    }
+    destination.flags.push("--user=root:secret".to_owned());
+    let flags = format!("{tls} --dest-user=root --max-recv-bytes=8000");
+    let mut running = mirror(&etcdctl(), &source, &destination, &flags);
+    running.0.stdin.as_mut().unwrap().write_all(b"secret\n").unwrap();
+    wait_for_key(&destination, "29");
+    assert_eq!(destination.ok("get --from-key 0"), source.ok("get --from-key 0"));
+
+    let flags = format!("{tls} --dest-user=root --dest-password=wrong");
+    let (code, _, message) = outcome(&mirror(&etcdctl(), &source, &destination, &flags).finish());
+    assert!(code == 2 && message.contains("authentication failed"), "{message}");
+    let flags = "--dest-insecure-transport=false --dial-timeout=1s --command-timeout=1s";
+    let untrusted = mirror(&etcdctl(), &source, &destination, flags).finish();
+    let message = untrusted.err();
+    assert!(untrusted.code == 2 && message.contains("unknown authority"), "{message}");
+    assert!(!message.contains(&source.endpoint()), "{message}");
+}
