@@ -240,7 +240,9 @@ impl Committed {
         Ok(self.view.cursor(Bucket::Key.as_bytes())?)
     }
 
-    pub(crate) const fn pages(&self) -> &bolt::View {
+    /// The underlying state of the bbolt file, for tools that read all of it.
+    #[must_use]
+    pub const fn pages(&self) -> &bolt::View {
         &self.view
     }
 

@@ -92,6 +92,16 @@ impl Defrag {
         }
     }
 
+    /// The size of the copy so far, in bytes.
+    #[must_use]
+    pub fn copied_bytes(&self) -> u64 {
+        match &self.stage {
+            Stage::Bulk(bulk) => bulk.copied_bytes(),
+            Stage::Copied(writer) => writer.view().size_bytes(),
+            Stage::Failed => 0,
+        }
+    }
+
     /// Updates the copy to a newer state of the same file. Returns the number of transactions
     /// needed beyond the bulk copy, which is one if little was committed since.
     ///

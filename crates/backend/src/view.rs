@@ -23,6 +23,13 @@ pub struct View {
     active: Prefix,
 }
 
+impl From<Committed> for View {
+    /// The view of a committed state alone, without buffered writes.
+    fn from(committed: Committed) -> Self {
+        Self::new(committed, Prefix::default(), Prefix::default())
+    }
+}
+
 impl View {
     pub(crate) const fn new(committed: Committed, frozen: Prefix, active: Prefix) -> Self {
         Self { committed, frozen, active }

@@ -102,6 +102,12 @@ impl Compaction {
         Ok(Progress::More)
     }
 
+    /// The size of the copy so far, in bytes.
+    #[must_use]
+    pub fn copied_bytes(&self) -> u64 {
+        self.writer.view().size_bytes()
+    }
+
     fn sync(&mut self) -> Result<()> {
         self.unsynced = 0;
         match self.sync {

@@ -211,6 +211,16 @@ impl View {
         self.file().sums().is_some_and(|sums| sums.were_lost)
     }
 
+    /// Whether one of the file's two meta pages is invalid. If that was the newer one, opening the
+    /// file has lost its last commit.
+    ///
+    /// # Errors
+    /// If the meta pages cannot be read, or neither is valid.
+    pub fn has_invalid_meta_page(&self) -> Result<bool> {
+        let raw = self.file().raw()?;
+        Ok(raw.meta.txid == raw.older.txid)
+    }
+
     /// Whether a checksum mismatch was detected. Further page loads then fail.
     #[must_use]
     pub fn is_damaged(&self) -> bool {

@@ -34,6 +34,7 @@ pub use error::{Error, Result};
 pub use events::{Event, EventKind, Events};
 pub use hash::{HASHES_MAX, Hashes, KvHash};
 pub use range_stream::RangeStream;
+pub use record::user_key;
 pub use restore::Restored;
 pub use store::Store;
 pub use txn::Ranges;

@@ -97,6 +97,12 @@ impl<'a> Record<'a> {
     }
 }
 
+/// The user's key in a stored record; `None` if the record is malformed.
+#[must_use]
+pub fn user_key(record: &[u8]) -> Option<&[u8]> {
+    Record::parse(record).map(|record| record.key)
+}
+
 /// The stored bytes of a tombstone: only the key.
 pub(crate) fn tombstone(key: &[u8]) -> Bytes {
     Record { key, ..Record::default() }.encode()

@@ -39,11 +39,18 @@ impl Store {
     /// A snapshot of the current state for readers, in O(1).
     #[must_use]
     pub fn view(&self, backend: &Backend) -> ReadView {
+        self.view_of(backend.view())
+    }
+
+    /// Like [`view`](Self::view), for a store that was restored from a read-only file. `records`
+    /// must be the state that it was restored from.
+    #[must_use]
+    pub fn view_of(&self, records: backend::View) -> ReadView {
         ReadView {
             revision: self.revision,
             compact_revision: self.compact_revision,
             index: self.index.clone(),
-            records: backend.view(),
+            records,
             read_limit: None,
         }
     }
