@@ -1,0 +1,82 @@
+//! The layout of a data directory, and the steps before and after its database is modified.
+
+use cli::Arguments;
+use env::RealDisk;
+use std::ffi::OsStr;
+use std::fs::{self, File, Metadata};
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crate::database::Database;
+use crate::error::{IoContext as _, Result};
+use crate::progress::Progress;
+
+/// Converts a word of the command line, which need not be UTF-8.
+pub fn path_of(word: &[u8]) -> PathBuf {
+    OsStr::from_bytes(word).into()
+}
+
+/// The `member` directory of a data directory.
+pub struct MemberDir(pub PathBuf);
+
+impl MemberDir {
+    /// The one in `--data-dir`.
+    pub fn of(arguments: &Arguments) -> Self {
+        Self(path_of(&arguments.bytes("data-dir")).join("member"))
+    }
+
+    /// The directory of the database and the raft snapshots.
+    pub fn snap(&self) -> PathBuf {
+        self.0.join("snap")
+    }
+
+    /// The default WAL directory.
+    pub fn wal(&self) -> PathBuf {
+        self.0.join("wal")
+    }
+
+    /// The database file.
+    pub fn database(&self) -> PathBuf {
+        self.snap().join("db")
+    }
+
+    /// The side file with the database's page checksums.
+    pub fn checksums(&self) -> PathBuf {
+        self.0.join("db.sums")
+    }
+
+    /// Verifies the database before it is opened for writing, which would initialize an empty file.
+    /// Returns the path of the checksums to check and maintain, if the directory has valid ones.
+    pub fn prepare_for_writing(&self, timeout: Duration) -> Result<Option<PathBuf>> {
+        let database = Database::open(&self.database(), timeout)?;
+        database.verify(Progress::new(database.state.size()), |_, _| {})?;
+        let checksums = self.checksums();
+        // Go etcd may have replaced the database with one that has the same meta pages.
+        if wal::is_written_by_another(&RealDisk, &self.wal())? {
+            backend::discard_checksums(&RealDisk, &checksums)?;
+        }
+        Ok(checksums.try_exists().context("stat", &checksums)?.then_some(checksums))
+    }
+
+    /// Gives the database and its checksums the owner that the database had in `before`, so that a
+    /// server can still open them after root has rewritten them.
+    pub fn restore_owner(&self, before: &Metadata) -> Result<()> {
+        let owner = (before.uid(), before.gid());
+        for path in [self.database(), self.checksums()] {
+            if fs::symlink_metadata(&path).is_ok_and(|now| now.uid() != owner.0) {
+                std::os::unix::fs::lchown(&path, Some(owner.0), Some(owner.1))
+                    .context("chown", &path)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Truncates the database to `size`, its high-water mark. Commits grow the file beyond that.
+    pub fn trim_database(&self, size: u64) -> Result<()> {
+        let path = self.database();
+        let file = File::options().write(true).open(&path).context("open", &path)?;
+        file.set_len(size).and_then(|()| file.sync_all()).context("truncate", &path)
+    }
+}

@@ -1,0 +1,85 @@
+//! `defrag`: runs the server's defragmentation on the database of a stopped member.
+
+use backend::{Committer, DefragProgress};
+use cli::{Arguments, Spec, human_size, text_flag};
+use env::RealDisk;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use crate::data_dir::MemberDir;
+use crate::error::{IoContext as _, Result, failure};
+use crate::lock;
+use crate::progress::{Progress, catch_interrupts, check_interrupt};
+
+/// Declares the command and its flags.
+pub fn spec() -> Spec {
+    Spec {
+        name: "defrag",
+        summary: "Defragments the database of a stopped member",
+        flags: vec![text_flag("data-dir", "", "the member's data directory (required)")],
+        ..Spec::default()
+    }
+}
+
+/// Runs the command.
+pub fn run(arguments: &Arguments) -> Result<()> {
+    catch_interrupts()?;
+    defragment(&MemberDir::of(arguments), arguments.duration("timeout")).map_err(|cause| {
+        let (dir, cause) = (arguments.text("data-dir"), cause.message());
+        let failed = || failure(format!("Failed to defragment etcd data[{dir}] ({cause})"));
+        check_interrupt().err().unwrap_or_else(failed)
+    })
+}
+
+fn defragment(member: &MemberDir, timeout: Duration) -> Result<()> {
+    let path = member.database();
+    let checksums = member.prepare_for_writing(timeout)?;
+    let before = std::fs::metadata(&path).context("stat", &path)?;
+    let options = backend::Options { checksums, ..backend::Options::new(&path) };
+    let (_, mut committer) = lock::open_when_free(&path, timeout, || {
+        backend::open(Arc::new(RealDisk), options.clone())
+    })?;
+    let rewritten = rewrite(member, &mut committer);
+    rewritten.and(member.restore_owner(&before))
+}
+
+fn rewrite(member: &MemberDir, committer: &mut Committer) -> Result<()> {
+    let (path, start) = (member.database(), Instant::now());
+    committer.find_free_pages()?;
+    let (old_size, old_in_use) = sizes(committer);
+    tracing::info!(
+        path = %path.display(),
+        "current-db-size-bytes" = old_size,
+        "current-db-size" = human_size(old_size),
+        "current-db-size-in-use-bytes" = old_in_use,
+        "current-db-size-in-use" = human_size(old_in_use),
+        "defragmenting"
+    );
+    let mut progress = Progress::new(old_in_use.cast_unsigned());
+    let mut copy = committer.start_defrag()?;
+    while copy.step()? == DefragProgress::More {
+        progress.advance_to(copy.copied_bytes())?;
+    }
+    committer.finish_defrag(copy)?;
+    drop(progress);
+    let (size, in_use) = sizes(committer);
+    member.trim_database(size.cast_unsigned())?;
+    tracing::info!(
+        path = %path.display(),
+        "current-db-size-bytes-diff" = size - old_size,
+        "current-db-size-bytes" = size,
+        "current-db-size" = human_size(size),
+        "current-db-size-in-use-bytes-diff" = in_use - old_in_use,
+        "current-db-size-in-use-bytes" = in_use,
+        "current-db-size-in-use" = human_size(in_use),
+        took = ?start.elapsed(),
+        "finished defragmenting directory"
+    );
+    Ok(())
+}
+
+/// The size of the database and the part of it that is in use, in bytes.
+fn sizes(committer: &Committer) -> (i64, i64) {
+    let state = committer.state();
+    (state.size().cast_signed(), state.size_in_use().cast_signed())
+}

@@ -1,0 +1,30 @@
+//! The result type of the commands, and errors of the file system in Go's wording.
+
+use cli::failure::{ERROR, Failure};
+use std::fmt::Display;
+use std::io;
+use std::path::Path;
+
+/// The result of a command or one of its steps.
+pub type Result<T, E = Failure> = std::result::Result<T, E>;
+
+/// A failure with exit code 1.
+pub fn failure(message: impl Display) -> Failure {
+    Failure::new(ERROR, message)
+}
+
+/// Adds the operation and the path to an I/O error.
+pub trait IoContext<T> {
+    /// Formats the error as Go does: `open a.db: permission denied`.
+    fn context(self, action: &str, path: &Path) -> Result<T>;
+}
+
+impl<T> IoContext<T> for io::Result<T> {
+    fn context(self, action: &str, path: &Path) -> Result<T> {
+        self.map_err(|error| {
+            let text = error.to_string().to_lowercase();
+            let cause = text.split(" (os error").next().unwrap_or_default();
+            failure(format!("{action} {}: {cause}", path.display()))
+        })
+    }
+}

@@ -1,0 +1,48 @@
+//! `hashkv`.
+
+use cli::{Arguments, Spec, Table, int_flag};
+use mvcc::{KvHash, Store};
+
+use crate::data_dir::path_of;
+use crate::database::Database;
+use crate::error::Result;
+use crate::progress::Progress;
+use crate::report::{self, Report};
+
+/// Declares the command and its flags.
+pub fn spec() -> Spec {
+    Spec {
+        name: "hashkv",
+        arguments: "<filename>",
+        summary: "Shows the hash of the key history in a backup or database file",
+        flags: vec![int_flag("rev", "highest revision to hash; 0 means the latest")],
+        ..Spec::default()
+    }
+}
+
+/// Runs the command, which has exactly one argument.
+pub fn run(arguments: &Arguments) -> Result<()> {
+    report::print(arguments, || {
+        let path = path_of(&arguments.positional[0]);
+        hash(&Database::open(&path, arguments.duration("timeout"))?, arguments.int("rev"))
+    })
+}
+
+fn hash(database: &Database, revision: i64) -> Result<Report> {
+    let progress = Progress::new(database.state.size());
+    database.verify(progress, |_, _| {})?;
+    let store = Store::restore(&database.state)?.store;
+    let view = store.view_of(database.state.clone().into());
+    let KvHash { hash, revision, compact_revision } = view.hash(revision)?;
+    let row = vec![hash.to_string(), revision.to_string(), compact_revision.to_string()];
+    Ok(Report {
+        json: format!(
+            "{{\"hash\":{hash},\"hashRevision\":{revision},\"compactRevision\":{compact_revision}}}"
+        ),
+        fields: ["Hash", "Hash revision", "Compact revision"]
+            .into_iter()
+            .zip(row.clone())
+            .collect(),
+        table: Table { head: &["hash", "hash revision", "compact revision"], rows: vec![row] },
+    })
+}

@@ -1,0 +1,117 @@
+//! The restored database: a copy of the backup, with the members and raft position of the new
+//! cluster. Its rows equal those that Go writes, so members restored by either tool hash alike.
+
+use backend::Bucket;
+use backend::schema::{compact_revision, consistent_index, member, term};
+use bolt::{Checksums, Writer};
+use bytes::Bytes;
+use env::RealDisk;
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+use types::{RecordKey, Revision};
+
+use super::cluster::{NewCluster, TERM};
+use crate::data_dir::MemberDir;
+use crate::database::{Database, Summary};
+use crate::error::{IoContext as _, Result, failure};
+use crate::progress::Progress;
+
+/// The bytes to copy between updates of the progress bar.
+const CHUNK_BYTES: u64 = 16 << 20;
+/// The highest revision to bump to. It leaves room for 2^62 further writes.
+const REVISION_MAX: i64 = 1 << 62;
+
+/// Copies the backup's database into `member`, and verifies the backup meanwhile.
+pub fn copy_verified(
+    source: &Database,
+    member: &MemberDir,
+    checks_digest: bool,
+) -> Result<Summary> {
+    std::thread::scope(|scope| {
+        let verified = scope.spawn(|| match checks_digest {
+            true => source.verify(Progress::hidden(), |_, _| {}),
+            false => source.verify_contents(Progress::hidden(), |_, _| {}),
+        });
+        let copied = copy(source, &member.database());
+        let summary = verified.join().expect("verification does not panic")?;
+        copied.map(|()| summary)
+    })
+}
+
+/// Copies the pages up to the high-water mark, which leaves out the digest.
+fn copy(source: &Database, path: &Path) -> Result<()> {
+    let size = source.state.size();
+    let mut progress = Progress::new(size);
+    let created = File::options().write(true).create_new(true).mode(0o600).open(path);
+    let mut file = created.context("create", path)?;
+    let action = format!("copy {} to", source.path.display());
+    let mut done = 0;
+    while done < size {
+        let mut chunk = (&source.file).take(CHUNK_BYTES.min(size - done));
+        match io::copy(&mut chunk, &mut file).context(&action, path)? {
+            0 => return Err(failure(format!("{} was truncated", source.path.display()))),
+            bytes => done += bytes,
+        }
+        progress.advance_to(done)?;
+    }
+    file.sync_all().context("sync", path)
+}
+
+/// Replaces the old cluster's rows in the copy, raises its revision by `bump`, and writes its page
+/// checksums.
+pub fn rewrite(dir: &MemberDir, summary: Summary, cluster: &NewCluster, bump: u64) -> Result<()> {
+    let options =
+        bolt::Options { checksums: Checksums::At(dir.checksums()), ..bolt::Options::default() };
+    let (mut writer, _) = bolt::open(&RealDisk, &dir.database(), &options)?;
+    summary.footprints.into_iter().for_each(|footprint| writer.learn(footprint));
+    for bucket in [Bucket::Members, Bucket::MembersRemoved] {
+        if writer.has_bucket(bucket.as_bytes()) {
+            writer.delete_bucket(bucket.as_bytes())?;
+        }
+    }
+    for bucket in Bucket::ALL {
+        writer.create_bucket(bucket.as_bytes())?;
+    }
+    for added in &cluster.members {
+        put(&mut writer, Bucket::Members, &member::key(added.id), added.to_json().as_bytes())?;
+    }
+    let index = consistent_index::encode(cluster.last_index());
+    put(&mut writer, Bucket::Meta, consistent_index::KEY, &index)?;
+    put(&mut writer, Bucket::Meta, term::KEY, &term::encode(TERM))?;
+    if bump > 0 {
+        bump_revision(&mut writer, summary.revision, bump)?;
+    }
+    dir.trim_database(writer.commit()?.size_bytes())
+}
+
+/// Adds an empty record `bump` revisions after the latest, and schedules a compaction at it.
+fn bump_revision(writer: &mut Writer, last_record: i64, bump: u64) -> Result<()> {
+    // A compaction by etcd before 3.5.16 may have removed the newest records.
+    let mut latest = last_record;
+    for key in [compact_revision::SCHEDULED, compact_revision::FINISHED] {
+        if let Some(row) = writer.get(Bucket::Meta.as_bytes(), key)? {
+            latest = latest.max(compact_revision::decode(key, &row)?);
+        }
+    }
+    let bumped = latest.checked_add_unsigned(bump).filter(|bumped| *bumped <= REVISION_MAX);
+    let Some(bumped) = bumped else {
+        return Err(failure(format!(
+            "--bump-revision={bump} would raise the revision {latest} above {REVISION_MAX}"
+        )));
+    };
+    tracing::info!(
+        "latest-revision" = latest,
+        "bump-amount" = bump,
+        "new-latest-revision" = bumped,
+        "bumping latest revision"
+    );
+    put(writer, Bucket::Key, &RecordKey::revision_bytes(Revision::new(bumped, 0)), b"")?;
+    tracing::info!(revision = bumped, "marking revision compacted");
+    put(writer, Bucket::Meta, compact_revision::SCHEDULED, &compact_revision::encode(bumped))
+}
+
+fn put(writer: &mut Writer, bucket: Bucket, key: &[u8], value: &[u8]) -> Result<()> {
+    Ok(writer.put(bucket.as_bytes(), Bytes::copy_from_slice(key), Bytes::copy_from_slice(value))?)
+}

@@ -1,0 +1,158 @@
+//! Builds the restored directories under temporary names, and renames them into place.
+//!
+//! The data directory may be a mount point, so it is neither renamed nor replaced: `member` is
+//! staged inside it. A separate WAL directory is staged next to its final name.
+//!
+//! Invariant: only directories that this process created are removed.
+
+use cli::Arguments;
+use env::{Disk as _, RealDisk};
+use go_format::quote;
+use std::fs::{self, DirBuilder};
+use std::io::{self, ErrorKind};
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+
+use crate::data_dir::{MemberDir, path_of};
+use crate::error::{IoContext as _, Result, failure};
+
+/// Appended to the name of a directory that is being built.
+const EXTENSION: &str = "restoring";
+
+/// Where the restored member goes.
+pub struct Destination {
+    /// The data directory.
+    pub data: PathBuf,
+    /// `member` in the data directory.
+    pub member: MemberDir,
+    /// The WAL directory.
+    pub wal: PathBuf,
+}
+
+impl Destination {
+    /// Reads the flags, and checks that nothing is in the way.
+    pub fn of(arguments: &Arguments) -> Result<Self> {
+        let given = |name| Some(arguments.bytes(name)).filter(|word| !word.is_empty());
+        let default = || format!("{}.etcd", arguments.text("name")).into();
+        let data: PathBuf = given("data-dir").map_or_else(default, |word| path_of(&word));
+        let member = MemberDir(data.join("member"));
+        let wal = given("wal-dir").map_or_else(|| member.wal(), |word| path_of(&word));
+        let quoted = |path: &Path| quote(path.as_os_str().as_bytes());
+        let is_free = match fs::read_dir(&data) {
+            Ok(mut entries) => entries.next().is_none(),
+            Err(error) => error.kind() == ErrorKind::NotFound,
+        };
+        if !is_free {
+            return Err(failure(format!(
+                "data-dir {} not empty or could not be read",
+                quoted(&data)
+            )));
+        }
+        if fs::symlink_metadata(&wal).is_ok() {
+            return Err(failure(format!("wal-dir {} exists", quoted(&wal))));
+        }
+        if absolute(&member.snap())?.starts_with(absolute(&wal)?) {
+            return Err(failure(format!("wal-dir {} would contain the database", quoted(&wal))));
+        }
+        Ok(Self { data, member, wal })
+    }
+}
+
+/// The temporary directories. Dropping it before [`publish`](Self::publish) removes them.
+pub struct Staging {
+    /// The staged `member`, with an empty `snap` in it.
+    pub member: MemberDir,
+    /// The staged WAL directory.
+    pub wal: PathBuf,
+    /// The current and the final path of each staged directory, in the order of their renames.
+    trees: Vec<(PathBuf, PathBuf)>,
+    /// The missing ancestors that were created, outermost first.
+    ancestors: Vec<PathBuf>,
+}
+
+impl Staging {
+    /// Creates the temporary directories.
+    pub fn create(destination: &Destination) -> Result<Self> {
+        let (member, wal) = (absolute(&destination.member.0)?, absolute(&destination.wal)?);
+        let staged_member = member.with_added_extension(EXTENSION);
+        let inside = wal.strip_prefix(&member).ok().map(|rest| staged_member.join(rest));
+        let mut staging = Self {
+            wal: inside.clone().unwrap_or_else(|| wal.with_added_extension(EXTENSION)),
+            member: MemberDir(staged_member),
+            trees: Vec::new(),
+            ancestors: Vec::new(),
+        };
+        // If a crash separates the renames, a server refuses a database without a WAL. It would
+        // accept a WAL without a database, and start empty.
+        staging.create_tree(staging.member.0.clone(), member)?;
+        if inside.is_none() {
+            staging.create_tree(staging.wal.clone(), wal)?;
+        }
+        for dir in [&staging.member.snap(), &staging.wal] {
+            RealDisk.create_dir_all(dir).context("mkdir", dir)?;
+        }
+        Ok(staging)
+    }
+
+    /// Creates `staged` and its missing ancestors. Fails if it exists, as during another restore.
+    fn create_tree(&mut self, staged: PathBuf, target: PathBuf) -> Result<()> {
+        let missing = staged.ancestors().skip(1).take_while(|dir| !dir.exists());
+        for dir in missing.collect::<Vec<_>>().into_iter().rev() {
+            match create_private(dir) {
+                // A restore of another member may share this ancestor.
+                Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
+                created => {
+                    created.context("mkdir", dir)?;
+                    self.ancestors.push(dir.to_owned());
+                }
+            }
+        }
+        create_private(&staged).context("mkdir", &staged)?;
+        self.trees.push((staged, target));
+        Ok(())
+    }
+
+    /// Durably gives the directories their final names. Their files must be synced.
+    pub fn publish(mut self) -> Result<()> {
+        let inner = self.wal.ancestors().take_while(|dir| dir.starts_with(&self.member.0));
+        for dir in inner.chain([&*self.member.snap(), &*self.member.0]) {
+            RealDisk.sync_dir(dir).context("sync", dir)?;
+        }
+        self.ancestors.iter().try_for_each(|dir| sync_parent(dir))?;
+        for (current, target) in &mut self.trees {
+            fs::rename(&current, &target).context("rename to", target)?;
+            current.clone_from(target);
+            sync_parent(target)?;
+        }
+        self.trees.clear();
+        self.ancestors.clear();
+        Ok(())
+    }
+}
+
+impl Drop for Staging {
+    fn drop(&mut self) {
+        // The command is failing already, and reports that cause.
+        for (current, _) in self.trees.iter().rev() {
+            let _ = fs::remove_dir_all(current);
+        }
+        for dir in self.ancestors.iter().rev() {
+            let _ = fs::remove_dir(dir);
+        }
+    }
+}
+
+/// An absolute path without `.` components or a trailing slash.
+fn absolute(path: &Path) -> Result<PathBuf> {
+    Ok(std::path::absolute(path).context("resolve", path)?.components().collect())
+}
+
+fn create_private(dir: &Path) -> io::Result<()> {
+    DirBuilder::new().mode(0o700).create(dir)
+}
+
+fn sync_parent(path: &Path) -> Result<()> {
+    let parent = path.parent().unwrap_or(path);
+    RealDisk.sync_dir_if_permitted(parent).context("sync", parent)
+}

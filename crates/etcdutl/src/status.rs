@@ -1,0 +1,73 @@
+//! `snapshot status`.
+
+use backend::Bucket;
+use backend::schema::storage_version;
+use cli::failure::Failure;
+use cli::{Arguments, Spec, Table, human_size};
+
+use crate::data_dir::path_of;
+use crate::database::{Database, Summary};
+use crate::error::Result;
+use crate::live_keys::{FINGERPRINTS_MAX, LiveKeys};
+use crate::progress::Progress;
+use crate::report::{self, Report};
+
+/// Declares the command.
+pub fn spec() -> Spec {
+    Spec {
+        name: "status",
+        arguments: "<filename>",
+        summary: "Verifies a backup and shows its status",
+        details: "Verifies a backup or a database file, and shows its hash, revision, number of \
+                  keys, size and storage version.",
+        ..Spec::default()
+    }
+}
+
+/// Runs the command.
+pub fn run(arguments: &Arguments) -> Result<()> {
+    let [file] = &arguments.positional[..] else {
+        return Err(Failure::arguments("snapshot status requires exactly one argument"));
+    };
+    report::print(arguments, || {
+        status(&Database::open(&path_of(file), arguments.duration("timeout"))?)
+    })
+}
+
+fn status(database: &Database) -> Result<Report> {
+    let size = database.state.size();
+    let mut keys = LiveKeys::new(FINGERPRINTS_MAX);
+    let Summary { hash, revision, .. } =
+        database.verify(Progress::new(size), |record, key| keys.apply(key, record.tombstone))?;
+    let keys = keys.count(|keys| {
+        let progress = Progress::new(size);
+        database.scan(progress, |record, key| keys.apply(key, record.tombstone)).map(drop)
+    })?;
+    let version = database.state.get(Bucket::Meta, storage_version::KEY)?;
+    let version = version.and_then(|row| storage_version::decode(&row));
+    let version = version.map(|version| version.to_string()).unwrap_or_default();
+    let row = vec![
+        format!("{hash:x}"),
+        revision.to_string(),
+        keys.to_string(),
+        human_size(size.cast_signed()),
+        version.clone(),
+    ];
+    Ok(Report {
+        table: Table {
+            head: &["hash", "revision", "total keys", "total size", "version"],
+            rows: vec![row],
+        },
+        json: format!(
+            "{{\"hash\":{hash},\"revision\":{revision},\"totalKey\":{keys},\"totalSize\":{size},\
+             \"version\":\"{version}\"}}"
+        ),
+        fields: vec![
+            ("Hash", hash.to_string()),
+            ("Revision", revision.to_string()),
+            ("Keys", keys.to_string()),
+            ("Size", size.to_string()),
+            ("Version", version),
+        ],
+    })
+}

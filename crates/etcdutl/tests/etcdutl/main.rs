@@ -1,0 +1,10 @@
+//! Runs `etcdutl` on the backups and data directories of real servers: oxetcd, and Go etcd 3.5.16.
+
+#![allow(clippy::unwrap_used)]
+
+mod bad_input;
+mod command_line;
+mod directories;
+mod fixture;
+mod output;
+mod restore;

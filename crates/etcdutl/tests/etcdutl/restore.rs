@@ -1,0 +1,169 @@
+//! Restored directories: they boot with the backup's data, and equal those that Go restores.
+
+use env::RealDisk;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::process::Command;
+
+use crate::fixture::{
+    ETCDUTL, Etcd, REVISION, assert_failed, contents, etcdctl, etcdutl, finish, go_etcdutl, json,
+    restore_all, status, succeeded, text, tree,
+};
+
+fn assert_boots(source: Etcd, target: Etcd) {
+    let backup = source.backup();
+    let (_folder, file) = backup.file();
+    for size in [1, 3] {
+        let mut cluster = target.cluster(size);
+        restore_all(&cluster, &file, &[]);
+        cluster.start().unwrap();
+        let endpoints = cluster.endpoints();
+        for endpoint in &endpoints {
+            assert_eq!(contents(endpoint), backup.contents, "{size} members");
+        }
+        let members = json(etcdctl(&endpoints[0], &["member", "list", "-w=json"]));
+        assert_eq!(members["members"].as_array().unwrap().len(), size);
+        let put = json(etcdctl(&endpoints[0], &["put", "new", "x", "-w=json"]));
+        assert_eq!(put["header"]["revision"], REVISION + 1);
+    }
+    assert_eq!(std::fs::read(file).unwrap(), backup.bytes);
+}
+
+#[test]
+fn go_backup_boots_in_oxetcd() {
+    assert_boots(Etcd::Go, Etcd::Oxetcd37);
+}
+
+#[test]
+fn go_backup_boots_in_go() {
+    assert_boots(Etcd::Go, Etcd::Go);
+}
+
+#[test]
+fn oxetcd_backup_boots_in_oxetcd() {
+    assert_boots(Etcd::Oxetcd37, Etcd::Oxetcd37);
+}
+
+#[test]
+fn oxetcd_backup_of_3_5_data_boots_in_go() {
+    assert_boots(Etcd::Oxetcd35, Etcd::Go);
+}
+
+#[test]
+fn bumped_revision_is_current_and_compacted() {
+    let backup = Etcd::Go.backup();
+    let (_folder, file) = backup.file();
+    for target in [Etcd::Oxetcd37, Etcd::Go] {
+        let mut cluster = target.cluster(1);
+        restore_all(&cluster, &file, &["--bump-revision=1000", "--mark-compacted"]);
+        cluster.start().unwrap();
+        let endpoint = &cluster.endpoints()[0];
+        let get = json(etcdctl(endpoint, &["get", "leased", "-w=json"]));
+        assert_eq!(get["header"]["revision"], REVISION + 1000, "{target:?}");
+        assert_eq!(get["count"], 1);
+        let old = etcdctl(endpoint, &["get", "leased", &format!("--rev={REVISION}")]);
+        assert_failed(&old, 1, &["has been compacted"]);
+    }
+}
+
+#[test]
+fn rows_and_wal_equal_those_that_go_restores() {
+    let (folder, file) = Etcd::Go.backup().file();
+    let flags = [
+        "--name=b",
+        "--initial-advertise-peer-urls=http://127.0.0.1:2",
+        "--initial-cluster=a=http://127.0.0.1:1,b=http://127.0.0.1:2,c=http://127.0.0.1:3",
+        "--initial-cluster-token=other",
+        "--bump-revision=5",
+        "--mark-compacted",
+    ];
+    let dirs = ["oxetcd", "go"].map(|name| folder.path().join(name));
+    let line =
+        |dir| [&["snapshot", "restore", text(&file), "--data-dir", text(dir)], &flags[..]].concat();
+    let log = succeeded(etcdutl(&line(&dirs[0]))).err();
+    succeeded(go_etcdutl(&line(&dirs[1])));
+    assert_eq!(log.matches("\tadded member\t").count(), 3, "{log}");
+    assert!(log.lines().last().unwrap().contains("\trestored snapshot\t"), "{log}");
+    let [own, go] = dirs.each_ref().map(|dir| {
+        let wal = dir.join("member/wal");
+        let log = wal::read_only(&RealDisk, &wal, &proto::walpb::Snapshot::default()).unwrap();
+        let snapshots = wal::valid_snapshot_entries(&RealDisk, &wal).unwrap();
+        let hash = status(&dir.join("member/snap/db"))["hash"].clone();
+        (hash, log.metadata, log.hard_state, log.entries, snapshots)
+    });
+    assert_eq!(own, go);
+    let own = tree(&dirs[0]);
+    assert!(tree(&dirs[1]).keys().all(|path| own.contains_key(path) || path.ends_with(".tmp")));
+    for path in own.keys() {
+        let mode = dirs[0].join(path).metadata().unwrap().permissions().mode();
+        assert_eq!(mode & 0o077, 0, "{path}");
+    }
+}
+
+#[test]
+fn database_file_restores_into_an_empty_directory_with_a_separate_wal() {
+    let backup = Etcd::Oxetcd37.backup();
+    let (folder, file) = backup.file();
+    std::fs::write(&file, backup.database()).unwrap();
+    let mut cluster = Etcd::Oxetcd37.cluster(1);
+    let data = cluster.members()[0].options.data_dir.clone();
+    std::fs::create_dir(&data).unwrap();
+    let wal = format!("--wal-dir={}/logs/wal/", text(folder.path()));
+    restore_all(&cluster, &file, &["--skip-hash-check", &wal]);
+    assert!(!data.join("member/wal").exists());
+    cluster.member(0).options.arguments.push(wal);
+    cluster.start().unwrap();
+    assert_eq!(contents(&cluster.endpoints()[0]), backup.contents);
+}
+
+#[test]
+fn default_data_dir_is_named_after_the_member() {
+    let (folder, _) = Etcd::Go.backup().file();
+    let mut command = Command::new(ETCDUTL);
+    command.args(["snapshot", "restore", "backup.db"]).current_dir(folder.path());
+    assert_eq!(succeeded(finish(command, "")).out(), "");
+    assert_eq!(status(&folder.path().join("default.etcd/member/snap/db"))["revision"], REVISION);
+}
+
+#[test]
+fn failed_restore_leaves_the_file_system_as_it_was() {
+    let (folder, file) = Etcd::Go.backup().file();
+    for dir in ["empty", "full", "wal.restoring"] {
+        std::fs::create_dir(folder.path().join(dir)).unwrap();
+    }
+    for path in ["full/file", "wal.restoring/file"] {
+        std::fs::write(folder.path().join(path), "kept").unwrap();
+    }
+    let before = tree(folder.path());
+    let overflow = "--bump-revision=9223372036854775807 --mark-compacted";
+    let cases = [
+        ("--data-dir=full", "data-dir \"full\" not empty"),
+        ("--data-dir=full/file", "not empty or could not be read"),
+        ("--data-dir=new --wal-dir=empty", "wal-dir \"empty\" exists"),
+        ("--data-dir=new --wal-dir=new", "would contain the database"),
+        ("--data-dir=a/b --wal-dir=wal", "wal.restoring: file exists"),
+        ("--data-dir=empty --wal-dir=full/file/wal", "not a directory"),
+        (&format!("--data-dir=empty {overflow}"), "would raise the revision"),
+        (&format!("--data-dir=a/b --wal-dir=a/c/d {overflow}"), "would raise the revision"),
+        ("--name=other", "couldn't find local name \"other\""),
+    ];
+    for (flags, cause) in cases {
+        let mut command = Command::new(ETCDUTL);
+        command.args(["snapshot", "restore", text(&file)]).args(flags.split(' '));
+        command.current_dir(folder.path());
+        assert_failed(&finish(command, ""), 1, &[cause]);
+        assert_eq!(tree(folder.path()), before, "{flags}");
+    }
+}
+
+#[test]
+fn write_error_leaves_no_directory() {
+    let (folder, file) = Etcd::Go.backup().file();
+    let before = tree(folder.path());
+    // Files are limited to a few KiB, and writes beyond that fail instead of raising a signal.
+    let script = "trap '' XFSZ; ulimit -f 8; exec \"$0\" snapshot restore \"$1\" --data-dir=\"$2\"";
+    let data = folder.path().join("data");
+    let words = ["-c", script, ETCDUTL, text(&file), text(&data)];
+    assert_failed(&crate::fixture::run(Path::new("sh"), &words), 1, &["file too large"]);
+    assert_eq!(tree(folder.path()), before);
+}
