@@ -30,7 +30,7 @@ const KEEPALIVE_TIME_MIN: Duration = Duration::from_secs(10);
 /// HTTP/2 flow control windows, in bytes. Large range responses and snapshots need more than the
 /// protocol's default of 64 KiB.
 const STREAM_WINDOW_BYTES: u32 = 2 << 20;
-const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
+pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 
 /// A connection to a member that adds the auth token to each request.
 pub type Channel = InterceptedService<tonic::transport::Channel, Credentials>;
@@ -104,7 +104,7 @@ pub async fn connect(endpoint: &str, options: &Options) -> Result<Channel, Error
     let credentials = Credentials::default();
     credentials.set(options.token.as_deref())?;
     let tls = system_tls([endpoint])?;
-    connect_as(endpoint, options, tls.as_ref(), credentials).await
+    connect_as(endpoint, options, CONNECTION_WINDOW_BYTES, tls.as_ref(), credentials).await
 }
 
 /// As [`connect`], with TLS for every endpoint but an `http://` one.
@@ -116,7 +116,7 @@ pub async fn connect_tls(endpoint: &str, options: &Options, tls: &Tls) -> Result
     let credentials = Credentials::default();
     credentials.set(options.token.as_deref())?;
     let tls = (Security::of(endpoint) != Security::Off).then_some(tls);
-    connect_as(endpoint, options, tls, credentials).await
+    connect_as(endpoint, options, CONNECTION_WINDOW_BYTES, tls, credentials).await
 }
 
 /// The default TLS settings, if one of the endpoints requires TLS.
@@ -130,46 +130,50 @@ pub(crate) fn system_tls<'a>(
     Ok(Some(tls))
 }
 
-/// Connects, with TLS if `tls` is given, and with a token that may change later.
+/// Connects, with TLS if `tls` is given, and with a token that may change later. `window` is the
+/// connection's flow control window in bytes.
 pub(crate) async fn connect_as(
     endpoint: &str,
     options: &Options,
+    window: u32,
     tls: Option<&Tls>,
     credentials: Credentials,
 ) -> Result<Channel, Error> {
     let target = Target::parse(endpoint).map_err(|reason| invalid(endpoint, &reason))?;
     let channel = match tls {
         Some(tls) => {
-            let dialed = tokio::time::timeout(options.dial_timeout, dial_tls(target, options, tls));
+            let dialed =
+                tokio::time::timeout(options.dial_timeout, dial_tls(target, options, window, tls));
             let dialed = dialed.await.unwrap_or_else(|_| Err("the dial timed out".to_owned()));
             tls.record(endpoint, dialed.as_ref().err());
             dialed
                 .map_err(|cause| Status::unavailable(format!("connect to {endpoint}: {cause}")))?
         }
         None => {
-            let dialed = dial_plain(target, options).await;
+            let dialed = dial_plain(target, options, window).await;
             dialed.map_err(|source| Error::Connect { endpoint: endpoint.to_owned(), source })?
         }
     };
     Ok(InterceptedService::new(channel, credentials))
 }
 
-fn invalid(endpoint: &str, reason: &dyn std::fmt::Display) -> Error {
+pub(crate) fn invalid(endpoint: &str, reason: &dyn std::fmt::Display) -> Error {
     Error::Endpoint { endpoint: endpoint.to_owned(), reason: reason.to_string() }
 }
 
 async fn dial_plain(
     target: Target,
     options: &Options,
+    window: u32,
 ) -> Result<tonic::transport::Channel, tonic::transport::Error> {
     match target {
-        Target::Tcp(uri) => configure(uri.into(), options).connect().await,
+        Target::Tcp(uri) => configure(uri.into(), options, window).connect().await,
         Target::Unix(path) => {
             let connector = tower::service_fn(move |_: Uri| {
                 let path = path.clone();
                 async move { UnixStream::connect(path).await.map(TokioIo::new) }
             });
-            let endpoint = configure(Endpoint::from_static("http://localhost"), options);
+            let endpoint = configure(Endpoint::from_static("http://localhost"), options, window);
             endpoint.connect_with_connector(connector).await
         }
     }
@@ -179,6 +183,7 @@ async fn dial_plain(
 async fn dial_tls(
     target: Target,
     options: &Options,
+    window: u32,
     tls: &Tls,
 ) -> Result<tonic::transport::Channel, String> {
     let authority = match &target {
@@ -186,7 +191,7 @@ async fn dial_tls(
         Target::Unix(_) => "localhost",
     };
     let endpoint = Endpoint::from_shared(format!("https://{authority}"));
-    let endpoint = configure(endpoint.map_err(|error| error.to_string())?, options);
+    let endpoint = configure(endpoint.map_err(|error| error.to_string())?, options, window);
     let (sender, mut verdict) = watch::channel(None);
     let tls = tls.clone();
     let connector = tower::service_fn(move |_: Uri| {
@@ -223,12 +228,12 @@ async fn open(target: &Target) -> io::Result<Box<dyn Socket>> {
     }
 }
 
-fn configure(endpoint: Endpoint, options: &Options) -> Endpoint {
+fn configure(endpoint: Endpoint, options: &Options, window: u32) -> Endpoint {
     endpoint
         .connect_timeout(options.dial_timeout)
         .http2_keep_alive_interval(options.keepalive_time.max(KEEPALIVE_TIME_MIN))
         .keep_alive_timeout(options.keepalive_timeout)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .initial_connection_window_size(window)
         .tcp_nodelay(true)
 }

@@ -1,7 +1,11 @@
 //! Client errors, with the same texts as Go's client.
 
 use proto::error::Error as EtcdError;
-use tonic::{Code, Status};
+use proto::etcdserverpb::WatchResponse;
+use tonic::{Code, ConnectError, Status};
+
+/// The metadata key under which the status of a compacted watch carries the compaction's revision.
+const COMPACT_REVISION: &str = "compact-revision";
 
 /// Why a call or a connection failed. `Display` prints what Go's client prints.
 #[derive(Debug, thiserror::Error)]
@@ -62,6 +66,75 @@ impl Error {
         }
     }
 
+    /// If a watch failed because of a compaction, the oldest revision that can be watched.
+    #[must_use]
+    pub fn compact_revision(&self) -> Option<i64> {
+        let Self::Status(status) = self else { return None };
+        status.metadata().get(COMPACT_REVISION)?.to_str().ok()?.parse().ok()
+    }
+
+    /// An error of etcd's table, as a server would have returned it.
+    pub(crate) fn from_known(known: EtcdError) -> Self {
+        status_of(known).into()
+    }
+
+    /// Go 3.5's Maintenance service returns the auth store's errors without translating them.
+    pub(crate) fn from_maintenance(status: Status) -> Self {
+        match status.message() {
+            "auth: invalid auth token" => Self::from_known(EtcdError::InvalidAuthToken),
+            "auth: revision in header is old" => Self::from_known(EtcdError::AuthOldRevision),
+            "auth: user name is empty" => Self::from_known(EtcdError::UserEmpty),
+            "auth: permission denied" => Self::from_known(EtcdError::PermissionDenied),
+            _ => status.into(),
+        }
+    }
+
+    /// The reason why the server canceled a watch.
+    pub(crate) fn from_canceled_watch(response: &WatchResponse) -> Self {
+        if response.compact_revision != 0 {
+            let mut status = status_of(EtcdError::Compacted);
+            status.metadata_mut().insert(COMPACT_REVISION, response.compact_revision.into());
+            return status.into();
+        }
+        // The reason is an error as Go prints it: `rpc error: code = ... desc = <text>`.
+        let reason = response.cancel_reason.rsplit("desc = ").next().unwrap_or_default();
+        match EtcdError::from_text(reason) {
+            Some(known) => Self::from_known(known),
+            None if reason.is_empty() => Self::from_known(EtcdError::WatchCanceled),
+            None => Status::failed_precondition(reason).into(),
+        }
+    }
+
+    /// Whether the error comes from the connection rather than from the server. A server's status
+    /// has no source.
+    pub(crate) fn is_from_transport(&self) -> bool {
+        self.causes().next().is_some()
+    }
+
+    /// Whether the request was not sent, because a closed connection could not be reopened.
+    pub(crate) fn is_unsent(&self) -> bool {
+        self.causes().any(|cause| cause.is::<ConnectError>())
+    }
+
+    /// The text, followed by the root cause if a dial failed.
+    pub(crate) fn with_cause(&self) -> String {
+        match (self, self.causes().last()) {
+            (Self::Connect { endpoint, .. }, Some(cause)) => {
+                format!("connect to {endpoint}: {cause}")
+            }
+            (Self::Status(status), _) => status.message().to_owned(),
+            _ => self.to_string(),
+        }
+    }
+
+    fn causes(&self) -> impl Iterator<Item = &(dyn std::error::Error + 'static)> {
+        let first = match self {
+            Self::Status(status) => std::error::Error::source(status),
+            other => std::error::Error::source(other),
+        };
+        std::iter::successors(first, |cause| cause.source())
+    }
+
     /// Whether the member is unreachable or temporarily unavailable, so that a retry may succeed.
     pub(crate) fn is_unavailable(&self) -> bool {
         match self {
@@ -72,6 +145,10 @@ impl Error {
             _ => false,
         }
     }
+}
+
+fn status_of(known: EtcdError) -> Status {
+    Status::new(Code::from_i32(known.code().number()), known.text())
 }
 
 /// Formats a status as Go's client does: etcd's own errors verbatim, others with their code.

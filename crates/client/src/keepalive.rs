@@ -79,7 +79,7 @@ impl KeepAlive {
                     self.client.authenticate().await?;
                     self.reconnect(&mut tries).await;
                 }
-                Ok(Err(error)) if !error.is_unavailable() => return Err(error),
+                Ok(Err(error)) if !self.client.is_transient(&error) => return Err(error),
                 Ok(Err(_)) | Err(_) => self.reconnect(&mut tries).await,
             }
         }

@@ -1,35 +1,69 @@
-//! The client library: failover between members, token renewal, watches and leases that survive
-//! reconnects, sessions, locks, elections, and the generated gRPC clients.
+//! An etcd client: keys, transactions, watches, leases, locks, elections and administration, with
+//! balancing, failover and token renewal.
 //!
-//! [`Client::call`] sends one request; [`Watch`], [`KeepAlive`], [`Session`], [`Mutex`],
-//! [`Leadership`] and [`Observer`] are built on it. [`connect`] opens a single connection.
-//! [`Client::with_tls`] and [`connect_tls`] take certificates, as a [`Tls`].
+//! ```
+//! # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let (programs, network) = (vec![harness::reference()?.program("etcd")], harness::Network::Loopback);
+//! # let cluster = harness::Cluster::started(&harness::ClusterOptions { programs, network, arguments: vec![] })?;
+//! # let endpoints = cluster.endpoints();
+//! use client::{Client, Compare, Keys, Put, StreamExt};
+//!
+//! let client = Client::connect(endpoints).await?;
+//! let mut changes = client.watch(Keys::prefix("jobs/")).await?;
+//!
+//! client.put("jobs/1", "queued").await?;
+//! assert_eq!(client.get("jobs/1").await?.kvs[0].value, "queued");
+//! assert_eq!(changes.try_next().await?.expect("a response").events.len(), 1);
+//!
+//! let lease = client.lease_grant(60).await?.id;
+//! let claim = Put::new("owners/1", "worker-7").lease(lease);
+//! assert!(client.txn().when(Compare::missing("owners/1")).then(claim).await?.succeeded);
+//! # Ok(()) }
+//! ```
+//!
+//! The methods of [`Client`] cover etcd's API, and [`messages`] has their responses. [`Session`],
+//! [`Mutex`], [`Leadership`] and [`Observer`] provide locks and elections. At a lower level,
+//! [`Client::call`] sends a request on a generated client from [`grpc`], [`Watch`] and
+//! [`KeepAlive`] are streams that survive reconnects, and [`connect`] opens a single connection.
 //!
 //! Invariant: a request that may have changed state is never sent twice.
 
+pub mod messages;
+
+mod api;
 mod client;
 mod connect;
 mod election;
 mod error;
 mod keepalive;
+mod keys;
 mod mutex;
+mod namespace;
+mod pool;
 mod secure;
 mod session;
 mod store;
 mod target;
 mod watch;
 
+pub use api::{
+    Compare, Connect, Delete, Get, OpResponse, Put, ResponseStream, Txn, WatchBuilder, WatchStream,
+};
 pub use client::{Client, Config, Safety, User};
 pub use concurrency::prefix_end as end_of_prefix;
 pub use connect::{Channel, Credentials, DIAL_TIMEOUT, Options, connect, connect_tls};
 pub use election::{Leadership, Observer};
 pub use error::{Error, status_text};
 pub use keepalive::KeepAlive;
+pub use keys::Keys;
 pub use mutex::Mutex;
+pub use proto::error::Error as EtcdError;
 pub use secure::Tls;
 pub use session::{SESSION_TTL, Session};
 pub use target::Security;
 pub use tls::{Error as TlsError, Options as TlsOptions};
+pub use tokio_stream::{Stream, StreamExt};
+pub use types::{LeaseId, MemberId};
 pub use watch::Watch;
 
 /// The generated gRPC clients, one module per protobuf package.

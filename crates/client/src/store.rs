@@ -7,9 +7,8 @@ use proto::etcdserverpb::{
     RangeRequest, RangeResponse, TxnRequest, TxnResponse, WatchCreateRequest, WatchResponse,
 };
 
-use crate::client::{Client, Safety};
+use crate::client::Client;
 use crate::error::Error;
-use crate::grpc::etcdserverpb::kv_client::KvClient;
 use crate::watch::Watch;
 
 #[derive(Debug)]
@@ -20,20 +19,11 @@ impl Store for ClientStore {
     type Watch = Watch;
 
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Error> {
-        let send = |channel| {
-            let request = request.clone();
-            let mut kv = KvClient::new(channel).max_decoding_message_size(usize::MAX);
-            async move { kv.range(request).await }
-        };
-        self.0.call(Safety::Read, send).await
+        self.0.send_range(request).await
     }
 
     async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Error> {
-        let send = |channel| {
-            let request = request.clone();
-            async move { KvClient::new(channel).txn(request).await }
-        };
-        self.0.call(Safety::Write, send).await
+        self.0.send_txn(request).await
     }
 
     async fn watch(&self, request: WatchCreateRequest) -> Result<Watch, Error> {

@@ -15,7 +15,7 @@ use tokio::sync::mpsc::{Sender, channel};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Streaming};
 
-use crate::client::Client;
+use crate::client::{Client, RENEWALS_MAX};
 use crate::error::Error;
 use crate::grpc::etcdserverpb::watch_client::WatchClient;
 
@@ -32,6 +32,9 @@ pub struct Watch {
     stream: Option<OpenStream>,
     /// The server has canceled the watch.
     canceled: bool,
+    /// Token renewals since the last response. Reconnects do not count, since a restarted cluster
+    /// can need many of them before it rejects the old token.
+    renewals: u32,
 }
 
 #[derive(Debug)]
@@ -46,9 +49,10 @@ impl Watch {
     /// the first call of [`next`](Self::next) or [`request_progress`](Self::request_progress).
     #[must_use]
     pub fn new(client: Arc<Client>, request: WatchCreateRequest) -> Self {
-        let request = WatchCreateRequest { fragment: false, ..request };
+        let mut request = WatchCreateRequest { fragment: false, ..request };
+        client.namespace.prefix_watch(&mut request);
         let next_revision = request.start_revision;
-        Self { client, request, next_revision, stream: None, canceled: false }
+        Self { client, request, next_revision, stream: None, canceled: false, renewals: 0 }
     }
 
     /// Returns the next response: events, a progress notification or the cancellation (`canceled`),
@@ -58,28 +62,38 @@ impl Watch {
     /// # Errors
     /// If the server rejects the stream.
     pub async fn next(&mut self) -> Result<Option<WatchResponse>, Error> {
+        loop {
+            match self.receive().await? {
+                Some(response) if response.created && !response.canceled => {}
+                other => return Ok(other),
+            }
+        }
+    }
+
+    /// As [`next`](Self::next), but also returns the responses that confirm creation.
+    pub(crate) async fn receive(&mut self) -> Result<Option<WatchResponse>, Error> {
         let mut tries = 0;
         while !self.canceled {
             let open = self.open(&mut tries).await?;
             let generation = open.generation;
             match open.responses.message().await {
-                Ok(Some(response)) if self.is_canceled_for_token(&response) && tries < 3 => {
+                Ok(Some(response)) if self.is_canceled_for_token(&response) => {
                     self.client.authenticate().await?;
                     self.stream = None;
-                    tries += 1;
+                    self.renewals += 1;
                 }
-                Ok(Some(response)) => {
-                    tries = 0;
-                    if let Some(response) = self.accept(response) {
-                        return Ok(Some(response));
-                    }
+                Ok(Some(mut response)) => {
+                    self.renewals = 0;
+                    self.advance(&response);
+                    self.client.namespace.strip_events(&mut response);
+                    return Ok(Some(response));
                 }
                 Ok(None) => self.reconnect(generation, &mut tries).await,
                 Err(status) => {
                     let error = Error::from(status);
                     if self.client.needs_new_token(&error) {
                         self.client.authenticate().await?;
-                    } else if !error.is_unavailable() {
+                    } else if !self.client.is_transient(&error) {
                         return Err(error);
                     }
                     self.reconnect(generation, &mut tries).await;
@@ -106,32 +120,28 @@ impl Watch {
 
     /// Whether the server canceled the watch because of the token, and a new token may succeed.
     fn is_canceled_for_token(&self, response: &WatchResponse) -> bool {
-        response.canceled && {
-            // The reason is an error as Go prints it: `rpc error: code = ... desc = <text>`.
-            let reason = response.cancel_reason.rsplit("desc = ").next().unwrap_or_default();
-            let status = tonic::Status::unauthenticated(reason);
-            self.client.needs_new_token(&Error::from(status))
-        }
+        response.canceled && self.may_renew(&Error::from_canceled_watch(response))
     }
 
-    /// Updates the resume revision, and returns the response unless it only confirms creation.
-    fn accept(&mut self, response: WatchResponse) -> Option<WatchResponse> {
+    fn may_renew(&self, error: &Error) -> bool {
+        self.renewals < RENEWALS_MAX && self.client.needs_new_token(error)
+    }
+
+    /// Updates the resume revision.
+    fn advance(&mut self, response: &WatchResponse) {
         let revision = response.header.as_ref().map_or(0, |header| header.revision);
         if response.canceled {
             self.canceled = true;
-            return Some(response);
-        }
-        if response.created {
+        } else if response.created {
             // Pin "from now on" to a revision, so that a reconnect resumes from here.
             if self.next_revision == 0 {
                 self.next_revision = revision + 1;
             }
-            return None;
+        } else {
+            let last = response.events.last().and_then(|event| event.kv.as_ref());
+            let sent = last.map_or(revision, |kv| kv.mod_revision);
+            self.next_revision = self.next_revision.max(sent + 1);
         }
-        let last = response.events.last().and_then(|event| event.kv.as_ref());
-        let sent = last.map_or(revision, |kv| kv.mod_revision);
-        self.next_revision = self.next_revision.max(sent + 1);
-        Some(response)
     }
 
     async fn reconnect(&mut self, generation: u64, tries: &mut u32) {
@@ -147,11 +157,13 @@ impl Watch {
             let (channel, generation) = self.client.connected().await?;
             match self.create(channel, generation).await {
                 Ok(open) => self.stream = Some(open),
-                Err(error) if self.client.needs_new_token(&error) && *tries < 3 => {
-                    *tries += 1;
+                Err(error) if self.may_renew(&error) => {
                     self.client.authenticate().await?;
+                    self.renewals += 1;
                 }
-                Err(error) if error.is_unavailable() => self.reconnect(generation, tries).await,
+                Err(error) if self.client.is_transient(&error) => {
+                    self.reconnect(generation, tries).await;
+                }
                 Err(error) => return Err(error),
             }
         }

@@ -1,0 +1,74 @@
+//! The Cluster service.
+
+use proto::etcdserverpb::{
+    MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberRemoveRequest,
+    MemberUpdateRequest,
+};
+use types::MemberId;
+
+use crate::client::{Client, Safety};
+use crate::error::Error;
+use crate::grpc::etcdserverpb::cluster_client::ClusterClient;
+use crate::messages::{
+    MemberAddResponse, MemberListResponse, MemberPromoteResponse, MemberRemoveResponse,
+    MemberUpdateResponse,
+};
+
+/// # Members
+impl Client {
+    /// Lists the members. The read is linearizable, so it needs a quorum.
+    pub async fn member_list(&self) -> Result<MemberListResponse, Error> {
+        let request = MemberListRequest { linearizable: true };
+        self.call(Safety::Read, rpc!(ClusterClient::member_list, request)).await
+    }
+
+    /// Adds a voting member, which counts towards the quorum even before it has started.
+    pub async fn member_add(
+        &self,
+        peer_urls: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Result<MemberAddResponse, Error> {
+        let request = MemberAddRequest { peer_urls: strings(peer_urls), is_learner: false };
+        self.call(Safety::Write, rpc!(ClusterClient::member_add, request)).await
+    }
+
+    /// Adds a member that replicates the log but does not vote.
+    pub async fn member_add_learner(
+        &self,
+        peer_urls: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Result<MemberAddResponse, Error> {
+        let request = MemberAddRequest { peer_urls: strings(peer_urls), is_learner: true };
+        self.call(Safety::Write, rpc!(ClusterClient::member_add, request)).await
+    }
+
+    /// Makes a learner a voting member. Fails until the learner has caught up with the leader.
+    pub async fn member_promote(
+        &self,
+        member: impl Into<MemberId>,
+    ) -> Result<MemberPromoteResponse, Error> {
+        let request = MemberPromoteRequest { id: member.into().0 };
+        self.call(Safety::Write, rpc!(ClusterClient::member_promote, request)).await
+    }
+
+    /// Replaces a member's peer URLs.
+    pub async fn member_update(
+        &self,
+        member: impl Into<MemberId>,
+        peer_urls: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Result<MemberUpdateResponse, Error> {
+        let request = MemberUpdateRequest { id: member.into().0, peer_urls: strings(peer_urls) };
+        self.call(Safety::Write, rpc!(ClusterClient::member_update, request)).await
+    }
+
+    /// Removes a member.
+    pub async fn member_remove(
+        &self,
+        member: impl Into<MemberId>,
+    ) -> Result<MemberRemoveResponse, Error> {
+        let request = MemberRemoveRequest { id: member.into().0 };
+        self.call(Safety::Write, rpc!(ClusterClient::member_remove, request)).await
+    }
+}
+
+fn strings(urls: impl IntoIterator<Item = impl Into<String>>) -> Vec<String> {
+    urls.into_iter().map(Into::into).collect()
+}

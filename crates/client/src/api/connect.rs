@@ -1,0 +1,64 @@
+//! Creates a balancing client.
+
+use std::sync::Arc;
+
+use super::Pending;
+use crate::client::{Client, Config, User};
+use crate::connect::Options;
+use crate::error::Error;
+use crate::pool::{Balancer, Dialer, Pool};
+use crate::secure::Tls;
+
+impl Client {
+    /// Connects to a cluster. The client sends its requests to the reachable endpoints in turn, and
+    /// redials the others in the background.
+    ///
+    /// An endpoint is `host:port`, or a URL with the scheme `http`, `https`, `unix` or `unixs`.
+    /// Awaiting the result fails if an endpoint is invalid, if none responds within the dial
+    /// timeout, or if the user is rejected.
+    pub fn connect(endpoints: impl IntoIterator<Item = impl Into<String>>) -> Connect {
+        let endpoints = endpoints.into_iter().map(Into::into).collect();
+        Connect { config: Config { endpoints, options: Options::default(), user: None }, tls: None }
+    }
+}
+
+/// The settings of [`Client::connect`]. Await it to get the client.
+#[derive(Clone, Debug)]
+#[must_use = "a client connects only when this is awaited"]
+pub struct Connect {
+    config: Config,
+    tls: Option<Tls>,
+}
+
+impl Connect {
+    /// Authenticates as a user, now and whenever the token becomes invalid.
+    pub fn user(mut self, name: &str, password: &str) -> Self {
+        self.config.user = Some(User { name: name.to_owned(), password: password.to_owned() });
+        self
+    }
+
+    /// Uses these certificates, for every endpoint but `http://` ones.
+    pub fn tls(mut self, tls: Tls) -> Self {
+        self.tls = Some(tls);
+        self
+    }
+
+    /// Sets the dial timeout, the keepalive pings, or a fixed token.
+    pub fn options(mut self, options: Options) -> Self {
+        self.config.options = options;
+        self
+    }
+}
+
+impl IntoFuture for Connect {
+    type Output = Result<Client, Error>;
+    type IntoFuture = Pending<Client>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(async move {
+            let dialer = Arc::new(Dialer::new(self.config, self.tls)?);
+            let balancer = Balancer::start(&dialer).await?;
+            Client::start(dialer, Pool::Balanced(balancer)).await
+        })
+    }
+}

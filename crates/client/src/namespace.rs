@@ -1,0 +1,103 @@
+//! Namespaces: adds a prefix to the keys of requests, and removes it from those of responses.
+//!
+//! Invariant: a request selects no key outside the namespace. The key that equals the prefix is
+//! outside, since its name would be empty.
+
+use bytes::Bytes;
+use concurrency::prefix_end;
+use proto::etcdserverpb::request_op::Request;
+use proto::etcdserverpb::response_op::Response;
+use proto::etcdserverpb::{TxnRequest, TxnResponse, WatchCreateRequest, WatchResponse};
+use proto::mvccpb::KeyValue;
+
+use crate::keys::ZERO;
+
+/// A key prefix. The empty one changes nothing.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Namespace(Bytes);
+
+impl Namespace {
+    pub(crate) fn nested(&self, prefix: &[u8]) -> Self {
+        Self(self.join(prefix))
+    }
+
+    /// An empty key stays empty, so that the server rejects it as it does without a namespace.
+    pub(crate) fn prefix_key(&self, key: &mut Bytes) {
+        if !self.0.is_empty() && !key.is_empty() {
+            *key = self.join(key);
+        }
+    }
+
+    pub(crate) fn prefix_range(&self, key: &mut Bytes, range_end: &mut Bytes) {
+        self.prefix_key(key);
+        if *range_end == ZERO {
+            *range_end = prefix_end(&self.0);
+        } else {
+            self.prefix_key(range_end);
+        }
+    }
+
+    pub(crate) fn prefix_watch(&self, request: &mut WatchCreateRequest) {
+        // Only in a watch does the server accept an empty key, as the lowest key.
+        if !self.0.is_empty() && request.key.is_empty() {
+            request.key = ZERO;
+        }
+        self.prefix_range(&mut request.key, &mut request.range_end);
+    }
+
+    pub(crate) fn prefix_txn(&self, txn: &mut TxnRequest) {
+        for compare in &mut txn.compare {
+            self.prefix_range(&mut compare.key, &mut compare.range_end);
+        }
+        for op in txn.success.iter_mut().chain(&mut txn.failure) {
+            match &mut op.request {
+                Some(Request::RequestRange(it)) => {
+                    self.prefix_range(&mut it.key, &mut it.range_end)
+                }
+                Some(Request::RequestPut(it)) => self.prefix_key(&mut it.key),
+                Some(Request::RequestDeleteRange(it)) => {
+                    self.prefix_range(&mut it.key, &mut it.range_end);
+                }
+                Some(Request::RequestTxn(it)) => self.prefix_txn(it),
+                None => {}
+            }
+        }
+    }
+
+    /// Removes the prefix from `key`. Returns false, and changes nothing, if the key is outside.
+    pub(crate) fn strip_key(&self, key: &mut Bytes) -> bool {
+        let is_inside = key.len() > self.0.len() && key.starts_with(&self.0);
+        if is_inside && !self.0.is_empty() {
+            *key = key.slice(self.0.len()..);
+        }
+        is_inside
+    }
+
+    pub(crate) fn strip<'a>(&self, kvs: impl IntoIterator<Item = &'a mut KeyValue>) {
+        for kv in kvs {
+            self.strip_key(&mut kv.key);
+        }
+    }
+
+    pub(crate) fn strip_events(&self, response: &mut WatchResponse) {
+        for event in &mut response.events {
+            self.strip(event.kv.iter_mut().chain(&mut event.prev_kv));
+        }
+    }
+
+    pub(crate) fn strip_txn(&self, txn: &mut TxnResponse) {
+        for op in &mut txn.responses {
+            match &mut op.response {
+                Some(Response::ResponseRange(it)) => self.strip(&mut it.kvs),
+                Some(Response::ResponsePut(it)) => self.strip(&mut it.prev_kv),
+                Some(Response::ResponseDeleteRange(it)) => self.strip(&mut it.prev_kvs),
+                Some(Response::ResponseTxn(it)) => self.strip_txn(it),
+                None => {}
+            }
+        }
+    }
+
+    fn join(&self, key: &[u8]) -> Bytes {
+        [&self.0, key].concat().into()
+    }
+}

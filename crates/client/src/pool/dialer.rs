@@ -1,0 +1,96 @@
+//! Opens and checks connections with a client's settings and token.
+
+use std::time::Duration;
+
+use proto::grpc::health::v1::HealthCheckRequest;
+
+use crate::client::Config;
+use crate::connect::{CONNECTION_WINDOW_BYTES, Channel, Credentials, connect_as, system_tls};
+use crate::error::Error;
+use crate::grpc::health::health_client::HealthClient;
+use crate::secure::Tls;
+use crate::target::Security;
+
+/// The first and the longest delay between attempts.
+const BACKOFF_MIN: Duration = Duration::from_millis(25);
+pub(super) const BACKOFF_MAX: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(crate) struct Dialer {
+    /// Has at least one endpoint.
+    pub config: Config,
+    pub credentials: Credentials,
+    tls: Option<Tls>,
+    /// Whether to use TLS if neither an endpoint's scheme nor the first endpoint's decides it.
+    is_tls_by_default: bool,
+}
+
+impl Dialer {
+    pub(crate) fn new(config: Config, tls: Option<Tls>) -> Result<Self, Error> {
+        if config.endpoints.is_empty() {
+            return Err(Error::NoEndpoints);
+        }
+        let credentials = Credentials::default();
+        credentials.set(config.options.token.as_deref())?;
+        let is_tls_by_default = tls.is_some();
+        let tls = match tls {
+            Some(tls) => Some(tls),
+            None => system_tls(config.endpoints.iter().map(String::as_str))?,
+        };
+        Ok(Self { config, credentials, tls, is_tls_by_default })
+    }
+
+    /// Dials a configured endpoint, with a connection flow control window of `window` bytes.
+    pub(super) async fn dial(&self, endpoint: &str, window: u32) -> Result<Channel, Error> {
+        self.dial_with(endpoint, window, self.tls.as_ref()).await
+    }
+
+    /// Dials any endpoint. It may require TLS although no configured endpoint does.
+    pub(crate) async fn dial_member(&self, endpoint: &str) -> Result<Channel, Error> {
+        let tls = match &self.tls {
+            Some(tls) => Some(tls.clone()),
+            None => system_tls([endpoint])?,
+        };
+        self.dial_with(endpoint, CONNECTION_WINDOW_BYTES, tls.as_ref()).await
+    }
+
+    async fn dial_with(
+        &self,
+        endpoint: &str,
+        window: u32,
+        tls: Option<&Tls>,
+    ) -> Result<Channel, Error> {
+        let tls = tls.filter(|_| match Security::in_list(endpoint, &self.config.endpoints[0]) {
+            Security::Required => true,
+            Security::Off => false,
+            Security::Optional => self.is_tls_by_default,
+        });
+        let credentials = self.credentials.clone();
+        // Boxed, so that the future of every call does not have the size of a dial.
+        Box::pin(connect_as(endpoint, &self.config.options, window, tls, credentials)).await
+    }
+
+    /// Checks that a member responds within the dial timeout. The kernel accepts connections for a
+    /// stalled process, so an open connection does not show that.
+    pub(crate) async fn check(&self, channel: &Channel) -> Result<(), Error> {
+        let mut health = HealthClient::new(channel.clone());
+        let check = health.check(HealthCheckRequest::default());
+        let response = tokio::time::timeout(self.config.options.dial_timeout, check).await;
+        match response.map_err(|_| Error::Deadline)?.map_err(Error::from) {
+            Err(error) if error.is_unavailable() => Err(error),
+            // An error response also shows that the member is alive.
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+
+    /// Sleeps before attempt number `tries`. The delay doubles after each round over all members.
+    pub(crate) async fn backoff(&self, tries: u32) {
+        let members = u32::try_from(self.config.endpoints.len()).unwrap_or(u32::MAX);
+        tokio::time::sleep(delay(tries / members)).await;
+    }
+}
+
+/// The delay after a member has failed `failures` times in a row.
+pub(super) fn delay(failures: u32) -> Duration {
+    BACKOFF_MIN.saturating_mul(1 << failures.min(6)).min(BACKOFF_MAX)
+}

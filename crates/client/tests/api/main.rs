@@ -1,0 +1,44 @@
+//! The typed API against real servers. Each scenario runs on oxetcd and on Go etcd.
+
+#![allow(clippy::unwrap_used)]
+
+/// Declares two tests for each `async fn(program: &Path)`, one per server.
+macro_rules! on_both_servers {
+    ($($scenario:ident),+ $(,)?) => {$(
+        mod $scenario {
+            #[tokio::test]
+            async fn oxetcd() {
+                let program = harness::oxetcd().unwrap().join("etcd");
+                crate::support::bounded(Box::pin(super::$scenario(&program))).await;
+            }
+
+            #[tokio::test]
+            async fn go() {
+                let program = harness::reference().unwrap().program("etcd");
+                crate::support::bounded(Box::pin(super::$scenario(&program))).await;
+            }
+        }
+    )+};
+}
+
+mod admin;
+mod auth;
+mod balancing;
+mod keys;
+mod namespaces;
+mod retries;
+mod streams;
+mod support;
+
+/// The crate's first example runs as a doc test, so the manual's copy of it works too.
+#[test]
+fn manual_shows_the_example_that_runs() {
+    let example = |text: &str, fence| {
+        let block = text.split_once(fence).unwrap().1.split_once("```").unwrap().0;
+        let lines = block.lines().map(|line| line.trim_start_matches("//!").trim());
+        let shown = lines.filter(|line| !line.is_empty() && !line.starts_with("# "));
+        shown.map(str::to_owned).collect::<Vec<_>>()
+    };
+    let manual = example(include_str!("../../../../docs/client.md"), "```rust");
+    assert_eq!(manual, example(include_str!("../../src/lib.rs"), "```"));
+}

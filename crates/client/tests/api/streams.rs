@@ -1,0 +1,87 @@
+//! Watches and leases.
+
+use std::path::Path;
+
+use client::{EtcdError, Keys, StreamExt};
+
+use crate::support::{assert_fails, events, read, start, write};
+
+on_both_servers!(watches, unread_watches_block_no_other_call, leases);
+
+async fn watches(program: &Path) {
+    let flags = ["--experimental-watch-progress-notify-interval=200ms"];
+    let (_cluster, client) = start(program, 1, &flags).await;
+    write(&client, "a/0=before").await;
+    let keys = || Keys::prefix("a/");
+    let mut all = client.watch(keys()).prev_kv().await.unwrap();
+    let mut puts = client.watch(keys()).no_delete().await.unwrap();
+    let mut deletes = client.watch(keys()).no_put().await.unwrap();
+    write(&client, "a/1=1 b=0").await;
+    client.delete("a/1").await.unwrap();
+    write(&client, "a/0=2").await;
+    assert_eq!(events(&mut all, 3).await, "+a/1=1 -a/1=(a/1=1) +a/0=2(a/0=before)");
+    assert_eq!(events(&mut puts, 2).await, "+a/1=1 +a/0=2");
+    assert_eq!(events(&mut deletes, 1).await, "-a/1=");
+    let mut replay = client.watch("a/0").start_revision(2).await.unwrap();
+    assert_eq!(events(&mut replay, 2).await, "+a/0=before +a/0=2");
+
+    write(&client, "b=1").await;
+    all.request_progress();
+    let mut idle = client.watch("idle").progress_notify().await.unwrap();
+    for watch in [&mut all, &mut idle] {
+        let progress = watch.next().await.unwrap().unwrap();
+        assert_eq!((progress.events.len(), progress.header.unwrap().revision), (0, 7));
+    }
+
+    client.compact_physical(5).await.unwrap();
+    let mut compacted = client.watch(keys()).start_revision(2).await.unwrap();
+    let error = compacted.next().await.unwrap().unwrap_err();
+    assert_eq!((error.known(), error.compact_revision()), (Some(EtcdError::Compacted), Some(5)));
+    assert!(compacted.next().await.is_none());
+    assert!(compacted.next().await.is_none());
+
+    let error = client.watch(Keys::range("b", "a")).await.unwrap_err();
+    assert!(error.to_string().ends_with("mvcc: watcher range is empty"), "{error}");
+    assert_eq!(error.compact_revision(), None);
+}
+
+/// Each watch fills its stream's window of 2 MiB. The read is larger than gRPC's default limit.
+async fn unread_watches_block_no_other_call(program: &Path) {
+    let (_cluster, client) = start(program, 1, &[]).await;
+    let mut watches = Vec::new();
+    for _ in 0..5 {
+        watches.push(client.watch(Keys::all()).await.unwrap());
+    }
+    for key in 1..=5 {
+        client.put([key], vec![0; 1 << 20]).await.unwrap();
+    }
+    assert_eq!(client.get(Keys::all()).await.unwrap().kvs.len(), 5);
+}
+
+async fn leases(program: &Path) {
+    let (_cluster, client) = start(program, 1, &[]).await;
+    let granted = client.lease_grant(600).await.unwrap();
+    let lease = granted.id;
+    assert_eq!(granted.ttl, 600);
+    client.put("k", "v").lease(lease).await.unwrap();
+    let remaining = client.lease_time_to_live(lease).await.unwrap();
+    assert!((1..=600).contains(&remaining.ttl) && remaining.keys.is_empty(), "{remaining:?}");
+    assert_eq!(client.lease_keys(lease).await.unwrap().keys, ["k"]);
+    assert_eq!(client.lease_list().await.unwrap().leases[0].id, lease);
+    assert_eq!(client.lease_keep_alive_once(lease).await.unwrap().ttl, 600);
+
+    client.lease_revoke(lease).await.unwrap();
+    assert_eq!(read(client.get("k")).await, "");
+    assert_eq!(client.lease_time_to_live(lease).await.unwrap().ttl, -1);
+    assert_fails(client.lease_keep_alive_once(lease).await, EtcdError::LeaseNotFound);
+    assert_fails(client.lease_revoke(lease).await, EtcdError::LeaseNotFound);
+
+    let short = client.lease_grant(5).await.unwrap().id;
+    let mut renewals = client.lease_keep_alive(short);
+    for _ in 0..2 {
+        let renewal = renewals.next().await.unwrap().unwrap();
+        assert_eq!((renewal.id, renewal.ttl), (short, 5));
+    }
+    client.lease_revoke(short).await.unwrap();
+    assert!(renewals.next().await.is_none());
+}
