@@ -56,7 +56,7 @@ impl Database {
         Ok(Self { path: path.to_owned(), state, file, len })
     }
 
-    /// Checks the digest if there is one, both meta pages, and [the contents](Self::verify_contents).
+    /// Checks any digest, both meta pages, and [the contents](Self::verify_contents).
     pub fn verify(
         &self,
         progress: Progress,

@@ -32,7 +32,8 @@ pub fn open_when_free<T>(
         }
         if !is_logged && start.elapsed() >= NOTICE_AFTER {
             is_logged = true;
-            tracing::info!(path = %path.display(), "waiting for etcd to close and release its lock");
+            let path = path.display();
+            tracing::info!(%path, "waiting for etcd to close and release its lock");
         }
         std::thread::sleep(RETRY_INTERVAL);
     }

@@ -35,6 +35,7 @@ fn go_backup_boots_in_oxetcd() {
 }
 
 #[test]
+#[ignore = "full tier: long run"]
 fn go_backup_boots_in_go() {
     assert_boots(Etcd::Go, Etcd::Go);
 }
