@@ -10,7 +10,7 @@ static BUILT: OnceLock<Result<PathBuf, String>> = OnceLock::new();
 static FAULTY: OnceLock<Result<PathBuf, String>> = OnceLock::new();
 static WITH_FAIL_POINTS: OnceLock<Result<PathBuf, String>> = OnceLock::new();
 
-/// The directory with oxetcd's `etcd` and `etcdctl`: `OXETCD_BIN` if set, otherwise the running
+/// The directory with oxetcd's `etcd`, `etcdctl` and `etcdutl`: `OXETCD_BIN` if set, otherwise the running
 /// test's build directory, after building them there.
 ///
 /// # Errors
@@ -69,7 +69,8 @@ pub fn oxetcd_with_fail_points() -> Result<PathBuf> {
 }
 
 fn build() -> Result<PathBuf> {
-    prebuilt().unwrap_or_else(|| cargo_build(&["--bin", "etcd", "--bin", "etcdctl"]))
+    prebuilt()
+        .unwrap_or_else(|| cargo_build(&["--bin", "etcd", "--bin", "etcdctl", "--bin", "etcdutl"]))
 }
 
 /// The directory in `OXETCD_BIN`, if that is set. A relative path starts at the workspace's root,

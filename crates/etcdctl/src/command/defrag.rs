@@ -1,22 +1,22 @@
 //! `defrag`.
 
-use crate::stderr::errln;
+use cli::failure::{ERROR, Failure};
+use cli::{Spec, errln, write_out};
 use client::Safety;
 use client::grpc::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::DefragmentRequest;
 use std::time::Instant;
 
 use super::endpoint::{CLUSTER, endpoints, took};
-use crate::cli::Spec;
-use crate::context::{Context, write_out};
-use crate::failure::{ERROR, Failure};
+use super::offline::DEFRAG_DATA_DIR;
+use crate::context::Context;
 
 /// Declares the command and its flags.
 pub fn spec() -> Spec {
     Spec {
         name: "defrag",
         summary: "Defragments the members' databases to release free space",
-        flags: vec![CLUSTER],
+        flags: vec![CLUSTER, DEFRAG_DATA_DIR],
         ..Spec::default()
     }
 }

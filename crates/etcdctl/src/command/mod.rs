@@ -2,6 +2,7 @@
 
 mod alarm;
 mod auth;
+mod check;
 mod compaction;
 mod defrag;
 mod del;
@@ -11,8 +12,10 @@ mod endpoint;
 mod get;
 mod lease;
 mod lock;
+mod make_mirror;
 mod member;
 mod move_leader;
+mod offline;
 pub mod password;
 mod put;
 mod range;
@@ -24,13 +27,13 @@ mod user;
 mod version;
 mod watch;
 
-use crate::stderr::errln;
+use cli::failure::Failure;
+use cli::{Flag, Parsed, Spec, completion, handle_help, options, parse, write_out};
 use std::ffi::OsString;
 use std::sync::Arc;
 
-use crate::cli::{Flag, Globals, Parsed, Spec, help, options, parse};
-use crate::context::{Context, write_out};
-use crate::failure::{ERROR, Failure};
+use crate::context::Context;
+use crate::global::Globals;
 
 /// The root of the command tree.
 pub fn root() -> Spec {
@@ -41,7 +44,9 @@ pub fn root() -> Spec {
         commands: vec![
             alarm::spec(),
             auth::spec(),
+            check::spec(),
             compaction::spec(),
+            completion::spec(),
             defrag::spec(),
             del::spec(),
             downgrade::spec(),
@@ -56,6 +61,7 @@ pub fn root() -> Spec {
             },
             lease::spec(),
             lock::spec(),
+            make_mirror::spec(),
             member::spec(),
             move_leader::spec(),
             Spec { name: "options", summary: "Lists the global flags", ..Spec::default() },
@@ -77,28 +83,16 @@ pub fn root() -> Spec {
 /// If parsing or the command fails.
 pub async fn run(words: Vec<OsString>) -> Result<(), Failure> {
     let root = root();
-    let Parsed { path, spec, help: wants_help, mut arguments } = parse(&root, words.clone())?;
-    if wants_help {
-        return write_out(help(&root, &path).as_bytes()).and_then(|()| write_out(b"\n"));
+    let parsed = parse(&root, words.clone())?;
+    if let Some(outcome) = handle_help(&root, &parsed) {
+        return outcome;
     }
+    let Parsed { path, spec, mut arguments, .. } = parsed;
     match path.as_slice() {
-        [] if !arguments.positional.is_empty() => {
-            let name = arguments.argument(0);
-            let message = format!("unknown command {name:?} for \"etcdctl\"");
-            let hint = "Run 'etcdctl --help' for usage.".to_owned();
-            return Err(Failure::new(ERROR, message).with_usage(hint));
-        }
-        ["help"] => {
-            let topic: Vec<String> =
-                (0..arguments.positional.len()).map(|at| arguments.argument(at)).collect();
-            return show_help(&root, &topic);
-        }
+        ["completion"] => return completion::run(&root, &arguments),
         ["options"] => return write_out(options(&root).as_bytes()),
         ["version"] => return version::run(),
-        path if !spec.commands.is_empty() => {
-            return write_out(help(&root, path).as_bytes()).and_then(|()| write_out(b"\n"));
-        }
-        _ => {}
+        path => offline::exec_if_offline(path, spec, &arguments)?,
     }
     let inherited: Vec<Flag> = inherited(&root, &path);
     let globals = Globals::read(&mut arguments, &inherited)?;
@@ -119,22 +113,6 @@ fn inherited(root: &Spec, path: &[&str]) -> Vec<Flag> {
     flags
 }
 
-fn show_help(root: &Spec, topic: &[String]) -> Result<(), Failure> {
-    let path: Vec<&str> = topic.iter().map(String::as_str).collect();
-    let mut spec = root;
-    for name in &path {
-        match spec.command(name) {
-            Some(below) => spec = below,
-            None => {
-                errln!("Unknown help topic [`{}`]", path.join(" "));
-                errln!("{}", crate::cli::usage(root, &[]));
-                return Ok(());
-            }
-        }
-    }
-    write_out(help(root, &path).as_bytes()).and_then(|()| write_out(b"\n"))
-}
-
 async fn dispatch(
     path: &[&'static str],
     context: &Arc<Context>,
@@ -143,6 +121,7 @@ async fn dispatch(
     match path {
         ["alarm", which] => alarm::run(context, which).await,
         ["auth", which] => auth::run(context, which).await,
+        ["check", which] => check::run(context, which).await,
         ["compaction"] => compaction::run(context).await,
         ["defrag"] => defrag::run(context).await,
         ["del"] => del::run(context).await,
@@ -152,6 +131,7 @@ async fn dispatch(
         ["get"] => get::run(context).await,
         ["lease", which] => lease::run(context, which).await,
         ["lock"] => lock::run(context).await,
+        ["make-mirror"] => make_mirror::run(context).await,
         ["member", which] => member::run(context, which).await,
         ["move-leader"] => move_leader::run(context).await,
         ["put"] => put::run(context).await,

@@ -1,5 +1,7 @@
-//! `snapshot save`.
+//! `snapshot save`. The other subcommands are in `offline`.
 
+use cli::failure::{Failure, INTERRUPTED};
+use cli::{Spec, write_out};
 use client::grpc::etcdserverpb::maintenance_client::MaintenanceClient;
 use client::{Client, Safety};
 use proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
@@ -11,10 +13,8 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use tonic::Streaming;
 
-use super::signal;
-use crate::cli::Spec;
-use crate::context::{Context, write_out};
-use crate::failure::{Failure, INTERRUPTED};
+use super::{offline, signal};
+use crate::context::Context;
 
 /// The length of the SHA-256 hash that follows the database.
 const HASH_BYTES: usize = 32;
@@ -26,15 +26,19 @@ const SECTOR_BYTES: usize = 512;
 pub fn spec() -> Spec {
     Spec {
         name: "snapshot",
-        summary: "Saves a member's database",
-        commands: vec![Spec {
-            name: "save",
-            arguments: "<filename>",
-            summary: "Writes a member's database to a file",
-            details: "Writes a member's database to a file. The file appears only once it is \
+        summary: "Saves, inspects or restores a copy of a member's database",
+        commands: vec![
+            offline::restore_spec(),
+            Spec {
+                name: "save",
+                arguments: "<filename>",
+                summary: "Writes a member's database to a file",
+                details: "Writes a member's database to a file. The file appears only once it is \
                       complete, verified and synced.",
-            ..Spec::default()
-        }],
+                ..Spec::default()
+            },
+            offline::status_spec(),
+        ],
         ..Spec::default()
     }
 }

@@ -12,17 +12,18 @@ mod kv;
 mod lease;
 mod maintenance;
 mod member;
-mod table;
+mod range;
 
 pub use auth::{RoleGranted, RoleInfo, RolePlain, RoleRevoked, UserPlain, UserRoles};
 pub use endpoint::{Hashes, Health, HealthList, Statuses};
-pub use kv::{Values, event_type};
+pub use kv::event_type;
 pub use lease::{Revoked, TimeToLive};
 pub use maintenance::{Downgraded, LeaderMoved};
 pub use member::{Added, Changed};
+pub use range::{RangeFormat, RangeWriter};
 
-use crate::cli::Format;
-use crate::failure::{BAD_FEATURE, Failure};
+use cli::Format;
+use cli::failure::{BAD_FEATURE, Failure};
 use std::fmt::Display;
 
 /// A response that can be printed.
@@ -44,7 +45,7 @@ pub trait Reply {
     }
 
     /// The response as a table; `None` if Go does not support this format for the response.
-    fn table(&self) -> Option<table::Table> {
+    fn table(&self) -> Option<cli::Table> {
         None
     }
 }
@@ -94,9 +95,6 @@ impl Output {
 pub fn render(reply: &dyn Reply, format: Format, hex: bool) -> Result<Vec<u8>, Failure> {
     let hex = if hex { Hex::On } else { Hex::Off };
     let mut out = Output { bytes: Vec::new(), hex };
-    let unsupported = |name: &str| {
-        Failure::new(BAD_FEATURE, format_args!("{name} not supported as output format"))
-    };
     match format {
         Format::Simple => reply.simple(&mut out),
         Format::Json => out.line(reply.json(hex)),
@@ -110,4 +108,8 @@ pub fn render(reply: &dyn Reply, format: Format, hex: bool) -> Result<Vec<u8>, F
         }
     }
     Ok(out.bytes)
+}
+
+fn unsupported(format: &str) -> Failure {
+    Failure::new(BAD_FEATURE, format_args!("{format} not supported as output format"))
 }

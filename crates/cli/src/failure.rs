@@ -1,6 +1,6 @@
 //! Command failures: a message on standard error and an exit code, both matching Go's.
 
-use crate::stderr::errln;
+use crate::errln;
 use std::fmt::Display;
 use std::process::ExitCode;
 
@@ -63,10 +63,16 @@ impl Failure {
         }
         ExitCode::from(self.code)
     }
+
+    /// Prints the failure now, and returns a silent one with the same exit code.
+    pub fn into_reported(self) -> Self {
+        self.report();
+        Self::silent(self.code)
+    }
 }
 
-impl From<client::Error> for Failure {
-    fn from(error: client::Error) -> Self {
+impl<E: std::error::Error> From<E> for Failure {
+    fn from(error: E) -> Self {
         Self::new(ERROR, error)
     }
 }
