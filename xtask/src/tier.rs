@@ -1,7 +1,7 @@
 //! The two test tiers: the tests that each runs, their counts and their order.
 //!
-//! Tests that need root or third-party programs, and long variants of other tests, are `#[ignore]`d, and only the full tier includes
-//! them.
+//! Tests that need root or third-party programs, and long variants of other tests, are
+//! `#[ignore]`d, and only the full tier includes them.
 
 use crate::programs::{Build, Program};
 use crate::schedule::Job;

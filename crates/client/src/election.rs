@@ -86,7 +86,7 @@ impl Observer {
     }
 
     /// Returns the next leader value, in a response without a count, as clientv3 does.
-    /// Intermediate values may be skipped, but never the newest.
+    /// Values that were compacted before they could be read are skipped, but never the newest.
     ///
     /// # Errors
     /// [`Error::WatchLost`] if a watch is canceled, or the error of a request.

@@ -1,7 +1,7 @@
 //! HTTP: listeners, connections, and the plain endpoints beside gRPC.
 //!
-//! Does not know the store: endpoints get their data from `api`. Does not know gRPC: such requests
-//! go to the service that the caller provides.
+//! Does not know the store: endpoints get their data from a [`service::Service`]. Does not know
+//! gRPC: such requests go to the HTTP service that the caller provides.
 //!
 //! Invariants: an accept error never stops a listener; a connection that sends nothing is closed
 //! after [`limits::FIRST_BYTES_TIMEOUT`].
