@@ -84,12 +84,7 @@ fn put_entry(entry: &Entry, out: &mut Chunks) {
     }
     out.put(|out| {
         out.put_u8(ENTRY_DATA);
-        let mut length = entry.data.len();
-        while length >= 0x80 {
-            out.put_u8(length as u8 | 0x80);
-            length >>= 7;
-        }
-        out.put_u8(length as u8);
+        proto::varint::put(out, entry.data.len() as u64);
     });
     out.put_bytes(&entry.data);
 }

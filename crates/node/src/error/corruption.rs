@@ -6,7 +6,7 @@ use super::Error;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum CorruptFile {
     Database,
-    Log,
+    Wal,
 }
 
 /// How certain the corruption is.
@@ -30,11 +30,11 @@ impl CorruptFile {
                 return Some((Self::Database, Certainty::Definite));
             }
             Error::Metadata(_) | Error::Entry { .. } => {
-                return Some((Self::Log, Certainty::Definite));
+                return Some((Self::Wal, Certainty::Definite));
             }
-            Error::Wal(log) if log.is_damage() => return Some((Self::Log, Certainty::Definite)),
+            Error::Wal(log) if log.is_damage() => return Some((Self::Wal, Certainty::Definite)),
             Error::Wal(log) if log.is_unreadable() => {
-                return Some((Self::Log, Certainty::Unreadable));
+                return Some((Self::Wal, Certainty::Unreadable));
             }
             _ => return None,
         };

@@ -76,7 +76,7 @@ pub(crate) async fn with_repair<T, F: Future<Output = Result<T, Error>>>(
             Err(error) if repairs < REPAIRS_MAX && !options.force_new_cluster => error,
             outcome => return outcome,
         };
-        let Some((damage, certainty)) = CorruptFile::of(&error) else { return Err(error) };
+        let Some((corruption, certainty)) = CorruptFile::of(&error) else { return Err(error) };
         let now = env.clock.now();
         let unreadable = now.since(*unreadable_since.get_or_insert(now));
         if certainty == Certainty::Unreadable && unreadable < UNREADABLE_TIMEOUT {
@@ -86,7 +86,7 @@ pub(crate) async fn with_repair<T, F: Future<Output = Result<T, Error>>>(
         }
         unreadable_since = None;
         repairs += 1;
-        tracing::error!(%error, ?damage, "found corrupt data; repairing it from a peer");
+        tracing::error!(%error, ?corruption, "found corrupt data; repairing it from a peer");
         let snapshots =
             Snapshots::new(Arc::clone(&env.disk), Arc::clone(&env.clock), &options.paths.snap);
         let boot = BootContext { env, options, snapshots: &snapshots };
@@ -95,8 +95,8 @@ pub(crate) async fn with_repair<T, F: Future<Output = Result<T, Error>>>(
             peer_urls: known_peer_urls(&boot).await,
             began: env.clock.now(),
         };
-        match client.repair(damage).await {
-            Ok(index) => tracing::warn!(index = index.get(), ?damage, "repaired corrupt data"),
+        match client.repair(corruption).await {
+            Ok(index) => tracing::warn!(index = index.get(), ?corruption, "repaired corrupt data"),
             Err(reason) => {
                 tracing::error!(reason, "no peer can repair the corrupt data");
                 return Err(error);
@@ -146,17 +146,17 @@ struct LocalCopy {
 
 impl RepairClient<'_> {
     /// Replaces the corrupt data. Returns the index of the resulting state.
-    async fn repair(&self, damage: CorruptFile) -> Result<Index, Reason> {
+    async fn repair(&self, corruption: CorruptFile) -> Result<Index, Reason> {
         if self.peer_urls.is_empty() {
             return Err("there is no other member".to_owned());
         }
-        if damage == CorruptFile::Log
+        if corruption == CorruptFile::Wal
             && let Some(last) = self.repair_records().await
         {
             return Ok(last);
         }
-        let log = match damage {
-            CorruptFile::Log => None,
+        let log = match corruption {
+            CorruptFile::Wal => None,
             CorruptFile::Database => self
                 .open_log()
                 .inspect_err(|error| tracing::error!(%error, "the WAL is corrupt as well"))

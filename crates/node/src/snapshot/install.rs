@@ -246,7 +246,7 @@ mod tests {
         let bytes = disk.content(Path::new(DATABASE)).unwrap();
         let at = bytes.windows(VALUE.len()).rposition(|window| window == VALUE).unwrap();
         disk.damage(Path::new(DATABASE), at as u64, b"W");
-        assert_eq!(value_on(&disk), None, "the damage is noticed");
+        assert_eq!(value_on(&disk), None, "the corruption is detected");
 
         let disk = disk.crash(disk.operations()).everything();
         install_on(&disk).unwrap();

@@ -121,20 +121,18 @@ impl<S: Subscriber> Layer<S> for Logger {
     }
 }
 
-/// Formats `crate/file.rs:line`, where the crate is the folder that contains `src`.
+/// Formats `crate/path/file.rs:line`: the folder that contains `src`, then the path below `src`.
 fn caller(metadata: &Metadata<'_>) -> String {
     let Some(path) = metadata.file() else {
         return "undefined".to_owned();
     };
     let parts: Vec<&str> = path.split(['/', '\\']).collect();
-    let file = parts.last().copied().unwrap_or_default();
-    let source = parts.iter().rposition(|part| *part == "src");
-    let folder = match source {
-        Some(position) if position > 0 => parts[position - 1],
-        _ => parts.iter().rev().nth(1).copied().unwrap_or_default(),
+    let path = match parts.iter().rposition(|part| *part == "src") {
+        Some(source) if source > 0 => [&parts[source - 1..source], &parts[source + 1..]].concat(),
+        _ => parts[parts.len().saturating_sub(2)..].to_vec(),
     };
     let line = metadata.line().unwrap_or_default();
-    format!("{folder}/{file}:{line}")
+    format!("{}:{line}", path.join("/"))
 }
 
 #[cfg(test)]

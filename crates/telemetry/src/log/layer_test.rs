@@ -68,7 +68,7 @@ fn a_json_line_has_zaps_fields_in_zaps_order() {
         );
     });
     let expected = "{\"level\":\"info\",\"ts\":\"2026-11-24T02:17:54.123456Z\",\
-        \"caller\":\"telemetry/layer_test.rs:N\",\"msg\":\"tab\\there\",\
+        \"caller\":\"telemetry/log/layer_test.rs:N\",\"msg\":\"tab\\there\",\
         \"local-member-id\":\"8e9e05c52164694d\",\"count\":3,\"below\":-1,\"ready\":true,\
         \"share\":0.5,\"urls\":[\"http://a:1\",\"b\\n\"],\"error\":\"no \\\"space\\\"\"}\n";
     assert_eq!(text, expected);
@@ -80,9 +80,9 @@ fn a_console_line_has_tabs_and_spaces() {
         tracing::warn!(a = 1, b = "x", "slow");
         tracing::info!("plain");
     });
-    let expected = "2026-11-24T02:17:54.123456Z\twarn\ttelemetry/layer_test.rs:N\tslow\t\
+    let expected = "2026-11-24T02:17:54.123456Z\twarn\ttelemetry/log/layer_test.rs:N\tslow\t\
         {\"a\": 1, \"b\": \"x\"}\n\
-        2026-11-24T02:17:54.123456Z\tinfo\ttelemetry/layer_test.rs:N\tplain\n";
+        2026-11-24T02:17:54.123456Z\tinfo\ttelemetry/log/layer_test.rs:N\tplain\n";
     assert_eq!(text, expected);
 }
 

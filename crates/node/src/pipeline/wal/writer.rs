@@ -268,12 +268,12 @@ impl WalWriter {
     }
 
     /// Sets a corrupt segment aside. Returns `false` if it is still needed.
-    fn set_aside(&self, segment: SegmentName, damage: &wal::Error) -> bool {
+    fn set_aside(&self, segment: SegmentName, corruption: &wal::Error) -> bool {
         match self.wal.set_aside(segment) {
             Ok(None) => return false,
-            Ok(Some(renamed)) => tracing::warn!(%damage, ?renamed,
+            Ok(Some(renamed)) => tracing::warn!(%corruption, ?renamed,
                 "set aside obsolete WAL segments, one of which is corrupt"),
-            Err(error) => tracing::warn!(%damage, %error,
+            Err(error) => tracing::warn!(%corruption, %error,
                 "failed to set aside a corrupt, obsolete WAL segment"),
         }
         true
