@@ -15,7 +15,8 @@ const SERVICES: [&str; 9] = [
     "grpc/health/v1/health.proto",
 ];
 
-/// Replies whose parts are stored bytes: sent as they are, by a message of the same encoding.
+/// Responses that contain stored bytes. Each is replaced by a message with the same encoding that
+/// sends those bytes unchanged.
 const TWINS: [&str; 6] = [
     "RangeResponse",
     "RangeStreamResponse",
@@ -32,9 +33,9 @@ fn main() -> Result<(), Box<dyn Error>> {
         .build_server(true)
         .build_client(false)
         .codec_path("crate::codec::GuardedCodec");
-    for twin in TWINS {
+    for raw in TWINS {
         builder =
-            builder.extern_path(format!(".etcdserverpb.{twin}"), format!("::proto::twin::{twin}"));
+            builder.extern_path(format!(".etcdserverpb.{raw}"), format!("::proto::twin::{raw}"));
     }
     for package in ["authpb", "etcdserverpb", "mvccpb", "v3electionpb", "v3lockpb"] {
         builder = builder.extern_path(format!(".{package}"), format!("::proto::{package}"));

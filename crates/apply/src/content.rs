@@ -1,4 +1,4 @@
-//! Whether an entry of the log can be read.
+//! Checks that the content of a raft entry can be applied.
 
 use membership::LegacyRequest;
 use proto::RequestKind;
@@ -7,15 +7,15 @@ use proto::raftpb::{ConfChange, Entry, EntryType};
 use proto::version::Version;
 use raft::confchange::ConfChangeEntry;
 
-/// Says why an entry cannot be applied, whatever the state: every member at which it is committed
-/// ends, at each start anew.
+/// Rejects an entry that cannot be applied in any state. Once committed, such an entry would make
+/// every member exit, again after each restart.
 ///
 /// # Errors
-/// The reason.
+/// The reason why the entry cannot be applied.
 pub fn check(entry: &Entry) -> Result<(), String> {
     if entry.entry_type != EntryType::Normal {
         if entry.data.is_empty() {
-            return Err("a change of nothing".to_owned());
+            return Err("empty configuration change".to_owned());
         }
         return conf_change(entry).map(drop);
     }
@@ -40,8 +40,8 @@ pub fn check(entry: &Entry) -> Result<(), String> {
     Ok(())
 }
 
-/// What is said of a request that asks for nothing known.
-pub(crate) const UNKNOWN: &str = "unknown kind of request";
+/// The error text for a request of an unknown type.
+pub(crate) const UNKNOWN: &str = "unknown request type";
 
 pub(crate) fn cluster_version(version: &str) -> Result<Version, String> {
     version.parse().map_err(|_| format!("cluster version {version:?}"))
@@ -54,6 +54,6 @@ pub(crate) fn legacy(request: &proto::etcdserverpb::Request) -> Result<LegacyReq
 pub(crate) fn conf_change(entry: &Entry) -> Result<ConfChange, String> {
     match ConfChangeEntry::decode(entry).map_err(|error| error.to_string())? {
         Some(ConfChangeEntry::V1(change)) => Ok(change),
-        _ => Err("a configuration change that etcd does not make".to_owned()),
+        _ => Err("unsupported type of configuration change".to_owned()),
     }
 }

@@ -1,5 +1,5 @@
-//! What each member says by itself: its revision and term never fall while it runs; what members
-//! hold at the end, and their hashes.
+//! Per-member checks: revision and term never decrease while a member runs, final states match the
+//! history, and hashes agree.
 
 use crate::history::{History, Member, Time};
 use crate::place::{Places, same_state, show};
@@ -8,84 +8,90 @@ use crate::store::Store;
 use std::collections::BTreeMap;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum What {
-    /// Of a call, by its place in the history.
+enum Event {
+    /// The start of the call with this index in the history.
     Begin(usize),
     End(usize),
     Start,
 }
 
-/// What a member has said since its start.
+/// The highest revision and term that a member has reported since it started.
 #[derive(Clone, Copy, Default)]
-struct Said {
+struct Reported {
     start: Time,
     revision: i64,
     term: u64,
     call: usize,
 }
 
-/// Checks that no member goes back.
+/// Checks that no member's revision or term decreases.
 pub fn check_headers(history: &History, report: &mut Report) {
-    let mut moments: BTreeMap<Member, Vec<(Time, What)>> = BTreeMap::new();
+    let mut moments: BTreeMap<Member, Vec<(Time, Event)>> = BTreeMap::new();
     for (number, operation) in history.operations.iter().enumerate() {
         if operation.header().is_some() {
             let of_member = moments.entry(operation.member).or_default();
-            of_member.push((operation.begin, What::Begin(number)));
-            of_member.push((operation.end(), What::End(number)));
+            of_member.push((operation.begin, Event::Begin(number)));
+            of_member.push((operation.end(), Event::End(number)));
         }
     }
     for (member, at) in &history.starts {
-        moments.entry(*member).or_default().push((*at, What::Start));
+        moments.entry(*member).or_default().push((*at, Event::Start));
     }
     for mut of_member in moments.into_values() {
         of_member.sort_unstable();
-        let mut said = Said::default();
-        for (at, what) in of_member {
-            said = check_moment(history, report, said, at, what);
+        let mut reported = Reported::default();
+        for (at, event) in of_member {
+            reported = check_moment(history, report, reported, at, event);
         }
     }
 }
 
-fn check_moment(history: &History, report: &mut Report, said: Said, at: Time, what: What) -> Said {
-    let (number, is_end) = match what {
-        What::Start => return Said { start: at, ..Said::default() },
-        What::Begin(number) => (number, false),
-        What::End(number) => (number, true),
+fn check_moment(
+    history: &History,
+    report: &mut Report,
+    reported: Reported,
+    at: Time,
+    event: Event,
+) -> Reported {
+    let (number, is_end) = match event {
+        Event::Start => return Reported { start: at, ..Reported::default() },
+        Event::Begin(number) => (number, false),
+        Event::End(number) => (number, true),
     };
     let operation = &history.operations[number];
     let header = operation.header().unwrap_or_default();
     if is_end {
-        // An answer to a call from before the start may be the former process's.
-        if operation.begin < said.start {
-            return said;
+        // The response to a call sent before the restart may come from the previous process.
+        if operation.begin < reported.start {
+            return reported;
         }
-        let newer = header.revision > said.revision;
-        return Said {
-            revision: said.revision.max(header.revision),
-            term: said.term.max(header.raft_term),
-            call: if newer { number } else { said.call },
-            ..said
+        let newer = header.revision > reported.revision;
+        return Reported {
+            revision: reported.revision.max(header.revision),
+            term: reported.term.max(header.raft_term),
+            call: if newer { number } else { reported.call },
+            ..reported
         };
     }
-    if header.revision < said.revision || header.raft_term < said.term {
+    if header.revision < reported.revision || header.raft_term < reported.term {
         report.add(Kind::WentBack, || {
             format!(
                 "{} has revision {} and term {}, but {} had {} and {} before",
                 show(number, operation),
                 header.revision,
                 header.raft_term,
-                show(said.call, &history.operations[said.call]),
-                said.revision,
-                said.term
+                show(reported.call, &history.operations[reported.call]),
+                reported.revision,
+                reported.term
             )
         });
     }
-    said
+    reported
 }
 
-/// Checks what members held at the end: every acknowledged write, and what the history says.
+/// Checks that each member's final state includes every acknowledged write and matches the history.
 pub fn check_finals(history: &History, store: &Store, places: &Places, report: &mut Report) {
-    let written = places.calls.iter().flatten().filter(|place| !place.behind);
+    let written = places.calls.iter().flatten().filter(|place| !place.is_after);
     let least = written.map(|place| place.revision).max().unwrap_or(store.base());
     for found in &history.finals {
         let (member, revision) = (found.member, found.revision);
@@ -98,7 +104,10 @@ pub fn check_finals(history: &History, store: &Store, places: &Places, report: &
                 let expected: Vec<_> = store.range(&types::KeyRange::All, revision).collect();
                 let odd = found.kvs.iter().zip(&expected).find(|(a, b)| a != *b);
                 let count = found.kvs.len();
-                format!("{member} holds {count} keys of {}; first other: {odd:?}", expected.len())
+                format!(
+                    "{member} holds {count} keys of {}; first difference: {odd:?}",
+                    expected.len()
+                )
             });
         }
     }
@@ -114,7 +123,7 @@ pub fn check_hashes(history: &History, report: &mut Report) {
         if expected != hash.hash {
             report.add(Kind::HashesDiffer, || {
                 format!(
-                    "revision {} compacted at {}: {member} says {expected:08x}, {} {:08x}",
+                    "revision {} compacted at {}: {member} has {expected:08x}, {} {:08x}",
                     hash.revision, hash.compact_revision, hash.member, hash.hash
                 )
             });

@@ -1,5 +1,5 @@
-//! Where each call stands in the order of revisions, whether its answer is right there, and what
-//! made each revision: an acknowledged call, one with an unknown outcome, or a lease that ended.
+//! Places each call in revision order, checks its response against the state there, and finds the
+//! cause of each revision: an acknowledged call, a call with an unknown outcome, or a lease expiry.
 
 use crate::evaluate::{self, evaluate, same_kvs, same_reply};
 use crate::history::{Call, Header, History, Operation, Outcome, Reply};
@@ -12,47 +12,47 @@ use proto::etcdserverpb::{RequestOp, TxnRequest};
 use std::collections::BTreeMap;
 use types::{KeyRange, LeaseId};
 
-/// A place: a write's is its revision, a read's is behind the revision that it saw.
+/// A position in revision order. A write is at its revision, and a read is after the revision it
+/// saw.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Position {
-    /// The revision.
+    /// The revision that the call created or saw.
     pub revision: i64,
-    /// Whether the revision was there before.
-    pub behind: bool,
+    /// True if the call only saw the revision and did not create it.
+    pub is_after: bool,
 }
 
-/// What made a revision.
+/// What created a revision.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cause {
-    /// Not known.
-    Nobody,
-    /// The call at this place in the history.
+    /// No cause has been found.
+    Unknown,
+    /// The call with this index in the history.
     Call(usize),
-    /// A lease that ended by itself. Not certain where a call with an unknown outcome may have done
-    /// the same.
+    /// A lease expiry.
     Lease {
-        /// The lease.
+        /// The expired lease.
         id: LeaseId,
-        /// Whether nothing else can be the cause.
+        /// False if a call with an unknown outcome could have made the same changes.
         certain: bool,
     },
 }
 
-/// The result.
+/// The position of every call and the cause of every revision.
 #[derive(Clone, Debug)]
 pub struct Places {
-    /// Of each call; `None` for one that was not carried out, or whose place is not promised.
+    /// Indexed by call. `None` if the call was not executed or has no guaranteed position.
     pub calls: Vec<Option<Position>>,
     base: i64,
     causes: Vec<Cause>,
 }
 
 impl Places {
-    /// What made a revision.
+    /// What created a revision.
     pub fn cause(&self, revision: i64) -> Cause {
         let position = usize::try_from(revision - self.base - 1).ok();
         let cause = position.and_then(|position| self.causes.get(position));
-        cause.copied().unwrap_or(Cause::Nobody)
+        cause.copied().unwrap_or(Cause::Unknown)
     }
 
     fn set_cause(&mut self, revision: i64, cause: Cause) {
@@ -66,7 +66,7 @@ impl Places {
     }
 }
 
-/// Places everything.
+/// Places all calls and attributes all revisions.
 pub fn place(history: &History, store: &Store, report: &mut Report) -> Places {
     let count = (store.last() - store.base()) as usize;
     let mut placing = Placing {
@@ -76,11 +76,11 @@ pub fn place(history: &History, store: &Store, report: &mut Report) -> Places {
         places: Places {
             calls: vec![None; history.operations.len()],
             base: store.base(),
-            causes: vec![Cause::Nobody; count],
+            causes: vec![Cause::Unknown; count],
         },
     };
     for number in 0..history.operations.len() {
-        placing.place_answered(number);
+        placing.place_completed(number);
     }
     placing.claim_the_rest();
     placing.places
@@ -94,7 +94,7 @@ struct Placing<'a> {
 }
 
 impl<'a> Placing<'a> {
-    fn place_answered(&mut self, number: usize) {
+    fn place_completed(&mut self, number: usize) {
         let operation = &self.history.operations[number];
         self.report.counts.operations += 1;
         let (header, reply) = match &operation.outcome {
@@ -105,50 +105,52 @@ impl<'a> Placing<'a> {
         if header.revision < self.store.base() {
             return;
         }
-        let behind = Position { revision: header.revision, behind: true };
+        let after = Position { revision: header.revision, is_after: true };
         match &operation.call {
             Call::KeepAlive(_) | Call::TimeToLive(_) => {}
-            Call::Grant(_) | Call::Compact(_) => self.places.calls[number] = Some(behind),
+            Call::Grant(_) | Call::Compact(_) => self.places.calls[number] = Some(after),
             call if may_write(call) => self.place_write(number, header, reply),
             _ => {
-                self.places.calls[number] = Some(behind);
+                self.places.calls[number] = Some(after);
                 self.compare(number, header.revision, reply);
             }
         }
     }
 
-    /// A call that may have written stands at its revision if it made it, else behind. Where both
-    /// would do, as for two deletions of one key, the answer decides.
+    /// Places a possible write at its header revision if it created that revision, and otherwise
+    /// after it. If both fit, as for two deletes of one key, the response decides.
     fn place_write(&mut self, number: usize, header: Header, reply: &Reply) {
         let call = &self.history.operations[number].call;
         let revision = header.revision;
         let changes = self.store.changes(revision);
         let made = evaluate(call, self.store, revision - 1);
         let made = made.filter(|made| !made.changes.is_empty() && Some(&*made.changes) == changes);
-        let nothing = evaluate(call, self.store, revision)
+        let no_op = evaluate(call, self.store, revision)
             .filter(|found| found.changes.is_empty() && revision <= self.store.last());
-        let says = |result: &evaluate::Result| {
+        let matches_reply = |result: &evaluate::Result| {
             result.reply.as_ref().is_ok_and(|expected| same_reply(expected, reply))
         };
-        match (made, nothing) {
-            (Some(made), nothing) if says(&made) || !nothing.as_ref().is_some_and(says) => {
+        match (made, no_op) {
+            (Some(made), no_op)
+                if matches_reply(&made) || !no_op.as_ref().is_some_and(matches_reply) =>
+            {
                 self.claim(number, revision);
                 self.compare(number, revision - 1, reply);
             }
             (_, Some(_)) => {
-                self.places.calls[number] = Some(Position { revision, behind: true });
+                self.places.calls[number] = Some(Position { revision, is_after: true });
                 self.compare(number, revision, reply);
             }
             _ => self.report.add(Kind::LostWrite, || {
-                let there = changes.map_or("nothing".to_owned(), describe);
-                let what = show(number, &self.history.operations[number]);
-                format!("{what} was acknowledged, but there is {there}")
+                let actual = changes.map_or("nothing".to_owned(), describe);
+                let description = show(number, &self.history.operations[number]);
+                format!("{description} was acknowledged, but there is {actual}")
             }),
         }
     }
 
     fn claim(&mut self, number: usize, revision: i64) {
-        self.places.calls[number] = Some(Position { revision, behind: false });
+        self.places.calls[number] = Some(Position { revision, is_after: false });
         if let Cause::Call(other) = self.places.cause(revision) {
             let operations = &self.history.operations;
             self.report.add(Kind::AppliedTwice, || {
@@ -164,11 +166,11 @@ impl<'a> Placing<'a> {
         self.places.set_cause(revision, Cause::Call(number));
     }
 
-    /// Compares an answer with what the state at a revision gives.
+    /// Compares a response with the model's response at revision `at`.
     fn compare(&mut self, number: usize, at: i64, reply: &Reply) {
         let operation = &self.history.operations[number];
         let Some(expected) = evaluate(&operation.call, self.store, at) else { return };
-        self.report.counts.answers += 1;
+        self.report.counts.responses += 1;
         let good = match &expected.reply {
             Ok(expected) => same_reply(expected, reply),
             Err(_) => false,
@@ -180,7 +182,7 @@ impl<'a> Placing<'a> {
                     Err(refusal) => format!("{refusal:?}"),
                 };
                 format!(
-                    "{}: the state at {at} gives {expected}, the answer was {}",
+                    "{}: the state at {at} gives {expected}, the response was {}",
                     show(number, operation),
                     brief(reply)
                 )
@@ -188,18 +190,19 @@ impl<'a> Placing<'a> {
         }
     }
 
-    /// Finds what made the revisions that no acknowledged call made.
+    /// Attributes the revisions that no acknowledged call created.
     fn claim_the_rest(&mut self) {
         let values = self.calls_by_value();
         let mut others = self.unknown_without_value();
         for revision in self.store.base() + 1..=self.store.last() {
-            if self.places.cause(revision) != Cause::Nobody {
+            if self.places.cause(revision) != Cause::Unknown {
                 continue;
             }
             let changes = self.store.changes(revision).expect("a revision of the log");
             let writer = changes.iter().find_map(|change| {
                 let kv = change.kv.as_ref()?;
-                // A value that was there already was kept, not put.
+                // An unchanged value comes from `ignore_value`, not from the put that first wrote
+                // it.
                 let before = self.store.get(&change.key, revision - 1);
                 let kept = before.is_some_and(|before| before.value == kv.value);
                 let writer = values.get(&(kv.key.clone(), kv.value.clone())).copied();
@@ -214,20 +217,23 @@ impl<'a> Placing<'a> {
 
     fn claim_by_value(&mut self, number: usize, revision: i64, changes: &[Change]) {
         let operation = &self.history.operations[number];
-        let what = || show(number, operation);
+        let description = || show(number, operation);
         match &operation.outcome {
             Outcome::Refused { .. } => self.report.add(Kind::RefusedButApplied, || {
-                format!("revision {revision} is {}, which was refused", what())
+                format!("revision {revision} is {}, which was refused", description())
             }),
-            _ if self.places.calls[number].is_some_and(|place| !place.behind) => {
+            _ if self.places.calls[number].is_some_and(|place| !place.is_after) => {
                 let before = self.places.calls[number].map_or(0, |place| place.revision);
                 self.report.add(Kind::AppliedTwice, || {
-                    format!("at revisions {before} and {revision}: {}", what())
+                    format!("at revisions {before} and {revision}: {}", description())
                 });
             }
             Outcome::Done { header, .. } => self.report.add(Kind::LostWrite, || {
                 let acknowledged = header.revision;
-                format!("{} was acknowledged at {acknowledged}, but is at {revision}", what())
+                format!(
+                    "{} was acknowledged at {acknowledged}, but is at {revision}",
+                    description()
+                )
             }),
             Outcome::Unknown => {
                 let made = evaluate(&operation.call, self.store, revision - 1);
@@ -236,7 +242,7 @@ impl<'a> Placing<'a> {
                 } else {
                     self.report.add(Kind::UnclaimedRevision, || {
                         let found = describe(changes);
-                        format!("revision {revision} is {found}, not all of {}", what())
+                        format!("revision {revision} is {found}, not all of {}", description())
                     });
                 }
                 self.claim(number, revision);
@@ -244,9 +250,9 @@ impl<'a> Placing<'a> {
         }
     }
 
-    /// Deletions, and puts that keep the value.
+    /// Attributes a revision without a new value: deletes, and puts with `ignore_value`.
     fn claim_by_effect(&mut self, others: &mut Vec<usize>, revision: i64, changes: &[Change]) {
-        let lease = self.ended_lease(revision, changes);
+        let lease = self.expired_lease(revision, changes);
         let found = others.iter().position(|&number| {
             let call = &self.history.operations[number].call;
             touches(call, &changes[0].key)
@@ -267,14 +273,14 @@ impl<'a> Placing<'a> {
         }
     }
 
-    /// The lease all of whose keys go here, in order.
-    fn ended_lease(&self, revision: i64, changes: &[Change]) -> Option<LeaseId> {
+    /// The lease whose keys are exactly the ones that this revision deletes, in order.
+    fn expired_lease(&self, revision: i64, changes: &[Change]) -> Option<LeaseId> {
         let id = self.lease_of(revision, changes)?;
         let keys = self.store.attached(id, revision - 1).map(|kv| &kv.key);
         keys.eq(changes.iter().map(|change| &change.key)).then_some(id)
     }
 
-    /// The lease of the deleted keys, if it is one.
+    /// The lease of the deleted keys, if they all have the same one.
     fn lease_of(&self, revision: i64, changes: &[Change]) -> Option<LeaseId> {
         let lease = |change: &Change| {
             let before = self.store.get(&change.key, revision - 1)?;
@@ -293,15 +299,15 @@ impl<'a> Placing<'a> {
                     .map(|kv| crate::history::show(&kv.key))
                     .collect();
                 let gone = describe(changes);
-                format!("revision {revision}: lease {id} had {keys:?}, but this went: {gone}")
+                format!("revision {revision}: lease {id} had {keys:?}, but the changes are {gone}")
             }),
             None => self.report.add(Kind::UnclaimedRevision, || {
-                format!("nobody asked for revision {revision}: {}", describe(changes))
+                format!("no call explains revision {revision}: {}", describe(changes))
             }),
         }
     }
 
-    /// The calls by the pairs that they put.
+    /// Maps each key-value pair to the call that puts it.
     fn calls_by_value(&self) -> BTreeMap<(Bytes, Bytes), usize> {
         let mut values = BTreeMap::new();
         for (number, operation) in self.history.operations.iter().enumerate() {
@@ -312,7 +318,7 @@ impl<'a> Placing<'a> {
         values
     }
 
-    /// Calls with an unknown outcome that may do something in which no value of theirs appears.
+    /// The calls with an unknown outcome whose effect may not include a unique value.
     fn unknown_without_value(&self) -> Vec<usize> {
         let operations = self.history.operations.iter().enumerate();
         let mut found: Vec<usize> = operations
@@ -324,7 +330,7 @@ impl<'a> Placing<'a> {
             )
             .map(|(number, _)| number)
             .collect();
-        // The earliest first: what was sent first was carried out first, mostly.
+        // Earliest first, because calls are usually applied in the order sent.
         found.sort_by_key(|&number| self.history.operations[number].begin);
         found
     }
@@ -342,7 +348,7 @@ fn touches(call: &Call, key: &Bytes) -> bool {
     }
 }
 
-/// Every pair that a call may put.
+/// Visits every pair that a call may put.
 fn pairs(call: &Call, each: &mut impl FnMut(&Bytes, &Bytes)) {
     match call {
         Call::Put(request) if !request.ignore_value => each(&request.key, &request.value),
@@ -361,7 +367,7 @@ fn txn_pairs(request: &TxnRequest, each: &mut impl FnMut(&Bytes, &Bytes)) {
     }
 }
 
-/// A call for reports.
+/// Formats a call for reports.
 pub fn show(number: usize, operation: &Operation) -> String {
     let Operation { client, member, begin, call, .. } = operation;
     let call: String = format!("{call:?}").chars().take(400).collect();
@@ -371,7 +377,7 @@ pub fn show(number: usize, operation: &Operation) -> String {
     format!("call {number} (client {client} to {member}, {begin} to {end}{at}) {call}")
 }
 
-/// An answer for reports.
+/// Formats a response for reports.
 fn brief(reply: &Reply) -> String {
     if let Reply::Range(range) = reply {
         let kvs: Vec<String> = range.kvs.iter().map(crate::log::describe_kv).collect();
@@ -381,7 +387,7 @@ fn brief(reply: &Reply) -> String {
     format!("{reply:?}").chars().take(700).collect()
 }
 
-/// Whether a final state is the store's.
+/// Whether `kvs` equals the whole store at revision `at`.
 pub fn same_state(store: &Store, at: i64, kvs: &[proto::mvccpb::KeyValue]) -> bool {
     let expected: Vec<_> = store.range(&KeyRange::All, at).cloned().collect();
     same_kvs(&expected, kvs)

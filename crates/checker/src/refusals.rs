@@ -1,4 +1,4 @@
-//! Whether what was refused had to be, and what had to be refused was.
+//! Checks that revision errors were justified, and that reads of compacted revisions were rejected.
 
 use crate::history::{Call, History, Operation, Outcome, Refusal, Time};
 use crate::order::Floors;
@@ -7,23 +7,23 @@ use crate::report::{Kind, Report};
 use proto::etcdserverpb::TxnRequest;
 use proto::etcdserverpb::request_op::Request;
 
-/// A compaction: when it was asked for, when it was acknowledged.
+/// A compaction, with the times at which it was sent and acknowledged.
 struct Compaction {
     begin: Time,
     end: Time,
     revision: i64,
 }
 
-/// The compactions of a history, by what can be asked of them in a binary search.
+/// The compactions of a history, indexed for binary search by time.
 pub struct Compactions {
-    /// By beginning; with the highest revision asked for so far.
-    asked: Vec<(Time, i64)>,
-    /// By end; with the highest revision acknowledged so far.
+    /// Sorted by start time, with the highest revision requested so far.
+    requested: Vec<(Time, i64)>,
+    /// Sorted by end time, with the highest revision acknowledged so far.
     done: Vec<(Time, i64)>,
 }
 
 impl Compactions {
-    /// All compactions of a history.
+    /// Collects the compactions of a history.
     pub fn new(history: &History) -> Self {
         let base = Compaction {
             begin: Time::ZERO,
@@ -39,22 +39,25 @@ impl Compactions {
                 all.push(Compaction { begin, end, revision: request.revision });
             }
         }
-        let asked = rising(all.iter().map(|one| (one.begin, one.revision)).collect());
-        Self { asked, done: rising(all.iter().map(|one| (one.end, one.revision)).collect()) }
+        let requested = running_max(all.iter().map(|one| (one.begin, one.revision)).collect());
+        Self {
+            requested,
+            done: running_max(all.iter().map(|one| (one.end, one.revision)).collect()),
+        }
     }
 
     /// The highest revision that may have been compacted at this time.
     pub fn possible(&self, at: Time) -> i64 {
-        newest(&self.asked, at)
+        newest(&self.requested, at)
     }
 
-    /// The revision that had been compacted for certain at this time.
+    /// The highest revision that was certainly compacted at this time.
     pub fn certain(&self, at: Time) -> i64 {
         newest(&self.done, at)
     }
 }
 
-fn rising(mut list: Vec<(Time, i64)>) -> Vec<(Time, i64)> {
+fn running_max(mut list: Vec<(Time, i64)>) -> Vec<(Time, i64)> {
     list.sort_unstable();
     let mut highest = 0;
     for (_, revision) in &mut list {
@@ -69,33 +72,33 @@ fn newest(list: &[(Time, i64)], at: Time) -> i64 {
     list[..before].last().map_or(0, |(_, revision)| *revision)
 }
 
-/// Checks refusals because of revisions, and reads that should have been refused.
+/// Checks compacted-revision and future-revision errors, and reads that should have been rejected.
 pub fn check(history: &History, compactions: &Compactions, floors: &Floors, report: &mut Report) {
     for (number, operation) in history.operations.iter().enumerate() {
         let Some((lowest, highest)) = revisions(&operation.call) else { continue };
         match &operation.outcome {
             Outcome::Refused { end, reason: Refusal::Compacted } => {
-                // A compaction to the compacted revision itself is refused, a read at it is not.
+                // Compacting at the compact revision is rejected, but reading at it is allowed.
                 let is_compaction = matches!(operation.call, Call::Compact(_));
                 let limit = compactions.possible(*end) + i64::from(is_compaction);
                 if lowest >= limit {
-                    refused(report, number, operation, &format!("compacted is up to {limit}"));
+                    refused(report, number, operation, &format!("the compaction limit is {limit}"));
                 }
             }
             Outcome::Refused { reason: Refusal::Future, .. } => {
                 let floor = floors.floor(number);
                 if operation.call.is_linearizable() && highest <= floor {
-                    refused(report, number, operation, &format!("revision {floor} was there"));
+                    refused(report, number, operation, &format!("revision {floor} existed"));
                 }
             }
             Outcome::Done { .. } => {
                 let compacted = compactions.certain(operation.begin);
-                // Of a transaction only the branch that is taken counts.
+                // Transactions are skipped, because only the branch taken counts.
                 let reads = matches!(operation.call, Call::Range(_));
                 if reads && operation.call.is_linearizable() && lowest < compacted {
-                    report.add(Kind::ReadBehindCompaction, || {
-                        let what = show(number, operation);
-                        format!("{what} was answered, though {compacted} was compacted before")
+                    report.add(Kind::ReadOfCompacted, || {
+                        let description = show(number, operation);
+                        format!("{description} succeeded after the compaction at {compacted}")
                     });
                 }
             }
@@ -110,7 +113,7 @@ fn refused(report: &mut Report, number: usize, operation: &Operation, why: &str)
     });
 }
 
-/// The lowest and the highest revision that a call names.
+/// The lowest and highest revision that a call refers to.
 fn revisions(call: &Call) -> Option<(i64, i64)> {
     let mut named = Vec::new();
     match call {

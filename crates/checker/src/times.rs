@@ -1,26 +1,26 @@
-//! When each revision can have come into being.
+//! Time bounds on the creation of each revision.
 
 use crate::history::{History, Time};
 use crate::place::{Cause, Places};
 use crate::store::Store;
 
-/// For each revision the time before which it can't have been there, and the time at which it was
-/// there for certain.
+/// For each revision, the earliest time at which it can have existed and the time by which it
+/// certainly did.
 #[derive(Clone, Debug)]
 pub struct Times {
     base: i64,
-    births: Vec<Time>,
+    earliest: Vec<Time>,
     seen: Vec<Time>,
 }
 
 impl Times {
-    /// Derives the times: a revision is not older than the call that made it, nor than those before
-    /// it; it is there once an answer shows it, or a later one.
+    /// Derives the bounds. A revision is no older than the call that created it or than earlier
+    /// revisions. It exists once a response shows it or a later one.
     pub fn new(history: &History, store: &Store, places: &Places) -> Self {
         let count = (store.last() - store.base()) as usize;
         let mut times = Self {
             base: store.base(),
-            births: Vec::with_capacity(count),
+            earliest: Vec::with_capacity(count),
             seen: vec![Time::NEVER; count],
         };
         let mut latest = Time::ZERO;
@@ -28,17 +28,17 @@ impl Times {
             if let Cause::Call(number) = cause {
                 latest = latest.max(history.operations[number].begin);
             }
-            times.births.push(latest);
+            times.earliest.push(latest);
         }
         for operation in &history.operations {
             if let Some(header) = operation.header() {
                 times.see(header.revision, operation.end());
             }
         }
-        for answer in history.watches.iter().flat_map(|watch| &watch.responses) {
-            times.see(answer.revision, answer.at);
-            for kv in answer.events.iter().filter_map(|event| event.kv.as_ref()) {
-                times.see(kv.mod_revision, answer.at);
+        for response in history.watches.iter().flat_map(|watch| &watch.responses) {
+            times.see(response.revision, response.at);
+            for kv in response.events.iter().filter_map(|event| event.kv.as_ref()) {
+                times.see(kv.mod_revision, response.at);
             }
         }
         for position in (1..count).rev() {
@@ -48,7 +48,7 @@ impl Times {
     }
 
     fn position(&self, revision: i64) -> Option<usize> {
-        usize::try_from(revision - self.base - 1).ok().filter(|&at| at < self.births.len())
+        usize::try_from(revision - self.base - 1).ok().filter(|&at| at < self.earliest.len())
     }
 
     fn see(&mut self, revision: i64, at: Time) {
@@ -57,12 +57,12 @@ impl Times {
         }
     }
 
-    /// The revision can't have been there before.
-    pub fn birth(&self, revision: i64) -> Time {
-        self.position(revision).map_or(Time::ZERO, |position| self.births[position])
+    /// The earliest time at which the revision can have existed.
+    pub fn not_before(&self, revision: i64) -> Time {
+        self.position(revision).map_or(Time::ZERO, |position| self.earliest[position])
     }
 
-    /// The revision was there at this time.
+    /// The time by which the revision certainly existed.
     pub fn seen(&self, revision: i64) -> Time {
         self.position(revision).map_or(Time::NEVER, |position| self.seen[position])
     }

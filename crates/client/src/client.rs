@@ -1,93 +1,87 @@
-//! A client of one or several members: failover, users and their tokens, what may be tried again.
+//! A client for one or more members: authentication, token renewal, timeouts and retries.
 //!
-//! Invariants: a call that may have changed something is never sent twice; a call is sent again
-//! only if it reads, or if the server refused it before it looked at it (a token that is not valid
-//! any more, an outdated auth revision), or if there was no connection to send it over.
+//! Invariant: a request that may have changed state is never sent twice. A request is retried only
+//! if it is a read, if the server rejected it before executing it (invalid token, outdated auth
+//! revision, a learner), or if there was no connection to send it on.
 
 use std::future::Future;
+use std::sync::Arc;
 use std::time::Duration;
 
-use proto::error::Error as Known;
+use futures_util::FutureExt;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb::AuthenticateRequest;
-use proto::grpc::health::v1::HealthCheckRequest;
-use tokio::sync::Mutex;
 use tonic::{Response, Status};
 
-use crate::connect::{Channel, Credentials, Options, connect_as, system_tls};
+use crate::connect::{Channel, Options};
 use crate::error::Error;
 use crate::grpc::etcdserverpb::auth_client::AuthClient;
-use crate::grpc::health::health_client::HealthClient;
+use crate::namespace::Namespace;
+use crate::pool::{Dialer, Pool};
 use crate::secure::Tls;
-use crate::target::Security;
 
-/// How often a read is tried while members answer that they can't just now (clientv3's limit).
+/// Maximum attempts of a read while members are unavailable (clientv3's limit).
 const READ_TRIES_MAX: u32 = 100;
 
-/// How often a token is renewed for one call.
-const RENEWALS_MAX: u32 = 3;
+/// Maximum token renewals for one call.
+pub(crate) const RENEWALS_MAX: u32 = 3;
 
-/// The pause before the next try; each member is asked once before it grows.
-const PAUSE_MIN: Duration = Duration::from_millis(25);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
-
-/// Whether a call may be sent again when its outcome is unknown.
+/// Whether a request may be retried when its outcome is unknown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Safety {
-    /// Changes nothing: sent again, to other members too.
+    /// Has no side effects, so it is retried, on other members too.
     Read,
-    /// May have changed something: never sent again.
+    /// May have changed state, so it is never retried.
     Write,
 }
 
-/// Who calls.
+/// The user that a client authenticates as.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
     /// The user's name.
     pub name: String,
-    /// In plain text.
+    /// The password, in plain text.
     pub password: String,
 }
 
-/// What a client needs.
+/// The configuration of a [`Client`].
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Members, in the order in which they are tried.
+    /// Member endpoints, in the order in which they are tried.
     pub endpoints: Vec<String>,
-    /// How to connect. Its token is used when there is no user.
+    /// Connection options. Their token is used if `user` is `None`.
     pub options: Options,
-    /// Authenticated at the start, and again when the token is not valid any more.
+    /// Authenticated when the client is created, and again when the token becomes invalid.
     pub user: Option<User>,
 }
 
-/// A client. Connects when it is first used, to the first member that answers, and stays there.
-#[derive(Debug)]
+/// An etcd client. Clones are cheap, and share the connections and the auth token.
+///
+/// A client from [`connect`](Self::connect) balances its requests over all reachable members. One
+/// from [`new`](Self::new) connects on first use, to the first member that responds, and stays with
+/// that member until a call fails.
+///
+/// Every request fails with the server's error, which [`Error::known`] identifies, or with the
+/// connection's. While no member is reachable it waits, unless the client has a
+/// [timeout](Self::with_timeout).
+#[derive(Clone, Debug)]
 pub struct Client {
-    config: Config,
-    tls: Option<Tls>,
-    /// The rule for endpoints whose scheme, and the first endpoint's, leave TLS open.
-    is_tls_by_default: bool,
-    credentials: Credentials,
-    connection: Mutex<Connection>,
-}
-
-#[derive(Debug, Default)]
-struct Connection {
-    /// The endpoint in use or tried next.
-    position: usize,
-    channel: Option<Channel>,
-    /// Raised with each change of endpoint, so that of several calls that failed over one
-    /// connection only the first moves on.
-    generation: u64,
+    dialer: Arc<Dialer>,
+    pool: Arc<Pool>,
+    pub(crate) namespace: Namespace,
+    timeout: Option<Duration>,
 }
 
 impl Client {
-    /// Makes a client; with a user it authenticates at once, for at most the dial timeout.
-    /// `https://` and `unixs://` endpoints are verified against the system's roots.
+    /// Creates a client that uses one member at a time. If a user is configured, authenticates
+    /// immediately, within the dial timeout. `https://` and `unixs://` endpoints are verified
+    /// against the system's roots.
     ///
     /// # Errors
-    /// [`Error::NoEndpoints`]; what `Authenticate` answers, except that authentication is off.
+    /// [`Error::NoEndpoints`], or any error from `Authenticate` other than "authentication is not
+    /// enabled".
     pub async fn new(config: Config) -> Result<Self, Error> {
-        Self::start(config, None).await
+        Self::start(Arc::new(Dialer::new(config, None)?), Pool::sticky()).await
     }
 
     /// As [`new`](Self::new), with TLS for every endpoint but `http://` ones.
@@ -95,82 +89,113 @@ impl Client {
     /// # Errors
     /// As [`new`](Self::new).
     pub async fn with_tls(config: Config, tls: Tls) -> Result<Self, Error> {
-        Self::start(config, Some(tls)).await
+        Self::start(Arc::new(Dialer::new(config, Some(tls))?), Pool::sticky()).await
     }
 
-    async fn start(config: Config, tls: Option<Tls>) -> Result<Self, Error> {
-        if config.endpoints.is_empty() {
-            return Err(Error::NoEndpoints);
-        }
-        let credentials = Credentials::default();
-        credentials.set(config.options.token.as_deref())?;
-        let is_tls_by_default = tls.is_some();
-        let tls = match tls {
-            Some(tls) => Some(tls),
-            None => system_tls(config.endpoints.iter().map(String::as_str))?,
-        };
-        let client =
-            Self { config, tls, is_tls_by_default, credentials, connection: Mutex::default() };
-        if client.config.user.is_some() {
+    pub(crate) async fn start(dialer: Arc<Dialer>, pool: Pool) -> Result<Self, Error> {
+        let namespace = Namespace::default();
+        let client = Self { dialer, pool: Arc::new(pool), namespace, timeout: None };
+        if client.config().user.is_some() {
             let renewal = client.authenticate();
-            tokio::time::timeout(client.config.options.dial_timeout, renewal)
+            tokio::time::timeout(client.config().options.dial_timeout, renewal)
                 .await
                 .map_err(|_| Error::Deadline)??;
         }
         Ok(client)
     }
 
-    /// The members it knows.
+    /// Returns a client that sees only the keys that start with `prefix`, without that prefix.
+    ///
+    /// This applies to keys, ranges, transactions, watches, the keys of leases, locks and
+    /// elections. It does not apply to permissions, or to [`call`](Self::call). Namespaces nest.
+    ///
+    /// ```
+    /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let (programs, network) = (vec![harness::reference()?.program("etcd")], harness::Network::Loopback);
+    /// # let cluster = harness::Cluster::started(&harness::ClusterOptions { programs, network, arguments: vec![] })?;
+    /// # let client = client::Client::connect(cluster.endpoints()).await?;
+    /// let app = client.with_namespace("app/");
+    /// app.put("color", "red").await?;
+    ///
+    /// assert_eq!(app.get(client::Keys::all()).await?.kvs[0].key, "color");
+    /// assert_eq!(client.get("app/color").await?.kvs[0].value, "red");
+    /// # Ok(()) }
+    /// ```
     #[must_use]
-    pub fn endpoints(&self) -> &[String] {
-        &self.config.endpoints
+    pub fn with_namespace(&self, prefix: impl AsRef<[u8]>) -> Self {
+        Self { namespace: self.namespace.nested(prefix.as_ref()), ..self.clone() }
     }
 
-    /// A connection to a member that answers. Tries all of them, again and again, until one does:
-    /// the caller sets the limit.
+    /// Returns a client whose requests fail with [`Error::Deadline`] after `timeout`, retries
+    /// included. For a watch or a snapshot, this limits only the wait for the first response.
+    #[must_use]
+    pub fn with_timeout(&self, timeout: Duration) -> Self {
+        Self { timeout: Some(timeout), ..self.clone() }
+    }
+
+    /// The configured endpoints.
+    #[must_use]
+    pub fn endpoints(&self) -> &[String] {
+        &self.config().endpoints
+    }
+
+    /// Returns a connection to a reachable member. Cycles through the endpoints indefinitely, so
+    /// the caller must set a timeout.
     ///
     /// # Errors
-    /// [`Error::Endpoint`] if none of them is an address.
+    /// [`Error::Endpoint`] if no endpoint is a valid address.
     pub async fn channel(&self) -> Result<Channel, Error> {
         Ok(self.connected().await?.0)
     }
 
-    /// Returns once a member responds to a health check, which an open but silent port does not.
-    /// Tries all of them, again and again: the caller sets the limit.
+    /// Returns once a member responds to a health check; an open but silent port is not enough.
+    /// Cycles through the endpoints indefinitely, so the caller must set a timeout.
     ///
     /// # Errors
-    /// [`Error::Endpoint`] if none of them is an address.
+    /// [`Error::Endpoint`] if no endpoint is a valid address.
     pub async fn wait_connected(&self) -> Result<(), Error> {
         let mut tries = 0;
         loop {
             let (channel, generation) = self.connected().await?;
-            if self.responds(&channel).await {
+            if self.dialer.check(&channel).await.is_ok() {
                 return Ok(());
             }
-            self.leave(generation).await;
+            self.fail_over(generation).await;
             tries += 1;
-            self.pause(tries).await;
+            self.backoff(tries).await;
         }
     }
 
-    /// Whether a member responds within the dial timeout. The kernel accepts connections for a
-    /// stalled process, so an open connection does not show that.
-    async fn responds(&self, channel: &Channel) -> bool {
-        let mut health = HealthClient::new(channel.clone());
-        let check = health.check(HealthCheckRequest::default());
-        match tokio::time::timeout(self.config.options.dial_timeout, check).await {
-            Ok(Ok(_)) => true,
-            // A refusal is a response too.
-            Ok(Err(status)) => !Error::from(status).is_unavailable(),
-            Err(_) => false,
-        }
-    }
-
-    /// Calls a member.
+    /// Sends a unary request on a generated client, with token renewal and the retries that
+    /// `safety` allows.
     ///
     /// # Errors
-    /// What the last try answered.
-    pub async fn call<T, F, Pending>(&self, safety: Safety, mut send: F) -> Result<T, Error>
+    /// The error of the last attempt.
+    pub async fn call<T, F, Pending>(&self, safety: Safety, send: F) -> Result<T, Error>
+    where
+        F: FnMut(Channel) -> Pending,
+        Pending: Future<Output = Result<Response<T>, Status>>,
+    {
+        let mut in_flight = None;
+        let attempts = self.retry(safety, send, &mut in_flight);
+        let Some(timeout) = self.timeout else { return attempts.await };
+        if let Ok(result) = tokio::time::timeout(timeout, attempts).await {
+            return result;
+        }
+        if let Some(generation) = in_flight {
+            // The member may be stalled. Do not wait if another call is already reconnecting.
+            self.fail_over(generation).now_or_never();
+        }
+        Err(Error::Deadline)
+    }
+
+    /// The attempts of one call. `in_flight` is the generation of the latest attempt's connection.
+    async fn retry<T, F, Pending>(
+        &self,
+        safety: Safety,
+        mut send: F,
+        in_flight: &mut Option<u64>,
+    ) -> Result<T, Error>
     where
         F: FnMut(Channel) -> Pending,
         Pending: Future<Output = Result<Response<T>, Status>>,
@@ -178,11 +203,12 @@ impl Client {
         let (mut tries, mut renewals) = (0, 0);
         loop {
             let (channel, generation) = self.connected().await?;
+            *in_flight = Some(generation);
             let error = match send(channel).await {
                 Ok(response) => return Ok(response.into_inner()),
                 Err(status) => Error::from(status),
             };
-            if renewals < RENEWALS_MAX && self.is_about_the_token(&error) {
+            if renewals < RENEWALS_MAX && self.needs_new_token(&error) {
                 renewals += 1;
                 self.authenticate().await?;
                 continue;
@@ -191,109 +217,129 @@ impl Client {
             if tries < READ_TRIES_MAX && self.raced_with_auth_change(&error) {
                 continue;
             }
-            if !error.is_unavailable() {
+            if !self.is_transient(&error) {
                 return Err(error);
             }
-            self.leave(generation).await;
-            if safety == Safety::Write || tries >= READ_TRIES_MAX {
+            self.fail_over(generation).await;
+            let may_repeat = safety == Safety::Read || self.was_not_executed(&error);
+            if !may_repeat || tries >= READ_TRIES_MAX {
                 return Err(error);
             }
-            self.pause(tries).await;
+            self.backoff(tries).await;
         }
     }
 
-    /// Gets a new token. Does nothing without a user, or where authentication is off.
+    /// Sends a request to the member at `endpoint`, on a connection of its own. Retries only after
+    /// renewing the token.
+    pub(crate) async fn call_member<T, F, Pending>(
+        &self,
+        endpoint: &str,
+        mut send: F,
+    ) -> Result<T, Error>
+    where
+        F: FnMut(Channel) -> Pending,
+        Pending: Future<Output = Result<Response<T>, Status>>,
+    {
+        self.within_timeout(async {
+            let channel = self.dialer.dial_member(endpoint).await?;
+            let mut renewals = 0;
+            loop {
+                let error = match send(channel.clone()).await {
+                    Ok(response) => return Ok(response.into_inner()),
+                    Err(status) => Error::from_maintenance(status),
+                };
+                if renewals == RENEWALS_MAX || !self.needs_new_token(&error) {
+                    return Err(error);
+                }
+                renewals += 1;
+                self.authenticate().await?;
+            }
+        })
+        .await
+    }
+
+    /// Applies the client's timeout, if it has one.
+    pub(crate) async fn within_timeout<T>(
+        &self,
+        work: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let Some(timeout) = self.timeout else { return work.await };
+        tokio::time::timeout(timeout, work).await.unwrap_or(Err(Error::Deadline))
+    }
+
+    /// Obtains a new token. Does nothing if no user is configured or authentication is disabled.
     ///
     /// # Errors
-    /// What `Authenticate` answers.
+    /// If the `Authenticate` request fails.
     pub async fn authenticate(&self) -> Result<(), Error> {
-        let Some(user) = &self.config.user else { return Ok(()) };
+        let Some(user) = &self.config().user else { return Ok(()) };
         let mut tries = 0;
         loop {
             let (channel, generation) = self.connected().await?;
             let User { name, password } = user.clone();
             let request = AuthenticateRequest { name, password };
             let error = match AuthClient::new(channel).authenticate(request).await {
-                Ok(response) => return self.credentials.set(Some(&response.into_inner().token)),
+                Ok(response) => {
+                    return self.dialer.credentials.set(Some(&response.into_inner().token));
+                }
                 Err(status) => Error::from(status),
             };
-            if error.known() == Some(Known::AuthNotEnabled) {
-                return self.credentials.set(None);
+            if error.known() == Some(EtcdError::AuthNotEnabled) {
+                return self.dialer.credentials.set(None);
             }
             tries += 1;
-            if !error.is_unavailable() || tries >= READ_TRIES_MAX {
+            if !self.is_transient(&error) || tries >= READ_TRIES_MAX {
                 return Err(error);
             }
-            self.leave(generation).await;
-            self.pause(tries).await;
+            self.fail_over(generation).await;
+            self.backoff(tries).await;
         }
     }
 
-    /// The server did not take the call because of its token, and a new one may do.
-    pub(crate) fn is_about_the_token(&self, error: &Error) -> bool {
-        let renewable = [Known::InvalidAuthToken, Known::AuthOldRevision, Known::UserEmpty];
-        self.config.user.is_some() && error.known().is_some_and(|known| renewable.contains(&known))
+    /// Whether the server rejected the request because of its token, and a new token may succeed.
+    pub(crate) fn needs_new_token(&self, error: &Error) -> bool {
+        let renewable =
+            [EtcdError::InvalidAuthToken, EtcdError::AuthOldRevision, EtcdError::UserEmpty];
+        self.config().user.is_some()
+            && error.known().is_some_and(|known| renewable.contains(&known))
     }
 
     /// A user from a client certificate has no token to renew. Its call is refused, and changes
     /// nothing, if a user or role changes while the call is in flight.
     fn raced_with_auth_change(&self, error: &Error) -> bool {
-        let has_token = self.config.user.is_some() || self.config.options.token.is_some();
-        !has_token && error.known() == Some(Known::AuthOldRevision)
+        let has_token = self.config().user.is_some() || self.config().options.token.is_some();
+        !has_token && error.known() == Some(EtcdError::AuthOldRevision)
     }
 
-    /// The connection in use, with its generation.
+    /// Whether another member or a later attempt may succeed.
+    pub(crate) fn is_transient(&self, error: &Error) -> bool {
+        error.is_unavailable()
+            || self.pool.is_balanced() && error.is_from_transport()
+            || self.was_not_executed(error)
+    }
+
+    /// Whether a request failed only because the balancer picked a dead connection or a learner.
+    fn was_not_executed(&self, error: &Error) -> bool {
+        let is_learner = error.known() == Some(EtcdError::NotSupportedForLearner);
+        self.pool.is_balanced() && (error.is_unsent() || is_learner && self.endpoints().len() > 1)
+    }
+
+    fn config(&self) -> &Config {
+        &self.dialer.config
+    }
+
+    /// Returns the connection for the next request and its generation. May wait for one.
     pub(crate) async fn connected(&self) -> Result<(Channel, u64), Error> {
-        let mut connection = self.connection.lock().await;
-        let mut tries = 0;
-        loop {
-            if let Some(channel) = &connection.channel {
-                return Ok((channel.clone(), connection.generation));
-            }
-            let count = self.config.endpoints.len();
-            let endpoint = &self.config.endpoints[connection.position % count];
-            let options = &self.config.options;
-            match connect_as(endpoint, options, self.tls_for(endpoint), self.credentials.clone())
-                .await
-            {
-                // A write cannot be retried elsewhere, so a stalled member is skipped beforehand.
-                Ok(channel) if count == 1 || self.responds(&channel).await => {
-                    connection.channel = Some(channel);
-                }
-                Err(error @ Error::Endpoint { .. }) if tries as usize + 1 >= count => {
-                    return Err(error);
-                }
-                Ok(_) | Err(_) => {
-                    tries += 1;
-                    connection.position += 1;
-                    self.pause(tries).await;
-                }
-            }
-        }
+        self.pool.pick(&self.dialer).await
     }
 
-    fn tls_for(&self, endpoint: &str) -> Option<&Tls> {
-        self.tls.as_ref().filter(|_| match Security::in_list(endpoint, &self.config.endpoints[0]) {
-            Security::Required => true,
-            Security::Off => false,
-            Security::Optional => self.is_tls_by_default,
-        })
+    /// Stops using the connection of `generation` after a failed call.
+    pub(crate) async fn fail_over(&self, generation: u64) {
+        self.pool.discard(generation).await;
     }
 
-    /// Leaves a connection over which a call failed, for the next endpoint.
-    pub(crate) async fn leave(&self, generation: u64) {
-        let mut connection = self.connection.lock().await;
-        if connection.generation == generation {
-            connection.generation += 1;
-            connection.position += 1;
-            connection.channel = None;
-        }
-    }
-
-    /// Waits before try number `tries`: longer after each round over all members.
-    pub(crate) async fn pause(&self, tries: u32) {
-        let rounds = tries / u32::try_from(self.config.endpoints.len()).unwrap_or(u32::MAX).max(1);
-        let pause = PAUSE_MIN.saturating_mul(1 << rounds.min(6));
-        tokio::time::sleep(pause.min(PAUSE_MAX)).await;
+    /// Sleeps before attempt number `tries`.
+    pub(crate) async fn backoff(&self, tries: u32) {
+        self.dialer.backoff(tries).await;
     }
 }

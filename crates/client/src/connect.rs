@@ -1,6 +1,6 @@
-//! One connection to one endpoint, and what every call over it carries.
+//! A connection to a single endpoint, and the metadata that every request on it carries.
 //!
-//! Knows nothing of several endpoints, of users, or of trying again.
+//! Failover, authentication and retries are in `client.rs`.
 
 use std::io;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -20,31 +20,32 @@ use crate::Error;
 use crate::secure::Tls;
 use crate::target::{Security, Target};
 
-/// How long to wait for a connection unless told otherwise (etcdctl's default).
+/// The default dial timeout (the same as etcdctl's).
 pub const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Pings more often than this make Go's server close the connection with `too_many_pings`; gRPC's
-/// Go client raises shorter times to it as well.
+/// The minimum keepalive interval. More frequent pings make Go's server close the connection with
+/// `too_many_pings`; gRPC's Go client enforces the same minimum.
 const KEEPALIVE_TIME_MIN: Duration = Duration::from_secs(10);
 
-/// Windows for HTTP/2 flow control, in bytes; large lists and snapshots need more than the
-/// protocol's 64 KiB.
+/// HTTP/2 flow control windows, in bytes. Large range responses and snapshots need more than the
+/// protocol's default of 64 KiB.
 const STREAM_WINDOW_BYTES: u32 = 2 << 20;
-const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
+pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 
-/// A connection to a member, which adds the token to each call.
+/// A connection to a member that adds the auth token to each request.
 pub type Channel = InterceptedService<tonic::transport::Channel, Credentials>;
 
-/// How to connect.
+/// Connection options.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// How long to wait for a connection.
     pub dial_timeout: Duration,
-    /// The token that `Authenticate` gave.
+    /// An auth token, as returned by `Authenticate`.
     pub token: Option<String>,
-    /// How long a connection with calls on it may be silent before it is pinged. Raised to 10 s.
+    /// Idle time after which a connection with active calls is pinged. Values below 10 s are raised
+    /// to 10 s.
     pub keepalive_time: Duration,
-    /// How long the answer to a ping may take.
+    /// How long to wait for the response to a ping.
     pub keepalive_timeout: Duration,
 }
 
@@ -59,8 +60,8 @@ impl Default for Options {
     }
 }
 
-/// Adds the token and the version of the API to the metadata of a call. Clones share the token, so
-/// that a renewed one reaches the connections that exist.
+/// Adds the auth token and the API version to a request's metadata. Clones share the token, so a
+/// renewed token takes effect on existing connections.
 #[derive(Clone, Debug, Default)]
 pub struct Credentials {
     token: Arc<RwLock<Option<MetadataValue<Ascii>>>>,
@@ -70,7 +71,7 @@ impl Credentials {
     /// Replaces the token.
     ///
     /// # Errors
-    /// [`Error::Token`] if it can't be put into metadata.
+    /// [`Error::Token`] if the token is not a valid metadata value.
     pub fn set(&self, token: Option<&str>) -> Result<(), Error> {
         let token = match token {
             Some(text) => Some(text.parse().map_err(|_| Error::Token)?),
@@ -93,17 +94,17 @@ impl Interceptor for Credentials {
     }
 }
 
-/// Connects to one endpoint: `host:port`, `:port`, `http://host:port`, `unix://path` or `unix:path`.
-/// With `https` or `unixs` in their place it uses TLS and trusts the system's roots.
+/// Connects to one endpoint: `host:port`, `:port`, `http://host:port`, `unix://path` or
+/// `unix:path`. With the scheme `https` or `unixs` it uses TLS and trusts the system's roots.
 ///
 /// # Errors
-/// [`Error::Endpoint`] for what is no address, [`Error::Connect`] when nobody answers in time,
-/// [`Error::Token`] for a token that can't be sent. With TLS, as [`connect_tls`].
+/// [`Error::Endpoint`] for an invalid address, [`Error::Connect`] if the dial fails or times out,
+/// [`Error::Token`] for a token that cannot be sent. With TLS, as [`connect_tls`].
 pub async fn connect(endpoint: &str, options: &Options) -> Result<Channel, Error> {
     let credentials = Credentials::default();
     credentials.set(options.token.as_deref())?;
     let tls = system_tls([endpoint])?;
-    connect_as(endpoint, options, tls.as_ref(), credentials).await
+    connect_as(endpoint, options, CONNECTION_WINDOW_BYTES, tls.as_ref(), credentials).await
 }
 
 /// As [`connect`], with TLS for every endpoint but an `http://` one.
@@ -115,7 +116,7 @@ pub async fn connect_tls(endpoint: &str, options: &Options, tls: &Tls) -> Result
     let credentials = Credentials::default();
     credentials.set(options.token.as_deref())?;
     let tls = (Security::of(endpoint) != Security::Off).then_some(tls);
-    connect_as(endpoint, options, tls, credentials).await
+    connect_as(endpoint, options, CONNECTION_WINDOW_BYTES, tls, credentials).await
 }
 
 /// The default TLS settings, if one of the endpoints requires TLS.
@@ -129,46 +130,50 @@ pub(crate) fn system_tls<'a>(
     Ok(Some(tls))
 }
 
-/// Connects, with TLS if `tls` is given, and with a token that may change later.
+/// Connects, with TLS if `tls` is given, and with a token that may change later. `window` is the
+/// connection's flow control window in bytes.
 pub(crate) async fn connect_as(
     endpoint: &str,
     options: &Options,
+    window: u32,
     tls: Option<&Tls>,
     credentials: Credentials,
 ) -> Result<Channel, Error> {
     let target = Target::parse(endpoint).map_err(|reason| invalid(endpoint, &reason))?;
     let channel = match tls {
         Some(tls) => {
-            let dialed = tokio::time::timeout(options.dial_timeout, dial_tls(target, options, tls));
+            let dialed =
+                tokio::time::timeout(options.dial_timeout, dial_tls(target, options, window, tls));
             let dialed = dialed.await.unwrap_or_else(|_| Err("the dial timed out".to_owned()));
             tls.record(endpoint, dialed.as_ref().err());
             dialed
                 .map_err(|cause| Status::unavailable(format!("connect to {endpoint}: {cause}")))?
         }
         None => {
-            let dialed = dial_plain(target, options).await;
+            let dialed = dial_plain(target, options, window).await;
             dialed.map_err(|source| Error::Connect { endpoint: endpoint.to_owned(), source })?
         }
     };
     Ok(InterceptedService::new(channel, credentials))
 }
 
-fn invalid(endpoint: &str, reason: &dyn std::fmt::Display) -> Error {
+pub(crate) fn invalid(endpoint: &str, reason: &dyn std::fmt::Display) -> Error {
     Error::Endpoint { endpoint: endpoint.to_owned(), reason: reason.to_string() }
 }
 
 async fn dial_plain(
     target: Target,
     options: &Options,
+    window: u32,
 ) -> Result<tonic::transport::Channel, tonic::transport::Error> {
     match target {
-        Target::Tcp(uri) => configure(uri.into(), options).connect().await,
+        Target::Tcp(uri) => configure(uri.into(), options, window).connect().await,
         Target::Unix(path) => {
             let connector = tower::service_fn(move |_: Uri| {
                 let path = path.clone();
                 async move { UnixStream::connect(path).await.map(TokioIo::new) }
             });
-            let endpoint = configure(Endpoint::from_static("http://localhost"), options);
+            let endpoint = configure(Endpoint::from_static("http://localhost"), options, window);
             endpoint.connect_with_connector(connector).await
         }
     }
@@ -178,6 +183,7 @@ async fn dial_plain(
 async fn dial_tls(
     target: Target,
     options: &Options,
+    window: u32,
     tls: &Tls,
 ) -> Result<tonic::transport::Channel, String> {
     let authority = match &target {
@@ -185,7 +191,7 @@ async fn dial_tls(
         Target::Unix(_) => "localhost",
     };
     let endpoint = Endpoint::from_shared(format!("https://{authority}"));
-    let endpoint = configure(endpoint.map_err(|error| error.to_string())?, options);
+    let endpoint = configure(endpoint.map_err(|error| error.to_string())?, options, window);
     let (sender, mut verdict) = watch::channel(None);
     let tls = tls.clone();
     let connector = tower::service_fn(move |_: Uri| {
@@ -222,12 +228,12 @@ async fn open(target: &Target) -> io::Result<Box<dyn Socket>> {
     }
 }
 
-fn configure(endpoint: Endpoint, options: &Options) -> Endpoint {
+fn configure(endpoint: Endpoint, options: &Options, window: u32) -> Endpoint {
     endpoint
         .connect_timeout(options.dial_timeout)
         .http2_keep_alive_interval(options.keepalive_time.max(KEEPALIVE_TIME_MIN))
         .keep_alive_timeout(options.keepalive_timeout)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .initial_connection_window_size(window)
         .tcp_nodelay(true)
 }

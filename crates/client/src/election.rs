@@ -1,180 +1,97 @@
-//! Elections: one session leads at a time, and everybody can see which.
+//! Leader election: one session is the leader at a time, and any client can observe which.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{
-    PutRequest, RangeResponse, ResponseHeader, TxnRequest, WatchCreateRequest,
-};
-use proto::mvccpb::KeyValue;
-use proto::mvccpb::event::EventType;
+use concurrency::{QueueEntry, election};
+use proto::etcdserverpb::{RangeResponse, ResponseHeader};
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::queue::{Place, created_in, end_of_prefix, enter, first, operation, transact};
 use crate::session::Session;
+use crate::store::ClientStore;
 use crate::watch::Watch;
 
-/// A session that leads.
+/// Leadership of an election, held by a session.
 #[derive(Debug)]
 pub struct Leadership<'a> {
     session: &'a Session,
-    place: Place,
+    entry: QueueEntry,
 }
 
 impl<'a> Leadership<'a> {
-    /// Waits until the session leads, with a value for the others to see. If it fails, no key of it
-    /// is left behind.
+    /// Waits until the session is the leader, publishing `value` to observers. On failure the
+    /// candidate's key is removed.
     ///
     /// # Errors
-    /// [`Error::SessionExpired`] if the session is lost while waiting; what a call answers.
+    /// [`Error::SessionExpired`] if the session is lost while waiting, or the error of a request.
     pub async fn campaign(session: &'a Session, name: &[u8], value: &[u8]) -> Result<Self, Error> {
-        let leadership = Self { session, place: enter(session, name, value).await? };
-        let found = leadership.place.found.as_ref();
-        let outcome = async {
-            if found.is_some_and(|kv| kv.value != value) {
-                leadership.proclaim(value).await?;
-            }
-            tokio::select! {
-                waited = leadership.place.wait(session.client()) => waited,
-                () = session.lost() => Err(Error::SessionExpired),
-            }
+        let store = ClientStore(session.client().clone());
+        let (name, value) = (Bytes::copy_from_slice(name), Bytes::copy_from_slice(value));
+        let enqueued = election::enqueue(&store, name, session.lease().0, value).await?;
+        let (entry, _) = enqueued.ok_or(Error::SessionExpired)?;
+        let waited = tokio::select! {
+            waited = entry.wait_for_predecessors(&store) => waited,
+            () = session.lost() => Err(Error::SessionExpired),
         };
-        match outcome.await {
-            Ok(()) => Ok(leadership),
-            Err(error) => {
-                // The first error is what counts; the lease takes the key along if this fails.
-                let _ = leadership.resign().await;
-                Err(error)
-            }
+        if waited.is_err() {
+            // If this fails too, the key is deleted when its lease expires.
+            let _ = entry.remove(&store).await;
         }
+        waited.map(|()| Self { session, entry })
     }
 
-    /// Changes the value.
+    /// Publishes a new value without a new election.
     ///
     /// # Errors
-    /// [`Error::SessionExpired`] if the session does not lead any more; what the call answers.
+    /// [`Error::SessionExpired`] if the session is no longer the leader, or the error of the
+    /// request.
     pub async fn proclaim(&self, value: &[u8]) -> Result<ResponseHeader, Error> {
-        let put = PutRequest {
-            key: self.place.key.clone(),
-            value: Bytes::copy_from_slice(value),
-            lease: self.session.lease().0,
-            ..PutRequest::default()
-        };
-        let txn = TxnRequest {
-            compare: vec![created_in(&self.place.key, self.place.revision)],
-            success: vec![operation(Request::RequestPut(put))],
-            failure: Vec::new(),
-        };
-        let response = transact(self.session.client(), txn).await?;
-        if response.succeeded {
-            Ok(response.header.unwrap_or_default())
-        } else {
-            Err(Error::SessionExpired)
-        }
+        let value = Bytes::copy_from_slice(value);
+        election::proclaim(&self.store(), &self.entry, value).await?.ok_or(Error::SessionExpired)
     }
 
-    /// The key that stands for the leadership.
+    /// The leader key, `<name>/<lease ID in hexadecimal>`.
     #[must_use]
     pub fn key(&self) -> &Bytes {
-        &self.place.key
+        &self.entry.key
     }
 
-    /// Leads no longer.
+    /// Gives up leadership by deleting the leader key.
     ///
     /// # Errors
-    /// What the call answers.
+    /// If the request fails.
     pub async fn resign(self) -> Result<ResponseHeader, Error> {
-        self.place.leave(self.session.client()).await
+        self.entry.remove(&self.store()).await
+    }
+
+    fn store(&self) -> ClientStore {
+        ClientStore(self.session.client().clone())
     }
 }
 
-/// Sees who leads, and what the leader says.
+/// Observes the leader of an election and the values that it proclaims.
 #[derive(Debug)]
 pub struct Observer {
-    client: Arc<Client>,
-    prefix: Bytes,
-    state: State,
-}
-
-#[derive(Debug)]
-enum State {
-    /// Who leads has to be asked for.
-    Unknown,
-    /// Nobody led; the first key to come leads.
-    Nobody(Watch),
-    /// The leader's key is followed until it is deleted.
-    Leader(Watch),
+    store: ClientStore,
+    observer: election::Observer<Watch>,
 }
 
 impl Observer {
-    /// Observes an election.
+    /// Creates an observer for the election `name`. Sends nothing until [`next`](Self::next).
     #[must_use]
     pub fn new(client: Arc<Client>, name: &[u8]) -> Self {
-        let prefix = Bytes::from([name, b"/"].concat());
-        Self { client, prefix, state: State::Unknown }
+        let observer = election::Observer::new(Bytes::copy_from_slice(name));
+        Self { store: ClientStore(client), observer }
     }
 
-    /// The next value of a leader; not every value that ever was, but always the newest.
+    /// Returns the next leader value, in a response without a count, as clientv3 does.
+    /// Values that were compacted before they could be read are skipped, but never the newest.
     ///
     /// # Errors
-    /// [`Error::WatchLost`] if a watch ends; what a call answers.
+    /// [`Error::WatchLost`] if a watch is canceled, or the error of a request.
     pub async fn next(&mut self) -> Result<RangeResponse, Error> {
-        loop {
-            match &mut self.state {
-                State::Unknown => {
-                    let response = first(&self.client, &self.prefix).await?;
-                    let header = response.header.unwrap_or_default();
-                    if let Some(kv) = response.kvs.into_iter().next() {
-                        return Ok(self.follow(header, kv));
-                    }
-                    let watch = WatchCreateRequest {
-                        key: self.prefix.clone(),
-                        range_end: end_of_prefix(&self.prefix),
-                        start_revision: header.revision,
-                        ..WatchCreateRequest::default()
-                    };
-                    self.state = State::Nobody(Watch::new(self.client.clone(), watch));
-                }
-                State::Nobody(watch) => {
-                    let response = watch.next().await?.ok_or(Error::WatchLost)?;
-                    let put = response.events.into_iter().find(|e| e.r#type() == EventType::Put);
-                    if let Some(kv) = put.and_then(|event| event.kv) {
-                        let header = response.header.unwrap_or_default();
-                        let header = ResponseHeader { revision: kv.mod_revision, ..header };
-                        return Ok(self.follow(header, kv));
-                    }
-                }
-                State::Leader(watch) => {
-                    let response = watch.next().await?.ok_or(Error::WatchLost)?;
-                    // Of several values in one response the newest counts.
-                    match response.events.into_iter().next_back() {
-                        Some(event) if event.r#type() == EventType::Delete => {
-                            self.state = State::Unknown;
-                        }
-                        Some(event) => {
-                            return Ok(answer(response.header.unwrap_or_default(), event.kv));
-                        }
-                        None => {}
-                    }
-                }
-            }
-        }
+        let (header, kv) = self.observer.next(&self.store).await?;
+        Ok(RangeResponse { header: Some(header), kvs: vec![kv], ..RangeResponse::default() })
     }
-
-    fn follow(&mut self, header: ResponseHeader, kv: KeyValue) -> RangeResponse {
-        let watch = WatchCreateRequest {
-            key: kv.key.clone(),
-            start_revision: header.revision + 1,
-            ..WatchCreateRequest::default()
-        };
-        self.state = State::Leader(Watch::new(self.client.clone(), watch));
-        answer(header, Some(kv))
-    }
-}
-
-/// As clientv3 builds it: without a count.
-fn answer(header: ResponseHeader, kv: Option<KeyValue>) -> RangeResponse {
-    RangeResponse { header: Some(header), kvs: kv.into_iter().collect(), ..Default::default() }
 }

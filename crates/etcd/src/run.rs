@@ -9,10 +9,10 @@ use server::{Environment, Error, Handle, Server};
 use crate::notify;
 use crate::signals::{self, Signal, StopSignals};
 
-/// Runs the server to its end.
+/// Runs the server until it exits.
 pub fn run(config: Config, environment: Environment) -> ExitCode {
     match serve(config, environment) {
-        Ok(Some(signal)) => signal.end(),
+        Ok(Some(signal)) => signal.exit(),
         // The member was removed from its cluster.
         Ok(None) => ExitCode::SUCCESS,
         Err(error) => {
@@ -30,7 +30,7 @@ pub fn run(config: Config, environment: Environment) -> ExitCode {
 /// Returns the signal that stopped the server, if there was one.
 fn serve(config: Config, environment: Environment) -> Result<Option<Signal>, Error> {
     if let Err(error) = signals::ignore_harmless() {
-        tracing::warn!(%error, "failed to catch the signals that would end the server for nothing");
+        tracing::warn!(%error, "failed to ignore harmless signals");
     }
     raise_descriptor_limit();
     let fatal = |action, error| Error::Fatal(format!("{action}: {error}"));

@@ -1,17 +1,17 @@
-//! `etcdctl`: etcd's client for people and scripts.
+//! `etcdctl`: the command-line client.
 //!
-//! Answers with the words, formats and exit codes of Go's `etcdctl` 3.7. The folder `command` holds
-//! a file per command, `print` what replies look like in each format, `cli` how a command line is
-//! read.
+//! Messages, output formats and exit codes match Go's `etcdctl` 3.7. `command` has one file per
+//! command, `print` formats responses, `pages` reads large ranges, and `global` reads the global
+//! flags.
 
-mod cli;
+mod argify;
 mod command;
 mod context;
-mod failure;
+mod global;
+mod pages;
 mod print;
-mod quote;
-mod say;
 
+use cli::failure;
 use std::process::ExitCode;
 
 #[global_allocator]
@@ -22,7 +22,7 @@ fn main() -> ExitCode {
     let outcome = match runtime {
         Ok(runtime) => {
             let outcome = runtime.block_on(command::run(std::env::args_os().skip(1).collect()));
-            // A thread that waits for a line of input must not hold up the end.
+            // A thread that is blocked on standard input must not delay the exit.
             runtime.shutdown_background();
             outcome
         }

@@ -1,12 +1,13 @@
-//! Folders for tests, under the workspace's `target`.
+//! Temporary directories for tests, under the workspace's `target`.
 
 use anyhow::{Context, Result};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 static NEXT: AtomicU32 = AtomicU32::new(0);
 
-/// The workspace's folder.
+/// The workspace's root directory.
 #[must_use]
 pub fn workspace_folder() -> PathBuf {
     let crate_folder = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -14,35 +15,36 @@ pub fn workspace_folder() -> PathBuf {
     workspace.to_owned()
 }
 
-/// The workspace's own `target`, wherever cargo builds: what is installed there serves every build.
+/// The workspace's own `target`, regardless of cargo's target directory, so that all builds share
+/// the tools installed there.
 #[must_use]
 pub fn target_folder() -> PathBuf {
     workspace_folder().join("target")
 }
 
-/// A new folder that goes away with its value, unless the test fails.
+/// A temporary directory. It is removed on drop, unless the test is panicking.
 #[derive(Debug)]
 pub struct Folder {
     path: PathBuf,
 }
 
 impl Folder {
-    /// Makes a folder whose name begins with `name`.
+    /// Creates a directory whose name starts with `name`.
     ///
     /// # Errors
-    /// As the system says.
+    /// If the directory cannot be created.
     pub fn new(name: &str) -> Result<Self> {
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let path =
             target_folder().join("tmp").join(format!("{name}-{}-{number}", std::process::id()));
         if path.exists() {
-            std::fs::remove_dir_all(&path).context("remove a folder of an earlier process")?;
+            remove(&path).context("remove a folder of an earlier process")?;
         }
-        std::fs::create_dir_all(&path).with_context(|| format!("make {}", path.display()))?;
+        std::fs::create_dir_all(&path).with_context(|| format!("create {}", path.display()))?;
         Ok(Self { path })
     }
 
-    /// Where it is.
+    /// The directory's absolute path.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
@@ -52,7 +54,15 @@ impl Folder {
 impl Drop for Folder {
     fn drop(&mut self) {
         if !std::thread::panicking() {
-            let _ = std::fs::remove_dir_all(&self.path);
+            let _ = remove(&self.path);
         }
     }
+}
+
+/// Removes a directory tree, also if a test has taken away the owner's permissions in it.
+fn remove(path: &Path) -> std::io::Result<()> {
+    std::fs::remove_dir_all(path).or_else(|_| {
+        Command::new("chmod").args(["-R", "u+rwX"]).arg(path).output()?;
+        std::fs::remove_dir_all(path)
+    })
 }

@@ -1,7 +1,7 @@
 //! `/health`, `/livez` and `/readyz` (etcd `server/etcdserver/api/etcdhttp/health.go`).
 
-use api::{Read, Service};
 use http::StatusCode;
+use service::{Read, Service};
 use telemetry::{Counter, Gauge, Labelled, Registry};
 
 use crate::query::Query;
@@ -17,7 +17,7 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// Registers them.
+    /// Registers the metrics.
     #[must_use]
     pub fn new(registry: &Registry) -> Self {
         Self {
@@ -41,7 +41,7 @@ impl Metrics {
     }
 }
 
-/// `/health`: alarms, a leader, and a read.
+/// `/health`: checks for alarms, for a leader, and that a read succeeds.
 pub(crate) async fn health<S: Service>(service: &S, metrics: &Metrics, query: &Query) -> Reply {
     let read = if query.first("serializable") == Some("true") {
         Read::Serializable
@@ -51,18 +51,19 @@ pub(crate) async fn health<S: Service>(service: &S, metrics: &Metrics, query: &Q
     match unhealthy(service, read, query).await {
         None => {
             metrics.success.inc();
-            reply::guessed(r#"{"health":"true","reason":""}"#.to_owned())
+            reply::sniffed(r#"{"health":"true","reason":""}"#.to_owned())
         }
         Some(reason) => {
             metrics.failures.inc();
-            let body = format!(r#"{{"health":"false","reason":{}}}"#, json_string(&reason));
+            let body =
+                format!(r#"{{"health":"false","reason":{}}}"#, go_format::json::string(&reason));
             tracing::warn!(output = %body, "status-code" = 503, "/health error");
             reply::error(StatusCode::SERVICE_UNAVAILABLE, &body)
         }
     }
 }
 
-/// What is wrong, in etcd's words.
+/// The reason that the member is unhealthy, in etcd's text; `None` if it is healthy.
 async fn unhealthy<S: Service>(service: &S, read: Read, query: &Query) -> Option<String> {
     let state = service.health();
     let mut alarms = state.alarms.iter();
@@ -96,7 +97,7 @@ impl Check {
     }
 
     async fn run<S: Service>(self, service: &S) -> Result<(), String> {
-        let read = |result: Result<(), api::Error>| {
+        let read = |result: Result<(), service::Error>| {
             result.map_err(|error| format!("range error: {}", error.message))
         };
         match self {
@@ -113,7 +114,7 @@ impl Check {
     }
 }
 
-/// A group of checks with a path of its own.
+/// A group of checks with its own path.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Group {
     Livez,
@@ -141,7 +142,7 @@ impl Group {
     }
 }
 
-/// `/livez`, `/readyz` and the paths below them; `only` names the one check that is wanted.
+/// `/livez`, `/readyz` and the paths below them; `only` selects a single check.
 pub(crate) async fn checks<S: Service>(
     service: &S,
     metrics: &Metrics,
@@ -183,10 +184,4 @@ pub(crate) async fn checks<S: Service>(
     }
     let details = if query.first("verbose").is_some() { lines } else { String::new() };
     reply::text(format!("{details}ok\n"))
-}
-
-/// A JSON string as Go writes it.
-fn json_string(text: &str) -> String {
-    let list = telemetry::json_strings([text]);
-    list[1..list.len() - 1].to_owned()
 }

@@ -1,8 +1,9 @@
-//! JSON as Go's `encoding/json` writes it, and the few values that are read back.
+//! Writes JSON as Go's `encoding/json` does, and reads back the few value types needed.
 //!
-//! Knows no message. What is written is stored and hashed, so it is Go's to the letter: the order of
-//! fields is the caller's, and `&`, `<`, `>` and the line separators are escaped.
+//! The output is stored and hashed, so it must match Go's byte for byte: the caller determines the
+//! field order, and `&`, `<`, `>` and the Unicode line separators are escaped.
 
+use go_format::json::{Encoder, push_string};
 use serde_json::{Map, Value};
 
 use crate::Malformed;
@@ -31,11 +32,11 @@ impl Object {
 
     pub(crate) fn string(mut self, name: &str, value: &str) -> Self {
         self.name(name);
-        write_string(&mut self.text, value);
+        push_string(&mut self.text, value, Encoder::Standard);
         self
     }
 
-    /// A list; an empty one is Go's nil slice, `null`.
+    /// Writes a list. An empty list is written as `null`, like Go's nil slice.
     pub(crate) fn strings(mut self, name: &str, values: &[String]) -> Self {
         self.name(name);
         if values.is_empty() {
@@ -44,7 +45,7 @@ impl Object {
         }
         for (position, value) in values.iter().enumerate() {
             self.text.push(if position == 0 { '[' } else { ',' });
-            write_string(&mut self.text, value);
+            push_string(&mut self.text, value, Encoder::Standard);
         }
         self.text.push(']');
         self
@@ -59,45 +60,25 @@ impl Object {
         if self.text.len() > 1 {
             self.text.push(',');
         }
-        write_string(&mut self.text, name);
+        push_string(&mut self.text, name, Encoder::Standard);
         self.text.push(':');
     }
 }
 
-fn write_string(out: &mut String, value: &str) {
-    out.push('"');
-    for character in value.chars() {
-        match character {
-            '"' => out.push_str("\\\""),
-            '\\' => out.push_str("\\\\"),
-            '\n' => out.push_str("\\n"),
-            '\r' => out.push_str("\\r"),
-            '\t' => out.push_str("\\t"),
-            '\u{8}' => out.push_str("\\b"),
-            '\u{c}' => out.push_str("\\f"),
-            '\0'..='\u{1f}' | '<' | '>' | '&' | '\u{2028}' | '\u{2029}' => {
-                out.push_str(&format!("\\u{:04x}", u32::from(character)));
-            }
-            other => out.push(other),
-        }
-    }
-    out.push('"');
-}
-
-/// Fields read from an object, as Go reads them: names in any case, unknown ones passed over,
-/// absent and `null` ones zero.
+/// The fields of an object, read as Go does: names are case-insensitive, unknown fields are
+/// ignored, and absent or `null` fields are zero.
 pub(crate) struct Fields {
     what: &'static str,
     fields: Map<String, Value>,
 }
 
 impl Fields {
-    /// Reads an object; `what` is it for errors.
+    /// Parses an object. `what` names it in errors.
     pub(crate) fn parse(what: &'static str, text: &[u8]) -> Result<Self, Malformed> {
         match serde_json::from_slice(text) {
             Ok(Value::Object(fields)) => Ok(Self { what, fields }),
             Ok(Value::Null) => Ok(Self { what, fields: Map::new() }),
-            Ok(_) => Err(Malformed::new(what, "no JSON object")),
+            Ok(_) => Err(Malformed::new(what, "not a JSON object")),
             Err(error) => Err(Malformed::new(what, error.to_string())),
         }
     }
@@ -143,7 +124,7 @@ impl Fields {
     }
 
     fn wrong(&self, name: &str) -> Malformed {
-        Malformed::new(self.what, format!("field {name} is of another type"))
+        Malformed::new(self.what, format!("field {name} has the wrong type"))
     }
 }
 
@@ -175,6 +156,6 @@ mod tests {
             assert!(Fields::parse("thing", text.as_bytes()).is_err(), "{text}");
         }
         let error = Fields::parse("thing", br#"{"id":1.5}"#).unwrap().number("id").unwrap_err();
-        assert_eq!(error.to_string(), "malformed thing: field id is of another type");
+        assert_eq!(error.to_string(), "malformed thing: field id has the wrong type");
     }
 }

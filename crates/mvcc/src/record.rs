@@ -1,12 +1,11 @@
-//! The stored form of a key's change: an encoded `mvccpb.KeyValue`, written to the byte as Go
-//! writes it and read in place (spec/schema.md 2.1).
-//!
-//! Knows nothing of where records are kept.
+//! The stored form of a change: an encoded `mvccpb.KeyValue`, written byte for byte as Go etcd
+//! writes it and parsed without copying (`docs/formats/schema.md`).
 //!
 //! Invariant: [`Record::parse`] reads back what [`Record::encode`] and [`tombstone`] wrote; fields
-//! ascend and defaults are left out, since hashes are taken over the bytes.
+//! are in ascending order and defaults are omitted, since hashes are computed over the bytes.
 
 use bytes::{BufMut, Bytes};
+use proto::varint;
 use types::LeaseId;
 
 const KEY: u64 = 1;
@@ -21,7 +20,7 @@ const WIRE_FIXED64: u64 = 1;
 const WIRE_BYTES: u64 = 2;
 const WIRE_FIXED32: u64 = 5;
 
-/// A record, its bytes borrowed.
+/// A record that borrows its key and value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Record<'a> {
     pub(crate) key: &'a [u8],
@@ -29,14 +28,14 @@ pub(crate) struct Record<'a> {
     pub(crate) create_revision: i64,
     /// The main revision of this change; 0 in a stored tombstone.
     pub(crate) mod_revision: i64,
-    /// How many changes since the creation, this one included.
+    /// The number of puts since the key was created, including this one.
     pub(crate) version: i64,
     pub(crate) value: &'a [u8],
     pub(crate) lease: LeaseId,
 }
 
 impl<'a> Record<'a> {
-    /// The record's bytes, in an allocation of their own of exactly their size.
+    /// Encodes the record into a new allocation of exactly its size.
     pub(crate) fn encode(&self) -> Bytes {
         let mut out = Vec::with_capacity(self.encoded_len());
         put_bytes(&mut out, KEY, self.key);
@@ -45,7 +44,7 @@ impl<'a> Record<'a> {
         put_number(&mut out, VERSION, self.version);
         put_bytes(&mut out, VALUE, self.value);
         put_number(&mut out, LEASE, self.lease.get());
-        debug_assert_eq!(out.len(), self.encoded_len(), "a record is not as long as computed");
+        debug_assert_eq!(out.len(), self.encoded_len(), "wrong encoded length of a record");
         out.into()
     }
 
@@ -58,17 +57,18 @@ impl<'a> Record<'a> {
             + number_len(self.lease.get())
     }
 
-    /// Reads a record in place; `None` if the bytes are none. Fields may come in any order, the last
-    /// of each counts, and unknown ones are passed over, as any protobuf reader does.
+    /// Parses a record without copying, or returns `None` if it is malformed. As in any protobuf
+    /// reader, fields may come in any order, the last occurrence wins, and unknown fields are
+    /// skipped.
     pub(crate) fn parse(bytes: &'a [u8]) -> Option<Self> {
         let mut record = Self::default();
         let mut rest = bytes;
         while !rest.is_empty() {
-            let tag = take_varint(&mut rest)?;
+            let tag = varint::take(&mut rest).ok()?;
             match (tag >> 3, tag & 7) {
                 (0, _) => return None,
                 (field, WIRE_VARINT) => {
-                    let number = take_varint(&mut rest)? as i64;
+                    let number = varint::take(&mut rest).ok()? as i64;
                     match field {
                         CREATE_REVISION => record.create_revision = number,
                         MOD_REVISION => record.mod_revision = number,
@@ -79,7 +79,7 @@ impl<'a> Record<'a> {
                     }
                 }
                 (field, WIRE_BYTES) => {
-                    let len = usize::try_from(take_varint(&mut rest)?).ok()?;
+                    let len = usize::try_from(varint::take(&mut rest).ok()?).ok()?;
                     let content = rest.split_off(..len)?;
                     match field {
                         KEY => record.key = content,
@@ -97,7 +97,13 @@ impl<'a> Record<'a> {
     }
 }
 
-/// The stored bytes of a deletion: the key alone.
+/// The user's key in a stored record; `None` if the record is malformed.
+#[must_use]
+pub fn user_key(record: &[u8]) -> Option<&[u8]> {
+    Record::parse(record).map(|record| record.key)
+}
+
+/// The stored bytes of a tombstone: only the key.
 pub(crate) fn tombstone(key: &[u8]) -> Bytes {
     Record { key, ..Record::default() }.encode()
 }
@@ -112,56 +118,25 @@ pub(crate) fn deletion(tombstone: &[u8], mod_revision: i64) -> Bytes {
 
 fn put_number(out: &mut Vec<u8>, field: u64, number: i64) {
     if number != 0 {
-        put_varint(out, field << 3 | WIRE_VARINT);
-        put_varint(out, number as u64);
+        varint::put(out, field << 3 | WIRE_VARINT);
+        varint::put(out, number as u64);
     }
 }
 
 fn put_bytes(out: &mut Vec<u8>, field: u64, bytes: &[u8]) {
     if !bytes.is_empty() {
-        put_varint(out, field << 3 | WIRE_BYTES);
-        put_varint(out, bytes.len() as u64);
+        varint::put(out, field << 3 | WIRE_BYTES);
+        varint::put(out, bytes.len() as u64);
         out.put_slice(bytes);
     }
 }
 
 const fn number_len(number: i64) -> usize {
-    if number == 0 { 0 } else { 1 + varint_len(number as u64) }
+    if number == 0 { 0 } else { 1 + varint::len(number as u64) }
 }
 
 const fn bytes_len(bytes: &[u8]) -> usize {
-    if bytes.is_empty() { 0 } else { 1 + varint_len(bytes.len() as u64) + bytes.len() }
-}
-
-/// How many bytes [`put_varint`] writes.
-pub(crate) const fn varint_len(value: u64) -> usize {
-    (64 - (value | 1).leading_zeros() as usize).div_ceil(7)
-}
-
-/// Writes a number in groups of 7 bits, lowest first.
-pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
-}
-
-/// Reads such a number off the front; `None` if there is none.
-pub(crate) fn take_varint(rest: &mut &[u8]) -> Option<u64> {
-    let mut value = 0;
-    for shift in (0..64).step_by(7) {
-        let byte = *rest.split_off_first()?;
-        let bits = u64::from(byte & 0x7f);
-        if shift == 63 && bits > 1 {
-            return None;
-        }
-        value |= bits << shift;
-        if byte & 0x80 == 0 {
-            return Some(value);
-        }
-    }
-    None
+    if bytes.is_empty() { 0 } else { 1 + varint::len(bytes.len() as u64) + bytes.len() }
 }
 
 #[cfg(test)]
@@ -172,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_are_what_any_protobuf_reader_makes_of_them() {
+    fn encoding_matches_protobuf_and_round_trips() {
         let mut rng = SeededRng::new(1);
         let numbers = [0, 1, 127, 128, 1 << 40, i64::MAX, -1];
         for round in 0..2000 {
@@ -207,15 +182,15 @@ mod tests {
     }
 
     #[test]
-    fn damaged_bytes_are_no_record_or_another_but_never_a_panic() {
+    fn parsing_corrupt_bytes_does_not_panic() {
         let whole = Record { key: b"key", version: 300, value: b"value", ..Record::default() };
         let bytes = whole.encode();
         let mut rng = SeededRng::new(2);
         for _ in 0..20_000 {
-            let mut damaged = bytes.to_vec();
-            damaged[rng.below(bytes.len() as u64) as usize] = rng.next_u64() as u8;
-            damaged.truncate(rng.below(bytes.len() as u64 + 1) as usize);
-            let _ = Record::parse(&damaged);
+            let mut corrupt = bytes.to_vec();
+            corrupt[rng.below(bytes.len() as u64) as usize] = rng.next_u64() as u8;
+            corrupt.truncate(rng.below(bytes.len() as u64 + 1) as usize);
+            let _ = Record::parse(&corrupt);
         }
         assert_eq!(Record::parse(&[0x0a, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f]), None);
         assert_eq!(Record::parse(b""), Some(Record::default()));

@@ -1,8 +1,8 @@
 //! `etcdserverpb.KV`.
 
-use api::Service;
 use proto::etcdserverpb as pb;
-use proto::twin;
+use proto::raw;
+use service::Service;
 use tonic::{Request, Response, Status};
 
 use crate::adapter::{Adapter, unary};
@@ -12,13 +12,13 @@ use crate::stream::ReplyStream;
 
 #[tonic::async_trait]
 impl<S: Service> Kv for Adapter<S> {
-    type RangeStreamStream = ReplyStream<twin::RangeStreamResponse>;
+    type RangeStreamStream = ReplyStream<raw::RangeStreamResponse>;
 
     unary! {
-        range(pb::RangeRequest) -> twin::RangeResponse;
-        put(pb::PutRequest) -> twin::PutResponse;
-        delete_range(pb::DeleteRangeRequest) -> twin::DeleteRangeResponse;
-        txn(pb::TxnRequest) -> twin::TxnResponse;
+        range(pb::RangeRequest) -> raw::RangeResponse;
+        put(pb::PutRequest) -> raw::PutResponse;
+        delete_range(pb::DeleteRangeRequest) -> raw::DeleteRangeResponse;
+        txn(pb::TxnRequest) -> raw::TxnResponse;
         compact(pb::CompactionRequest) -> pb::CompactionResponse;
     }
 
@@ -27,9 +27,9 @@ impl<S: Service> Kv for Adapter<S> {
         request: Request<pb::RangeRequest>,
     ) -> Result<Response<Self::RangeStreamStream>, Status> {
         let caller = metadata::caller(&request);
-        let mut call = self.calls.range_stream.begin();
+        let mut call = self.calls.range_stream.start();
         call.received();
-        self.service.admit_stream(&caller).map_err(|error| call.failed(error))?;
+        self.service.check_stream(&caller).map_err(|error| call.failed(error))?;
         let replies = self.service.range_stream(&caller, request.into_inner()).await;
         let replies = replies.map_err(|error| call.failed(error))?;
         Ok(Response::new(ReplyStream::new(replies, &self.service, caller, call)))

@@ -127,7 +127,7 @@ impl Instance {
         };
         tokio::select! {
             biased;
-            reason = node.failed() => if node.can_be_healed() {
+            reason = node.failed() => if node.is_repairable() {
                 ExitReason::Corrupt(reason)
             } else {
                 ExitReason::Failed(reason)
@@ -146,7 +146,7 @@ impl Instance {
         let node = self.member.node().clone();
         let is_requested = matches!(reason, ExitReason::Requested);
         if is_requested && *self.is_serving.borrow() {
-            node.hand_over().await;
+            node.cluster().transfer_leadership().await;
         }
         if !is_requested {
             // A removed member cannot finish any call.
@@ -165,7 +165,7 @@ impl Instance {
         }
     }
 
-    /// Cuts all connections and joins the threads of a member that has failed.
+    /// Aborts all connections and joins the threads of a member that has failed.
     pub async fn abort(mut self) {
         self.client_tasks.shutdown().await;
         self.other_tasks.shutdown().await;

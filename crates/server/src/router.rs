@@ -7,7 +7,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use api::Remote;
 use bytes::Bytes;
 use config::Config;
 use gateway::Gateway;
@@ -19,6 +18,7 @@ use http_body_util::{BodyExt, Empty};
 use httpd::{Connection, Endpoints, Reply};
 use hyper::body::Incoming;
 use rpc::{Grpc, GrpcBody};
+use service::Remote;
 use telemetry::Registry;
 
 use crate::access::{self, AccessControl};
@@ -93,7 +93,7 @@ impl Routes {
             grpc,
             gateway,
             access: AccessControl::new(config),
-            metrics_endpoints: endpoints.of_metrics(),
+            metrics_endpoints: endpoints.for_metrics(),
             client_endpoints: endpoints,
             common_names_are_users,
             http2_debug: environment.http2_debug,
@@ -224,7 +224,7 @@ impl hyper::service::Service<Request<Incoming>> for Router {
 
 /// A pending response. An enum, so that gRPC calls need no second allocation.
 pub enum ResponseFuture {
-    Grpc(rpc::Answer),
+    Grpc(rpc::ResponseFuture),
     Http(Pin<Box<dyn Future<Output = Response<ResponseBody>> + Send>>),
 }
 

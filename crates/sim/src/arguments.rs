@@ -1,52 +1,52 @@
-//! What the program is asked for.
+//! Command-line parsing.
 
 use std::num::NonZero;
 use std::str::FromStr;
 
-use sim::Part;
+use sim::Scenario;
 
-/// How the program is to be called.
+/// The usage text.
 pub const USAGE: &str = "usage: sim --seed N [--page FILE] [--minimize [RUNS]] [--plant BUG]
            [--time SECONDS] [--strikes NUMBER,...] [--without NAME,...]
        sim --seed FIRST --seeds COUNT [--jobs COUNT] [--plant BUG]
        sim --hunt BUG|all [--seconds EACH] [--seed FIRST] [--jobs COUNT]";
 
-/// With how many runs a failure is made shorter, if nothing else is said.
+/// Default limit on the number of runs of `--minimize`.
 const RUNS_MAX: u32 = 300;
-/// For how many seconds each bug is hunted.
+/// Default search time per planted bug.
 const HUNT_SECONDS: u64 = 90;
 
-/// See the module.
+/// The parsed command line.
 pub struct Arguments {
-    /// The first seed, and what of it is to run.
-    pub part: Part,
-    /// How many seeds.
+    /// The first seed, and the subset of its faults and clients to run.
+    pub scenario: Scenario,
+    /// The number of seeds.
     pub seeds: u64,
-    /// How many at a time.
+    /// The number of seeds to run in parallel.
     pub jobs: usize,
-    /// Whether a failure is to be made shorter, and with how many runs at most.
+    /// If set, minimize a failure using at most this many runs.
     pub minimize: Option<u32>,
-    /// Where a page of the run goes.
+    /// The path of the HTML timeline to write.
     pub page: Option<String>,
-    /// The bug to run with.
+    /// The planted bug to enable.
     pub plant: Option<String>,
-    /// The bugs to look for.
+    /// The planted bug to search for, or `all`.
     pub hunt: Option<String>,
-    /// How long each is looked for.
+    /// Search time per planted bug.
     #[cfg_attr(not(feature = "planted-bugs"), allow(dead_code))]
     pub seconds: u64,
 }
 
 impl Arguments {
-    /// Reads them.
+    /// Parses the arguments.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// A message that describes the invalid argument.
     pub fn read(arguments: impl Iterator<Item = String>) -> Result<Self, String> {
         let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
         let (mut seed, mut seeds, mut jobs, mut seconds) = (None, None, cores, HUNT_SECONDS);
         let (mut plant, mut hunt, mut minimize, mut page) = (None, None, None, None);
-        let mut of_part = Vec::new();
+        let mut scenario_options = Vec::new();
         let mut arguments = arguments.peekable();
         while let Some(name) = arguments.next() {
             if name == "--minimize" {
@@ -54,7 +54,7 @@ impl Arguments {
                 minimize = Some(runs.map_or(Ok(RUNS_MAX), |runs| count(&name, &runs))?);
                 continue;
             }
-            let value = arguments.next().ok_or_else(|| format!("{name} wants a value"))?;
+            let value = arguments.next().ok_or_else(|| format!("{name} needs a value"))?;
             match name.as_str() {
                 "--seed" => seed = Some(number(&name, &value)?),
                 "--seeds" => seeds = Some(count(&name, &value)?),
@@ -63,32 +63,43 @@ impl Arguments {
                 "--page" => page = Some(value),
                 "--plant" => plant = Some(value),
                 "--hunt" => hunt = Some(value),
-                _ => of_part.push((name, value)),
+                _ => scenario_options.push((name, value)),
             }
         }
         let is_one_run = seeds.is_none() && hunt.is_none();
-        if !is_one_run && (page.is_some() || minimize.is_some() || !of_part.is_empty()) {
-            return Err("--page, --minimize and parts are for one seed".to_owned());
+        if !is_one_run && (page.is_some() || minimize.is_some() || !scenario_options.is_empty()) {
+            return Err(
+                "--page, --minimize, --time, --strikes and --without need a single seed".to_owned()
+            );
         }
         if hunt.is_some() && (seeds.is_some() || plant.is_some()) {
-            return Err("--hunt chooses seeds and bugs by itself".to_owned());
+            return Err("--hunt cannot be combined with --seeds or --plant".to_owned());
         }
         let seed: u64 = seed.or(hunt.as_ref().map(|_| 0)).ok_or("--seed is missing")?;
         let seeds = seeds.unwrap_or(1);
-        seed.checked_add(seeds).ok_or("there are no such seeds")?;
-        let part = of_part.into_iter().try_fold(Part::all(seed), |part, (name, value)| {
-            part.with(&name, &value).ok_or_else(|| format!("{name} {value} says nothing here"))
-        })?;
-        Ok(Self { part, seeds, jobs, minimize, page, plant, hunt, seconds })
+        seed.checked_add(seeds).ok_or("the seed range overflows")?;
+        let scenario = scenario_options.into_iter().try_fold(
+            Scenario::all(seed),
+            |scenario, (name, value)| {
+                scenario
+                    .with(&name, &value)
+                    .ok_or_else(|| format!("invalid option: {name} {value}"))
+            },
+        )?;
+        Ok(Self { scenario, seeds, jobs, minimize, page, plant, hunt, seconds })
     }
 }
 
 fn number<N: FromStr>(name: &str, value: &str) -> Result<N, String> {
-    value.parse().map_err(|_| format!("{name} {value}: not a number for it"))
+    value.parse().map_err(|_| format!("{name} {value}: invalid number"))
 }
 
-/// Of nothing nobody learns anything.
+/// Parses a positive number. A run of zero items would test nothing.
 fn count<N: FromStr + Default + PartialEq>(name: &str, value: &str) -> Result<N, String> {
     let count = number(name, value)?;
-    if count == N::default() { Err(format!("{name} {value}: at least 1")) } else { Ok(count) }
+    if count == N::default() {
+        Err(format!("{name} {value}: must be at least 1"))
+    } else {
+        Ok(count)
+    }
 }

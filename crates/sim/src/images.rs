@@ -1,111 +1,110 @@
-//! Crash images: the life of one member is recorded on its disk, and whatever a power cut could have
-//! left at each moment of it is recovered.
+//! Crash images: records one member's disk operations during a workload, then recovers from what a
+//! power cut could leave at each point.
 //!
-//! Invariant: a recovered member has everything that was acknowledged before the moment, or, where
-//! others hold that too, everything that its own disk had promised; and nothing that it was not asked
-//! for.
+//! Invariant: a recovered member has every write acknowledged before the crash or, if other members
+//! hold those too, everything it had persisted. It has nothing that no client requested.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use api::{Caller, Service as _};
 use bytes::Bytes;
 use env::{Monotonic, SeededRng};
 use node::{Node, Options};
 use proto::etcdserverpb::{CompactionRequest, DefragmentRequest, PutRequest};
+use service::{Caller, Service as _};
 use simenv::{Crash, Crashes, SimDisk};
 
 use crate::clients::Writer;
+use crate::compaction;
 use crate::faults::Faults;
-use crate::leftovers;
 use crate::machine::Machine;
-use crate::members::Standing;
+use crate::members::Role;
 use crate::oracle::Oracles;
+use crate::persisted::Persisted;
 use crate::plan::{Flags, Plan};
-use crate::promises::Promises;
 use crate::record::Record;
 use crate::sim::Sim;
 use crate::tasks::SimTasks;
 use crate::trace::Lines;
 
-/// How long a part of a story may take, and a recovery.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The time limit for one step of a workload, and for a recovery.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What happens in a life.
+/// The workload that runs while the disk is recorded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Story {
-    /// A member starts for the first time, and a little is written.
+pub enum Workload {
+    /// A member bootstraps and takes a few writes.
     FirstStart,
-    /// So much is written that the log goes through several segments, with snapshots.
+    /// Enough writes to fill several WAL segments and trigger snapshots.
     Segments,
-    /// What was written is compacted, and the file defragmented.
+    /// Writes, followed by a compaction and a defragmentation.
     Defragmentation,
-    /// The member is one of three and so far behind that it gets a snapshot.
+    /// The member is one of three and lags far enough to receive a snapshot.
     Snapshot,
 }
 
-impl Story {
-    /// All of them.
+impl Workload {
+    /// All workloads.
     pub const ALL: [Self; 4] =
         [Self::FirstStart, Self::Segments, Self::Defragmentation, Self::Snapshot];
 }
 
-/// A recorded life.
-pub struct Life {
-    story: Story,
+/// The recorded disk history of one member.
+pub struct Recording {
+    workload: Workload,
     disk: SimDisk,
     options: Vec<Options>,
     oracles: Oracles,
     laggard: Option<Laggard>,
 }
 
-/// Who hears nothing any more from some time on, so that whatever is acknowledged later is with the
-/// recorded member, or lost, when these two are all that is left.
+/// A member that is partitioned off at some point. When only it and the recorded member remain,
+/// every later acknowledged write must come from the recorded member.
 struct Laggard {
     number: usize,
     disk: SimDisk,
-    /// The newest revision that was acknowledged by then.
+    /// The newest revision acknowledged before the partition.
     revision: i64,
 }
 
-impl Life {
-    /// Records a life.
+impl Recording {
+    /// Runs a workload and records it.
     ///
     /// # Panics
-    /// When something goes wrong in it, which has nothing to do with crashes.
+    /// If the workload itself fails, before any crash is simulated.
     #[must_use]
-    pub fn of(story: Story, seed: u64) -> Self {
-        let plan = plan(story, seed);
+    pub fn of(workload: Workload, seed: u64) -> Self {
+        let plan = plan(workload, seed);
         let options = plan.options();
         let mut sim = Sim::new(seed, options.clone(), Lines::Last(0));
         sim.is_recording = true;
-        let tasks = SimTasks::outside(&sim.kernel);
+        let tasks = SimTasks::external(&sim.kernel);
         let record = Record::new(&sim.kernel, tasks, Arc::clone(&sim.servers));
         let disk = sim.machines[0].disk.clone();
         (0..plan.members).for_each(|number| sim.start(number, 0, 0));
-        let laggard = tell(story, &mut sim, &record);
-        assert!(!sim.oracles.has_spoken(), "{:?}", sim.oracles.spoken());
-        Self { story, disk, options, oracles: sim.oracles, laggard }
+        let laggard = run_workload(workload, &mut sim, &record);
+        assert!(!sim.oracles.has_violations(), "{:?}", sim.oracles.violations());
+        Self { workload, disk, options, oracles: sim.oracles, laggard }
     }
 
-    /// A power cut at each moment.
+    /// Iterates over a power cut at each crash point.
     #[must_use]
     pub fn crashes(&self) -> Crashes {
         self.disk.crashes()
     }
 
-    /// How many moments there are.
+    /// The number of crash points.
     #[must_use]
-    pub fn moments(&self) -> usize {
+    pub fn crash_points(&self) -> usize {
         self.disk.operations() + 1
     }
 
-    /// Starts the member on what was left by a power cut.
+    /// Starts the member from a crash image and checks its state.
     ///
     /// # Errors
-    /// When something is lost, or wrong.
+    /// If data is lost or wrong.
     pub fn recover(&self, crash: &Crash, image: SimDisk, seed: u64) -> Result<(), String> {
         let acknowledged = crash.mark().unwrap_or_default() as i64;
         let mut sim = Sim::new(seed, self.options.clone(), Lines::Last(0));
@@ -113,65 +112,73 @@ impl Life {
         sim.machines[0].set_disk(image, Monotonic(0));
         let laggard = self.laggard.as_ref().filter(|laggard| laggard.revision < acknowledged);
         if self.options.len() > 1 {
-            self.keeps_promises(&mut sim, &crash.nothing())?;
+            self.check_persisted(&mut sim, &crash.nothing())?;
         }
         if let Some(Laggard { number, disk, .. }) = laggard {
             sim.machines[*number].set_disk(disk.killed(disk.operations()), sim.kernel.now());
             sim.start(*number, 0, 0);
         }
         if self.options.len() == 1 || laggard.is_some() {
-            self.holds_all(&mut sim, laggard.map_or(1, |_| 2), acknowledged)?;
+            self.check_acknowledged(&mut sim, laggard.map_or(1, |_| 2), acknowledged)?;
         }
-        heard(&sim)
+        first_violation(&sim)
     }
 
-    /// Starts one of several members. Alone it is told of nothing that is committed: it has to have
-    /// what its disk had promised.
-    fn keeps_promises(&self, sim: &mut Sim, promised: &SimDisk) -> Result<(), String> {
+    /// Starts one member of a larger cluster in isolation. It cannot learn what is committed, so it
+    /// must have what it had persisted.
+    fn check_persisted(&self, sim: &mut Sim, synced: &SimDisk) -> Result<(), String> {
         sim.start(0, 0, 0);
         let runs = |sim: &mut Sim| sim.machines[0].running().is_some();
-        let runs = sim.run_until(Monotonic(0) + PATIENCE, runs);
-        heard(sim)?;
+        let runs = sim.run_until(Monotonic(0) + TIMEOUT, runs);
+        first_violation(sim)?;
         let (paths, disk) = (&self.options[0].paths, &sim.machines[0].disk);
         let Some(running) = sim.machines[0].running().filter(|_| runs) else {
-            return Err(format!("{:?}: it does not run", self.story));
+            return Err(format!("{:?}: the member does not start", self.workload));
         };
-        let Some(promises) = Promises::of(promised, paths) else {
-            return match wal::exists(promised, &paths.wal) {
+        let Some(persisted) = Persisted::of(synced, paths) else {
+            return match wal::exists(synced, &paths.wal) {
                 Ok(false) => Ok(()),
-                _ => Err(format!("{:?}: what its log had promised cannot be read", self.story)),
+                _ => Err(format!("{:?}: the synced WAL is unreadable", self.workload)),
             };
         };
         let index = running.node().view().index;
-        if index < promises.state {
-            let had = promises.state;
-            return Err(format!("{:?}: it had stored index {had}, and has {index}", self.story));
+        if index < persisted.state {
+            let had = persisted.state;
+            return Err(format!(
+                "{:?}: persisted index {had}, but recovered {index}",
+                self.workload
+            ));
         }
-        if !promises.are_kept_by(disk, paths) {
-            return Err(format!("{:?}: its log lacks what was synced", self.story));
+        if !persisted.is_kept_by(disk, paths) {
+            return Err(format!("{:?}: the WAL lacks synced data", self.workload));
         }
         Ok(())
     }
 
-    /// Waits until so many members run, one leads, and they hold all that was acknowledged.
-    fn holds_all(&self, sim: &mut Sim, members: usize, acknowledged: i64) -> Result<(), String> {
+    /// Waits until `members` members run, one is leader, and all have every acknowledged write.
+    fn check_acknowledged(
+        &self,
+        sim: &mut Sim,
+        members: usize,
+        acknowledged: i64,
+    ) -> Result<(), String> {
         sim.start(0, 0, 0);
-        let is_there = |sim: &mut Sim| {
+        let is_recovered = |sim: &mut Sim| {
             let nodes = nodes(sim);
             nodes.len() == members
                 && nodes.iter().any(|(_, node)| node.raft().is_leader)
                 && nodes.iter().all(|(_, node)| node.view().read.revision() >= acknowledged)
         };
-        let is_there = sim.run_until(sim.kernel.now() + PATIENCE, is_there);
-        heard(sim)?;
+        let is_recovered = sim.run_until(sim.kernel.now() + TIMEOUT, is_recovered);
+        first_violation(sim)?;
         let nodes = nodes(sim);
-        if is_there {
-            sim.oracles.at_rest(&nodes);
-            // The others are not in this story any more.
+        if is_recovered {
+            sim.oracles.check_quiescent(&nodes);
+            // The other members take no further part.
             let left = sim.machines.iter_mut().filter(|machine| machine.running().is_none());
-            left.for_each(|machine| machine.standing = Standing::Spare);
-            leftovers::are_gone(sim, i64::MIN);
-            return heard(sim);
+            left.for_each(|machine| machine.role = Role::Spare);
+            compaction::wait_until_complete(sim, i64::MIN);
+            return first_violation(sim);
         }
         let state = |(number, node): &(usize, Node)| {
             let (view, raft) = (node.view(), node.raft());
@@ -179,28 +186,28 @@ impl Life {
             format!("m{}: index {index}, revision {revision}, {raft:?}", number + 1)
         };
         let states = nodes.iter().map(state).collect::<Vec<_>>();
-        Err(format!("{:?}: revision {acknowledged} does not come back: {states:?}", self.story))
+        Err(format!("{:?}: revision {acknowledged} was not recovered: {states:?}", self.workload))
     }
 }
 
-/// The members that run.
+/// The running members.
 fn nodes(sim: &Sim) -> Vec<(usize, Node)> {
     let node = |machine: &Machine| Some((machine.number, machine.running()?.node()));
     sim.machines.iter().filter_map(node).collect()
 }
 
-/// What the oracles say.
-fn heard(sim: &Sim) -> Result<(), String> {
-    sim.oracles.spoken().first().map_or(Ok(()), |wrong| Err(wrong.clone()))
+/// Returns the oracles' first violation as an error.
+fn first_violation(sim: &Sim) -> Result<(), String> {
+    sim.oracles.violations().first().map_or(Ok(()), |violation| Err(violation.clone()))
 }
 
-pub(crate) fn plan(story: Story, seed: u64) -> Plan {
+pub(crate) fn plan(workload: Workload, seed: u64) -> Plan {
     let mut plan = Plan::of(seed);
-    plan.members = if story == Story::Snapshot { 3 } else { 1 };
+    plan.members = if workload == Workload::Snapshot { 3 } else { 1 };
     plan.spares = 0;
     plan.faults = Faults::NONE;
     plan.flags = Flags {
-        snapshot_count: if story == Story::Snapshot { 10 } else { 40 },
+        snapshot_count: if workload == Workload::Snapshot { 10 } else { 40 },
         catchup_entries: 5,
         segment_bytes: 16 << 10,
         batch_interval: Duration::from_millis(20),
@@ -212,12 +219,12 @@ pub(crate) fn plan(story: Story, seed: u64) -> Plan {
     plan
 }
 
-fn tell(story: Story, sim: &mut Sim, record: &Arc<Record>) -> Option<Laggard> {
+fn run_workload(workload: Workload, sim: &mut Sim, record: &Arc<Record>) -> Option<Laggard> {
     let mut laggard = None;
-    match story {
-        Story::FirstStart => put(sim, record, 5),
-        Story::Segments => put(sim, record, 150),
-        Story::Defragmentation => {
+    match workload {
+        Workload::FirstStart => put(sim, record, 5),
+        Workload::Segments => put(sim, record, 150),
+        Workload::Defragmentation => {
             put(sim, record, 40);
             let compaction = CompactionRequest { revision: 30, physical: true };
             serve(sim, move |server| async move {
@@ -229,35 +236,35 @@ fn tell(story: Story, sim: &mut Sim, record: &Arc<Record>) -> Option<Laggard> {
             });
             put(sim, record, 10);
         }
-        Story::Snapshot => {
+        Workload::Snapshot => {
             put(sim, record, 5);
             for other in [1, 2] {
-                sim.wire.cut(other, 0);
-                sim.wire.cut(0, other);
+                sim.net.cut(other, 0);
+                sim.net.cut(0, other);
             }
             put(sim, record, 60);
-            sim.wire.mend();
+            sim.net.restore_links();
             let revision = sim.oracles.ledger.newest();
-            wait(sim, "it catches up", move |sim| {
+            wait(sim, "the member catches up", move |sim| {
                 let running = sim.machines[0].running();
                 running.is_some_and(|running| running.node().view().read.revision() >= revision)
             });
             for other in [0, 1] {
-                sim.wire.cut(other, 2);
-                sim.wire.cut(2, other);
+                sim.net.cut(other, 2);
+                sim.net.cut(2, other);
             }
             let disk = sim.machines[2].disk.killed_at(sim.kernel.now());
             laggard = Some(Laggard { number: 2, disk, revision });
             put(sim, record, 15);
         }
     }
-    // What is written beside is written too.
+    // Let background writes finish, so that they are recorded too.
     let end = sim.kernel.now() + Duration::from_secs(1);
     sim.run_until(end, |_| false);
     laggard
 }
 
-/// Puts so many values, one after the other.
+/// Puts `count` values sequentially.
 pub(crate) fn put(sim: &mut Sim, record: &Arc<Record>, count: u64) {
     let mut rng = sim.kernel.rng();
     let puts = (0..count).map(|number| {
@@ -270,50 +277,50 @@ pub(crate) fn put(sim: &mut Sim, record: &Arc<Record>, count: u64) {
     until_done(sim, async move { writer.put_all(puts).await });
 }
 
-/// Has the first member do something.
+/// Runs a call on the first member and waits for it to succeed.
 fn serve<F: Future<Output = bool> + Send + 'static>(
     sim: &mut Sim,
     call: impl FnOnce(Arc<api::Server>) -> F,
 ) {
-    let served = sim.servers.get(0).expect("the member runs");
-    let done = call(served.server);
-    until_done(sim, async move { assert!(done.await, "it is refused") });
+    let handle = sim.servers.get(0).expect("the member runs");
+    let done = call(handle.server);
+    until_done(sim, async move { assert!(done.await, "the call failed") });
 }
 
 fn until_done(sim: &mut Sim, task: impl Future<Output = ()> + Send + 'static) {
     let done = Arc::new(AtomicBool::new(false));
-    let told = Arc::clone(&done);
+    let flag = Arc::clone(&done);
     sim.spawn(Box::pin(async move {
         task.await;
-        told.store(true, Ordering::Relaxed);
+        flag.store(true, Ordering::Relaxed);
     }));
-    wait(sim, "it is done", move |_| done.load(Ordering::Relaxed));
+    wait(sim, "the task finishes", move |_| done.load(Ordering::Relaxed));
 }
 
-fn wait(sim: &mut Sim, what: &str, met: impl FnMut(&mut Sim) -> bool) {
-    let end = sim.kernel.now() + PATIENCE;
-    assert!(sim.run_until(end, met), "{what}: {:?}", sim.oracles.spoken());
+fn wait(sim: &mut Sim, message: &str, met: impl FnMut(&mut Sim) -> bool) {
+    let end = sim.kernel.now() + TIMEOUT;
+    assert!(sim.run_until(end, met), "{message}: {:?}", sim.oracles.violations());
 }
 
-/// A moment with so many images or fewer has all of them looked at.
+/// A crash point with at most this many images is tested exhaustively.
 const ALL_MAX: u128 = 64;
 
-/// The images of a life, each once for what was acknowledged.
+/// Selects crash images, each once per acknowledged revision.
 #[derive(Default)]
 pub struct Images {
     seen: BTreeSet<(Option<u64>, u64)>,
 }
 
 impl Images {
-    /// Those of a moment that are new: of all there are, if they are few; else of nothing, everything,
-    /// and some by chance.
-    pub fn of(&mut self, crash: &Crash, by_chance: u64, seed: u64) -> Vec<SimDisk> {
+    /// The images of a crash point that were not returned before. Candidates are all images if
+    /// there are few, and otherwise the two extremes and `samples` random ones.
+    pub fn of(&mut self, crash: &Crash, samples: u64, seed: u64) -> Vec<SimDisk> {
         let choices = crash.choices();
         let mut images: Vec<SimDisk> = if choices <= ALL_MAX {
             (0..choices).map(|number| crash.nth(number)).collect()
         } else {
             let mut rng = SeededRng::new(seed);
-            let sampled = (0..by_chance).map(|_| crash.sampled(&mut rng));
+            let sampled = (0..samples).map(|_| crash.sampled(&mut rng));
             [crash.nothing(), crash.everything()].into_iter().chain(sampled).collect()
         };
         images.retain(|image| self.seen.insert((crash.mark(), image.digest())));

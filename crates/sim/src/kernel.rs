@@ -1,8 +1,10 @@
-//! What everything in a simulation shares: the time, chance, what is to be done when, and the trace.
+//! The state that all parts of a simulation share: the clock, the random generator, the event queue
+//! and the trace.
 //!
-//! Knows no members. Deeds are done by who holds the simulation, never from within a call here.
+//! Independent of members. Scheduled actions are run by the simulation loop, never from within a
+//! call to the kernel.
 //!
-//! Invariant: what is to be done at one time is done in the order in which it was asked for.
+//! Invariant: actions due at the same time run in the order in which they were scheduled.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
@@ -16,73 +18,73 @@ use crate::executor::Woken;
 use crate::sim::Sim;
 use crate::trace::{Lines, Trace};
 
-/// Something to be done with the simulation.
-pub type Deed = Box<dyn FnOnce(&mut Sim) + Send>;
+/// A scheduled action.
+pub type Action = Box<dyn FnOnce(&mut Sim) + Send>;
 
-/// Whose something is.
+/// The owner of a task or blocking job.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Owner {
-    /// A process of a member: which one, and its how manieth.
+    /// A member's process: the machine number and the process number on that machine.
     Process(usize, u64),
-    /// Nobody's that could end: clients, and what breaks things.
-    Outside,
+    /// Clients and fault injection, which no crash affects.
+    External,
 }
 
-/// See the module. Clones share it.
+/// A handle to the shared simulation state. Clones refer to the same state.
 #[derive(Clone)]
 pub struct Kernel {
     state: Arc<Mutex<State>>,
-    /// Apart from the rest, since things that wake others may be dropped at any time.
+    /// Outside the lock, because a value that wakes a task may be dropped at any time.
     pub(crate) woken: Woken,
 }
 
 struct State {
     now: Monotonic,
     rng: SeededRng,
-    deeds: BinaryHeap<Planned>,
-    planned: u64,
-    begun: Vec<(Owner, Task)>,
+    actions: BinaryHeap<Scheduled>,
+    scheduled: u64,
+    spawned: Vec<(Owner, Task)>,
     work: Vec<(Owner, Work)>,
     trace: Trace,
 }
 
-struct Planned {
+struct Scheduled {
     at: Monotonic,
     number: u64,
-    deed: Deed,
+    action: Action,
 }
 
-impl PartialEq for Planned {
+impl PartialEq for Scheduled {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other) == Ordering::Equal
     }
 }
 
-impl Eq for Planned {}
+impl Eq for Scheduled {}
 
-impl PartialOrd for Planned {
+impl PartialOrd for Scheduled {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Ord for Planned {
-    /// The earliest is the greatest: it is on top of the heap.
+impl Ord for Scheduled {
+    /// Reversed, so that the earliest action is at the top of the max-heap.
     fn cmp(&self, other: &Self) -> Ordering {
         (other.at, other.number).cmp(&(self.at, self.number))
     }
 }
 
 impl Kernel {
-    /// A simulation's beginning.
+    /// Creates a kernel at time zero.
     #[must_use]
     pub fn new(seed: u64, lines: Lines) -> Self {
         let state = State {
             now: Monotonic::default(),
             rng: SeededRng::new(seed),
-            deeds: BinaryHeap::new(),
-            planned: 0,
-            begun: Vec::new(),
+            actions: BinaryHeap::new(),
+            scheduled: 0,
+            spawned: Vec::new(),
             work: Vec::new(),
             trace: Trace::new(lines),
         };
@@ -93,7 +95,7 @@ impl Kernel {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The time.
+    /// The current virtual time.
     #[must_use]
     pub fn now(&self) -> Monotonic {
         self.state().now
@@ -103,51 +105,51 @@ impl Kernel {
         self.state().now = now;
     }
 
-    /// Does something at a time.
-    pub fn at(&self, at: Monotonic, deed: impl FnOnce(&mut Sim) + Send + 'static) {
+    /// Schedules an action at a time.
+    pub fn at(&self, at: Monotonic, action: impl FnOnce(&mut Sim) + Send + 'static) {
         let mut state = self.state();
-        state.planned += 1;
-        let planned = Planned { at, number: state.planned, deed: Box::new(deed) };
-        state.deeds.push(planned);
+        state.scheduled += 1;
+        let scheduled = Scheduled { at, number: state.scheduled, action: Box::new(action) };
+        state.actions.push(scheduled);
     }
 
-    /// Does something after a while.
-    pub fn after(&self, wait: Duration, deed: impl FnOnce(&mut Sim) + Send + 'static) {
-        self.at(self.now() + wait, deed);
+    /// Schedules an action after a delay.
+    pub fn after(&self, wait: Duration, action: impl FnOnce(&mut Sim) + Send + 'static) {
+        self.at(self.now() + wait, action);
     }
 
-    /// What is due.
-    pub(crate) fn due(&self) -> Option<Deed> {
+    /// Removes and returns the next action, if it is due.
+    pub(crate) fn due(&self) -> Option<Action> {
         let mut state = self.state();
         let now = state.now;
-        let is_due = state.deeds.peek().is_some_and(|next| next.at <= now);
-        is_due.then(|| state.deeds.pop()).flatten().map(|planned| planned.deed)
+        let is_due = state.actions.peek().is_some_and(|next| next.at <= now);
+        is_due.then(|| state.actions.pop()).flatten().map(|scheduled| scheduled.action)
     }
 
-    /// When the next deed is due.
+    /// When the next action is due.
     pub(crate) fn next(&self) -> Option<Monotonic> {
-        self.state().deeds.peek().map(|planned| planned.at)
+        self.state().actions.peek().map(|scheduled| scheduled.at)
     }
 
-    /// Nothing more is to be done.
-    pub(crate) fn forget_plans(&self) {
+    /// Drops all scheduled actions, new tasks and blocking jobs.
+    pub(crate) fn clear_pending(&self) {
         let mut state = self.state();
-        let plans = (
-            std::mem::take(&mut state.deeds),
-            std::mem::take(&mut state.begun),
+        let pending = (
+            std::mem::take(&mut state.actions),
+            std::mem::take(&mut state.spawned),
             std::mem::take(&mut state.work),
         );
-        // What is dropped may look at the time.
+        // Unlock first, because destructors may read the clock.
         drop(state);
-        drop(plans);
+        drop(pending);
     }
 
-    pub(crate) fn begin(&self, owner: Owner, task: Task) {
-        self.state().begun.push((owner, task));
+    pub(crate) fn spawn(&self, owner: Owner, task: Task) {
+        self.state().spawned.push((owner, task));
     }
 
-    pub(crate) fn take_begun(&self) -> Vec<(Owner, Task)> {
-        std::mem::take(&mut self.state().begun)
+    pub(crate) fn take_spawned(&self) -> Vec<(Owner, Task)> {
+        std::mem::take(&mut self.state().spawned)
     }
 
     pub(crate) fn add_work(&self, owner: Owner, work: Work) {
@@ -159,30 +161,30 @@ impl Kernel {
     }
 }
 
-/// Chance.
+/// Randomness.
 impl Kernel {
-    /// A number in `0..bound`.
+    /// A random number in `0..bound`.
     #[must_use]
     pub fn below(&self, bound: u64) -> u64 {
         self.state().rng.below(bound)
     }
 
-    /// Whether something of this many in a million happens.
+    /// True with the given probability, in parts per million.
     #[must_use]
     pub fn happens(&self, millionths: u64) -> bool {
         millionths > 0 && self.below(1_000_000) < millionths
     }
 
-    /// A time up to another, often a short one.
+    /// A random duration below `limit`, biased towards short ones.
     #[must_use]
-    pub fn time_up_to(&self, most: Duration) -> Duration {
+    pub fn time_up_to(&self, limit: Duration) -> Duration {
         let mut state = self.state();
-        let most = u64::try_from(most.as_nanos()).unwrap_or(u64::MAX);
+        let limit = u64::try_from(limit.as_nanos()).unwrap_or(u64::MAX);
         let scale = state.rng.below(3);
-        Duration::from_nanos(state.rng.below((most >> (4 * scale)).max(1)))
+        Duration::from_nanos(state.rng.below((limit >> (4 * scale)).max(1)))
     }
 
-    /// A source of chance of its own.
+    /// Creates an independent generator, seeded from this one.
     #[must_use]
     pub fn rng(&self) -> SeededRng {
         SeededRng::new(self.state().rng.next_u64())
@@ -191,19 +193,19 @@ impl Kernel {
 
 /// The trace.
 impl Kernel {
-    /// Notes a line.
-    pub fn note(&self, who: &str, what: Arguments<'_>) {
+    /// Adds a line to the trace.
+    pub fn trace(&self, actor: &str, message: Arguments<'_>) {
         let mut state = self.state();
         let now = state.now;
-        state.trace.line(now, who, what);
+        state.trace.line(now, actor, message);
     }
 
-    /// Notes numbers without a line.
-    pub fn count(&self, numbers: [u64; 3]) {
-        self.state().trace.count(numbers);
+    /// Mixes numbers into the trace hash without adding a line.
+    pub fn hash_numbers(&self, numbers: [u64; 3]) {
+        self.state().trace.hash_numbers(numbers);
     }
 
-    /// The hash over the trace.
+    /// The hash of the trace so far.
     #[must_use]
     pub fn hash(&self) -> u64 {
         self.state().trace.hash()

@@ -1,70 +1,70 @@
-//! A simulator: clusters of one to seven members with their clients, on one thread, in virtual time,
-//! all by a seed.
+//! A deterministic simulator: clusters of one to seven members and their clients, on one thread, in
+//! virtual time, driven by a seed.
 //!
-//! Members are those of [`node`], each turn of each of their cores taken when chance says so
-//! ([`node::by_hand`]), on disks and clocks of [`simenv`] and with a network of values between them.
-//! [`run`] lets things go wrong for a while, heals all, and demands that everything comes to rest;
-//! meanwhile the oracles look on, and [`checker`] judges what clients saw. [`Life`] records what one
-//! member does to its disk, to start it from whatever a power cut could have left.
+//! Members are real [`node`] instances whose threads are stepped in random order
+//! ([`node::stepped`]). They use the disks and clocks of [`simenv`] and an in-memory network.
+//! [`run`] injects faults for a while, stops them, and requires the cluster to converge. Oracles
+//! check invariants throughout, and [`checker`] checks what clients observed. [`Recording`] records
+//! one member's disk operations, to restart it from every state that a power cut could leave.
 //!
 //! For tests only.
 //!
-//! Invariant: a seed gives the same trace each time.
+//! Invariant: a seed always produces the same trace.
 
 mod clients;
+mod compaction;
+mod corruption;
 mod delivery;
 mod disks;
+mod env_vars;
 mod executor;
 mod faults;
 #[cfg(feature = "planted-bugs")]
 mod hunt;
 mod images;
-mod injuries;
 mod kernel;
 mod leaders;
-mod leftovers;
-mod levels;
 mod machine;
 mod majority;
 mod members;
 mod memory;
 mod minimize;
+mod nemesis;
 mod network;
 mod oracle;
 mod page;
-mod part;
+mod persisted;
 mod plan;
-mod promises;
+mod print;
 mod record;
 mod remark;
 mod run;
-mod say;
+mod scenario;
 mod servers;
 mod sim;
 mod streams;
-mod strike;
-mod sum;
+mod summary;
 mod tasks;
 mod trace;
-mod variable;
+mod versions;
 
-pub use clients::Crowd;
-pub use faults::{Faults, Kind, Strike, Struck};
+pub use clients::ClientMix;
+pub use corruption::{Corruption, CorruptionOutcome, DiskFixture, FileKind};
+pub use env_vars::{count, number};
+pub use faults::{FaultCounts, FaultEvent, FaultKind, Faults};
 #[cfg(feature = "planted-bugs")]
 pub use hunt::{Hunt, hunt};
-pub use images::{Images, Life, Story};
-pub use injuries::{Course, Organ, Ward, Wound};
-pub use memory::{HELD_MAX, bounded};
+pub use images::{Images, Recording, Workload};
+pub use memory::{PEAK_MEMORY_MAX, bounded};
 pub use minimize::{Minimized, kind_of, minimize};
-pub use network::Fates;
+pub use network::TrafficCounts;
 pub use oracle::Compared;
 pub use page::page;
-pub use part::Part;
 pub use plan::{Flags, Plan};
+pub use print::print_line;
 pub use remark::remark;
 pub use run::{Counts, Outcome, run, run_with};
-pub use say::say;
-pub use sim::Ends;
-pub use sum::Sum;
+pub use scenario::Scenario;
+pub use sim::ExitCounts;
+pub use summary::Summary;
 pub use trace::Lines;
-pub use variable::{count, number};

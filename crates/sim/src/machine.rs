@@ -1,86 +1,86 @@
-//! A member's machine: its disk, and the process that runs on it, if one does.
+//! A member's machine: its disk and, if there is one, its process.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use env::{Clock as _, Monotonic, Rng};
-use node::by_hand::{ByHand, Part};
-use node::{Options, World};
+use node::stepped::{SteppedNode, Worker};
+use node::{Env, Options};
 use simenv::{Clocks, Latency, SimClock, SimDisk};
 use telemetry::Registry;
 use types::{Index, MemberId};
 
+use crate::corruption::FileKind;
 use crate::executor::{Local, TaskId};
-use crate::injuries::Organ;
 use crate::kernel::{Kernel, Owner};
-use crate::members::Standing;
-use crate::network::Wire;
+use crate::members::Role;
+use crate::network::SimNetwork;
 use crate::streams::Streams;
 use crate::tasks::SimTasks;
 
-/// What came of a start.
-type Outcome = Arc<Mutex<Option<Result<ByHand, node::Error>>>>;
+/// The slot that receives the result of a start-up.
+type StartResult = Arc<Mutex<Option<Result<SteppedNode, node::Error>>>>;
 
-/// How far a process is.
+/// The lifecycle stage of a process.
 pub(crate) enum Stage {
-    /// There is none.
+    /// No process exists.
     Down,
-    /// It opens its files.
-    Starting(TaskId, Outcome),
-    /// It has opened them, which takes until the disk is done.
-    Opened(Box<ByHand>),
-    /// It runs.
-    Up(Box<ByHand>),
+    /// The process is opening its files.
+    Starting(TaskId, StartResult),
+    /// Start-up has finished, but its simulated disk time has not yet elapsed.
+    Opened(Box<SteppedNode>),
+    /// The process is running.
+    Up(Box<SteppedNode>),
 }
 
-/// See the module.
+/// One simulated host, which outlives the processes that run on it.
 pub struct Machine {
     pub(crate) number: usize,
     pub(crate) options: Options,
     pub(crate) disk: SimDisk,
     pub(crate) latency: Latency,
-    /// Errors of the disk before the process began.
+    /// The disk's error count when the process started.
     errors_before: u64,
-    /// What it is to the cluster.
-    pub(crate) standing: Standing,
-    /// The member that runs here, once it has run.
+    /// Whether the machine is a spare, a member or removed.
+    pub(crate) role: Role,
+    /// The member's id, once it has run.
     pub(crate) id: Option<MemberId>,
-    /// Its files have been opened once.
+    /// Whether start-up has ever completed.
     pub(crate) has_run: bool,
-    /// What its database had applied when they were last opened.
+    /// The applied index after the last start-up.
     pub(crate) opened_at: Index,
-    /// It has applied more than its cluster was founded with.
-    pub(crate) has_begun: bool,
-    /// The number of the process, or of the last one.
+    /// Whether the member has applied entries beyond the bootstrap configuration.
+    pub(crate) is_past_bootstrap: bool,
+    /// The number of the current or most recent process.
     pub(crate) process: u64,
     pub(crate) stage: Stage,
-    /// What serves streams in the process.
+    /// The runtime for the process's API streams.
     pub(crate) streams: Streams,
     /// The process's metrics.
     pub(crate) registry: Registry,
     pub(crate) clocks: Clocks,
     pub(crate) clock: SimClock,
-    /// Until when each part is at its last turn.
-    pub(crate) free_at: [Monotonic; Part::ALL.len()],
-    /// Until when the start is at its last reads and writes.
+    /// The time at which each thread finishes its current step.
+    pub(crate) free_at: [Monotonic; Worker::ALL.len()],
+    /// The time at which the start-up task's current I/O finishes.
     pub(crate) disk_until: Monotonic,
-    /// Which of its database and its checksums was injured.
-    pub(crate) injured: Option<Organ>,
-    /// When its files were closed, and what was applied then, if the last process was stopped.
+    /// Which of the database and its checksum file was corrupted.
+    pub(crate) corrupted: Option<FileKind>,
+    /// After a graceful shutdown: when the files were closed, and the applied index then.
     pub(crate) closed: Option<(Monotonic, Index)>,
-    /// Until when the disk cannot be read well.
-    pub(crate) unread_until: Monotonic,
-    /// Until when the disk is busy with what was asked of it so far.
+    /// Read errors are injected until this time.
+    pub(crate) unreadable_until: Monotonic,
+    /// The time at which the disk finishes all I/O submitted so far.
     pub(crate) busy_until: Monotonic,
-    /// Until when the process is storing the databases of snapshots, by their indexes.
+    /// By snapshot index, the time at which the received database is stored.
     pub(crate) receiving: BTreeMap<u64, Monotonic>,
-    /// Until when the process does not get to run.
+    /// The process is paused until this time.
     pub(crate) paused_until: Monotonic,
 }
 
 impl Machine {
-    /// A machine with an empty disk.
+    /// Creates a machine with an empty disk.
     #[must_use]
     pub fn new(number: usize, options: Options) -> Self {
         let disk = Self::empty_disk(&options);
@@ -90,11 +90,11 @@ impl Machine {
             disk,
             latency: Latency::default(),
             errors_before: 0,
-            standing: Standing::Member,
+            role: Role::Member,
             id: None,
             has_run: false,
             opened_at: Index(0),
-            has_begun: false,
+            is_past_bootstrap: false,
             process: 0,
             stage: Stage::Down,
             streams: Streams::new(),
@@ -103,16 +103,16 @@ impl Machine {
             clock: SimClock::new(),
             free_at: Default::default(),
             disk_until: Monotonic(0),
-            injured: None,
+            corrupted: None,
             closed: None,
-            unread_until: Monotonic(0),
+            unreadable_until: Monotonic(0),
             busy_until: Monotonic(0),
             receiving: BTreeMap::new(),
             paused_until: Monotonic(0),
         }
     }
 
-    /// A disk on which nothing is but where the data is to go.
+    /// A disk that contains only the parent of the data directory.
     pub(crate) fn empty_disk(options: &Options) -> SimDisk {
         let disk = SimDisk::new();
         disk.put_dir(options.paths.data.parent().unwrap_or(&options.paths.data));
@@ -123,7 +123,7 @@ impl Machine {
         Owner::Process(self.number, self.process)
     }
 
-    /// The name in traces.
+    /// The machine's name in traces.
     #[must_use]
     pub fn name(&self) -> String {
         format!("m{}", self.number + 1)
@@ -134,16 +134,16 @@ impl Machine {
         counts.errors + counts.halves + counts.full
     }
 
-    /// Whether the disk has failed the process.
+    /// Whether the disk has returned an error to the current process.
     pub(crate) fn has_failed_disk(&self) -> bool {
         self.errors() > self.errors_before
     }
 
-    /// The process, if it runs.
+    /// The process, if it is running.
     #[must_use]
-    pub fn running(&self) -> Option<&ByHand> {
+    pub fn running(&self) -> Option<&SteppedNode> {
         match &self.stage {
-            Stage::Up(by_hand) => Some(by_hand),
+            Stage::Up(stepped) => Some(stepped),
             _ => None,
         }
     }
@@ -154,14 +154,14 @@ impl Machine {
         matches!(self.stage, Stage::Down)
     }
 
-    /// Whether a task of the process may go on, or (`None`) work beside its tasks.
-    pub(crate) fn lets_run(&self, now: Monotonic, task: Option<TaskId>) -> bool {
+    /// Whether the process may run this task or, for `None`, a blocking job.
+    pub(crate) fn may_run(&self, now: Monotonic, task: Option<TaskId>) -> bool {
         if self.paused_until > now {
             return false;
         }
         match &self.stage {
             Stage::Up(_) => true,
-            // What it begins while it opens its files waits until it has.
+            // Tasks spawned during start-up wait until it has finished.
             Stage::Starting(starting, _) => {
                 task.is_none_or(|task| task == *starting) && self.disk_until <= now
             }
@@ -169,13 +169,13 @@ impl Machine {
         }
     }
 
-    /// Begins a process; the task that opens its files.
+    /// Creates a process and returns its start-up task.
     pub(crate) fn begin(
         &mut self,
         kernel: &Kernel,
-        wire: &Arc<Wire>,
+        net: &Arc<SimNetwork>,
         (drift, wall_off): (i64, i64),
-    ) -> (Local, Outcome) {
+    ) -> (Local, StartResult) {
         let now = kernel.now();
         self.process += 1;
         self.clocks = Clocks::new(now, drift);
@@ -183,59 +183,60 @@ impl Machine {
         self.errors_before = self.errors();
         self.disk_until = now;
         self.receiving.clear();
-        self.free_at = [now; Part::ALL.len()];
+        self.free_at = [now; Worker::ALL.len()];
         let tasks = Arc::new(SimTasks::new(kernel.clone(), self.owner(), self.clocks));
         let random = kernel.clone();
-        let world = World {
+        let world = Env {
             disk: Arc::new(self.disk.clone()),
             clock: Arc::new(self.clock.clone()),
             tasks: Arc::clone(&tasks) as _,
-            network: wire.end(self.owner(), tasks),
+            network: net.endpoint(self.owner(), tasks),
             randomness: Arc::new(move || Box::new(random.rng()) as Box<dyn Rng>),
         };
         let options = self.options.clone();
-        let outcome = Outcome::default();
-        let told = Arc::clone(&outcome);
+        let outcome = StartResult::default();
+        let slot = Arc::clone(&outcome);
         self.registry = Registry::new();
         let registry = self.registry.clone();
         let task = Box::pin(async move {
-            let started = ByHand::start(&world, &registry, &options).await;
-            *told.lock().unwrap_or_else(PoisonError::into_inner) = Some(started);
+            let started = SteppedNode::start(&world, &registry, &options).await;
+            *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some(started);
         });
         (task, outcome)
     }
 
-    /// From when on a part has something to do.
-    pub(crate) fn due(&self, part: Part) -> Option<Monotonic> {
-        let Stage::Up(by_hand) = &self.stage else { return None };
-        let due = by_hand.due(part)?;
-        let due = if due <= self.clock.now() { Monotonic(0) } else { self.clocks.when(due) };
+    /// The time from which a thread has work to do.
+    pub(crate) fn due(&self, part: Worker) -> Option<Monotonic> {
+        let Stage::Up(stepped) = &self.stage else { return None };
+        let due = stepped.due(part)?;
+        let due =
+            if due <= self.clock.now() { Monotonic(0) } else { self.clocks.to_true_time(due) };
         Some(due.max(self.free_at[part as usize]).max(self.paused_until))
     }
 
-    /// Whether a part has something to do now.
-    pub(crate) fn is_due(&self, part: Part, now: Monotonic) -> bool {
-        // Who is busy or paused need not be asked.
+    /// Whether a thread has work to do now.
+    pub(crate) fn is_due(&self, part: Worker, now: Monotonic) -> bool {
+        // Skips the query if the thread is busy or paused.
         self.free_at[part as usize].max(self.paused_until) <= now
             && self.due(part).is_some_and(|due| due <= now)
     }
 
-    /// One of the process's metrics that has no labels.
+    /// The value of one of the process's unlabelled metrics.
     pub(crate) fn metric(&self, name: &str) -> Option<f64> {
         let text = self.registry.render();
         let value = |line: &str| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok();
         text.lines().find_map(value)
     }
 
-    /// Lets the process run again, all parts of it.
+    /// Unpauses the process and all its threads.
     pub(crate) const fn resume(&mut self) {
         self.paused_until = Monotonic(0);
-        self.free_at = [Monotonic(0); Part::ALL.len()];
+        self.free_at = [Monotonic(0); Worker::ALL.len()];
     }
 
-    /// Nothing keeps the process from running any more, nor its start or its end: a disk that was slow
-    /// has done what they asked of it.
-    pub(crate) fn mend(&mut self, now: Monotonic) {
+    /// Clears disk faults and pauses. A start-up or shutdown that waits for a slow disk completes
+    /// now.
+    pub(crate) fn clear_faults(&mut self, now: Monotonic) {
         self.disk.clear_fault();
         self.disk.set_capacity(u64::MAX);
         self.resume();
@@ -243,7 +244,7 @@ impl Machine {
         self.closed = self.closed.map(|(done, applied)| (done.min(now), applied));
     }
 
-    /// Ends the process.
+    /// Kills the process.
     pub(crate) fn stop(&mut self) {
         self.resume();
         self.streams = Streams::new();
@@ -251,15 +252,15 @@ impl Machine {
             Stage::Down => {}
             Stage::Starting(_, outcome) => {
                 let mut outcome = outcome.lock().unwrap_or_else(PoisonError::into_inner);
-                if let Some(Ok(by_hand)) = outcome.take() {
-                    by_hand.kill();
+                if let Some(Ok(stepped)) = outcome.take() {
+                    stepped.kill();
                 }
             }
-            Stage::Opened(by_hand) | Stage::Up(by_hand) => by_hand.kill(),
+            Stage::Opened(stepped) | Stage::Up(stepped) => stepped.kill(),
         }
     }
 
-    /// Puts a disk in the place of this one.
+    /// Replaces the machine's disk.
     pub(crate) fn set_disk(&mut self, disk: SimDisk, now: Monotonic) {
         disk.begin_at(now);
         disk.set_latency(self.latency);
@@ -267,8 +268,8 @@ impl Machine {
         self.busy_until = now;
     }
 
-    /// How long a turn that writes nothing takes.
-    pub(crate) fn turn_takes(kernel: &Kernel) -> Duration {
+    /// A random duration for a step that does no I/O.
+    pub(crate) fn step_duration(kernel: &Kernel) -> Duration {
         const USUALLY_MAX: u64 = 30_000;
         const RARELY_MAX: u64 = 20_000_000;
         let most = if kernel.below(2000) == 0 { RARELY_MAX } else { USUALLY_MAX };

@@ -1,47 +1,48 @@
-//! A majority is healed alone: it has to serve while the rest stays broken.
+//! Restores only a majority, which must then serve while the other members stay broken.
 //!
-//! Invariant: who stays broken are fewer than half.
+//! Invariant: fewer than half of the members stay broken.
 
 use std::time::Duration;
 
 use env::{Rng as _, SeededRng};
 
-use crate::network::Weather;
-use crate::sim::{End, Sim};
-use crate::strike::tend;
+use crate::nemesis::restart_down_members;
+use crate::network::NetworkFaults;
+use crate::sim::{Exit, Sim};
 
-/// Longer than a majority takes to serve.
+/// Longer than a majority needs to start serving.
 const PAUSE: Duration = Duration::from_secs(3600);
 
-/// Heals a majority; whether that could be.
-pub(crate) fn heal(sim: &mut Sim) -> bool {
+/// Restores a majority. Returns false if the cluster cannot spare the members that would stay
+/// broken.
+pub(crate) fn restore(sim: &mut Sim) -> bool {
     let mut rng = sim.kernel.rng();
     let Some(broken) = choose(sim, &mut rng) else { return false };
-    sim.kernel.note("all", format_args!("but {broken:?} are healed"));
-    sim.struck.majorities += 1;
-    sim.is_healed = true;
-    sim.wire.mend();
-    sim.wire.set_weather(Weather::default());
+    sim.kernel.trace("all", format_args!("except {broken:?} are restored"));
+    sim.injected.majority_recoveries += 1;
+    sim.faults_stopped = true;
+    sim.net.restore_links();
+    sim.net.set_faults(NetworkFaults::default());
     for number in &broken {
         leave_broken(sim, *number, &mut rng);
     }
     sim.broken = broken;
-    sim.wire.reconnect();
+    sim.net.reconnect();
     let now = sim.kernel.now();
     for number in 0..sim.machines.len() {
         if !sim.broken.contains(&number) {
-            sim.machines[number].mend(now);
+            sim.machines[number].clear_faults(now);
         }
     }
-    tend(sim);
+    restart_down_members(sim);
     true
 }
 
-/// Who is to stay broken: those whose files are lost or damaged, and others by chance.
+/// Chooses the members that stay broken: those with wiped or corrupted files, plus random others.
 fn choose(sim: &Sim, rng: &mut SeededRng) -> Option<Vec<usize>> {
     let members = sim.machines.len();
     let most = members.saturating_sub(1) / 2;
-    let mut broken: Vec<usize> = sim.wiped.into_iter().chain(sim.oracles.injured).collect();
+    let mut broken: Vec<usize> = sim.wiped.into_iter().chain(sim.oracles.corrupted).collect();
     let count = 1 + rng.below(most.max(1) as u64) as usize;
     while broken.len() < count {
         let number = rng.below(members as u64) as usize;
@@ -52,30 +53,30 @@ fn choose(sim: &Sim, rng: &mut SeededRng) -> Option<Vec<usize>> {
     (broken.len() <= most).then_some(broken)
 }
 
-/// Nobody reaches it, its clients neither.
+/// Makes a member unreachable for both peers and clients.
 fn leave_broken(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     let (members, kind) = (sim.machines.len(), rng.below(4));
     match kind {
-        0 => sim.end(number, End::Killed),
+        0 => sim.terminate(number, Exit::Killed),
         1 => sim.pause(number, PAUSE),
-        // It hears nobody, and may be heard.
-        2 => (0..members).for_each(|other| sim.wire.cut(other, number)),
+        // The member receives nothing but can still send.
+        2 => (0..members).for_each(|other| sim.net.cut(other, number)),
         _ => {
             for other in 0..members {
-                sim.wire.cut(other, number);
-                sim.wire.cut(number, other);
+                sim.net.cut(other, number);
+                sim.net.cut(number, other);
             }
         }
     }
-    sim.servers.leave(number);
+    sim.servers.unregister(number);
 }
 
-/// Lets clients reach again who was left broken and runs still.
-pub(crate) fn reach_all(sim: &mut Sim) {
+/// Makes the broken members that are still running reachable for clients again.
+pub(crate) fn reregister_broken(sim: &mut Sim) {
     for number in std::mem::take(&mut sim.broken) {
         let machine = &sim.machines[number];
         if let Some(running) = machine.running() {
-            sim.servers.enter(machine, &running.node());
+            sim.servers.register(machine, &running.node());
         }
     }
 }

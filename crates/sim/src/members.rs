@@ -1,4 +1,4 @@
-//! Changes of members: which machine is a member, which is a spare one, and which was removed.
+//! Membership changes, and tracking of which machines are members, spares or removed.
 //!
 //! Invariant: a machine whose member was removed never runs again, unless it never ran.
 
@@ -10,48 +10,48 @@ use node::ClusterState;
 use types::{Index, MemberId};
 
 use crate::network::url;
-use crate::servers::Served;
-use crate::sim::{End, Sim};
+use crate::servers::ServerHandle;
+use crate::sim::{Exit, Sim};
 
-/// How long a member that was removed runs on.
+/// How long a removed member keeps running.
 const REMOVAL_DELAY: Duration = Duration::from_secs(2);
-/// How soon after it is added a learner is asked to be promoted, in haste.
-const HASTE: Duration = Duration::from_millis(200);
+/// The delay between adding a learner and a premature request to promote it.
+const EARLY_PROMOTION_DELAY: Duration = Duration::from_millis(200);
 
-/// What a machine is to the cluster.
+/// A machine's relation to the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Standing {
-    /// It has not been a member yet.
+pub enum Role {
+    /// Not yet a member.
     Spare,
-    /// It is a member.
+    /// A current member.
     Member,
-    /// It was one.
+    /// A former member.
     Removed,
 }
 
 impl Sim {
-    /// The newest view of the cluster that anybody has.
+    /// The membership as seen by the running member with the highest applied index.
     pub(crate) fn newest_cluster(&self) -> Option<Cluster> {
         let running = self.machines.iter().filter_map(|machine| machine.running());
         let views = running.map(|running| running.node().view());
         Some(views.max_by_key(|view| view.index)?.cluster.clone())
     }
 
-    /// The last index that anybody has applied.
+    /// The highest applied index of any running member.
     pub(crate) fn newest_index(&self) -> Option<Index> {
         let running = self.machines.iter().filter_map(|machine| machine.running());
         running.map(|running| running.node().view().index).max()
     }
 
-    /// The machines of all who vote, also of one that is gone for good.
+    /// The machines of all voters, including one that is permanently down.
     pub(crate) fn voters(&self) -> Vec<usize> {
         let cluster = self.newest_cluster();
         let voters = cluster.iter().flat_map(Cluster::members).filter(|one| !one.is_learner);
         voters.filter_map(|one| crate::network::number_of(one.peer_urls.first()?)).collect()
     }
 
-    /// Learns who is a member.
-    pub(crate) fn follow_members(&mut self) {
+    /// Updates each machine's role from the current membership.
+    pub(crate) fn update_roles(&mut self) {
         let Some(cluster) = self.newest_cluster() else { return };
         let initial: Vec<String> = cluster
             .members()
@@ -63,27 +63,30 @@ impl Sim {
             let is_own = |at: &String| crate::network::number_of(at) == Some(number);
             let is_member = cluster.members().any(|member| member.peer_urls.iter().any(is_own));
             let joins = machine.options.cluster_state == ClusterState::Existing;
-            match machine.standing {
-                Standing::Spare if is_member => {
-                    machine.standing = Standing::Member;
+            match machine.role {
+                Role::Spare if is_member => {
+                    machine.role = Role::Member;
                     machine.options.cluster_state = ClusterState::Existing;
                     machine.options.initial_cluster = initial.join(",");
                 }
-                // It was removed, or nobody is left who knows that it was added, before it ever ran.
-                Standing::Member if !machine.has_run && joins && !is_member => {
-                    machine.standing = Standing::Spare;
-                    self.empty(number);
+                // Before the member ever ran, it was removed, or no running member knows that it
+                // was added.
+                Role::Member if !machine.has_run && joins && !is_member => {
+                    machine.role = Role::Spare;
+                    self.erase(number);
                 }
-                // Until it has a log of its own it has to be told who the others are now.
-                Standing::Member if !machine.has_run => {
-                    let told = &mut machine.options.initial_cluster;
-                    *told = if joins { initial.join(",") } else { std::mem::take(told) };
+                // Until the member has a WAL, its initial cluster must list the current members.
+                Role::Member if !machine.has_run => {
+                    let configured = &mut machine.options.initial_cluster;
+                    *configured =
+                        if joins { initial.join(",") } else { std::mem::take(configured) };
                 }
-                Standing::Member if machine.id.is_some_and(|id| cluster.is_removed(id)) => {
-                    machine.standing = Standing::Removed;
+                Role::Member if machine.id.is_some_and(|id| cluster.is_removed(id)) => {
+                    machine.role = Role::Removed;
                     let name = machine.name();
-                    self.kernel.note(&name, format_args!("is a member no more"));
-                    self.kernel.after(REMOVAL_DELAY, move |sim| sim.end(number, End::Killed));
+                    self.kernel.trace(&name, format_args!("is removed"));
+                    self.kernel
+                        .after(REMOVAL_DELAY, move |sim| sim.terminate(number, Exit::Killed));
                 }
                 _ => {}
             }
@@ -91,35 +94,37 @@ impl Sim {
     }
 }
 
-/// Asks for a change of members: one more, one less, or a vote for a learner.
+/// Requests a membership change: an add, an update, a removal or a promotion.
 pub(crate) fn change(sim: &mut Sim, rng: &mut SeededRng) {
     let all = sim.servers.all();
-    let Some(asked) = all.get(rng.below(all.len().max(1) as u64) as usize).cloned() else { return };
+    let Some(target) = all.get(rng.below(all.len().max(1) as u64) as usize).cloned() else {
+        return;
+    };
     let Some(cluster) = sim.newest_cluster() else { return };
     let members: Vec<Member> = cluster.members().cloned().collect();
-    let spare = sim.machines.iter().position(|machine| machine.standing == Standing::Spare);
+    let spare = sim.machines.iter().position(|machine| machine.role == Role::Spare);
     let learner = members.iter().find(|member| member.is_learner);
     match (rng.below(8), spare, learner) {
-        (0, _, Some(learner)) => promote(sim, asked, learner.id),
-        (1..4, Some(spare), _) => add(sim, asked, spare, rng.below(4) > 0, rng.below(3) == 0),
+        (0, _, Some(learner)) => promote(sim, target, learner.id),
+        (1..4, Some(spare), _) => add(sim, target, spare, rng.below(4) > 0, rng.below(3) == 0),
         (4..7, ..) if !members.is_empty() => {
             let any = &members[rng.below(members.len() as u64) as usize];
             let Member { id, peer_urls, .. } = learner.filter(|_| rng.below(2) == 0).unwrap_or(any);
-            let peer_urls = peer_urls.iter().map(|at| moved(sim, at, rng)).collect();
-            ask(sim, asked, Change::Update { id: *id, peer_urls });
+            let peer_urls = peer_urls.iter().map(|at| updated_url(sim, at, rng)).collect();
+            request_change(sim, target, Change::Update { id: *id, peer_urls });
         }
-        // A cluster of two or less would soon be none.
+        // Keep at least three members, because a smaller cluster would soon lose its quorum.
         (7, ..) if members.len() > 3 => {
             let chosen = members[rng.below(members.len() as u64) as usize].id;
-            ask(sim, asked, Change::Remove(chosen));
+            request_change(sim, target, Change::Remove(chosen));
         }
         _ => {}
     }
 }
 
-/// Another URL of the same machine, or the same again: that is a change, too. Who has not run yet has to
-/// be told the one that it was added with.
-fn moved(sim: &Sim, at: &str, rng: &mut SeededRng) -> String {
+/// Another URL of the same machine, or the same URL, which also counts as an update. A member that
+/// has not run yet keeps the URL that it was added with.
+fn updated_url(sim: &Sim, at: &str, rng: &mut SeededRng) -> String {
     let number = crate::network::number_of(at);
     match number.filter(|number| sim.machines[*number].has_run && rng.below(2) == 0) {
         Some(number) => crate::network::other_url(number),
@@ -127,21 +132,21 @@ fn moved(sim: &Sim, at: &str, rng: &mut SeededRng) -> String {
     }
 }
 
-/// Adds a member; a learner may be asked to be promoted at once, when it has nothing yet.
-fn add(sim: &mut Sim, asked: Served, spare: usize, is_learner: bool, is_hasty: bool) {
+/// Adds a member. For a learner, may also request its promotion before it has any data.
+fn add(sim: &mut Sim, target: ServerHandle, spare: usize, is_learner: bool, promotes_early: bool) {
     let at = url(spare);
     let urls: Vec<Url> = at.parse().into_iter().collect();
     let id = membership::ids::added_member_id(&urls, WallTime(sim.kernel.now().0));
     let member = Member { id, peer_urls: vec![at], is_learner, ..Member::default() };
-    if is_learner && is_hasty {
-        let asked = asked.clone();
-        sim.kernel.after(HASTE, move |sim| promote(sim, asked, id));
+    if is_learner && promotes_early {
+        let target = target.clone();
+        sim.kernel.after(EARLY_PROMOTION_DELAY, move |sim| promote(sim, target, id));
     }
-    ask(sim, asked, Change::Add(member));
+    request_change(sim, target, Change::Add(member));
 }
 
-fn ask(sim: &mut Sim, asked: Served, change: Change) {
-    sim.struck.changes += 1;
+fn request_change(sim: &mut Sim, target: ServerHandle, change: Change) {
+    sim.injected.changes += 1;
     sim.changing += 1;
     let kernel = sim.kernel.clone();
     let cluster = sim.newest_cluster();
@@ -151,53 +156,53 @@ fn ask(sim: &mut Sim, asked: Served, change: Change) {
     };
     let learner = updated.filter(is_learner);
     sim.spawn(Box::pin(async move {
-        let (who, what) = (format!("m{}", asked.number + 1), format!("{change:?}"));
-        kernel.note(&who, format_args!("is asked for {what}"));
-        match asked.node.change_members(change).await {
+        let (actor, message) = (format!("m{}", target.number + 1), format!("{change:?}"));
+        kernel.trace(&actor, format_args!("proposes {message}"));
+        match target.node.cluster().change_members(change).await {
             Ok(members) => {
-                kernel.note(&who, format_args!("has {} members", members.len()));
+                kernel.trace(&actor, format_args!("has {} members", members.len()));
                 let is_voter =
                     |id| members.iter().any(|member| member.id == id && !member.is_learner);
                 if let Some(id) = learner.filter(|id| is_voter(*id)) {
-                    kernel.after(Duration::ZERO, move |sim| became_voter(sim, id));
+                    kernel.after(Duration::ZERO, move |sim| check_became_voter(sim, id));
                 }
             }
-            Err(error) => kernel.note(&who, format_args!("does not: {error}")),
+            Err(error) => kernel.trace(&actor, format_args!("membership change failed: {error}")),
         }
         kernel.after(Duration::ZERO, |sim| sim.changing -= 1);
     }));
 }
 
-/// A learner of which something else was changed is a voter now.
-fn became_voter(sim: &mut Sim, id: MemberId) {
+/// An update left a learner as a voter, which is valid only if a promotion was requested.
+fn check_became_voter(sim: &mut Sim, id: MemberId) {
     if !sim.promoting.contains(&id) {
-        sim.oracles.speak(format!("{id} is a voter, and nobody asked for it"));
+        sim.oracles.report(format!("{id} became a voter without a promotion"));
     }
 }
 
-/// A learner was promoted, which it may be only if it has what the leader has.
-fn promoted(sim: &mut Sim, id: MemberId) {
+/// Checks a promotion, which is allowed only if the learner has caught up with the leader.
+fn check_promotion(sim: &mut Sim, id: MemberId) {
     let at = sim.newest_cluster().and_then(|cluster| {
         let member = cluster.members().find(|member| member.id == id)?;
         crate::network::number_of(member.peer_urls.first()?)
     });
     if let Some(number) = at.filter(|number| !sim.machines[*number].has_run) {
-        sim.oracles.speak(format!("m{} has a vote, and never ran", number + 1));
+        sim.oracles.report(format!("m{} was promoted but never ran", number + 1));
     }
 }
 
-fn promote(sim: &mut Sim, asked: Served, id: MemberId) {
-    sim.struck.changes += 1;
+fn promote(sim: &mut Sim, target: ServerHandle, id: MemberId) {
+    sim.injected.changes += 1;
     sim.promoting.insert(id);
     let kernel = sim.kernel.clone();
     sim.spawn(Box::pin(async move {
-        let who = format!("m{}", asked.number + 1);
-        match asked.node.promote_member(id, None).await {
+        let actor = format!("m{}", target.number + 1);
+        match target.node.cluster().promote_member(id, None).await {
             Ok(_) => {
-                kernel.note(&who, format_args!("has promoted {id}"));
-                kernel.after(Duration::ZERO, move |sim| promoted(sim, id));
+                kernel.trace(&actor, format_args!("has promoted {id}"));
+                kernel.after(Duration::ZERO, move |sim| check_promotion(sim, id));
             }
-            Err(error) => kernel.note(&who, format_args!("does not promote {id}: {error}")),
+            Err(error) => kernel.trace(&actor, format_args!("fails to promote {id}: {error}")),
         }
     }));
 }

@@ -1,7 +1,7 @@
-//! The network between the members: messages and snapshots are handed over as values, late, twice, in
-//! another order, or never.
+//! The network between members. Messages and snapshots are passed as values and may be delayed,
+//! duplicated, reordered or lost.
 //!
-//! Knows nothing of what messages mean. Delivering is the simulation's: see `delivery.rs`.
+//! Independent of the meaning of messages. `delivery.rs` hands them to the members.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
@@ -9,7 +9,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use env::{Monotonic, Tasks};
-use node::network::{Asking, Database, Identity, Incoming, Network, Peers, Question, Resolving};
+use node::peer_api::{
+    Database, Identity, Incoming, Network, PeerRequest, Peers, ResolveFuture, ResponseFuture,
+};
 use proto::raftpb::{Message, MessageType};
 use proto::version::Version;
 use tokio::sync::oneshot;
@@ -17,37 +19,37 @@ use types::MemberId;
 
 use crate::kernel::{Kernel, Owner};
 
-/// How long the way from one member to another takes at least, and usually at most.
+/// The minimum and the usual maximum of the one-way latency.
 const LATENCY_MIN: Duration = Duration::from_micros(100);
 const LATENCY_MAX: Duration = Duration::from_millis(2);
-/// The endpoints at which copies and entries are asked for.
+/// The peer endpoints for database copies, log entries and the member list.
 const COPIES: &str = "/members/copies";
 const ENTRIES: &str = "/members/entries/";
 const MEMBERS: &str = "/members";
-/// How many nanoseconds a byte of a database takes on its way.
+/// Transfer time per byte of a database, in nanoseconds.
 const BYTE_NANOS: u64 = 10;
 
-/// How bad the network is; chances in millionths.
+/// Network fault probabilities, in parts per million.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Weather {
+pub struct NetworkFaults {
     /// A message is lost.
     pub drop: u64,
-    /// It comes twice. Never a proposal on its way to the leader: nothing would tell it from two
-    /// proposals, and no transport of ours sends a message twice.
+    /// A message is duplicated. Never applies to a forwarded proposal: the copy would be
+    /// indistinguishable from a second proposal, and no oxetcd transport sends a message twice.
     pub duplicate: u64,
-    /// It does not wait for those before it.
+    /// A message may overtake earlier ones.
     pub reorder: u64,
-    /// It takes much longer.
+    /// A message is delayed.
     pub delay: u64,
-    /// How much at most.
+    /// The maximum extra delay.
     pub delay_max: Duration,
-    /// A snapshot's way ends in the middle.
+    /// A snapshot transfer is interrupted.
     pub interrupt: u64,
 }
 
-impl Weather {
-    /// All is well.
-    pub const FAIR: Self = Self {
+impl NetworkFaults {
+    /// No faults.
+    pub const NONE: Self = Self {
         drop: 0,
         duplicate: 0,
         reorder: 0,
@@ -57,62 +59,62 @@ impl Weather {
     };
 }
 
-/// What happened to messages.
+/// Counters of network traffic and of its faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Fates {
-    /// Sent.
+pub struct TrafficCounts {
+    /// Messages sent.
     pub sent: u64,
-    /// Lost by bad luck.
+    /// Messages dropped at random.
     pub dropped: u64,
-    /// Sent over a link that is cut.
+    /// Messages sent over a cut link.
     pub cut: u64,
-    /// Came twice.
+    /// Messages delivered twice.
     pub duplicated: u64,
-    /// Did not wait for those before.
+    /// Messages allowed to overtake earlier ones.
     pub reordered: u64,
-    /// Took longer.
+    /// Messages given an extra delay.
     pub delayed: u64,
     /// Snapshots sent.
     pub snapshots: u64,
-    /// Snapshots whose way ended in the middle.
+    /// Interrupted snapshot transfers.
     pub interrupted: u64,
-    /// Copies asked for by members whose files were damaged.
+    /// Database copies requested by members with corrupted files.
     pub copies: u64,
-    /// Entries asked for by such members.
+    /// Requests for log entries by members with corrupted files.
     pub entries: u64,
 }
 
-/// The network.
-pub struct Wire {
+/// The simulated network that connects all members.
+pub struct SimNetwork {
     pub(crate) kernel: Kernel,
     state: Mutex<State>,
 }
 
-/// One member to whom messages come later and later.
+/// A steadily growing delay on the messages to one member.
 #[derive(Clone, Copy, Debug)]
-struct Late {
+struct GrowingDelay {
     number: usize,
     since: Monotonic,
-    /// How much later, for each second since then in seconds.
+    /// Seconds of extra delay per second elapsed after `since`.
     growth: u32,
 }
 
 #[derive(Default)]
 struct State {
-    weather: Weather,
-    late: Option<Late>,
-    /// Who cannot send to whom.
+    network_faults: NetworkFaults,
+    growing_delay: Option<GrowingDelay>,
+    /// The cut links, as (sender, receiver).
     cuts: BTreeSet<(usize, usize)>,
-    /// When all connections were last opened anew.
+    /// When all connections were last reopened.
     opened: Monotonic,
-    /// When the last message of each link arrives.
+    /// The arrival time of the last message on each link.
     last: BTreeMap<(usize, usize), Monotonic>,
     up: BTreeSet<usize>,
-    /// Where members are, by whom they have sent something: connections tell.
+    /// Per receiving machine, the sender locations learned from incoming connections.
     learned: BTreeMap<(usize, MemberId), usize>,
     /// Per machine, the last process that a peer listed with its client URLs.
     reported_as_started: BTreeMap<usize, Owner>,
-    fates: Fates,
+    traffic: TrafficCounts,
 }
 
 /// The peer URL of a member.
@@ -121,19 +123,19 @@ pub fn url(number: usize) -> String {
     format!("http://10.0.0.{}:2380", number + 1)
 }
 
-/// Another one, for who has run.
+/// An alternative peer URL, for updating a member that has run.
 pub(crate) fn other_url(number: usize) -> String {
     format!("http://10.0.0.{}:2382", number + 1)
 }
 
-/// Whose peer URL it is.
+/// The machine that a peer URL points to.
 pub(crate) fn number_of(url: &str) -> Option<usize> {
     let host = url.strip_prefix("http://10.0.0.")?.split(':').next()?;
     host.parse::<usize>().ok()?.checked_sub(1)
 }
 
-impl Wire {
-    /// A network on which all is well.
+impl SimNetwork {
+    /// Creates a network without faults.
     #[must_use]
     pub fn new(kernel: Kernel) -> Arc<Self> {
         Arc::new(Self { kernel, state: Mutex::default() })
@@ -143,44 +145,44 @@ impl Wire {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What happened so far.
+    /// The counters so far.
     #[must_use]
-    pub fn fates(&self) -> Fates {
-        self.state().fates
+    pub fn traffic(&self) -> TrafficCounts {
+        self.state().traffic
     }
 
-    /// Makes it as bad as this.
-    pub fn set_weather(&self, weather: Weather) {
-        self.state().weather = weather;
+    /// Sets the fault probabilities.
+    pub fn set_faults(&self, network_faults: NetworkFaults) {
+        self.state().network_faults = network_faults;
     }
 
-    /// Lets everything that is sent to a member come later and later: with each second by so many.
-    pub(crate) fn fall_behind(&self, number: usize, growth: u32) {
+    /// Delays all messages to a member by `growth` more seconds for each second that passes.
+    pub(crate) fn add_growing_delay(&self, number: usize, growth: u32) {
         let since = self.kernel.now();
-        self.state().late = Some(Late { number, since, growth });
+        self.state().growing_delay = Some(GrowingDelay { number, since, growth });
     }
 
-    /// Cuts the way from one member to another.
+    /// Cuts the link from one member to another, in that direction only.
     pub fn cut(&self, from: usize, to: usize) {
         self.state().cuts.insert((from, to));
     }
 
-    /// Mends all ways.
-    pub fn mend(&self) {
+    /// Restores all cut links and removes the growing delay.
+    pub fn restore_links(&self) {
         let mut state = self.state();
         state.cuts.clear();
-        state.late = None;
+        state.growing_delay = None;
     }
 
-    /// Opens all connections anew: what is late is lost with the old ones.
+    /// Reopens all connections. Delayed messages are lost with the old ones.
     pub fn reconnect(&self) {
         let mut state = self.state();
         state.last.clear();
         state.opened = self.kernel.now();
     }
 
-    /// Whether the connection over which something was sent was there until now.
-    fn carries(&self, sent: Monotonic) -> bool {
+    /// Whether the connection that carries a message sent at `sent` has stayed open.
+    fn is_still_connected(&self, sent: Monotonic) -> bool {
         let opened = self.state().opened;
         sent >= opened || self.kernel.now().since(opened) <= LATENCY_MAX
     }
@@ -194,7 +196,7 @@ impl Wire {
         }
     }
 
-    /// A member hears from another one.
+    /// Records that machine `number` received a message from member `id` on machine `from`.
     pub(crate) fn learn(&self, number: usize, id: MemberId, from: usize) {
         self.state().learned.insert((number, id), from);
     }
@@ -203,10 +205,10 @@ impl Wire {
         self.state().cuts.contains(&(from, to))
     }
 
-    /// A member's end, for one of its processes.
+    /// The network endpoint for one process of a member.
     #[must_use]
-    pub fn end(self: &Arc<Self>, owner: Owner, tasks: Arc<dyn Tasks>) -> Arc<dyn Network> {
-        Arc::new(End { wire: Arc::clone(self), owner, tasks })
+    pub fn endpoint(self: &Arc<Self>, owner: Owner, tasks: Arc<dyn Tasks>) -> Arc<dyn Network> {
+        Arc::new(Endpoint { net: Arc::clone(self), owner, tasks })
     }
 
     pub(crate) fn latency(&self) -> Duration {
@@ -227,97 +229,99 @@ impl Wire {
         }
     }
 
-    /// When a message arrives, or both of its copies; never, if it is lost.
+    /// A message's arrival times: none if it is lost, two if it is duplicated.
     fn arrivals(&self, (from, to): (usize, usize), message: &Message) -> Vec<Monotonic> {
         let kernel = &self.kernel;
         let latency = self.latency();
         let mut state = self.state();
-        let State { weather, late, last, fates, .. } = &mut *state;
-        fates.sent += 1;
-        if kernel.happens(weather.drop) {
-            fates.dropped += 1;
+        let State { network_faults, growing_delay, last, traffic, .. } = &mut *state;
+        traffic.sent += 1;
+        if kernel.happens(network_faults.drop) {
+            traffic.dropped += 1;
             return Vec::new();
         }
         let mut at = kernel.now() + latency;
-        if kernel.happens(weather.delay) {
-            fates.delayed += 1;
-            at = at + kernel.time_up_to(weather.delay_max);
+        if kernel.happens(network_faults.delay) {
+            traffic.delayed += 1;
+            at = at + kernel.time_up_to(network_faults.delay_max);
         }
-        if let Some(late) = late.filter(|late| late.number == to) {
-            at = at + kernel.now().since(late.since) * late.growth;
+        if let Some(growing_delay) =
+            growing_delay.filter(|growing_delay| growing_delay.number == to)
+        {
+            at = at + kernel.now().since(growing_delay.since) * growing_delay.growth;
         }
         let link = last.entry((from, to)).or_default();
-        if kernel.happens(weather.reorder) {
-            fates.reordered += 1;
+        if kernel.happens(network_faults.reorder) {
+            traffic.reordered += 1;
         } else {
             at = at.max(*link);
             *link = at;
         }
         let mut arrivals = vec![at];
         let is_unique = message.message_type == MessageType::Prop;
-        if !is_unique && kernel.happens(weather.duplicate) {
-            fates.duplicated += 1;
+        if !is_unique && kernel.happens(network_faults.duplicate) {
+            traffic.duplicated += 1;
             arrivals.push(at + kernel.time_up_to(Duration::from_secs(1)));
         }
         arrivals
     }
 }
 
-struct End {
-    wire: Arc<Wire>,
+struct Endpoint {
+    net: Arc<SimNetwork>,
     owner: Owner,
     tasks: Arc<dyn Tasks>,
 }
 
-impl Network for End {
-    fn ask(&self, question: Question) -> Asking {
-        let unreachable = format!("nobody is at {}", question.url);
+impl Network for Endpoint {
+    fn request(&self, question: PeerRequest) -> ResponseFuture {
+        let unreachable = format!("{} is unreachable", question.url);
         let (Owner::Process(from, _), Some(to)) = (self.owner, number_of(&question.url)) else {
             return Box::pin(async move { Err(unreachable) });
         };
         let (is_copy, is_entry) = (question.path == COPIES, question.path.starts_with(ENTRIES));
-        self.wire.state().fates.copies += u64::from(is_copy);
-        self.wire.state().fates.entries += u64::from(is_entry);
+        self.net.state().traffic.copies += u64::from(is_copy);
+        self.net.state().traffic.entries += u64::from(is_entry);
         let (sender, receiver) = oneshot::channel();
         let timeout = question.timeout;
-        let (wire, owner, is_list) = (Arc::clone(&self.wire), self.owner, question.path == MEMBERS);
-        let latency = self.wire.latency();
-        self.wire.kernel.after(latency, move |sim| {
+        let (net, owner, is_list) = (Arc::clone(&self.net), self.owner, question.path == MEMBERS);
+        let latency = self.net.latency();
+        self.net.kernel.after(latency, move |sim| {
             if is_copy || is_entry {
-                crate::oracle::healing::asks_for_data(sim, from);
+                crate::oracle::repair::check_data_request(sim, from);
             }
-            sim.asked(from, to, question, sender);
+            sim.deliver_request(from, to, question, sender);
         });
         let answer = env::timeout(&*self.tasks, timeout, receiver);
         Box::pin(async move {
             match answer.await {
                 Ok(Ok(answer)) => {
                     if is_list {
-                        wire.note_member_list(from, owner, &answer.body);
+                        net.note_member_list(from, owner, &answer.body);
                     }
                     Ok(answer)
                 }
                 Ok(Err(_)) => Err(unreachable),
-                Err(_) => Err("time-out".to_owned()),
+                Err(_) => Err("timeout".to_owned()),
             }
         })
     }
 
-    fn resolve(&self, host: &str) -> Resolving {
+    fn resolve(&self, host: &str) -> ResolveFuture {
         let host = host.to_owned();
         Box::pin(async move { Ok(host) })
     }
 
     fn enter(&self, _: &Identity) -> Arc<dyn Peers> {
-        Arc::new(Links { wire: Arc::clone(&self.wire), owner: self.owner, known: Mutex::default() })
+        Arc::new(Links { net: Arc::clone(&self.net), owner: self.owner, known: Mutex::default() })
     }
 }
 
-/// The other members as one of a member's processes reaches them.
+/// One process's links to its peers.
 struct Links {
-    wire: Arc<Wire>,
+    net: Arc<SimNetwork>,
     owner: Owner,
-    /// Where the others are; nowhere for those that were removed.
+    /// The machine of each peer, or `None` for a removed peer.
     known: Mutex<BTreeMap<MemberId, Option<usize>>>,
 }
 
@@ -326,14 +330,14 @@ impl Links {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn way_to(&self, id: MemberId) -> Option<(usize, usize)> {
+    fn route_to(&self, id: MemberId) -> Option<(usize, usize)> {
         let Owner::Process(from, _) = self.owner else { return None };
         let known = self.known().get(&id).copied();
-        let learned = || self.wire.state().learned.get(&(from, id)).copied();
+        let learned = || self.net.state().learned.get(&(from, id)).copied();
         Some((from, known.unwrap_or_else(learned)?))
     }
 
-    fn know(&self, id: MemberId, urls: &[String]) {
+    fn set_address(&self, id: MemberId, urls: &[String]) {
         if let Some(number) = urls.first().and_then(|url| number_of(url)) {
             self.known().insert(id, Some(number));
         }
@@ -341,17 +345,17 @@ impl Links {
 
     fn send_one(&self, message: Message) {
         let id = MemberId(message.to);
-        let Some((from, to)) = self.way_to(id) else { return };
-        let (kernel, owner) = (&self.wire.kernel, self.owner);
-        if self.wire.is_cut(from, to) {
-            self.wire.state().fates.cut += 1;
-            kernel.after(LATENCY_MAX, move |sim| sim.report(owner, Incoming::Unreachable(id)));
+        let Some((from, to)) = self.route_to(id) else { return };
+        let (kernel, owner) = (&self.net.kernel, self.owner);
+        if self.net.is_cut(from, to) {
+            self.net.state().traffic.cut += 1;
+            kernel.after(LATENCY_MAX, move |sim| sim.notify(owner, Incoming::Unreachable(id)));
             return;
         }
-        for at in self.wire.arrivals((from, to), &message) {
+        for at in self.net.arrivals((from, to), &message) {
             let (copy, sent) = (message.clone(), kernel.now());
             kernel.at(at, move |sim| {
-                if sim.wire.carries(sent) {
+                if sim.net.is_still_connected(sent) {
                     sim.deliver(owner, to, copy);
                 }
             });
@@ -365,38 +369,38 @@ impl Peers for Links {
     }
 
     fn send_snapshot(&self, message: Message, mut database: Database) {
-        let (kernel, owner) = (&self.wire.kernel, self.owner);
+        let (kernel, owner) = (&self.net.kernel, self.owner);
         let to = MemberId(message.to);
-        let way = self.way_to(to).filter(|(from, to)| !self.wire.is_cut(*from, *to));
+        let route = self.route_to(to).filter(|(from, to)| !self.net.is_cut(*from, *to));
         let mut content = Vec::new();
         let read = database.content.read_to_end(&mut content);
-        let (Some((_, number)), Ok(_)) = (way, read) else {
+        let (Some((_, number)), Ok(_)) = (route, read) else {
             let failed = Incoming::SnapshotSent { to, arrived: false };
-            kernel.after(LATENCY_MAX, move |sim| sim.report(owner, failed));
+            kernel.after(LATENCY_MAX, move |sim| sim.notify(owner, failed));
             return;
         };
         let interrupt = {
-            let mut state = self.wire.state();
-            state.fates.snapshots += 1;
-            state.weather.interrupt
+            let mut state = self.net.state();
+            state.traffic.snapshots += 1;
+            state.network_faults.interrupt
         };
         let kept = if kernel.happens(interrupt) {
-            self.wire.state().fates.interrupted += 1;
+            self.net.state().traffic.interrupted += 1;
             kernel.below(content.len() as u64) as usize
         } else {
             content.len()
         };
         let takes = Duration::from_nanos(BYTE_NANOS * content.len() as u64);
-        let wait = self.wire.latency() + takes;
+        let wait = self.net.latency() + takes;
         kernel.after(wait, move |sim| sim.deliver_snapshot(owner, number, message, content, kept));
     }
 
     fn add_peer(&self, id: MemberId, urls: &[String]) {
-        self.know(id, urls);
+        self.set_address(id, urls);
     }
 
     fn update_peer(&self, id: MemberId, urls: &[String]) {
-        self.know(id, urls);
+        self.set_address(id, urls);
     }
 
     fn remove_peer(&self, id: MemberId) {
@@ -404,13 +408,13 @@ impl Peers for Links {
     }
 
     fn active_since(&self, id: MemberId) -> Option<Monotonic> {
-        let (from, to) = self.way_to(id)?;
-        let state = self.wire.state();
+        let (from, to) = self.route_to(id)?;
+        let state = self.net.state();
         let is_whole = !state.cuts.contains(&(from, to)) && !state.cuts.contains(&(to, from));
         (is_whole && state.up.contains(&to)).then_some(Monotonic(0))
     }
 
-    fn set_level(&self, _: Version) {}
+    fn set_advertised_version(&self, _: Version) {}
 
     fn stop(&self) {}
 }

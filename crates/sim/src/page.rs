@@ -1,11 +1,11 @@
-//! A run as a page: a time line for each member and for the network, and the trace, to be read in a
-//! browser. The page is one file and asks for nothing else.
+//! Renders a run as a self-contained HTML page: a timeline for each member and for the network, and
+//! a searchable trace.
 
 use std::fmt::Write as _;
 
 use crate::run::Outcome;
 
-/// How wide the time lines are, and how high each is.
+/// In pixels: the timeline width, the row height and the width of the name column.
 const WIDTH: f64 = 1400.0;
 const ROW: usize = 26;
 const NAMES: f64 = 70.0;
@@ -13,7 +13,7 @@ const NAMES: f64 = 70.0;
 const STYLE: &str = include_str!("page.css");
 const SCRIPT: &str = include_str!("page.js");
 
-/// What a member is doing; the name of its colour in the style.
+/// A member's state on the timeline. Each has a CSS class.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
     Down,
@@ -34,9 +34,9 @@ impl State {
         }
     }
 
-    /// What a member is doing from a line of its on, if the line says so.
-    fn from_line(what: &str) -> Option<Self> {
-        let begins = |with: &[&str]| with.iter().any(|with| what.starts_with(with));
+    /// The state that a trace line puts its member in, if any.
+    fn from_line(message: &str) -> Option<Self> {
+        let begins = |with: &[&str]| with.iter().any(|with| message.starts_with(with));
         if begins(&["starts"]) {
             Some(Self::Starting)
         } else if begins(&["runs,", "follows in"]) {
@@ -46,13 +46,13 @@ impl State {
         } else if begins(&[
             "Killed",
             "PowerCut",
-            "ends:",
+            "exits:",
             "does not start",
             "does not stop",
             "stops,",
         ]) {
             Some(Self::Down)
-        } else if begins(&["is a member no more"]) {
+        } else if begins(&["is removed"]) {
             Some(Self::Removed)
         } else {
             None
@@ -63,25 +63,25 @@ impl State {
 /// A line of the trace.
 struct Line<'a> {
     at: f64,
-    who: &'a str,
-    what: &'a str,
+    actor: &'a str,
+    message: &'a str,
 }
 
 impl<'a> Line<'a> {
     fn parse(line: &'a str) -> Option<Self> {
         let (at, rest) = line.trim_start().split_once(' ')?;
-        let (who, what) = rest.split_once(' ')?;
-        Some(Self { at: at.parse().ok()?, who, what: what.trim_start() })
+        let (actor, message) = rest.split_once(' ')?;
+        Some(Self { at: at.parse().ok()?, actor, message: message.trim_start() })
     }
 }
 
-/// The page of a run whose whole trace was kept.
+/// Renders a run. The outcome must include the whole trace.
 #[must_use]
 pub fn page(outcome: &Outcome) -> String {
     let lines: Vec<Line<'_>> = outcome.lines.iter().filter_map(|line| Line::parse(line)).collect();
     let end = outcome.time.as_secs_f64().max(f64::MIN_POSITIVE);
     let mut members: Vec<&str> =
-        lines.iter().map(|line| line.who).filter(|who| is_member(who)).collect();
+        lines.iter().map(|line| line.actor).filter(|actor| is_member(actor)).collect();
     members.sort_unstable();
     members.dedup();
     let mut drawing = Drawing { end, svg: String::new() };
@@ -91,20 +91,20 @@ pub fn page(outcome: &Outcome) -> String {
     drawing.network(members.len(), &lines);
     drawing.axis(members.len() + 1);
     let height = (members.len() + 2) * ROW;
-    let wrong: String = outcome
-        .wrong
+    let banner: String = outcome
+        .violations
         .iter()
-        .map(|wrong| format!("<p class=wrong>{}</p>", escaped(wrong)))
+        .map(|violation| format!("<p class=violation>{}</p>", escaped(violation)))
         .collect();
     format!(
         "<!doctype html><html lang=en><meta charset=utf-8><title>Seed {seed}</title>\
-         <style>{STYLE}</style><h1>Seed {seed}, {end:.1} s</h1>{wrong}\
+         <style>{STYLE}</style><h1>Seed {seed}, {end:.1} s</h1>{banner}\
          <p class=legend><b class=leads>leads</b> <b class=follows>follows</b> \
          <b class=starting>starts</b> <b class=down>down</b> <b class=paused>paused</b> \
-         <b class=cut>cut</b> <b class=weather>bad network</b> <b class=removed>removed</b></p>\
+         <b class=cut>cut</b> <b class=netfault>bad network</b> <b class=removed>removed</b></p>\
          <svg id=lines width={width} height={height} data-end={end} data-left={NAMES}>{svg}</svg>\
-         <p><input id=who placeholder='who: m1 c2 network' size=30> \
-         <input id=what placeholder='what' size=30> from <input id=from size=8 value=0> \
+         <p><input id=actors placeholder='actors: m1 c2 network' size=30> \
+         <input id=text placeholder='text' size=30> from <input id=from size=8 value=0> \
          to <input id=to size=8 value={end:.3}> <span id=count></span></p>\
          <pre id=shown></pre><textarea id=trace hidden>{trace}</textarea>\
          <script>{SCRIPT}</script></html>\n",
@@ -115,15 +115,15 @@ pub fn page(outcome: &Outcome) -> String {
     )
 }
 
-fn is_member(who: &str) -> bool {
-    who.strip_prefix('m').is_some_and(|number| number.parse::<u32>().is_ok())
+fn is_member(actor: &str) -> bool {
+    actor.strip_prefix('m').is_some_and(|number| number.parse::<u32>().is_ok())
 }
 
 fn escaped(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
-/// How long something takes, in seconds, as the trace writes it.
+/// Parses a duration as the trace prints it, and returns seconds.
 fn seconds(text: &str) -> Option<f64> {
     let unit = text.find(|letter: char| letter.is_alphabetic())?;
     let number: f64 = text[..unit].parse().ok()?;
@@ -176,21 +176,21 @@ impl Drawing {
     fn member(&mut self, row: usize, member: &str, lines: &[Line<'_>]) {
         self.text(0.0, row, member);
         let mut now = (0.0, State::Down, "");
-        for line in lines.iter().filter(|line| line.who == member) {
-            if let Some(state) = State::from_line(line.what).filter(|_| now.1 != State::Removed) {
-                self.bar(row, (now.0, line.at), now.1.class(), now.2);
-                now = (line.at, state, line.what);
-            }
-            let after = |with: &str| line.what.strip_prefix(with);
-            if let Some(time) = after("is paused for ").and_then(seconds) {
-                self.bar(row, (line.at, line.at + time), "paused", line.what);
-            } else if after("PowerCut").is_some() {
-                self.mark(row, line.at, "power", line.what);
-            } else if after("Killed").is_some() {
-                self.mark(row, line.at, "kill", line.what);
-            } else if ["ends:", "has a disk", "has a wall"].iter().any(|with| after(with).is_some())
+        for line in lines.iter().filter(|line| line.actor == member) {
+            if let Some(state) = State::from_line(line.message).filter(|_| now.1 != State::Removed)
             {
-                self.mark(row, line.at, "disk", line.what);
+                self.bar(row, (now.0, line.at), now.1.class(), now.2);
+                now = (line.at, state, line.message);
+            }
+            let after = |with: &str| line.message.strip_prefix(with);
+            if let Some(time) = after("is paused for ").and_then(seconds) {
+                self.bar(row, (line.at, line.at + time), "paused", line.message);
+            } else if after("PowerCut").is_some() {
+                self.mark(row, line.at, "power", line.message);
+            } else if after("Killed").is_some() {
+                self.mark(row, line.at, "kill", line.message);
+            } else if ["exits:", "disk:", "wall clock"].iter().any(|with| after(with).is_some()) {
+                self.mark(row, line.at, "disk", line.message);
             }
         }
         let end = self.end;
@@ -200,12 +200,12 @@ impl Drawing {
     fn network(&mut self, row: usize, lines: &[Line<'_>]) {
         self.text(0.0, row, "network");
         let mut cut: Option<&Line<'_>> = None;
-        for line in lines.iter().filter(|line| line.who == "network") {
-            if line.what.starts_with("Weather") {
-                self.mark(row, line.at, "weather", line.what);
-            } else if line.what == "is whole" {
+        for line in lines.iter().filter(|line| line.actor == "network") {
+            if line.message.starts_with("NetworkFaults") {
+                self.mark(row, line.at, "netfault", line.message);
+            } else if line.message == "is restored" {
                 if let Some(since) = cut.take() {
-                    self.bar(row, (since.at, line.at), "cut", since.what);
+                    self.bar(row, (since.at, line.at), "cut", since.message);
                 }
             } else {
                 cut.get_or_insert(line);
@@ -213,10 +213,10 @@ impl Drawing {
         }
         if let Some(since) = cut {
             let end = self.end;
-            self.bar(row, (since.at, end), "cut", since.what);
+            self.bar(row, (since.at, end), "cut", since.message);
         }
-        for line in lines.iter().filter(|line| line.who == "all") {
-            self.mark(row, line.at, "all", line.what);
+        for line in lines.iter().filter(|line| line.actor == "all") {
+            self.mark(row, line.at, "all", line.message);
         }
     }
 

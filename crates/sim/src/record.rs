@@ -1,4 +1,4 @@
-//! What the clients of a simulation saw, and what they share.
+//! The state that a simulation's clients share, and what they observed.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,99 +7,100 @@ use std::time::Duration;
 use checker::{Operation, Time, Watch};
 use env::{Monotonic, Task, Tasks};
 
-use crate::clients::{Disarmings, Tally};
+use crate::clients::{DisarmRequests, Tally};
 use crate::kernel::Kernel;
 use crate::servers::Servers;
 
-/// See the module.
+/// The clients' shared handles, progress and observations.
 pub struct Record {
-    /// Time and chance.
+    /// The clock and random generator.
     pub kernel: Kernel,
     /// The clients' runtime.
     pub tasks: Arc<dyn Tasks>,
-    /// The members.
+    /// The members that clients can reach.
     pub servers: Arc<Servers>,
-    ended: AtomicBool,
-    /// How many clients that write have not ended.
+    stopped: AtomicBool,
+    /// The number of writing clients that are still running.
     pub writing: AtomicU64,
-    /// How many watches have not ended.
+    /// The number of watchers that are still running.
     pub watching: AtomicU64,
-    /// What has been watched without a gap: only what is below may be compacted.
+    /// The revision up to which the history was watched without a gap. Compactions must not go past
+    /// it.
     pub recorded: AtomicI64,
-    /// Watches up to here are complete; 0 while more is written.
+    /// A watch is complete once it reaches this revision. 0 while clients are still writing.
     pub target: AtomicI64,
-    /// An answer is lost, in millionths.
+    /// Probability that a response is lost, in parts per million.
     pub loss: AtomicU64,
-    disarmings: Mutex<Disarmings>,
+    disarm_requests: Mutex<DisarmRequests>,
     seen: Mutex<Seen>,
 }
 
-/// What was seen.
+/// The clients' observations and counters.
 #[derive(Default)]
 pub struct Seen {
-    /// Calls.
+    /// All finished calls.
     pub operations: Vec<Operation>,
-    /// Watches.
+    /// The watches of all finished watchers.
     pub watches: Vec<Watch>,
-    /// Calls that were answered.
-    pub answered: u64,
-    /// Answers that were lost.
+    /// Successful calls.
+    pub completed: u64,
+    /// Lost responses.
     pub lost: u64,
-    /// Logins.
+    /// Login attempts.
     pub logins: u64,
-    /// Changes of users, roles and authentication that were asked for.
+    /// Requested changes to users, roles and the auth setting.
     pub auth_changes: u64,
-    /// What else clients did.
+    /// Coverage counters for other client activity.
     pub tally: Tally,
 }
 
 impl Record {
-    /// Nothing was seen yet.
+    /// Creates an empty record.
     #[must_use]
     pub fn new(kernel: &Kernel, tasks: Arc<dyn Tasks>, servers: Arc<Servers>) -> Arc<Self> {
         Arc::new(Self {
             kernel: kernel.clone(),
             tasks,
             servers,
-            ended: AtomicBool::new(false),
+            stopped: AtomicBool::new(false),
             writing: AtomicU64::new(0),
             watching: AtomicU64::new(0),
             recorded: AtomicI64::new(0),
             target: AtomicI64::new(0),
             loss: AtomicU64::new(0),
-            disarmings: Mutex::default(),
+            disarm_requests: Mutex::default(),
             seen: Mutex::default(),
         })
     }
 
-    /// What was seen so far.
+    /// Locks and returns the observations so far.
     pub fn seen(&self) -> MutexGuard<'_, Seen> {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Who was asked to take the alarm NOSPACE back.
-    pub fn disarmings(&self) -> MutexGuard<'_, Disarmings> {
-        self.disarmings.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Locks and returns the state of the requests to disarm the NOSPACE alarm.
+    pub fn disarm_requests(&self) -> MutexGuard<'_, DisarmRequests> {
+        self.disarm_requests.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The time.
+    /// The current virtual time, in the checker's format.
     #[must_use]
     pub fn now(&self) -> Time {
         Time(self.kernel.now().since(Monotonic(0)))
     }
 
-    /// Ends the clients; watches go on.
-    pub fn end(&self) {
-        self.ended.store(true, Ordering::Relaxed);
+    /// Stops the clients. Watches continue.
+    pub fn stop(&self) {
+        self.stopped.store(true, Ordering::Relaxed);
     }
 
-    /// Whether clients are to end.
+    /// Whether the clients must stop.
     #[must_use]
-    pub fn has_ended(&self) -> bool {
-        self.ended.load(Ordering::Relaxed)
+    pub fn is_stopped(&self) -> bool {
+        self.stopped.load(Ordering::Relaxed)
     }
 
-    /// Resolves after a while.
+    /// Resolves after `time` of virtual time.
     #[must_use]
     pub fn sleep(&self, time: Duration) -> Task {
         self.tasks.sleep(time)

@@ -1,7 +1,7 @@
-//! The simulation: members, the network, and what happens next.
+//! The simulation loop over members, tasks and the network.
 //!
-//! Invariants: one thing happens at a time, and which one of all that could is chance by the seed;
-//! time goes on only when nothing is left to be done.
+//! Invariants: one step runs at a time, chosen by the seed from all runnable ones; time advances
+//! only when nothing is runnable.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError};
@@ -9,139 +9,139 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use env::{Monotonic, Work};
-use node::by_hand::{ByHand, Part, Written};
+use node::stepped::{PendingIo, SteppedNode, Worker};
 use node::{ClusterState, Options};
 use types::{Index, MemberId};
 
 use crate::executor::{Executor, TaskId};
-use crate::faults::Struck;
+use crate::faults::FaultCounts;
 use crate::kernel::{Kernel, Owner};
-use crate::levels;
 use crate::machine::{Machine, Stage};
-use crate::members::Standing;
-use crate::network::Wire;
+use crate::members::Role;
+use crate::nemesis;
+use crate::network::SimNetwork;
 use crate::oracle::Oracles;
 use crate::servers::Servers;
-use crate::strike;
 use crate::trace::Lines;
+use crate::versions;
 
-/// What a disk has done is told to a member that is paused when it runs again: how often that is looked
-/// at, since a pause may end early.
-const PAUSE_LOOK: Duration = Duration::from_millis(5);
+/// I/O completions for a paused member wait until it resumes. They poll at this interval, because a
+/// pause may be cut short.
+const PAUSE_POLL: Duration = Duration::from_millis(5);
 
-/// How soon a member that is to stop is looked at.
-const STOP_PAUSE: Duration = Duration::from_millis(2);
+/// The interval at which a member that is shutting down is polled.
+const STOP_POLL: Duration = Duration::from_millis(2);
 
-/// A run that has done so much and is not over never will be.
+/// A run that takes this many steps is considered stuck.
 const STEPS_MAX: u64 = 5_000_000;
 
-/// How often disks forget what is over.
+/// The interval at which disks discard their finished history.
 const FORGET_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Something that could happen now.
+/// A step that is runnable now.
 #[derive(Clone, Copy, Debug)]
 enum Choice {
     Task(TaskId),
     Work(usize),
-    Turn(usize, Part),
+    Step(usize, Worker),
     Opened(usize),
     Streams(usize),
 }
 
-/// How a process ends.
+/// How a process is terminated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum End {
-    /// By itself, the machine living on.
+pub enum Exit {
+    /// The process is killed, and the machine stays up.
     Killed,
-    /// With its machine.
+    /// The machine loses power.
     PowerCut,
 }
 
-/// What happened to processes.
+/// Counters of process exits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Ends {
-    /// Killed while they ran.
+pub struct ExitCounts {
+    /// Kills of a running process.
     pub kills: u64,
-    /// Ended by a power cut while they ran.
+    /// Power cuts of a running process.
     pub power_cuts: u64,
-    /// Ended, either way, while they opened their files.
+    /// Kills and power cuts during start-up.
     pub in_start: u64,
-    /// Ended by themselves, since their disk failed.
+    /// Exits on a fatal error, such as a disk failure.
     pub failures: u64,
-    /// Ended by themselves, since they were told to.
+    /// Graceful shutdowns.
     pub stops: u64,
 }
 
-/// See the module.
+/// The whole state of one simulation.
 pub struct Sim {
-    /// Time, chance and the trace.
+    /// The clock, random generator, event queue and trace.
     pub kernel: Kernel,
-    /// The network.
-    pub wire: Arc<Wire>,
-    /// The members.
+    /// The network between members.
+    pub net: Arc<SimNetwork>,
+    /// The machines of all members and spares.
     pub machines: Vec<Machine>,
-    /// What clients reach of them.
+    /// The members that clients can reach.
     pub servers: Arc<Servers>,
-    /// What has to be so.
+    /// The invariant checkers.
     pub oracles: Oracles,
-    /// What happened to processes.
-    pub ends: Ends,
-    /// What the simulation has done.
+    /// Counters of process exits.
+    pub exits: ExitCounts,
+    /// The number of steps so far.
     pub steps: u64,
-    /// When members were started.
+    /// The machine and time of every start.
     pub starts: Vec<(usize, Monotonic)>,
-    /// What went wrong.
-    pub struck: Struck,
-    /// The disks keep all of their history, with notes of what was acknowledged.
+    /// Counters of injected faults.
+    pub injected: FaultCounts,
+    /// Whether disks keep their whole history, with marks for acknowledged revisions.
     pub is_recording: bool,
-    /// Nothing is broken any more.
-    pub is_healed: bool,
-    /// Whose data was lost.
+    /// Whether fault injection has stopped.
+    pub faults_stopped: bool,
+    /// The member whose data was wiped.
     pub wiped: Option<usize>,
-    /// A power cut leaves the notes of how far a log was durable: where damage may come, too, the newest
-    /// one lost with the end of the log would look like a write that was cut short (`wal::MARKS`).
+    /// Whether a power cut preserves the WAL's durable offsets (`wal::MARKS`). With corruption
+    /// enabled, losing the newest one with the WAL's tail would look like a torn write.
     pub(crate) keeps_marks: bool,
-    /// While the cluster goes down to an older version: an index at which that was known.
+    /// During a downgrade: an applied index at which the downgrade was known.
     pub(crate) downgrade_known: Option<Index>,
-    /// Who is left broken while the others are healed.
+    /// The members that stay broken while a majority is restored.
     pub(crate) broken: Vec<usize>,
-    /// Who was asked to become a voter.
+    /// The learners whose promotion was requested.
     pub(crate) promoting: BTreeSet<MemberId>,
-    /// How many changes of members somebody waits for.
+    /// The number of membership changes in flight.
     pub(crate) changing: usize,
     executor: Executor,
     work: Vec<(Owner, Work)>,
     choices: Vec<Choice>,
-    _plans: Plans,
+    _clear_on_drop: ClearOnDrop,
 }
 
-/// What was to be done, which holds the kernel that holds it: ended with the simulation.
-struct Plans(Kernel);
+/// Clears the kernel's queues on drop: their entries hold the kernel, forming a cycle.
+struct ClearOnDrop(Kernel);
 
-impl Drop for Plans {
+impl Drop for ClearOnDrop {
     fn drop(&mut self) {
-        self.0.forget_plans();
+        self.0.clear_pending();
     }
 }
 
 impl Sim {
-    /// Machines that run nothing yet.
+    /// Creates a simulation with all machines down.
     #[must_use]
     pub fn new(seed: u64, options: Vec<Options>, lines: Lines) -> Self {
         let kernel = Kernel::new(seed, lines);
         let numbered = options.into_iter().enumerate();
         let machines = numbered.map(|(number, options)| Machine::new(number, options)).collect();
         let sim = Self {
-            wire: Wire::new(kernel.clone()),
+            net: SimNetwork::new(kernel.clone()),
             machines,
             servers: Arc::default(),
             oracles: Oracles::default(),
-            ends: Ends::default(),
+            exits: ExitCounts::default(),
             steps: 0,
             starts: Vec::new(),
-            struck: Struck::default(),
+            injected: FaultCounts::default(),
             is_recording: false,
-            is_healed: false,
+            faults_stopped: false,
             wiped: None,
             keeps_marks: false,
             downgrade_known: None,
@@ -151,25 +151,25 @@ impl Sim {
             executor: Executor::new(kernel.woken.clone()),
             work: Vec::new(),
             choices: Vec::new(),
-            _plans: Plans(kernel.clone()),
+            _clear_on_drop: ClearOnDrop(kernel.clone()),
             kernel,
         };
         sim.kernel.after(FORGET_INTERVAL, Self::forget);
         sim
     }
 
-    /// Runs until a condition is met, or a time has come; whether it was met. Ends early when
-    /// something is not as it has to be.
+    /// Runs until `met` holds, time reaches `end`, or a violation is found. Returns whether `met`
+    /// held.
     pub fn run_until(&mut self, end: Monotonic, mut met: impl FnMut(&mut Self) -> bool) -> bool {
         loop {
             if met(self) {
                 return true;
             }
-            if self.kernel.now() >= end || self.oracles.has_spoken() {
+            if self.kernel.now() >= end || self.oracles.has_violations() {
                 return false;
             }
             while self.step() {
-                if self.oracles.has_spoken() {
+                if self.oracles.has_violations() {
                     return false;
                 }
             }
@@ -181,15 +181,15 @@ impl Sim {
         }
     }
 
-    /// Does one of the things that could be done now; `false` when there is none.
+    /// Runs one runnable step. Returns `false` if there is none.
     fn step(&mut self) -> bool {
-        if let Some(deed) = self.kernel.due() {
-            deed(self);
+        if let Some(action) = self.kernel.due() {
+            action(self);
             return true;
         }
-        for (owner, task) in self.kernel.take_begun() {
+        for (owner, task) in self.kernel.take_spawned() {
             if self.is_alive(owner) {
-                self.executor.begin(owner, task);
+                self.executor.spawn(owner, task);
             }
         }
         self.work.append(&mut self.kernel.take_work());
@@ -200,12 +200,12 @@ impl Sim {
         let chosen = self.kernel.below(self.choices.len() as u64) as usize;
         self.steps += 1;
         if self.steps == STEPS_MAX {
-            self.oracles.speak(format!("no end after {STEPS_MAX} steps"));
+            self.oracles.report(format!("stuck after {STEPS_MAX} steps"));
         }
         match self.choices[chosen] {
             Choice::Task(id) => self.poll(id),
             Choice::Work(index) => self.do_work(index),
-            Choice::Turn(number, part) => self.turn(number, part),
+            Choice::Step(number, part) => self.step_worker(number, part),
             Choice::Opened(number) => self.opened(number),
             Choice::Streams(number) => self.serve_streams(number),
         }
@@ -216,26 +216,26 @@ impl Sim {
         let now = self.kernel.now();
         let Self { choices, executor, machines, work, .. } = self;
         choices.clear();
-        let lets_run = |owner, task| match owner {
-            Owner::Outside => true,
-            Owner::Process(number, _) => machines[number].lets_run(now, task),
+        let may_run = |owner, task| match owner {
+            Owner::External => true,
+            Owner::Process(number, _) => machines[number].may_run(now, task),
         };
         for (id, owner) in executor.ready() {
-            if lets_run(owner, Some(id)) {
+            if may_run(owner, Some(id)) {
                 choices.push(Choice::Task(id));
             }
         }
         for (index, (owner, _)) in work.iter().enumerate() {
-            if lets_run(*owner, None) {
+            if may_run(*owner, None) {
                 choices.push(Choice::Work(index));
             }
         }
         for machine in machines.iter() {
             match &machine.stage {
                 Stage::Up(_) => {
-                    let parts = Part::ALL.into_iter().filter(|part| machine.is_due(*part, now));
-                    choices.extend(parts.map(|part| Choice::Turn(machine.number, part)));
-                    if machine.streams.are_woken() && machine.paused_until <= now {
+                    let parts = Worker::ALL.into_iter().filter(|part| machine.is_due(*part, now));
+                    choices.extend(parts.map(|part| Choice::Step(machine.number, part)));
+                    if machine.streams.has_ready_tasks() && machine.paused_until <= now {
                         choices.push(Choice::Streams(machine.number));
                     }
                 }
@@ -247,12 +247,12 @@ impl Sim {
         }
     }
 
-    /// When something can be done next.
+    /// The next time at which a step becomes runnable.
     fn next(&self) -> Option<Monotonic> {
         let now = self.kernel.now();
         let of_machine = |machine: &Machine| match &machine.stage {
             Stage::Up(_) => {
-                let due = Part::ALL.iter().filter_map(|part| machine.due(*part)).min();
+                let due = Worker::ALL.iter().filter_map(|part| machine.due(*part)).min();
                 let resumed = Some(machine.paused_until).filter(|until| *until > now);
                 due.into_iter().chain(resumed).min()
             }
@@ -266,7 +266,7 @@ impl Sim {
 
     fn is_alive(&self, owner: Owner) -> bool {
         match owner {
-            Owner::Outside => true,
+            Owner::External => true,
             Owner::Process(number, process) => {
                 self.machines[number].process == process && !self.machines[number].is_down()
             }
@@ -275,7 +275,7 @@ impl Sim {
 
     fn poll(&mut self, id: TaskId) {
         let now = self.kernel.now();
-        self.kernel.count([1, id, now.0]);
+        self.kernel.hash_numbers([1, id, now.0]);
         let owner = self.executor.ready().find(|(ready, _)| *ready == id).map(|(_, owner)| owner);
         if let Some(Owner::Process(number, _)) = owner {
             self.machines[number].disk.begin_at(now);
@@ -284,7 +284,7 @@ impl Sim {
         let Some(Owner::Process(number, _)) = owner else { return };
         let machine = &mut self.machines[number];
         let Stage::Starting(starting, outcome) = &machine.stage else {
-            self.look_after(number);
+            self.check_failure(number);
             return;
         };
         if *starting != id {
@@ -294,8 +294,8 @@ impl Sim {
         machine.busy_until = machine.busy_until.max(machine.disk_until);
         if is_over {
             let outcome = outcome.lock().unwrap_or_else(PoisonError::into_inner).take();
-            match outcome.expect("a start that is over has an outcome") {
-                Ok(by_hand) => machine.stage = Stage::Opened(Box::new(by_hand)),
+            match outcome.expect("a finished start-up has a result") {
+                Ok(stepped) => machine.stage = Stage::Opened(Box::new(stepped)),
                 Err(error) => self.failed(number, &format!("does not start: {error}")),
             }
         }
@@ -303,16 +303,16 @@ impl Sim {
 
     fn serve_streams(&mut self, number: usize) {
         let now = self.kernel.now();
-        self.kernel.count([8, number as u64, now.0]);
+        self.kernel.hash_numbers([8, number as u64, now.0]);
         self.machines[number].disk.begin_at(now);
-        self.machines[number].streams.go_on();
-        self.look_after(number);
+        self.machines[number].streams.run_ready();
+        self.check_failure(number);
     }
 
     fn do_work(&mut self, index: usize) {
         let (owner, work) = self.work.swap_remove(index);
         let now = self.kernel.now();
-        self.kernel.count([2, index as u64, now.0]);
+        self.kernel.hash_numbers([2, index as u64, now.0]);
         let Owner::Process(number, _) = owner else {
             work()();
             return;
@@ -332,64 +332,65 @@ impl Sim {
             return;
         }
         if self.machines[number].paused_until > self.kernel.now() {
-            self.kernel.after(PAUSE_LOOK, move |sim| sim.finish(owner, finish));
+            self.kernel.after(PAUSE_POLL, move |sim| sim.finish(owner, finish));
             return;
         }
         finish();
-        self.look_after(number);
+        self.check_failure(number);
     }
 
-    fn turn(&mut self, number: usize, part: Part) {
-        let (now, founders) = (self.kernel.now(), self.machines.len() as u64);
-        self.kernel.count([3 + part as u64, number as u64, now.0]);
+    fn step_worker(&mut self, number: usize, part: Worker) {
+        let (now, bootstrap_entries) = (self.kernel.now(), self.machines.len() as u64);
+        self.kernel.hash_numbers([3 + part as u64, number as u64, now.0]);
         let machine = &mut self.machines[number];
         let owner = machine.owner();
-        let Stage::Up(by_hand) = &mut machine.stage else { return };
+        let Stage::Up(stepped) = &mut machine.stage else { return };
         machine.disk.begin_at(now);
-        let written = by_hand.turn(part);
-        machine.free_at[part as usize] = now + Machine::turn_takes(&self.kernel);
-        if let Some(written) = written {
+        let pending_io = stepped.step(part);
+        machine.free_at[part as usize] = now + Machine::step_duration(&self.kernel);
+        if let Some(pending_io) = pending_io {
             let done = machine.disk.time().max(machine.free_at[part as usize]);
             machine.busy_until = machine.busy_until.max(done);
-            self.kernel.at(done, move |sim| sim.tell(owner, written));
+            self.kernel.at(done, move |sim| sim.deliver_io(owner, pending_io));
         }
-        let node = by_hand.node();
-        machine.has_begun = machine.has_begun || node.view().index > Index(founders);
+        let node = stepped.node();
+        machine.is_past_bootstrap =
+            machine.is_past_bootstrap || node.view().index > Index(bootstrap_entries);
         match part {
-            Part::Raft => self.oracles.raft(&self.kernel, number, &node),
-            Part::Apply => self.oracles.applied(&self.kernel, number, &node),
-            Part::Log | Part::Commit | Part::Watch => {}
+            Worker::Raft => self.oracles.raft(&self.kernel, number, &node),
+            Worker::Apply => self.oracles.applied(&self.kernel, number, &node),
+            Worker::Log | Worker::Commit | Worker::Watch => {}
         }
-        self.look_after(number);
+        self.check_failure(number);
     }
 
-    fn tell(&mut self, owner: Owner, written: Written) {
+    fn deliver_io(&mut self, owner: Owner, pending_io: PendingIo) {
         let Owner::Process(number, _) = owner else { return };
         if !self.is_alive(owner) {
             return;
         }
         if self.machines[number].paused_until > self.kernel.now() {
-            self.kernel.after(PAUSE_LOOK, move |sim| sim.tell(owner, written));
+            self.kernel.after(PAUSE_POLL, move |sim| sim.deliver_io(owner, pending_io));
             return;
         }
-        if let Stage::Up(by_hand) = &mut self.machines[number].stage {
-            by_hand.tell(written);
+        if let Stage::Up(stepped) = &mut self.machines[number].stage {
+            stepped.deliver(pending_io);
         }
-        self.look_after(number);
+        self.check_failure(number);
     }
 
     fn opened(&mut self, number: usize) {
         if self.wiped == Some(number) {
-            return strike::undo_wiped_start(self, number);
+            return nemesis::undo_wiped_start(self, number);
         }
         let machine = &mut self.machines[number];
-        let Stage::Opened(by_hand) = std::mem::replace(&mut machine.stage, Stage::Down) else {
+        let Stage::Opened(stepped) = std::mem::replace(&mut machine.stage, Stage::Down) else {
             return;
         };
-        let node = by_hand.node();
+        let node = stepped.node();
         (machine.id, machine.has_run) = (Some(node.ids().1), true);
         machine.opened_at = node.view().index;
-        self.kernel.note(
+        self.kernel.trace(
             &machine.name(),
             format_args!(
                 "runs, applied {} at revision {}",
@@ -397,38 +398,38 @@ impl Sim {
                 node.view().read.revision()
             ),
         );
-        // Another member's database, which may be older, takes the place of one that cannot be read.
-        let is_own = |(done, _): &(Monotonic, Index)| *done >= machine.unread_until;
+        // An unreadable database is replaced by a peer's, which may be older.
+        let is_own = |(done, _): &(Monotonic, Index)| *done >= machine.unreadable_until;
         let closed = machine.closed.take().filter(is_own).map(|(_, applied)| applied);
         self.oracles.started(&self.kernel, number, &node, closed);
-        self.servers.enter(machine, &node);
-        machine.stage = Stage::Up(by_hand);
-        self.wire.set_up(number, true);
-        self.look_after(number);
+        self.servers.register(machine, &node);
+        machine.stage = Stage::Up(stepped);
+        self.net.set_up(number, true);
+        self.check_failure(number);
     }
 
-    /// Sees whether a process has ended itself.
-    fn look_after(&mut self, number: usize) {
-        let Stage::Up(by_hand) = &self.machines[number].stage else { return };
-        if let Some(reason) = by_hand.node().failure() {
-            self.failed(number, &format!("ends: {reason}"));
+    /// Handles a process that has hit a fatal error.
+    fn check_failure(&mut self, number: usize) {
+        let Stage::Up(stepped) = &self.machines[number].stage else { return };
+        if let Some(reason) = stepped.node().failure() {
+            self.failed(number, &format!("exits: {reason}"));
         }
     }
 
-    /// A process has ended itself, which it may only when its disk has failed or its data is lost.
+    /// Handles a fatal error, which is a violation unless an injected fault explains it.
     fn failed(&mut self, number: usize, reason: &str) {
         let name = self.machines[number].name();
-        self.kernel.note(&name, format_args!("{reason}"));
-        let is_hasty = levels::was_hasty(self, number, reason);
+        self.kernel.trace(&name, format_args!("{reason}"));
+        let is_premature = versions::was_premature(self, number, reason);
         let machine = &self.machines[number];
-        // The members that it was told of may be others by now.
+        // A joining member's initial cluster may be out of date by now.
         let joins = machine.options.cluster_state == ClusterState::Existing && !machine.has_run;
-        let is_removed = machine.standing == Standing::Removed;
-        let is_wiped = self.wiped == Some(number) || self.oracles.injured == Some(number);
-        if !machine.has_failed_disk() && !joins && !is_removed && !is_wiped && !is_hasty {
-            self.oracles.speak(format!("{name} {reason}"));
+        let is_removed = machine.role == Role::Removed;
+        let is_wiped = self.wiped == Some(number) || self.oracles.corrupted == Some(number);
+        if !machine.has_failed_disk() && !joins && !is_removed && !is_wiped && !is_premature {
+            self.oracles.report(format!("{name} {reason}"));
         }
-        self.ends.failures += 1;
+        self.exits.failures += 1;
         self.drop_process(number);
         let disk = self.machines[number].disk.killed_at(self.kernel.now());
         let now = self.kernel.now();
@@ -436,50 +437,50 @@ impl Sim {
     }
 }
 
-/// What is done to members.
+/// Process control.
 impl Sim {
-    /// Starts a member that is down; its clocks go faster by some millionths, and its wall clock is
-    /// so many nanoseconds off.
+    /// Starts a member that is down, with `drift` ppm of clock drift and a wall clock offset of
+    /// `wall_off` nanoseconds.
     pub fn start(&mut self, number: usize, drift: i64, wall_off: i64) {
         let machine = &mut self.machines[number];
         let is_closing = machine.closed.is_some_and(|(done, _)| done > self.kernel.now());
-        if !machine.is_down() || is_closing || machine.standing != Standing::Member {
+        if !machine.is_down() || is_closing || machine.role != Role::Member {
             return;
         }
-        self.kernel.note(&machine.name(), format_args!("starts"));
+        self.kernel.trace(&machine.name(), format_args!("starts"));
         self.starts.push((number, self.kernel.now()));
-        let (task, outcome) = machine.begin(&self.kernel, &self.wire, (drift, wall_off));
-        let id = self.executor.begin(machine.owner(), task);
+        let (task, outcome) = machine.begin(&self.kernel, &self.net, (drift, wall_off));
+        let id = self.executor.spawn(machine.owner(), task);
         machine.stage = Stage::Starting(id, outcome);
     }
 
-    /// Ends a member's process, if there is one.
-    pub fn end(&mut self, number: usize, how: End) {
+    /// Kills a member's process, or cuts its machine's power.
+    pub fn terminate(&mut self, number: usize, how: Exit) {
         let now = self.kernel.now();
         let machine = &self.machines[number];
         let (is_up, is_down) = (machine.running().is_some(), machine.is_down());
-        if is_down && how == End::Killed {
+        if is_down && how == Exit::Killed {
             return;
         }
-        self.kernel.note(&machine.name(), format_args!("{how:?}"));
-        // A power cut may come before the files are closed.
+        self.kernel.trace(&machine.name(), format_args!("{how:?}"));
+        // A power cut may interrupt a graceful shutdown.
         if machine.closed.is_some_and(|(done, _)| done > now) {
             self.machines[number].closed = None;
         }
         match how {
             _ if is_down => {}
-            _ if !is_up => self.ends.in_start += 1,
-            End::Killed => self.ends.kills += 1,
-            End::PowerCut => self.ends.power_cuts += 1,
+            _ if !is_up => self.exits.in_start += 1,
+            Exit::Killed => self.exits.kills += 1,
+            Exit::PowerCut => self.exits.power_cuts += 1,
         }
         self.drop_process(number);
         let mut rng = self.kernel.rng();
         let disk = &self.machines[number].disk;
         let disk = match how {
-            End::Killed => disk.killed_at(now),
-            End::PowerCut => disk.crash_at(now).sampled(&mut rng),
+            Exit::Killed => disk.killed_at(now),
+            Exit::PowerCut => disk.crash_at(now).sampled(&mut rng),
         };
-        let marks = self.machines[number].options.paths.wal.join(wal::MARKS);
+        let marks = self.machines[number].options.paths.wal.join(wal::DURABLE_OFFSETS_FILE);
         if self.keeps_marks && disk.content(&marks).is_some() {
             let noted = self.machines[number].disk.killed_at(now).content(&marks);
             noted.iter().for_each(|noted| disk.put_file(&marks, noted));
@@ -487,13 +488,13 @@ impl Sim {
         self.machines[number].set_disk(disk, now);
     }
 
-    /// Tells a member's process to stop, which it does as soon as nothing is being written.
+    /// Shuts a member down gracefully, as soon as it has no write in flight.
     pub(crate) fn stop(&mut self, number: usize) {
         let owner = self.machines[number].owner();
         let Some(node) = self.node(number) else { return };
-        self.kernel.note(&self.machines[number].name(), format_args!("is to stop"));
+        self.kernel.trace(&self.machines[number].name(), format_args!("begins shutdown"));
         node.begin_stop();
-        self.kernel.after(STOP_PAUSE, move |sim| sim.stop_now(owner));
+        self.kernel.after(STOP_POLL, move |sim| sim.stop_now(owner));
     }
 
     fn stop_now(&mut self, owner: Owner) {
@@ -503,72 +504,72 @@ impl Sim {
         if machine.owner() != owner || machine.running().is_none() {
             return;
         }
-        let can_stop = machine.running().is_some_and(ByHand::can_stop);
+        let can_stop = machine.running().is_some_and(SteppedNode::can_stop);
         if !can_stop || machine.paused_until > now {
-            self.kernel.after(STOP_PAUSE, move |sim| sim.stop_now(owner));
+            self.kernel.after(STOP_POLL, move |sim| sim.stop_now(owner));
             return;
         }
         machine.disk.begin_at(now);
-        let Stage::Up(by_hand) = std::mem::replace(&mut machine.stage, Stage::Down) else { return };
-        let applied = by_hand.node().view().index;
-        let stopped = by_hand.stop();
+        let Stage::Up(stepped) = std::mem::replace(&mut machine.stage, Stage::Down) else { return };
+        let applied = stepped.node().view().index;
+        let stopped = stepped.stop();
         let done = machine.disk.time().max(now);
         let disk = machine.disk.killed_at(done);
-        // Who was injured may have lost the newest transaction of its database, which its log has.
-        let is_injured = self.oracles.injured == Some(number);
-        let kept = if is_injured { Index(0) } else { applied };
+        // A corrupted member may lose its database's newest transaction, which its WAL has.
+        let is_corrupted = self.oracles.corrupted == Some(number);
+        let kept = if is_corrupted { Index(0) } else { applied };
         machine.closed = stopped.is_ok().then_some((done, kept));
         if let Err(reason) = stopped {
             self.failed(number, &format!("does not stop: {reason}"));
             return;
         }
-        self.ends.stops += 1;
+        self.exits.stops += 1;
         let name = self.machines[number].name();
-        self.kernel.note(&name, format_args!("stops, applied {applied}"));
+        self.kernel.trace(&name, format_args!("stops, applied {applied}"));
         self.drop_process(number);
         self.machines[number].set_disk(disk, now);
     }
 
-    /// Ends a member's process and forgets all that is on its disk.
-    pub(crate) fn empty(&mut self, number: usize) {
-        self.end(number, End::Killed);
+    /// Kills a member's process and erases its disk.
+    pub(crate) fn erase(&mut self, number: usize) {
+        self.terminate(number, Exit::Killed);
         let disk = Machine::empty_disk(&self.machines[number].options);
         self.machines[number].set_disk(disk, self.kernel.now());
     }
 
     fn drop_process(&mut self, number: usize) {
         let owner = self.machines[number].owner();
-        self.wire.set_up(number, false);
-        self.servers.leave(number);
-        self.oracles.ended(&self.kernel, number);
+        self.net.set_up(number, false);
+        self.servers.unregister(number);
+        self.oracles.exited(&self.kernel, number);
         self.machines[number].stop();
-        self.executor.end(owner);
+        self.executor.cancel_all(owner);
         self.work.retain(|(of, _)| *of != owner);
     }
 
-    /// Keeps a member's process from running for a while.
+    /// Pauses a member's process.
     pub fn pause(&mut self, number: usize, time: Duration) {
         let machine = &mut self.machines[number];
         if machine.running().is_some() {
-            self.kernel.note(&machine.name(), format_args!("is paused for {time:?}"));
+            self.kernel.trace(&machine.name(), format_args!("is paused for {time:?}"));
             machine.paused_until = self.kernel.now() + time;
         }
     }
 
-    /// Keeps one part of a member's process from running for a while.
-    pub(crate) fn pause_part(&mut self, number: usize, part: Part, time: Duration) {
+    /// Pauses one thread of a member's process.
+    pub(crate) fn pause_part(&mut self, number: usize, part: Worker, time: Duration) {
         let machine = &mut self.machines[number];
         if machine.running().is_some() {
-            let what = format_args!("does not get to {part:?} for {time:?}");
-            self.kernel.note(&machine.name(), what);
+            let message = format_args!("pauses thread {part:?} for {time:?}");
+            self.kernel.trace(&machine.name(), message);
             let free_at = &mut machine.free_at[part as usize];
             *free_at = (self.kernel.now() + time).max(*free_at);
         }
     }
 
-    /// Lets something go on beside all members.
+    /// Spawns a task that belongs to no member.
     pub fn spawn(&mut self, task: env::Task) {
-        self.kernel.begin(Owner::Outside, task);
+        self.kernel.spawn(Owner::External, task);
     }
 
     fn forget(sim: &mut Self) {
@@ -579,7 +580,7 @@ impl Sim {
         sim.kernel.after(FORGET_INTERVAL, Self::forget);
     }
 
-    /// A put was acknowledged: it is promised from now on.
+    /// Records an acknowledged put, which must survive from now on.
     pub(crate) fn acknowledged(&mut self, revision: i64, key: Bytes, value: Bytes) {
         self.oracles.ledger.put(revision, key, value);
         if self.is_recording {

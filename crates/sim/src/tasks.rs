@@ -1,5 +1,4 @@
-//! What a simulated process takes from its runtime: tasks, work beside them, and waiting by its own
-//! clock.
+//! The runtime of a simulated process: tasks, blocking jobs, and timers on the process's own clock.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -12,7 +11,7 @@ use simenv::Clocks;
 
 use crate::kernel::{Kernel, Owner};
 
-/// See the module.
+/// Implements [`Tasks`] on the simulation kernel.
 pub struct SimTasks {
     kernel: Kernel,
     owner: Owner,
@@ -20,22 +19,22 @@ pub struct SimTasks {
 }
 
 impl SimTasks {
-    /// The runtime of an owner with these clocks.
+    /// Creates the runtime of `owner`, with timers that follow `clocks`.
     #[must_use]
     pub const fn new(kernel: Kernel, owner: Owner, clocks: Clocks) -> Self {
         Self { kernel, owner, clocks }
     }
 
-    /// The runtime of what is outside of all members.
+    /// The runtime for tasks that belong to no member.
     #[must_use]
-    pub fn outside(kernel: &Kernel) -> Arc<dyn Tasks> {
-        Arc::new(Self::new(kernel.clone(), Owner::Outside, Clocks::true_time()))
+    pub fn external(kernel: &Kernel) -> Arc<dyn Tasks> {
+        Arc::new(Self::new(kernel.clone(), Owner::External, Clocks::true_time()))
     }
 }
 
 impl Tasks for SimTasks {
     fn spawn(&self, task: Task) {
-        self.kernel.begin(self.owner, task);
+        self.kernel.spawn(self.owner, task);
     }
 
     fn spawn_blocking(&self, work: Work) {
@@ -45,14 +44,14 @@ impl Tasks for SimTasks {
     fn sleep(&self, duration: Duration) -> Task {
         let kernel = self.kernel.clone();
         let until = self.clocks.after(kernel.now(), duration);
-        Box::pin(Sleep { kernel, until, is_planned: false })
+        Box::pin(Sleep { kernel, until, is_scheduled: false })
     }
 }
 
 struct Sleep {
     kernel: Kernel,
     until: Monotonic,
-    is_planned: bool,
+    is_scheduled: bool,
 }
 
 impl Future for Sleep {
@@ -62,9 +61,9 @@ impl Future for Sleep {
         if self.kernel.now() >= self.until {
             return Poll::Ready(());
         }
-        // A sleep stays in one task, whose waker stays the same.
-        if !self.is_planned {
-            self.is_planned = true;
+        // Schedule only once: a sleep stays in one task, whose waker never changes.
+        if !self.is_scheduled {
+            self.is_scheduled = true;
             let waker = context.waker().clone();
             self.kernel.at(self.until, move |_| waker.wake());
         }

@@ -1,4 +1,4 @@
-//! What happened, line by line, and a hash over all of it.
+//! The trace: a line for each event, and a hash of all of them.
 //!
 //! Invariant: the hash is the same whether or not lines are kept.
 
@@ -7,16 +7,16 @@ use std::fmt::Write as _;
 
 use env::Monotonic;
 
-/// What becomes of the lines.
+/// What to do with trace lines.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Lines {
-    /// They are printed.
+    /// Print each line.
     Printed,
-    /// So many of the last are kept.
+    /// Keep the last n lines.
     Last(usize),
 }
 
-/// See the module.
+/// The running hash and the retained lines.
 #[derive(Debug)]
 pub struct Trace {
     hash: u64,
@@ -26,14 +26,14 @@ pub struct Trace {
 }
 
 impl Trace {
-    /// An empty trace.
+    /// Creates an empty trace.
     #[must_use]
     pub const fn new(lines: Lines) -> Self {
         Self { hash: 0, lines, last: VecDeque::new(), text: String::new() }
     }
 
-    /// Adds numbers that are in no line.
-    pub const fn count(&mut self, numbers: [u64; 3]) {
+    /// Mixes numbers into the hash without adding a line.
+    pub const fn hash_numbers(&mut self, numbers: [u64; 3]) {
         let mut at = 0;
         while at < numbers.len() {
             self.hash = mix(self.hash, numbers[at]);
@@ -42,17 +42,17 @@ impl Trace {
     }
 
     /// Adds a line.
-    pub fn line(&mut self, at: Monotonic, who: &str, what: std::fmt::Arguments<'_>) {
+    pub fn line(&mut self, at: Monotonic, actor: &str, message: std::fmt::Arguments<'_>) {
         self.text.clear();
         let seconds = at.0 as f64 / 1e9;
         // Writing to a string does not fail.
-        let _ = write!(self.text, "{seconds:12.6} {who:<8} {what}");
+        let _ = write!(self.text, "{seconds:12.6} {actor:<8} {message}");
         self.hash = mix_bytes(self.hash, self.text.as_bytes());
         match self.lines {
-            Lines::Printed => crate::say(format_args!("{}", self.text)),
+            Lines::Printed => crate::print_line(format_args!("{}", self.text)),
             Lines::Last(0) => {}
-            Lines::Last(most) => {
-                let mut line = match self.last.len() < most {
+            Lines::Last(limit) => {
+                let mut line = match self.last.len() < limit {
                     true => String::new(),
                     false => self.last.pop_front().unwrap_or_default(),
                 };
@@ -62,26 +62,26 @@ impl Trace {
         }
     }
 
-    /// The hash over everything so far.
+    /// The hash of everything so far.
     #[must_use]
     pub const fn hash(&self) -> u64 {
         self.hash
     }
 
-    /// The last lines.
+    /// The retained lines, oldest first.
     pub fn last(&self) -> impl Iterator<Item = &str> {
         self.last.iter().map(String::as_str)
     }
 }
 
-/// Adds a number to a hash.
+/// Mixes a number into a hash.
 #[must_use]
 pub const fn mix(hash: u64, number: u64) -> u64 {
     let mixed = (hash.rotate_left(5) ^ number).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     mixed ^ (mixed >> 29)
 }
 
-/// Adds bytes to a hash.
+/// Mixes bytes into a hash.
 #[must_use]
 pub fn mix_bytes(hash: u64, bytes: &[u8]) -> u64 {
     let (words, rest) = bytes.as_chunks::<8>();

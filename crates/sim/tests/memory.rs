@@ -1,24 +1,24 @@
-//! A run that holds too much memory is wrong, whatever else it did.
+//! A run that uses too much memory fails, regardless of its other results.
 
 use std::hint::black_box;
 
-use sim::{HELD_MAX, Outcome, bounded};
+use sim::{Outcome, PEAK_MEMORY_MAX, bounded};
 
 #[test]
-fn what_a_run_holds_at_once_has_a_ceiling() {
+fn peak_memory_above_the_ceiling_fails_the_run() {
     let hold = |bytes: u64| {
         let outcome = bounded(|| {
-            // Asked for, and never touched: it costs nothing.
-            let held = black_box(Vec::<u8>::with_capacity(bytes as usize));
-            Outcome { seed: held.capacity() as u64, ..Outcome::default() }
+            // Allocated but never touched, so it uses no physical memory.
+            let buffer = black_box(Vec::<u8>::with_capacity(bytes as usize));
+            Outcome { seed: buffer.capacity() as u64, ..Outcome::default() }
         });
-        assert!(outcome.held >= bytes);
-        outcome.wrong
+        assert!(outcome.peak_memory >= bytes);
+        outcome.violations
     };
-    assert!(hold(HELD_MAX / 2).is_empty());
-    assert_eq!(hold(HELD_MAX + 1).len(), 1);
-    // What is given back does not count.
+    assert!(hold(PEAK_MEMORY_MAX / 2).is_empty());
+    assert_eq!(hold(PEAK_MEMORY_MAX + 1).len(), 1);
+    // Freed memory does not count.
     for _ in 0..4 {
-        assert!(hold(HELD_MAX / 2).is_empty());
+        assert!(hold(PEAK_MEMORY_MAX / 2).is_empty());
     }
 }

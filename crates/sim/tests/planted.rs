@@ -1,22 +1,43 @@
-//! Planted bugs are found: a quick set of them, each within a few runs.
+//! The simulator finds a quick subset of the planted bugs, each within a few runs.
 
+use std::sync::Mutex;
 use std::time::Duration;
 
-/// Bugs that few seeds or images give away; `OXETCD_BUGS` for others, or for `all`.
+use sim::{Lines, Scenario, run_with};
+
+/// Bugs that few seeds or images expose. `OXETCD_BUGS` selects others, or `all`.
 const QUICK: &str = "ack-before-sync,auth-off-after-restore,closed-stream-watches-on,\
     compare-needs-no-right,compare-of-records-holds,defrag-keeps-old-index,index-ahead-of-entry,\
     lease-needs-no-right,log-repair-missing,progress-before-events,range-decides-txn,\
     read-before-first-commit,slow-watch-loses,watch-hears-the-past,watch-id-zero-is-none,\
     watch-skips-compacted";
-/// How long each may be hunted.
+/// The search time limit per bug.
 const TIME_MAX: Duration = Duration::from_secs(90);
 
+/// The planted bug is global, so the tests take turns.
+static PLANTED: Mutex<()> = Mutex::new(());
+
 #[test]
+fn a_short_run_fails_only_with_a_planted_bug() {
+    let _guard = PLANTED.lock();
+    let (plan, faults) = Scenario { time: Duration::from_secs(8), ..Scenario::all(9) }.plan();
+    let violations = |bug| {
+        env::planted::plant(bug);
+        run_with(&plan, &faults, Lines::Last(0)).violations
+    };
+    let (with_bug, without) = (violations(Some("compare-of-records-holds")), violations(None));
+    assert!(!with_bug.is_empty());
+    assert_eq!(without, Vec::<String>::new());
+}
+
+#[test]
+#[ignore = "full tier: long run"]
 fn planted_bugs_are_found() {
+    let _guard = PLANTED.lock();
     let wanted = std::env::var("OXETCD_BUGS").unwrap_or_else(|_| QUICK.to_owned());
     let is_wanted = |name: &str| wanted == "all" || wanted.split(',').any(|one| one == name);
     let jobs = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    // What is found by a panic need not be shown.
+    // Panics count as detections and need not be printed.
     std::panic::set_hook(Box::new(|_| {}));
     let bugs = env::planted::BUGS.iter().filter(|bug| is_wanted(bug.name));
     let hunts: Vec<sim::Hunt> = bugs.map(|bug| sim::hunt(bug.name, 0, TIME_MAX, jobs)).collect();
@@ -32,5 +53,5 @@ fn planted_bugs_are_found() {
     sim::remark(&format!("{found} planted bugs found in {:.0} s", took.as_secs_f64()));
     assert!(missed.is_empty(), "not found: {missed:?}");
     let named = wanted.split(',').count();
-    assert!(hunts.len() >= named, "{} of {named} names are of bugs", hunts.len());
+    assert!(hunts.len() >= named, "{} of {named} names are known bugs", hunts.len());
 }

@@ -1,46 +1,48 @@
-//! Seeds go through: whatever goes wrong, nothing acknowledged is lost, no answer is wrong, and after
-//! healing everything comes to rest.
+//! Seeds pass: under any faults no acknowledged write is lost and no response is wrong, and the
+//! cluster converges once the faults stop.
 
-use sim::{Lines, Plan, Sum, count, number, run};
+use std::time::Duration;
 
-/// How many seeds a debug build runs; `OXETCD_SEEDS` for another number.
+use sim::{Lines, Plan, Scenario, Summary, count, number, run, run_with};
+
+/// Seeds in a debug build. `OXETCD_SEEDS` overrides it.
 const SEEDS: u64 = 4;
-/// From so many on each kind of fault has to be there, and everything else that is counted.
+/// With at least this many seeds, every kind of fault and every other counter must be non-zero.
 const MANY: u64 = 100;
-/// Where they begin; `OXETCD_SEED` for elsewhere.
+/// The first seed. `OXETCD_SEED` overrides it.
 const FIRST: u64 = 9;
 
 #[test]
-fn seeds_go_through() {
+fn seeds_pass() {
     let (first, seeds) = (number("OXETCD_SEED", FIRST), count("OXETCD_SEEDS", SEEDS));
     let jobs = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    let sum = Sum::of(first..first + seeds, jobs);
-    println!("{sum}");
-    let (hours, took) = (sum.time.as_secs_f64() / 3600.0, sum.took.as_secs_f64());
+    let summary = Summary::of(first..first + seeds, jobs);
+    println!("{summary}");
+    let (hours, took) = (summary.time.as_secs_f64() / 3600.0, summary.took.as_secs_f64());
     sim::remark(&format!(
         "{} seeds of {:.0} s, {hours:.2} virtual hours in {took:.0} s, {} operations, {} crashes, \
          {} states compared",
-        sum.seeds,
-        3600.0 * hours / sum.seeds.max(1) as f64,
-        sum.count("operations checked"),
-        crashes(&sum),
-        sum.count("compared: states at an index"),
+        summary.seeds,
+        3600.0 * hours / summary.seeds.max(1) as f64,
+        summary.count("operations checked"),
+        crashes(&summary),
+        summary.count("compared: states at an index"),
     ));
-    assert!(sum.wrong.is_empty(), "run one with: cargo run -p sim -- --seed N");
-    assert_eq!(sum.seeds, seeds);
-    did_enough(&sum);
+    assert!(summary.failed.is_empty(), "run one with: cargo run -p sim -- --seed N");
+    assert_eq!(summary.seeds, seeds);
+    assert_minimum_activity(&summary);
     if seeds >= MANY {
-        did_everything(&sum);
+        assert_full_coverage(&summary);
     }
 }
 
-fn crashes(sum: &Sum) -> u64 {
+fn crashes(summary: &Summary) -> u64 {
     let crashes = ["crashes: killed", "crashes: power cut", "crashes: in start-up"];
-    crashes.iter().map(|name| sum.count(name)).sum()
+    crashes.iter().map(|name| summary.count(name)).sum()
 }
 
-/// A run that did little would prove little.
-fn did_enough(sum: &Sum) {
+/// Checks a minimum of activity, since a run that did little proves little.
+fn assert_minimum_activity(summary: &Summary) {
     let floors = [
         ("operations checked", 1000),
         ("watch events checked", 500),
@@ -49,24 +51,24 @@ fn did_enough(sum: &Sum) {
         ("messages sent", 5000),
     ];
     for (name, each) in floors {
-        let floor = each * sum.seeds;
-        assert!(sum.count(name) >= floor, "{name}: {} of {floor}", sum.count(name));
+        let floor = each * summary.seeds;
+        assert!(summary.count(name) >= floor, "{name}: {} of {floor}", summary.count(name));
     }
-    let crashes = crashes(sum);
-    assert!(crashes >= 5 * sum.seeds, "{crashes} crashes");
-    assert!(sum.time.as_secs() >= 110 * sum.seeds, "{:?}", sum.time);
+    let crashes = crashes(summary);
+    assert!(crashes >= 5 * summary.seeds, "{crashes} crashes");
+    assert!(summary.time.as_secs() >= 110 * summary.seeds, "{:?}", summary.time);
 }
 
-/// Of many seeds each kind of fault has to be there, and as much of everything as the long runs had
-/// when the floors were last raised, but for a third at most.
-fn did_everything(sum: &Sum) {
-    for (name, count) in &sum.counts {
-        assert!(*count > 0, "{name}: none in {} seeds", sum.seeds);
+/// Over many seeds, every kind of fault must occur. The floors are at least two thirds of what long
+/// runs measure.
+fn assert_full_coverage(summary: &Summary) {
+    for (name, count) in &summary.counts {
+        assert!(*count > 0, "{name}: none in {} seeds", summary.seeds);
     }
-    for (name, seeds) in &sum.marks {
-        assert!(*seeds > 0, "{name}: not reached in {} seeds", sum.seeds);
+    for (name, seeds) in &summary.marks {
+        assert!(*seeds > 0, "{name}: not reached in {} seeds", summary.seeds);
     }
-    // In thousandths of one for each seed.
+    // In thousandths per seed.
     let floors = [
         ("operations checked", 2_100_000),
         ("watch events checked", 1_600_000),
@@ -75,7 +77,7 @@ fn did_everything(sum: &Sum) {
         ("compared: whole stores", 1700),
         ("compared: acknowledged writes", 1_700_000),
         ("messages sent", 18_000_000),
-        ("lease ends checked", 10_000),
+        ("lease expiries checked", 10_000),
         ("crashes: killed", 19_000),
         ("crashes: power cut", 24_000),
         ("crashes: in start-up", 18_000),
@@ -87,31 +89,44 @@ fn did_everything(sum: &Sum) {
         ("snapshots sent", 3600),
         ("snapshots interrupted", 890),
         ("stops", 3700),
-        ("asked for: change of members", 6200),
-        ("asked for: change of users", 13_000),
-        ("asked for: downgrade", 310),
+        ("requested: membership change", 6200),
+        ("requested: auth change", 13_000),
+        ("requested: downgrade", 310),
         ("restarts at another version", 520),
-        ("majorities healed alone", 210),
+        ("majorities restored alone", 210),
         ("faults: full disk", 1500),
-        ("faults: half of a write", 640),
+        ("faults: partial write", 640),
         ("calls denied", 130_000),
-        ("compared: rights with what was done", 520_000),
-        ("leases: keys given to another", 2500),
-        ("leases: keys taken away", 1900),
+        ("compared: key permissions", 520_000),
+        ("leases: keys moved", 2500),
+        ("leases: keys detached", 1900),
         ("compaction: rounds won", 10_000),
         ("compaction: rounds lost", 5800),
         ("watches: streams refused", 38_000),
-        ("watches: streams cut", 650),
+        ("watches: streams aborted", 650),
         ("watches: denied", 15_000),
     ];
     for (name, thousandths) in floors {
-        let (count, floor) = (sum.count(name), thousandths * sum.seeds / 1000);
+        let (count, floor) = (summary.count(name), thousandths * summary.seeds / 1000);
         assert!(count >= floor, "{name}: {count} of {floor}");
     }
-    assert!(sum.time.as_secs() >= 120 * sum.seeds, "{:?}", sum.time);
+    assert!(summary.time.as_secs() >= 120 * summary.seeds, "{:?}", summary.time);
 }
 
 #[test]
+fn a_short_run_gives_the_same_trace_each_time() {
+    let trace = |seed| {
+        let (plan, faults) =
+            Scenario { time: Duration::from_secs(8), ..Scenario::all(seed) }.plan();
+        run_with(&plan, &faults, Lines::Last(0)).hash
+    };
+    let first = trace(9);
+    assert_ne!(trace(10), first);
+    assert_eq!(trace(9), first);
+}
+
+#[test]
+#[ignore = "full tier: long run"]
 fn a_seed_gives_the_same_trace_each_time() {
     for seed in [9, 12] {
         let once = run(&Plan::of(seed), Lines::Last(0));
@@ -121,30 +136,35 @@ fn a_seed_gives_the_same_trace_each_time() {
     }
 }
 
-/// Nothing of a run stays with its thread, and nothing comes from the run beside it.
+/// A run leaves no thread-local state behind and is unaffected by concurrent runs.
 #[test]
-fn a_seed_gives_the_same_trace_whatever_ran_before_and_beside_it() {
-    let (in_turn, at_once) = (Sum::of(20..24, 1), Sum::of(20..24, 4));
-    assert_eq!((in_turn.hash, in_turn.counts), (at_once.hash, at_once.counts));
+#[ignore = "full tier: long run"]
+fn trace_is_independent_of_earlier_and_concurrent_runs() {
+    let (sequential, parallel) = (Summary::of(20..24, 1), Summary::of(20..24, 4));
+    assert_eq!((sequential.hash, sequential.counts), (parallel.hash, parallel.counts));
 }
 
-/// Its only member restarts so often that no token lasts until the database is full.
+/// The only member restarts so often that no token lasts until the database is full.
 #[test]
-fn who_makes_room_compacts_again_when_its_token_was_refused() {
+#[ignore = "full tier: long run"]
+fn operator_retries_compaction_after_its_token_is_rejected() {
     let outcome = run(&Plan::of(40_003_211), Lines::Last(0));
-    assert_eq!(outcome.wrong, Vec::<String>::new());
+    assert_eq!(outcome.violations, Vec::<String>::new());
 }
 
-/// A member loses power while a snapshot waits for a sync of its disk that was to take a minute.
+/// A member loses power while a received snapshot waits for a one-minute sync.
 #[test]
-fn the_sender_of_a_snapshot_does_not_wait_for_the_disk_of_a_process_that_has_ended() {
+#[ignore = "full tier: long run"]
+fn snapshot_sender_does_not_wait_for_the_disk_of_an_exited_receiver() {
     let outcome = run(&Plan::of(48_000_297), Lines::Last(0));
-    assert_eq!(outcome.wrong, Vec::<String>::new());
+    assert_eq!(outcome.violations, Vec::<String>::new());
 }
 
-/// Two leaders send the same snapshot while the first one's file waits for a sync; then the member stops.
+/// Two leaders send the same snapshot while the first one's file waits for a sync. Then the member
+/// shuts down.
 #[test]
-fn the_receiver_of_a_snapshot_does_not_find_a_file_that_is_yet_to_be_named() {
+#[ignore = "full tier: long run"]
+fn snapshot_receiver_does_not_see_a_file_before_its_rename() {
     let outcome = run(&Plan::of(50_005_333), Lines::Last(0));
-    assert_eq!(outcome.wrong, Vec::<String>::new());
+    assert_eq!(outcome.violations, Vec::<String>::new());
 }

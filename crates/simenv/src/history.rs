@@ -1,44 +1,44 @@
-//! What was done to a disk in its order, and what of it is durable.
+//! The disk's ordered operation log, and which of its changes are durable.
 //!
-//! Invariant: [`Settled::pending`] holds, for each file and directory, its changes since the last
-//! that can no longer be lost, in order.
+//! Invariant: for each file and directory, [`CrashState::pending`] holds, in order, the changes
+//! after the last one that can no longer be lost.
 
 use std::collections::BTreeMap;
 
 use env::Monotonic;
 
-use crate::tree::{Change, Id, Naming, Tree};
+use crate::tree::{Change, DirChange, Id, Tree};
 
-/// Something that was done.
+/// A logged disk event.
 #[derive(Clone, Debug)]
-pub(crate) enum Deed {
+pub(crate) enum Event {
     Change(Id, Change),
-    Name(Id, Naming),
-    /// A file's, or a directory's names.
+    Name(Id, DirChange),
+    /// A sync of a file, or of a directory's entries.
     Sync(Id),
-    /// A file's, and it gave an error: what was not synced before may be there or not, whatever a
-    /// later sync says.
+    /// A failed file sync. The preceding unsynced changes may or may not be durable, regardless of
+    /// later syncs.
     FailedSync(Id),
-    /// What is remembered of a file was dropped, so that it is seen as it is on the disk: of the
-    /// changes in doubt those are there.
+    /// The file's page cache was dropped, so reads see what is on disk. The flags say which of the
+    /// doubtful changes survived.
     Forget(Id, Vec<bool>),
-    /// A note of the test's own.
+    /// A marker set by the test.
     Mark(u64),
 }
 
-/// When, too.
+/// An event with its start and finish times.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
-    pub(crate) deed: Deed,
+    pub(crate) event: Event,
     pub(crate) began: Monotonic,
     pub(crate) ended: Monotonic,
 }
 
-/// A change that a power cut may undo, unless it is `durable` and only waits for one before it that
-/// is not.
+/// A change that a power cut may undo. A durable change stays pending only while an earlier one is
+/// not durable.
 #[derive(Clone, Debug)]
 pub(crate) struct Pending {
-    pub(crate) what: What,
+    pub(crate) op: PendingOp,
     pub(crate) state: Durability,
 }
 
@@ -46,94 +46,94 @@ pub(crate) struct Pending {
 pub(crate) enum Durability {
     /// A sync would make it durable.
     Unsynced,
-    /// A sync failed over it: it stays uncertain.
+    /// Covered by a failed sync. Later syncs do not make it durable.
     Doubtful,
     /// Synced.
     Durable,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) enum What {
+pub(crate) enum PendingOp {
     Change(Change),
-    Name(Naming),
+    Name(DirChange),
 }
 
-/// What of the deeds so far a power cut would leave for certain, and what it might.
+/// What a power cut would certainly leave (`durable`) and what it might leave (`pending`).
 #[derive(Clone, Debug)]
-pub(crate) struct Settled {
+pub(crate) struct CrashState {
     pub(crate) durable: Tree,
     pub(crate) pending: BTreeMap<Id, Vec<Pending>>,
     pub(crate) mark: Option<u64>,
 }
 
-impl Settled {
+impl CrashState {
     pub(crate) fn new(durable: Tree) -> Self {
         Self { durable, pending: BTreeMap::new(), mark: None }
     }
 
-    /// Takes the next deed.
-    pub(crate) fn follow(&mut self, deed: &Deed) {
-        match deed {
-            Deed::Change(id, change) => self.add(*id, What::Change(change.clone())),
-            Deed::Name(dir, naming) => {
-                if let Naming::Create(_, id, kind) = naming {
-                    self.durable.make(*id, *kind);
+    /// Applies the next event of the log.
+    pub(crate) fn apply(&mut self, event: &Event) {
+        match event {
+            Event::Change(id, change) => self.add(*id, PendingOp::Change(change.clone())),
+            Event::Name(dir, dir_change) => {
+                if let DirChange::Create(_, id, kind) = dir_change {
+                    self.durable.insert_node(*id, *kind);
                 }
-                self.add(*dir, What::Name(naming.clone()));
+                self.add(*dir, PendingOp::Name(dir_change.clone()));
             }
-            Deed::Sync(id) => self.sync(*id),
-            Deed::FailedSync(id) => {
+            Event::Sync(id) => self.sync(*id),
+            Event::FailedSync(id) => {
                 for pending in self.pending.entry(*id).or_default() {
                     if pending.state == Durability::Unsynced {
                         pending.state = Durability::Doubtful;
                     }
                 }
             }
-            Deed::Forget(id, there) => self.decide(*id, there),
-            Deed::Mark(mark) => self.mark = Some(*mark),
+            Event::Forget(id, survivors) => self.resolve_doubtful(*id, survivors),
+            Event::Mark(mark) => self.mark = Some(*mark),
         }
     }
 
-    /// How many changes of a file are in doubt.
-    pub(crate) fn doubts(&self, id: Id) -> usize {
+    /// The number of the file's changes that are covered by a failed sync.
+    pub(crate) fn doubtful_count(&self, id: Id) -> usize {
         let pending = self.pending.get(&id).into_iter().flatten();
         pending.filter(|pending| pending.state == Durability::Doubtful).count()
     }
 
-    /// Ends the doubts about a file. The changes in doubt and those made durable since are before
-    /// all others.
-    fn decide(&mut self, id: Id, there: &[bool]) {
+    /// Decides which of a file's doubtful changes survived. Doubtful changes, and those made
+    /// durable since, precede all other pending changes.
+    fn resolve_doubtful(&mut self, id: Id, survivors: &[bool]) {
         let pending = self.pending.remove(&id).unwrap_or_default();
-        let mut there = there.iter();
-        let mut left = Vec::new();
+        let mut survivors = survivors.iter();
+        let mut remaining = Vec::new();
         for pending in pending {
-            let is_there = match pending.state {
+            let survives = match pending.state {
                 Durability::Durable => true,
-                Durability::Doubtful => there.next() == Some(&true),
+                Durability::Doubtful => survivors.next() == Some(&true),
                 Durability::Unsynced => {
-                    left.push(pending);
+                    remaining.push(pending);
                     continue;
                 }
             };
-            if let (true, What::Change(change)) = (is_there, &pending.what) {
+            if let (true, PendingOp::Change(change)) = (survives, &pending.op) {
                 self.durable.change(id, change);
             }
         }
-        if !left.is_empty() {
-            self.pending.insert(id, left);
+        if !remaining.is_empty() {
+            self.pending.insert(id, remaining);
         }
     }
 
-    /// As [`follow`](Self::follow), for a deed that was under way when the power went: a change may
-    /// be there, a sync has not promised anything.
-    pub(crate) fn follow_unfinished(&mut self, deed: &Deed) {
-        if !matches!(deed, Deed::Sync(_) | Deed::FailedSync(_)) {
-            self.follow(deed);
+    /// Like [`apply`](Self::apply), for an event in progress at the power cut: a change may
+    /// survive, but a sync guarantees nothing.
+    pub(crate) fn apply_unfinished(&mut self, event: &Event) {
+        if !matches!(event, Event::Sync(_) | Event::FailedSync(_)) {
+            self.apply(event);
         }
     }
 
-    fn add(&mut self, id: Id, what: What) {
-        self.pending.entry(id).or_default().push(Pending { what, state: Durability::Unsynced });
+    fn add(&mut self, id: Id, op: PendingOp) {
+        self.pending.entry(id).or_default().push(Pending { op, state: Durability::Unsynced });
     }
 
     fn sync(&mut self, id: Id) {
@@ -148,9 +148,9 @@ impl Settled {
             return;
         }
         for pending in pending {
-            match pending.what {
-                What::Change(change) => self.durable.change(id, &change),
-                What::Name(naming) => self.durable.name(id, &naming),
+            match pending.op {
+                PendingOp::Change(change) => self.durable.change(id, &change),
+                PendingOp::Name(dir_change) => self.durable.name(id, &dir_change),
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The store's views as history.
+//! Implements [`History`] for the MVCC store's read views.
 
 use bytes::Bytes;
 use mvcc::{Error, EventKind, Events, ReadView};
@@ -41,7 +41,7 @@ fn read(events: Events<'_>, through: i64, bytes_max: usize) -> Result<Changes, E
         let event = event?;
         let revision = event.revision.main;
         if let Some(last) = last.filter(|last| *last != revision && bytes > bytes_max) {
-            env::mark!("watch: history is read in pieces");
+            env::cover!("watch: history is read in chunks");
             read.through = last;
             break;
         }

@@ -1,11 +1,10 @@
-//! The API over a member.
+//! The API implemented on top of a member.
 //!
-//! [`Service`] is implemented by one table: each RPC with the rule that its caller has to meet
-//! before anything is done, and the function that carries it out. A method without a row does not
-//! compile, so nothing is served without a rule.
+//! One table implements [`Service`]. Each row has an RPC, the rule that its caller must meet first,
+//! and its handler. A method without a row does not compile, so no RPC is served without a rule.
 
-mod admit;
 mod auth;
+mod authorize;
 mod cluster;
 mod downgrade;
 mod header;
@@ -25,13 +24,13 @@ use std::time::Duration;
 use ::auth::password::Cost;
 use node::Node;
 use proto::etcdserverpb as pb;
-use proto::twin;
+use proto::raw;
 use proto::{v3electionpb, v3lockpb};
 
-use crate::server::admit::Rule;
-use crate::{Caller, Error, Health, Read, Replies, Requests, Service, Versions};
+use crate::server::authorize::Rule;
+use service::{Caller, Error, Health, Read, Replies, Requests, Service, Versions};
 
-/// What the flags decide about the API.
+/// The flags that configure the API.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
     /// `--max-txn-ops`.
@@ -40,7 +39,7 @@ pub struct Settings {
     pub request_bytes_max: usize,
     /// `--bcrypt-cost`.
     pub bcrypt_cost: Cost,
-    /// An election timeout.
+    /// `--election-timeout`.
     pub election: Duration,
 }
 
@@ -49,11 +48,11 @@ pub struct Settings {
 pub struct Server {
     node: Node,
     settings: Settings,
-    /// Logins whose passwords are being compared: they take a core each.
+    /// Limits the bcrypt operations that are running, since each occupies a core.
     logins: Arc<tokio::sync::Semaphore>,
-    /// Those that wait for it, too.
-    login_places: Arc<tokio::sync::Semaphore>,
-    /// Reads that are too large for the network threads.
+    /// Limits the bcrypt operations that are running or queued.
+    login_queue: Arc<tokio::sync::Semaphore>,
+    /// Limits the reads that are too large for the network threads.
     large_reads: Arc<tokio::sync::Semaphore>,
     /// Turns true when a graceful shutdown begins.
     is_draining: tokio::sync::watch::Sender<bool>,
@@ -66,18 +65,18 @@ impl Server {
         self.node.view().auth.is_enabled()
     }
 
-    /// The API over a member.
+    /// Creates the API of a member.
     #[must_use]
     pub fn new(node: Node, settings: Settings) -> Self {
-        let logins = Arc::new(tokio::sync::Semaphore::new(auth::LOGINS_AT_ONCE));
-        let login_places = Arc::new(tokio::sync::Semaphore::new(auth::LOGINS_MAX));
-        let large_reads = Arc::new(tokio::sync::Semaphore::new(read::LARGE_READS_AT_ONCE));
+        let logins = Arc::new(tokio::sync::Semaphore::new(auth::RUNNING_LOGINS_MAX));
+        let login_queue = Arc::new(tokio::sync::Semaphore::new(auth::LOGINS_MAX));
+        let large_reads = Arc::new(tokio::sync::Semaphore::new(read::LARGE_READS_MAX));
         let is_draining = tokio::sync::watch::Sender::new(false);
-        Self { node, settings, logins, login_places, large_reads, is_draining }
+        Self { node, settings, logins, login_queue, large_reads, is_draining }
     }
 
-    /// Begins a graceful shutdown: ends streams and waits for locks, which would never finish by
-    /// themselves. Other calls go on.
+    /// Begins a graceful shutdown: aborts streams and lock waits, which would never finish by
+    /// themselves. Other calls continue.
     pub fn drain(&self) {
         self.is_draining.send_replace(true);
     }
@@ -98,24 +97,24 @@ macro_rules! serve {
         impl Service for Server {
             $(
                 async fn $name(&self, caller: &Caller, request: $request) -> Result<$reply, Error> {
-                    let caller = self.admit(caller, Rule::$rule).await?;
-                    $function(self, &caller, request).await
+                    let principal = self.authorize(caller, Rule::$rule).await?;
+                    $function(self, &principal, request).await
                 }
             )*
 
             async fn watch(
                 &self,
                 caller: &Caller,
-            ) -> Result<(Requests<pb::WatchRequest>, Replies<twin::WatchResponse>), Error> {
+            ) -> Result<(Requests<pb::WatchRequest>, Replies<raw::WatchResponse>), Error> {
                 watch::open(self, caller)
             }
 
-            fn admit_stream(&self, caller: &Caller) -> Result<(), Error> {
+            fn check_stream(&self, caller: &Caller) -> Result<(), Error> {
                 self.check_member(caller, Rule::Stream)
             }
 
-            async fn cut(&self, caller: &Caller) -> Error {
-                self.cut_off(caller).await
+            async fn stream_aborted(&self, caller: &Caller) -> Error {
+                self.wait_for_abort(caller).await
             }
 
             fn health(&self) -> Health {
@@ -138,11 +137,11 @@ macro_rules! serve {
 }
 
 serve! {
-    range(pb::RangeRequest) -> twin::RangeResponse: LearnerToo, kv::range;
-    range_stream(pb::RangeRequest) -> Replies<twin::RangeStreamResponse>: Keys, range_stream::open;
-    put(pb::PutRequest) -> twin::PutResponse: Keys, kv::put;
-    delete_range(pb::DeleteRangeRequest) -> twin::DeleteRangeResponse: Keys, kv::delete_range;
-    txn(pb::TxnRequest) -> twin::TxnResponse: Keys, kv::txn;
+    range(pb::RangeRequest) -> raw::RangeResponse: LearnerToo, kv::range;
+    range_stream(pb::RangeRequest) -> Replies<raw::RangeStreamResponse>: Keys, range_stream::open;
+    put(pb::PutRequest) -> raw::PutResponse: Keys, kv::put;
+    delete_range(pb::DeleteRangeRequest) -> raw::DeleteRangeResponse: Keys, kv::delete_range;
+    txn(pb::TxnRequest) -> raw::TxnResponse: Keys, kv::txn;
     compact(pb::CompactionRequest) -> pb::CompactionResponse: Root, kv::compact;
 
     lease_grant(pb::LeaseGrantRequest) -> pb::LeaseGrantResponse: User, lease::grant;

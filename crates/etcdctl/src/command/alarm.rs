@@ -1,31 +1,31 @@
 //! `alarm list` and `alarm disarm`.
 
+use cli::Spec;
+use cli::failure::Failure;
 use client::grpc::etcdserverpb::maintenance_client::MaintenanceClient;
 use client::{Client, Safety};
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmResponse};
 
-use crate::cli::Spec;
 use crate::context::Context;
-use crate::failure::Failure;
 
-/// What the commands take.
+/// Declares the subcommands and their flags.
 pub fn spec() -> Spec {
     Spec {
         name: "alarm",
-        summary: "Shows alarms and switches them off",
+        summary: "Lists and disarms alarms",
         commands: vec![
-            Spec { name: "disarm", summary: "Switches all alarms off", ..Spec::default() },
-            Spec { name: "list", summary: "Shows all alarms", ..Spec::default() },
+            Spec { name: "disarm", summary: "Disarms all alarms", ..Spec::default() },
+            Spec { name: "list", summary: "Lists all alarms", ..Spec::default() },
         ],
         ..Spec::default()
     }
 }
 
-/// Runs one of them.
+/// Runs the subcommand `which`.
 ///
 /// # Errors
-/// Wrong arguments; what the server answers.
+/// If the arguments are invalid or a request fails.
 pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     if context.count() != 0 {
         return Err(Failure::arguments(format_args!("alarm {which} command accepts no arguments")));
@@ -38,10 +38,10 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     context.print(&response)
 }
 
-/// All alarms.
+/// Lists all active alarms.
 ///
 /// # Errors
-/// What the server answers.
+/// If the request fails.
 pub async fn list(client: &Client) -> Result<AlarmResponse, client::Error> {
     let request = AlarmRequest { action: AlarmAction::Get.into(), ..AlarmRequest::default() };
     client
@@ -51,10 +51,10 @@ pub async fn list(client: &Client) -> Result<AlarmResponse, client::Error> {
         .await
 }
 
-/// Switches off each alarm that there is; the answer has them all, as clientv3 puts it together.
+/// Deactivates every active alarm and merges the responses, as clientv3 does.
 async fn disarm(client: &Client) -> Result<AlarmResponse, client::Error> {
     let alarms = list(client).await?.alarms;
-    let mut whole = AlarmResponse::default();
+    let mut merged = AlarmResponse::default();
     for alarm in alarms {
         let request = AlarmRequest {
             action: AlarmAction::Deactivate.into(),
@@ -66,7 +66,7 @@ async fn disarm(client: &Client) -> Result<AlarmResponse, client::Error> {
                 MaintenanceClient::new(channel).alarm(request).await
             })
             .await?;
-        whole.alarms.extend(disarmed.alarms);
+        merged.alarms.extend(disarmed.alarms);
     }
-    Ok(whole)
+    Ok(merged)
 }

@@ -1,36 +1,36 @@
 //! `auth enable`, `auth disable` and `auth status`.
 
+use cli::failure::Failure;
+use cli::{Spec, write_out};
 use client::grpc::etcdserverpb::auth_client::AuthClient;
 use client::{Client, Error, Safety};
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{
     AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthStatusRequest,
     AuthUserGrantRoleRequest,
 };
 
-use crate::cli::Spec;
-use crate::context::{Context, write_out};
-use crate::failure::Failure;
+use crate::context::Context;
 
-/// What the commands take.
+/// Declares the subcommands and their flags.
 pub fn spec() -> Spec {
     let command = |name, summary| Spec { name, summary, ..Spec::default() };
     Spec {
         name: "auth",
-        summary: "Switches authentication on and off",
+        summary: "Enables or disables authentication",
         commands: vec![
-            command("disable", "Switches authentication off"),
-            command("enable", "Switches authentication on"),
-            command("status", "Tells whether authentication is on"),
+            command("disable", "Disables authentication"),
+            command("enable", "Enables authentication"),
+            command("status", "Shows whether authentication is enabled"),
         ],
         ..Spec::default()
     }
 }
 
-/// Runs one of them.
+/// Runs the subcommand `which`.
 ///
 /// # Errors
-/// Wrong arguments; what the server answers.
+/// If the arguments are invalid or a request fails.
 pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     if context.count() != 0 {
         let message = format!("auth {which} command does not accept any arguments");
@@ -58,7 +58,7 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     }
 }
 
-/// Switches it on; where root has no role yet, the role is made and given first.
+/// Enables authentication. If the root user lacks the root role, creates and grants it first.
 async fn enable(client: &Client) -> Result<(), Error> {
     loop {
         let send = |channel| async move {
@@ -66,7 +66,7 @@ async fn enable(client: &Client) -> Result<(), Error> {
         };
         match client.call(Safety::Write, send).await {
             Ok(_) => return Ok(()),
-            Err(error) if error.known() == Some(Known::RootRoleNotExist) => {}
+            Err(error) if error.known() == Some(EtcdError::RootRoleNotExist) => {}
             Err(error) => return Err(error),
         }
         let send = |channel| async move {

@@ -1,27 +1,27 @@
 //! `compaction`.
 
+use cli::failure::{ERROR, Failure};
+use cli::{Spec, bool_flag, parse_int, write_out};
 use client::Safety;
 use proto::etcdserverpb::CompactionRequest;
 
-use crate::cli::{Spec, bool_flag, parse_int};
-use crate::context::{Context, write_out};
-use crate::failure::{ERROR, Failure};
+use crate::context::Context;
 
-/// What the command takes.
+/// Declares the command and its flags.
 pub fn spec() -> Spec {
     Spec {
         name: "compaction",
         arguments: "[options] <revision>",
-        summary: "Drops the history up to a revision",
-        flags: vec![bool_flag("physical", "wait until it is gone from the disk as well")],
+        summary: "Compacts the key history up to a revision",
+        flags: vec![bool_flag("physical", "wait until old revisions are physically removed")],
         ..Spec::default()
     }
 }
 
-/// Runs it.
+/// Runs the command.
 ///
 /// # Errors
-/// Wrong arguments; what the server answers.
+/// If the arguments are invalid or a request fails.
 pub async fn run(context: &Context) -> Result<(), Failure> {
     if context.count() != 1 {
         return Err(Failure::arguments("compaction command needs 1 argument"));

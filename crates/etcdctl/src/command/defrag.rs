@@ -1,30 +1,30 @@
 //! `defrag`.
 
-use crate::say::say;
+use cli::failure::{ERROR, Failure};
+use cli::{Spec, errln, write_out};
 use client::Safety;
 use client::grpc::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::DefragmentRequest;
 use std::time::Instant;
 
 use super::endpoint::{CLUSTER, endpoints, took};
-use crate::cli::Spec;
-use crate::context::{Context, write_out};
-use crate::failure::{ERROR, Failure};
+use super::offline::DEFRAG_DATA_DIR;
+use crate::context::Context;
 
-/// What the command takes.
+/// Declares the command and its flags.
 pub fn spec() -> Spec {
     Spec {
         name: "defrag",
-        summary: "Gives the free space in members' files back to the system",
-        flags: vec![CLUSTER],
+        summary: "Defragments the members' databases to release free space",
+        flags: vec![CLUSTER, DEFRAG_DATA_DIR],
         ..Spec::default()
     }
 }
 
-/// Runs it, for one endpoint after the other.
+/// Defragments the endpoints one at a time.
 ///
 /// # Errors
-/// If one of them failed; the others are done all the same.
+/// If any endpoint failed. The remaining endpoints are still defragmented.
 pub async fn run(context: &Context) -> Result<(), Failure> {
     let mut failed = false;
     for endpoint in endpoints(context).await? {
@@ -42,7 +42,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
             }
             Err(error) => {
                 failed = true;
-                say!("Failed to defragment etcd member[{endpoint}]. took {took}. ({error})");
+                errln!("Failed to defragment etcd member[{endpoint}]. took {took}. ({error})");
             }
         }
     }

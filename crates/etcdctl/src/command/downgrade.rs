@@ -1,34 +1,34 @@
 //! `downgrade validate`, `downgrade enable` and `downgrade cancel`.
 
+use cli::Spec;
+use cli::failure::Failure;
 use client::Safety;
 use client::grpc::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::DowngradeRequest;
 use proto::etcdserverpb::downgrade_request::DowngradeAction;
 
-use crate::cli::Spec;
 use crate::context::Context;
-use crate::failure::Failure;
 use crate::print::Downgraded;
 
-/// What the commands take.
+/// Declares the subcommands and their flags.
 pub fn spec() -> Spec {
     let command = |name, arguments, summary| Spec { name, arguments, summary, ..Spec::default() };
     Spec {
         name: "downgrade",
-        summary: "Prepares the way back to an older version",
+        summary: "Manages a downgrade of the cluster version",
         commands: vec![
-            command("cancel", "", "Gives up a downgrade that was begun"),
-            command("enable", "<TARGET_VERSION>", "Begins a downgrade"),
-            command("validate", "<TARGET_VERSION>", "Tells whether a downgrade is possible"),
+            command("cancel", "", "Cancels the downgrade in progress"),
+            command("enable", "<TARGET_VERSION>", "Starts a downgrade"),
+            command("validate", "<TARGET_VERSION>", "Checks whether a downgrade is possible"),
         ],
         ..Spec::default()
     }
 }
 
-/// Runs one of them.
+/// Runs the subcommand `which`.
 ///
 /// # Errors
-/// Wrong arguments; what the server answers.
+/// If the arguments are invalid or a request fails.
 pub async fn run(context: &Context, which: &'static str) -> Result<(), Failure> {
     let (action, version) = match which {
         "cancel" => (DowngradeAction::Cancel, String::new()),

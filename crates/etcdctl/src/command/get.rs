@@ -1,107 +1,137 @@
-//! `get`.
+//! `get`. A range is printed as it arrives, so a failure can leave the output incomplete.
 
-use client::grpc::etcdserverpb::kv_client::KvClient;
-use client::{Channel, Client, Safety};
+use cli::failure::{BAD_FEATURE, Failure};
+use cli::{Arguments, Flag, Format, Spec, bool_flag, int_flag, text_flag};
+use client::{Client, Safety};
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
-use proto::etcdserverpb::{RangeRequest, RangeResponse};
+use proto::etcdserverpb::{RangeRequest, ResponseHeader};
+use std::io::Stdout;
 
-use super::range::{key_range, refuse_both};
-use crate::cli::{Arguments, Format, Spec, bool_flag, int_flag, text_flag};
+use super::range::{key_range, reject_prefix_with_from_key};
 use crate::context::Context;
-use crate::failure::{BAD_FEATURE, Failure};
-use crate::print::Values;
-use crate::quote::quote;
+use crate::pages::Pages;
+use crate::print::{RangeFormat, RangeWriter};
+use go_format::quote;
 
-/// What the command takes.
+/// Declares the command and its flags.
 pub fn spec() -> Spec {
     Spec {
         name: "get",
         arguments: "[options] <key> [range_end]",
         summary: "Shows a key or a range of keys",
         flags: vec![
-            text_flag("consistency", "l", "l: linearizable; s: serializable, from one member"),
-            text_flag("order", "", "ASCEND or DESCEND"),
-            text_flag("sort-by", "", "CREATE, KEY, MODIFY, VALUE or VERSION"),
-            int_flag("limit", "show so many keys at most"),
-            bool_flag("prefix", "all keys that begin with the key"),
-            bool_flag("from-key", "all keys from the key on, in byte order"),
+            Flag {
+                choices: &["l", "s"],
+                ..text_flag("consistency", "l", "l: linearizable; s: serializable, from one member")
+            },
+            Flag { choices: &["ASCEND", "DESCEND"], ..text_flag("order", "", "ASCEND or DESCEND") },
+            Flag {
+                choices: &["CREATE", "KEY", "MODIFY", "VALUE", "VERSION"],
+                ..text_flag("sort-by", "", "CREATE, KEY, MODIFY, VALUE or VERSION")
+            },
+            int_flag("limit", "maximum number of keys"),
+            bool_flag("prefix", "select all keys with the given prefix"),
+            bool_flag("from-key", "select all keys >= the given key, in byte order"),
             int_flag("rev", "show the keys as they were at a revision"),
-            bool_flag("keys-only", "leave the values out"),
+            bool_flag("keys-only", "get only the keys"),
             bool_flag("count-only", "only count the keys (with --write-out=fields)"),
-            bool_flag("print-value-only", "leave the keys out (with --write-out=simple)"),
+            bool_flag("print-value-only", "print only the values (with --write-out=simple)"),
             int_flag("min-create-rev", "only keys created in this revision or later"),
             int_flag("max-create-rev", "only keys created in this revision or before"),
             int_flag("min-mod-rev", "only keys changed in this revision or later"),
             int_flag("max-mod-rev", "only keys changed in this revision or before"),
-            bool_flag("stream", "take the reply in pieces (needs a server of 3.7)"),
+            bool_flag("stream", "stream the response in chunks (needs a 3.7 server)"),
         ],
         ..Spec::default()
     }
 }
 
-/// Runs it.
+/// Runs the command.
 ///
 /// # Errors
-/// Wrong arguments; what the server answers.
+/// If the arguments are invalid or a request fails.
 pub async fn run(context: &Context) -> Result<(), Failure> {
-    let arguments = &context.arguments;
-    let request = request(arguments)?;
+    let request = request(&context.arguments)?;
     let client = context.client().await?;
-    let kv = |channel| context.kv(channel);
-    let response = if arguments.is_set("stream") {
-        context.timed(stream(&client, &request, kv)).await?
-    } else {
-        let send = |channel| {
-            let (mut kv, request) = (kv(channel), request.clone());
-            async move { kv.range(request).await }
-        };
-        context.timed(client.call(Safety::Read, send)).await?
+    if context.arguments.is_set("stream") {
+        return print_stream(context, &client, request).await;
+    }
+    // `--max-recv-bytes` limits the whole result, as in Go.
+    let mut pages = match context.globals.max_recv_bytes {
+        0 => Pages::new(request),
+        _ => Pages::single(request),
     };
-    let is = |format| context.globals.format.is_none_or(|given| given == format);
-    if arguments.is_set("count-only") && !is(Format::Fields) {
-        return Err(Failure::arguments("--count-only is only for `--write-out=fields`"));
+    let first = context.timed(pages.next(context, &client)).await?;
+    let first = first.expect("a range has at least one page");
+    let (mut more, count) = (first.more, first.count);
+    let mut writer = writer(context, first.header.unwrap_or_default())?;
+    writer.keys(&first.kvs)?;
+    drop(first);
+    while let Some(page) = context.timed(pages.next(context, &client)).await? {
+        writer.keys(&page.kvs)?;
+        more = page.more;
     }
-    if !arguments.is_set("print-value-only") {
-        return context.print(&response);
-    }
-    if !is(Format::Simple) {
-        return Err(Failure::arguments("print-value-only is only for `--write-out=simple`"));
-    }
-    context.print(&Values(response))
+    writer.finish(more, count)
 }
 
-/// Takes a reply in pieces: the last one has the header, `more` and the count.
-async fn stream(
+/// Prints a range from `RangeStream`, whose last chunk has the header, `more` and the count.
+///
+/// The output starts with the header, so a read of one key supplies it and fixes the revision.
+async fn print_stream(
+    context: &Context,
     client: &Client,
-    request: &RangeRequest,
-    kv: impl Fn(Channel) -> KvClient<Channel>,
-) -> Result<RangeResponse, client::Error> {
+    mut request: RangeRequest,
+) -> Result<(), Failure> {
+    let RangeRequest { revision, serializable, .. } = request;
+    let key = request.key.clone();
+    let probe =
+        RangeRequest { key, revision, serializable, count_only: true, ..Default::default() };
+    let probe = context.timed(Pages::single(probe).next(context, client)).await?;
+    let header = probe.and_then(|response| response.header).unwrap_or_default();
+    if request.revision == 0 {
+        request.revision = header.revision;
+    }
     let open = |channel| {
-        let (mut kv, request) = (kv(channel), request.clone());
+        let (mut kv, request) = (context.kv(channel), request.clone());
         async move { kv.range_stream(request).await }
     };
-    let mut pieces = client.call(Safety::Read, open).await?;
-    let mut whole = RangeResponse::default();
-    while let Some(piece) = pieces.message().await? {
-        let piece = piece.range_response.unwrap_or_default();
-        whole.header = piece.header.or(whole.header);
-        whole.more |= piece.more;
-        whole.count = whole.count.max(piece.count);
-        whole.kvs.extend(piece.kvs);
+    let mut chunks = context.timed(client.call(Safety::Read, open)).await?;
+    let mut writer = writer(context, header)?;
+    let (mut more, mut count) = (false, 0);
+    while let Some(chunk) = context.timed(async { Ok(chunks.message().await?) }).await? {
+        let chunk = chunk.range_response.unwrap_or_default();
+        writer.keys(&chunk.kvs)?;
+        (more, count) = (chunk.more, chunk.count);
     }
-    Ok(whole)
+    writer.finish(more, count)
 }
 
-/// The request that arguments ask for.
+/// Starts the output. Go checks the output flags only after the request has succeeded.
+fn writer(context: &Context, header: ResponseHeader) -> Result<RangeWriter<Stdout>, Failure> {
+    let format = context.format()?;
+    if context.arguments.is_set("count-only") && format != Format::Fields {
+        return Err(Failure::arguments("--count-only is only for `--write-out=fields`"));
+    }
+    let format = match (context.arguments.is_set("print-value-only"), format) {
+        (false, format) => RangeFormat::Full(format),
+        (true, Format::Simple) => RangeFormat::Values,
+        (true, _) => {
+            return Err(Failure::arguments("print-value-only is only for `--write-out=simple`"));
+        }
+    };
+    RangeWriter::new(std::io::stdout(), format, context.globals.hex, header)
+}
+
+/// Builds the request from the arguments.
 ///
 /// # Errors
-/// Wrong arguments.
+/// If the arguments are invalid.
 pub fn request(arguments: &Arguments) -> Result<RangeRequest, Failure> {
     if arguments.positional.is_empty() {
         let message = "get command needs one argument as key and an optional argument as range_end";
         return Err(Failure::arguments(message));
     }
-    refuse_both(arguments)?;
+    reject_prefix_with_from_key(arguments)?;
     if arguments.is_set("keys-only") && arguments.is_set("count-only") {
         let message = "`--keys-only` and `--count-only` cannot be set at the same time, choose one";
         return Err(Failure::arguments(message));
@@ -118,7 +148,7 @@ pub fn request(arguments: &Arguments) -> Result<RangeRequest, Failure> {
         range_end,
         limit: arguments.int("limit"),
         revision: arguments.int("rev").max(0),
-        // The server sorts by key anyway: clientv3 leaves that to it.
+        // The server returns keys in ascending order anyway, so clientv3 requests no sort.
         sort_order: match (sort_target, order) {
             (SortTarget::Key, SortOrder::Ascend) => SortOrder::None,
             (_, order) => order,
@@ -170,7 +200,7 @@ fn sort_target(name: &str) -> Result<SortTarget, Failure> {
     }
 }
 
-/// The bounds on one kind of revision; what is not above 0 is no bound.
+/// The minimum and maximum filter for one kind of revision. A value of 0 or less means no bound.
 fn bounds(arguments: &Arguments, flag: &str, name: &str) -> Result<(i64, i64), Failure> {
     let min = arguments.int(&format!("min-{flag}-rev"));
     let max = arguments.int(&format!("max-{flag}-rev"));

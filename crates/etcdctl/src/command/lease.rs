@@ -1,45 +1,45 @@
 //! `lease grant`, `revoke`, `timetolive`, `list` and `keep-alive`.
 
+use cli::failure::{BAD_CONNECTION, ERROR, Failure};
+use cli::{Format, Spec, bool_flag, parse_int, write_out};
 use client::grpc::etcdserverpb::lease_client::LeaseClient;
 use client::{KeepAlive, Safety};
-use proto::error::Error as Known;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseLeasesRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
 };
 use types::LeaseId;
 
-use crate::cli::{Format, Spec, bool_flag, parse_int};
-use crate::context::{Context, write_out};
-use crate::failure::{BAD_CONNECTION, ERROR, Failure};
+use crate::context::Context;
 use crate::print::{Revoked, TimeToLive};
 
-/// What the commands take.
+/// Declares the subcommands and their flags.
 pub fn spec() -> Spec {
     let command = |name, arguments, summary| Spec { name, arguments, summary, ..Spec::default() };
     Spec {
         name: "lease",
-        summary: "Works with leases",
+        summary: "Manages leases",
         commands: vec![
-            command("grant", "<ttl>", "Makes a lease that lives for so many seconds"),
+            command("grant", "<ttl>", "Grants a lease with a TTL in seconds"),
             Spec {
-                flags: vec![bool_flag("once", "renew one time and end")],
-                ..command("keep-alive", "[options] <leaseID>", "Renews a lease again and again")
+                flags: vec![bool_flag("once", "renew once and exit")],
+                ..command("keep-alive", "[options] <leaseID>", "Keeps a lease alive")
             },
-            command("list", "", "Shows all leases"),
-            command("revoke", "<leaseID>", "Ends a lease and deletes its keys"),
+            command("list", "", "Lists all leases"),
+            command("revoke", "<leaseID>", "Revokes a lease and deletes its keys"),
             Spec {
-                flags: vec![bool_flag("keys", "show the keys of the lease")],
-                ..command("timetolive", "<leaseID> [options]", "Shows how long a lease has left")
+                flags: vec![bool_flag("keys", "list the keys attached to the lease")],
+                ..command("timetolive", "<leaseID> [options]", "Shows a lease's remaining TTL")
             },
         ],
         ..Spec::default()
     }
 }
 
-/// Runs one of them.
+/// Runs the subcommand `which`.
 ///
 /// # Errors
-/// Wrong arguments; what the server answers.
+/// If the arguments are invalid or a request fails.
 pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     match which {
         "grant" => grant(context).await,
@@ -112,7 +112,7 @@ async fn keep_alive(context: &Context) -> Result<(), Failure> {
     if context.arguments.is_set("once") {
         return match context.timed(keep_alive.next()).await.map_err(failed)? {
             Some(response) => context.print(&response),
-            None => Err(Failure::new(BAD_CONNECTION, Known::LeaseNotFound)),
+            None => Err(Failure::new(BAD_CONNECTION, EtcdError::LeaseNotFound)),
         };
     }
     while let Some(response) = keep_alive.next().await.map_err(failed)? {
@@ -124,10 +124,10 @@ async fn keep_alive(context: &Context) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The only argument, a lease.
-fn lease_of(context: &Context, otherwise: &str) -> Result<i64, Failure> {
+/// Parses the single argument as a hexadecimal lease ID.
+fn lease_of(context: &Context, usage_error: &str) -> Result<i64, Failure> {
     if context.count() != 1 {
-        return Err(Failure::arguments(otherwise));
+        return Err(Failure::arguments(usage_error));
     }
     parse_int(&context.arguments.argument(0), 16).map_err(|why| {
         Failure::arguments(format_args!("bad lease ID arg ({why}), expecting ID in Hex"))

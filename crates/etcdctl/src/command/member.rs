@@ -1,5 +1,7 @@
 //! `member list`, `add`, `remove`, `update` and `promote`.
 
+use cli::failure::Failure;
+use cli::{Format, Spec, bool_flag, parse_uint, text_flag, write_out};
 use client::Safety;
 use client::grpc::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::{
@@ -8,22 +10,20 @@ use proto::etcdserverpb::{
 };
 
 use super::get::serializable;
-use crate::cli::{Format, Spec, bool_flag, parse_uint, text_flag};
-use crate::context::{Context, write_out};
-use crate::failure::Failure;
+use crate::context::Context;
 use crate::print::{Added, Changed};
-use crate::quote::quote;
+use go_format::quote;
 
-/// What the commands take.
+/// Declares the subcommands and their flags.
 pub fn spec() -> Spec {
     let command = |name, arguments, summary| Spec { name, arguments, summary, ..Spec::default() };
-    let peer_urls = text_flag("peer-urls", "", "where other members reach it, with commas between");
-    let learner = bool_flag("learner", "it only learns, and has no vote");
+    let peer_urls = text_flag("peer-urls", "", "comma-separated peer URLs of the member");
+    let learner = bool_flag("learner", "add the member as a non-voting learner");
     let consistency =
         text_flag("consistency", "l", "l: linearizable; s: serializable, from one member");
     Spec {
         name: "member",
-        summary: "Shows and changes the members of the cluster",
+        summary: "Manages cluster membership",
         commands: vec![
             Spec {
                 flags: vec![peer_urls, learner],
@@ -31,11 +31,11 @@ pub fn spec() -> Spec {
             },
             Spec {
                 flags: vec![consistency],
-                details: "Shows all members. In the format simple a line holds: ID, status, name, \
+                details: "Lists all members. In the simple format, a line has: ID, status, name, \
                           peer addresses, client addresses, is learner.",
-                ..command("list", "", "Shows all members")
+                ..command("list", "", "Lists all members")
             },
-            command("promote", "<memberID>", "Gives a learner a vote"),
+            command("promote", "<memberID>", "Promotes a learner to a voting member"),
             command("remove", "<memberID>", "Removes a member"),
             Spec {
                 flags: vec![peer_urls],
@@ -46,10 +46,10 @@ pub fn spec() -> Spec {
     }
 }
 
-/// Runs one of them.
+/// Runs the subcommand `which`.
 ///
 /// # Errors
-/// Wrong arguments; what the server answers.
+/// If the arguments are invalid or a request fails.
 pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     match which {
         "list" => list(context).await,
@@ -99,7 +99,7 @@ async fn add(context: &Context) -> Result<(), Failure> {
     Ok(())
 }
 
-/// What the new member has to be started with.
+/// The environment variables that the new member must be started with.
 fn instructions(response: &MemberAddResponse, name: &str, urls: &str) -> String {
     let id = response.member.as_ref().map_or(0, |member| member.id);
     let cluster = response.members.iter().flat_map(|member| {
@@ -151,7 +151,7 @@ async fn promote(context: &Context) -> Result<(), Failure> {
     context.print(&Changed { id, what: "promoted in", header, members })
 }
 
-/// The only argument, a member.
+/// Parses the single argument as a hexadecimal member ID.
 fn member_of(context: &Context) -> Result<u64, Failure> {
     if context.count() != 1 {
         return Err(Failure::arguments("member ID is not provided"));

@@ -1,7 +1,8 @@
-//! The commands: what there is, and which file does it.
+//! The command tree, and dispatch to the module that implements each command.
 
 mod alarm;
 mod auth;
+mod check;
 mod compaction;
 mod defrag;
 mod del;
@@ -11,8 +12,10 @@ mod endpoint;
 mod get;
 mod lease;
 mod lock;
+mod make_mirror;
 mod member;
 mod move_leader;
+mod offline;
 pub mod password;
 mod put;
 mod range;
@@ -24,24 +27,26 @@ mod user;
 mod version;
 mod watch;
 
-use crate::say::say;
+use cli::failure::Failure;
+use cli::{Flag, Parsed, Spec, completion, handle_help, options, parse, write_out};
 use std::ffi::OsString;
 use std::sync::Arc;
 
-use crate::cli::{Flag, Globals, Parsed, Spec, help, options, parse};
-use crate::context::{Context, write_out};
-use crate::failure::{ERROR, Failure};
+use crate::context::Context;
+use crate::global::Globals;
 
-/// All commands.
+/// The root of the command tree.
 pub fn root() -> Spec {
     Spec {
         name: "etcdctl",
-        summary: "A client for etcd, for people and scripts.",
+        summary: "A command-line client for etcd.",
         inherited: Globals::flags(),
         commands: vec![
             alarm::spec(),
             auth::spec(),
+            check::spec(),
             compaction::spec(),
+            completion::spec(),
             defrag::spec(),
             del::spec(),
             downgrade::spec(),
@@ -51,18 +56,15 @@ pub fn root() -> Spec {
             Spec {
                 name: "help",
                 arguments: "[command]",
-                summary: "Shows what a command does and takes",
+                summary: "Shows the help for a command",
                 ..Spec::default()
             },
             lease::spec(),
             lock::spec(),
+            make_mirror::spec(),
             member::spec(),
             move_leader::spec(),
-            Spec {
-                name: "options",
-                summary: "Shows the flags that every command takes",
-                ..Spec::default()
-            },
+            Spec { name: "options", summary: "Lists the global flags", ..Spec::default() },
             put::spec(),
             role::spec(),
             snapshot::spec(),
@@ -75,34 +77,22 @@ pub fn root() -> Spec {
     }
 }
 
-/// Runs a command line.
+/// Parses and runs a command line.
 ///
 /// # Errors
-/// Why the command failed.
+/// If parsing or the command fails.
 pub async fn run(words: Vec<OsString>) -> Result<(), Failure> {
     let root = root();
-    let Parsed { path, spec, help: wants_help, mut arguments } = parse(&root, words.clone())?;
-    if wants_help {
-        return write_out(help(&root, &path).as_bytes()).and_then(|()| write_out(b"\n"));
+    let parsed = parse(&root, words.clone())?;
+    if let Some(outcome) = handle_help(&root, &parsed) {
+        return outcome;
     }
+    let Parsed { path, spec, mut arguments, .. } = parsed;
     match path.as_slice() {
-        [] if !arguments.positional.is_empty() => {
-            let name = arguments.argument(0);
-            let message = format!("unknown command {name:?} for \"etcdctl\"");
-            let hint = "Run 'etcdctl --help' for usage.".to_owned();
-            return Err(Failure::new(ERROR, message).with_usage(hint));
-        }
-        ["help"] => {
-            let asked: Vec<String> =
-                (0..arguments.positional.len()).map(|at| arguments.argument(at)).collect();
-            return show_help(&root, &asked);
-        }
+        ["completion"] => return completion::run(&root, &arguments),
         ["options"] => return write_out(options(&root).as_bytes()),
         ["version"] => return version::run(),
-        path if !spec.commands.is_empty() => {
-            return write_out(help(&root, path).as_bytes()).and_then(|()| write_out(b"\n"));
-        }
-        _ => {}
+        path => offline::exec_if_offline(path, spec, &arguments)?,
     }
     let inherited: Vec<Flag> = inherited(&root, &path);
     let globals = Globals::read(&mut arguments, &inherited)?;
@@ -112,7 +102,7 @@ pub async fn run(words: Vec<OsString>) -> Result<(), Failure> {
         .inspect_err(|failure| context.report_dial_failures(failure))
 }
 
-/// The flags that a command has from those above it.
+/// The flags that a command inherits from its ancestors.
 fn inherited(root: &Spec, path: &[&str]) -> Vec<Flag> {
     let mut flags = root.inherited.clone();
     let mut spec = root;
@@ -123,22 +113,6 @@ fn inherited(root: &Spec, path: &[&str]) -> Vec<Flag> {
     flags
 }
 
-fn show_help(root: &Spec, asked: &[String]) -> Result<(), Failure> {
-    let path: Vec<&str> = asked.iter().map(String::as_str).collect();
-    let mut spec = root;
-    for name in &path {
-        match spec.command(name) {
-            Some(below) => spec = below,
-            None => {
-                say!("Unknown help topic [`{}`]", path.join(" "));
-                say!("{}", crate::cli::usage(root, &[]));
-                return Ok(());
-            }
-        }
-    }
-    write_out(help(root, &path).as_bytes()).and_then(|()| write_out(b"\n"))
-}
-
 async fn dispatch(
     path: &[&'static str],
     context: &Arc<Context>,
@@ -147,6 +121,7 @@ async fn dispatch(
     match path {
         ["alarm", which] => alarm::run(context, which).await,
         ["auth", which] => auth::run(context, which).await,
+        ["check", which] => check::run(context, which).await,
         ["compaction"] => compaction::run(context).await,
         ["defrag"] => defrag::run(context).await,
         ["del"] => del::run(context).await,
@@ -156,6 +131,7 @@ async fn dispatch(
         ["get"] => get::run(context).await,
         ["lease", which] => lease::run(context, which).await,
         ["lock"] => lock::run(context).await,
+        ["make-mirror"] => make_mirror::run(context).await,
         ["member", which] => member::run(context, which).await,
         ["move-leader"] => move_leader::run(context).await,
         ["put"] => put::run(context).await,

@@ -1,28 +1,28 @@
 //! `move-leader`.
 
+use cli::failure::Failure;
+use cli::{Spec, parse_uint};
 use client::grpc::etcdserverpb::maintenance_client::MaintenanceClient;
 use client::{Client, Safety};
 use proto::etcdserverpb::{MoveLeaderRequest, MoveLeaderResponse, StatusRequest};
 
-use crate::cli::{Spec, parse_uint};
 use crate::context::Context;
-use crate::failure::Failure;
 use crate::print::LeaderMoved;
 
-/// What the command takes.
+/// Declares the command and its flags.
 pub fn spec() -> Spec {
     Spec {
         name: "move-leader",
         arguments: "<transferee-member-id>",
-        summary: "Makes another member the leader",
+        summary: "Transfers leadership to another member",
         ..Spec::default()
     }
 }
 
-/// Runs it: the leader among the endpoints has to be found and asked.
+/// Finds the leader among the endpoints and sends it the transfer request.
 ///
 /// # Errors
-/// Wrong arguments; no leader among the endpoints; what the server answers.
+/// If the arguments are invalid, no endpoint is the leader, or a request fails.
 pub async fn run(context: &Context) -> Result<(), Failure> {
     if context.count() != 1 {
         return Err(Failure::arguments("move-leader command needs 1 argument"));

@@ -1,15 +1,15 @@
 //! `put`.
 
 use bytes::Bytes;
+use cli::failure::Failure;
+use cli::{Arguments, Spec, bool_flag, parse_int, text_flag};
 use client::Safety;
 use proto::etcdserverpb::PutRequest;
 use std::io::Read;
 
-use crate::cli::{Arguments, Spec, bool_flag, parse_int, text_flag};
 use crate::context::Context;
-use crate::failure::Failure;
 
-/// What the command takes.
+/// Declares the command and its flags.
 pub fn spec() -> Spec {
     Spec {
         name: "put",
@@ -20,22 +20,22 @@ pub fn spec() -> Spec {
                   that begins with '-' looks like a flag; put '--' before it:\n\n$ etcdctl put key \
                   -- -1",
         flags: vec![
-            text_flag("lease", "0", "lease that the key lives with, in hexadecimal"),
-            bool_flag("prev-kv", "show the pair as it was before"),
-            bool_flag("ignore-value", "keep the value, change the rest"),
-            bool_flag("ignore-lease", "keep the lease, change the rest"),
+            text_flag("lease", "0", "ID of the lease to attach the key to, in hexadecimal"),
+            bool_flag("prev-kv", "print the previous key-value pair"),
+            bool_flag("ignore-value", "keep the key's current value"),
+            bool_flag("ignore-lease", "keep the key's current lease"),
         ],
         ..Spec::default()
     }
 }
 
-/// Runs it.
+/// Runs the command.
 ///
 /// # Errors
-/// Wrong arguments; what the server answers.
+/// If the arguments are invalid or a request fails.
 pub async fn run(context: &Context) -> Result<(), Failure> {
     let request = request(&context.arguments, read_stdin)?;
-    context.fits(&request)?;
+    context.check_request_size(&request)?;
     let client = context.client().await?;
     let send = |channel| {
         let (mut kv, request) = (context.kv(channel), request.clone());
@@ -45,10 +45,10 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     context.print(&response)
 }
 
-/// The request that arguments ask for; `missing` gives the value where none is among them.
+/// Builds the request from the arguments. `missing` supplies the value if they have none.
 ///
 /// # Errors
-/// Wrong arguments.
+/// If the arguments are invalid.
 pub fn request(
     arguments: &Arguments,
     missing: impl FnOnce() -> Option<Bytes>,
@@ -79,7 +79,7 @@ pub fn request(
     })
 }
 
-/// All of standard input; `None` if there is nothing.
+/// Reads all of standard input; `None` if it is empty.
 fn read_stdin() -> Option<Bytes> {
     let mut bytes = Vec::new();
     std::io::stdin().lock().read_to_end(&mut bytes).ok()?;

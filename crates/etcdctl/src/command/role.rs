@@ -1,6 +1,8 @@
 //! `role add`, `delete`, `get`, `list`, `grant-permission` and `revoke-permission`.
 
 use bytes::Bytes;
+use cli::failure::Failure;
+use cli::{Spec, bool_flag};
 use client::grpc::etcdserverpb::auth_client::AuthClient;
 use client::{Channel, Client, Safety, end_of_prefix};
 use proto::authpb::Permission;
@@ -12,40 +14,38 @@ use proto::etcdserverpb::{
 use std::future::Future;
 use tonic::{Response, Status};
 
-use crate::cli::{Spec, bool_flag};
 use crate::context::Context;
-use crate::failure::Failure;
 use crate::print::{RoleGranted, RoleInfo, RolePlain, RoleRevoked};
 
-/// What the commands take.
+/// Declares the subcommands and their flags.
 pub fn spec() -> Spec {
     let command = |name, arguments, summary| Spec { name, arguments, summary, ..Spec::default() };
     let ranges = vec![
-        bool_flag("prefix", "all keys that begin with the key"),
-        bool_flag("from-key", "all keys from the key on, in byte order"),
+        bool_flag("prefix", "select all keys with the given prefix"),
+        bool_flag("from-key", "select all keys >= the given key, in byte order"),
     ];
     Spec {
         name: "role",
-        summary: "Works with roles and what they permit",
+        summary: "Manages roles and their permissions",
         commands: vec![
             command("add", "<role name>", "Adds a role"),
             command("delete", "<role name>", "Deletes a role"),
-            command("get", "<role name>", "Shows what a role permits"),
+            command("get", "<role name>", "Shows a role's permissions"),
             Spec {
                 flags: ranges.clone(),
                 ..command(
                     "grant-permission",
                     "[options] <role name> <permission type> <key> [endkey]",
-                    "Lets a role read or write keys",
+                    "Grants a role read or write permission on keys",
                 )
             },
-            command("list", "", "Shows all roles"),
+            command("list", "", "Lists all roles"),
             Spec {
                 flags: ranges,
                 ..command(
                     "revoke-permission",
                     "<role name> <key> [endkey]",
-                    "Takes a permission from a role",
+                    "Revokes a permission from a role",
                 )
             },
         ],
@@ -53,10 +53,10 @@ pub fn spec() -> Spec {
     }
 }
 
-/// Runs one of them.
+/// Runs the subcommand `which`.
 ///
 /// # Errors
-/// Wrong arguments; what the server answers.
+/// If the arguments are invalid or a request fails.
 pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     match which {
         "add" => add(context).await,
@@ -175,7 +175,7 @@ async fn revoke(context: &Context) -> Result<(), Failure> {
     context.print(&RoleRevoked { role: request.role, key, end: request.range_end, header })
 }
 
-/// The keys that a permission is about. No key at all is written as one zero byte.
+/// The key range of a permission. An empty key is sent as a single zero byte.
 fn key_range(context: &Context, given: &[Bytes]) -> Result<(Bytes, Bytes), Failure> {
     let zero = Bytes::from_static(b"\0");
     let (prefix, from_key) =

@@ -1,6 +1,9 @@
-//! `txn`: conditions and two lists of requests, a line each, with an empty line behind each list.
+//! `txn`: reads the comparisons and the two request lists, one item per line. An empty line
+//! terminates each list.
 
 use bytes::Bytes;
+use cli::failure::{BAD_CONNECTION, Failure, INVALID_INPUT};
+use cli::{Flag, Spec, bool_flag, parse, parse_int, write_out};
 use client::Safety;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
@@ -10,34 +13,34 @@ use std::io::BufRead;
 use std::os::unix::ffi::OsStringExt;
 
 use super::{del, get, put};
-use crate::cli::{Flag, Spec, argify, bool_flag, parse, parse_int};
-use crate::context::{Context, write_out};
-use crate::failure::{BAD_CONNECTION, Failure, INVALID_INPUT};
-use crate::quote::{quote, unquote};
+use crate::argify::argify;
+use crate::context::Context;
+use go_format::{quote, unquote};
 
-/// What the command takes.
+/// Declares the command and its flags.
 pub fn spec() -> Spec {
-    let interactive = Flag { short: Some('i'), ..bool_flag("interactive", "say what comes next") };
+    let interactive =
+        Flag { short: Some('i'), ..bool_flag("interactive", "prompt for each section") };
     Spec {
         name: "txn",
         arguments: "[options]",
-        summary: "Does several requests at once, if conditions hold",
-        details: "Reads conditions and requests from standard input and does them at once: first \
-                  the conditions, then the requests for the case that all of them hold, then those \
-                  for the case that one does not. An empty line ends each list.\n\n\
+        summary: "Runs several requests atomically, depending on comparisons",
+        details: "Reads a transaction from standard input and runs it atomically: first the \
+                  comparisons, then the requests to run if all of them hold, then the requests \
+                  to run otherwise. An empty line terminates each list.\n\n\
                   $ etcdctl txn -i\ncompares:\nmod(\"key1\") > \"0\"\n\nsuccess requests (get, put, \
                   del):\nput key1 \"overwritten\"\n\nfailure requests (get, put, del):\nput key1 \
-                  \"created\"\n\nA condition is about the value, version, create or mod (revision) \
+                  \"created\"\n\nA comparison tests the value, version, create or mod (revision) \
                   or lease of a key, with =, !=, < or >.",
         flags: vec![interactive],
         ..Spec::default()
     }
 }
 
-/// Runs it. There is no time limit, as in Go.
+/// Runs the command. As in Go, `--command-timeout` does not apply.
 ///
 /// # Errors
-/// Lines that make no sense; what the server answers.
+/// If an input line is invalid or the request fails.
 pub async fn run(context: &Context) -> Result<(), Failure> {
     if context.count() != 0 {
         return Err(Failure::arguments("txn command does not accept argument"));
@@ -54,7 +57,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     prompt("failure requests (get, put, del):")?;
     let failure = read_list(parse_request)?;
     let request = TxnRequest { compare, success, failure };
-    context.fits(&request)?;
+    context.check_request_size(&request)?;
     let send = |channel| {
         let (mut kv, request) = (context.kv(channel), request.clone());
         async move { kv.txn(request).await }
@@ -62,7 +65,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     context.print(&client.call(Safety::Write, send).await?)
 }
 
-/// Reads lines up to an empty one.
+/// Parses lines until an empty one.
 fn read_list<T>(parse_line: impl Fn(&[u8]) -> Result<T, Failure>) -> Result<Vec<T>, Failure> {
     let mut list = Vec::new();
     loop {
@@ -102,7 +105,7 @@ fn parse_request(line: &[u8]) -> Result<RequestOp, Failure> {
     Ok(RequestOp { request: Some(request) })
 }
 
-/// Reads a condition such as `mod("key") > "0"`.
+/// Parses a comparison such as `mod("key") > "0"`.
 fn parse_compare(line: &[u8]) -> Result<Compare, Failure> {
     let shown = String::from_utf8_lossy(line);
     let failed = |message: String| Failure::new(INVALID_INPUT, message);
@@ -128,7 +131,7 @@ fn parse_compare(line: &[u8]) -> Result<Compare, Failure> {
         "c" | "create" => (CompareTarget::Create, TargetUnion::CreateRevision(number()?)),
         "m" | "mod" => (CompareTarget::Mod, TargetUnion::ModRevision(number()?)),
         "val" | "value" => (CompareTarget::Value, TargetUnion::Value(value.clone().into())),
-        // Go's etcdctl crashes on a condition about a lease.
+        // Go's etcdctl panics on a lease comparison.
         "lease" => {
             let lease = parse_int(&String::from_utf8_lossy(value), 16);
             let lease =
@@ -145,7 +148,7 @@ fn parse_compare(line: &[u8]) -> Result<Compare, Failure> {
         "!=" => CompareResult::NotEqual,
         ">" => CompareResult::Greater,
         "<" => CompareResult::Less,
-        // Where Go's etcdctl crashes, with the exit code of a crash.
+        // Go's etcdctl panics here; use the exit code of a Go panic.
         _ => {
             return Err(Failure::new(BAD_CONNECTION, format_args!("unknown operator: {operator}")));
         }
@@ -159,7 +162,7 @@ fn parse_compare(line: &[u8]) -> Result<Compare, Failure> {
     })
 }
 
-/// What stands behind the opening parenthesis of a condition, as far as it can be read.
+/// The parts of a comparison after its opening parenthesis, as far as they can be parsed.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Parts {
     key: Option<Vec<u8>>,
@@ -192,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn conditions_are_read() {
+    fn comparisons_are_parsed() {
         let compare = parse_compare(br#"mod("a b") != "12""#).unwrap();
         assert_eq!(compare.key, &b"a b"[..]);
         assert_eq!(compare.result(), CompareResult::NotEqual);
@@ -203,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_with_a_condition_is_said_as_go_says_it() {
+    fn comparison_errors_match_go() {
         let cases = [
             ("nonsense", "malformed comparison: nonsense"),
             (r#"value("a" = "1""#, r#"malformed comparison: value("a" = "1"; got value("a")  """#),
@@ -220,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_are_read_like_command_lines() {
+    fn requests_are_parsed_like_command_lines() {
         let request = parse_request(br#"get "a b" --prefix --limit=2"#).unwrap().request;
         let Some(Request::RequestRange(range)) = request else { panic!("no range") };
         assert_eq!(

@@ -1,5 +1,7 @@
 //! `user add`, `delete`, `get`, `list`, `passwd`, `grant-role` and `revoke-role`.
 
+use cli::failure::Failure;
+use cli::{Flag, Spec, bool_flag, text_flag, write_out};
 use client::grpc::etcdserverpb::auth_client::AuthClient;
 use client::{Channel, Client, Safety};
 use proto::authpb::UserAddOptions;
@@ -11,51 +13,49 @@ use std::future::Future;
 use tonic::{Response, Status};
 
 use super::password;
-use crate::cli::{Flag, Spec, bool_flag, text_flag};
-use crate::context::{Context, write_out};
-use crate::failure::Failure;
+use crate::context::Context;
 use crate::print::{RoleInfo, UserPlain, UserRoles};
 
-/// What the commands take.
+/// Declares the subcommands and their flags.
 pub fn spec() -> Spec {
     let command = |name, arguments, summary| Spec { name, arguments, summary, ..Spec::default() };
     let interactive = Flag {
         default: "true",
-        ..bool_flag("interactive", "ask for the password; if false, take it from standard input")
+        ..bool_flag("interactive", "prompt for the password; if false, read it from standard input")
     };
     Spec {
         name: "user",
-        summary: "Works with users",
+        summary: "Manages users",
         commands: vec![
             Spec {
                 flags: vec![
                     interactive,
-                    text_flag("new-user-password", "", "the password"),
-                    bool_flag("no-password", "the user has none, and proves itself otherwise"),
+                    text_flag("new-user-password", "", "the new user's password"),
+                    bool_flag("no-password", "create a user without a password (certificate auth)"),
                 ],
                 ..command("add", "<user name or user:password> [options]", "Adds a user")
             },
             command("delete", "<user name>", "Deletes a user"),
             Spec {
-                flags: vec![bool_flag("detail", "show what the user's roles permit")],
+                flags: vec![bool_flag("detail", "show the permissions of the user's roles")],
                 ..command("get", "<user name> [options]", "Shows a user's roles")
             },
-            command("grant-role", "<user name> <role name>", "Gives a user a role"),
-            command("list", "", "Shows all users"),
+            command("grant-role", "<user name> <role name>", "Grants a role to a user"),
+            command("list", "", "Lists all users"),
             Spec {
                 flags: vec![interactive],
                 ..command("passwd", "<user name> [options]", "Changes a user's password")
             },
-            command("revoke-role", "<user name> <role name>", "Takes a role from a user"),
+            command("revoke-role", "<user name> <role name>", "Revokes a role from a user"),
         ],
         ..Spec::default()
     }
 }
 
-/// Runs one of them.
+/// Runs the subcommand `which`.
 ///
 /// # Errors
-/// Wrong arguments; what the server answers.
+/// If the arguments are invalid or a request fails.
 pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     match which {
         "add" => add(context).await,
@@ -68,7 +68,7 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     }
 }
 
-/// A call for which Go's client has no time limit either: hashing a password takes its time.
+/// Sends a request without a timeout, as Go's client does, because password hashing is slow.
 async fn send<T, F, Pending>(client: &Client, safety: Safety, mut call: F) -> Result<T, Failure>
 where
     F: FnMut(AuthClient<Channel>) -> Pending,
@@ -77,9 +77,9 @@ where
     Ok(client.call(safety, |channel| call(AuthClient::new(channel))).await?)
 }
 
-fn name_of(context: &Context, otherwise: &str) -> Result<String, Failure> {
+fn name_of(context: &Context, usage_error: &str) -> Result<String, Failure> {
     if context.count() != 1 {
-        return Err(Failure::arguments(otherwise));
+        return Err(Failure::arguments(usage_error));
     }
     Ok(context.arguments.argument(0))
 }
@@ -95,7 +95,7 @@ async fn add(context: &Context) -> Result<(), Failure> {
         Some(("", _)) => return Err(Failure::arguments("empty user name is not allowed")),
         Some((name, password)) => (name.to_owned(), password.to_owned()),
         None if arguments.is_set("interactive") => {
-            let password = password::ask_new(&given)?;
+            let password = password::prompt_new(&given)?;
             (given, password)
         }
         None => (given, password::read_word()),
@@ -164,7 +164,7 @@ async fn list(context: &Context) -> Result<(), Failure> {
 async fn change_password(context: &Context) -> Result<(), Failure> {
     let name = name_of(context, "user passwd command requires user name as its argument")?;
     let password = if context.arguments.is_set("interactive") {
-        password::ask_new(&name)?
+        password::prompt_new(&name)?
     } else {
         password::read_word()
     };

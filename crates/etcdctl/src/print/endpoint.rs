@@ -1,26 +1,26 @@
-//! Endpoints: health, status and hashes.
+//! Output of endpoint health, status and hashes.
+
+use cli::{Table, errln, human_size};
 
 use super::json::{Object, array_or_null, string};
-use super::table::Table;
 use super::{Hex, Output, Reply, header};
-use crate::quote::quote;
-use crate::say::say;
+use go_format::quote;
 use proto::etcdserverpb::{HashKvResponse, StatusResponse};
 
-/// Whether one endpoint is healthy.
+/// The result of one endpoint's health check.
 #[derive(Clone, Debug, Default)]
 pub struct Health {
-    /// Which.
+    /// The endpoint that was checked.
     pub endpoint: String,
-    /// It is.
+    /// Whether the check passed.
     pub healthy: bool,
-    /// How long the answer took, as Go prints durations; empty if nobody was asked.
+    /// The duration of the check in Go's format; empty if no request was sent.
     pub took: String,
-    /// What is wrong; empty for nothing.
+    /// Why the check failed; empty if it passed.
     pub error: String,
 }
 
-/// Whether endpoints are healthy.
+/// The health check results of all endpoints.
 #[derive(Debug)]
 pub struct HealthList(pub Vec<Health>);
 
@@ -31,7 +31,7 @@ impl Reply for HealthList {
                 let line = "is healthy: successfully committed proposal: took =";
                 out.line(format!("{endpoint} {line} {took}"));
             } else {
-                say!("{endpoint} is unhealthy: failed to commit proposal: {error}");
+                errln!("{endpoint} is unhealthy: failed to commit proposal: {error}");
             }
         }
     }
@@ -68,7 +68,7 @@ impl Reply for HealthList {
     }
 }
 
-/// What endpoints say of themselves.
+/// The status response of each endpoint.
 #[derive(Debug)]
 pub struct Statuses(pub Vec<(String, StatusResponse)>);
 
@@ -142,10 +142,10 @@ fn status_row((endpoint, status): &(String, StatusResponse)) -> Vec<String> {
         format!("{id:x}"),
         status.version.clone(),
         status.storage_version.clone(),
-        size(status.db_size),
-        size(status.db_size_in_use),
+        human_size(status.db_size),
+        human_size(status.db_size_in_use),
         format!("{}%", 100 - used),
-        size(status.db_size_quota),
+        human_size(status.db_size_quota),
         (status.leader == id).to_string(),
         status.is_learner.to_string(),
         status.raft_term.to_string(),
@@ -181,24 +181,7 @@ fn status_json(status: &StatusResponse) -> String {
         .finish()
 }
 
-/// A number of bytes for people: `20 kB`, `2.1 MB`.
-fn size(bytes: i64) -> String {
-    const UNITS: [&str; 7] = ["B", "kB", "MB", "GB", "TB", "PB", "EB"];
-    if bytes < 10 {
-        return format!("{bytes} B");
-    }
-    let mut unit = 0;
-    let mut scaled = bytes as f64;
-    while scaled >= 1000.0 && unit + 1 < UNITS.len() {
-        scaled /= 1000.0;
-        unit += 1;
-    }
-    let rounded = (scaled * 10.0 + 0.5).floor() / 10.0;
-    let digits = usize::from(rounded < 10.0);
-    format!("{rounded:.digits$} {}", UNITS[unit])
-}
-
-/// The hashes of endpoints' histories.
+/// The `HashKV` response of each endpoint.
 #[derive(Debug)]
 pub struct Hashes(pub Vec<(String, HashKvResponse)>);
 
@@ -260,7 +243,7 @@ mod tests {
             (9_950_000, "10 MB"),
         ];
         for (bytes, expected) in cases {
-            assert_eq!(size(bytes), expected);
+            assert_eq!(human_size(bytes), expected);
         }
     }
 }

@@ -1,8 +1,8 @@
-//! Keys, transactions and watches.
+//! Output of KV, transaction and watch responses.
 
 use super::json::{Object, array_or_null};
 use super::{Hex, Output, Reply, header};
-use crate::quote::quote;
+use go_format::quote;
 use prost::Message;
 use proto::etcdserverpb::response_op::Response;
 use proto::etcdserverpb::{
@@ -10,22 +10,6 @@ use proto::etcdserverpb::{
 };
 use proto::mvccpb::event::EventType;
 use proto::mvccpb::{Event, KeyValue};
-
-/// A reply with keys of which only the values are printed.
-#[derive(Debug)]
-pub struct Values(pub RangeResponse);
-
-impl Reply for Values {
-    fn simple(&self, out: &mut Output) {
-        for kv in &self.0.kvs {
-            bytes(&kv.value, out);
-        }
-    }
-
-    fn json(&self, hex: Hex) -> String {
-        self.0.json(hex)
-    }
-}
 
 impl Reply for RangeResponse {
     fn simple(&self, out: &mut Output) {
@@ -181,7 +165,7 @@ impl Reply for WatchResponse {
                 .maybe("prev_kv", event.prev_kv.as_ref().map(kv_json))
                 .finish()
         });
-        // An empty list of events comes from the wire as a list that was made.
+        // In Go's client an empty event list is a non-nil slice, so it prints as `[]`.
         let events = if self.events.is_empty() { "[]".to_owned() } else { array_or_null(events) };
         Object::new()
             .always("Header", header)
@@ -224,12 +208,14 @@ pub fn event_type(event: &Event) -> &'static str {
     }
 }
 
-fn pair(kv: &KeyValue, out: &mut Output) {
+/// Writes a key and its value, each on a line.
+pub fn pair(kv: &KeyValue, out: &mut Output) {
     bytes(&kv.key, out);
     bytes(&kv.value, out);
 }
 
-fn bytes(bytes: &[u8], out: &mut Output) {
+/// Writes bytes as a line.
+pub fn bytes(bytes: &[u8], out: &mut Output) {
     match out.hex {
         Hex::On => {
             let digits: Vec<String> = bytes.iter().map(|byte| format!("\\x{byte:02x}")).collect();
@@ -239,7 +225,8 @@ fn bytes(bytes: &[u8], out: &mut Output) {
     }
 }
 
-fn kv_json(kv: &KeyValue) -> String {
+/// A key-value as a JSON object.
+pub fn kv_json(kv: &KeyValue) -> String {
     Object::new()
         .bytes("key", &kv.key)
         .number("create_revision", kv.create_revision)
@@ -250,7 +237,8 @@ fn kv_json(kv: &KeyValue) -> String {
         .finish()
 }
 
-fn kv_lines(prefix: &str, kv: &KeyValue, out: &mut Output) {
+/// Writes a key-value in the `fields` format, with `prefix` before each name.
+pub fn kv_lines(prefix: &str, kv: &KeyValue, out: &mut Output) {
     out.field(&format!("{prefix}Key"), quote(&kv.key));
     out.field(&format!("{prefix}CreateRevision"), kv.create_revision);
     out.field(&format!("{prefix}ModRevision"), kv.mod_revision);

@@ -1,7 +1,7 @@
-//! The client that looks after users and roles, and turns authentication on and off.
+//! The client that manages users and roles, and enables and disables authentication.
 //!
-//! What the other clients may do stays the same: everything, once they have logged in. But for guests:
-//! what these may do changes all the time.
+//! Regular clients keep full access once logged in. Only the guests' permissions change, and they
+//! do so continually.
 
 use std::time::Duration;
 
@@ -16,30 +16,30 @@ use proto::etcdserverpb::InternalRaftRequest;
 use crate::clients::login::{APP, GUEST, PASSWORD, ROOT};
 use crate::clients::session::Session;
 
-/// Between two changes, at most.
+/// Maximum pause between two changes.
 const PAUSE: Duration = Duration::from_secs(6);
 
 pub(super) async fn run(mut session: Session) {
-    for request in beginning(&mut session) {
+    for request in setup_requests(&mut session) {
         while session.propose(request.clone()).await.is_none() {
-            if session.record.has_ended() {
+            if session.record.is_stopped() {
                 return;
             }
             session.pause(Duration::from_millis(300)).await;
         }
     }
-    while !session.record.has_ended() {
+    while !session.record.is_stopped() {
         for request in change(&mut session) {
-            // Whether it comes at the right time is chance.
+            // The request may fail, depending on timing.
             session.propose(request).await;
         }
-        session.wander();
+        session.pick_random_member();
         session.pause(PAUSE).await;
     }
 }
 
-/// What makes the users that may do everything.
-fn beginning(session: &mut Session) -> Vec<InternalRaftRequest> {
+/// The requests that create the users with full access.
+fn setup_requests(session: &mut Session) -> Vec<InternalRaftRequest> {
     vec![
         user(session, ROOT),
         role(ROOT),
@@ -52,15 +52,15 @@ fn beginning(session: &mut Session) -> Vec<InternalRaftRequest> {
 }
 
 fn change(session: &mut Session) -> Vec<InternalRaftRequest> {
-    let nothing = InternalRaftRequest::default();
+    let empty = InternalRaftRequest::default();
     let request = match session.rng.below(12) {
         0..3 => {
             let enable = Some(pb::AuthEnableRequest {});
-            InternalRaftRequest { auth_enable: enable, ..nothing }
+            InternalRaftRequest { auth_enable: enable, ..empty }
         }
         3 => {
             let disable = Some(pb::AuthDisableRequest {});
-            InternalRaftRequest { auth_disable: disable, ..nothing }
+            InternalRaftRequest { auth_disable: disable, ..empty }
         }
         4 => {
             let hashed_password = hashed(session);
@@ -70,24 +70,25 @@ fn change(session: &mut Session) -> Vec<InternalRaftRequest> {
                 hashed_password,
                 ..pb::AuthUserChangePasswordRequest::default()
             };
-            InternalRaftRequest { auth_user_change_password: Some(change), ..nothing }
+            InternalRaftRequest { auth_user_change_password: Some(change), ..empty }
         }
-        5..8 => return welcome(session),
-        8 => taken_away(session),
-        _ => some_permission(session),
+        5..8 => return create_guest(session),
+        8 => remove_guest_access(session),
+        _ => random_permission(session),
     };
     vec![request]
 }
 
-/// What makes a guest who may do something, whatever of it is there.
-fn welcome(session: &mut Session) -> Vec<InternalRaftRequest> {
-    let (one, other) = (some_permission(session), some_permission(session));
+/// The requests that create the guest user and role and grant permissions. Some of these may
+/// already exist.
+fn create_guest(session: &mut Session) -> Vec<InternalRaftRequest> {
+    let (one, other) = (random_permission(session), random_permission(session));
     vec![user(session, GUEST), role(GUEST), grant(GUEST, GUEST), one, other]
 }
 
-/// Keys that guests may read or write, or both: some that all work with, or some of the leases that
-/// are offered to them.
-fn some_permission(session: &mut Session) -> InternalRaftRequest {
+/// Grants guests read access, write access or both, to some of the shared keys or of the guest
+/// leases' keys.
+fn random_permission(session: &mut Session) -> InternalRaftRequest {
     let space = if session.rng.below(2) == 0 { "k" } else { "g" };
     let key = format!("{space}/{:03}", session.rng.below(20));
     let kind = [Type::Read, Type::Write, Type::Readwrite, Type::Readwrite];
@@ -96,22 +97,22 @@ fn some_permission(session: &mut Session) -> InternalRaftRequest {
     permission(GUEST, kind, key.as_bytes(), end.as_bytes())
 }
 
-/// Takes from guests the user, the role, or one from the other.
-fn taken_away(session: &mut Session) -> InternalRaftRequest {
+/// Deletes the guest user or role, or revokes the role from the user.
+fn remove_guest_access(session: &mut Session) -> InternalRaftRequest {
     let (name, role) = (GUEST.to_owned(), GUEST.to_owned());
-    let nothing = InternalRaftRequest::default();
+    let empty = InternalRaftRequest::default();
     match session.rng.below(3) {
         0 => {
             let delete = pb::AuthRoleDeleteRequest { role };
-            InternalRaftRequest { auth_role_delete: Some(delete), ..nothing }
+            InternalRaftRequest { auth_role_delete: Some(delete), ..empty }
         }
         1 => {
             let delete = pb::AuthUserDeleteRequest { name };
-            InternalRaftRequest { auth_user_delete: Some(delete), ..nothing }
+            InternalRaftRequest { auth_user_delete: Some(delete), ..empty }
         }
         _ => {
             let revoke = pb::AuthUserRevokeRoleRequest { name, role };
-            InternalRaftRequest { auth_user_revoke_role: Some(revoke), ..nothing }
+            InternalRaftRequest { auth_user_revoke_role: Some(revoke), ..empty }
         }
     }
 }

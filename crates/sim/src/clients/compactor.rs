@@ -1,6 +1,6 @@
-//! Clients that compact: as an API server of Kubernetes does it, and anywhere.
+//! Clients that compact, either as a Kubernetes API server does or at random revisions.
 //!
-//! Invariant: what the watch of everything has not seen yet is never compacted.
+//! Invariant: revisions that the watch on all keys has not yet seen are never compacted.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -17,15 +17,15 @@ use proto::etcdserverpb::{
 
 use crate::clients::session::Session;
 
-/// The key whose version counts the rounds of all API servers.
+/// The key whose version counts the compaction rounds of all API servers.
 const ROUNDS_KEY: &str = "compact_rev_key";
-/// Revisions that are kept below what was seen, at most.
+/// A compaction stays at most this many revisions below the recorded revision.
 const KEPT_MAX: u64 = 100;
 
-/// Compacts at any revision, asking nobody.
+/// Compacts at random revisions, without coordination.
 pub(super) async fn anywhere(mut session: Session, pause: Duration) {
     let mut compacted = 0;
-    while !session.record.has_ended() {
+    while !session.record.is_stopped() {
         session.pause(2 * pause).await;
         let recorded = session.record.recorded.load(Ordering::Relaxed);
         let revision = recorded - session.rng.below(KEPT_MAX) as i64;
@@ -39,29 +39,30 @@ pub(super) async fn anywhere(mut session: Session, pause: Duration) {
     }
 }
 
-/// What an API server knows of the last round that it saw.
+/// The last compaction round that an API server saw.
 #[derive(Clone, Copy, Default)]
 struct Round {
     number: i64,
-    /// The newest revision then; 0 before the first round.
+    /// The newest revision at that time, or 0 before the first round.
     revision: i64,
 }
 
-/// Compacts in rounds, as several API servers do together: who counts a round up may compact, at the
-/// revision that was the newest in the round before it.
+/// Compacts in rounds, as multiple API servers do: the one that increments the round counter
+/// compacts at the newest revision of the previous round.
 pub(super) async fn in_rounds(mut session: Session, pause: Duration) {
     let mut last = Round::default();
     for attempt in 0_u64.. {
         session.pause(2 * pause).await;
-        session.wander();
-        let count = count_up(last, &format!("{} by {}:{attempt}", last.revision, session.client));
+        session.pick_random_member();
+        let count =
+            increment_round(last, &format!("{} by {}:{attempt}", last.revision, session.client));
         let Some(outcome) = session.call(Call::Txn(count)).await else { return };
         let Outcome::Done { header, reply: Reply::Txn(reply), .. } = outcome else { continue };
         session.count(|tally| {
             tally.rounds_won += u64::from(reply.succeeded);
             tally.rounds_lost += u64::from(!reply.succeeded);
         });
-        let number = if reply.succeeded { last.number + 1 } else { found(&reply) };
+        let number = if reply.succeeded { last.number + 1 } else { current_round(&reply) };
         let before = std::mem::replace(&mut last, Round { number, revision: header.revision });
         let seen = session.record.recorded.load(Ordering::Relaxed);
         let revision = before.revision.min(seen);
@@ -73,12 +74,13 @@ pub(super) async fn in_rounds(mut session: Session, pause: Duration) {
 
 async fn compact(session: &mut Session, revision: i64) -> Option<Outcome> {
     let physical = session.rng.below(2) == 0;
-    session.wander();
+    session.pick_random_member();
     session.call(Call::Compact(CompactionRequest { revision, physical })).await
 }
 
-/// Counts the rounds up if nobody has since the last one, else asks how many there were.
-fn count_up(last: Round, value: &str) -> TxnRequest {
+/// A transaction that increments the round counter if it is unchanged since `last`, and otherwise
+/// reads it.
+fn increment_round(last: Round, value: &str) -> TxnRequest {
     let key = Bytes::from_static(ROUNDS_KEY.as_bytes());
     let value = Bytes::copy_from_slice(value.as_bytes());
     let is_last = Compare {
@@ -98,8 +100,8 @@ fn count_up(last: Round, value: &str) -> TxnRequest {
     }
 }
 
-/// How many rounds there were, as who was too late is told.
-fn found(reply: &TxnResponse) -> i64 {
+/// The round counter from the response to a failed increment.
+fn current_round(reply: &TxnResponse) -> i64 {
     let response = reply.responses.first().and_then(|first| first.response.as_ref());
     match response {
         Some(Response::ResponseRange(range)) => range.kvs.first().map_or(0, |kv| kv.version),

@@ -1,15 +1,15 @@
-//! Clients: what they ask for follows from the seed.
+//! Simulated clients, whose requests are determined by the seed.
 
+mod access;
 mod administrator;
 mod alarm;
 mod compactor;
+mod guest_leases;
 mod kubernetes;
-mod lender;
+mod lease_client;
 pub(crate) mod login;
-mod needs;
-mod offers;
 mod operator;
-mod rights;
+mod requirements;
 mod send;
 mod session;
 mod stream;
@@ -24,50 +24,50 @@ use std::time::Duration;
 use checker::Calls;
 use env::{Rng as _, SeededRng};
 
-use crate::clients::offers::Offers;
+use crate::clients::guest_leases::GuestLeases;
 use crate::clients::session::Session;
 use crate::record::Record;
 use crate::sim::Sim;
 
-pub use alarm::Disarmings;
+pub use alarm::DisarmRequests;
 pub use tally::Tally;
-pub use watcher::Place;
+pub use watcher::WatchTarget;
 pub use writer::{Probe, Writer};
 
-/// The longest value.
+/// Maximum value length.
 const VALUE_BYTES_MAX: u64 = 300;
 
-/// Those that may do only what the administrator lets them.
+/// The number of guest clients, which have only the permissions that the administrator grants.
 const GUESTS: u32 = 2;
 
-/// How many clients there are of each kind, and how busy they are.
+/// The number of clients of each kind, and their request rates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Crowd {
-    /// Those that read and write keys.
+pub struct ClientMix {
+    /// Clients that read and write keys.
     pub writers: u32,
-    /// How many keys these share.
+    /// The number of keys that the writers share.
     pub keys: u64,
-    /// Those that live with leases.
-    pub lenders: u32,
-    /// Those that do what an API server of Kubernetes does.
+    /// Clients that grant, renew and revoke leases.
+    pub lease_clients: u32,
+    /// Clients that behave like a Kubernetes API server.
     pub kubernetes: u32,
-    /// Those that watch, beside the one that sees all.
+    /// Watchers, in addition to the one that watches all keys.
     pub watchers: u32,
-    /// Those that compact in rounds, as API servers do.
+    /// Clients that compact in rounds, as API servers do.
     pub compactors: u32,
-    /// Whether there is one that compacts at any revision, beside them.
+    /// Whether an additional client compacts at random revisions.
     pub compacts_anywhere: bool,
-    /// Whether there is one that changes users and roles, and turns authentication on and off; with
-    /// guests, who may do only what it lets them.
+    /// Whether a client changes users and roles and toggles authentication. Also enables the guest
+    /// clients.
     pub administrator: bool,
-    /// The pause of a writer between two calls, at most.
+    /// Maximum pause of a writer between two calls.
     pub pause: Duration,
-    /// Between two compactions.
+    /// The mean pause between two compactions.
     pub compaction: Duration,
 }
 
-/// Lets all clients begin.
-pub fn begin(sim: &mut Sim, record: &Arc<Record>, crowd: Crowd) {
+/// Starts all clients.
+pub fn begin(sim: &mut Sim, record: &Arc<Record>, clients: ClientMix) {
     let mut rng = sim.kernel.rng();
     let mut number = 0;
     let mut session = |rng: &mut SeededRng| {
@@ -75,50 +75,51 @@ pub fn begin(sim: &mut Sim, record: &Arc<Record>, crowd: Crowd) {
         let own = SeededRng::new(rng.next_u64());
         Session::new(Arc::clone(record), number, own)
     };
-    // A leader whose clock goes faster ends leases sooner, which is left out where there are lenders.
-    let has_leases = crowd.lenders > 0;
-    for _ in 0..crowd.writers {
+    // A leader with a fast clock expires leases early, and drift is disabled only in plans with
+    // lease clients.
+    let has_leases = clients.lease_clients > 0;
+    for _ in 0..clients.writers {
         let session = session(&mut rng);
-        run(sim, record, write(session, crowd, has_leases));
+        run(sim, record, write(session, clients, has_leases));
     }
-    for _ in 0..crowd.lenders {
+    for _ in 0..clients.lease_clients {
         let session = session(&mut rng);
-        run(sim, record, lender::run(session));
+        run(sim, record, lease_client::run(session));
     }
-    for _ in 0..crowd.kubernetes {
+    for _ in 0..clients.kubernetes {
         let session = session(&mut rng);
         run(sim, record, kubernetes::run(session));
     }
-    if crowd.administrator {
+    if clients.administrator {
         let administrator = session(&mut rng);
         run(sim, record, administrator::run(administrator));
         for _ in 0..GUESTS {
             let session = session(&mut rng).for_user(login::GUEST);
-            run(sim, record, write(session, crowd, false));
+            run(sim, record, write(session, clients, false));
         }
     }
-    if crowd.administrator && has_leases {
-        let offers = Offers::default();
-        run(sim, record, offers.clone().make(session(&mut rng)));
+    if clients.administrator && has_leases {
+        let guest_leases = GuestLeases::default();
+        run(sim, record, guest_leases.clone().run_granter(session(&mut rng)));
         for _ in 0..GUESTS {
             let session = session(&mut rng).for_user(login::GUEST);
-            run(sim, record, offers.clone().take(session));
+            run(sim, record, guest_leases.clone().run_guest(session));
         }
     }
-    for _ in 0..crowd.compactors {
+    for _ in 0..clients.compactors {
         let session = session(&mut rng).for_user(login::ROOT);
-        run(sim, record, compactor::in_rounds(session, crowd.compaction));
+        run(sim, record, compactor::in_rounds(session, clients.compaction));
     }
-    if crowd.compacts_anywhere {
+    if clients.compacts_anywhere {
         let session = session(&mut rng).for_user(login::ROOT);
-        run(sim, record, compactor::anywhere(session, crowd.compaction));
+        run(sim, record, compactor::anywhere(session, clients.compaction));
     }
-    sim.spawn(Box::pin(watcher::run(session(&mut rng), Place::Any, watcher::everything())));
-    for _ in 0..crowd.watchers {
+    sim.spawn(Box::pin(watcher::run(session(&mut rng), WatchTarget::Any, watcher::everything())));
+    for _ in 0..clients.watchers {
         let session = session(&mut rng);
         watch(sim, session, &mut rng);
     }
-    if crowd.administrator {
+    if clients.administrator {
         let session = session(&mut rng).for_user(login::GUEST);
         watch(sim, session, &mut rng);
     }
@@ -126,18 +127,18 @@ pub fn begin(sim: &mut Sim, record: &Arc<Record>, crowd: Crowd) {
     run(sim, record, operator::run(operator));
 }
 
-/// Lets a client watch something somewhere.
+/// Starts a watcher with a random request and target.
 fn watch(sim: &mut Sim, session: Session, rng: &mut SeededRng) {
     let members = sim.machines.len() as u64;
-    let place = match rng.below(3) {
-        0 => Place::Any,
-        _ => Place::Member(rng.below(members) as usize),
+    let watch_target = match rng.below(3) {
+        0 => WatchTarget::Any,
+        _ => WatchTarget::Member(rng.below(members) as usize),
     };
-    let request = watcher::something(rng);
-    sim.spawn(Box::pin(watcher::run(session, place, request)));
+    let request = watcher::random_request(rng);
+    sim.spawn(Box::pin(watcher::run(session, watch_target, request)));
 }
 
-/// Runs a client, and counts it for as long as it runs.
+/// Spawns a client, and counts it in `writing` while it runs.
 fn run(sim: &mut Sim, record: &Arc<Record>, client: impl Future<Output = ()> + Send + 'static) {
     record.writing.fetch_add(1, Ordering::Relaxed);
     let record = Arc::clone(record);
@@ -147,19 +148,19 @@ fn run(sim: &mut Sim, record: &Arc<Record>, client: impl Future<Output = ()> + S
     }));
 }
 
-async fn write(mut session: Session, crowd: Crowd, has_leases: bool) {
-    let Crowd { keys, pause, .. } = crowd;
+async fn write(mut session: Session, clients: ClientMix, has_leases: bool) {
+    let ClientMix { keys, pause, .. } = clients;
     let mut calls = Calls::new(session.client, keys, VALUE_BYTES_MAX).reading_past_in_txns();
     if has_leases {
         calls = calls.with_leases();
     }
-    while !session.record.has_ended() {
+    while !session.record.is_stopped() {
         let call = calls.next(&mut session.rng);
         let Some(outcome) = session.call(call).await else { return };
         calls.observe(&outcome);
         session.pause(pause).await;
         if session.rng.below(50) == 0 {
-            session.wander();
+            session.pick_random_member();
         }
     }
 }

@@ -1,6 +1,6 @@
-//! Asks a member's API, and says what came of it in the words of the checker.
+//! Calls a member's API and converts the result to the checker's types.
 
-use api::{Caller, Server, Service as _};
+use api::Server;
 use bytes::Bytes;
 use checker::{Call, Header, Reply};
 use prost::{Message, Name};
@@ -8,9 +8,10 @@ use proto::error::{Code, Status};
 use proto::etcdserverpb::{
     LeaseKeepAliveRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, ResponseHeader,
 };
+use service::{Caller, Service as _};
 use types::LeaseId;
 
-/// Asks; the answer, or the error.
+/// Sends a call and returns its response or error.
 pub(super) async fn send(
     server: &Server,
     caller: &Caller,
@@ -64,14 +65,14 @@ pub(super) async fn send(
     })
 }
 
-/// A reply as clients decode it.
-pub(super) fn plain<T: Message + Name + Default>(twin: &impl Message) -> Result<T, Status> {
-    proto::decode(Bytes::from(twin.encode_to_vec()))
-        .map_err(|error| Status::new(Code::Internal, format!("no reply: {error}")))
+/// Encodes a response and decodes it as a client would.
+pub(super) fn plain<T: Message + Name + Default>(raw: &impl Message) -> Result<T, Status> {
+    proto::decode(Bytes::from(raw.encode_to_vec()))
+        .map_err(|error| Status::new(Code::Internal, format!("undecodable response: {error}")))
 }
 
 fn header(header: Option<&ResponseHeader>) -> Result<Header, Status> {
-    let none = || Status::new(Code::Internal, "an answer without a header");
+    let none = || Status::new(Code::Internal, "response without a header");
     let ResponseHeader { member_id, revision, raft_term, .. } = *header.ok_or_else(none)?;
     Ok(Header { member_id, revision, raft_term })
 }

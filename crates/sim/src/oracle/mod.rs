@@ -1,8 +1,9 @@
-//! What has to be so, whatever happens. Each oracle looks on and speaks when something is not.
+//! Oracles: each observes the members and reports violations of an invariant that must hold under
+//! any fault.
 
-pub(crate) mod healing;
 mod ledger;
 mod raft;
+pub(crate) mod repair;
 mod states;
 
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use crate::kernel::Kernel;
 
 pub use ledger::Ledger;
 
-/// What was compared.
+/// Counters of the oracles' comparisons.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Compared {
     /// States of two members at one applied index.
@@ -25,91 +26,92 @@ pub struct Compared {
     pub revisions: u64,
     /// Whole key spaces.
     pub hashes: u64,
-    /// Acknowledged writes looked up in what a member has.
+    /// Acknowledged writes looked up in a member's store.
     pub writes: u64,
     /// Terms with a leader.
     pub terms: u64,
 }
 
-/// All oracles.
+/// All oracles, and the violations that they have reported.
 #[derive(Default)]
 pub struct Oracles {
-    spoken: Vec<String>,
+    violations: Vec<String>,
     raft: raft::Raft,
     states: states::States,
     /// The acknowledged writes.
     pub ledger: Ledger,
-    /// What was compared so far.
+    /// Counters of the comparisons so far.
     pub compared: Compared,
     is_reading: Arc<AtomicBool>,
-    /// Whose files may be damaged.
-    pub injured: Option<usize>,
+    /// The member whose files may be corrupted.
+    pub corrupted: Option<usize>,
 }
 
 impl Oracles {
-    /// Whether it is an oracle that reads what members have, and not the member: to be asked by what
-    /// makes disks fail.
+    /// A flag that is set while an oracle, not the member itself, reads a member's data. Disk fault
+    /// injection consults it.
     #[must_use]
     pub fn is_reading(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.is_reading)
     }
 
-    /// Whether something is not as it has to be.
+    /// Whether any violation was reported.
     #[must_use]
-    pub fn has_spoken(&self) -> bool {
-        !self.spoken.is_empty()
+    pub fn has_violations(&self) -> bool {
+        !self.violations.is_empty()
     }
 
-    /// What is not.
+    /// The violations reported so far.
     #[must_use]
-    pub fn spoken(&self) -> &[String] {
-        &self.spoken
+    pub fn violations(&self) -> &[String] {
+        &self.violations
     }
 
-    /// Says that something is not.
-    pub fn speak(&mut self, what: String) {
-        self.spoken.push(what);
+    /// Reports a violation.
+    pub fn report(&mut self, message: String) {
+        self.violations.push(message);
     }
 
-    /// Oracles for another life from where this one was when a revision was the newest that was
-    /// acknowledged.
+    /// Oracles for a new simulation that resumes from the time when `revision` was the newest
+    /// acknowledged one.
     #[must_use]
     pub fn as_of(&self, revision: i64) -> Self {
         Self { states: self.states.known(), ledger: self.ledger.as_of(revision), ..Self::default() }
     }
 
-    fn hear(&mut self, said: Result<(), String>) {
-        if let Err(what) = said {
-            self.speak(what);
+    fn record(&mut self, result: Result<(), String>) {
+        if let Err(message) = result {
+            self.report(message);
         }
     }
 
-    /// A look at what a member has may be the first to meet damage: as for any other reader, the member
-    /// ends then, and that is well.
-    fn hear_of(&mut self, number: usize, node: &Node, said: Result<(), String>) {
+    /// An oracle may be the first to read injected corruption. As with any other reader, the member
+    /// then exits, which is not a violation.
+    fn record_for_member(&mut self, number: usize, node: &Node, result: Result<(), String>) {
         let is_damaged = || node.view().read.committed().is_damaged();
-        match said {
-            Err(what) if self.injured == Some(number) && is_damaged() => node.fail(what),
-            said => self.hear(said),
+        match result {
+            Err(message) if self.corrupted == Some(number) && is_damaged() => node.fail(message),
+            result => self.record(result),
         }
     }
 
-    /// Raft took a turn.
+    /// Called after a step of the raft thread.
     pub(crate) fn raft(&mut self, kernel: &Kernel, number: usize, node: &Node) {
-        let said = self.raft.look(kernel, number, node.raft());
+        let result = self.raft.observe(kernel, number, node.raft());
         self.compared.terms = self.raft.terms();
-        self.hear(said);
+        self.record(result);
     }
 
-    /// Something may have been applied.
+    /// Called when a member may have applied entries.
     pub(crate) fn applied(&mut self, kernel: &Kernel, number: usize, node: &Node) {
         self.is_reading.store(true, Ordering::Relaxed);
-        let said = self.states.look(kernel, number, &node.view(), &mut self.compared);
+        let result = self.states.observe(kernel, number, &node.view(), &mut self.compared);
         self.is_reading.store(false, Ordering::Relaxed);
-        self.hear_of(number, node, said);
+        self.record_for_member(number, node, result);
     }
 
-    /// A member has loaded its state; it was stopped when this was applied, if it was stopped.
+    /// Called when a member has loaded its state. `stopped_at` is its applied index at the
+    /// preceding graceful shutdown, if any.
     pub(crate) fn started(
         &mut self,
         kernel: &Kernel,
@@ -120,45 +122,45 @@ impl Oracles {
         let view = node.view();
         if let Some(at) = stopped_at.filter(|at| view.index < *at) {
             let index = view.index;
-            self.speak(format!("m{} stopped at index {at} and starts at {index}", number + 1));
+            self.report(format!("m{} stopped at index {at} and starts at {index}", number + 1));
         }
         self.is_reading.store(true, Ordering::Relaxed);
-        let said = self.ledger.check(number, &view.read, &mut self.compared);
+        let result = self.ledger.check(number, &view.read, &mut self.compared);
         self.is_reading.store(false, Ordering::Relaxed);
-        self.hear_of(number, node, said);
+        self.record_for_member(number, node, result);
         self.applied(kernel, number, node);
     }
 
-    /// A process has ended.
-    pub(crate) fn ended(&mut self, _: &Kernel, number: usize) {
+    /// Called when a process has exited.
+    pub(crate) fn exited(&mut self, _: &Kernel, number: usize) {
         self.raft.forget(number);
-        self.states.leave(number);
+        self.states.forget(number);
     }
 
-    /// All members are at rest: what they hold is compared as a whole.
-    pub fn at_rest(&mut self, nodes: &[(usize, Node)]) {
+    /// Compares the members' complete states once the cluster is quiescent.
+    pub fn check_quiescent(&mut self, nodes: &[(usize, Node)]) {
         for (number, node) in nodes {
             let view = node.view();
-            let said = self.ledger.check(*number, &view.read, &mut self.compared);
-            self.hear(said);
+            let result = self.ledger.check(*number, &view.read, &mut self.compared);
+            self.record(result);
             if view.read.revision() < self.ledger.newest() {
-                self.speak(format!(
-                    "m{} is at rest at revision {}, and {} was acknowledged",
+                self.report(format!(
+                    "m{} settled at revision {}, but {} was acknowledged",
                     number + 1,
                     view.read.revision(),
                     self.ledger.newest()
                 ));
             }
-            let said = self.states.compare_whole(*number, &view, &mut self.compared);
-            self.hear(said);
+            let result = self.states.compare_whole(*number, &view, &mut self.compared);
+            self.record(result);
         }
     }
 
-    /// What clients saw.
+    /// Checks the client history.
     pub fn history(&mut self, history: &History) -> Report {
         let report = checker::check(history);
         for violation in &report.violations {
-            self.speak(format!("{violation:?}"));
+            self.report(format!("{violation:?}"));
         }
         report
     }

@@ -1,5 +1,5 @@
-//! Members that have applied the same have the same state: at each index at which two of them let
-//! readers see one, at each revision, and as a whole at rest.
+//! State machine safety: members that applied the same entries have the same state. Compared at
+//! each index that two members publish, at each revision, and in full at quiescence.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::kernel::Kernel;
 use crate::oracle::Compared;
 use crate::trace::{mix, mix_bytes};
 
-/// What the first member to get somewhere had there.
+/// The digest of the first member to reach an index or revision.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct First {
     member: usize,
@@ -26,21 +26,21 @@ pub(crate) struct States {
     by_index: BTreeMap<u64, First>,
     by_revision: BTreeMap<i64, First>,
     whole: BTreeMap<(i64, i64), First>,
-    /// The index and revision up to which each running member was looked at.
+    /// The index and revision up to which each running member has been checked.
     seen: BTreeMap<usize, (u64, i64)>,
 }
 
 impl States {
-    /// What is known of the history, for another life.
+    /// A copy with only the per-revision digests, for a new simulation of the same history.
     pub(crate) fn known(&self) -> Self {
         Self { by_revision: self.by_revision.clone(), ..Self::default() }
     }
 
-    pub(crate) fn leave(&mut self, number: usize) {
+    pub(crate) fn forget(&mut self, number: usize) {
         self.seen.remove(&number);
     }
 
-    pub(crate) fn look(
+    pub(crate) fn observe(
         &mut self,
         kernel: &Kernel,
         number: usize,
@@ -60,16 +60,16 @@ impl States {
             ));
         }
         if view.alarms.is_active(AlarmType::Corrupt) {
-            return Err(format!("m{} is under the alarm of having other data", number + 1));
+            return Err(format!("m{} is under the CORRUPT alarm", number + 1));
         }
         let digest = digest(view);
-        kernel.count([30 + number as u64, now.0, digest]);
-        let first = meet(&mut self.by_index, now.0, number, digest, &mut compared.states);
-        agree("index", now.0 as i64, first, number, digest)?;
+        kernel.hash_numbers([30 + number as u64, now.0, digest]);
+        let first = first_at(&mut self.by_index, now.0, number, digest, &mut compared.states);
+        check_equal("index", now.0 as i64, first, number, digest)?;
         self.changes(number, &view.read, revision, compared)
     }
 
-    /// The changes of each revision.
+    /// Compares the changes of each revision after `seen`.
     fn changes(
         &mut self,
         number: usize,
@@ -100,8 +100,9 @@ impl States {
         if revision == 0 {
             return Ok(());
         }
-        let first = meet(&mut self.by_revision, revision, number, digest, &mut compared.revisions);
-        agree("revision", revision, first, number, digest)
+        let first =
+            first_at(&mut self.by_revision, revision, number, digest, &mut compared.revisions);
+        check_equal("revision", revision, first, number, digest)
     }
 
     pub(crate) fn compare_whole(
@@ -114,12 +115,12 @@ impl States {
         let hash = hash.map_err(|error| format!("m{} cannot read: {error}", number + 1))?;
         let at = (hash.revision, hash.compact_revision);
         let digest = u64::from(hash.hash);
-        let first = meet(&mut self.whole, at, number, digest, &mut compared.hashes);
-        agree("rest", hash.revision, first, number, digest)
+        let first = first_at(&mut self.whole, at, number, digest, &mut compared.hashes);
+        check_equal("final revision", hash.revision, first, number, digest)
     }
 }
 
-fn meet<K: Ord>(
+fn first_at<K: Ord>(
     all: &mut BTreeMap<K, First>,
     at: K,
     member: usize,
@@ -132,15 +133,21 @@ fn meet<K: Ord>(
     first
 }
 
-fn agree(what: &str, at: i64, first: First, number: usize, digest: u64) -> Result<(), String> {
+fn check_equal(
+    scope: &str,
+    at: i64,
+    first: First,
+    number: usize,
+    digest: u64,
+) -> Result<(), String> {
     if first.digest == digest {
         return Ok(());
     }
     let (one, other) = (first.member + 1, number + 1);
-    Err(format!("m{one} and m{other} differ at {what} {at}: {:x}, {digest:x}", first.digest))
+    Err(format!("m{one} and m{other} differ at {scope} {at}: {:x}, {digest:x}", first.digest))
 }
 
-/// A digest of what is replicated beside the keys' contents, which have their own.
+/// A digest of all replicated state except the key-value contents, which are compared separately.
 fn digest(view: &View) -> u64 {
     let mut hash = mix(view.index.get(), view.term.get());
     hash = mix(hash, view.read.revision() as u64);
@@ -153,7 +160,7 @@ fn digest(view: &View) -> u64 {
     members(leases(users(hash, &view.auth), &view.leases), &view.cluster)
 }
 
-/// Users with their roles, and roles with what they may.
+/// Mixes in the users with their roles, and the roles with their permissions.
 fn users(hash: u64, auth: &AuthView) -> u64 {
     let mut hash = mix(hash, auth.revision() << 1 | u64::from(auth.is_enabled()));
     for user in auth.user_list() {
@@ -171,7 +178,7 @@ fn users(hash: u64, auth: &AuthView) -> u64 {
     hash
 }
 
-/// Leases with their keys.
+/// Mixes in the leases with their keys.
 fn leases(hash: u64, leases: &LeaseView) -> u64 {
     leases.iter().fold(hash, |hash, lease| {
         let hash = mix(hash, lease.id.get() as u64);
@@ -180,14 +187,14 @@ fn leases(hash: u64, leases: &LeaseView) -> u64 {
     })
 }
 
-/// The members and the cluster's version.
+/// Mixes in the members and the cluster version.
 fn members(hash: u64, cluster: &Cluster) -> u64 {
     let mut hash = hash;
     for member in cluster.members() {
         hash = mix(hash, member.id.get() << 1 | u64::from(member.is_learner));
         hash = member.peer_urls.iter().fold(hash, |hash, url| mix_bytes(hash, url.as_bytes()));
-        // The name that a founder has before it says it itself is not stored everywhere: snapshots'
-        // documents leave it out.
+        // Until an initial member publishes its attributes, its name is not stored everywhere:
+        // snapshot data omits it.
         let is_published = !member.attributes.client_urls.is_empty();
         hash = mix(hash, u64::from(is_published) * member.attributes.name.len() as u64);
     }

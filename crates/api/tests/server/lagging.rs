@@ -1,0 +1,151 @@
+//! Calls in flight while users and roles change, on a member whose apply is lagging. The test steps
+//! the member manually.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use ::auth::Identity;
+use api::Server;
+use apply::Quota;
+use env::{RealClock, RealDisk};
+use node::Env;
+use node::data_dir::Paths;
+use node::peer_api::Alone;
+use node::stepped::{SteppedNode, Worker};
+use proto::authpb::{Permission, permission::Type};
+use proto::error::Status;
+use proto::etcdserverpb::request_op::Request;
+use proto::etcdserverpb::{self as pb, InternalRaftRequest};
+use service::{Caller, Service};
+use tokio::task::JoinHandle;
+
+use crate::fixture::{chunks, options, range, settings};
+
+/// Steps each of these workers once if it is due, then yields to the tasks.
+async fn step(member: &mut SteppedNode, parts: &[Worker]) {
+    for part in parts {
+        if member.due(*part).is_some_and(|due| due <= member.node().now()) {
+            let written = member.step(*part);
+            written.into_iter().for_each(|written| member.deliver(written));
+        }
+    }
+    tokio::task::yield_now().await;
+}
+
+async fn run_to_completion<T>(member: &mut SteppedNode, task: JoinHandle<T>) -> T {
+    while !task.is_finished() {
+        step(member, &Worker::ALL).await;
+    }
+    task.await.unwrap()
+}
+
+fn propose(
+    member: &SteppedNode,
+    request: InternalRaftRequest,
+) -> JoinHandle<Result<node::ApplyResult, Status>> {
+    let node = member.node();
+    tokio::spawn(async move { node.propose(Identity::root(u64::MAX), request).await })
+}
+
+/// The requests that give `ann` access to the key `a`, attach it to lease 7, and enable
+/// authentication.
+fn setup_requests() -> Vec<InternalRaftRequest> {
+    let entry = InternalRaftRequest::default;
+    let mut all = Vec::new();
+    for (name, role) in [("root", "root"), ("ann", "a")].map(|(a, b)| (a.to_owned(), b.to_owned()))
+    {
+        let user = pb::AuthUserAddRequest {
+            name: name.clone(),
+            hashed_password: "hash".to_owned(),
+            ..Default::default()
+        };
+        let role_add = pb::AuthRoleAddRequest { name: role.clone() };
+        let grant = pb::AuthUserGrantRoleRequest { user: name, role };
+        all.push(InternalRaftRequest { auth_user_add: Some(user), ..entry() });
+        all.push(InternalRaftRequest { auth_role_add: Some(role_add), ..entry() });
+        all.push(InternalRaftRequest { auth_user_grant_role: Some(grant), ..entry() });
+    }
+    let perm =
+        Permission { perm_type: Type::Readwrite.into(), key: "a".into(), range_end: "".into() };
+    let grant = pb::AuthRoleGrantPermissionRequest { name: "a".to_owned(), perm: Some(perm) };
+    all.push(InternalRaftRequest { auth_role_grant_permission: Some(grant), ..entry() });
+    let grant = pb::LeaseGrantRequest { ttl: 60, id: 7 };
+    all.push(InternalRaftRequest { lease_grant: Some(grant), ..entry() });
+    let put = pb::PutRequest { key: "a".into(), lease: 7, ..Default::default() };
+    all.push(InternalRaftRequest { put: Some(put), ..entry() });
+    all.push(InternalRaftRequest { auth_enable: Some(pb::AuthEnableRequest {}), ..entry() });
+    all
+}
+
+/// Logs `ann` in.
+async fn login(member: &mut SteppedNode) -> Caller {
+    let before = member.node().view().index;
+    let login = pb::InternalAuthenticateRequest {
+        name: "ann".to_owned(),
+        simple_token: "letters".to_owned(),
+        ..Default::default()
+    };
+    let login = propose(
+        member,
+        InternalRaftRequest { authenticate: Some(login), ..InternalRaftRequest::default() },
+    );
+    run_to_completion(member, login).await.unwrap();
+    Caller { token: Some(format!("letters.{before}")), ..Caller::default() }
+}
+
+/// Starts calls on behalf of the caller that must wait until all committed entries are applied.
+fn start_calls(server: &Server, caller: &Caller) -> Vec<JoinHandle<Result<(), Status>>> {
+    let with = || (server.clone(), caller.clone());
+    let (one, ranging) = with();
+    let (two, streaming) = with();
+    let (three, reading) = with();
+    let (four, renewing) = with();
+    let read = pb::RequestOp { request: Some(Request::RequestRange(range("a", ""))) };
+    let txn = pb::TxnRequest { success: vec![read], ..Default::default() };
+    let keep = pb::LeaseKeepAliveRequest { id: 7 };
+    vec![
+        tokio::spawn(async move { one.range(&ranging, range("a", "")).await.map(drop) }),
+        tokio::spawn(async move {
+            chunks(two.range_stream(&streaming, range("a", "")).await?).await.map(drop)
+        }),
+        tokio::spawn(async move { three.txn(&reading, txn).await.map(drop) }),
+        tokio::spawn(async move { four.lease_keep_alive(&renewing, keep).await.map(drop) }),
+    ]
+}
+
+#[tokio::test]
+async fn role_change_does_not_fail_calls_waiting_for_apply() {
+    let data_dir = std::env::temp_dir().join(format!("oxetcd-api-{}-lagging", std::process::id()));
+    let _ = std::fs::remove_dir_all(&data_dir);
+    let world = Env::new(Arc::new(RealDisk), Arc::new(RealClock::new()), Arc::new(Alone));
+    let options = options(Paths::new(Path::new(&data_dir), None), Quota::Bytes(2 << 30));
+    let registry = telemetry::Registry::new();
+    let mut member = Box::pin(SteppedNode::start(&world, &registry, &options)).await.unwrap();
+    let server = Server::new(member.node(), settings());
+    for request in setup_requests() {
+        let proposed = propose(&member, request);
+        run_to_completion(&mut member, proposed).await.unwrap();
+    }
+    let ann = login(&mut member).await;
+
+    let role = pb::AuthRoleAddRequest { name: "new".to_owned() };
+    let before = member.node().raft().committed;
+    let change = propose(
+        &member,
+        InternalRaftRequest { auth_role_add: Some(role), ..InternalRaftRequest::default() },
+    );
+    while member.node().raft().committed == before {
+        step(&mut member, &[Worker::Raft, Worker::Log]).await;
+    }
+    let calls = start_calls(&server, &ann);
+    for _ in 0..20 {
+        step(&mut member, &[Worker::Raft, Worker::Log]).await;
+    }
+    assert!(calls.iter().all(|call| !call.is_finished()), "a call did not wait for the apply");
+    for (number, call) in calls.into_iter().enumerate() {
+        assert_eq!(run_to_completion(&mut member, call).await, Ok(()), "call {number}");
+    }
+    run_to_completion(&mut member, change).await.unwrap();
+    member.kill();
+    let _ = std::fs::remove_dir_all(&data_dir);
+}

@@ -1,0 +1,78 @@
+//! Command failures: a message on standard error and an exit code, both matching Go's.
+
+use crate::errln;
+use std::fmt::Display;
+use std::process::ExitCode;
+
+/// The request failed.
+pub const ERROR: u8 = 1;
+/// Connecting or authenticating failed.
+pub const BAD_CONNECTION: u8 = 2;
+/// The input read from standard input is invalid.
+pub const INVALID_INPUT: u8 = 3;
+/// A value or format that is not supported.
+pub const BAD_FEATURE: u8 = 4;
+/// The server interrupted the operation.
+pub const INTERRUPTED: u8 = 5;
+/// The arguments are invalid.
+pub const BAD_ARGUMENTS: u8 = 128;
+
+/// A command failure, with its nonzero exit code.
+#[derive(Debug)]
+pub struct Failure {
+    code: u8,
+    /// Printed after `Error: `; `None` if the failure has already been reported.
+    message: Option<String>,
+    /// Printed verbatim after the message.
+    usage: Option<String>,
+}
+
+impl Failure {
+    /// A failure with a message.
+    pub fn new(code: u8, message: impl Display) -> Self {
+        Self { code, message: Some(message.to_string()), usage: None }
+    }
+
+    /// A failure caused by invalid arguments.
+    pub fn arguments(message: impl Display) -> Self {
+        Self::new(BAD_ARGUMENTS, message)
+    }
+
+    /// A failure that prints nothing, because it has already been reported.
+    pub fn silent(code: u8) -> Self {
+        Self { code, message: None, usage: None }
+    }
+
+    /// Adds a usage text to print after the message.
+    pub fn with_usage(self, usage: String) -> Self {
+        Self { usage: Some(usage), ..self }
+    }
+
+    /// The message without the `Error: ` prefix; empty for a silent failure.
+    pub fn message(&self) -> &str {
+        self.message.as_deref().unwrap_or_default()
+    }
+
+    /// Prints the failure to standard error and returns the exit code.
+    pub fn report(&self) -> ExitCode {
+        if let Some(message) = &self.message {
+            errln!("Error: {message}");
+        }
+        if let Some(usage) = &self.usage {
+            errln!("{usage}");
+        }
+        ExitCode::from(self.code)
+    }
+
+    /// Prints the failure now, and returns a silent one with the same exit code.
+    pub fn into_reported(self) -> Self {
+        self.report();
+        Self::silent(self.code)
+    }
+}
+
+impl<E: std::error::Error> From<E> for Failure {
+    fn from(error: E) -> Self {
+        Self::new(ERROR, error)
+    }
+}

@@ -1,0 +1,137 @@
+//! Help texts in cobra's layout.
+
+use std::fmt::Write as _;
+
+use super::spec::{Flag, HELP, Kind, Spec};
+use crate::failure::{ERROR, Failure};
+use crate::{Parsed, errln, write_out};
+
+/// Handles a command line that runs no command: `--help`, `help`, a group without a subcommand, or
+/// an unknown command. Returns `None` for any other command line.
+pub fn handle_help(root: &Spec, parsed: &Parsed<'_>) -> Option<Result<(), Failure>> {
+    let arguments = &parsed.arguments;
+    Some(match parsed.path.as_slice() {
+        path if parsed.help => print_help(root, path),
+        [] if !arguments.positional.is_empty() => {
+            let message =
+                format!("unknown command {:?} for {:?}", arguments.argument(0), root.name);
+            let hint = format!("Run '{} --help' for usage.", root.name);
+            Err(Failure::new(ERROR, message).with_usage(hint))
+        }
+        ["help"] => {
+            let topic: Vec<String> =
+                (0..arguments.positional.len()).map(|at| arguments.argument(at)).collect();
+            print_help(root, &topic.iter().map(String::as_str).collect::<Vec<_>>())
+        }
+        path if !parsed.spec.commands.is_empty() => print_help(root, path),
+        _ => return None,
+    })
+}
+
+fn print_help(root: &Spec, path: &[&str]) -> Result<(), Failure> {
+    if path.iter().try_fold(root, |spec, name| spec.command(name)).is_none() {
+        errln!("Unknown help topic [`{}`]", path.join(" "));
+        errln!("{}", usage(root, &[]));
+        return Ok(());
+    }
+    write_out(format!("{}\n", help(root, path)).as_bytes())
+}
+
+/// Whether the global flags are listed by a command of their own instead of in every usage.
+fn has_options_command(root: &Spec) -> bool {
+    root.command("options").is_some()
+}
+
+/// The help of the command at `path`: its description and usage.
+pub fn help(root: &Spec, path: &[&str]) -> String {
+    let spec = find(root, path);
+    let about = if spec.details.is_empty() { spec.summary } else { spec.details };
+    let text = format!("{}\n\n{}", about.trim(), usage(root, path).trim_end());
+    if !has_options_command(root) {
+        return text;
+    }
+    format!(
+        "{text}\nUse \"{} options\" for a list of global command-line options \
+         (applies to all commands).",
+        root.name
+    )
+}
+
+/// The usage of the command at `path`: its syntax, subcommands and flags.
+pub fn usage(root: &Spec, path: &[&str]) -> String {
+    let spec = find(root, path);
+    let full = std::iter::once(root.name).chain(path.iter().copied());
+    let full = full.collect::<Vec<_>>().join(" ");
+    let mut out = String::from("Usage:\n");
+    if spec.commands.is_empty() {
+        let arguments = spec.arguments;
+        let space = if arguments.is_empty() { "" } else { " " };
+        out.push_str(&format!("  {full}{space}{arguments} [flags]\n"));
+    } else {
+        out.push_str(&format!("  {full} [command]\n\nAvailable Commands:\n"));
+        let names = spec.commands.iter().map(|command| command.name.len());
+        let width = names.max().unwrap_or(0).max(11);
+        for command in &spec.commands {
+            out.push_str(&format!("  {:<width$} {}\n", command.name, command.summary));
+        }
+    }
+    let mut flags = spec.flags.clone();
+    if !path.is_empty() || !has_options_command(root) {
+        flags.push(HELP);
+        flags.extend(&spec.inherited);
+        out.push_str(&format!("\nFlags:\n{}", list(&flags)));
+        let ancestors = usize::from(has_options_command(root))..path.len();
+        let above: Vec<Flag> =
+            ancestors.flat_map(|end| find(root, &path[..end]).inherited.clone()).collect();
+        if !above.is_empty() {
+            out.push_str(&format!("\nGlobal Flags:\n{}", list(&above)));
+        }
+    }
+    if !spec.commands.is_empty() {
+        out.push_str(&format!("\nUse \"{full} [command] --help\" for more about a command.\n"));
+    }
+    out
+}
+
+/// The output of `etcdctl options`: the list of global flags.
+pub fn options(root: &Spec) -> String {
+    format!("The following options can be passed to any command:\n\n{}", list(&root.inherited))
+}
+
+fn find<'a>(root: &'a Spec, path: &[&str]) -> &'a Spec {
+    path.iter().fold(root, |spec, name| spec.command(name).unwrap_or(spec))
+}
+
+fn list(flags: &[Flag]) -> String {
+    let mut flags = flags.to_vec();
+    flags.sort_by_key(|flag| flag.name);
+    let heads: Vec<String> = flags.iter().map(head).collect();
+    let width = heads.iter().map(String::len).max().unwrap_or(0);
+    let mut out = String::new();
+    for (flag, head) in flags.iter().zip(heads) {
+        let default = match flag.kind {
+            _ if flag.default.is_empty() => String::new(),
+            Kind::Text => format!(" (default \"{}\")", flag.default),
+            Kind::Texts => format!(" (default [{}])", flag.default),
+            _ => format!(" (default {})", flag.default),
+        };
+        writeln!(out, "{head:<width$}   {}{default}", flag.help)
+            .expect("writing to a string cannot fail");
+    }
+    out
+}
+
+fn head(flag: &Flag) -> String {
+    let kind = match flag.kind {
+        Kind::Bool => "",
+        Kind::Int => " int",
+        Kind::Uint => " uint",
+        Kind::Duration => " duration",
+        Kind::Text => " string",
+        Kind::Texts => " strings",
+    };
+    match flag.short {
+        Some(short) => format!("  -{short}, --{}{kind}", flag.name),
+        None => format!("      --{}{kind}", flag.name),
+    }
+}

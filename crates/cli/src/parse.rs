@@ -1,0 +1,182 @@
+//! Parses a command line into a command and its arguments. clap does the parsing; the error
+//! messages are those of pflag and cobra.
+
+use bytes::Bytes;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use std::collections::BTreeMap;
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+
+use super::help::usage;
+use super::spec::{Arguments, Flag, Given, Kind, Spec};
+use super::value::{parse_bool, parse_int, parse_uint};
+use crate::failure::{ERROR, Failure};
+use go_format::quote;
+
+/// The clap argument that collects the positional arguments.
+const POSITIONAL: &str = "\0positional";
+
+/// A successfully parsed command line.
+#[derive(Debug)]
+pub struct Parsed<'a> {
+    /// The subcommand names below the root; empty for the root itself.
+    pub path: Vec<&'static str>,
+    /// The spec of the last command in `path`.
+    pub spec: &'a Spec,
+    /// Whether `--help` or `-h` was given.
+    pub help: bool,
+    /// The command's flags and positional arguments.
+    pub arguments: Arguments,
+}
+
+/// Parses a command line.
+///
+/// # Errors
+/// The message that pflag or cobra would print, with the command's usage.
+pub fn parse(root: &Spec, words: Vec<OsString>) -> Result<Parsed<'_>, Failure> {
+    let usage_path = path_of(root, &words);
+    let last = words.last().cloned().unwrap_or_default();
+    let name = OsString::from(root.name);
+    let matches = build(root).try_get_matches_from(std::iter::once(name).chain(words));
+    let matches = matches.map_err(|error| {
+        Failure::new(ERROR, explain(&error, &last.to_string_lossy()))
+            .with_usage(usage(root, &usage_path))
+    })?;
+    let mut specs = vec![root];
+    let mut at = &matches;
+    let mut help = at.get_flag("help");
+    let mut path = Vec::new();
+    while let Some((name, below)) = at.subcommand() {
+        let last = specs[specs.len() - 1];
+        let spec = last.command(name).expect("clap knows the declared commands only");
+        path.push(spec.name);
+        specs.push(spec);
+        at = below;
+        help |= at.get_flag("help");
+    }
+    let spec = specs[specs.len() - 1];
+    let mut flags: Vec<Flag> = specs.iter().flat_map(|spec| &spec.inherited).copied().collect();
+    flags.extend(&spec.flags);
+    let arguments =
+        collect(&flags, at).map_err(|failure| failure.with_usage(usage(root, &path)))?;
+    Ok(Parsed { path, spec, help, arguments })
+}
+
+/// The command path that `words` name, used to print the usage after a parse error.
+fn path_of(root: &Spec, words: &[OsString]) -> Vec<&'static str> {
+    let mut spec = root;
+    let mut path = Vec::new();
+    for word in words {
+        let Some(next) = word.to_str().and_then(|word| spec.command(word)) else { continue };
+        path.push(next.name);
+        spec = next;
+    }
+    path
+}
+
+fn build(spec: &Spec) -> Command {
+    let help = Arg::new("help").long("help").short('h').action(ArgAction::SetTrue);
+    let positional = Arg::new(POSITIONAL).num_args(0..).action(ArgAction::Append);
+    let mut command = Command::new(spec.name)
+        .disable_help_flag(true)
+        .disable_help_subcommand(true)
+        .disable_version_flag(true)
+        .infer_subcommands(true)
+        .args_override_self(true)
+        .arg(help)
+        .arg(positional.value_parser(value_parser!(OsString)));
+    let own = spec.flags.iter().map(|flag| (flag, false));
+    for (flag, global) in own.chain(spec.inherited.iter().map(|flag| (flag, true))) {
+        command = command.arg(argument(flag).global(global));
+    }
+    command.subcommands(spec.commands.iter().map(build))
+}
+
+fn argument(flag: &Flag) -> Arg {
+    let mut argument = Arg::new(flag.name).long(flag.name).value_parser(value_parser!(OsString));
+    if let Some(short) = flag.short {
+        argument = argument.short(short);
+    }
+    match flag.kind {
+        Kind::Bool => argument
+            .num_args(0..=1)
+            .require_equals(true)
+            .default_missing_value("true")
+            .action(ArgAction::Set),
+        Kind::Texts => argument.num_args(1).allow_hyphen_values(true).action(ArgAction::Append),
+        _ => argument.num_args(1).allow_hyphen_values(true).action(ArgAction::Set),
+    }
+}
+
+/// Extracts the flag values and positional arguments, and validates the flag values.
+fn collect(flags: &[Flag], matches: &ArgMatches) -> Result<Arguments, Failure> {
+    let bytes = |value: &OsString| Bytes::from(value.clone().into_vec());
+    let mut given = BTreeMap::new();
+    for flag in flags {
+        let values: Vec<Bytes> = match matches.get_many::<OsString>(flag.name) {
+            Some(values) => values.map(bytes).collect(),
+            None => Vec::new(),
+        };
+        for value in &values {
+            check(flag, &String::from_utf8_lossy(value))
+                .map_err(|message| Failure::new(ERROR, message))?;
+        }
+        let changed = !values.is_empty();
+        let values =
+            if changed { values } else { vec![Bytes::from_static(flag.default.as_bytes())] };
+        given.insert(flag.name, Given { flag: *flag, values, changed });
+    }
+    let positional = matches.get_many::<OsString>(POSITIONAL);
+    let positional = positional.map(|values| values.map(bytes).collect()).unwrap_or_default();
+    Ok(Arguments { flags: given, positional })
+}
+
+/// Validates a value against the flag's kind. The error text is pflag's.
+pub(super) fn check(flag: &Flag, value: &str) -> Result<(), String> {
+    let checked = match flag.kind {
+        Kind::Bool => parse_bool(value).map(drop),
+        Kind::Int => parse_int(value, 0).map(drop),
+        Kind::Uint => parse_uint(value, 0).map(drop),
+        Kind::Duration => go_format::parse_duration(value).map(drop),
+        Kind::Text | Kind::Texts => Ok(()),
+    };
+    checked.map_err(|why| {
+        let name = match flag.short {
+            Some(short) => format!("-{short}, --{}", flag.name),
+            None => format!("--{}", flag.name),
+        };
+        format!("invalid argument {} for \"{name}\" flag: {why}", quote(value.as_bytes()))
+    })
+}
+
+/// Translates a clap error to pflag's message. `last` is the last word of the command line, which
+/// is the flag at fault if a value is missing.
+fn explain(error: &clap::Error, last: &str) -> String {
+    let Some(ContextValue::String(argument)) = error.get(ContextKind::InvalidArg) else {
+        return error.to_string();
+    };
+    // clap appends the value's name to the flag.
+    let name = argument.split([' ', '=', '[']).next().unwrap_or_default();
+    match error.kind() {
+        ErrorKind::UnknownArgument if name.starts_with("--") => format!("unknown flag: {name}"),
+        ErrorKind::UnknownArgument => {
+            let short = name.chars().nth(1).unwrap_or('-');
+            format!("unknown shorthand flag: {} in {name}", quote_character(short))
+        }
+        _ if last.starts_with('-') && !last.starts_with("--") => {
+            let short = last.chars().next_back().unwrap_or('-');
+            format!("flag needs an argument: {} in {last}", quote_character(short))
+        }
+        _ => format!("flag needs an argument: {name}"),
+    }
+}
+
+fn quote_character(character: char) -> String {
+    let quoted = quote(OsStr::new(&character.to_string()).as_bytes());
+    format!("'{}'", quoted.trim_matches('"'))
+}
+
+#[cfg(test)]
+#[path = "parse_test.rs"]
+mod tests;

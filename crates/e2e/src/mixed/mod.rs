@@ -1,0 +1,4 @@
+//! The script for mixed clusters, and the warnings that Go etcd may log during it.
+
+pub mod script;
+pub mod warnings;

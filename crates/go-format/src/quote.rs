@@ -1,0 +1,162 @@
+//! Go's quoted strings: `%q` and `strconv.Unquote`.
+
+use std::fmt::Write as _;
+
+/// Quotes text or bytes as Go's `%q` does. Invalid UTF-8 becomes `\x` escapes.
+#[must_use]
+pub fn quote(bytes: impl AsRef<[u8]>) -> String {
+    let bytes = bytes.as_ref();
+    let mut out = String::with_capacity(bytes.len() + 2);
+    out.push('"');
+    for chunk in bytes.utf8_chunks() {
+        chunk.valid().chars().for_each(|character| push(&mut out, character));
+        for byte in chunk.invalid() {
+            write!(out, "\\x{byte:02x}").expect("writing to a string cannot fail");
+        }
+    }
+    out.push('"');
+    out
+}
+
+/// Formats a list as Go's `%q` formats a `[]string`: `["a" "b"]`.
+#[must_use]
+pub fn quote_list<T: ToString>(items: &[T]) -> String {
+    let items: Vec<String> = items.iter().map(|item| quote(item.to_string())).collect();
+    format!("[{}]", items.join(" "))
+}
+
+fn push(out: &mut String, character: char) {
+    let code = character as u32;
+    let written = match character {
+        '"' => write!(out, "\\\""),
+        '\\' => write!(out, "\\\\"),
+        '\u{7}' => write!(out, "\\a"),
+        '\u{8}' => write!(out, "\\b"),
+        '\u{c}' => write!(out, "\\f"),
+        '\n' => write!(out, "\\n"),
+        '\r' => write!(out, "\\r"),
+        '\t' => write!(out, "\\t"),
+        '\u{b}' => write!(out, "\\v"),
+        _ if is_printable(character) => write!(out, "{character}"),
+        _ if code < 0x80 => write!(out, "\\x{code:02x}"),
+        _ if code < 0x10000 => write!(out, "\\u{code:04x}"),
+        _ => write!(out, "\\U{code:08x}"),
+    };
+    written.expect("writing to a string cannot fail");
+}
+
+/// Approximates Go's `unicode.IsPrint`: false for control, format and private-use characters, and
+/// for every space except U+0020.
+fn is_printable(character: char) -> bool {
+    let hidden = matches!(
+        character,
+        '\u{ad}'
+            | '\u{600}'..='\u{605}'
+            | '\u{61c}'
+            | '\u{6dd}'
+            | '\u{70f}'
+            | '\u{180e}'
+            | '\u{200b}'..='\u{200f}'
+            | '\u{202a}'..='\u{202e}'
+            | '\u{2060}'..='\u{206f}'
+            | '\u{e000}'..='\u{f8ff}'
+            | '\u{feff}'
+            | '\u{fff0}'..='\u{fffb}'
+            | '\u{e0000}'..='\u{e0fff}'
+            | '\u{f0000}'..
+    );
+    character == ' ' || !character.is_control() && !character.is_whitespace() && !hidden
+}
+
+/// Parses a double-quoted or back-quoted Go string at the start of `line`. Returns its bytes and the
+/// rest of the line, or `None` if the string is missing or malformed.
+#[must_use]
+pub fn unquote(line: &[u8]) -> Option<(Vec<u8>, &[u8])> {
+    if let Some(raw) = line.strip_prefix(b"`") {
+        let end = raw.iter().position(|byte| *byte == b'`')?;
+        return Some((raw[..end].to_vec(), &raw[end + 1..]));
+    }
+    let mut rest = line.strip_prefix(b"\"")?;
+    let mut out = Vec::new();
+    loop {
+        let (first, after) = rest.split_first()?;
+        rest = after;
+        match first {
+            b'"' => return Some((out, rest)),
+            b'\n' => return None,
+            b'\\' => rest = escape(rest, &mut out)?,
+            byte => out.push(*byte),
+        }
+    }
+}
+
+/// Parses the escape sequence after a backslash.
+fn escape<'a>(line: &'a [u8], out: &mut Vec<u8>) -> Option<&'a [u8]> {
+    let (first, rest) = line.split_first()?;
+    let (digits, radix) = match first {
+        b'x' => (2, 16),
+        b'u' => (4, 16),
+        b'U' => (8, 16),
+        b'0'..=b'7' => (3, 8),
+        other => {
+            let named = [
+                (b'a', 7),
+                (b'b', 8),
+                (b'f', 12),
+                (b'n', 10),
+                (b'r', 13),
+                (b't', 9),
+                (b'v', 11),
+                (b'\\', b'\\'),
+                (b'"', b'"'),
+            ];
+            out.push(named.iter().find(|(name, _)| name == other)?.1);
+            return Some(rest);
+        }
+    };
+    let from = if radix == 8 { line } else { rest };
+    let text = std::str::from_utf8(from.get(..digits)?).ok()?;
+    if !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return None;
+    }
+    let value = u32::from_str_radix(text, radix).ok()?;
+    if digits <= 3 {
+        out.push(u8::try_from(value).ok()?);
+    } else {
+        let mut buffer = [0; 4];
+        out.extend_from_slice(char::from_u32(value)?.encode_utf8(&mut buffer).as_bytes());
+    }
+    Some(&from[digits..])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bytes_are_quoted_as_go_does() {
+        assert_eq!(quote(b"a\"b\\\n\x01\xff"), r#""a\"b\\\n\x01\xff""#);
+        assert_eq!(
+            quote("grüße ✓\u{7f}\u{a0}\u{feff}".as_bytes()),
+            "\"grüße ✓\\x7f\\u00a0\\ufeff\""
+        );
+    }
+
+    #[test]
+    fn lists_are_quoted_as_go_does() {
+        assert_eq!(quote_list(&["a", "b\n"]), r#"["a" "b\n"]"#);
+    }
+
+    #[test]
+    fn unquote_reverses_quote() {
+        for bytes in [&b""[..], b"plain", b"\"\\\n\t\x00\xff\xfe", "ü✓\u{feff}".as_bytes()] {
+            let line = [quote(bytes).as_bytes(), b") rest"].concat();
+            assert_eq!(unquote(&line), Some((bytes.to_vec(), &b") rest"[..])));
+        }
+        assert_eq!(unquote(b"`a\\n` x"), Some((b"a\\n".to_vec(), &b" x"[..])));
+        assert_eq!(unquote(br#""\101""#), Some((b"A".to_vec(), &b""[..])));
+        for bad in [&b"plain"[..], b"\"open", br#""\q""#, br#""\x+1""#, br#""\400""#, b"\"\\"] {
+            assert_eq!(unquote(bad), None, "{bad:?}");
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! First start with `--initial-cluster-state=existing`: joins a running cluster
+//! (`docs/formats/peer.md`).
+//!
+//! A member that a peer knows to have run before is rejected (see `data_loss.rs`).
+
+use std::time::Duration;
+
+use membership::{Member, Resolve, assign_ids};
+use proto::version::{self, Version};
+use types::{ClusterId, MemberId};
+
+use super::first_start::{BootstrapPlan, InitialFlags, local_member_id};
+use super::{data_loss, resolve};
+use crate::cluster::old_members;
+use crate::environment::Env;
+use crate::error::Error;
+use crate::peer_api::{self, MEMBERS, Network};
+
+/// How long a joining member waits for each URL, at the default election timeout.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Fetches the IDs and members of the cluster to join. All peers are queried for whether this
+/// member has run before, since any single one may have been down at the time.
+pub(super) async fn join_existing_cluster(
+    env: &Env,
+    flags: &InitialFlags<'_>,
+) -> Result<BootstrapPlan, Error> {
+    let network = &*env.network;
+    flags.initial.verify_join(flags.name)?;
+    let (cluster_id, member_id, existing) = find_self(env, flags).await?;
+    let timeout = flags.settings.peer_timeout();
+    if data_loss::is_known_to_peers(network, member_id, &existing, timeout).await {
+        return Err(Error::LostData { member: member_id });
+    }
+    let learners = existing.iter().filter(|member| member.is_learner).count();
+    let remotes: Vec<Member> =
+        existing.into_iter().filter(|member| member.id != member_id).collect();
+    let joined = fetch_cluster_version(network, &remotes, flags).await?;
+    if learners > flags.settings.learners_max {
+        return Err(Error::TooManyLearners);
+    }
+    Ok(BootstrapPlan {
+        cluster_id,
+        member_id,
+        initial_members: Vec::new(),
+        remotes,
+        joined: Some(joined),
+    })
+}
+
+/// Returns the cluster ID, this member's ID and all members. Fails if this member has run before.
+async fn find_self(
+    env: &Env,
+    flags: &InitialFlags<'_>,
+) -> Result<(ClusterId, MemberId, Vec<Member>), Error> {
+    let named = flags.initial.members(flags.token)?;
+    let (cluster_id, existing) = fetch_members(&*env.network, &named, flags).await?;
+    let assign = |resolve: Resolve<'_>| assign_ids(named.clone(), &existing, resolve);
+    let assigned = resolve::with_names(env, assign).await;
+    let named = assigned.map_err(|reason| Error::OtherCluster {
+        existing: format_cluster(cluster_id, &existing),
+        reason,
+    })?;
+    let member_id = local_member_id(&named, flags.name)?;
+    if data_loss::has_run(&existing, member_id) {
+        return Err(Error::LostData { member: member_id });
+    }
+    Ok((cluster_id, member_id, existing))
+}
+
+/// Formats a cluster as Go etcd prints it.
+fn format_cluster(cluster: ClusterId, members: &[Member]) -> String {
+    let format_member = |member: &Member| {
+        format!(
+            "&{{ID:{} RaftAttributes:{{PeerURLs:[{}] IsLearner:{}}} \
+             Attributes:{{Name:{} ClientURLs:[{}]}}}}",
+            member.id,
+            member.peer_urls.join(" "),
+            member.is_learner,
+            member.attributes.name,
+            member.attributes.client_urls.join(" ")
+        )
+    };
+    let members: Vec<String> = members.iter().map(format_member).collect();
+    format!("{{ClusterID:{cluster} Members:[{}] RemovedMemberIDs:[]}}", members.join(" "))
+}
+
+/// Fetches the member list from the first peer that responds.
+async fn fetch_members(
+    network: &dyn Network,
+    named: &[Member],
+    flags: &InitialFlags<'_>,
+) -> Result<(ClusterId, Vec<Member>), Error> {
+    let others = named.iter().filter(|member| member.attributes.name != flags.name);
+    let mut urls: Vec<&String> = others.flat_map(|member| &member.peer_urls).collect();
+    urls.sort();
+    for url in urls {
+        match peer_api::client::members(network, url, flags.settings.scaled(JOIN_TIMEOUT)).await {
+            Ok((_, members)) if members.is_empty() => {
+                return Err(Error::Join(
+                    "failed to get raft cluster member(s) from the given URLs".to_owned(),
+                ));
+            }
+            Ok(found) => return Ok(found),
+            Err(error) => {
+                tracing::warn!(address = %format!("{url}{}", MEMBERS), %error,
+                    "failed to get cluster response");
+            }
+        }
+    }
+    Err(Error::Join("could not retrieve cluster information from the given URLs".to_owned()))
+}
+
+/// Fetches the cluster version. At least one peer must report it, and this member must support
+/// every version that is reported.
+async fn fetch_cluster_version(
+    network: &dyn Network,
+    others: &[Member],
+    flags: &InitialFlags<'_>,
+) -> Result<Version, Error> {
+    let mut found = Vec::new();
+    for member in others {
+        match peer_api::client::member_versions(network, member, flags.settings.request_timeout)
+            .await
+        {
+            Some(versions) => {
+                old_members::check(member.id, &versions)?;
+                match versions.cluster.parse::<Version>() {
+                    Ok(cluster) => found.push((member.id, cluster)),
+                    Err(_) => tracing::warn!("remote-member-id" = %member.id,
+                        "remote-member-cluster-version" = %versions.cluster,
+                        "failed to parse cluster version of remote member"),
+                }
+            }
+            None => tracing::warn!("remote-member-id" = %member.id, "failed to get version"),
+        }
+    }
+    let joined = found.iter().map(|(_, cluster)| *cluster).max();
+    let joined = joined.ok_or(Error::Incompatible)?;
+    let level = flags.settings.max_cluster_version.ceiling(Some(joined));
+    let (low, high) = match downgrade_enabled(network, others, flags.settings.request_timeout).await
+    {
+        false => (version::MIN_CLUSTER, level),
+        true => {
+            let above = Version::new(level.major, level.minor + 1, 0);
+            (above, above)
+        }
+    };
+    for (id, cluster) in found {
+        if cluster < low || cluster > high {
+            tracing::warn!("remote-member-id" = %id, "remote-member-cluster-version" = %cluster,
+                "minimum-cluster-version-supported" = %low,
+                "maximum-cluster-version-supported" = %high,
+                "cluster version of remote member is not compatible");
+            return Err(Error::Incompatible);
+        }
+    }
+    Ok(joined)
+}
+
+/// Whether a downgrade is in progress, according to the first peer that responds. That read is
+/// linearizable.
+async fn downgrade_enabled(network: &dyn Network, others: &[Member], timeout: Duration) -> bool {
+    for url in others.iter().flat_map(|member| &member.peer_urls) {
+        match peer_api::client::downgrade_enabled(network, url, timeout).await {
+            Ok(enabled) => return enabled,
+            Err(error) => tracing::warn!(address = %url, %error,
+                "failed to get downgrade enabled status"),
+        }
+    }
+    false
+}

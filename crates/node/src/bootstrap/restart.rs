@@ -1,0 +1,334 @@
+//! Restart: recovers a member from its WAL, snapshot and database (`docs/formats/snapshot.md`,
+//! `docs/formats/wal.md`).
+//!
+//! Invariants: the database's index lies within the raft log; the membership and configuration are
+//! those of that index; the commit index covers it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use backend::schema::migration::plan;
+use backend::{Backend, Committer};
+use bytes::Bytes;
+use membership::{Cluster, Store as Members};
+use proto::raftpb::{ConfState, HardState, Snapshot, SnapshotMetadata};
+use proto::{version, walpb};
+use raft::{MemoryStorage, Storage as _};
+use types::{Index, MemberId, Term};
+use wal::{Contents, Standing, Wal};
+
+use super::{BootContext, Booted, decode_metadata, replay};
+use crate::error::Error;
+use crate::options::ClusterState;
+use crate::{database, snapshot};
+
+impl BootContext<'_> {
+    /// Restarts from the existing WAL. `has_database` is whether the database file existed before
+    /// this start opened it.
+    pub(super) async fn restart(
+        &self,
+        backend: Backend,
+        committer: Committer,
+        has_database: bool,
+    ) -> Result<Booted, Error> {
+        check_schema(&backend)?;
+        let applied = backend.last_committed().position().index;
+        let base = self.base_snapshot(snapshot::data::is_authority(&backend)?, applied)?;
+        let (backend, committer) = self.database_at_snapshot(backend, committer, &base).await?;
+        if !has_database && base.metadata.index == 0 {
+            tracing::warn!("the database is missing; rebuilding it from the WAL");
+        }
+        check_schema(&backend)?;
+        self.recover(backend, committer, &base)
+    }
+
+    /// Replaces a database that is older than the base snapshot with the one received for that
+    /// snapshot.
+    async fn database_at_snapshot(
+        &self,
+        backend: Backend,
+        committer: Committer,
+        base: &BaseSnapshot,
+    ) -> Result<(Backend, Committer), Error> {
+        let index = Index(base.metadata.index);
+        let applied = backend.last_committed().position().index;
+        if applied >= index {
+            return Ok((backend, committer));
+        }
+        let database = self.options.paths.database();
+        tracing::info!("Recovering from snapshot backend");
+        drop((backend, committer));
+        if self.snapshots.database(index).is_err() {
+            return Err(Error::DatabaseMissing { database, applied, snapshot: index });
+        }
+        snapshot::install::replace(
+            &*self.env.disk,
+            self.snapshots,
+            &self.options.paths.checksums(),
+            index,
+        )?;
+        let opened = database::open(self.env, self.options).await?;
+        let applied = opened.0.last_committed().position().index;
+        if applied < index {
+            return Err(Error::DatabaseMissing { database, applied, snapshot: index });
+        }
+        Ok(opened)
+    }
+
+    /// Recovers the raft log and the membership from the existing WAL and database.
+    fn recover(
+        &self,
+        mut backend: Backend,
+        committer: Committer,
+        base: &BaseSnapshot,
+    ) -> Result<Booted, Error> {
+        let at = walpb::Snapshot {
+            index: base.metadata.index,
+            term: base.metadata.term,
+            conf_state: None,
+        };
+        let applied = backend.last_committed().position().index.max(Index(base.metadata.index));
+        let options = wal::Options { needed: applied, ..self.wal_options() };
+        let opened = Wal::recover(Arc::clone(&self.env.disk), &self.wal_dir(), &at, options)?;
+        let (mut wal, mut contents, repaired) = opened;
+        if let Some(repaired) = repaired {
+            tracing::warn!(?repaired, "repaired a torn write at the end of the WAL");
+        }
+        let (cluster_id, member_id) = decode_metadata(&contents.metadata)?;
+        let (members, conf_state) = self.members(&mut backend, base, &wal, applied)?;
+        self.check_origin(members.cluster(), base, member_id)?;
+        self.discard_snapshots_after(applied.max(Index(contents.hard_state.commit)))?;
+        if self.options.force_new_cluster {
+            let at = (members.cluster(), &conf_state, applied);
+            self.force_new_cluster(&mut wal, &mut contents, at, member_id)?;
+        }
+        let is_new = self.options.cluster_state == ClusterState::New;
+        if is_new && applied == Index(0) && is_torn_bootstrap(&contents) {
+            contents.truncate(Index(0));
+        }
+        let hard_state = covering(contents.hard_state, applied);
+        if hard_state != contents.hard_state {
+            wal.append(Some(hard_state), &[])?;
+            wal.flush(wal::Sync::Required)?;
+        }
+        let mut storage = MemoryStorage::bounded(self.options.limits.raft_log_bytes);
+        let metadata = SnapshotMetadata { conf_state: conf_state.clone(), ..base.metadata.clone() };
+        let snapshot = Snapshot { data: base.data.clone(), metadata };
+        storage.apply_snapshot(snapshot).map_err(|error| Error::Raft(error.to_string()))?;
+        fill(&mut storage, &contents, Term(base.metadata.term));
+        storage.set_hard_state(hard_state);
+        let applied_term = storage.term(applied).map_err(|error| Error::Raft(error.to_string()))?;
+        let after = Index(base.metadata.index).next()..applied.next();
+        let version = members.cluster().version();
+        let is_lowered = replay::has_higher_version(version, &base.data, &wal, after)?;
+        Ok(Booted {
+            cluster_id,
+            member_id,
+            wal,
+            storage,
+            applied,
+            applied_term,
+            last_snapshot: Index(base.metadata.index),
+            is_lowered,
+            backend,
+            committer,
+            members,
+            conf_state,
+            initial_members: Vec::new(),
+            remotes: Vec::new(),
+            joined: None,
+        })
+    }
+
+    /// Recovers the membership and configuration as of the database's index. Since etcd 3.6 the
+    /// database is the source of truth. Before that, it is the snapshot data plus the entries after
+    /// it.
+    fn members(
+        &self,
+        backend: &mut Backend,
+        base: &BaseSnapshot,
+        wal: &Wal,
+        applied: Index,
+    ) -> Result<(Members, ConfState), Error> {
+        let mut members = Members::open(backend)?;
+        if snapshot::data::is_authority(backend)? {
+            let mut cluster = snapshot::data::cluster(&base.data, members.cluster())?;
+            let mut conf_state = base.metadata.conf_state.clone();
+            let after = Index(base.metadata.index).next()..applied.next();
+            let learners_max = self.options.settings.learners_max;
+            replay::entries(&mut cluster, &mut conf_state, wal, after, learners_max)?;
+            members.reset(backend, cluster);
+            return Ok((members, conf_state));
+        }
+        let conf_state = self.conf_state(backend, members.cluster(), base, wal)?;
+        Ok((members, conf_state))
+    }
+
+    /// Recovers raft's configuration. The member rows may include removed members or list a learner
+    /// as a voter; in that case the log decides, as it does on the other members.
+    fn conf_state(
+        &self,
+        backend: &Backend,
+        cluster: &Cluster,
+        base: &BaseSnapshot,
+        wal: &Wal,
+    ) -> Result<ConfState, Error> {
+        let position = backend.last_committed().position();
+        if agree(cluster, &position.conf_state) {
+            return Ok(position.conf_state.clone());
+        }
+        // A restored database keeps its original cluster's configuration until the first
+        // configuration change.
+        let is_known = |id: &u64| {
+            let id = MemberId(*id);
+            cluster.member(id).is_some() || cluster.is_removed(id)
+        };
+        let ConfState { voters, learners, .. } = &position.conf_state;
+        let is_of_this_cluster = voters.iter().chain(learners).all(is_known);
+        let after = Index(base.metadata.index).next()..position.index.next();
+        let of_raft = if is_of_this_cluster && replay::has_changes(wal, after)? {
+            &position.conf_state
+        } else {
+            &base.metadata.conf_state
+        };
+        Ok(if of_raft.voters.is_empty() { of_members(cluster) } else { of_raft.clone() })
+    }
+
+    /// Rejects a database that does not belong to this WAL, such as one from another cluster. A
+    /// member of the snapshot appears in every later database, as a member or as removed.
+    fn check_origin(
+        &self,
+        cluster: &Cluster,
+        base: &BaseSnapshot,
+        me: MemberId,
+    ) -> Result<(), Error> {
+        let then = &base.metadata.conf_state;
+        let was_member = then.voters.contains(&me.get()) || then.learners.contains(&me.get());
+        if was_member && cluster.member(me).is_none() && !cluster.is_removed(me) {
+            let database = self.options.paths.database();
+            return Err(Error::ForeignDatabase { database, member: me });
+        }
+        Ok(())
+    }
+
+    /// Finds the snapshot to restart from: the newest with a valid WAL record and, before etcd 3.6,
+    /// a snapshot file. A snapshot that entries have overtaken has no database, so it counts only
+    /// up to `applied`.
+    pub(crate) fn base_snapshot(
+        &self,
+        needs_file: bool,
+        applied: Index,
+    ) -> Result<BaseSnapshot, Error> {
+        if !self.options.unsafe_no_fsync {
+            wal::sync_and_evict_tail(&*self.env.disk, &self.wal_dir())?;
+        }
+        let usable = |(record, standing): (walpb::Snapshot, Standing)| match standing {
+            Standing::TakenUp => Some(record),
+            Standing::Overtaken => (record.index <= applied.get()).then_some(record),
+            Standing::Unused => None,
+        };
+        let records = wal::snapshot_entries(&*self.env.disk, &self.wal_dir())?;
+        let records: Vec<_> = records.into_iter().filter_map(usable).collect();
+        let loaded = self.snapshots.load_newest_of(&records)?;
+        for broken in &loaded.broken {
+            tracing::warn!(path = %broken.path.display(), reason = %broken.reason,
+                "renamed a broken snapshot file");
+        }
+        let file = loaded
+            .snapshot
+            .map(|snapshot| BaseSnapshot { metadata: snapshot.metadata, data: snapshot.data });
+        let of_log = records.iter().find(|record| {
+            file.as_ref().is_some_and(|found| {
+                (found.metadata.index, found.metadata.term) == (record.index, record.term)
+            })
+        });
+        let recorded = of_log.and_then(|record| record.conf_state.as_ref());
+        if let (Some(found), Some(recorded)) = (&file, recorded)
+            && !is_same(&found.metadata.conf_state, recorded)
+        {
+            return Err(Error::ForeignSnapshot { folder: self.options.paths.snap.clone() });
+        }
+        let newest = records.into_iter().max_by_key(|record| record.index);
+        let record = newest.filter(|record| record.index > 0 && !needs_file);
+        let record = record.and_then(|record| {
+            let conf_state = record.conf_state?;
+            let metadata = SnapshotMetadata { conf_state, index: record.index, term: record.term };
+            Some(BaseSnapshot { metadata, data: Bytes::new() })
+        });
+        let newer = |record: &BaseSnapshot| {
+            file.as_ref().is_none_or(|found| found.metadata.index < record.metadata.index)
+        };
+        Ok(record.filter(newer).or(file).unwrap_or_default())
+    }
+}
+
+/// The snapshot that a restart begins from.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct BaseSnapshot {
+    pub(crate) metadata: SnapshotMetadata,
+    /// The snapshot data (the membership). Empty if only the WAL record exists.
+    pub(crate) data: Bytes,
+}
+
+/// Whether two configurations have the same voters and learners, in any order.
+fn is_same(one: &ConfState, other: &ConfState) -> bool {
+    let sorted = |members: &[u64]| members.iter().copied().collect::<BTreeSet<u64>>();
+    sorted(&one.voters) == sorted(&other.voters) && sorted(&one.learners) == sorted(&other.learners)
+}
+
+/// Whether the WAL holds only bootstrap entries and lacks the hard state from the same write. A
+/// power loss tore that write, so nothing was promised. The entries are uncommitted and give raft
+/// no voters, so no leader could ever be elected with them.
+fn is_torn_bootstrap(contents: &Contents) -> bool {
+    contents.hard_state == HardState::default()
+        && contents.before.index == Index(0)
+        && replay::initial_members(&contents.entries).len() == contents.entries.len()
+}
+
+/// Loads the entries after the snapshot into raft's storage: the terms of all of them, and the data
+/// of those kept in memory.
+fn fill(storage: &mut MemoryStorage, contents: &Contents, snapshot_term: Term) {
+    // A crash right after receiving a snapshot leaves superseded entries in the WAL. Terms never
+    // decrease along a log, so a term below the snapshot's identifies them.
+    let stale = contents.terms.iter().find(|run| run.term < snapshot_term);
+    let end = stale.map_or(Index(u64::MAX), |run| run.index);
+    let left_out = contents.before.index.min(Index(end.get() - 1));
+    let ends = contents.terms.iter().skip(1).map(|next| Index(next.index.get() - 1));
+    for (run, last) in contents.terms.iter().zip(ends.chain([left_out])) {
+        storage.leave_out(last.min(left_out), run.term);
+    }
+    let valid = contents.entries.partition_point(|entry| entry.index < end.get());
+    storage.append(&contents.entries[..valid]);
+}
+
+/// Raises the commit index to the applied index. Go etcd does not sync a change of the commit index
+/// alone, so its database may be ahead of its WAL.
+fn covering(state: HardState, applied: Index) -> HardState {
+    HardState { commit: state.commit.max(applied.get()), ..state }
+}
+
+fn of_members(cluster: &Cluster) -> ConfState {
+    let ids = |learner: bool| {
+        cluster.members().filter(move |m| m.is_learner == learner).map(|m| m.id.get()).collect()
+    };
+    ConfState { voters: ids(false), learners: ids(true), ..ConfState::default() }
+}
+
+fn agree(cluster: &Cluster, conf_state: &ConfState) -> bool {
+    let sorted = |ids: &[u64]| {
+        let mut ids = ids.to_vec();
+        ids.sort_unstable();
+        ids
+    };
+    let of_rows = of_members(cluster);
+    sorted(&conf_state.voters) == of_rows.voters && sorted(&conf_state.learners) == of_rows.learners
+}
+
+/// Rejects a database with a newer schema, whose rows may have unknown meanings. A database without
+/// a detectable version is from etcd 3.4, or has no commit yet.
+fn check_schema(backend: &Backend) -> Result<(), Error> {
+    match backend.schema_version()? {
+        Ok(found) => Ok(plan(found, version::V3_7).map(drop)?),
+        Err(_) => Ok(()),
+    }
+}

@@ -1,0 +1,163 @@
+//! Online defragmentation. The copy is built next to the database and catches up with concurrent
+//! writes; the commit thread only swaps the files.
+
+use std::sync::Arc;
+
+use backend::{Committer, Defrag, DefragProgress, Done, Error as BackendError};
+use proto::error::{Code, Error as EtcdError, Status};
+use tokio::sync::oneshot;
+
+use super::MaintenanceService;
+use crate::pipeline::commit::{CommitTask, Finished};
+use crate::runtime::blocking;
+
+/// How many copies are attempted when compactions keep making them stale.
+const ATTEMPTS: usize = 5;
+/// The most catch-up rounds before the swap, for write loads that the copy cannot catch up with.
+const ROUNDS: usize = 10;
+
+impl MaintenanceService {
+    /// Rewrites the database without its free pages. Concurrent calls run one at a time. Once
+    /// started, a defragmentation finishes even if the caller leaves, or the next one would find
+    /// its partial copy.
+    ///
+    /// # Errors
+    /// If the copy cannot be made; the database is then unchanged. A corrupt database also fails
+    /// the member.
+    pub async fn defragment(&self) -> Result<(), Status> {
+        let guard = Arc::clone(&self.defragmenting).lock_owned().await;
+        let (sender, receiver) = oneshot::channel();
+        let service = self.clone();
+        self.context.tasks().spawn(Box::pin(async move {
+            let start = service.context.now();
+            let in_flight = service.context.metrics().storage.defragmentation();
+            let done = service.rewrite().await;
+            match &done {
+                Ok(()) => in_flight.done(service.context.now().since(start)),
+                Err(status) if service.state.view().read.committed().is_damaged() => {
+                    service.lifecycle.fail(format!("read the database: {}", status.message));
+                }
+                Err(_) => {}
+            }
+            drop(guard);
+            // The caller may have left.
+            let _ = sender.send(done);
+        }));
+        receiver.await.map_err(|_| EtcdError::Stopped)??;
+        // Status and quota use the apply thread's sizes. It learns of the new file before it serves
+        // this request.
+        self.committed_snapshot().await.map(drop)
+    }
+
+    async fn rewrite(&self) -> Result<(), Status> {
+        for _ in 0..ATTEMPTS {
+            let finished = match self.copy().await? {
+                Ok(defrag) => self.swap(|committer| committer.finish_defrag(defrag)).await?,
+                Err(error) => Err(error),
+            };
+            match finished {
+                Ok(()) => return Ok(()),
+                // A compaction deleted records that the copy still has.
+                Err(BackendError::Stale) => env::cover!("defragmentation: the copy is stale"),
+                Err(error) => return Err(failed(&error)),
+            }
+        }
+        // No compaction can interleave on the commit thread. Commits wait for the whole copy
+        // instead.
+        let rewritten = self.swap(|committer| {
+            let mut defrag = committer.start_defrag()?;
+            while defrag.step()? == DefragProgress::More {}
+            committer.finish_defrag(defrag)
+        });
+        rewritten.await?.map_err(|error| failed(&error))
+    }
+
+    /// Builds a copy that is nearly up to date, because commits wait while the remainder is copied.
+    async fn copy(&self) -> Result<Result<Defrag, BackendError>, Status> {
+        let started = self.on_committer(|committer| committer.start_defrag().map(Ok)).await?;
+        let copying = move || {
+            let mut defrag = started?;
+            while defrag.step()? == DefragProgress::More {}
+            Ok(defrag)
+        };
+        let mut copied = self.off_thread(copying).await?;
+        for _ in 0..ROUNDS {
+            let Ok(mut defrag) = copied else { break };
+            let state = self.on_committer(|committer| Ok(Ok(committer.state().clone()))).await?;
+            let following = move || {
+                let transactions = defrag.catch_up(&state?)?;
+                Ok((defrag, transactions))
+            };
+            match self.off_thread(following).await? {
+                Ok((defrag, 0..=1)) => return Ok(Ok(defrag)),
+                followed => copied = followed.map(|(defrag, _)| defrag),
+            }
+        }
+        Ok(copied)
+    }
+
+    /// Runs `work` on a blocking thread, concurrently with commits.
+    async fn off_thread<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, BackendError> + Send + 'static,
+    ) -> Result<Result<T, BackendError>, Status> {
+        blocking(self.context.tasks(), work).await.ok_or_else(|| EtcdError::Stopped.into())
+    }
+
+    /// Waits for a result from the commit thread. If that thread has failed, the failure is
+    /// recorded before this returns.
+    async fn receive<T>(&self, receiver: oneshot::Receiver<T>) -> Result<T, Status> {
+        match receiver.await {
+            Ok(result) => Ok(result),
+            Err(_) => {
+                self.lifecycle.stopped().await;
+                Err(EtcdError::Stopped.into())
+            }
+        }
+    }
+
+    /// Runs `work`, which must not modify the file, on the commit thread.
+    async fn on_committer<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Committer) -> Result<Result<T, BackendError>, BackendError>
+        + Send
+        + 'static,
+    ) -> Result<Result<T, BackendError>, Status> {
+        let (sender, receiver) = oneshot::channel();
+        self.queues.commit().push(CommitTask::Maintain(Box::new(move |committer, _| {
+            let result = match work(committer) {
+                Err(error @ (BackendError::Defrag(_) | BackendError::Stale)) => Err(error),
+                other => other?,
+            };
+            // The caller may have left.
+            let _ = sender.send(result);
+            Ok(Finished::Nothing)
+        })));
+        self.receive(receiver).await
+    }
+
+    /// Runs `work`, which replaces the database file, on the commit thread.
+    async fn swap(
+        &self,
+        work: impl FnOnce(&mut Committer) -> Result<Done, BackendError> + Send + 'static,
+    ) -> Result<Result<(), BackendError>, Status> {
+        let (sender, receiver) = oneshot::channel();
+        self.queues.commit().push(CommitTask::Maintain(Box::new(move |committer, _| {
+            let (result, finished) = match work(committer) {
+                Ok(done) => (Ok(()), Finished::Committed(done)),
+                Err(error @ (BackendError::Defrag(_) | BackendError::Stale)) => {
+                    (Err(error), Finished::Nothing)
+                }
+                Err(error) => return Err(error),
+            };
+            // The caller may have left.
+            let _ = sender.send(result);
+            Ok(finished)
+        })));
+        self.receive(receiver).await
+    }
+}
+
+fn failed(error: &BackendError) -> Status {
+    Status::new(Code::Unknown, error.to_string())
+}

@@ -1,0 +1,173 @@
+//! Assembles a member: recovers its storage, then wires up the shared state, the drivers and the
+//! services.
+
+use std::sync::Arc;
+
+use apply::View;
+use auth::TokenProvider;
+use proto::version::Version;
+use raft::{Config, RawNode, StorageWrites};
+use snap::Snapshots;
+use telemetry::Registry;
+use types::{ClusterId, Index, MemberId};
+
+use crate::bootstrap::{BootContext, Booted, check_cluster, lost_marker};
+use crate::database::{self, Loaded};
+use crate::environment::Env;
+use crate::error::Error;
+use crate::handle::Node;
+use crate::maintenance::{HashClient, InitialError};
+use crate::options::Options;
+use crate::peer_api::Identity;
+use crate::pipeline::apply::{ApplyCore, ApplyDriver};
+use crate::pipeline::commit::{CommitCore, CommitDriver};
+use crate::pipeline::raft::{READ_RETRY_INTERVAL, RaftCore, RaftDriver, RaftLogger};
+use crate::pipeline::wal::{WalDriver, WalWriter};
+use crate::pipeline::watch::WatchDriver;
+use crate::pipeline::{Drivers, Intervals, Owners, ReadWaiter};
+use crate::repair::with_repair;
+use crate::snapshot::Installer;
+use crate::state::{
+    Context, KnownPeers, LeaseDeadlines, PublishedState, RequestIds, TokenTable, register_gauges,
+};
+
+/// A member that is wired up but not running yet.
+pub(crate) struct Assembled {
+    pub(crate) node: Node,
+    pub(crate) owners: Owners,
+    pub(crate) drivers: Drivers,
+}
+
+/// Builds a member from its files, creating them or repairing them from peers if needed.
+pub(crate) async fn assemble(
+    env: &Env,
+    registry: &Registry,
+    options: &Options,
+) -> Result<Assembled, Error> {
+    with_repair(env, options, || assemble_once(env, registry, options)).await
+}
+
+async fn assemble_once(
+    env: &Env,
+    registry: &Registry,
+    options: &Options,
+) -> Result<Assembled, Error> {
+    let Env { disk, clock, .. } = env;
+    let mut tokens = TokenProvider::new(&options.auth_token, options.auth_token_ttl, &**disk)
+        .map_err(|error| Error::AuthToken(error.to_string()))?;
+    let snapshots = Snapshots::new(Arc::clone(disk), Arc::clone(clock), &options.paths.snap);
+    let booted = BootContext { env, options, snapshots: &snapshots }.boot().await?;
+    check_cluster(env, options, &booted).await?;
+    let (member_id, cluster_id) = (booted.member_id, booted.cluster_id);
+    let lost = lost_marker(env, options, &booted)?;
+    tracing::info!("cluster-id" = %cluster_id, "local-member-id" = %member_id,
+        "applied-index" = booted.applied.get(), "starting member");
+
+    let raft = raft_core(options, env, &booted)?;
+    let at = (booted.applied_term, booted.conf_state);
+    let Loaded { applier, compaction } =
+        database::load(options, member_id, booted.backend, booted.members, at)?;
+    let view = applier.view();
+    tokens.reset(view.auth.is_enabled());
+    check_data(env, options, cluster_id, member_id, &view).await?;
+
+    let peers = start_transport(env, options, (cluster_id, member_id), &view, booted.joined);
+    peers.join(&booted.remotes);
+    let context = Arc::new(Context::new((cluster_id, member_id), options, env, registry));
+    let state = PublishedState::new(Arc::clone(&context), view, applier.sizes(), booted.joined);
+    let owners =
+        Owners::new(context, state, peers, LeaseDeadlines::new(options), TokenTable::new(tokens));
+    register_gauges(registry, &owners.state);
+
+    let installer = Installer {
+        disk: Arc::clone(disk),
+        options: options.clone(),
+        snapshots: snapshots.clone(),
+        member: member_id,
+        sizes: applier.sizes(),
+        has_corrupt_file: owners.lifecycle.corrupt_file_flag(),
+    };
+    let wal = WalWriter::new(Arc::clone(disk), booted.wal, snapshots, options.keep);
+    let apply = ApplyCore::new(applier, compaction, options.snapshot_count, booted.last_snapshot)
+        .with_snapshot_due(booted.is_lowered)
+        .slow_beyond(options.settings.warning_apply)
+        .compacting_index_by(options.limits.compacted_leaves);
+    let (intervals, now) = (Intervals::new(options), clock.now());
+    let drivers = Drivers {
+        raft: RaftDriver::new(raft, intervals, lost, &owners, now),
+        wal: WalDriver::new(wal, intervals, &owners),
+        apply: ApplyDriver::new(apply, intervals, installer, &owners, now),
+        commit: CommitDriver::new(CommitCore::new(booted.committer), &owners),
+        watch: WatchDriver::new(&owners),
+    };
+    Ok(Assembled { node: Node::new(&owners), owners, drivers })
+}
+
+/// Starts the raft transport and adds the known members as its peers.
+fn start_transport(
+    env: &Env,
+    options: &Options,
+    (cluster, member): (ClusterId, MemberId),
+    view: &View,
+    joined: Option<Version>,
+) -> KnownPeers {
+    let known = view.cluster.version().or(joined);
+    let identity = Identity {
+        cluster,
+        member,
+        removed: view.cluster.contents().removed.iter().copied().collect(),
+        advertised_version: options.settings.max_cluster_version.advertised_version(known),
+    };
+    KnownPeers::new(member, env.network.enter(&identity), &view.cluster)
+}
+
+/// Runs the initial corruption check, if it is enabled.
+async fn check_data(
+    env: &Env,
+    options: &Options,
+    cluster: ClusterId,
+    me: MemberId,
+    view: &View,
+) -> Result<(), Error> {
+    if !options.checks.initial || view.index == Index(0) {
+        return Ok(());
+    }
+    let timeout = options.settings.request_timeout;
+    let others: Vec<_> = view.cluster.members().filter(|member| member.id != me).cloned().collect();
+    let (network, tasks) = (&*env.network, &*env.tasks);
+    let client = HashClient { network, tasks, cluster, timeout };
+    let checked = client.initial(view.read.clone(), &others).await;
+    checked.map_err(|error| match error {
+        InitialError::Different => Error::Inconsistent { member: me },
+        InitialError::Unreadable(error) => Error::Unreadable(error),
+        InitialError::Stopped => Error::Stopped,
+    })
+}
+
+fn raft_core(options: &Options, env: &Env, booted: &Booted) -> Result<RaftCore<ReadWaiter>, Error> {
+    let limits = &options.limits;
+    let mut config = Config::new(booted.member_id, (env.randomness)());
+    config.election_tick = options.election_ticks;
+    config.applied = booted.applied;
+    config.storage_writes = StorageWrites::Asynchronous;
+    config.size_per_message_max = limits.append_bytes;
+    config.inflight_messages_max = limits.inflight_appends;
+    config.inflight_bytes_max = limits.inflight_bytes;
+    config.unstable_size_max = limits.unstored_bytes;
+    config.check_quorum = true;
+    config.pre_vote = options.pre_vote;
+    config.step_down_on_stalled_append = true;
+    config.logger = Arc::new(RaftLogger);
+    let wrong = |error: raft::Error| Error::Raft(error.to_string());
+    let mut raw = RawNode::new(config, booted.storage.clone()).map_err(wrong)?;
+    if !booted.initial_members.is_empty() {
+        raw.bootstrap(&booted.initial_members).map_err(wrong)?;
+    }
+    let ids = RequestIds::new(booted.member_id, env.clock.wall());
+    let initial_members = booted.initial_members.len();
+    let is_abandoned = ReadWaiter::is_closed;
+    let request_timeout = options.settings.request_timeout;
+    let core = RaftCore::new(booted.member_id, raw, ids, is_abandoned, request_timeout);
+    let read_retry = options.settings.scaled(READ_RETRY_INTERVAL);
+    Ok(core.bootstrapped_with(initial_members).retrying_reads_after(read_retry))
+}

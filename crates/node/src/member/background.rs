@@ -1,0 +1,47 @@
+//! Starts a member's background tasks, each as its own task on the runtime.
+
+use std::sync::Arc;
+
+use crate::handle::Node;
+use crate::options::Options;
+use crate::pipeline::Owners;
+use crate::pipeline::watch::{notify_progress, release_history};
+use crate::repair::Scrubber;
+
+/// Spawns all background tasks. They stop with the member.
+pub(crate) fn start_background_tasks(node: &Node, owners: &Owners, options: &Options) {
+    let (cluster, maintenance) = (|| node.cluster().clone(), || node.maintenance().clone());
+    let (context, queues) = (|| Arc::clone(&owners.context), || Arc::clone(&owners.queues));
+    spawn(owners, cluster().publish(options.name.clone(), options.client_urls.clone()));
+    spawn(owners, cluster().monitor_versions());
+    if let Some(interval) = options.downgrade_check {
+        spawn(owners, cluster().monitor_downgrade(interval));
+    }
+    if let Some(period) = options.checks.period {
+        spawn(owners, maintenance().check_periodically(period));
+    }
+    if let Some(interval) = options.checks.compaction {
+        spawn(owners, maintenance().check_compactions(interval));
+    }
+    if options.skip_first_ticks {
+        spawn(owners, cluster().skip_ticks(options.election_ticks.saturating_sub(2)));
+    }
+    spawn(owners, node.leases().clone().revoke_expired_leases());
+    spawn(owners, maintenance().auto_compact(options.retention));
+    spawn(owners, maintenance().purge());
+    spawn(owners, Scrubber::new(owners).run(options.scrub_interval));
+    spawn(owners, node.tokens().clone().expire_tokens());
+    spawn(owners, notify_progress(context(), queues(), options.watch_progress_interval));
+    spawn(owners, release_history(context(), queues()));
+}
+
+fn spawn(owners: &Owners, task: impl Future<Output = ()> + Send + 'static) {
+    let lifecycle = Arc::clone(&owners.lifecycle);
+    owners.context.tasks().spawn(Box::pin(async move {
+        tokio::select! {
+            biased;
+            () = lifecycle.stopped() => {}
+            () = task => {}
+        }
+    }));
+}

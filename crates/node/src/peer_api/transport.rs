@@ -1,0 +1,177 @@
+//! The network as a member sees it: traits, so that tests and the simulator can replace the
+//! sockets.
+//!
+//! [`Network`] sends single requests, also to a cluster that this member has not joined yet.
+//! [`Peers`] sends raft messages. Sending never blocks: an undeliverable message is dropped, which
+//! raft tolerates, and reported as [`Incoming::Unreachable`].
+
+use std::future::Future;
+use std::io::Read;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use env::Monotonic;
+use proto::raftpb::Message;
+use proto::version::Version;
+use types::{ClusterId, MemberId};
+
+/// Access to other members.
+pub trait Network: Send + Sync {
+    /// Sends a request to the peer at `request.url`.
+    fn request(&self, request: PeerRequest) -> ResponseFuture;
+
+    /// Resolves `host:port` to `address:port`.
+    fn resolve(&self, host: &str) -> ResolveFuture;
+
+    /// Starts the raft transport under this identity. From then on peers can reach the member.
+    fn enter(&self, identity: &Identity) -> Arc<dyn Peers>;
+}
+
+/// A pending response. The error is a human-readable message.
+pub type ResponseFuture = Pin<Box<dyn Future<Output = Result<PeerResponse, String>> + Send>>;
+
+/// A pending name lookup. The error is a human-readable message.
+pub type ResolveFuture = Pin<Box<dyn Future<Output = Result<String, String>> + Send>>;
+
+/// A request to one of the peer endpoints (`docs/formats/peer.md`).
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PeerRequest {
+    /// The peer URL. Ignored on the serving side.
+    pub url: String,
+    /// The HTTP method.
+    pub method: Method,
+    /// The endpoint's path.
+    pub path: String,
+    /// `X-Etcd-Cluster-ID`.
+    pub cluster: Option<ClusterId>,
+    /// `Authorization`.
+    pub token: Option<String>,
+    /// The `Content-Type` and the body.
+    pub body: Option<(&'static str, Bytes)>,
+    /// The timeout for the whole exchange.
+    pub timeout: Duration,
+}
+
+/// The HTTP methods that the endpoints use.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Method {
+    /// `GET`.
+    Get,
+    /// `POST`.
+    Post,
+}
+
+/// The response to a [`PeerRequest`].
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct PeerResponse {
+    /// The HTTP status.
+    pub status: u16,
+    /// `X-Etcd-Cluster-ID`.
+    pub cluster: Option<ClusterId>,
+    /// `Content-Type`.
+    pub content_type: Option<&'static str>,
+    /// The whole body.
+    pub body: Bytes,
+}
+
+/// What the transport needs to know about the local member.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Identity {
+    /// The cluster ID.
+    pub cluster: ClusterId,
+    /// The local member's ID.
+    pub member: MemberId,
+    /// Members that were permanently removed.
+    pub removed: Vec<MemberId>,
+    /// The server version to report to peers.
+    pub advertised_version: Version,
+}
+
+/// The raft transport to the other members.
+pub trait Peers: Send + Sync {
+    /// Sends each message to its `to` member. Messages to unknown members are dropped.
+    fn send(&self, messages: Vec<Message>);
+
+    /// Sends a snapshot message followed by a database. The outcome is always reported as
+    /// [`Incoming::SnapshotSent`].
+    fn send_snapshot(&self, message: Message, database: Database);
+
+    /// Adds a peer.
+    fn add_peer(&self, id: MemberId, urls: &[String]);
+
+    /// Changes a peer's URLs.
+    fn update_peer(&self, id: MemberId, urls: &[String]);
+
+    /// Removes a peer permanently.
+    fn remove_peer(&self, id: MemberId);
+
+    /// Since when the peer has been connected; `None` while it is not.
+    fn active_since(&self, id: MemberId) -> Option<Monotonic>;
+
+    /// Changes the server version reported to peers.
+    fn set_advertised_version(&self, advertised_version: Version);
+
+    /// Closes all connections.
+    fn stop(&self);
+}
+
+/// A database to send with a snapshot.
+pub struct Database {
+    /// The size in bytes.
+    pub size: u64,
+    /// The file's content.
+    pub content: Box<dyn Read + Send>,
+}
+
+/// A message or event from the transport.
+#[derive(Debug)]
+pub enum Incoming {
+    /// A raft message from a peer.
+    Message(Box<Message>),
+    /// A snapshot message whose database is already on disk under its final name.
+    Snapshot(Box<Message>),
+    /// Recent messages to this member were not delivered.
+    Unreachable(MemberId),
+    /// A snapshot transfer has finished or failed.
+    SnapshotSent {
+        /// The receiver.
+        to: MemberId,
+        /// Whether the transfer succeeded.
+        arrived: bool,
+    },
+    /// A peer reports that this member was removed from the cluster.
+    Removed,
+}
+
+/// A network without peers, for a single member.
+pub struct Alone;
+
+impl Network for Alone {
+    fn request(&self, request: PeerRequest) -> ResponseFuture {
+        Box::pin(async move { Err(format!("no peer at {}", request.url)) })
+    }
+
+    fn resolve(&self, host: &str) -> ResolveFuture {
+        let host = host.to_owned();
+        Box::pin(async move { Ok(host) })
+    }
+
+    fn enter(&self, _: &Identity) -> Arc<dyn Peers> {
+        Arc::new(Self)
+    }
+}
+
+impl Peers for Alone {
+    fn send(&self, _: Vec<Message>) {}
+    fn send_snapshot(&self, _: Message, _: Database) {}
+    fn add_peer(&self, _: MemberId, _: &[String]) {}
+    fn update_peer(&self, _: MemberId, _: &[String]) {}
+    fn remove_peer(&self, _: MemberId) {}
+    fn active_since(&self, _: MemberId) -> Option<Monotonic> {
+        None
+    }
+    fn set_advertised_version(&self, _: Version) {}
+    fn stop(&self) {}
+}

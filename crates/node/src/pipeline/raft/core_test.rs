@@ -1,0 +1,261 @@
+//! Tests the raft core's actions and their timing.
+
+use std::rc::{Rc, Weak};
+
+use env::{SeededRng, WallTime};
+use prost::Message as _;
+use proto::etcdserverpb::{InternalRaftRequest, PutRequest, Request};
+use proto::membershippb::{ClusterVersionSetRequest, DowngradeInfoSetRequest};
+use proto::raftpb::{ConfChange, EntryType, SnapshotMetadata};
+use raft::{Config, StorageWrites};
+
+use super::*;
+use crate::pipeline::raft::read_index::READ_RETRY_INTERVAL;
+
+/// A read. Its caller holds a second reference for as long as it waits.
+type Read = Rc<()>;
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
+
+/// Member 1 of a cluster of `voters`, with no known leader.
+fn member(voters: &[u64]) -> RaftCore<Read> {
+    let conf_state = ConfState { voters: voters.to_vec(), ..ConfState::default() };
+    let metadata = SnapshotMetadata { conf_state, index: 10, term: 1 };
+    let mut storage = MemoryStorage::new();
+    storage.apply_snapshot(Snapshot { metadata, ..Snapshot::default() }).unwrap();
+    let mut config = Config::new(MemberId(1), Box::new(SeededRng::new(1)));
+    config.applied = Index(10);
+    config.storage_writes = StorageWrites::Asynchronous;
+    let raw = RawNode::new(config, storage).unwrap();
+    let ids = RequestIds::new(MemberId(1), WallTime(0));
+    RaftCore::new(MemberId(1), raw, ids, |read| Rc::strong_count(read) == 1, REQUEST_TIMEOUT)
+}
+
+/// Completes every append immediately.
+fn stored(actions: Vec<RaftAction<Read>>) -> Vec<RaftEvent<Read>> {
+    let appends = actions.into_iter().filter_map(|action| match action {
+        RaftAction::Append(append) => Some(RaftEvent::Appended(append)),
+        _ => None,
+    });
+    appends.collect()
+}
+
+fn vote_requests(actions: &[RaftAction<Read>]) -> usize {
+    let sent = actions.iter().filter_map(|action| match action {
+        RaftAction::Send(messages) => Some(messages),
+        _ => None,
+    });
+    sent.flatten().filter(|message| message.message_type == MessageType::Vote).count()
+}
+
+#[test]
+fn a_vote_request_is_not_sent_before_its_term_is_stored() {
+    let mut member = member(&[1, 2, 3]);
+    let now = Monotonic(0);
+    let mut actions = Vec::new();
+    while member.status().term == Term(0) {
+        actions.extend(member.round(now, [RaftEvent::Tick].into_iter()));
+    }
+    assert_eq!(vote_requests(&actions), 0);
+    assert_eq!(vote_requests(&member.round(now, stored(actions).into_iter())), 2);
+}
+
+#[test]
+fn leader_only_proposal_is_dropped_in_a_later_term() {
+    let mut member = member(&[1]);
+    let now = Monotonic(0);
+    let mut events = Vec::new();
+    while !member.status().is_leader {
+        events = stored(member.round(now, events.into_iter()));
+    }
+    let (term, last) = member.status().last;
+    let mut deadlines = lease::Deadlines::new(lease::Options::default());
+    for (of, proposed) in [(Term(term.get() - 1), 0), (term, 1)] {
+        deadlines.promote(of, now, [], Duration::ZERO);
+        let term = deadlines.term().unwrap();
+        let revoke = RaftEvent::ProposeIfLeader { term, data: Bytes::from_static(b"revoke") };
+        member.round(now, [revoke].into_iter());
+        assert_eq!(member.status().last.1, Index(last.get() + proposed), "of {of}");
+    }
+}
+
+#[test]
+fn abandoned_reads_are_dropped_while_there_is_no_leader() {
+    let mut member = member(&[1, 2, 3]);
+    let mut now = Monotonic(0);
+    let waiting = Read::default();
+    member.round(now, [RaftEvent::Read(Rc::clone(&waiting))].into_iter());
+    let mut left: Vec<Weak<()>> = Vec::new();
+    for _ in 0..100 {
+        now = now + Duration::from_millis(50);
+        let callers: Vec<Read> = (0..10).map(|_| Read::default()).collect();
+        left.extend(callers.iter().map(Rc::downgrade));
+        member.round(now, callers.iter().cloned().map(RaftEvent::Read));
+        drop(callers);
+        // The reads of one attempt, plus those that arrived during it.
+        let held = left.iter().filter(|read| read.strong_count() > 0).count();
+        assert!(held <= 110, "{held} reads are held, and one caller waits");
+    }
+    assert_eq!(Rc::strong_count(&waiting), 2, "its caller still waits");
+    drop(waiting);
+    let late = now + READ_RETRY_INTERVAL;
+    member.round(late, std::iter::empty());
+    assert!(left.iter().all(|read| read.strong_count() == 0));
+    assert!(!member.reads.is_in_flight());
+}
+
+/// A heartbeat from member 2 as the leader.
+fn heartbeat() -> RaftEvent<Read> {
+    let (message_type, term) = (MessageType::Heartbeat, 5);
+    RaftEvent::Message(Box::new(Message {
+        message_type,
+        from: 2,
+        to: 1,
+        term,
+        ..Message::default()
+    }))
+}
+
+/// The proposals forwarded to the leader.
+fn forwarded(actions: Vec<RaftAction<Read>>) -> Vec<Message> {
+    let sent = actions.into_iter().filter_map(|action| match action {
+        RaftAction::Send(messages) => Some(messages),
+        _ => None,
+    });
+    sent.flatten().filter(|message| message.message_type == MessageType::Prop).collect()
+}
+
+#[test]
+fn large_proposals_are_forwarded_in_separate_messages() {
+    let mut member = member(&[1, 2, 3]);
+    let now = Monotonic(0);
+    let led = member.round(now, [heartbeat()].into_iter());
+    member.round(now, stored(led).into_iter());
+    let sizes = [700, 1500, 100, 200, 300, 600];
+    let propose = |size: &usize| RaftEvent::Propose { id: 0, data: vec![0; size << 10].into() };
+    let actions = member.round(now, sizes.iter().map(propose));
+    let forwarded = forwarded(actions).into_iter();
+    let forwarded = forwarded
+        .map(|message| message.entries.iter().map(|entry| entry.data.len() >> 10).collect());
+    let expected: [Vec<usize>; 4] = [vec![700], vec![1500], vec![100, 200, 300], vec![600]];
+    assert_eq!(forwarded.collect::<Vec<Vec<usize>>>(), expected);
+}
+
+/// The leader of a three-member cluster.
+fn leader() -> RaftCore<Read> {
+    let mut member = member(&[1, 2, 3]);
+    let mut events = Vec::new();
+    while member.status().term == Term(0) {
+        events = stored(member.round(Monotonic(0), [RaftEvent::Tick].into_iter()));
+    }
+    let (message_type, term) = (MessageType::VoteResp, member.status().term.get());
+    let vote = Message { message_type, term, from: 2, to: 1, ..Message::default() };
+    events.push(RaftEvent::Message(Box::new(vote)));
+    while !events.is_empty() {
+        events = stored(member.round(Monotonic(0), events.into_iter()));
+    }
+    assert!(member.status().is_leader);
+    member
+}
+
+/// How many entries the leader appends when a peer forwards a put followed by this entry.
+fn taken(member: &mut RaftCore<Read>, entry_type: EntryType, data: &[u8]) -> u64 {
+    let put = InternalRaftRequest { put: Some(PutRequest::default()), ..Default::default() };
+    let put = Entry { data: put.encode_to_vec().into(), ..Entry::default() };
+    let other = Entry { entry_type, data: data.to_vec().into(), ..Entry::default() };
+    let (message_type, entries) = (MessageType::Prop, vec![put, other]);
+    let proposal = Message { message_type, entries, from: 2, to: 1, ..Message::default() };
+    let before = member.status().last.1.get();
+    member.round(Monotonic(0), [RaftEvent::Message(Box::new(proposal))].into_iter());
+    member.status().last.1.get() - before
+}
+
+/// A cluster version in each of the three forms in which members propose it.
+fn versions(version: &str) -> [Vec<u8>; 3] {
+    let legacy = Request {
+        id: Some(7),
+        method: Some("PUT".to_owned()),
+        path: Some("/0/version".to_owned()),
+        val: Some(version.to_owned()),
+        ..Request::default()
+    };
+    let cluster_version_set = Some(ClusterVersionSetRequest { ver: version.to_owned() });
+    let set = InternalRaftRequest { cluster_version_set, ..Default::default() };
+    let data = legacy.encode_to_vec();
+    let wrapped = InternalRaftRequest { v2: Some(legacy), ..Default::default() };
+    [set.encode_to_vec(), data, wrapped.encode_to_vec()]
+}
+
+#[test]
+fn unappliable_forwarded_proposal_is_dropped() {
+    let mut member = leader();
+    for data in versions("3.5.0") {
+        assert_eq!(taken(&mut member, EntryType::Normal, &data), 2, "{data:?}");
+    }
+    let unknown = InternalRaftRequest { id: 1, ..Default::default() }.encode_to_vec();
+    let downgrade = DowngradeInfoSetRequest { enabled: true, ver: "x".to_owned() };
+    let downgrade =
+        InternalRaftRequest { downgrade_info_set: Some(downgrade), ..Default::default() };
+    let others = [vec![0xff], unknown, downgrade.encode_to_vec()];
+    for data in versions("x").into_iter().chain(others) {
+        assert_eq!(taken(&mut member, EntryType::Normal, &data), 0, "{data:?}");
+    }
+    let change = ConfChangeEntry::V1(ConfChange::default());
+    let joint = ConfChangeEntry::V2(change.clone().into_v2()).encode();
+    assert_eq!(taken(&mut member, joint.0, &joint.1), 0);
+    assert_eq!(taken(&mut member, EntryType::ConfChange, &[0xff]), 0);
+    assert_eq!(
+        taken(&mut member, EntryType::ConfChange, &[]),
+        0,
+        "the log takes none without data"
+    );
+    assert_eq!(taken(&mut member, EntryType::ConfChange, &change.encode().1), 2);
+}
+
+#[test]
+fn proposal_forwarded_during_a_transfer_is_appended_once() {
+    let mut member = leader();
+    let last = member.status().last.1.get();
+    member.round(Monotonic(0), [RaftEvent::Transfer(MemberId(2))].into_iter());
+    assert_eq!(taken(&mut member, EntryType::Normal, &versions("3.5.0")[0]), 0);
+    // The transferee never takes over.
+    while member.raw.is_transferring() {
+        assert_eq!(member.status().last.1.get(), last);
+        member.round(Monotonic(0), [RaftEvent::Tick].into_iter());
+    }
+    for _ in 0..3 {
+        assert_eq!(member.status().last.1.get(), last + 2);
+        member.round(Monotonic(0), [RaftEvent::Tick].into_iter());
+    }
+}
+
+/// A put forwarded by member 3.
+fn proposed(value: Vec<u8>) -> Message {
+    let put = Some(PutRequest { value: value.into(), ..PutRequest::default() });
+    let put = InternalRaftRequest { put, ..Default::default() };
+    let entries = vec![Entry { data: put.encode_to_vec().into(), ..Entry::default() }];
+    Message { message_type: MessageType::Prop, entries, from: 3, to: 1, ..Message::default() }
+}
+
+#[test]
+fn buffered_proposals_go_to_the_next_leader_unless_expired() {
+    let mut member = member(&[1, 2, 3]);
+    let (begin, later) = (Monotonic(0), Monotonic(0) + Duration::from_secs(1));
+    for (now, value) in [(begin, b"early"), (later, b"later")] {
+        let proposal = RaftEvent::Message(Box::new(proposed(value.to_vec())));
+        assert_eq!(forwarded(member.round(now, [proposal].into_iter())), []);
+    }
+    let now = begin + REQUEST_TIMEOUT;
+    let expected = Message { to: 2, ..proposed(b"later".to_vec()) };
+    assert_eq!(forwarded(member.round(now, [heartbeat()].into_iter())), [expected]);
+    assert_eq!(forwarded(member.round(now, [heartbeat()].into_iter())), []);
+}
+
+#[test]
+fn forwarded_proposal_buffer_is_bounded() {
+    let mut member = member(&[1, 2, 3]);
+    let proposals = (0..40).map(|_| RaftEvent::Message(Box::new(proposed(vec![0; 1 << 20]))));
+    member.round(Monotonic(0), proposals);
+    let sent = forwarded(member.round(Monotonic(0), [heartbeat()].into_iter()));
+    assert_eq!(sent.len(), 15, "of 1 MiB and a little each");
+}

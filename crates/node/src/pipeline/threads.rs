@@ -1,0 +1,173 @@
+//! A member's threads. Each runs one driver and exits when its queue is closed.
+//!
+//! An error or panic in a thread fails the member, and its work in progress is never acknowledged.
+
+use std::sync::Arc;
+use std::thread::{Builder, JoinHandle};
+use std::time::Duration;
+
+use super::Drivers;
+use super::lifecycle::Lifecycle;
+use super::owners::Owners;
+use super::queues::Queues;
+use crate::pipeline::apply::{ApplyDriver, ApplyEvent, Step};
+use crate::pipeline::commit::{Begun, CommitDriver};
+use crate::pipeline::raft::RaftDriver;
+use crate::pipeline::wal::WalDriver;
+use crate::pipeline::watch::WatchDriver;
+use crate::state::Context;
+
+/// The running threads.
+pub(crate) struct Threads {
+    raft: JoinHandle<()>,
+    apply: JoinHandle<()>,
+    commit: JoinHandle<()>,
+    wal: JoinHandle<()>,
+    watch: JoinHandle<()>,
+    queues: Arc<Queues>,
+    lifecycle: Arc<Lifecycle>,
+}
+
+impl Threads {
+    /// Starts one thread per driver.
+    pub(crate) fn start(drivers: Drivers, owners: &Owners) -> std::io::Result<Self> {
+        let Drivers { raft, wal, apply, commit, watch } = drivers;
+        let runner = || Runner {
+            context: Arc::clone(&owners.context),
+            queues: Arc::clone(&owners.queues),
+            lifecycle: Arc::clone(&owners.lifecycle),
+        };
+        Ok(Self {
+            raft: runner().spawn("raft", |runner| {
+                runner.run_raft(raft);
+                Ok(())
+            })?,
+            wal: runner().spawn("log", |runner| runner.run_wal(wal))?,
+            apply: runner().spawn("apply", |runner| runner.run_apply(apply))?,
+            commit: runner().spawn("commit", |runner| runner.run_commit(commit))?,
+            watch: runner().spawn("watch", |runner| runner.run_watch(watch))?,
+            queues: Arc::clone(&owners.queues),
+            lifecycle: Arc::clone(&owners.lifecycle),
+        })
+    }
+
+    /// Stops the threads, each once it has no more input: applied entries are committed to the
+    /// database, and the WAL is closed last.
+    pub(crate) fn stop(self) {
+        let join = |thread: JoinHandle<()>| {
+            // A panicking thread has already failed the member.
+            let _ = thread.join();
+        };
+        self.lifecycle.begin_stop();
+        self.queues.watch().close();
+        join(self.watch);
+        self.queues.raft().close();
+        join(self.raft);
+        self.queues.apply().push(ApplyEvent::Tick);
+        join(self.apply);
+        self.queues.commit().close();
+        join(self.commit);
+        self.queues.wal().close();
+        join(self.wal);
+    }
+}
+
+/// The main loops of the threads.
+struct Runner {
+    context: Arc<Context>,
+    queues: Arc<Queues>,
+    lifecycle: Arc<Lifecycle>,
+}
+
+impl Runner {
+    fn spawn(
+        self,
+        name: &'static str,
+        body: impl FnOnce(&Self) -> Result<(), String> + Send + 'static,
+    ) -> std::io::Result<JoinHandle<()>> {
+        Builder::new().name(name.to_owned()).spawn(move || {
+            let guard = FailOnPanic { lifecycle: &self.lifecycle, name };
+            if let Err(reason) = body(&self) {
+                self.lifecycle.fail(reason);
+            }
+            std::mem::forget(guard);
+        })
+    }
+
+    fn run_raft(&self, mut raft: RaftDriver) {
+        while !self.queues.raft().is_closed() {
+            let wait = raft.due().since(self.context.now());
+            raft.step(wait);
+        }
+    }
+
+    fn run_wal(&self, mut wal: WalDriver) -> Result<(), String> {
+        wal.prepare_segment();
+        while !self.queues.wal().is_closed() {
+            let round = wal.write(None)?;
+            wal.deliver(round);
+        }
+        if self.lifecycle.has_failed() { Ok(()) } else { wal.close() }
+    }
+
+    fn run_apply(&self, mut apply: ApplyDriver) -> Result<(), String> {
+        loop {
+            let wait = apply.due().map_or(Duration::ZERO, |due| due.since(self.context.now()));
+            if apply.step(wait)? == Step::Last {
+                return Ok(());
+            }
+        }
+    }
+
+    fn run_commit(&self, mut commit: CommitDriver) -> Result<(), String> {
+        let result = self.commit_until_closed(&mut commit);
+        // Record the failure before the callers of the remaining tasks get their errors.
+        if let Err(reason) = &result {
+            self.lifecycle.fail(reason.clone());
+        }
+        self.queues.commit().abandon();
+        result
+    }
+
+    fn commit_until_closed(&self, commit: &mut CommitDriver) -> Result<(), String> {
+        loop {
+            let closed = self.queues.commit().is_closed();
+            commit.drain(closed.then_some(Duration::ZERO));
+            while let Some(begun) = commit.begin()? {
+                let finished = match begun {
+                    Begun::Finished(finished) => finished,
+                    Begun::Waiting(index) => {
+                        commit.request_wal_sync(index);
+                        let is_synced = self.queues.durable_index().wait(index);
+                        commit.finish(is_synced)?
+                    }
+                };
+                commit.deliver(finished);
+            }
+            if closed {
+                return Ok(());
+            }
+        }
+    }
+
+    fn run_watch(&self, mut watch: WatchDriver) -> Result<(), String> {
+        while !self.queues.watch().is_closed() {
+            let wait = watch.wait();
+            watch.step(wait).map_err(|error| error.to_string())?;
+        }
+        watch.close();
+        Ok(())
+    }
+}
+
+/// Fails the member if its thread unwinds.
+struct FailOnPanic<'a> {
+    lifecycle: &'a Lifecycle,
+    name: &'static str,
+}
+
+impl Drop for FailOnPanic<'_> {
+    fn drop(&mut self) {
+        self.lifecycle.fail(format!("the {} thread panicked", self.name));
+    }
+}

@@ -1,0 +1,213 @@
+//! Serves repair data to peers with corrupt files: single log entries, and copies of the database
+//! in chunks.
+//!
+//! Go etcd has no such endpoints and responds with 404.
+//!
+//! Invariants: one copy is transferred at a time, and other peers get [`RepairError::Busy`]
+//! meanwhile; a copy's pages are pinned for at most [`IDLE_TIMEOUT`] after the last request for a
+//! chunk.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use backend::Committed;
+use bytes::Bytes;
+use env::Monotonic;
+use proto::error::{Error as EtcdError, Status};
+use proto::etcdserverpb::InternalRaftRequest;
+use proto::membershippb::{Attributes, ClusterMemberAttrSetRequest};
+use proto::raftpb::Entry;
+use types::{Index, MemberId};
+
+use crate::maintenance::MaintenanceService;
+use crate::options::Settings;
+use crate::peer_api::{CopyKind, DbCopy, RepairError};
+use crate::pipeline::{Lifecycle, Owners};
+use crate::raft_client::RaftClient;
+use crate::runtime::blocking;
+use crate::snapshot;
+use crate::state::{Context, PublishedState};
+use crate::sync::locked;
+
+/// The size of every chunk but the last.
+const CHUNK_BYTES: usize = 1 << 20;
+/// How long a copy is kept without a request for a chunk.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The same while another peer wants a copy. Longer than the client's timeout for one chunk.
+const IDLE_TIMEOUT_CONTENDED: Duration = Duration::from_secs(10);
+
+/// A database copy that a peer is fetching.
+struct DbTransfer {
+    copy: u64,
+    state: Committed,
+    requester: MemberId,
+    /// The peer has requested chunks, but not yet the last. If the copy does not suit the peer, it
+    /// never requests one.
+    is_in_progress: bool,
+    last_request: Monotonic,
+}
+
+impl DbTransfer {
+    /// Whether a member other than `requester` still seems to be fetching this copy.
+    fn blocks(&self, requester: MemberId, now: Monotonic, settings: &Settings) -> bool {
+        let is_fetched = self.is_in_progress
+            && now.since(self.last_request) < settings.scaled(IDLE_TIMEOUT_CONTENDED);
+        is_fetched && self.requester != requester
+    }
+}
+
+/// Serves entries and database copies to peers that repair themselves.
+#[derive(Clone)]
+pub(crate) struct RepairSource {
+    context: Arc<Context>,
+    state: Arc<PublishedState>,
+    lifecycle: Arc<Lifecycle>,
+    raft: Arc<RaftClient>,
+    maintenance: MaintenanceService,
+    transfer: Arc<Mutex<Option<DbTransfer>>>,
+}
+
+impl RepairSource {
+    pub(crate) fn new(
+        owners: &Owners,
+        raft: &Arc<RaftClient>,
+        maintenance: &MaintenanceService,
+    ) -> Self {
+        Self {
+            context: Arc::clone(&owners.context),
+            state: Arc::clone(&owners.state),
+            lifecycle: Arc::clone(&owners.lifecycle),
+            raft: Arc::clone(raft),
+            maintenance: maintenance.clone(),
+            transfer: Arc::default(),
+        }
+    }
+
+    /// Pins a committed state for `requester` to fetch in chunks.
+    pub(crate) async fn begin_copy(
+        &self,
+        kind: CopyKind,
+        requester: MemberId,
+    ) -> Result<DbCopy, RepairError> {
+        let unavailable = |error: Status| RepairError::Unavailable(error.message.to_string());
+        let now = self.context.now();
+        self.check_free(&locked(&self.transfer), requester, now)?;
+        if kind == CopyKind::Settled {
+            self.settle().await.map_err(unavailable)?;
+        }
+        let committed = self.maintenance.committed_snapshot_with_members().await;
+        let (committed, cluster) = committed.map_err(unavailable)?;
+        let snapshot = snapshot::of_committed(&committed, &cluster);
+        let (copy, size) = (self.context.next_id(), committed.state.size());
+        let last_request = self.context.now();
+        {
+            // Another member may have started a transfer meanwhile.
+            let mut transfer = locked(&self.transfer);
+            self.check_free(&transfer, requester, last_request)?;
+            let state = committed.state;
+            *transfer =
+                Some(DbTransfer { copy, state, requester, is_in_progress: false, last_request });
+        }
+        tracing::info!(
+            "snapshot-index" = snapshot.metadata.index,
+            bytes = size,
+            "another member fetches a copy of the database"
+        );
+        self.context.tasks().spawn(Box::pin(self.clone().release_when_idle(copy)));
+        Ok(DbCopy { id: copy, size, snapshot })
+    }
+
+    fn check_free(
+        &self,
+        transfer: &Option<DbTransfer>,
+        requester: MemberId,
+        now: Monotonic,
+    ) -> Result<(), RepairError> {
+        match transfer {
+            Some(transfer) if transfer.blocks(requester, now, self.context.settings()) => {
+                Err(RepairError::Busy)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Commits a no-op on a majority, by publishing this member's attributes again.
+    async fn settle(&self) -> Result<(), Status> {
+        let view = self.state.view();
+        let known =
+            view.cluster.member(self.context.member_id()).filter(|member| member.is_started());
+        let Some(known) = known.map(|member| member.attributes.clone()) else {
+            return Err(EtcdError::Unhealthy.into());
+        };
+        let attributes = Attributes { name: known.name, client_urls: known.client_urls };
+        let request = InternalRaftRequest {
+            cluster_member_attr_set: Some(ClusterMemberAttrSetRequest {
+                member_id: self.context.member_id().get(),
+                member_attributes: Some(attributes),
+            }),
+            ..InternalRaftRequest::default()
+        };
+        self.raft.propose_as_root(request).await.map(drop)
+    }
+
+    /// Reads a chunk of a copy. A read error also fails the member.
+    pub(crate) async fn read_chunk(&self, copy: u64, offset: u64) -> Result<Bytes, RepairError> {
+        let state = self.state_for_chunk(copy, offset).ok_or(RepairError::NotFound)?;
+        let read = blocking(self.context.tasks(), move || {
+            let mut image = state.image();
+            image.seek(offset);
+            let mut bytes = vec![0; CHUNK_BYTES.min(image.remaining() as usize)];
+            let count = image.read(&mut bytes)?;
+            bytes.truncate(count);
+            Ok::<_, backend::Error>(Bytes::from(bytes))
+        });
+        match read.await {
+            Some(Ok(chunk)) => Ok(chunk),
+            Some(Err(error)) => {
+                self.lifecycle.fail(format!("read the database: {error}"));
+                Err(RepairError::Unreadable(error.to_string()))
+            }
+            None => Err(RepairError::Unavailable("the member is stopping".to_owned())),
+        }
+    }
+
+    /// The state to read a chunk from. Once the last chunk is requested, the transfer no longer
+    /// blocks other peers, but that chunk can be requested again.
+    fn state_for_chunk(&self, copy: u64, offset: u64) -> Option<Committed> {
+        let mut transfer = locked(&self.transfer);
+        let transfer = transfer.as_mut().filter(|transfer| transfer.copy == copy)?;
+        let left = transfer.state.size().checked_sub(offset)?;
+        transfer.is_in_progress = left > CHUNK_BYTES as u64;
+        transfer.last_request = self.context.now();
+        Some(transfer.state.clone())
+    }
+
+    /// Releases a copy once it has been idle for too long, or the member stops.
+    async fn release_when_idle(self, copy: u64) {
+        let idle_max = self.context.settings().scaled(IDLE_TIMEOUT);
+        loop {
+            let is_running = tokio::select! {
+                biased;
+                () = self.lifecycle.stopped() => false,
+                () = self.context.sleep(idle_max / 3) => true,
+            };
+            let now = self.context.now();
+            let mut slot = locked(&self.transfer);
+            let Some(transfer) = slot.as_ref().filter(|transfer| transfer.copy == copy) else {
+                return;
+            };
+            if !is_running || now.since(transfer.last_request) >= idle_max {
+                *slot = None;
+                return;
+            }
+        }
+    }
+
+    /// A committed entry, if it is still in memory.
+    pub(crate) async fn committed_entry(&self, index: Index) -> Result<Entry, RepairError> {
+        match self.raft.committed_entry(index).await {
+            Ok(entry) => entry.ok_or(RepairError::NotFound),
+            Err(_) => Err(RepairError::Unavailable("too many requests".to_owned())),
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! The data of a raft snapshot: the membership as a v2 store, which etcd 3.5 and 3.6 expect
+//! (`docs/formats/snapshot.md`).
+//!
+//! Before 3.6, etcd also wrote members to the database, but neither kept those rows up to date nor
+//! read them. Promotions, names and URLs are only in the snapshot data.
+
+use backend::schema::{cluster as rows, storage_version};
+use backend::{Backend, Bucket};
+use bytes::Bytes;
+use membership::{Attributes, Cluster, Contents, Member};
+use proto::version::{self, Version};
+use snap::v2store;
+
+/// Encodes a cluster's membership as snapshot data.
+#[must_use]
+pub fn encode(cluster: &Cluster) -> Bytes {
+    let contents = cluster.contents();
+    v2store::encode(&v2store::Membership {
+        members: contents.members.values().map(to_v2store).collect(),
+        removed: contents.removed.iter().copied().collect(),
+        version: contents.version.map(|version| version.to_string()),
+    })
+}
+
+/// Decodes the membership from snapshot data.
+///
+/// # Errors
+/// If `data` is not a valid v2 store.
+pub fn decode(data: &[u8]) -> snap::Result<Cluster> {
+    let v2store::Membership { members, removed, version } = v2store::decode(data)?.membership;
+    let contents = Contents {
+        members: members.into_iter().map(|member| (member.id, from_v2store(member))).collect(),
+        removed: removed.into_iter().collect(),
+        version: version.and_then(|version| version.parse().ok()),
+        downgrade: None,
+    };
+    Ok(contents.into())
+}
+
+/// Whether the membership must come from the snapshot data and the entries after it, rather than
+/// from the database.
+///
+/// A missing storage version is not the only sign: etcd 3.5 keeps a later release's storage version
+/// in a restored database, but writes its own cluster version.
+///
+/// # Errors
+/// If the database cannot be read.
+pub fn is_authority(backend: &Backend) -> backend::Result<bool> {
+    if backend.get(Bucket::Meta, storage_version::KEY)?.is_none() {
+        return Ok(true);
+    }
+    let row = backend.get(Bucket::Cluster, rows::VERSION)?;
+    let version = row.and_then(|row| std::str::from_utf8(&row).ok()?.parse::<Version>().ok());
+    Ok(version.is_some_and(|version| version.without_patch() <= version::V3_5))
+}
+
+/// The membership in snapshot data (empty if `data` is), combined with the downgrade state from the
+/// database.
+///
+/// # Errors
+/// See [`decode`].
+pub fn cluster(data: &[u8], of_rows: &Cluster) -> snap::Result<Cluster> {
+    let mut cluster = if data.is_empty() { Cluster::default() } else { decode(data)? };
+    if of_rows.downgrade().is_enabled {
+        cluster.set_downgrade(of_rows.downgrade());
+    }
+    Ok(cluster)
+}
+
+fn to_v2store(member: &Member) -> v2store::Member {
+    v2store::Member {
+        id: member.id,
+        peer_urls: member.peer_urls.clone(),
+        is_learner: member.is_learner,
+        name: member.attributes.name.clone(),
+        client_urls: member.attributes.client_urls.clone(),
+    }
+}
+
+fn from_v2store(member: v2store::Member) -> Member {
+    Member {
+        id: member.id,
+        peer_urls: member.peer_urls,
+        is_learner: member.is_learner,
+        attributes: Attributes { name: member.name, client_urls: member.client_urls },
+    }
+}

@@ -1,0 +1,384 @@
+//! The input queue of a worker thread, which drains it in batches.
+//!
+//! Local requests and peer messages are rejected when their limit is reached. Completions are
+//! always accepted, since the work that they complete was admitted earlier. So no thread ever
+//! blocks on handing an item to another, and threads cannot deadlock.
+//!
+//! A consumer with work in flight can choose what wakes it ([`Inbox::drain_for`]). Other items then
+//! accumulate until it wakes, so batches grow and context switches become rarer under load. An
+//! overloaded consumer leaves new work queued ([`WakeOn::NonWork`]). That work keeps its order and
+//! counts toward the limits, so further producers are rejected.
+
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// The limit on queued peer bytes, applied separately to work and to all other items, and the
+/// minimum that one item counts for.
+const PEER_BYTES_MAX: usize = 64 << 20;
+const PEER_BYTES_MIN: usize = 256;
+
+/// This many deferrable items wake even a busy consumer.
+const BATCH_MAX: usize = 512;
+
+/// A queue with many producers and one consumer.
+#[derive(Debug)]
+pub struct Inbox<T> {
+    state: Mutex<State<T>>,
+    arrived: Condvar,
+    /// The limit on queued local requests.
+    requests_max: usize,
+}
+
+#[derive(Debug)]
+struct State<T> {
+    /// Items of [`Urgency::Work`].
+    work: Vec<T>,
+    /// All other items.
+    items: Vec<T>,
+    /// How many of `items` are of [`Urgency::Response`].
+    responses: usize,
+    /// The number of local requests in `work`, and (`urgent`) in `items`.
+    requests: usize,
+    urgent: usize,
+    /// The peer bytes in `work`, and (`peer_bytes`) in `items`.
+    work_bytes: usize,
+    peer_bytes: usize,
+    waiting: Option<WakeOn>,
+    closed: bool,
+}
+
+/// How soon an item must wake the consumer.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Urgency {
+    /// New work, which can wait until the work in flight is done.
+    Work,
+    /// A peer's acknowledgement, which can wait while the consumer has a write in flight.
+    Response,
+    /// Wakes the consumer immediately.
+    Urgent,
+}
+
+/// Which items wake a waiting consumer. Except with `NonWork`, a full batch of other items does
+/// too.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum WakeOn {
+    /// Wake for any item.
+    Anything,
+    /// Wake for anything but new work.
+    Responses,
+    /// Wake only for urgent items.
+    Urgent,
+    /// Wake only for completions and control messages, and leave work queued however much there is.
+    NonWork,
+}
+
+impl<T> State<T> {
+    fn has(&self, wanted: WakeOn) -> bool {
+        let (work, items) = (self.work.len(), self.items.len());
+        match wanted {
+            WakeOn::Anything => work + items > 0,
+            WakeOn::Responses => items > 0 || work >= BATCH_MAX,
+            WakeOn::Urgent => items > self.responses || work + self.responses >= BATCH_MAX,
+            WakeOn::NonWork => items > 0,
+        }
+    }
+}
+
+/// Why an item was rejected.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PushError {
+    /// The queue's limit is reached.
+    Full,
+    /// The queue is closed.
+    Closed,
+}
+
+impl<T> Inbox<T> {
+    /// Creates an empty queue that holds at most `requests_max` local requests.
+    #[must_use]
+    pub fn new(requests_max: usize) -> Self {
+        let state = State {
+            work: Vec::new(),
+            items: Vec::new(),
+            responses: 0,
+            requests: 0,
+            urgent: 0,
+            work_bytes: 0,
+            peer_bytes: 0,
+            waiting: None,
+            closed: false,
+        };
+        Self { state: Mutex::new(state), arrived: Condvar::new(), requests_max }
+    }
+
+    /// Adds a local request that need not wake a busy consumer.
+    ///
+    /// # Errors
+    /// If the queue is full or closed. The request is dropped.
+    pub fn try_push(&self, item: T) -> Result<(), PushError> {
+        self.admit(item, |state, item| {
+            state.requests += 1;
+            state.work.push(item);
+        })
+    }
+
+    /// Adds a local request that wakes even a busy consumer.
+    ///
+    /// # Errors
+    /// If the queue is full or closed. The request is dropped.
+    pub fn try_push_urgent(&self, item: T) -> Result<(), PushError> {
+        self.admit(item, |state, item| {
+            state.urgent += 1;
+            state.items.push(item);
+        })
+    }
+
+    fn admit(&self, item: T, add: impl FnOnce(&mut State<T>, T)) -> Result<(), PushError> {
+        let mut state = self.lock();
+        if state.closed {
+            return Err(PushError::Closed);
+        }
+        if state.requests + state.urgent >= self.requests_max {
+            return Err(PushError::Full);
+        }
+        add(&mut state, item);
+        self.wake(state);
+        Ok(())
+    }
+
+    /// Adds a peer message of `bytes` bytes. An empty queue accepts a message of any size.
+    ///
+    /// # Errors
+    /// If the queue is full or closed. The message is dropped.
+    pub fn try_push_peer(&self, item: T, bytes: usize, urgency: Urgency) -> Result<(), PushError> {
+        let mut state = self.lock();
+        if state.closed {
+            return Err(PushError::Closed);
+        }
+        let State { work, items, responses, work_bytes, peer_bytes, .. } = &mut *state;
+        let (queue, waiting) = match urgency {
+            Urgency::Work => (work, work_bytes),
+            Urgency::Response | Urgency::Urgent => (items, peer_bytes),
+        };
+        if *waiting > 0 && waiting.saturating_add(bytes) > PEER_BYTES_MAX {
+            return Err(PushError::Full);
+        }
+        *waiting += bytes.max(PEER_BYTES_MIN);
+        *responses += usize::from(urgency == Urgency::Response);
+        queue.push(item);
+        self.wake(state);
+        Ok(())
+    }
+
+    /// Whether queued work from peers is below half of its limit.
+    #[must_use]
+    pub fn has_room(&self) -> bool {
+        self.lock().work_bytes < PEER_BYTES_MAX / 2
+    }
+
+    /// Adds a completion, or any other item whose number the producer bounds. The item is dropped
+    /// if the queue is closed.
+    pub fn push(&self, item: T) {
+        let mut state = self.lock();
+        if !state.closed {
+            state.items.push(item);
+            self.wake(state);
+        }
+    }
+
+    /// Like [`push`](Self::push), but does not wake the consumer.
+    pub fn push_no_wake(&self, item: T) {
+        let mut state = self.lock();
+        if !state.closed {
+            state.items.push(item);
+        }
+    }
+
+    /// Moves all items to `into`, waiting at most `timeout` for the first. `into` is cleared first,
+    /// and its allocation is reused.
+    pub fn drain(&self, into: &mut Vec<T>, timeout: Option<Duration>) {
+        self.drain_for(WakeOn::Anything, into, timeout);
+    }
+
+    /// Like [`drain`](Self::drain), but waits for the items that `wanted` selects. Work is returned
+    /// last.
+    pub fn drain_for(&self, wanted: WakeOn, into: &mut Vec<T>, timeout: Option<Duration>) {
+        into.clear();
+        let mut state = self.lock();
+        if !state.has(wanted) && !state.closed && timeout != Some(Duration::ZERO) {
+            state.waiting = Some(wanted);
+            state = match timeout {
+                None => self.arrived.wait(state).unwrap_or_else(PoisonError::into_inner),
+                Some(timeout) => {
+                    let waited = self.arrived.wait_timeout(state, timeout);
+                    waited.unwrap_or_else(PoisonError::into_inner).0
+                }
+            };
+            state.waiting = None;
+        }
+        std::mem::swap(&mut state.items, into);
+        state.responses = 0;
+        state.urgent = 0;
+        state.peer_bytes = 0;
+        if wanted != WakeOn::NonWork || state.closed {
+            into.append(&mut state.work);
+            state.requests = 0;
+            state.work_bytes = 0;
+        }
+    }
+
+    /// Closes the queue: later items are rejected or dropped, and a waiting consumer wakes.
+    pub fn close(&self) {
+        let mut state = self.lock();
+        state.closed = true;
+        self.wake(state);
+    }
+
+    /// Closes the queue after its consumer has exited, and drops the queued items so that their
+    /// callers stop waiting.
+    pub fn abandon(&self) {
+        let mut state = self.lock();
+        state.closed = true;
+        let left = (std::mem::take(&mut state.items), std::mem::take(&mut state.work));
+        drop(state);
+        drop(left);
+    }
+
+    /// Whether no item is queued.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        !self.has(WakeOn::Anything)
+    }
+
+    /// Whether a consumer waiting for `wanted` would wake.
+    #[must_use]
+    pub fn has(&self, wanted: WakeOn) -> bool {
+        self.lock().has(wanted)
+    }
+
+    /// Whether the queue is closed.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.lock().closed
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State<T>> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notifies the consumer only if it is waiting. Under load it finds the item on its next drain.
+    fn wake(&self, state: MutexGuard<'_, State<T>>) {
+        let is_wanted = state.waiting.is_some_and(|wanted| state.closed || state.has(wanted));
+        drop(state);
+        if is_wanted {
+            self.arrived.notify_one();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn busy_consumer_wakes_only_for_urgent_items_or_a_full_batch() {
+        let inbox = Inbox::new(BATCH_MAX);
+        inbox.try_push(1).unwrap();
+        assert!(!inbox.lock().has(WakeOn::Urgent));
+        assert!(inbox.lock().has(WakeOn::Anything));
+        inbox.push(2);
+        let mut items = Vec::new();
+        inbox.drain_for(WakeOn::Urgent, &mut items, None);
+        assert_eq!(items, [2, 1]);
+        for number in 0..BATCH_MAX {
+            inbox.try_push(number).unwrap();
+        }
+        inbox.drain_for(WakeOn::Urgent, &mut items, None);
+        assert_eq!(items.len(), BATCH_MAX);
+        // On timeout, items that did not wake the consumer are drained too.
+        inbox.try_push(3).unwrap();
+        inbox.try_push_peer(4, 0, Urgency::Response).unwrap();
+        assert!(!inbox.lock().has(WakeOn::Urgent));
+        inbox.drain_for(WakeOn::Urgent, &mut items, Some(Duration::from_millis(1)));
+        assert_eq!(items, [4, 3]);
+        inbox.try_push_peer(5, 0, Urgency::Work).unwrap();
+        inbox.try_push_peer(6, 0, Urgency::Response).unwrap();
+        assert!(!inbox.lock().has(WakeOn::Urgent));
+        inbox.drain_for(WakeOn::Responses, &mut items, None);
+        assert_eq!(items, [6, 5]);
+    }
+
+    #[test]
+    fn held_work_keeps_its_order_and_counts_toward_the_limits() {
+        let inbox = Inbox::new(2);
+        inbox.try_push(1).unwrap();
+        inbox.try_push_peer(2, PEER_BYTES_MAX, Urgency::Work).unwrap();
+        assert!(!inbox.has(WakeOn::NonWork));
+        inbox.try_push_peer(3, PEER_BYTES_MAX, Urgency::Response).unwrap();
+        let mut items = Vec::new();
+        inbox.drain_for(WakeOn::NonWork, &mut items, None);
+        assert_eq!(items, [3]);
+        inbox.try_push(4).unwrap();
+        assert_eq!(inbox.try_push(5), Err(PushError::Full));
+        assert_eq!(inbox.try_push_peer(6, 1, Urgency::Work), Err(PushError::Full));
+        assert!(!inbox.has_room());
+        inbox.try_push_peer(7, 1, Urgency::Response).unwrap();
+        inbox.drain(&mut items, None);
+        assert_eq!(items, [7, 1, 2, 4]);
+        assert!(inbox.has_room());
+        inbox.try_push(8).unwrap();
+        inbox.close();
+        inbox.drain_for(WakeOn::NonWork, &mut items, None);
+        assert_eq!(items, [8]);
+    }
+
+    #[test]
+    fn full_queue_rejects_requests_but_not_completions() {
+        let inbox = Inbox::new(2);
+        assert_eq!(inbox.try_push(1), Ok(()));
+        assert_eq!(inbox.try_push(2), Ok(()));
+        assert_eq!(inbox.try_push(3), Err(PushError::Full));
+        inbox.push(4);
+        let mut items = Vec::new();
+        inbox.drain(&mut items, None);
+        assert_eq!(items, [4, 1, 2]);
+        assert_eq!(inbox.try_push(5), Ok(()));
+    }
+
+    #[test]
+    fn peer_messages_are_bounded_by_bytes() {
+        let inbox = Inbox::new(0);
+        assert_eq!(inbox.try_push_peer(1, PEER_BYTES_MAX + 1, Urgency::Urgent), Ok(()));
+        assert_eq!(inbox.try_push_peer(2, 0, Urgency::Urgent), Err(PushError::Full));
+        inbox.push(3);
+        let mut items = Vec::new();
+        inbox.drain(&mut items, None);
+        assert_eq!(items, [1, 3]);
+        assert_eq!(inbox.try_push_peer(4, 0, Urgency::Urgent), Ok(()));
+    }
+
+    #[test]
+    fn a_waiting_consumer_is_woken() {
+        let inbox = Inbox::new(1);
+        std::thread::scope(|scope| {
+            let consumer = scope.spawn(|| {
+                let mut items = Vec::new();
+                inbox.drain(&mut items, None);
+                items
+            });
+            inbox.push(7);
+            assert_eq!(consumer.join().expect("no panic"), [7]);
+        });
+    }
+
+    #[test]
+    fn closed_queue_accepts_nothing() {
+        let inbox = Inbox::new(1);
+        inbox.close();
+        assert_eq!(inbox.try_push(1), Err(PushError::Closed));
+        inbox.push(2);
+        let mut items = vec![9];
+        inbox.drain(&mut items, None);
+        assert!(items.is_empty() && inbox.is_closed());
+    }
+}

@@ -1,0 +1,61 @@
+//! The caller of a request, as the transport identified it.
+
+use std::sync::Arc;
+
+/// The remote end of a connection. A transport attaches it to each request.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Remote {
+    address: Arc<str>,
+    common_name: Option<Arc<str>>,
+}
+
+impl Remote {
+    /// A client at this address.
+    #[must_use]
+    pub fn new(address: &str) -> Self {
+        Self { address: address.into(), common_name: None }
+    }
+
+    /// Adds the common name, possibly empty, of the client's verified certificate. The name is a
+    /// user, so the server adds it only under `--client-cert-auth`.
+    #[must_use]
+    pub fn with_common_name(self, common_name: &str) -> Self {
+        Self { common_name: Some(common_name.into()), ..self }
+    }
+
+    /// The address, as logs show it.
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        &self.address
+    }
+
+    /// See [`with_common_name`](Self::with_common_name).
+    #[must_use]
+    pub const fn common_name(&self) -> Option<&Arc<str>> {
+        self.common_name.as_ref()
+    }
+}
+
+/// The credentials and metadata that accompany a request message.
+#[derive(Clone, PartialEq, Eq, Default)]
+pub struct Caller {
+    /// The token of the `token` (or `authorization`) metadata, as sent.
+    pub token: Option<String>,
+    /// The `hasleader` metadata is `true`: the request must fail instead of waiting while there is
+    /// no leader.
+    pub requires_leader: bool,
+    /// The common name of the client's verified certificate, which is the user if there is no
+    /// token. Never set for the JSON gateway.
+    pub common_name: Option<Arc<str>>,
+}
+
+impl std::fmt::Debug for Caller {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter
+            .debug_struct("Caller")
+            .field("token", &self.token.as_ref().map(|_| "<redacted>"))
+            .field("requires_leader", &self.requires_leader)
+            .field("common_name", &self.common_name)
+            .finish()
+    }
+}

@@ -1,0 +1,171 @@
+//! The API as one trait, with a method for each RPC.
+//!
+//! `rpc` serves the trait over gRPC, `httpd` over plain HTTP. A member implements it on top of
+//! `node`; a proxy would implement it on top of a client.
+
+use std::future::Future;
+
+use proto::etcdserverpb as pb;
+use proto::raw;
+use proto::{v3electionpb, v3lockpb};
+
+use crate::Error;
+use crate::caller::Caller;
+use crate::health::{Health, Read, Versions};
+use crate::stream::{Replies, Requests};
+
+macro_rules! service {
+    ($( $(#[$doc:meta])* $name:ident($request:ty) -> $reply:ty; )*) => {
+        /// Every RPC that an etcd member serves. Each method validates the request, authorizes the
+        /// caller, and returns a response with a filled header or an error with etcd's code and
+        /// text.
+        pub trait Service: Send + Sync + 'static {
+            $(
+                $(#[$doc])*
+                fn $name(
+                    &self,
+                    caller: &Caller,
+                    request: $request,
+                ) -> impl Future<Output = Result<$reply, Error>> + Send;
+            )*
+
+            /// `Watch.Watch`: takes create, cancel and progress requests, and yields responses and
+            /// events until the caller drops the [`Replies`].
+            fn watch(
+                &self,
+                caller: &Caller,
+            ) -> impl Future<
+                Output = Result<(Requests<pb::WatchRequest>, Replies<raw::WatchResponse>), Error>,
+            > + Send;
+
+            /// Checks that this member can serve a new stream: it is not a learner, and it has a
+            /// leader if the caller requires one.
+            ///
+            /// # Errors
+            /// `etcdserver: no leader`, `etcdserver: rpc not supported for learner`.
+            fn check_stream(&self, caller: &Caller) -> Result<(), Error>;
+
+            /// Resolves when this caller's streams must be aborted: the server stops, or the caller
+            /// requires a leader and there has been none for three election timeouts.
+            fn stream_aborted(&self, caller: &Caller) -> impl Future<Output = Error> + Send;
+
+            /// The member's state, for the health endpoints.
+            fn health(&self) -> Health;
+
+            /// Performs a read with root's permissions, for the health endpoints.
+            fn try_read(&self, read: Read) -> impl Future<Output = Result<(), Error>> + Send;
+
+            /// The versions that `/version` reports.
+            fn versions(&self) -> Versions;
+
+            /// Raft's state as JSON, for `/debug/vars`; `None` while the member stops.
+            fn raft_json(&self) -> impl Future<Output = Option<String>> + Send;
+        }
+    };
+}
+
+service! {
+    /// `KV.Range`.
+    range(pb::RangeRequest) -> raw::RangeResponse;
+    /// `KV.RangeStream`.
+    range_stream(pb::RangeRequest) -> Replies<raw::RangeStreamResponse>;
+    /// `KV.Put`.
+    put(pb::PutRequest) -> raw::PutResponse;
+    /// `KV.DeleteRange`.
+    delete_range(pb::DeleteRangeRequest) -> raw::DeleteRangeResponse;
+    /// `KV.Txn`.
+    txn(pb::TxnRequest) -> raw::TxnResponse;
+    /// `KV.Compact`.
+    compact(pb::CompactionRequest) -> pb::CompactionResponse;
+
+    /// `Lease.LeaseGrant`.
+    lease_grant(pb::LeaseGrantRequest) -> pb::LeaseGrantResponse;
+    /// `Lease.LeaseRevoke`.
+    lease_revoke(pb::LeaseRevokeRequest) -> pb::LeaseRevokeResponse;
+    /// One message of `Lease.LeaseKeepAlive`. The response for an unknown lease has a TTL of 0.
+    lease_keep_alive(pb::LeaseKeepAliveRequest) -> pb::LeaseKeepAliveResponse;
+    /// `Lease.LeaseTimeToLive`.
+    lease_time_to_live(pb::LeaseTimeToLiveRequest) -> pb::LeaseTimeToLiveResponse;
+    /// `Lease.LeaseLeases`.
+    lease_leases(pb::LeaseLeasesRequest) -> pb::LeaseLeasesResponse;
+
+    /// `Cluster.MemberList`.
+    member_list(pb::MemberListRequest) -> pb::MemberListResponse;
+    /// `Cluster.MemberAdd`.
+    member_add(pb::MemberAddRequest) -> pb::MemberAddResponse;
+    /// `Cluster.MemberRemove`.
+    member_remove(pb::MemberRemoveRequest) -> pb::MemberRemoveResponse;
+    /// `Cluster.MemberUpdate`.
+    member_update(pb::MemberUpdateRequest) -> pb::MemberUpdateResponse;
+    /// `Cluster.MemberPromote`.
+    member_promote(pb::MemberPromoteRequest) -> pb::MemberPromoteResponse;
+
+    /// `Maintenance.Alarm`.
+    alarm(pb::AlarmRequest) -> pb::AlarmResponse;
+    /// `Maintenance.Status`.
+    status(pb::StatusRequest) -> pb::StatusResponse;
+    /// `Maintenance.Defragment`.
+    defragment(pb::DefragmentRequest) -> pb::DefragmentResponse;
+    /// `Maintenance.Hash`.
+    hash(pb::HashRequest) -> pb::HashResponse;
+    /// `Maintenance.HashKV`.
+    hash_kv(pb::HashKvRequest) -> pb::HashKvResponse;
+    /// `Maintenance.Snapshot`: the database file in chunks, followed by its SHA-256.
+    snapshot(pb::SnapshotRequest) -> Replies<pb::SnapshotResponse>;
+    /// `Maintenance.MoveLeader`.
+    move_leader(pb::MoveLeaderRequest) -> pb::MoveLeaderResponse;
+    /// `Maintenance.Downgrade`.
+    downgrade(pb::DowngradeRequest) -> pb::DowngradeResponse;
+
+    /// `Auth.AuthEnable`.
+    auth_enable(pb::AuthEnableRequest) -> pb::AuthEnableResponse;
+    /// `Auth.AuthDisable`.
+    auth_disable(pb::AuthDisableRequest) -> pb::AuthDisableResponse;
+    /// `Auth.AuthStatus`.
+    auth_status(pb::AuthStatusRequest) -> pb::AuthStatusResponse;
+    /// `Auth.Authenticate`.
+    authenticate(pb::AuthenticateRequest) -> pb::AuthenticateResponse;
+    /// `Auth.UserAdd`.
+    user_add(pb::AuthUserAddRequest) -> pb::AuthUserAddResponse;
+    /// `Auth.UserGet`.
+    user_get(pb::AuthUserGetRequest) -> pb::AuthUserGetResponse;
+    /// `Auth.UserList`.
+    user_list(pb::AuthUserListRequest) -> pb::AuthUserListResponse;
+    /// `Auth.UserDelete`.
+    user_delete(pb::AuthUserDeleteRequest) -> pb::AuthUserDeleteResponse;
+    /// `Auth.UserChangePassword`.
+    user_change_password(pb::AuthUserChangePasswordRequest) -> pb::AuthUserChangePasswordResponse;
+    /// `Auth.UserGrantRole`.
+    user_grant_role(pb::AuthUserGrantRoleRequest) -> pb::AuthUserGrantRoleResponse;
+    /// `Auth.UserRevokeRole`.
+    user_revoke_role(pb::AuthUserRevokeRoleRequest) -> pb::AuthUserRevokeRoleResponse;
+    /// `Auth.RoleAdd`.
+    role_add(pb::AuthRoleAddRequest) -> pb::AuthRoleAddResponse;
+    /// `Auth.RoleGet`.
+    role_get(pb::AuthRoleGetRequest) -> pb::AuthRoleGetResponse;
+    /// `Auth.RoleList`.
+    role_list(pb::AuthRoleListRequest) -> pb::AuthRoleListResponse;
+    /// `Auth.RoleDelete`.
+    role_delete(pb::AuthRoleDeleteRequest) -> pb::AuthRoleDeleteResponse;
+    /// `Auth.RoleGrantPermission`.
+    role_grant_permission(pb::AuthRoleGrantPermissionRequest)
+        -> pb::AuthRoleGrantPermissionResponse;
+    /// `Auth.RoleRevokePermission`.
+    role_revoke_permission(pb::AuthRoleRevokePermissionRequest)
+        -> pb::AuthRoleRevokePermissionResponse;
+
+    /// `v3lockpb.Lock.Lock`.
+    lock(v3lockpb::LockRequest) -> v3lockpb::LockResponse;
+    /// `v3lockpb.Lock.Unlock`.
+    unlock(v3lockpb::UnlockRequest) -> v3lockpb::UnlockResponse;
+    /// `v3electionpb.Election.Campaign`.
+    campaign(v3electionpb::CampaignRequest) -> v3electionpb::CampaignResponse;
+    /// `v3electionpb.Election.Proclaim`.
+    proclaim(v3electionpb::ProclaimRequest) -> v3electionpb::ProclaimResponse;
+    /// `v3electionpb.Election.Leader`.
+    leader(v3electionpb::LeaderRequest) -> v3electionpb::LeaderResponse;
+    /// `v3electionpb.Election.Observe`.
+    observe(v3electionpb::LeaderRequest) -> Replies<v3electionpb::LeaderResponse>;
+    /// `v3electionpb.Election.Resign`.
+    resign(v3electionpb::ResignRequest) -> v3electionpb::ResignResponse;
+}
