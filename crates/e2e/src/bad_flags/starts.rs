@@ -174,7 +174,13 @@ pub fn compare() {
     let lines: Vec<String> = LINES.iter().map(|&line| line.to_owned()).chain(clusters).collect();
     let results = in_parallel(&lines, WIDTH, |line| {
         let ports = Ports { client: Port::take().unwrap(), peer: Port::take().unwrap() };
-        let (expected, found) = (ports.start(&go, line), ports.start(&tested, line));
+        let (mut expected, found) = (ports.start(&go, line), ports.start(&tested, line));
+        for _ in 0..GO_CRASH_RETRIES {
+            if !expected.contains(GO_CRASH) {
+                break;
+            }
+            expected = ports.start(&go, line);
+        }
         Compared { case: line.clone(), expected, found }
     });
     assert_matches_go(&pins(), "starts", &results);
