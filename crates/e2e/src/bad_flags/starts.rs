@@ -15,6 +15,11 @@ const DEADLINE: Duration = Duration::from_secs(30);
 /// briefly before it exits.
 const SETTLE: Duration = Duration::from_millis(500);
 
+/// When a listener fails, Go etcd's shutdown races with its startup. If the startup loses, Go can
+/// crash after this warning instead of reporting the error, so it is started again.
+const GO_CRASH: &str = "server has stopped; skipping GoAttach";
+const GO_CRASH_RETRIES: usize = 5;
+
 /// Values of `--initial-cluster`; each is tried with both states.
 const CLUSTERS: &[&str] = &[
     "",
