@@ -1,11 +1,13 @@
 //! The project's own commands: `cargo xtask <command>`.
 
 mod bench;
+mod dist;
 mod hunt;
 mod layers;
 mod outcome;
 mod process;
 mod programs;
+mod release;
 mod schedule;
 mod source;
 mod structure;
@@ -23,6 +25,7 @@ const USAGE: &str = "Usage: cargo xtask <command>
   test         the quick tier: formatting, clippy, tidy and every test that needs no root
   test --full  adds network namespaces, third-party programs and longer runs; needs root
   bench        compares costs with Go etcd 3.5.16 (see bench --help)
+  dist         writes a release tarball and a Debian package to target/dist
   hunt         plants each known bug, or the named ones, and reports how soon it is found
   tidy         checks layers, module cycles, sizes, headers and calls that are reserved for `env`
   reference    installs Go etcd 3.5.16 under target/ if it is missing, and prints its directory
@@ -44,6 +47,7 @@ fn command(arguments: &[&str]) -> Result<()> {
         ["test"] => test_command::run(Tier::Quick),
         ["test", "--full"] => test_command::run(Tier::Full),
         ["bench", arguments @ ..] => bench::run(arguments),
+        ["dist"] => dist::run(),
         ["hunt", bugs @ ..] => hunt::run(bugs),
         ["tidy"] => tidy::run(),
         ["reference"] => {

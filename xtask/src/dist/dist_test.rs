@@ -1,0 +1,111 @@
+//! Packages a small C program under the three names, and checks what the archives contain.
+
+use super::files::{output_of, write};
+use super::*;
+
+const PRINTS_ITS_ARGUMENTS: &str = "#include <stdio.h>
+int main(int count, char **words) { for (int i = 1; i < count; i++) puts(words[i]); return 0; }";
+
+fn shell(folder: &Path, script: &str) -> String {
+    output_of(Command::new("sh").args(["-ec", script]).current_dir(folder)).unwrap()
+}
+
+/// A directory with the packages in `out`, unpacked into `tar` and `deb`.
+fn unpacked() -> Folder {
+    let folder = Folder::new("dist-test").unwrap();
+    let path = folder.path();
+    write(&path.join("main.c"), PRINTS_ITS_ARGUMENTS).unwrap();
+    shell(path, "umask 077; cc -g -o etcd main.c; cp etcd etcdctl; cp etcd etcdutl");
+    package(path, &path.join("out")).unwrap();
+    shell(path, "mkdir tar; tar -xpzf out/*.tar.gz -C tar; dpkg-deb -R out/*.deb deb");
+    folder
+}
+
+#[test]
+fn packages_have_the_paths_of_go_etcd() {
+    let folder = unpacked();
+    let run = |script: &str| shell(folder.path(), script);
+    let architecture = architecture().unwrap();
+    assert_eq!(run("ls tar"), format!("oxetcd-v{VERSION}-linux-{architecture}\n"));
+    let top = "ARCHITECTURE.md Documentation LICENSE README-etcdctl.md README-etcdutl.md README.md \
+               docs etcd etcdctl etcdutl\n";
+    assert_eq!(run("cd tar/*; echo *"), top);
+    assert_eq!(run("find tar -xtype l"), "", "dangling links");
+
+    // No path is under /var, so dpkg itself never creates or removes a data directory.
+    let listing =
+        "cd deb; find * -path usr/share/doc -prune -o ! -type d -printf '%p %m\\n' | sort";
+    let expected = [
+        "DEBIAN/conffiles 644",
+        "DEBIAN/control 644",
+        "DEBIAN/postinst 755",
+        "DEBIAN/postrm 755",
+        "DEBIAN/preinst 755",
+        "DEBIAN/prerm 755",
+        "etc/default/etcd 644",
+        "usr/bin/etcd 755",
+        "usr/bin/etcdctl 755",
+        "usr/bin/etcdutl 755",
+        "usr/lib/systemd/system/etcd.service 644",
+        "usr/share/bash-completion/completions/etcdctl 644",
+        "usr/share/bash-completion/completions/etcdutl 644",
+        "usr/share/fish/vendor_completions.d/etcdctl.fish 644",
+        "usr/share/fish/vendor_completions.d/etcdutl.fish 644",
+        "usr/share/oxetcd/etcd.service 644",
+        "usr/share/zsh/vendor-completions/_etcdctl 644",
+        "usr/share/zsh/vendor-completions/_etcdutl 644",
+    ];
+    assert_eq!(run(listing).lines().collect::<Vec<_>>(), expected);
+    assert_eq!(run("ls deb"), "DEBIAN\netc\nusr\n");
+    assert_eq!(run("cat deb/usr/share/zsh/vendor-completions/_etcdctl"), "completion\nzsh\n");
+    run("grep -qx Type=notify deb/usr/lib/systemd/system/etcd.service");
+    run("for script in deb/DEBIAN/p*; do sh -n $script; done");
+
+    let control = run("dpkg-deb --field out/*.deb");
+    assert!(control.contains("Replaces: etcd-client, etcd-server\n"), "{control}");
+    assert!(control.contains("libc6 (>= 2.") && !control.contains('@'), "{control}");
+
+    assert!(run("objdump -h etcd").contains(".debug_info"));
+    for program in ["tar/*/etcd", "deb/usr/bin/etcd"] {
+        assert!(!run(&format!("objdump -h {program}")).contains(".debug_"), "{program}");
+        assert!(run(&format!("nm {program}")).contains(" T main\n"), "{program}");
+    }
+}
+
+#[test]
+fn a_missing_program_is_named_and_leaves_no_package() {
+    let folder = Folder::new("dist-test").unwrap();
+    let output = folder.path().join("out");
+    let error = package(folder.path(), &output).unwrap_err().to_string();
+    assert!(error.contains(&folder.path().join("etcd").display().to_string()), "{error}");
+    assert!(!output.exists());
+}
+
+#[test]
+fn glibc_versions_are_compared_as_numbers() {
+    let headers = "0x1 0x00 03 GLIBC_2.9\n0x2 0x00 04 GLIBC_2.34\nGLIBC_PRIVATE GLIBC_2.2.5";
+    assert_eq!(deb::required_glibc(headers), Some("2.34"));
+}
+
+/// Runs `preinst` on a private dpkg database, in which `etcd-server` deletes its data on a purge.
+#[test]
+fn purging_the_replaced_package_keeps_the_data() {
+    let folder = Folder::new("dist-test").unwrap();
+    let path = folder.path();
+    let status = "Package: etcd-server\nStatus: deinstall ok config-files\nVersion: 3.5.16\n\
+                  Architecture: all\nMaintainer: none\nDescription: none\n";
+    write(&path.join("status"), status).unwrap();
+    let postrm = "#!/bin/sh\necho \"$1\"\nif [ \"$1\" = purge ]; then /bin/rm -r data; fi\n";
+    write(&path.join("info/etcd-server.postrm"), postrm).unwrap();
+    write(&path.join("data/db"), "").unwrap();
+    files::copy(&workspace::root().join("packaging/debian/preinst"), &path.join("preinst"))
+        .unwrap();
+
+    assert!(shell(path, "DPKG_ADMINDIR=$PWD ./preinst install").contains("changed"));
+    assert_eq!(shell(path, "DPKG_ADMINDIR=$PWD ./preinst upgrade"), "");
+    // This PATH keeps the machine's `update-rc.d` out of reach.
+    let run = |action| shell(path, &format!("PATH=$PWD /bin/sh info/etcd-server.postrm {action}"));
+    assert_eq!(run("remove"), "remove\n");
+    assert_eq!(run("purge"), "");
+    assert!(path.join("data/db").exists());
+}

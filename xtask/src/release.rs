@@ -1,0 +1,46 @@
+//! Builds or finds the optimized programs that `bench` measures and `dist` packages.
+
+use crate::workspace;
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+use std::path::PathBuf;
+use std::process::Stdio;
+
+/// The directory with the programs of `packages`: `OXETCD_BIN` if that is set, otherwise cargo's
+/// output directory after a release build. A relative `OXETCD_BIN` starts at the workspace's root.
+pub fn binaries(packages: &[&str]) -> Result<PathBuf> {
+    if let Some(folder) = std::env::var_os("OXETCD_BIN") {
+        return Ok(workspace::root().join(folder));
+    }
+    let output = workspace::cargo(&["build", "--release"])
+        .args(packages.iter().map(|package| format!("--package={package}")))
+        .arg("--message-format=json-render-diagnostics")
+        .stderr(Stdio::inherit())
+        .output()
+        .context("run cargo build")?;
+    ensure!(output.status.success(), "cargo build failed");
+    let messages = String::from_utf8_lossy(&output.stdout);
+    folder_of_programs(&messages).context("cargo built no executable")
+}
+
+/// The directory of the executables listed in the output of `cargo build --message-format=json`.
+fn folder_of_programs(messages: &str) -> Option<PathBuf> {
+    messages.lines().find_map(|line| {
+        let message: Value = serde_json::from_str(line).ok()?;
+        Some(PathBuf::from(message["executable"].as_str()?).parent()?.to_owned())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn binary_directory_comes_from_cargo_messages() {
+        let library = r#"{"reason":"compiler-artifact","executable":null}"#;
+        let program = r#"{"reason":"compiler-artifact","executable":"/else/release/etcd"}"#;
+        let folder = folder_of_programs(&format!("{library}\n{program}\n"));
+        assert_eq!(folder, Some("/else/release".into()));
+        assert_eq!(folder_of_programs(library), None);
+    }
+}
