@@ -14,12 +14,14 @@
 
 mod log;
 mod metric;
+mod settings;
 
 pub use log::{
-    Format, Level, LevelHandle, Logger, LoggerOptions, TimeSource, Timestamp, UnknownLevel,
-    json_strings,
+    Format, Level, LevelHandle, Logger, LoggerOptions, Record, Sink, TimeSource, Timestamp,
+    UnknownLevel, json_strings,
 };
 pub use metric::{
     CHILDREN_MAX, Counter, Gauge, Histogram, Kind, Labelled, Metric, Registry, Samples,
     exponential_buckets, go_float,
 };
+pub use settings::{Diagnostics, Rotation, Tracing};

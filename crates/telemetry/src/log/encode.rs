@@ -71,6 +71,10 @@ impl Fields {
         }
     }
 
+    pub fn message(&self) -> &str {
+        &self.message
+    }
+
     /// The level in the event's `zap-level` field, if that is set and valid.
     pub fn level(&self) -> Option<Level> {
         self.level.as_deref()?.parse().ok()

@@ -1,7 +1,8 @@
-//! The `tracing` layer: filters by level, encodes, writes to every sink.
+//! The `tracing` layer: filters by level, samples, encodes, writes to every sink.
 
 use super::encode::{Fields, Head};
 use super::level::LEVELS;
+use super::sampler::Sampler;
 use super::{Format, Level, TimeSource};
 use std::io::Write;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -26,12 +27,36 @@ pub struct LoggerOptions {
     pub quiet: Vec<&'static str>,
 }
 
+/// An encoded line, with the parts that a [`Sink`] may store separately.
+#[derive(Clone, Copy, Debug)]
+pub struct Record<'a> {
+    /// The line's level.
+    pub level: Level,
+    /// `crate/file.rs:line`.
+    pub caller: &'a str,
+    /// The whole line, including its newline.
+    pub line: &'a str,
+}
+
+/// An output of a [`Logger`]. It runs under the logger's lock, so it must not log.
+pub trait Sink: Send {
+    /// Writes a line. The logger has nowhere to report a failure.
+    fn write_record(&mut self, record: Record<'_>);
+}
+
+impl<W: Write + Send> Sink for W {
+    fn write_record(&mut self, record: Record<'_>) {
+        let _ = self.write_all(record.line.as_bytes());
+    }
+}
+
 /// The `tracing` layer that prints lines as zap does.
 pub struct Logger {
     format: Format,
     level: LevelHandle,
     time: Box<dyn TimeSource>,
-    sinks: Mutex<Vec<Box<dyn Write + Send>>>,
+    sinks: Mutex<Vec<Box<dyn Sink>>>,
+    sampler: Option<Mutex<Sampler>>,
     quiet: Vec<&'static str>,
 }
 
@@ -59,7 +84,19 @@ impl Logger {
     pub fn new(options: LoggerOptions) -> Self {
         let LoggerOptions { format, level, time, sinks, quiet } = options;
         let level = LevelHandle(Arc::new(AtomicU8::new(level as u8)));
-        Self { format, level, time, sinks: Mutex::new(sinks), quiet }
+        let sinks = sinks.into_iter().map(|sink| Box::new(sink) as Box<dyn Sink>).collect();
+        Self { format, level, time, sinks: Mutex::new(sinks), sampler: None, quiet }
+    }
+
+    /// Adds an output.
+    pub fn add_sink(&mut self, sink: Box<dyn Sink>) {
+        self.sinks.get_mut().unwrap_or_else(PoisonError::into_inner).push(sink);
+    }
+
+    /// Of the lines with the same level and message, logs only the first 100 in a second and then
+    /// every 100th, as etcd's zap logger does.
+    pub fn enable_sampling(&mut self) {
+        self.sampler = Some(Mutex::new(Sampler::new()));
     }
 
     /// The handle that changes this logger's level.
@@ -111,12 +148,19 @@ impl<S: Subscriber> Layer<S> for Logger {
         if level < self.level.get() {
             return;
         }
+        let time = self.time.now();
+        if let Some(sampler) = &self.sampler {
+            let mut sampler = sampler.lock().unwrap_or_else(PoisonError::into_inner);
+            if !sampler.admit(level, fields.message(), time.unix_nanos) {
+                return;
+            }
+        }
         let caller = caller(event.metadata());
-        let head = Head { time: self.time.now(), level, caller: &caller };
+        let head = Head { time, level, caller: &caller };
         let line = fields.line(self.format, &head);
         let mut sinks = self.sinks.lock().unwrap_or_else(PoisonError::into_inner);
         for sink in sinks.iter_mut() {
-            let _ = sink.write_all(line.as_bytes());
+            sink.write_record(Record { level, caller: &caller, line: &line });
         }
     }
 }

@@ -5,9 +5,9 @@ use crate::{Timestamp, json_strings};
 use tracing::subscriber::with_default;
 
 #[derive(Clone, Default)]
-struct Sink(Arc<Mutex<Vec<u8>>>);
+struct Buffer(Arc<Mutex<Vec<u8>>>);
 
-impl Write for Sink {
+impl Write for Buffer {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
         self.0.lock().unwrap().extend_from_slice(bytes);
         Ok(bytes.len())
@@ -18,7 +18,7 @@ impl Write for Sink {
     }
 }
 
-impl Sink {
+impl Buffer {
     fn text(&self) -> String {
         String::from_utf8(self.0.lock().unwrap().clone()).unwrap()
     }
@@ -31,7 +31,7 @@ static ONLY_LOGGER: Mutex<()> = Mutex::new(());
 /// The output of `log`, with this file's line numbers replaced by `N`.
 fn printed(format: Format, level: Level, log: impl FnOnce(LevelHandle)) -> String {
     let _only = ONLY_LOGGER.lock().unwrap_or_else(PoisonError::into_inner);
-    let sink = Sink::default();
+    let sink = Buffer::default();
     let time = || Timestamp { unix_nanos: 1_795_486_674_123_456_789, offset_seconds: 0 };
     let logger = Logger::new(LoggerOptions {
         format,

@@ -3,9 +3,10 @@
 mod encode;
 mod layer;
 mod level;
+mod sampler;
 mod time;
 
 pub use encode::{Format, json_strings};
-pub use layer::{LevelHandle, Logger, LoggerOptions};
+pub use layer::{LevelHandle, Logger, LoggerOptions, Record, Sink};
 pub use level::{Level, UnknownLevel};
 pub use time::{TimeSource, Timestamp};

@@ -1,0 +1,18 @@
+//! What a process exports about itself besides metrics: rotated log files, the systemd journal, CPU
+//! profiles and OpenTelemetry traces.
+//!
+//! Does not know flags, listeners or etcd's API. The use of the `pprof` and `opentelemetry` crates
+//! stays inside this crate.
+//!
+//! Invariants: nothing here runs unless its flag is set; a collector or a log directory that fails
+//! never fails a request.
+
+mod journal;
+mod profiles;
+mod rotation;
+mod traces;
+
+pub use journal::{JOURNAL_SOCKET, Journal};
+pub use profiles::{PPROF_PATH, Profiles};
+pub use rotation::RotatingFile;
+pub use traces::{CallSpan, TracedBody, Tracer};

@@ -1,0 +1,104 @@
+//! `--enable-log-rotation`: a log file that is renamed to a backup when it is full, with the rules
+//! and the file names of Go's lumberjack.
+//!
+//! Invariants: a line is never split between files; no backup is overwritten; if the file cannot be
+//! rotated, it keeps growing. Backups are compressed and removed on a thread of their own.
+
+mod backups;
+
+use std::fs::{self, DirBuilder, File, Metadata, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown};
+use std::path::Path;
+use std::sync::mpsc::{SyncSender, sync_channel};
+
+use telemetry::Rotation;
+
+use backups::Backups;
+
+/// A log file that rotates itself. Each `write` is one line.
+pub struct RotatingFile {
+    file: File,
+    /// The size of `file`.
+    bytes: u64,
+    backups: Backups,
+    /// Wakes the cleanup thread, which exits when this is dropped.
+    cleanup: SyncSender<()>,
+    /// The last rotation failed, and that was reported.
+    is_failing: bool,
+}
+
+impl RotatingFile {
+    /// Opens the file for appending, and creates it and its directory if necessary.
+    ///
+    /// # Errors
+    /// If the file cannot be opened.
+    pub fn open(path: &Path, settings: Rotation) -> io::Result<Self> {
+        let file = open_to_append(path)?;
+        let backups = Backups::new(path, settings);
+        let (cleanup, wakeups) = sync_channel(1);
+        let cleaned = backups.clone();
+        std::thread::Builder::new().name("log-cleanup".to_owned()).spawn(move || {
+            for () in std::iter::once(()).chain(wakeups) {
+                cleaned.clean_up();
+            }
+        })?;
+        Ok(Self { bytes: file.metadata()?.len(), file, backups, cleanup, is_failing: false })
+    }
+
+    fn rotate(&mut self) -> io::Result<()> {
+        let old = self.file.metadata()?;
+        // A device or a pipe, such as `/dev/stdout`, must keep its name.
+        if old.is_file() {
+            match fs::rename(&self.backups.log, self.backups.next_path()) {
+                // An operator has removed the file, or the last rotation failed after this step.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                renamed => renamed?,
+            }
+            self.file = open_to_append(&self.backups.log)?;
+            copy_access(&old, &self.file);
+            // If the channel is full, a cleanup is already pending.
+            let _ = self.cleanup.try_send(());
+        }
+        self.bytes = 0;
+        Ok(())
+    }
+}
+
+impl Write for RotatingFile {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        if self.bytes > 0 && self.bytes + line.len() as u64 > self.backups.settings.bytes_max {
+            let rotated = self.rotate();
+            if let (Err(error), false) = (&rotated, self.is_failing) {
+                // This runs inside the logger, which cannot be reentered.
+                let path = self.backups.log.display();
+                let _ = writeln!(io::stderr(), "failed to rotate log file {path}: {error}");
+            }
+            self.is_failing = rotated.is_err();
+        }
+        self.file.write_all(line)?;
+        self.bytes += line.len() as u64;
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+fn open_to_append(path: &Path) -> io::Result<File> {
+    if let Some(folder) = path.parent() {
+        DirBuilder::new().recursive(true).mode(0o755).create(folder)?;
+    }
+    OpenOptions::new().append(true).create(true).mode(0o600).open(path)
+}
+
+/// Gives `file` the owner and the mode of its predecessor, as far as the process is allowed to.
+fn copy_access(old: &Metadata, file: &File) {
+    let _ = fchown(file, Some(old.uid()), Some(old.gid()));
+    let _ = file.set_permissions(old.permissions());
+}
+
+#[cfg(test)]
+#[path = "rotation_test.rs"]
+mod tests;
