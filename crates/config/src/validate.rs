@@ -3,6 +3,7 @@
 
 use crate::Error;
 use crate::config::{AutoCompaction, bcrypt_cost};
+use crate::discovery;
 use crate::gates::{FeatureGates, Gate};
 use crate::logging::Logging;
 use crate::notice::Notice;
@@ -32,17 +33,15 @@ pub fn check(
     gates: &FeatureGates,
     notices: &mut Vec<Notice>,
 ) -> Result<Logging, Error> {
-    if settings.text("discovery-fallback") == "proxy" {
-        let message =
-            "v2 proxy is deprecated, and --discovery-fallback can't be configured as \"proxy\"";
-        return refuse(message, "proxy", "exit");
-    }
     let logging = Logging::from_settings(settings)?;
     check_urls(settings, notices)?;
+    discovery::check(settings, notices)?;
     check_times(settings)?;
-    // The default advertised URLs do not apply once the client listeners are set.
+    // The default advertised URLs do not apply once the client listeners are set. A proxy
+    // advertises nothing.
     let listens = settings.is_set("listen-client-urls");
-    if listens && !settings.is_set("advertise-client-urls") {
+    let may_be_proxy = settings.text("proxy") != "off" || discovery::falls_back_to_proxy(settings);
+    if listens && !settings.is_set("advertise-client-urls") && !may_be_proxy {
         return Err(Error::AdvertiseClientUrlsMissing);
     }
     match settings.text("auto-compaction-mode").as_str() {

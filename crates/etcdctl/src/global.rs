@@ -1,7 +1,7 @@
 //! The global flags and their environment variables (`--dial-timeout` is `ETCDCTL_DIAL_TIMEOUT`).
 
 use bytes::Bytes;
-use cli::failure::{BAD_ARGUMENTS, ERROR, Failure};
+use cli::failure::{ERROR, Failure};
 use cli::{Arguments, Flag, Format, Kind, bool_flag, errln, int_flag, text_flag};
 use client::TlsOptions;
 use std::collections::BTreeSet;
@@ -94,15 +94,11 @@ impl Globals {
     /// Fills unset flags from environment variables, then reads the values.
     ///
     /// # Errors
-    /// If both a flag and its variable are set, a flag is not supported yet, or a file name is
-    /// empty.
+    /// If both a flag and its variable are set, or a file name is empty.
     pub fn read(arguments: &mut Arguments, inherited: &[Flag]) -> Result<Self, Failure> {
         apply_variables(arguments, inherited)?;
         if arguments.is_set("debug") {
             show(arguments, inherited);
-        }
-        if !arguments.text("discovery-srv").is_empty() {
-            return Err(Failure::new(BAD_ARGUMENTS, "--discovery-srv is not supported yet"));
         }
         let size = |name| usize::try_from(arguments.int(name)).unwrap_or(0);
         let endpoints = arguments.texts("endpoints");

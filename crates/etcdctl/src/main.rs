@@ -7,6 +7,7 @@
 mod argify;
 mod command;
 mod context;
+mod discovery;
 mod global;
 mod pages;
 mod print;

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use auth::password::Cost;
-use config::{AutoCompaction, ClusterState, Config, MaxClusterVersion, Quota};
+use config::{AutoCompaction, ClusterState, Config, Discovery, MaxClusterVersion, Quota};
 use env::{Disk, RealClock};
+use membership::InitialCluster;
 use node::Keep;
 use node::Retention;
 use node::data_dir::Paths;
@@ -37,14 +38,23 @@ pub async fn start(
     peer_runtime: &Handle,
 ) -> Result<(Member, Transport), Error> {
     startup_log::log(config, &**disk);
-    let options = options(config);
+    let mut options = options(config);
+    if config.discovery.is_some() {
+        options.initial_cluster = discover(config, &**disk).await?.to_string();
+    }
     let clock = Arc::new(RealClock::new());
     let snapshots = Snapshots::new(disk.clone(), clock.clone(), &options.paths.snap);
     let network =
         PeerNetwork::new(config, snapshots, clock.clone(), connector, registry, peer_runtime);
     let network = Arc::new(network);
     let as_trait: Arc<dyn Network> = network.clone();
-    let started = node::open(Arc::clone(disk), clock, &as_trait, registry, &options).await;
+    let mut started = node::open(disk.clone(), clock.clone(), &as_trait, registry, &options).await;
+    // An empty WAL is left by an interrupted first start, which has not stored the cluster.
+    let has_empty_wal = matches!(started, Err(node::Error::OtherBeginning { .. }));
+    if has_empty_wal && config.discovery.is_some() {
+        options.initial_cluster = Box::pin(discovery::rejoin(config)).await?.to_string();
+        started = node::open(disk.clone(), clock, &as_trait, registry, &options).await;
+    }
     let member = started.inspect_err(|error| {
         if error.stage() == node::Stage::Bootstrap {
             tracing::error!(%error, "bootstrap failed");
@@ -58,6 +68,20 @@ pub async fn start(
         return Err(error);
     }
     Ok((member, transport))
+}
+
+/// The initial cluster by discovery. A member with a WAL knows its cluster and contacts no service.
+async fn discover(config: &Config, disk: &dyn Disk) -> Result<InitialCluster, Error> {
+    if is_first_start(config, disk) {
+        // A registration cannot be taken back, so an unusable data directory has to fail first.
+        node::data_dir::create_root(disk, &config.data_dir).map_err(node::Error::DataDir)?;
+        return Ok(Box::pin(discovery::join(config)).await?);
+    }
+    if !matches!(config.discovery, Some(Discovery::Srv { .. })) {
+        tracing::warn!("wal-dir" = %config.wal_path().display(),
+            "discovery token is ignored since cluster already initialized; valid logs are found");
+    }
+    Ok(discovery::local_member(config))
 }
 
 /// Defragments the database if that frees at least `threshold` bytes. A failure of the member is
@@ -101,7 +125,7 @@ fn options(config: &Config) -> Options {
         paths: Paths::new(&config.data_dir, config.wal_dir.as_deref()),
         initial_cluster: config.initial_cluster.clone(),
         peer_urls: config.advertise_peer_urls.clone(),
-        initial_cluster_token: config.initial_cluster_token.clone(),
+        initial_cluster_token: discovery::token(config).to_owned(),
         cluster_state: match config.cluster_state {
             ClusterState::New => node::ClusterState::New,
             ClusterState::Existing => node::ClusterState::Existing,
@@ -156,6 +180,7 @@ fn settings(config: &Config) -> Settings {
         },
         strict_reconfig_check: config.strict_reconfig_check,
         learners_max: config.max_learners,
+        enable_v2: config.enable_v2,
         max_cluster_version: match config.max_cluster_version {
             MaxClusterVersion::Auto => node::MaxClusterVersion::Auto,
             MaxClusterVersion::V3_5 => node::MaxClusterVersion::At(version::V3_5),
@@ -163,5 +188,9 @@ fn settings(config: &Config) -> Settings {
             MaxClusterVersion::V3_7 => node::MaxClusterVersion::At(version::V3_7),
         },
         warning_apply: config.warning_apply_duration,
+        gates: node::Gates {
+            priority_request: config.feature_gates.is_on(config::Gate::PriorityRequest),
+            stop_grpc_on_defrag: config.feature_gates.is_on(config::Gate::StopGRPCServiceOnDefrag),
+        },
     }
 }

@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use config::{AutoCompaction, ClusterState, Config, ETCD_VERSION, Quota};
+use config::{AutoCompaction, ClusterState, Config, Discovery, ETCD_VERSION, Quota};
 use env::Disk;
 use go_format::GoDuration;
 use membership::Url;
@@ -21,9 +21,11 @@ pub fn log(config: &Config, disk: &dyn Disk) {
     let was_started = has_segments(disk, &paths.wal);
     // An initialized member ignores these two flags.
     let (initial_cluster, token) = if was_started {
-        ("", "")
+        ("", String::new())
+    } else if let Some(Discovery::V2 { url, .. }) = &config.discovery {
+        ("", config::redact_url(url))
     } else {
-        (&*config.initial_cluster, &*config.initial_cluster_token)
+        (&*config.initial_cluster, discovery::token(config).to_owned())
     };
     let election_ticks = u32::try_from(config.election_ticks()).unwrap_or(u32::MAX);
     let (compaction_mode, compaction_interval) = compaction(config.auto_compaction);

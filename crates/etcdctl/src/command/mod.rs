@@ -95,7 +95,8 @@ pub async fn run(words: Vec<OsString>) -> Result<(), Failure> {
         path => offline::exec_if_offline(path, spec, &arguments)?,
     }
     let inherited: Vec<Flag> = inherited(&root, &path);
-    let globals = Globals::read(&mut arguments, &inherited)?;
+    let mut globals = Globals::read(&mut arguments, &inherited)?;
+    Box::pin(crate::discovery::apply(&mut globals, &arguments)).await?;
     let context = Arc::new(Context::new(globals, arguments));
     dispatch(&path, &context, &words)
         .await

@@ -53,7 +53,7 @@ fn every_command_and_flag_exists_with_its_default() {
         let line = line.unwrap_or_else(|| panic!("{name} lacks {start}"));
         let shown = line.rsplit_once(" (default ").and_then(|(_, rest)| rest.strip_suffix(')'));
         assert_eq!(shown, default.as_deref(), "{name} {flag}");
-        assert!(flag.contains("discovery") || !line.contains("yet"), "{line}");
+        assert!(!line.contains("yet"), "{line}");
     }
     assert!(checked > 150, "{checked}");
 }

@@ -1,0 +1,283 @@
+//! The discovery flags: how a member without a WAL finds its cluster, and which values are secret.
+
+use std::time::Duration;
+
+use crate::Error;
+use crate::notice::Notice;
+use crate::settings::Settings;
+
+/// Logged in place of a password.
+const REDACTED: &str = "[redacted]";
+
+/// The source of the initial cluster, if that is not `--initial-cluster`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Discovery {
+    /// DNS SRV records.
+    Srv {
+        /// The domain that has the records.
+        domain: String,
+        /// The suffix of the service label; may be empty.
+        service_name: String,
+    },
+    /// A token in another etcd's v2 store.
+    V2 {
+        /// The URL of the token's directory. It also seeds the cluster ID and the member IDs.
+        url: String,
+        /// The HTTP proxy for requests to `url`; empty for none.
+        proxy: String,
+        /// If the cluster is full, the program runs as a v2 proxy instead of exiting.
+        falls_back_to_proxy: bool,
+    },
+    /// A token in another etcd's v3 store.
+    V3(Box<V3Discovery>),
+}
+
+/// The settings of the v3 discovery service.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct V3Discovery {
+    /// Names the cluster in the service. It also seeds the cluster ID and the member IDs.
+    pub token: String,
+    /// The service's gRPC endpoints; at least one.
+    pub endpoints: Vec<String>,
+    /// The timeout for a connection, and for authentication.
+    pub dial_timeout: Duration,
+    /// The timeout for one request.
+    pub request_timeout: Duration,
+    /// The idle time before a keepalive ping.
+    pub keepalive_time: Duration,
+    /// How long to wait for the response to a ping.
+    pub keepalive_timeout: Duration,
+    /// Set if a flag enables TLS, which then also applies to endpoints without a scheme.
+    pub tls: Option<tls::Options>,
+    /// The user to authenticate as; empty for none.
+    pub user: String,
+    /// The user's password. If it is empty, the member does not authenticate.
+    pub password: Password,
+}
+
+/// A password that `Debug` does not print.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Password(pub String);
+
+impl std::fmt::Debug for Password {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str(REDACTED)
+    }
+}
+
+impl Discovery {
+    pub(crate) fn from_settings(settings: Settings<'_>) -> Option<Self> {
+        let (url, domain) = (settings.text("discovery"), settings.text("discovery-srv"));
+        if !url.is_empty() {
+            let falls_back_to_proxy = falls_back_to_proxy(settings);
+            Some(Self::V2 { url, proxy: settings.text("discovery-proxy"), falls_back_to_proxy })
+        } else if !domain.is_empty() {
+            Some(Self::Srv { domain, service_name: settings.text("discovery-srv-name") })
+        } else if endpoints(settings).is_empty() {
+            None
+        } else {
+            Some(Self::V3(Box::new(V3Discovery::from_settings(settings))))
+        }
+    }
+}
+
+impl V3Discovery {
+    fn from_settings(settings: Settings<'_>) -> Self {
+        // As in Go, zero disables a timeout or the pings.
+        const NEVER: Duration = Duration::from_hours(24 * 365);
+        let options = tls::Options {
+            cert_file: settings.path("discovery-cert"),
+            key_file: settings.path("discovery-key"),
+            trusted_ca_file: settings.path("discovery-cacert"),
+            insecure_skip_verify: settings.bool("discovery-insecure-skip-tls-verify"),
+            ..tls::Options::default()
+        };
+        let has_tls =
+            options != tls::Options::default() || !settings.bool("discovery-insecure-transport");
+        let (user, password) = credentials(settings);
+        Self {
+            token: settings.text("discovery-token"),
+            endpoints: endpoints(settings),
+            dial_timeout: settings.duration_or("discovery-dial-timeout", NEVER),
+            request_timeout: settings.duration_or("discovery-request-timeout", NEVER),
+            keepalive_time: settings.duration_or("discovery-keepalive-time", NEVER),
+            keepalive_timeout: settings.duration_or("discovery-keepalive-timeout", NEVER),
+            tls: has_tls.then_some(options),
+            user,
+            password: Password(password),
+        }
+    }
+}
+
+fn endpoints(settings: Settings<'_>) -> Vec<String> {
+    let given = Some(settings.texts("discovery-endpoints")).filter(|items| items != &[""]);
+    given.iter().flatten().map(|endpoint| endpoint.trim().to_owned()).collect()
+}
+
+fn credentials(settings: Settings<'_>) -> (String, String) {
+    let (user, password) = (settings.text("discovery-user"), settings.text("discovery-password"));
+    match user.split_once(':') {
+        Some((name, own)) if password.is_empty() => (name.to_owned(), own.to_owned()),
+        _ => (user, password),
+    }
+}
+
+pub(crate) fn falls_back_to_proxy(settings: Settings<'_>) -> bool {
+    !settings.text("discovery").is_empty() && settings.text("discovery-fallback") == "proxy"
+}
+
+/// `--initial-cluster`. With a discovery flag it has no default, so that a member cannot start a
+/// cluster of its own by mistake.
+pub(crate) fn initial_cluster(settings: Settings<'_>) -> String {
+    let text = settings.text("initial-cluster");
+    let discovers = Discovery::from_settings(settings).is_some()
+        || !settings.text("discovery-srv-name").is_empty();
+    if discovers && text == crate::parse::DEFAULT_INITIAL_CLUSTER { String::new() } else { text }
+}
+
+/// Checks that the flags name one source of the initial cluster, and name it completely.
+pub(crate) fn check(settings: Settings<'_>, notices: &mut Vec<Notice>) -> Result<(), Error> {
+    let invalid = |text: &str| Err(Error::Invalid(text.to_owned()));
+    let has = |name| !settings.text(name).is_empty();
+    let endpoints = endpoints(settings);
+    let is_static = !initial_cluster(settings).is_empty();
+    let sources = [is_static, has("discovery"), has("discovery-srv"), !endpoints.is_empty()];
+    if sources.into_iter().filter(|is_given| *is_given).count() > 1 {
+        return invalid(
+            "multiple discovery or bootstrap flags are set. Choose one of \"initial-cluster\", \
+             \"discovery\", \"discovery-endpoints\" or \"discovery-srv\"",
+        );
+    }
+    if has("discovery-proxy") && !endpoints.is_empty() {
+        return invalid(
+            "both v2 discovery settings (discovery, discovery-proxy) and v3 discovery settings \
+             (discovery-token, discovery-endpoints, discovery-cert, discovery-key, \
+             discovery-cacert, discovery-user, discovery-password) are set",
+        );
+    }
+    if has("discovery-token") == endpoints.is_empty() {
+        return invalid("both --discovery-token and --discovery-endpoints must be set");
+    }
+    if endpoints.iter().any(String::is_empty) {
+        return invalid("--discovery-endpoints must not contain empty endpoints");
+    }
+    let (user, password) = credentials(settings);
+    if user.is_empty() != password.is_empty() {
+        let text = "v3 discovery authenticates only with both --discovery-user and a password";
+        notices.push(Notice::Warning(text.to_owned()));
+    }
+    Ok(())
+}
+
+/// A URL, or `host:port`, without the password in it.
+#[must_use]
+pub fn redact_url(url: &str) -> String {
+    let start = url.find("://").map_or(0, |at| at + 3);
+    let (scheme, rest) = url.split_at(start);
+    match rest.rsplit_once('@').and_then(|(user, host)| Some((user.split_once(':')?.0, host))) {
+        Some((name, host)) => format!("{scheme}{name}:{REDACTED}@{host}"),
+        None => url.to_owned(),
+    }
+}
+
+/// The value of the flag `name` without the password in it.
+pub(crate) fn redact_value(name: &str, value: &str) -> String {
+    match (name, value.split_once(':')) {
+        ("discovery-password", _) => REDACTED.to_owned(),
+        ("discovery-user", Some((user, _))) => format!("{user}:{REDACTED}"),
+        ("discovery" | "discovery-proxy", _) => redact_url(value),
+        _ => value.to_owned(),
+    }
+}
+
+/// A command line without the passwords in it, whether they follow `=` or are the next argument.
+#[must_use]
+pub fn redact_arguments(arguments: &[String]) -> Vec<String> {
+    let mut previous = "";
+    let mut redacted = Vec::new();
+    for argument in arguments {
+        let as_value = redact_value(previous.trim_start_matches('-'), argument);
+        redacted.push(match argument.split_once('=') {
+            Some((flag, value)) if as_value == *argument => {
+                format!("{flag}={}", redact_value(flag.trim_start_matches('-'), value))
+            }
+            _ => as_value,
+        });
+        previous = if argument.starts_with('-') { argument } else { "" };
+    }
+    redacted
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::from_flags;
+
+    const V3: [&str; 2] = ["--discovery-token=t", "--discovery-endpoints=b:1,a:1"];
+
+    fn v3(flags: &[&str]) -> V3Discovery {
+        match from_flags([&V3, flags].concat()).unwrap().discovery {
+            Some(Discovery::V3(settings)) => *settings,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn incomplete_and_conflicting_sources_are_refused() {
+        let cases: [(&[&str], &str); 7] = [
+            (&["--discovery=http://a/t", "--initial-cluster=a=http://a:1"], "multiple discovery"),
+            (&["--discovery=http://a/t", "--discovery-srv=a"], "multiple discovery"),
+            (&[V3[0], V3[1], "--discovery-srv=a"], "multiple discovery"),
+            (&[V3[0], V3[1], "--discovery-proxy=a:1"], "both v2 discovery settings"),
+            (&[V3[0]], "both --discovery-token and --discovery-endpoints"),
+            (&[V3[1]], "both --discovery-token and --discovery-endpoints"),
+            (&[V3[0], "--discovery-endpoints=a:1, "], "--discovery-endpoints must not contain"),
+        ];
+        for (flags, expected) in cases {
+            let error = from_flags(flags.to_vec()).unwrap_err().to_string();
+            assert!(error.starts_with(expected), "{flags:?}: {error}");
+        }
+    }
+
+    #[test]
+    fn a_discovery_flag_removes_the_default_initial_cluster() {
+        for flag in ["--discovery=http://a/t", "--discovery-srv=a", "--discovery-srv-name=a"] {
+            assert_eq!(from_flags(["--name=m", flag]).unwrap().initial_cluster, "", "{flag}");
+        }
+    }
+
+    #[test]
+    fn only_a_possible_proxy_needs_no_advertised_client_urls() {
+        let flags = ["--listen-client-urls=http://127.0.0.1:1", "--discovery=http://a/t"];
+        assert!(from_flags(flags).is_ok());
+        let exits = from_flags([flags[0], flags[1], "--discovery-fallback=exit"]);
+        assert_eq!(exits.unwrap_err(), Error::AdvertiseClientUrlsMissing);
+    }
+
+    #[test]
+    fn any_tls_flag_enables_tls() {
+        assert_eq!(v3(&[]).tls, None);
+        assert!(v3(&["--discovery-insecure-transport=false"]).tls.is_some());
+        assert!(v3(&["--discovery-insecure-skip-tls-verify"]).tls.unwrap().insecure_skip_verify);
+        assert_eq!(v3(&["--discovery-cacert=ca"]).tls.unwrap().trusted_ca_file, Some("ca".into()));
+    }
+
+    #[test]
+    fn the_password_comes_from_either_flag_and_is_not_printed() {
+        let apart = v3(&["--discovery-user=u", "--discovery-password=se:cret"]);
+        assert_eq!((apart.user.as_str(), apart.password.0.as_str()), ("u", "se:cret"));
+        assert_eq!(v3(&["--discovery-user=u:se:cret"]), apart);
+        assert!(!format!("{apart:?}").contains("cret"));
+    }
+
+    #[test]
+    fn passwords_are_redacted_in_every_form() {
+        let given = "etcd --discovery-password=a -discovery-password b=c --discovery-user u:d \
+                     --discovery-user=u --discovery-proxy=http://u:e@f@h:1 --name discovery-password x";
+        let expected = "etcd --discovery-password=# -discovery-password # --discovery-user u:# \
+                        --discovery-user=u --discovery-proxy=http://u:#@h:1 --name discovery-password x";
+        let words: Vec<String> = given.split(' ').map(str::to_owned).collect();
+        assert_eq!(redact_arguments(&words).join(" "), expected.replace('#', REDACTED));
+        assert_eq!(redact_url("http://h:1/t"), "http://h:1/t");
+    }
+}

@@ -1,0 +1,229 @@
+//! HTTP/1.1 requests to a v2 discovery service: one connection each, with TLS, redirects and an
+//! optional HTTP proxy.
+
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use env::{RealClock, RealDisk};
+use go_format::quote;
+use http::header::{CONTENT_TYPE, HOST, LOCATION, PROXY_AUTHORIZATION};
+use http::{HeaderMap, Method, Request, StatusCode, Uri, request};
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::Incoming;
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+
+/// The most redirects that one request follows, as in Go.
+const REDIRECTS_MAX: usize = 10;
+/// The largest response that is read. A registration takes about 150 bytes.
+const BODY_BYTES_MAX: usize = 16 << 20;
+
+type Cause = Box<dyn std::error::Error + Send + Sync>;
+
+trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
+
+/// A complete response.
+pub struct Response {
+    pub status: StatusCode,
+    pub headers: HeaderMap,
+    pub body: Bytes,
+}
+
+/// Sends requests directly or through one proxy. Trusts the system's roots.
+pub struct HttpClient {
+    proxy: Option<Uri>,
+}
+
+impl HttpClient {
+    /// `proxy` is a URL, `host:port`, or empty for none.
+    pub fn new(proxy: &str) -> Result<Self, String> {
+        if proxy.is_empty() {
+            return Ok(Self { proxy: None });
+        }
+        let url = if proxy.contains("://") { proxy.to_owned() } else { format!("http://{proxy}") };
+        let proxy = parse_url(&url).map_err(|error| format!("invalid proxy address: {error}"))?;
+        tracing::info!("proxy-url" = origin(&proxy), "running proxy with discovery");
+        Ok(Self { proxy: Some(proxy) })
+    }
+
+    /// Sends a request whose body is `form`. As in Go's v2 client, a redirect keeps the method and
+    /// the body.
+    pub async fn send(
+        &self,
+        method: Method,
+        mut uri: Uri,
+        form: String,
+    ) -> Result<Response, String> {
+        for _ in 0..=REDIRECTS_MAX {
+            let response = Box::pin(self.send_once(&method, &uri, &form)).await;
+            let response = response.map_err(|cause| format!("{}: {cause}", origin(&uri)))?;
+            if !response.status.is_redirection() {
+                return Ok(response);
+            }
+            let location = response.headers.get(LOCATION).and_then(|value| value.to_str().ok());
+            let location = location.ok_or("location header not set")?;
+            let base = if location.starts_with('/') { origin(&uri) } else { String::new() };
+            uri = parse_url(&format!("{base}{location}"))?;
+        }
+        Err("client: too many redirects".to_owned())
+    }
+
+    async fn send_once(&self, method: &Method, uri: &Uri, form: &str) -> Result<Response, Cause> {
+        let path = uri.path_and_query().map_or("/", |path| path.as_str());
+        let mut request = Request::builder().method(method).uri(path).header(HOST, host_port(uri));
+        if !form.is_empty() {
+            request = request.header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+        }
+        let stream = match &self.proxy {
+            None => connect(uri).await?,
+            Some(proxy) if is_https(uri) => secure(uri, tunnel(proxy, uri).await?).await?,
+            Some(proxy) => {
+                request = authorize(request.uri(format!("{}{path}", origin(uri))), proxy);
+                connect(proxy).await?
+            }
+        };
+        let (head, body) = exchange(stream, request, form).await?.into_parts();
+        let body = Limited::new(body, BODY_BYTES_MAX).collect().await?.to_bytes();
+        Ok(Response { status: head.status, headers: head.headers, body })
+    }
+}
+
+/// Parses an http or https URL. The error does not show a password.
+pub fn parse_url(url: &str) -> Result<Uri, String> {
+    let is_usable = |uri: &Uri| {
+        let has_host = uri.host().is_some_and(|host| !host.is_empty());
+        let has_valid_port = uri.port_u16().is_some() || uri.host() == Some(host_port(uri));
+        matches!(uri.scheme_str(), Some("http" | "https")) && has_host && has_valid_port
+    };
+    let invalid = || format!("{} is not an http or https URL", quote(config::redact_url(url)));
+    url.parse().ok().filter(is_usable).ok_or_else(invalid)
+}
+
+/// `scheme://host:port`, without credentials.
+pub fn origin(uri: &Uri) -> String {
+    format!("{}://{}", uri.scheme_str().unwrap_or_default(), host_port(uri))
+}
+
+fn host_port(uri: &Uri) -> &str {
+    uri.authority().and_then(|authority| authority.as_str().rsplit('@').next()).unwrap_or_default()
+}
+
+fn is_https(uri: &Uri) -> bool {
+    uri.scheme_str() == Some("https")
+}
+
+/// `host:port`, with the scheme's default port if there is none.
+fn address(uri: &Uri) -> String {
+    let port = uri.port_u16().unwrap_or(if is_https(uri) { 443 } else { 80 });
+    format!("{}:{port}", uri.host().unwrap_or_default())
+}
+
+async fn connect(uri: &Uri) -> Result<Box<dyn Stream>, Cause> {
+    let address = address(uri);
+    let stream = TcpStream::connect(&address).await;
+    let stream = Box::new(stream.map_err(|error| format!("dial tcp {address}: {error}"))?);
+    if is_https(uri) { secure(uri, stream).await } else { Ok(stream) }
+}
+
+async fn secure(uri: &Uri, stream: Box<dyn Stream>) -> Result<Box<dyn Stream>, Cause> {
+    let (disk, clock) = (Arc::new(RealDisk), Arc::new(RealClock::new()));
+    let context = tls::Context::load(tls::Options::default(), disk, clock)?;
+    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+    Ok(Box::new(tls::Connector::new(&context, tls::Protocol::Http1).connect(host, stream).await?))
+}
+
+/// Opens a connection to `uri` with the proxy's CONNECT method.
+async fn tunnel(proxy: &Uri, uri: &Uri) -> Result<Box<dyn Stream>, Cause> {
+    let request = Request::connect(address(uri)).header(HOST, address(uri));
+    let response = exchange(connect(proxy).await?, authorize(request, proxy), "").await?;
+    if !response.status().is_success() {
+        return Err(format!("the proxy responded with {}", response.status()).into());
+    }
+    Ok(Box::new(TokioIo::new(hyper::upgrade::on(response).await?)))
+}
+
+/// Adds the credentials in the proxy's URL, if it has any.
+fn authorize(request: request::Builder, proxy: &Uri) -> request::Builder {
+    let user = proxy.authority().and_then(|authority| authority.as_str().rsplit_once('@'));
+    let Some((user, _)) = user else { return request };
+    let mut credentials: Vec<u8> = percent_encoding::percent_decode_str(user).collect();
+    credentials.extend((!user.contains(':')).then_some(b':'));
+    request.header(PROXY_AUTHORIZATION, format!("Basic {}", STANDARD.encode(credentials)))
+}
+
+async fn exchange(
+    stream: Box<dyn Stream>,
+    request: request::Builder,
+    body: &str,
+) -> Result<http::Response<Incoming>, Cause> {
+    let request = request.body(Full::new(Bytes::from(body.to_owned())))?;
+    let (mut sender, connection) =
+        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+    // The task finishes when the response is dropped, and its errors reach the response.
+    tokio::spawn(connection.with_upgrades());
+    Ok(sender.send_request(request).await?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    /// Sends a GET through a proxy that gives `responses`. Returns the result and the request heads.
+    async fn through_proxy(url: &str, responses: &[&str]) -> (Result<Bytes, String>, Vec<String>) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client =
+            HttpClient::new(&format!("u:p%40@{}", listener.local_addr().unwrap())).unwrap();
+        let proxy = async {
+            let mut heads = Vec::new();
+            for response in responses {
+                let (mut stream, _) = listener.accept().await.unwrap();
+                let mut head = String::new();
+                while !head.ends_with("\r\n\r\n") {
+                    head.push(stream.read_u8().await.unwrap().into());
+                }
+                stream.write_all(format!("HTTP/1.1 {response}").as_bytes()).await.unwrap();
+                heads.push(head);
+            }
+            heads
+        };
+        let request = client.send(Method::GET, parse_url(url).unwrap(), String::new());
+        let (response, heads) = tokio::join!(request, proxy);
+        (response.map(|response| response.body), heads)
+    }
+
+    const REDIRECT: &str = "307 Moved\r\nlocation: /b?c\r\ncontent-length: 0\r\n\r\n";
+
+    #[tokio::test]
+    async fn a_proxy_gets_absolute_urls_and_its_credentials() {
+        let responses = [REDIRECT, "200 OK\r\ncontent-length: 2\r\n\r\nok"];
+        let (body, heads) = through_proxy("http://service.test/a", &responses).await;
+        assert_eq!(body.unwrap(), "ok");
+        assert!(heads[1].starts_with("GET http://service.test/b?c HTTP/1.1\r\n"), "{heads:?}");
+        assert!(heads[1].contains("proxy-authorization: Basic dTpwQA==\r\n"), "{heads:?}");
+    }
+
+    #[tokio::test]
+    async fn a_refused_tunnel_and_a_redirect_loop_are_errors() {
+        let refusal = "403 Forbidden\r\ncontent-length: 0\r\n\r\n";
+        let (body, heads) = through_proxy("https://service.test/a", &[refusal]).await;
+        assert!(heads[0].starts_with("CONNECT service.test:443 HTTP/1.1\r\n"), "{heads:?}");
+        assert!(body.unwrap_err().ends_with("the proxy responded with 403 Forbidden"));
+        let (body, _) = through_proxy("http://service.test/a", &[REDIRECT; 11]).await;
+        assert_eq!(body.unwrap_err(), "client: too many redirects");
+    }
+
+    #[test]
+    fn only_http_urls_with_a_host_are_accepted() {
+        for url in ["", "token", "/token", "ftp://h/t", "http:///t", "http://u:secret@h:99999/t"] {
+            assert!(!parse_url(url).unwrap_err().contains("secret"), "{url}");
+        }
+        assert_eq!(origin(&parse_url("https://u:p@[::1]/t").unwrap()), "https://[::1]");
+    }
+}

@@ -1,0 +1,147 @@
+//! The v3 discovery service: the keys `_config/size` and `members/<ID>` under
+//! `/_etcd/registry/<token>` in another etcd.
+
+use client::{Client, Keys, StreamExt, Tls, User};
+use config::V3Discovery;
+use membership::InitialCluster;
+
+use crate::ServiceError;
+use crate::registry::{self, Failure, Registration, Registry, State};
+
+/// Registers `own`, if given, and waits for the complete cluster.
+pub async fn find(
+    settings: &V3Discovery,
+    own: Option<&Registration>,
+) -> Result<InitialCluster, ServiceError> {
+    tracing::info!(
+        "discovery-token" = settings.token,
+        "discovery-endpoints" = settings.endpoints.join(","),
+        "Bootstrapping cluster using v3 discovery."
+    );
+    let found = async { registry::find(&Token::connect(settings).await?, own).await }.await;
+    match &found {
+        Ok(cluster) => tracing::info!(%cluster, "discovery joined cluster successfully"),
+        Err(error) => tracing::error!(%error, "discovery failed to join cluster"),
+    }
+    found
+}
+
+struct Token {
+    client: Client,
+    tls: Option<Tls>,
+    size_key: String,
+    members_prefix: String,
+}
+
+impl Token {
+    async fn connect(settings: &V3Discovery) -> Result<Self, ServiceError> {
+        let (name, password) = (settings.user.clone(), settings.password.0.clone());
+        let config = client::Config {
+            endpoints: settings.endpoints.clone(),
+            options: client::Options {
+                dial_timeout: settings.dial_timeout,
+                keepalive_time: settings.keepalive_time,
+                keepalive_timeout: settings.keepalive_timeout,
+                ..client::Options::default()
+            },
+            user: (!name.is_empty() && !password.is_empty()).then_some(User { name, password }),
+        };
+        // Loaded here for an https endpoint too, since it records why a handshake fails.
+        let is_required =
+            |first: &String| client::Security::of(first) == client::Security::Required;
+        let by_scheme = settings.endpoints.first().is_some_and(is_required).then(Default::default);
+        let tls = settings.tls.clone().or(by_scheme).map(Tls::load).transpose();
+        let tls = tls.map_err(|error| ServiceError::Other(error.to_string()))?;
+        let client = match &tls {
+            Some(tls) => Client::with_tls(config, tls.clone()).await,
+            None => Client::new(config).await,
+        };
+        let client = client.map_err(|error| ServiceError::Other(describe(&error, tls.as_ref())))?;
+        let prefix = prefix(&settings.token);
+        Ok(Self {
+            client: client.with_timeout(settings.request_timeout),
+            tls,
+            size_key: format!("{prefix}/_config/size"),
+            members_prefix: format!("{prefix}/members"),
+        })
+    }
+
+    /// Logs a failed request. Only an invalid endpoint is fatal: even a missing permission can be
+    /// granted while the member waits.
+    fn failed(&self, message: &str, key: &str, error: &client::Error) -> Failure {
+        if let client::Error::Endpoint { .. } = error {
+            return ServiceError::Other(error.to_string()).into();
+        }
+        tracing::warn!(key, error = describe(error, self.tls.as_ref()), "{message}");
+        Failure::Transient
+    }
+}
+
+impl Registry for Token {
+    const NAME: &str = "discovery service";
+    const INVALID_URL: &str = "discovery: invalid peer URL";
+
+    async fn read(&self) -> Result<State, Failure> {
+        let (size_key, prefix) = (&self.size_key, &self.members_prefix);
+        let size = self.client.get(size_key).await.map_err(|error| {
+            self.failed("failed to get cluster size from discovery service", size_key, &error)
+        })?;
+        let size = size.kvs.first().ok_or(ServiceError::SizeNotFound)?;
+        let size = registry::parse_size(&String::from_utf8_lossy(&size.value))?;
+        let mut range = self.client.get(Keys::prefix(prefix)).await.map_err(|error| {
+            self.failed("failed to get cluster members from discovery service", prefix, &error)
+        })?;
+        range.kvs.sort_by_key(|kv| kv.create_revision);
+        let mut members = Vec::new();
+        for kv in &range.kvs {
+            let (key, value) =
+                (String::from_utf8_lossy(&kv.key), String::from_utf8_lossy(&kv.value));
+            if value.contains('=') {
+                let id = key.trim().rsplit('/').next().unwrap_or_default().to_owned();
+                members.push(Registration { id, value: value.trim().to_owned() });
+            } else {
+                tracing::warn!(memberKey = %key, memberInfo = %value,
+                    "invalid peer info returned from discovery service");
+            }
+        }
+        let revision = range.header.map_or(0, |header| header.revision.unsigned_abs());
+        Ok(State { size, members, revision })
+    }
+
+    async fn register(&self, own: &Registration) -> Result<(), Failure> {
+        let key = format!("{}/{}", self.members_prefix, own.id);
+        self.client.put(&key, &own.value).await.map(drop).map_err(|error| {
+            self.failed("failed to register members itself to the discovery service", &key, &error)
+        })
+    }
+
+    async fn changed(&self, revision: u64) -> Result<(), Failure> {
+        let prefix = &self.members_prefix;
+        let next = revision.saturating_add(1).cast_signed();
+        let watch = self.client.watch(Keys::prefix(prefix)).start_revision(next);
+        let response = async { watch.await?.try_next().await }.await;
+        response
+            .map(drop)
+            .map_err(|error| self.failed("error while waiting for peers", prefix, &error))
+    }
+}
+
+/// The key prefix of a token, normalized as a path like Go's, so that both use the same keys.
+fn prefix(token: &str) -> String {
+    let mut segments = vec!["_etcd", "registry"];
+    for segment in token.split('/') {
+        match segment {
+            "" | "." => {}
+            ".." => drop(segments.pop()),
+            _ => segments.push(segment),
+        }
+    }
+    segments.iter().flat_map(|segment| ["/", segment]).collect()
+}
+
+/// The error with the causes of failed TLS dials, which otherwise appear only as a timeout.
+fn describe(error: &client::Error, tls: Option<&Tls>) -> String {
+    let failures = tls.map(Tls::failures).unwrap_or_default();
+    let causes = failures.iter().map(|(endpoint, cause)| format!("; {endpoint}: {cause}"));
+    std::iter::once(error.to_string()).chain(causes).collect()
+}
