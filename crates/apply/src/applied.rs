@@ -20,8 +20,7 @@ pub struct Applied {
     pub index: Index,
     /// The id under which the proposing member waits for the result, or 0 for none.
     pub request_id: u64,
-    /// The type of request. `None` if the entry is not a request, or is a legacy request from etcd
-    /// 3.5.
+    /// The type of request. `None` if the entry is not a request, or is a v2 request.
     pub kind: Option<RequestKind>,
     /// The store operations that the entry performed, for metrics.
     pub counts: Counts,
@@ -61,6 +60,8 @@ pub enum Response {
     Permissions(Vec<Permission>),
     /// The members after a membership change.
     Members(Vec<membership::Member>),
+    /// The result of a request for the v2 store.
+    V2(Box<Result<v2store::Event, v2store::Error>>),
 }
 
 impl Response {

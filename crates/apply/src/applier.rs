@@ -14,7 +14,9 @@ use types::{Index, MemberId, Term};
 
 use crate::alarms::Alarms;
 use crate::applied::{Applied, Effect, Response};
+use crate::content::V2Entry;
 use crate::quota::Quota;
+use crate::v2::V2;
 use crate::view::View;
 
 /// This member's configuration for the applier. It affects the state only through rules that all
@@ -83,6 +85,9 @@ pub struct Applier {
     pub(crate) auth: auth::Store,
     pub(crate) members: Members,
     pub(crate) alarms: Alarms,
+    pub(crate) v2: V2,
+    /// The time from which v2 events count their TTLs, in nanoseconds since 1970.
+    pub(crate) wall_time: i64,
     pub(crate) settings: Settings,
     pub(crate) conf_state: ConfState,
     /// The store operations of the entry being applied.
@@ -107,12 +112,37 @@ impl Applier {
             auth,
             members,
             alarms,
+            v2: V2::default(),
+            wall_time: 0,
             settings,
             conf_state,
             counts: Counts::default(),
             index,
             term,
         })
+    }
+
+    /// Sets the v2 store, as of the same index as the database.
+    #[must_use]
+    pub fn with_v2(self, v2: V2) -> Self {
+        Self { v2, ..self }
+    }
+
+    /// Continues with the state of a received snapshot. Handles to the v2 store stay valid.
+    pub fn install(&mut self, received: Self) {
+        self.v2.install(&received.v2);
+        *self = received.with_v2(self.v2.clone());
+    }
+
+    /// Sets the time from which v2 events count their TTLs.
+    pub const fn set_wall_time(&mut self, now: env::WallTime) {
+        self.wall_time = now.0.cast_signed();
+    }
+
+    /// The data of a raft snapshot at the last applied entry.
+    #[must_use]
+    pub fn snapshot_data(&self) -> Bytes {
+        self.v2.snapshot_data(self.cluster())
     }
 
     /// The index of the last applied entry.
@@ -195,13 +225,10 @@ impl Applier {
         effects: &mut Vec<Effect>,
     ) -> Result<(u64, Result<Response, EtcdError>), Error> {
         let Ok(request) = proto::decode::<InternalRaftRequest>(data.clone()) else {
-            // etcd 3.5 proposes cluster-level changes as v2 requests, which do not decode as this
-            // message.
-            let legacy = membership::LegacyRequest::parse(data);
-            let (id, legacy) =
-                legacy.map_err(|error| Error::Entry { index, reason: error.to_string() })?;
-            self.legacy(legacy, effects);
-            return Ok((id, Ok(Response::Empty)));
+            // A v2 request does not decode as this message.
+            let (id, entry) =
+                V2Entry::parse(data).map_err(|reason| Error::Entry { index, reason })?;
+            return Ok((id, Ok(self.v2_request(entry, effects))));
         };
         *kind = Some(RequestKind::of(&request));
         let header_id = request.header.as_ref().map_or(0, |header| header.id);

@@ -1,6 +1,6 @@
 //! Applies cluster-level requests and entries: members, versions and downgrades.
 
-use membership::{Attributes, Change, Downgrade, LegacyRequest};
+use membership::{Attributes, Change, Downgrade};
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::raftpb::Entry;
@@ -10,7 +10,7 @@ use types::{Index, MemberId};
 
 use crate::applied::{Effect, Response};
 use crate::applier::{Applier, Error};
-use crate::content;
+use crate::content::{self, V2Entry};
 use crate::request::Outcome;
 
 impl Applier {
@@ -36,27 +36,33 @@ impl Applier {
             self.members.set_downgrade(&mut self.backend, downgrade);
             effects.push(Effect::DowngradeChanged);
         } else if let Some(v2) = &request.v2 {
-            self.legacy(content::legacy(v2).map_err(malformed)?, effects);
+            self.v2_request(V2Entry::of(v2).map_err(malformed)?, effects);
         } else if request.downgrade_version_test.is_none() {
             return Ok(None);
         }
         Ok(Some(Ok(Response::Empty)))
     }
 
-    /// Applies a request that etcd 3.5 proposes in the v2 API format.
-    pub(crate) fn legacy(&mut self, request: LegacyRequest, effects: &mut Vec<Effect>) {
-        match request {
-            LegacyRequest::SetAttributes { id, attributes } => self.set_attributes(id, attributes),
-            LegacyRequest::SetVersion(version) => self.set_version(version, effects),
-            LegacyRequest::Other { method, path } => {
-                tracing::debug!(method, path, "ignored a v2 request");
+    /// Applies a request in the format of the v2 API.
+    pub(crate) fn v2_request(&mut self, entry: V2Entry, effects: &mut Vec<Effect>) -> Response {
+        match entry {
+            V2Entry::Attributes(id, attributes) => self.set_attributes(id, attributes),
+            V2Entry::Version(version) => self.set_version(version, effects),
+            V2Entry::Store(request) => {
+                let result = self.v2.request(&request, self.cluster(), self.wall_time);
+                if let Some(result) = result.transpose() {
+                    return Response::V2(Box::new(result));
+                }
             }
+            V2Entry::Unknown => {}
         }
+        Response::Empty
     }
 
     fn set_version(&mut self, to: Version, effects: &mut Vec<Effect>) {
         let from = self.cluster_version();
         self.members.set_version(&mut self.backend, to);
+        self.v2.version_changed(from, self.cluster());
         effects.push(Effect::ClusterVersion { from, to });
     }
 
@@ -64,6 +70,7 @@ impl Applier {
         if !self.members.set_attributes(&mut self.backend, id, attributes) {
             tracing::warn!("member-id" = %id, "ignored the attributes of an unknown member");
         }
+        self.v2.attributes_changed(id, self.cluster());
     }
 
     /// Applies a configuration change if it is valid for the current members. Otherwise rejects it
@@ -101,6 +108,7 @@ impl Applier {
         };
         self.conf_state = conf_state;
         self.members.apply(&mut self.backend, &change);
+        self.v2.members_changed(&change, self.cluster());
         let conf_state = self.conf_state.clone();
         effects.push(Effect::ConfChange { change: Some(in_log), conf_state });
         effects.push(Effect::MembersChanged(change));

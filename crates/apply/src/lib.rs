@@ -1,11 +1,13 @@
 //! The only writer of the replicated state: entries in, results and effects out.
 //!
-//! [`Applier`] owns the store, leases, users, members and alarms, and applies entries in raft log
-//! order. Work for other components is returned as [`Effect`]s; readers get a [`View`].
+//! [`Applier`] owns the store, leases, users, members, alarms and the [`V2`] store, and applies
+//! entries in raft log order. Work for other components is returned as [`Effect`]s; readers get a
+//! [`View`].
 //!
 //! Applying is deterministic: it uses no clock, randomness, hash map order or request context, and
-//! does not branch on this member's own version. The quota is the only member-local input, and it
-//! changes only the response. A rejected request is a normal result and counts as applied.
+//! does not branch on this member's own version. The only member-local inputs are the quota and the
+//! time from which v2 events count their TTLs, and they change only responses. A rejected request
+//! is a normal result and counts as applied.
 //!
 //! Invariants: entries are applied in order and exactly once; `view.index` is the last entry whose
 //! effects the view shows; the configuration here equals raft's own at the same index.
@@ -22,11 +24,13 @@ mod lease;
 mod permission;
 mod quota;
 mod request;
+mod v2;
 mod view;
 
 pub use alarms::Alarms;
 pub use applied::{Applied, Effect, Response};
 pub use applier::{Applier, Error, Parts, Settings, Waiter};
-pub use content::check;
+pub use content::{V2Entry, check};
 pub use quota::{DEFAULT_BYTES, NestedCost, Quota, SUGGESTED_BYTES_MAX, put_cost, txn_cost};
+pub use v2::V2;
 pub use view::View;

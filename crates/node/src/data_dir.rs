@@ -7,7 +7,7 @@ use env::{Disk, OpenMode};
 
 /// The subdirectory of a member.
 const MEMBER: &str = "member";
-/// The subdirectory of a v2 proxy (etcd 3.5 and earlier).
+/// The subdirectory of a v2 proxy.
 const PROXY: &str = "proxy";
 
 /// The locations of a member's files.
@@ -171,6 +171,17 @@ pub fn create(disk: &dyn Disk, paths: &Paths) -> Result<(), Error> {
         }
     }
     Ok(())
+}
+
+/// Creates only the data directory itself, which leaves its kind open, and checks that it is
+/// writable.
+///
+/// # Errors
+/// [`Error::Io`].
+pub fn create_root(disk: &dyn Disk, data: &Path) -> Result<(), Error> {
+    let failed = |source| Error::Io { action: "create", path: data.to_path_buf(), source };
+    disk.create_dir_all(data).map_err(failed)?;
+    touch(disk, data, "cannot access data directory: open")
 }
 
 /// Checks that an existing WAL directory is writable. Otherwise the member would only fail when it

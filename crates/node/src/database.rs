@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use apply::{Applier, Parts};
+use apply::{Applier, Parts, V2};
 use backend::{Backend, Committer};
 use env::{Disk, Lock, OpenMode};
 use membership::Store as Members;
@@ -84,7 +84,7 @@ pub(crate) fn load(
     options: &Options,
     member: MemberId,
     mut backend: Backend,
-    members: Members,
+    (members, v2): (Members, V2),
     (term, conf_state): (Term, ConfState),
 ) -> Result<Loaded, apply::Error> {
     let mut leases = lease::Leases::open(&backend, lease_ttl_min(options))?;
@@ -103,7 +103,8 @@ pub(crate) fn load(
     };
     let store = restored.store;
     let parts = Parts { backend, store, leases, auth, members, term, conf_state };
-    Ok(Loaded { applier: Applier::new(parts, settings)?, compaction: restored.compaction })
+    let applier = Applier::new(parts, settings)?.with_v2(v2);
+    Ok(Loaded { applier, compaction: restored.compaction })
 }
 
 /// 1.5 election timeouts, rounded up to whole seconds (`docs/formats/schema.md`).

@@ -40,6 +40,7 @@ mod cluster;
 mod leases;
 mod maintenance;
 mod tokens;
+mod v2;
 
 // Recovery at start-up.
 mod bootstrap;
@@ -59,11 +60,12 @@ pub use maintenance::MaintenanceService;
 pub use member::{Member, open, start};
 pub use metrics::{Metrics, ReadKind, Requests, Sent, Slow, Storage, Store, Watches};
 pub use options::{
-    Checks, ClusterState, Keep, Limits, MaxClusterVersion, Options, Retention, SCRUB_INTERVAL,
-    Settings, WatchLimits,
+    Checks, ClusterState, Gates, Keep, Limits, MaxClusterVersion, Options, Retention,
+    SCRUB_INTERVAL, Settings, WatchLimits,
 };
 pub use pipeline::ApplyResult;
 pub use pipeline::watch::{WatchRequests, WatchStream};
 pub use state::{Leadership, RaftStatus};
 pub use tokens::TokenService;
+pub use v2::{V2Error, V2Service};
 pub use wal::SEGMENT_BYTES;

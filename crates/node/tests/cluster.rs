@@ -2,6 +2,8 @@
 #![allow(clippy::unwrap_used)]
 
 mod support;
+#[path = "cluster/v2.rs"]
+mod v2;
 
 use std::path::Path;
 use std::sync::Arc;

@@ -244,7 +244,9 @@ fn options(number: usize, initial: &str, flags: &Flags) -> Options {
             strict_reconfig_check: true,
             learners_max: 1,
             max_cluster_version: MaxClusterVersion::Auto,
+            enable_v2: false,
             warning_apply: TICK,
+            gates: node::Gates::default(),
         },
     }
 }

@@ -203,7 +203,11 @@ impl Snapshots {
         Ok(Loaded { snapshot: None, broken })
     }
 
-    fn read(&self, path: &Path) -> Result<Snapshot> {
+    /// Reads one `.snap` file. Unlike loading, this does not rename a corrupt file.
+    ///
+    /// # Errors
+    /// [`Error::Corrupted`], [`Error::Io`].
+    pub fn read(&self, path: &Path) -> Result<Snapshot> {
         let file = self.disk.open(path, OpenMode::Read).context("open", path)?;
         let len = file.len().context("read the size of", path)?;
         let len = usize::try_from(len)

@@ -20,6 +20,7 @@ pub(crate) async fn check_cluster(
 ) -> Result<(), Error> {
     check_cluster_version(options, booted)?;
     check_learners(options, booted)?;
+    warn_of_unserved_v2(options, booted);
     if options.force_new_cluster {
         return Ok(());
     }
@@ -29,11 +30,29 @@ pub(crate) async fn check_cluster(
 
 fn check_cluster_version(options: &Options, booted: &Booted) -> Result<(), Error> {
     let Some(cluster) = booted.members.cluster().version() else { return Ok(()) };
-    let level = options.settings.max_cluster_version.ceiling(Some(cluster));
+    let level = options.settings.ceiling(Some(cluster));
     if membership::versions::is_below_cluster(level, Some(cluster)) {
         return Err(Error::BelowCluster { level, cluster });
     }
     Ok(())
+}
+
+/// Explains why `--enable-v2` has no effect, or why existing v2 data is not served.
+fn warn_of_unserved_v2(options: &Options, booted: &Booted) {
+    let cluster = booted.members.cluster().version().or(booted.joined);
+    if options.settings.serves_v2(cluster) {
+        return;
+    }
+    if let Some(cluster) = cluster.filter(|_| options.settings.enable_v2) {
+        tracing::warn!("cluster-version" = %cluster, "--enable-v2 has no effect: the v2 API needs \
+            cluster version 3.5, because etcd 3.6 and later cannot apply v2 requests");
+    }
+    if booted.v2.lock().has_data() {
+        tracing::warn!(
+            "the v2 store has data, which is kept but not served: serving it needs --enable-v2 \
+             and cluster version 3.5"
+        );
+    }
 }
 
 /// Rejects a cluster with more learners than `--max-learners`: members would disagree on whether

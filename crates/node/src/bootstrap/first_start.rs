@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use apply::V2;
 use backend::{Backend, Committer};
 use membership::{InitialCluster, InitialError, Member, Store as Members, Url};
 use proto::raftpb::ConfState;
@@ -71,6 +72,7 @@ impl BootContext<'_> {
             backend,
             committer,
             members,
+            v2: V2::default(),
             conf_state: ConfState::default(),
             initial_members: plan.initial_members,
             remotes: plan.remotes,

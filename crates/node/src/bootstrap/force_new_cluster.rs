@@ -9,7 +9,8 @@ use raft::confchange::ConfChangeEntry;
 use types::{Index, MemberId, Term};
 use wal::{Contents, Wal};
 
-use super::{BootContext, replay};
+use super::BootContext;
+use super::replay::Replayed;
 use crate::error::Error;
 
 impl BootContext<'_> {
@@ -21,11 +22,12 @@ impl BootContext<'_> {
         (cluster, conf_state, applied): (&Cluster, &ConfState, Index),
         me: MemberId,
     ) -> Result<(), Error> {
-        let (mut cluster, mut conf_state) = (cluster.clone(), conf_state.clone());
+        let mut state = Replayed::new(cluster.clone(), conf_state.clone());
         let commit = contents.hard_state.commit.max(applied.get());
         let (after, learners_max) = (applied.next(), self.options.settings.learners_max);
         let range = after..Index(commit).next();
-        replay::entries(&mut cluster, &mut conf_state, wal, range, learners_max)?;
+        state.entries(wal, range, learners_max)?;
+        let Replayed { cluster, conf_state, .. } = state;
         if cluster.is_removed(me) {
             return Err(Error::Removed { member: me });
         }

@@ -137,7 +137,7 @@ async fn fetch_cluster_version(
     }
     let joined = found.iter().map(|(_, cluster)| *cluster).max();
     let joined = joined.ok_or(Error::Incompatible)?;
-    let level = flags.settings.max_cluster_version.ceiling(Some(joined));
+    let level = flags.settings.ceiling(Some(joined));
     let (low, high) = match downgrade_enabled(network, others, flags.settings.request_timeout).await
     {
         false => (version::MIN_CLUSTER, level),

@@ -27,6 +27,7 @@ pub(crate) use self::restart::BaseSnapshot;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use apply::V2;
 use backend::{Backend, Committer};
 use bytes::Bytes;
 use membership::{Member, Store as Members};
@@ -39,7 +40,7 @@ use snap::Snapshots;
 use types::{ClusterId, Index, MemberId, Term};
 use wal::Wal;
 
-use crate::data_dir::{self, Kind};
+use crate::data_dir;
 use crate::database;
 use crate::environment::Env;
 use crate::error::Error;
@@ -62,6 +63,8 @@ pub(crate) struct Booted {
     pub(crate) backend: Backend,
     pub(crate) committer: Committer,
     pub(crate) members: Members,
+    /// The v2 store as of `applied`.
+    pub(crate) v2: V2,
     pub(crate) conf_state: ConfState,
     /// The initial members of a new cluster. Empty after a restart or a join.
     pub(crate) initial_members: Vec<Peer>,
@@ -94,9 +97,6 @@ impl BootContext<'_> {
     /// Opens or creates the member's files, by the path that applies.
     pub(crate) async fn boot(&self) -> Result<Booted, Error> {
         let (disk, paths) = (&*self.env.disk, &self.options.paths);
-        if data_dir::identify(disk, &paths.data)? == Kind::Proxy {
-            return Err(Error::Proxy(paths.data.clone()));
-        }
         if !database::is_in_use(disk, self.options) {
             // Leftover temporary files may fill the disk. The directory may not exist yet.
             let _ = self.snapshots.clean();

@@ -1,9 +1,10 @@
-//! Replays the membership changes in the WAL, for data directories of etcd 3.5 and earlier, whose
-//! database is not the source of truth for membership.
+//! Replays applied entries from the WAL, for the state that the database lacks: the v2 store, and
+//! the membership in data directories of etcd 3.5 and earlier.
 
 use std::ops::Range;
 
-use membership::{Attributes, Change, Cluster, LegacyRequest, Member};
+use apply::{V2, V2Entry};
+use membership::{Attributes, Change, Cluster, Member};
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::raftpb::{ConfState, Entry, EntryType};
 use proto::version::{self, Version};
@@ -11,6 +12,7 @@ use raft::confchange::{self, ConfChangeEntry};
 use types::{Index, MemberId};
 use wal::Wal;
 
+use super::BaseSnapshot;
 use crate::error::Error;
 use crate::pipeline::raft::BOOTSTRAP_TERM;
 use crate::snapshot;
@@ -18,18 +20,125 @@ use crate::snapshot;
 /// How many bytes of entries are read at a time.
 const READ_BYTES_MAX: u64 = 1 << 20;
 
-/// Replays the entries in `range`, all of which must be in the WAL.
-///
-/// # Errors
-/// If the WAL cannot be read, or an entry is one that no etcd writes.
-pub(crate) fn entries(
-    cluster: &mut Cluster,
-    conf_state: &mut ConfState,
-    wal: &Wal,
-    range: Range<Index>,
-    learners_max: usize,
-) -> Result<(), Error> {
-    each(wal, range, |entry| self::entry(cluster, conf_state, entry, learners_max))
+/// The state after the entries replayed so far.
+pub(crate) struct Replayed {
+    pub(crate) cluster: Cluster,
+    pub(crate) conf_state: ConfState,
+    pub(crate) v2: V2,
+    /// The time from which v2 events count their TTLs.
+    now: i64,
+}
+
+impl Replayed {
+    /// Starts with an empty v2 store, for a caller that needs only the membership.
+    pub(crate) fn new(cluster: Cluster, conf_state: ConfState) -> Self {
+        Self { cluster, conf_state, v2: V2::default(), now: 0 }
+    }
+
+    /// Starts at a snapshot whose membership is `cluster`.
+    pub(crate) fn at(base: &BaseSnapshot, cluster: Cluster, now: env::WallTime) -> Self {
+        let v2 = snapshot::data::v2(&base.data, &cluster);
+        Self { cluster, conf_state: base.metadata.conf_state.clone(), v2, now: now.0.cast_signed() }
+    }
+
+    /// Replays the entries in `range`, all of which must be in the WAL.
+    ///
+    /// # Errors
+    /// If the WAL cannot be read, or an entry is one that no etcd writes.
+    pub(crate) fn entries(
+        &mut self,
+        wal: &Wal,
+        range: Range<Index>,
+        learners_max: usize,
+    ) -> Result<(), Error> {
+        each(wal, range, |entry| self.entry(entry, learners_max))
+    }
+
+    /// Like [`entries`](Self::entries), for a caller that needs only the v2 store. Stops once the
+    /// cluster version is above 3.5 and the store has no data: the store is irrelevant from then
+    /// on, because a downgrade replaces it and is followed by a snapshot.
+    ///
+    /// # Errors
+    /// If the WAL cannot be read.
+    pub(crate) fn v2_entries(
+        &mut self,
+        wal: &Wal,
+        mut range: Range<Index>,
+        learners_max: usize,
+    ) -> Result<(), Error> {
+        while !range.is_empty()
+            && (V2::is_supported(self.cluster.version()) || self.v2.lock().has_data())
+        {
+            for entry in read(wal, &mut range)? {
+                // The entry is already applied, so it is skipped rather than treated as corrupt.
+                let _ = self.entry(&entry, learners_max);
+            }
+        }
+        Ok(())
+    }
+
+    fn entry(&mut self, entry: &Entry, learners_max: usize) -> Result<(), Error> {
+        let bad = |reason: String| Error::Entry { index: entry.index, reason };
+        if entry.entry_type == EntryType::Normal {
+            return self.request(entry).map_err(bad);
+        }
+        let decoded = ConfChangeEntry::decode(entry).map_err(|error| bad(error.to_string()))?;
+        let Some(ConfChangeEntry::V1(in_log)) = decoded else {
+            return Err(bad("a configuration change that etcd does not make".to_owned()));
+        };
+        let Ok(change) = Change::parse(&in_log) else { return Ok(()) };
+        if self.cluster.validate(&change, learners_max).is_err() {
+            return Ok(());
+        }
+        let in_log = ConfChangeEntry::V1(in_log).into_v2();
+        // Apply rejects such a change too.
+        let Ok(after) = confchange::apply_to_conf_state(&self.conf_state, &in_log) else {
+            return Ok(());
+        };
+        self.cluster.apply(&change);
+        self.v2.members_changed(&change, &self.cluster);
+        self.conf_state = after;
+        Ok(())
+    }
+
+    fn request(&mut self, entry: &Entry) -> Result<(), String> {
+        if entry.data.is_empty() {
+            return Ok(());
+        }
+        let Ok(request) = proto::decode::<InternalRaftRequest>(entry.data.clone()) else {
+            self.v2_request(V2Entry::parse(&entry.data)?.1);
+            return Ok(());
+        };
+        if let Some(set) = request.cluster_version_set {
+            let version = set.ver.parse().map_err(|_| format!("cluster version {:?}", set.ver))?;
+            self.v2_request(V2Entry::Version(version));
+        } else if let Some(set) = request.cluster_member_attr_set {
+            let published = set.member_attributes.unwrap_or_default();
+            let attributes =
+                Attributes { name: published.name, client_urls: published.client_urls };
+            self.v2_request(V2Entry::Attributes(MemberId(set.member_id), attributes));
+        } else if let Some(v2) = request.v2 {
+            self.v2_request(V2Entry::of(&v2)?);
+        }
+        Ok(())
+    }
+
+    fn v2_request(&mut self, entry: V2Entry) {
+        match entry {
+            V2Entry::Attributes(id, attributes) => {
+                self.cluster.set_attributes(id, attributes);
+                self.v2.attributes_changed(id, &self.cluster);
+            }
+            V2Entry::Version(version) => {
+                let from = self.cluster.version();
+                self.cluster.set_version(version);
+                self.v2.version_changed(from, &self.cluster);
+            }
+            // The client has had the result.
+            V2Entry::Store(request) => drop(self.v2.request(&request, &self.cluster, self.now)),
+            V2Entry::Unknown => {}
+        }
+    }
 }
 
 /// Whether `range`, all of which must be in the WAL, has a configuration change.
@@ -61,13 +170,14 @@ pub(crate) fn has_higher_version(
     }
     // These entries are already applied, so one that cannot be parsed is skipped rather than
     // treated as corruption.
-    let mut cluster = snapshot::data::decode(data).unwrap_or_default();
+    let cluster = snapshot::data::decode(data).unwrap_or_default();
     let mut highest = cluster.version();
+    let mut state = Replayed::new(cluster, ConfState::default());
     each(wal, range, |entry| {
         if entry.entry_type == EntryType::Normal {
-            let _ = request(&mut cluster, entry);
+            let _ = state.request(entry);
         }
-        highest = highest.max(cluster.version());
+        highest = highest.max(state.cluster.version());
         Ok(())
     })?;
     Ok(highest > present)
@@ -75,49 +185,23 @@ pub(crate) fn has_higher_version(
 
 fn each(
     wal: &Wal,
-    range: Range<Index>,
+    mut range: Range<Index>,
     mut visit: impl FnMut(&Entry) -> Result<(), Error>,
 ) -> Result<(), Error> {
-    let mut next = range.start;
-    while next < range.end {
-        let read = wal.read(next, range.end, READ_BYTES_MAX)?.run()?;
-        let Some(last) = read.last() else {
-            return Err(Error::Entry { index: next.get(), reason: "it is missing".to_owned() });
-        };
-        next = Index(last.index).next();
-        read.iter().try_for_each(&mut visit)?;
+    while !range.is_empty() {
+        read(wal, &mut range)?.iter().try_for_each(&mut visit)?;
     }
     Ok(())
 }
 
-/// Replays one entry.
-///
-/// # Errors
-/// If the entry is one that no etcd writes.
-fn entry(
-    cluster: &mut Cluster,
-    conf_state: &mut ConfState,
-    entry: &Entry,
-    learners_max: usize,
-) -> Result<(), Error> {
-    let bad = |reason: String| Error::Entry { index: entry.index, reason };
-    if entry.entry_type == EntryType::Normal {
-        return request(cluster, entry).map_err(bad);
-    }
-    let decoded = ConfChangeEntry::decode(entry).map_err(|error| bad(error.to_string()))?;
-    let Some(ConfChangeEntry::V1(in_log)) = decoded else {
-        return Err(bad("a configuration change that etcd does not make".to_owned()));
+/// Reads the first entries of `range` and removes them from it.
+fn read(wal: &Wal, range: &mut Range<Index>) -> Result<Vec<Entry>, Error> {
+    let entries = wal.read(range.start, range.end, READ_BYTES_MAX)?.run()?;
+    let Some(last) = entries.last() else {
+        return Err(Error::Entry { index: range.start.get(), reason: "it is missing".to_owned() });
     };
-    let Ok(change) = Change::parse(&in_log) else { return Ok(()) };
-    if cluster.validate(&change, learners_max).is_err() {
-        return Ok(());
-    }
-    let in_log = ConfChangeEntry::V1(in_log).into_v2();
-    // Apply rejects such a change too.
-    let Ok(after) = confchange::apply_to_conf_state(conf_state, &in_log) else { return Ok(()) };
-    cluster.apply(&change);
-    *conf_state = after;
-    Ok(())
+    range.start = Index(last.index).next();
+    Ok(entries)
 }
 
 /// The members that the bootstrap entries at the start of `entries` add.
@@ -130,38 +214,4 @@ pub(crate) fn initial_members(entries: &[Entry]) -> Vec<Member> {
         _ => None,
     };
     entries.iter().map_while(initial_member).collect()
-}
-
-fn request(cluster: &mut Cluster, entry: &Entry) -> Result<(), String> {
-    if entry.data.is_empty() {
-        return Ok(());
-    }
-    let Ok(request) = proto::decode::<InternalRaftRequest>(entry.data.clone()) else {
-        let (_, request) = LegacyRequest::parse(&entry.data).map_err(|error| error.to_string())?;
-        legacy(cluster, request);
-        return Ok(());
-    };
-    if let Some(set) = request.cluster_version_set {
-        let version = set.ver.parse().map_err(|_| format!("cluster version {:?}", set.ver))?;
-        cluster.set_version(version);
-    }
-    if let Some(set) = request.cluster_member_attr_set {
-        let attributes = set.member_attributes.unwrap_or_default();
-        let attributes = Attributes { name: attributes.name, client_urls: attributes.client_urls };
-        cluster.set_attributes(MemberId(set.member_id), attributes);
-    }
-    if let Some(v2) = request.v2 {
-        legacy(cluster, LegacyRequest::of(&v2).map_err(|error| error.to_string())?);
-    }
-    Ok(())
-}
-
-fn legacy(cluster: &mut Cluster, request: LegacyRequest) {
-    match request {
-        LegacyRequest::SetAttributes { id, attributes } => {
-            cluster.set_attributes(id, attributes);
-        }
-        LegacyRequest::SetVersion(version) => cluster.set_version(version),
-        LegacyRequest::Other { .. } => {}
-    }
 }

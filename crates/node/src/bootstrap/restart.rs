@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use apply::V2;
 use backend::schema::migration::plan;
 use backend::{Backend, Committer};
 use bytes::Bytes;
@@ -17,7 +18,8 @@ use raft::{MemoryStorage, Storage as _};
 use types::{Index, MemberId, Term};
 use wal::{Contents, Standing, Wal};
 
-use super::{BootContext, Booted, decode_metadata, replay};
+use super::replay::{self, Replayed};
+use super::{BootContext, Booted, decode_metadata};
 use crate::error::Error;
 use crate::options::ClusterState;
 use crate::{database, snapshot};
@@ -95,7 +97,7 @@ impl BootContext<'_> {
             tracing::warn!(?repaired, "repaired a torn write at the end of the WAL");
         }
         let (cluster_id, member_id) = decode_metadata(&contents.metadata)?;
-        let (members, conf_state) = self.members(&mut backend, base, &wal, applied)?;
+        let (members, conf_state, v2) = self.members(&mut backend, base, &wal, applied)?;
         self.check_origin(members.cluster(), base, member_id)?;
         self.discard_snapshots_after(applied.max(Index(contents.hard_state.commit)))?;
         if self.options.force_new_cluster {
@@ -133,6 +135,7 @@ impl BootContext<'_> {
             backend,
             committer,
             members,
+            v2,
             conf_state,
             initial_members: Vec::new(),
             remotes: Vec::new(),
@@ -140,28 +143,34 @@ impl BootContext<'_> {
         })
     }
 
-    /// Recovers the membership and configuration as of the database's index. Since etcd 3.6 the
-    /// database is the source of truth. Before that, it is the snapshot data plus the entries after
-    /// it.
+    /// Recovers the membership, configuration and v2 store as of the database's index. Since etcd
+    /// 3.6 the database is the source of truth for the first two. Otherwise it is the snapshot data
+    /// plus the entries after it.
     fn members(
         &self,
         backend: &mut Backend,
         base: &BaseSnapshot,
         wal: &Wal,
         applied: Index,
-    ) -> Result<(Members, ConfState), Error> {
+    ) -> Result<(Members, ConfState, V2), Error> {
         let mut members = Members::open(backend)?;
+        let after = Index(base.metadata.index).next()..applied.next();
+        let (learners_max, now) = (self.options.settings.learners_max, self.env.clock.wall());
         if snapshot::data::is_authority(backend)? {
-            let mut cluster = snapshot::data::cluster(&base.data, members.cluster())?;
-            let mut conf_state = base.metadata.conf_state.clone();
-            let after = Index(base.metadata.index).next()..applied.next();
-            let learners_max = self.options.settings.learners_max;
-            replay::entries(&mut cluster, &mut conf_state, wal, after, learners_max)?;
-            members.reset(backend, cluster);
-            return Ok((members, conf_state));
+            let cluster = snapshot::data::cluster(&base.data, members.cluster())?;
+            let mut state = Replayed::at(base, cluster, now);
+            state.entries(wal, after, learners_max)?;
+            members.reset(backend, state.cluster);
+            return Ok((members, state.conf_state, state.v2));
         }
         let conf_state = self.conf_state(backend, members.cluster(), base, wal)?;
-        Ok((members, conf_state))
+        let cluster = snapshot::data::decode(&base.data).unwrap_or_default();
+        let mut state = Replayed::at(base, cluster, now);
+        // Without the file of a snapshot, the state that the entries start from is unknown.
+        if base.metadata.index == 0 || !base.data.is_empty() {
+            state.v2_entries(wal, after, learners_max)?;
+        }
+        Ok((members, conf_state, state.v2))
     }
 
     /// Recovers raft's configuration. The member rows may include removed members or list a learner
@@ -256,7 +265,11 @@ impl BootContext<'_> {
             Some(BaseSnapshot { metadata, data: Bytes::new() })
         });
         let newer = |record: &BaseSnapshot| {
-            file.as_ref().is_none_or(|found| found.metadata.index < record.metadata.index)
+            file.as_ref().is_none_or(|found| {
+                // A record alone would lose the v2 data.
+                found.metadata.index < record.metadata.index
+                    && !snapshot::data::has_v2_data(&found.data)
+            })
         };
         Ok(record.filter(newer).or(file).unwrap_or_default())
     }
@@ -266,7 +279,7 @@ impl BootContext<'_> {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BaseSnapshot {
     pub(crate) metadata: SnapshotMetadata,
-    /// The snapshot data (the membership). Empty if only the WAL record exists.
+    /// The snapshot data (the v2 store). Empty if only the WAL record exists.
     pub(crate) data: Bytes,
 }
 

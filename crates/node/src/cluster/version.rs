@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use apply::V2;
 use membership::{Member, versions};
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::membershippb::{ClusterVersionSetRequest, DowngradeInfoSetRequest};
@@ -28,6 +29,7 @@ const FIRST_COMPATIBLE: [Version; 2] = [Version::new(3, 5, 31), Version::new(3, 
 #[derive(Default)]
 struct Logged {
     held: bool,
+    v2_data: bool,
     old_patch: bool,
     /// The peers' versions were fetched at least once, as leader or as follower.
     has_checked: bool,
@@ -60,16 +62,19 @@ impl ClusterService {
 
     async fn decide(&self, logged: &mut Logged) {
         let cluster = self.state.view().cluster.clone();
-        let max = self.context.settings().max_cluster_version;
-        let level = max.ceiling(cluster.version().or(self.state.joined_version()));
-        if level < version::V3_7 && !logged.held {
-            logged.held = true;
-            tracing::info!(level = %level, "the cluster version is held; to go on, start \
-                every member once with a higher --max-cluster-version");
+        let (settings, known) = (self.context.settings(), self.state.cluster_version());
+        let level = settings.ceiling(known);
+        if level < version::V3_7 && !std::mem::replace(&mut logged.held, true) {
+            if settings.serves_v2(known) {
+                tracing::info!(level = %level, "the cluster version is held by --enable-v2");
+            } else {
+                tracing::info!(level = %level, "the cluster version is held; to go on, start \
+                    every member once with a higher --max-cluster-version");
+            }
         }
         let servers = self.server_versions(self.context.settings().request_timeout).await;
         warn_of_old_patches(&servers, logged);
-        let lowest = lowest(&servers);
+        let lowest = self.held_by_v2_data(lowest(&servers), logged);
         let decided = match versions::decide(cluster.version(), lowest, &cluster.downgrade()) {
             Ok(decided) => decided,
             Err(error) => {
@@ -87,6 +92,23 @@ impl ClusterService {
             };
             self.propose(request).await;
         }
+    }
+
+    /// Limits the members' common version to 3.5 while the v2 store has data, which could not be
+    /// read or deleted at a higher cluster version.
+    fn held_by_v2_data(&self, lowest: Option<Version>, logged: &mut Logged) -> Option<Version> {
+        let would_leave =
+            V2::is_supported(self.state.cluster_version()) && !V2::is_supported(lowest);
+        if !would_leave || !self.state.v2().lock().has_data() {
+            return lowest;
+        }
+        if !std::mem::replace(&mut logged.v2_data, true) {
+            tracing::warn!(
+                "the cluster version is held at 3.5 because the v2 store has data; to go on, start \
+                 a member with --enable-v2 and delete the v2 keys, users and roles"
+            );
+        }
+        Some(version::V3_5)
     }
 
     /// Finishes a downgrade, while this member leads, once all servers run the target version.

@@ -77,8 +77,6 @@ pub enum Error {
     OldMember { member: MemberId, version: Version },
     #[error("{}", membership::Error::TooManyLearners)]
     TooManyLearners,
-    #[error("v2 http proxy has already been deprecated in 3.6: {} is the directory of one", .0.display())]
-    Proxy(PathBuf),
     #[error(
         "the database has entries up to index {index}, but there is no log in {}: check --wal-dir. \
          If the WAL is lost, remove the member and add it anew; restore a sole member with `etcdutl \

@@ -21,8 +21,9 @@ use crate::pipeline::watch::{WatchRequests, WatchStream, WatchStreams};
 use crate::pipeline::{ApplyResult, Lifecycle, Owners};
 use crate::raft_client::RaftClient;
 use crate::repair::RepairSource;
-use crate::state::{Context, PublishedState, RaftStatus};
+use crate::state::{Context, Leadership, PublishedState, RaftStatus};
 use crate::tokens::TokenService;
+use crate::v2::V2Service;
 
 /// How long a removed member keeps running, at the default election timeout.
 const REMOVAL_DELAY: Duration = Duration::from_secs(1);
@@ -44,6 +45,7 @@ struct Inner {
     cluster: ClusterService,
     maintenance: MaintenanceService,
     tokens: TokenService,
+    v2: V2Service,
     repair: RepairSource,
 }
 
@@ -60,6 +62,7 @@ impl Node {
             leases: LeaseService::new(owners, &raft),
             cluster: ClusterService::new(owners, &raft),
             tokens: TokenService::new(owners, &raft),
+            v2: V2Service::new(owners, &raft),
             repair: RepairSource::new(owners, &raft, &maintenance),
             maintenance,
             raft,
@@ -88,6 +91,12 @@ impl Node {
     #[must_use]
     pub fn tokens(&self) -> &TokenService {
         &self.0.tokens
+    }
+
+    /// Reads, writes and waits on the v2 store.
+    #[must_use]
+    pub fn v2(&self) -> &V2Service {
+        &self.0.v2
     }
 
     /// Opens a watch stream and returns its two sides.
@@ -152,6 +161,12 @@ impl Node {
     #[must_use]
     pub fn term(&self) -> Term {
         self.raft().term
+    }
+
+    /// The current leader, and when it last changed.
+    #[must_use]
+    pub fn leadership(&self) -> Leadership {
+        self.0.state.leadership()
     }
 
     /// Whether this member knows of a leader.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use backend::{Committer, Defrag, DefragProgress, Done, Error as BackendError};
 use proto::error::{Code, Error as EtcdError, Status};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
 use super::MaintenanceService;
 use crate::pipeline::commit::{CommitTask, Finished};
@@ -17,6 +17,12 @@ const ATTEMPTS: usize = 5;
 const ROUNDS: usize = 10;
 
 impl MaintenanceService {
+    /// True during a defragmentation, if the gate `StopGRPCServiceOnDefrag` is on.
+    #[must_use]
+    pub fn reported_defrag(&self) -> watch::Receiver<bool> {
+        self.reported_defrag.subscribe()
+    }
+
     /// Rewrites the database without its free pages. Concurrent calls run one at a time. Once
     /// started, a defragmentation finishes even if the caller leaves, or the next one would find
     /// its partial copy.
@@ -31,7 +37,10 @@ impl MaintenanceService {
         self.context.tasks().spawn(Box::pin(async move {
             let start = service.context.now();
             let in_flight = service.context.metrics().storage.defragmentation();
+            let is_reported = service.context.settings().gates.stop_grpc_on_defrag;
+            service.reported_defrag.send_replace(is_reported);
             let done = service.rewrite().await;
+            service.reported_defrag.send_replace(false);
             match &done {
                 Ok(()) => in_flight.done(service.context.now().since(start)),
                 Err(status) if service.state.view().read.committed().is_damaged() => {

@@ -10,10 +10,10 @@ pub(crate) use self::hash_check::{HashClient, InitialError};
 use std::sync::Arc;
 
 use backend::{CommittedSnapshot, Sizes};
-use membership::Cluster;
+use bytes::Bytes;
 use mvcc::KvHash;
 use proto::error::{Code, Error as EtcdError, Status};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
 use crate::pipeline::apply::ApplyEvent;
 use crate::pipeline::{Lifecycle, Owners, Queues};
@@ -31,6 +31,8 @@ pub struct MaintenanceService {
     raft: Arc<RaftClient>,
     /// Held by the running defragmentation.
     defragmenting: Arc<tokio::sync::Mutex<()>>,
+    /// True during a defragmentation, if the gate `StopGRPCServiceOnDefrag` is on.
+    reported_defrag: watch::Sender<bool>,
 }
 
 impl MaintenanceService {
@@ -42,6 +44,7 @@ impl MaintenanceService {
             lifecycle: Arc::clone(&owners.lifecycle),
             raft: Arc::clone(raft),
             defragmenting: Arc::default(),
+            reported_defrag: watch::Sender::new(false),
         }
     }
 
@@ -62,13 +65,13 @@ impl MaintenanceService {
     /// # Errors
     /// If the member is stopping.
     pub async fn committed_snapshot(&self) -> Result<CommittedSnapshot, Status> {
-        Ok(self.committed_snapshot_with_members().await?.0)
+        Ok(self.committed_snapshot_with_data().await?.0)
     }
 
-    /// Like [`committed_snapshot`](Self::committed_snapshot), with the membership of that state.
-    pub(crate) async fn committed_snapshot_with_members(
+    /// Like [`committed_snapshot`](Self::committed_snapshot), with the data of a raft snapshot.
+    pub(crate) async fn committed_snapshot_with_data(
         &self,
-    ) -> Result<(CommittedSnapshot, Cluster), Status> {
+    ) -> Result<(CommittedSnapshot, Bytes), Status> {
         let (sender, receiver) = oneshot::channel();
         self.queues.apply().push(ApplyEvent::CommittedSnapshot(sender));
         receiver.await.map_err(|_| EtcdError::Stopped.into())

@@ -65,8 +65,13 @@ async fn assemble_once(
 
     let raft = raft_core(options, env, &booted)?;
     let at = (booted.applied_term, booted.conf_state);
-    let Loaded { applier, compaction } =
-        database::load(options, member_id, booted.backend, booted.members, at)?;
+    let Loaded { applier, compaction } = database::load(
+        options,
+        member_id,
+        booted.backend,
+        (booted.members, booted.v2.clone()),
+        at,
+    )?;
     let view = applier.view();
     tokens.reset(view.auth.is_enabled());
     check_data(env, options, cluster_id, member_id, &view).await?;
@@ -74,7 +79,8 @@ async fn assemble_once(
     let peers = start_transport(env, options, (cluster_id, member_id), &view, booted.joined);
     peers.join(&booted.remotes);
     let context = Arc::new(Context::new((cluster_id, member_id), options, env, registry));
-    let state = PublishedState::new(Arc::clone(&context), view, applier.sizes(), booted.joined);
+    let state =
+        PublishedState::new(Arc::clone(&context), view, booted.v2, applier.sizes(), booted.joined);
     let owners =
         Owners::new(context, state, peers, LeaseDeadlines::new(options), TokenTable::new(tokens));
     register_gauges(registry, &owners.state);
@@ -116,7 +122,7 @@ fn start_transport(
         cluster,
         member,
         removed: view.cluster.contents().removed.iter().copied().collect(),
-        advertised_version: options.settings.max_cluster_version.advertised_version(known),
+        advertised_version: options.settings.advertised_version(known),
     };
     KnownPeers::new(member, env.network.enter(&identity), &view.cluster)
 }

@@ -33,6 +33,7 @@ pub(crate) fn start_background_tasks(node: &Node, owners: &Owners, options: &Opt
     spawn(owners, node.tokens().clone().expire_tokens());
     spawn(owners, notify_progress(context(), queues(), options.watch_progress_interval));
     spawn(owners, release_history(context(), queues()));
+    spawn(owners, node.v2().clone().expire_keys());
 }
 
 fn spawn(owners: &Owners, task: impl Future<Output = ()> + Send + 'static) {

@@ -99,11 +99,47 @@ pub struct Settings {
     pub learners_max: usize,
     /// `--max-cluster-version`.
     pub max_cluster_version: MaxClusterVersion,
+    /// `--enable-v2`.
+    pub enable_v2: bool,
     /// `--warning-apply-duration`.
     pub warning_apply: Duration,
+    /// The feature gates that change how a member treats requests.
+    pub gates: Gates,
+}
+
+/// The feature gates that a member consults while it runs.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Gates {
+    /// `PriorityRequest`: lease revocations are accepted under twice the usual apply lag.
+    pub priority_request: bool,
+    /// `StopGRPCServiceOnDefrag`: a defragmentation is reported to the health service.
+    pub stop_grpc_on_defrag: bool,
 }
 
 impl Settings {
+    /// Whether the v2 API is served at a cluster version.
+    pub(crate) fn serves_v2(&self, cluster: Option<Version>) -> bool {
+        self.enable_v2 && apply::V2::is_supported(cluster)
+    }
+
+    /// The highest cluster version that this member accepts, given the current one.
+    pub(crate) fn ceiling(&self, cluster: Option<Version>) -> Version {
+        self.version_limit(cluster).ceiling(cluster)
+    }
+
+    /// The server version to report to peers, given the cluster version.
+    pub(crate) fn advertised_version(&self, cluster: Option<Version>) -> Version {
+        self.version_limit(cluster).advertised_version(cluster)
+    }
+
+    /// `--max-cluster-version`, except that serving v2 holds the cluster at 3.5.
+    fn version_limit(&self, cluster: Option<Version>) -> MaxClusterVersion {
+        if self.serves_v2(cluster) {
+            return MaxClusterVersion::At(version::V3_5);
+        }
+        self.max_cluster_version
+    }
+
     /// Scales a peer timeout that suits the default election timeout of 1 s to a longer one.
     pub(crate) fn scaled(&self, timeout: Duration) -> Duration {
         timeout.mul_f64(self.election.as_secs_f64().max(1.0))

@@ -1,7 +1,7 @@
 //! The input queues of a member's threads.
 
 use backend::CommittedSnapshot;
-use membership::Cluster;
+use bytes::Bytes;
 use mvcc::ReadView;
 use tokio::sync::oneshot;
 use types::Index;
@@ -18,8 +18,8 @@ const REQUESTS_MAX: usize = 64 << 10;
 /// A linearizable read that waits for its read index.
 pub(crate) type ReadWaiter = oneshot::Sender<Index>;
 
-/// A caller that waits for a committed snapshot and its membership.
-pub(crate) type SnapshotWaiter = oneshot::Sender<(CommittedSnapshot, Cluster)>;
+/// A caller that waits for a committed snapshot and its snapshot data.
+pub(crate) type SnapshotWaiter = oneshot::Sender<(CommittedSnapshot, Bytes)>;
 
 /// One queue per thread, and the WAL's durable index, which the commit thread waits on.
 pub(crate) struct Queues {

@@ -37,10 +37,11 @@ impl RaftClient {
         let id = self.context.next_id();
         request.header =
             Some(RequestHeader { id, username: identity.user, auth_revision: identity.revision });
+        let gap_max = apply_gap_max(&request, self.context.settings().gates.priority_request);
         // The request struct is large and mostly empty, so the future keeps only its encoding.
         let data = request.encode_to_vec();
         async move {
-            self.check_gap()?;
+            self.check_gap(gap_max)?;
             let result = self.propose_bytes(id, data).await;
             self.context.metrics().requests.proposed(
                 kind,
@@ -49,6 +50,16 @@ impl RaftClient {
             );
             result
         }
+    }
+
+    /// Like [`propose`](Self::propose), for a v2 request.
+    pub(crate) async fn propose_v2(
+        &self,
+        request: v2store::Request,
+    ) -> Result<ApplyResult, Status> {
+        self.check_gap(APPLY_GAP_MAX)?;
+        let id = self.context.next_id();
+        self.propose_bytes(id, request.encode(id)).await
     }
 
     async fn propose_bytes(&self, id: u64, data: Vec<u8>) -> Result<ApplyResult, Status> {
@@ -79,9 +90,9 @@ impl RaftClient {
     }
 
     /// Rejects a proposal while too many committed entries wait to be applied.
-    fn check_gap(&self) -> Result<(), Status> {
+    fn check_gap(&self, gap_max: u64) -> Result<(), Status> {
         let applied = self.state.applied().get();
-        if self.state.raft_status().committed.get() > applied + APPLY_GAP_MAX {
+        if self.state.raft_status().committed.get() > applied + gap_max {
             return Err(EtcdError::TooManyRequests.into());
         }
         Ok(())
@@ -150,5 +161,25 @@ impl RaftClient {
             Some(RequestHeader { id, username: identity.user, auth_revision: identity.revision });
         let data = request.encode_to_vec().into();
         self.queues.raft().push(RaftEvent::ProposeIfLeader { term, data });
+    }
+}
+
+/// The apply lag up to which a request is accepted. Revoking a lease deletes keys, so it may have
+/// priority.
+const fn apply_gap_max(request: &InternalRaftRequest, has_priorities: bool) -> u64 {
+    if has_priorities && request.lease_revoke.is_some() { 2 * APPLY_GAP_MAX } else { APPLY_GAP_MAX }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_lease_revocations_have_priority() {
+        let put = InternalRaftRequest { put: Some(Default::default()), ..Default::default() };
+        let revoke =
+            InternalRaftRequest { lease_revoke: Some(Default::default()), ..Default::default() };
+        assert_eq!([apply_gap_max(&put, true), apply_gap_max(&revoke, false)], [5000, 5000]);
+        assert_eq!(apply_gap_max(&revoke, true), 10_000);
     }
 }

@@ -95,9 +95,9 @@ impl RepairSource {
         if kind == CopyKind::Settled {
             self.settle().await.map_err(unavailable)?;
         }
-        let committed = self.maintenance.committed_snapshot_with_members().await;
-        let (committed, cluster) = committed.map_err(unavailable)?;
-        let snapshot = snapshot::of_committed(&committed, &cluster);
+        let committed = self.maintenance.committed_snapshot_with_data().await;
+        let (committed, data) = committed.map_err(unavailable)?;
+        let snapshot = snapshot::of_committed(&committed, data);
         let (copy, size) = (self.context.next_id(), committed.state.size());
         let last_request = self.context.now();
         {

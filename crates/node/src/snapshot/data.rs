@@ -1,26 +1,15 @@
-//! The data of a raft snapshot: the membership as a v2 store, which etcd 3.5 and 3.6 expect
-//! (`docs/formats/snapshot.md`).
+//! The data of a raft snapshot: a v2 store, which includes the membership
+//! (`docs/formats/v2store.md`).
 //!
 //! Before 3.6, etcd also wrote members to the database, but neither kept those rows up to date nor
 //! read them. Promotions, names and URLs are only in the snapshot data.
 
+use apply::V2;
 use backend::schema::{cluster as rows, storage_version};
 use backend::{Backend, Bucket};
-use bytes::Bytes;
 use membership::{Attributes, Cluster, Contents, Member};
 use proto::version::{self, Version};
 use snap::v2store;
-
-/// Encodes a cluster's membership as snapshot data.
-#[must_use]
-pub fn encode(cluster: &Cluster) -> Bytes {
-    let contents = cluster.contents();
-    v2store::encode(&v2store::Membership {
-        members: contents.members.values().map(to_v2store).collect(),
-        removed: contents.removed.iter().copied().collect(),
-        version: contents.version.map(|version| version.to_string()),
-    })
-}
 
 /// Decodes the membership from snapshot data.
 ///
@@ -67,14 +56,18 @@ pub fn cluster(data: &[u8], of_rows: &Cluster) -> snap::Result<Cluster> {
     Ok(cluster)
 }
 
-fn to_v2store(member: &Member) -> v2store::Member {
-    v2store::Member {
-        id: member.id,
-        peer_urls: member.peer_urls.clone(),
-        is_learner: member.is_learner,
-        name: member.attributes.name.clone(),
-        client_urls: member.attributes.client_urls.clone(),
-    }
+/// The v2 store in snapshot data, whose membership is `cluster`. Unreadable data has no v2 keys to
+/// keep; where the membership depends on it, [`cluster`] has already failed.
+pub fn v2(data: &[u8], cluster: &Cluster) -> V2 {
+    let store = v2store::load(data).inspect_err(|error| {
+        tracing::warn!(%error, "ignored the unreadable v2 store of a snapshot");
+    });
+    V2::new(store.unwrap_or_default(), cluster)
+}
+
+/// Whether snapshot data holds v2 keys, users or roles.
+pub fn has_v2_data(data: &[u8]) -> bool {
+    v2store::load(data).is_ok_and(|store| store.has_data())
 }
 
 fn from_v2store(member: v2store::Member) -> Member {

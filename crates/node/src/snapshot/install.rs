@@ -88,7 +88,8 @@ impl Installer {
             members.reset(&mut backend, cluster);
         }
         let at = (Term(snapshot.metadata.term), snapshot.metadata.conf_state.clone());
-        let loaded = database::load(&self.options, self.member, backend, members, at)?;
+        let v2 = data::v2(&snapshot.data, members.cluster());
+        let loaded = database::load(&self.options, self.member, backend, (members, v2), at)?;
         tracing::info!(index = index.get(), "installed the database of a snapshot");
         Ok((loaded, committer))
     }

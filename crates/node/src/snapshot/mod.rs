@@ -6,14 +6,14 @@ pub(crate) mod install;
 pub(crate) use self::install::{InstallJob, Installer};
 
 use backend::CommittedSnapshot;
-use membership::Cluster;
+use bytes::Bytes;
 use proto::raftpb::{Snapshot, SnapshotMetadata};
 
 /// The raft snapshot of a committed state.
-pub(crate) fn of_committed(committed: &CommittedSnapshot, cluster: &Cluster) -> Snapshot {
+pub(crate) fn of_committed(committed: &CommittedSnapshot, data: Bytes) -> Snapshot {
     let position = committed.state.position();
     Snapshot {
-        data: data::encode(cluster),
+        data,
         metadata: SnapshotMetadata {
             conf_state: position.conf_state.clone(),
             index: position.index.get(),

@@ -1,12 +1,12 @@
 //! The state that the raft and apply threads publish for readers.
 //!
 //! The raft thread alone writes the raft status and the leadership. The apply thread alone writes
-//! the view, the applied index, the compacted revision and the compaction hashes.
+//! the view, the v2 keys, the applied index, the compacted revision and the compaction hashes.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 
-use apply::View;
+use apply::{V2, View};
 use backend::Sizes;
 use env::Monotonic;
 use membership::Member;
@@ -49,6 +49,7 @@ pub(crate) struct PublishedState {
     raft_status: RwLock<RaftStatus>,
     leadership: Sender<Leadership>,
     view: Published<View>,
+    v2: V2,
     /// Entries up to this index are visible in the view, and their effects are performed.
     applied: Sender<Index>,
     /// The revision of the last finished physical compaction.
@@ -63,6 +64,7 @@ impl PublishedState {
     pub(crate) fn new(
         context: Arc<Context>,
         view: View,
+        v2: V2,
         sizes: Sizes,
         joined_version: Option<Version>,
     ) -> Self {
@@ -71,6 +73,7 @@ impl PublishedState {
             leadership: Sender::new(Leadership { leader: MemberId(0), since: context.now() }),
             applied: Sender::new(view.index),
             view: Published::new(view),
+            v2,
             compacted: Sender::new(0),
             hashes: Mutex::default(),
             sizes,
@@ -137,6 +140,11 @@ impl PublishedState {
         self.view.get()
     }
 
+    /// The v2 store, which may be ahead of the view.
+    pub(crate) const fn v2(&self) -> &V2 {
+        &self.v2
+    }
+
     /// Publishes a view. See [`Published::replace`] for when `notify` runs.
     pub(crate) fn publish_view(&self, view: View, notify: impl FnOnce()) {
         self.view.replace(view, notify);
@@ -186,10 +194,14 @@ impl PublishedState {
         self.joined_version
     }
 
+    /// The cluster version, which a member that has just joined knows only from its peers.
+    pub(crate) fn cluster_version(&self) -> Option<Version> {
+        self.view().cluster.version().or(self.joined_version)
+    }
+
     /// The server version that this member reports to its peers.
     pub(crate) fn advertised_version(&self) -> Version {
-        let cluster = self.view().cluster.version().or(self.joined_version);
-        self.context.settings().max_cluster_version.advertised_version(cluster)
+        self.context.settings().advertised_version(self.cluster_version())
     }
 
     /// All members but this one.

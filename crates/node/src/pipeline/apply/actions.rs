@@ -63,15 +63,15 @@ impl ApplyContext {
                 tracing::info!("compact-revision" = revision, "finished scheduled compaction");
                 self.state.set_compacted(revision);
             }
-            ApplyAction::CommittedSnapshot(waiter, committed, cluster) => {
+            ApplyAction::CommittedSnapshot(waiter, committed, data) => {
                 // The caller may have left.
-                let _ = waiter.send((committed, cluster));
+                let _ = waiter.send((committed, data));
             }
-            ApplyAction::Snapshot(committed, cluster) => {
-                self.save_snapshot(&committed, &cluster);
+            ApplyAction::Snapshot(committed, data) => {
+                self.save_snapshot(&committed, data);
             }
-            ApplyAction::SendSnapshot(message, committed, cluster) => {
-                self.send_snapshot(*message, &committed, &cluster);
+            ApplyAction::SendSnapshot(message, committed, data) => {
+                self.send_snapshot(*message, &committed, data);
             }
         }
     }

@@ -2,7 +2,7 @@
 //! when to commit the backend.
 //!
 //! A state machine: [`ApplyEvent`]s in, [`ApplyAction`]s out. It knows no threads or waiters, and
-//! reads the clock only to measure durations.
+//! reads the clock only to measure durations and for the TTLs in v2 responses.
 //!
 //! Invariants: a view is published before the results that it contains; at most one commit is in
 //! flight; compactions run one at a time, each after a commit that holds its scheduled revision;
@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use apply::{Applied, Applier, Effect, Error, View, Waiter};
 use backend::{CommitJob, CommittedSnapshot, Done, SnapshotRequestId};
+use bytes::Bytes;
 use env::Clock;
-use membership::Cluster;
 use mvcc::{Compaction, KvHash, ScheduledCompaction, Slice, Step};
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::raftpb::{Entry, EntryType, Message, Snapshot};
@@ -95,12 +95,12 @@ pub enum ApplyAction<T> {
         /// The compaction hash, if it covers every record.
         hash: Option<KvHash>,
     },
-    /// Deliver a committed snapshot and its membership to the caller that requested it.
-    CommittedSnapshot(T, CommittedSnapshot, Cluster),
-    /// Save a raft snapshot of this state and membership.
-    Snapshot(CommittedSnapshot, Cluster),
-    /// Send this state and membership to a peer with this message.
-    SendSnapshot(Box<Message>, CommittedSnapshot, Cluster),
+    /// Deliver a committed snapshot and its snapshot data to the caller that requested it.
+    CommittedSnapshot(T, CommittedSnapshot, Bytes),
+    /// Save a raft snapshot of this state, with this data.
+    Snapshot(CommittedSnapshot, Bytes),
+    /// Send this state and snapshot data to a peer with this message.
+    SendSnapshot(Box<Message>, CommittedSnapshot, Bytes),
 }
 
 /// The cost of applying one entry.
@@ -146,8 +146,8 @@ pub struct ApplyCore<T> {
     installing: bool,
     installs: InstallCount,
     purposes: BTreeMap<SnapshotRequestId, Purpose<T>>,
-    /// The membership as of the write buffer that is being committed.
-    frozen_cluster: Option<Cluster>,
+    /// The snapshot data as of the write buffer that is being committed, if a purpose needs it.
+    frozen_data: Option<Bytes>,
     /// Scheduled compactions that have not started. The index is being compacted for the first.
     compactions: VecDeque<ScheduledCompaction>,
     /// A compaction is running, from its initial commit to its last step.
@@ -192,7 +192,7 @@ impl<T> ApplyCore<T> {
             installing: false,
             installs: InstallCount::default(),
             purposes: BTreeMap::new(),
-            frozen_cluster: None,
+            frozen_data: None,
             compactions: compaction.into_iter().collect(),
             compacting: false,
             snapshot_count,
@@ -312,6 +312,7 @@ impl<T> ApplyCore<T> {
     ) -> Result<Option<Box<Snapshot>>, Error> {
         let began = clock.now();
         let mut before = began;
+        self.applier.set_wall_time(clock.wall());
         while !self.installing
             && let Some(work) = self.waiting.pop_front()
         {
@@ -352,14 +353,14 @@ impl<T> ApplyCore<T> {
         if self.compacting {
             env::cover!("snapshot: installed during a compaction");
         }
-        self.applier = applier;
+        self.applier.install(applier);
         self.installing = false;
         self.installs = self.installs.next();
         self.compactions = compaction.into_iter().collect();
         self.compacting = false;
         self.snapshotting = false;
         self.lowered = None;
-        self.frozen_cluster = None;
+        self.frozen_data = None;
         for purpose in std::mem::take(&mut self.purposes).into_values() {
             match purpose {
                 Purpose::Compaction(_) | Purpose::Snapshot => {}
@@ -458,20 +459,16 @@ impl<T> ApplyCore<T> {
                 Some(Purpose::Snapshot) => {
                     self.last_snapshot = committed.state.position().index;
                     self.snapshotting = false;
-                    actions.push(ApplyAction::Snapshot(committed, self.frozen_members()));
+                    actions.push(ApplyAction::Snapshot(committed, self.frozen_data()));
                 }
                 Some(Purpose::Send(message)) => {
-                    actions.push(ApplyAction::SendSnapshot(
-                        message,
-                        committed,
-                        self.frozen_members(),
-                    ));
+                    actions.push(ApplyAction::SendSnapshot(message, committed, self.frozen_data()));
                 }
                 Some(Purpose::Caller(caller)) => {
                     actions.push(ApplyAction::CommittedSnapshot(
                         caller,
                         committed,
-                        self.frozen_members(),
+                        self.frozen_data(),
                     ));
                 }
                 None => {}
@@ -479,8 +476,8 @@ impl<T> ApplyCore<T> {
         }
     }
 
-    fn frozen_members(&self) -> Cluster {
-        self.frozen_cluster.clone().expect("a freeze came before")
+    fn frozen_data(&self) -> Bytes {
+        self.frozen_data.clone().expect("the purpose preceded the freeze")
     }
 
     /// Migrates the schema to `version`. The migration is deferred if the current version cannot be
@@ -522,9 +519,10 @@ impl<T> ApplyCore<T> {
         if !is_needed {
             return;
         }
-        let cluster = self.applier.cluster().clone();
         if let Some(job) = self.applier.freeze() {
-            self.frozen_cluster = Some(cluster);
+            let needs_data = |purpose: &Purpose<T>| !matches!(purpose, Purpose::Compaction(_));
+            let is_wanted = self.purposes.values().any(needs_data);
+            self.frozen_data = is_wanted.then(|| self.applier.snapshot_data());
             actions.push(ApplyAction::Commit(job));
         }
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use apply::{Parts, Quota, Settings};
 use backend::Committer;
 use env::{Monotonic, WallTime};
-use membership::{Attributes, Change, Member};
+use membership::{Attributes, Change, Cluster, Member};
 use prost::Message as _;
 use proto::membershippb::ClusterVersionSetRequest;
 use proto::raftpb::ConfState;

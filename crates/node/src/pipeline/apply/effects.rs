@@ -4,7 +4,8 @@ use std::io;
 
 use apply::Effect;
 use backend::{CommittedSnapshot, Image};
-use membership::{Change, Cluster};
+use bytes::Bytes;
+use membership::Change;
 use prost::Message as _;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest, RequestHeader};
@@ -59,7 +60,7 @@ impl ApplyContext {
                     self.queues.apply().push(ApplyEvent::StorageVersion(to));
                 }
                 // With `auto`, a higher cluster version lifts the hold at 3.5.
-                let level = self.context.settings().max_cluster_version.ceiling(Some(to));
+                let level = self.context.settings().ceiling(Some(to));
                 if membership::versions::is_below_cluster(level, Some(to)) {
                     self.lifecycle.fail(format!(
                         "this member is held at {level} by --max-cluster-version, and the cluster \
@@ -129,8 +130,8 @@ impl ApplyContext {
 
     /// Starts saving a raft snapshot of a committed state. The commit thread writes the snapshot
     /// file, so that appends do not wait for it, and then the WAL records it.
-    pub(super) fn save_snapshot(&self, committed: &CommittedSnapshot, cluster: &Cluster) {
-        let snapshot = Box::new(snapshot::of_committed(committed, cluster));
+    pub(super) fn save_snapshot(&self, committed: &CommittedSnapshot, data: Bytes) {
+        let snapshot = Box::new(snapshot::of_committed(committed, data));
         tracing::info!(
             "local-member-applied-index" = snapshot.metadata.index,
             "triggering snapshot"
@@ -146,9 +147,9 @@ impl ApplyContext {
         &self,
         mut message: Message,
         committed: &CommittedSnapshot,
-        cluster: &Cluster,
+        data: Bytes,
     ) {
-        message.snapshot = Some(Box::new(snapshot::of_committed(committed, cluster)));
+        message.snapshot = Some(Box::new(snapshot::of_committed(committed, data)));
         let image = committed.state.image();
         let database = Database { size: image.len(), content: Box::new(ImageReader(image)) };
         self.peers.transport().send_snapshot(message, database);
