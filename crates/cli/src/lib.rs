@@ -1,5 +1,6 @@
-//! What `etcdctl` and `etcdutl` share: command lines and help in the manner of Go's cobra, exit
-//! codes, and output. Parsing and help are driven by [`Spec`]s that declare the commands and flags.
+//! What `etcdctl`, `etcdutl` and the subcommands of `etcd` share: command lines and help in the
+//! manner of Go's cobra, exit codes, and output. Parsing and help are driven by [`Spec`]s that
+//! declare the commands and flags.
 //!
 //! This crate knows no specific command. Invariant: every flag that is looked up by name has been
 //! declared; anything else is a bug and panics.

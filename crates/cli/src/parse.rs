@@ -9,7 +9,7 @@ use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 
 use super::help::usage;
-use super::spec::{Arguments, Flag, Given, Kind, Spec};
+use super::spec::{Arguments, Flag, Given, HELP, Kind, Spec};
 use super::value::{parse_bool, parse_int, parse_uint};
 use crate::failure::{ERROR, Failure};
 use go_format::quote;
@@ -38,6 +38,7 @@ pub fn parse(root: &Spec, words: Vec<OsString>) -> Result<Parsed<'_>, Failure> {
     let usage_path = path_of(root, &words);
     let last = words.last().cloned().unwrap_or_default();
     let name = OsString::from(root.name);
+    let words = commands_first(root, words);
     let matches = build(root).try_get_matches_from(std::iter::once(name).chain(words));
     let matches = matches.map_err(|error| {
         Failure::new(ERROR, explain(&error, &last.to_string_lossy()))
@@ -61,6 +62,34 @@ pub fn parse(root: &Spec, words: Vec<OsString>) -> Result<Parsed<'_>, Failure> {
     let arguments =
         collect(&flags, at).map_err(|failure| failure.with_usage(usage(root, &path)))?;
     Ok(Parsed { path, spec, help, arguments })
+}
+
+/// Moves the command names in front of the flags, since cobra accepts a command's flags before its
+/// name: `gateway --endpoints=a:1 start`. As in cobra, a flag without `=` takes the next word unless
+/// it is a boolean of a command that has been named so far.
+fn commands_first(root: &Spec, mut words: Vec<OsString>) -> Vec<OsString> {
+    let mut spec = root;
+    let mut known = vec![HELP];
+    let (mut named, mut next) = (0, 0);
+    known.extend(&root.inherited);
+    while let Some(word) = words.get(next).map(|word| word.to_string_lossy()) {
+        let names = |flag: &Flag| {
+            word.strip_prefix("--") == Some(flag.name)
+                || flag.short.is_some_and(|short| word == format!("-{short}"))
+        };
+        if let Some(command) = spec.command(&word) {
+            spec = command;
+            known.extend(&command.inherited);
+            words[named..=next].rotate_right(1);
+            named += 1;
+        } else if !word.starts_with('-') || word == "-" || word == "--" {
+            break;
+        } else if !word.contains('=') && (word.starts_with("--") || word.len() == 2) {
+            next += usize::from(!known.iter().any(|flag| flag.kind == Kind::Bool && names(flag)));
+        }
+        next += 1;
+    }
+    words
 }
 
 /// The command path that `words` name, used to print the usage after a parse error.

@@ -114,3 +114,13 @@ fn parse_errors_match_pflag() {
         assert_eq!(parse_error(line), expected, "{line}");
     }
 }
+
+#[test]
+fn flags_of_a_command_may_precede_its_name() {
+    let (path, arguments) = parsed("--rev=3 --lease get -w member get a");
+    assert_eq!((path, &arguments.positional[..]), (vec!["get"], &[Bytes::from("a")][..]));
+    assert_eq!((arguments.int("rev"), arguments.text("lease")), (3, "get".to_owned()));
+    let (path, arguments) = parsed("--endpoints=b member --cluster list --endpoints c");
+    assert_eq!(path, ["member", "list"]);
+    assert_eq!(arguments.texts("endpoints"), ["b", "c"]);
+}

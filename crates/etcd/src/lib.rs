@@ -2,12 +2,15 @@
 //!
 //! [`main`] takes the disk as an argument, so that tests can run the same program on one that fails.
 
+mod default_host;
 #[cfg(feature = "failpoints")]
 mod failpoints;
 mod logs;
+mod mlock;
 mod notify;
 mod run;
 mod signals;
+mod subcommand;
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -17,7 +20,8 @@ use config::{Logging, Notice, Outcome, ParseContext};
 use env::{Disk, OpenMode};
 use server::{Environment, go_error_text};
 
-/// Reads the process's arguments and environment, and runs the server on `disk` until it exits.
+/// Reads the process's arguments and environment, and runs a subcommand, or the server on `disk`,
+/// until it exits.
 #[must_use]
 pub fn main(disk: Arc<dyn Disk>) -> ExitCode {
     #[cfg(feature = "failpoints")]
@@ -25,13 +29,16 @@ pub fn main(disk: Arc<dyn Disk>) -> ExitCode {
         println!("{reason}");
         return ExitCode::FAILURE;
     }
+    if let Some(code) = subcommand::dispatch(std::env::args_os().skip(1).collect()) {
+        return code;
+    }
     let arguments: Vec<String> =
         std::env::args_os().map(|argument| argument.to_string_lossy().into_owned()).collect();
     let variables = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .collect();
     let read_file = &|path: &str| read_file(&*disk, path);
-    let context = ParseContext { variables, default_host: None, read_file };
+    let context = ParseContext { variables, default_host: default_host::default_host(), read_file };
     match config::parse(&arguments, &context) {
         Outcome::Exit { code, stdout, stderr } => {
             // There is nowhere to report a closed output.
@@ -48,10 +55,11 @@ pub fn main(disk: Arc<dyn Disk>) -> ExitCode {
                 return refuse_log(&notices, &error);
             }
             notices.iter().for_each(Notice::log);
+            let command_line = config::redact_arguments(&arguments);
             // Go looks for the setting anywhere in the variable.
             let http2_debug =
                 std::env::var("GODEBUG").is_ok_and(|all| all.contains("http2debug=2"));
-            run::run(*config, Environment { disk, command_line: arguments, http2_debug })
+            run::run(*config, Environment { disk, command_line, http2_debug })
         }
     }
 }

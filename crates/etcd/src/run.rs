@@ -11,7 +11,7 @@ use crate::signals::{self, Signal, StopSignals};
 
 /// Runs the server until it exits.
 pub fn run(config: Config, environment: Environment) -> ExitCode {
-    match serve(config, environment) {
+    match serve(config.clone(), environment) {
         Ok(Some(signal)) => signal.exit(),
         // The member was removed from its cluster.
         Ok(None) => ExitCode::SUCCESS,
@@ -19,6 +19,10 @@ pub fn run(config: Config, environment: Environment) -> ExitCode {
             let message = match error {
                 // Go's text for every failed start, whether or not discovery is involved.
                 Error::Start(_) => "discovery failed",
+                Error::Discovery(cause) => {
+                    discovery::log_failure(&config, &cause);
+                    return ExitCode::FAILURE;
+                }
                 Error::Fatal(_) | Error::Stopped => "the server has to stop",
             };
             tracing::error!("zap-level" = "fatal", %error, "{message}");
@@ -29,12 +33,11 @@ pub fn run(config: Config, environment: Environment) -> ExitCode {
 
 /// Returns the signal that stopped the server, if there was one.
 fn serve(config: Config, environment: Environment) -> Result<Option<Signal>, Error> {
-    if let Err(error) = signals::ignore_harmless() {
-        tracing::warn!(%error, "failed to ignore harmless signals");
+    if config.memory_mlock {
+        crate::mlock::lock_memory();
     }
-    raise_descriptor_limit();
     let fatal = |action, error| Error::Fatal(format!("{action}: {error}"));
-    let signals = StopSignals::catch().map_err(|error| fatal("catch signals", error))?;
+    let signals = prepare_process().map_err(|error| fatal("catch signals", error))?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build();
     let runtime = runtime.map_err(|error| fatal("start the runtime", error))?;
     let server = Server::start_in(config, environment)?;
@@ -49,6 +52,18 @@ fn serve(config: Config, environment: Environment) -> Result<Option<Signal>, Err
         drop(server.stop());
         server.errors().await.map_or(Ok(Some(signal)), Err)
     })
+}
+
+/// Gives the process the signal handling and the descriptor limit of a Go program.
+///
+/// # Errors
+/// If the stop signals cannot be caught.
+pub fn prepare_process() -> std::io::Result<StopSignals> {
+    if let Err(error) = signals::ignore_harmless() {
+        tracing::warn!(%error, "failed to ignore harmless signals");
+    }
+    raise_descriptor_limit();
+    StopSignals::catch()
 }
 
 /// Reports readiness to the service manager, then waits until the server fails or stops.

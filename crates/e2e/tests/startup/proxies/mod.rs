@@ -1,0 +1,74 @@
+//! `etcd gateway` and the v2 proxy, as processes.
+
+mod gateway;
+mod v2;
+
+use std::fs::File;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
+use std::time::{Duration, Instant};
+
+use harness::Port;
+
+/// How long a condition may take to come true.
+const WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// A process with an arbitrary command line. Killed on drop.
+struct Process {
+    child: Child,
+    log: PathBuf,
+}
+
+impl Process {
+    /// Runs `program` in `folder`, with its output in `<name>.log`. `line` is split at spaces.
+    fn spawn(program: &Path, folder: &Path, name: &str, line: &str) -> Self {
+        let log = folder.join(format!("{name}.log"));
+        let output = File::create(&log).unwrap();
+        let mut command = Command::new(program);
+        command.args(line.split_whitespace()).current_dir(folder);
+        command.stdout(output.try_clone().unwrap()).stderr(output);
+        Self { child: command.spawn().unwrap(), log }
+    }
+
+    fn log(&self) -> String {
+        std::fs::read_to_string(&self.log).unwrap()
+    }
+
+    #[track_caller]
+    fn wait_until(&self, mut condition: impl FnMut() -> bool) {
+        let started = Instant::now();
+        while !condition() {
+            assert!(started.elapsed() < WAIT_MAX, "timed out; the log:\n{}", self.log());
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    }
+
+    #[track_caller]
+    fn wait_for_log(&self, text: &str) {
+        self.wait_until(|| self.log().contains(text));
+    }
+
+    /// Asserts that the process logs `text` and exits with code 1.
+    #[track_caller]
+    fn assert_fails_with(mut self, text: &str) {
+        self.wait_for_log(text);
+        assert_eq!(self.child.wait().unwrap().code(), Some(1), "{}", self.log());
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // The process may have exited already.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+fn ports<const N: usize>() -> [Port; N] {
+    std::array::from_fn(|_| Port::take().unwrap())
+}
+
+fn address(port: &Port) -> SocketAddr {
+    (Ipv4Addr::LOCALHOST, port.number()).into()
+}

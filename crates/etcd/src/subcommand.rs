@@ -1,0 +1,29 @@
+//! Dispatches `etcd gateway` and `etcd grpc-proxy`, which have command lines of their own.
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+
+use config::Logging;
+
+use crate::{logs, notify, run};
+
+/// Runs the subcommand that the first argument names; `None` if it names none. `arguments` follow
+/// the program's name.
+pub fn dispatch(arguments: Vec<OsString>) -> Option<ExitCode> {
+    let main = match arguments.first()?.to_str()? {
+        "gateway" => gateway,
+        _ => return None,
+    };
+    // A stop signal terminates a subcommand at once, also as PID 1: it has no data to save.
+    if let Err(error) = run::prepare_process() {
+        eprintln!("catch signals: {error}");
+        return Some(ExitCode::FAILURE);
+    }
+    Some(main(arguments))
+}
+
+fn gateway(arguments: Vec<OsString>) -> ExitCode {
+    // Standard error is always open.
+    let _ = logs::install(&Logging::default());
+    tcp_proxy::main(arguments, notify::ready)
+}

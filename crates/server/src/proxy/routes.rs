@@ -1,0 +1,80 @@
+//! Handles a request to a v2 proxy: metrics, the read-only check and CORS, then forwarding.
+
+use std::convert::Infallible;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use config::{Config, ProxyMode};
+use http::header::CONTENT_TYPE;
+use http::{HeaderValue, Method, Request, Response, StatusCode};
+use http_body_util::Full;
+use httpd::Connection;
+use hyper::body::Incoming;
+use hyper::service::{Service, service_fn};
+use telemetry::Registry;
+use v2proxy::{Proxy, ResponseBody};
+
+use crate::access::{self, AccessControl};
+
+/// The state that all connections share.
+pub struct Routes {
+    proxy: Proxy,
+    registry: Registry,
+    access: AccessControl,
+    is_readonly: bool,
+}
+
+/// The service for one connection.
+pub fn service(
+    routes: &Arc<Routes>,
+    connection: &Connection,
+) -> impl Service<Request<Incoming>, Response = Response<ResponseBody>, Error = Infallible, Future: Send>
++ use<> {
+    let (routes, client) = (Arc::clone(routes), connection.address.map(|address| address.ip()));
+    service_fn(move |request| {
+        let routes = Arc::clone(&routes);
+        Box::pin(async move { Ok(routes.call(request, client).await) })
+    })
+}
+
+impl Routes {
+    pub fn new(config: &Config, proxy: Proxy, registry: Registry) -> Self {
+        let is_readonly = config.proxy.mode == ProxyMode::Readonly;
+        Self { proxy, registry, access: AccessControl::new(config), is_readonly }
+    }
+
+    async fn call(
+        &self,
+        request: Request<Incoming>,
+        client: Option<IpAddr>,
+    ) -> Response<ResponseBody> {
+        let (head, body) = request.into_parts();
+        if let Some(refusal) = httpd::head::refuse_malformed(&head) {
+            return refusal.map(ResponseBody::Left);
+        }
+        if head.uri.path() == "/metrics" {
+            let mut response = respond(StatusCode::OK, self.registry.render());
+            let kind = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
+            response.headers_mut().insert(CONTENT_TYPE, kind);
+            return response;
+        }
+        if self.is_readonly && head.method != Method::GET {
+            return respond(StatusCode::NOT_IMPLEMENTED, String::new());
+        }
+        let origin = self.access.allowed_origin(&head);
+        let mut response = match head.method {
+            Method::OPTIONS => respond(StatusCode::OK, String::new()),
+            _ => self.proxy.call(head, body, client).await,
+        };
+        if let Some(origin) = origin {
+            access::add_cors_headers(response.headers_mut(), origin);
+        }
+        response
+    }
+}
+
+fn respond(status: StatusCode, body: String) -> Response<ResponseBody> {
+    let mut response = Response::new(ResponseBody::Left(Full::from(body)));
+    *response.status_mut() = status;
+    response
+}

@@ -1,0 +1,16 @@
+//! `etcd gateway`: a TCP proxy that forwards each client connection to one member of a cluster.
+//!
+//! `command` declares the command line, `startup` finds and checks the addresses, `balancer` picks
+//! an endpoint, and `forward` copies the bytes. The crate `gateway` is unrelated: it serves JSON.
+//!
+//! Does not know: HTTP, gRPC, TLS or the cluster's membership. The caller installs the logger.
+//!
+//! Invariants: a connection stays with its endpoint until either side closes it; an endpoint that
+//! fails a dial gets no connection until a probe reaches it; an accept error never stops the proxy.
+
+mod balancer;
+mod command;
+mod forward;
+mod startup;
+
+pub use command::main;

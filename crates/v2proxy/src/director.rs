@@ -1,0 +1,105 @@
+//! The endpoints that requests go to: their order, their availability and their idle connections.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use env::{RealRng, Rng};
+use http::Uri;
+use http_body_util::Full;
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use peer::PeerUrl;
+
+use crate::dialer::{Dialer, TimedIo};
+
+/// The idle connections kept for each endpoint, as in Go.
+const IDLE_CONNECTIONS_MAX: usize = 128;
+
+/// The client URLs of the cluster's members.
+pub(crate) struct Director {
+    dialer: Dialer,
+    failure_wait: Duration,
+    endpoints: Mutex<Vec<Arc<Endpoint>>>,
+}
+
+/// One client URL.
+pub(crate) struct Endpoint {
+    pub(crate) url: PeerUrl,
+    /// Dials `url`, whatever the authority of a request's URI is.
+    pub(crate) client: Client<Target, Full<Bytes>>,
+    failed_at: Mutex<Option<Instant>>,
+}
+
+impl Director {
+    pub(crate) fn new(dialer: Dialer, failure_wait: Duration) -> Self {
+        Self { dialer, failure_wait, endpoints: Mutex::default() }
+    }
+
+    /// The endpoints that have not failed within the failure wait, in the order to try them.
+    pub(crate) fn available(&self) -> Vec<Arc<Endpoint>> {
+        let is_available = |endpoint: &&Arc<Endpoint>| {
+            lock(&endpoint.failed_at).is_none_or(|at| at.elapsed() >= self.failure_wait)
+        };
+        lock(&self.endpoints).iter().filter(is_available).cloned().collect()
+    }
+
+    /// Replaces the endpoints. They are shuffled, so that several proxies spread their load. An
+    /// endpoint that stays keeps its connections, and is available again, as in Go.
+    pub(crate) fn replace(&self, urls: Vec<PeerUrl>) {
+        let mut endpoints = lock(&self.endpoints);
+        let mut next = Vec::new();
+        for url in urls {
+            let known = endpoints.iter().find(|endpoint| endpoint.url == url).cloned();
+            let endpoint = known.unwrap_or_else(|| Arc::new(Endpoint::new(&self.dialer, url)));
+            *lock(&endpoint.failed_at) = None;
+            next.insert(RealRng.below(next.len() as u64 + 1) as usize, endpoint);
+        }
+        *endpoints = next;
+    }
+}
+
+impl Endpoint {
+    fn new(dialer: &Dialer, url: PeerUrl) -> Self {
+        let client = Client::builder(TokioExecutor::new())
+            .pool_timer(TokioTimer::new())
+            .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
+            .build(Target(Arc::new((dialer.clone(), url.clone()))));
+        Self { url, client, failed_at: Mutex::new(None) }
+    }
+
+    /// Makes the endpoint unavailable for the failure wait.
+    pub(crate) fn mark_failed(&self) {
+        *lock(&self.failed_at) = Some(Instant::now());
+        tracing::info!(endpoint = %self.url, "marked endpoint unavailable");
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Opens the connections of one endpoint's pool.
+#[derive(Clone)]
+pub(crate) struct Target(Arc<(Dialer, PeerUrl)>);
+
+impl tower::Service<Uri> for Target {
+    type Response = TokioIo<TimedIo>;
+    type Error = io::Error;
+    type Future = Pin<Box<dyn Future<Output = io::Result<Self::Response>> + Send>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, _: Uri) -> Self::Future {
+        let target = Arc::clone(&self.0);
+        Box::pin(async move {
+            let (dialer, url) = &*target;
+            dialer.dial(url).await.map(TokioIo::new)
+        })
+    }
+}

@@ -1,0 +1,22 @@
+//! The v2 proxy (`etcd --proxy`): forwards HTTP requests to the members of a cluster, which it
+//! finds through their peer URLs.
+//!
+//! [`Proxy`] forwards requests. [`Refresher`] keeps its endpoints current, and the peer URLs in the
+//! [`ClusterFile`]. Both dial through a [`Dialer`], which applies the `--proxy-*-timeout` flags.
+//!
+//! Does not know: flags, listeners, CORS, discovery, or the meaning of a request.
+//!
+//! Invariants: a request is sent to each endpoint at most once; responses are streamed, so waits
+//! work; the cluster file is replaced atomically.
+
+mod cluster_file;
+mod dialer;
+mod director;
+mod metrics;
+mod refresh;
+mod reverse;
+
+pub use cluster_file::ClusterFile;
+pub use dialer::{Dialer, Timeouts};
+pub use refresh::Refresher;
+pub use reverse::{Proxy, ResponseBody};
