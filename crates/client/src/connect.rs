@@ -30,7 +30,21 @@ const KEEPALIVE_TIME_MIN: Duration = Duration::from_secs(10);
 /// HTTP/2 flow control windows, in bytes. Large range responses and snapshots need more than the
 /// protocol's default of 64 KiB.
 const STREAM_WINDOW_BYTES: u32 = 2 << 20;
-pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
+const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
+
+/// The settings of a connection that depend on its use.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Tuning {
+    /// The connection's flow control window.
+    pub window_bytes: u32,
+    /// Sends keepalive pings also while no call is active.
+    pub pings_while_idle: bool,
+}
+
+impl Tuning {
+    pub(crate) const DEFAULT: Self =
+        Self { window_bytes: CONNECTION_WINDOW_BYTES, pings_while_idle: false };
+}
 
 /// A connection to a member that adds the auth token to each request.
 pub type Channel = InterceptedService<tonic::transport::Channel, Credentials>;
@@ -104,7 +118,7 @@ pub async fn connect(endpoint: &str, options: &Options) -> Result<Channel, Error
     let credentials = Credentials::default();
     credentials.set(options.token.as_deref())?;
     let tls = system_tls([endpoint])?;
-    connect_as(endpoint, options, CONNECTION_WINDOW_BYTES, tls.as_ref(), credentials).await
+    connect_as(endpoint, options, Tuning::DEFAULT, tls.as_ref(), credentials).await
 }
 
 /// As [`connect`], with TLS for every endpoint but an `http://` one.
@@ -116,7 +130,7 @@ pub async fn connect_tls(endpoint: &str, options: &Options, tls: &Tls) -> Result
     let credentials = Credentials::default();
     credentials.set(options.token.as_deref())?;
     let tls = (Security::of(endpoint) != Security::Off).then_some(tls);
-    connect_as(endpoint, options, CONNECTION_WINDOW_BYTES, tls, credentials).await
+    connect_as(endpoint, options, Tuning::DEFAULT, tls, credentials).await
 }
 
 /// The default TLS settings, if one of the endpoints requires TLS.
@@ -130,12 +144,11 @@ pub(crate) fn system_tls<'a>(
     Ok(Some(tls))
 }
 
-/// Connects, with TLS if `tls` is given, and with a token that may change later. `window` is the
-/// connection's flow control window in bytes.
+/// Connects, with TLS if `tls` is given, and with a token that may change later.
 pub(crate) async fn connect_as(
     endpoint: &str,
     options: &Options,
-    window: u32,
+    tuning: Tuning,
     tls: Option<&Tls>,
     credentials: Credentials,
 ) -> Result<Channel, Error> {
@@ -143,14 +156,14 @@ pub(crate) async fn connect_as(
     let channel = match tls {
         Some(tls) => {
             let dialed =
-                tokio::time::timeout(options.dial_timeout, dial_tls(target, options, window, tls));
+                tokio::time::timeout(options.dial_timeout, dial_tls(target, options, tuning, tls));
             let dialed = dialed.await.unwrap_or_else(|_| Err("the dial timed out".to_owned()));
             tls.record(endpoint, dialed.as_ref().err());
             dialed
                 .map_err(|cause| Status::unavailable(format!("connect to {endpoint}: {cause}")))?
         }
         None => {
-            let dialed = dial_plain(target, options, window).await;
+            let dialed = dial_plain(target, options, tuning).await;
             dialed.map_err(|source| Error::Connect { endpoint: endpoint.to_owned(), source })?
         }
     };
@@ -164,16 +177,17 @@ pub(crate) fn invalid(endpoint: &str, reason: &dyn std::fmt::Display) -> Error {
 async fn dial_plain(
     target: Target,
     options: &Options,
-    window: u32,
+    tuning: Tuning,
 ) -> Result<tonic::transport::Channel, tonic::transport::Error> {
+    let origin = format!("http://{}", target.authority());
     match target {
-        Target::Tcp(uri) => configure(uri.into(), options, window).connect().await,
+        Target::Tcp(uri) => configure(uri.into(), options, tuning).connect().await,
         Target::Unix(path) => {
             let connector = tower::service_fn(move |_: Uri| {
                 let path = path.clone();
                 async move { UnixStream::connect(path).await.map(TokioIo::new) }
             });
-            let endpoint = configure(Endpoint::from_static("http://localhost"), options, window);
+            let endpoint = configure(Endpoint::from_shared(origin)?, options, tuning);
             endpoint.connect_with_connector(connector).await
         }
     }
@@ -183,21 +197,17 @@ async fn dial_plain(
 async fn dial_tls(
     target: Target,
     options: &Options,
-    window: u32,
+    tuning: Tuning,
     tls: &Tls,
 ) -> Result<tonic::transport::Channel, String> {
-    let authority = match &target {
-        Target::Tcp(uri) => uri.authority().map_or("localhost", |authority| authority.as_str()),
-        Target::Unix(_) => "localhost",
-    };
-    let endpoint = Endpoint::from_shared(format!("https://{authority}"));
-    let endpoint = configure(endpoint.map_err(|error| error.to_string())?, options, window);
+    let endpoint = Endpoint::from_shared(format!("https://{}", target.authority()));
+    let endpoint = configure(endpoint.map_err(|error| error.to_string())?, options, tuning);
     let (sender, mut verdict) = watch::channel(None);
     let tls = tls.clone();
     let connector = tower::service_fn(move |_: Uri| {
         let (target, tls, sender) = (target.clone(), tls.clone(), sender.clone());
         async move {
-            let stream = open(&target).await.inspect_err(|error| {
+            let stream = open(&target, 443).await.inspect_err(|error| {
                 sender.send_replace(Some(Err(error.to_string())));
             })?;
             tls.handshake(target.host(), stream, sender).await.map(TokioIo::new)
@@ -213,27 +223,29 @@ async fn dial_tls(
 }
 
 /// A TCP or Unix socket.
-trait Socket: AsyncRead + AsyncWrite + Unpin + Send {}
+pub(crate) trait Socket: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket for S {}
 
-async fn open(target: &Target) -> io::Result<Box<dyn Socket>> {
+pub(crate) async fn open(target: &Target, default_port: u16) -> io::Result<Box<dyn Socket>> {
     match target {
         Target::Unix(path) => Ok(Box::new(UnixStream::connect(path).await?)),
         Target::Tcp(uri) => {
-            let stream = TcpStream::connect((target.host(), uri.port_u16().unwrap_or(443))).await?;
+            let stream =
+                TcpStream::connect((target.host(), uri.port_u16().unwrap_or(default_port))).await?;
             stream.set_nodelay(true)?;
             Ok(Box::new(stream))
         }
     }
 }
 
-fn configure(endpoint: Endpoint, options: &Options, window: u32) -> Endpoint {
+fn configure(endpoint: Endpoint, options: &Options, tuning: Tuning) -> Endpoint {
     endpoint
         .connect_timeout(options.dial_timeout)
         .http2_keep_alive_interval(options.keepalive_time.max(KEEPALIVE_TIME_MIN))
         .keep_alive_timeout(options.keepalive_timeout)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(window)
+        .initial_connection_window_size(tuning.window_bytes)
+        .keep_alive_while_idle(tuning.pings_while_idle)
         .tcp_nodelay(true)
 }

@@ -25,6 +25,7 @@
 //! [`Mutex`], [`Leadership`] and [`Observer`] provide locks and elections. At a lower level,
 //! [`Client::call`] sends a request on a generated client from [`grpc`], [`Watch`] and
 //! [`KeepAlive`] are streams that survive reconnects, and [`connect`] opens a single connection.
+//! A [`Relay`] forwards the encoded requests of other clients.
 //!
 //! Invariant: a request that may have changed state is never sent twice.
 
@@ -37,9 +38,11 @@ mod election;
 mod error;
 mod keepalive;
 mod keys;
+mod metrics;
 mod mutex;
 mod namespace;
 mod pool;
+mod relay;
 mod secure;
 mod session;
 mod store;
@@ -56,8 +59,11 @@ pub use election::{Leadership, Observer};
 pub use error::{Error, status_text};
 pub use keepalive::KeepAlive;
 pub use keys::Keys;
+pub use metrics::fetch_metrics;
 pub use mutex::Mutex;
+pub use namespace::Namespace;
 pub use proto::error::Error as EtcdError;
+pub use relay::{Relay, RelayCall, RelayConfig, RelayStream};
 pub use secure::Tls;
 pub use session::{SESSION_TTL, Session};
 pub use target::Security;

@@ -14,21 +14,24 @@ use crate::keys::ZERO;
 
 /// A key prefix. The empty one changes nothing.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Namespace(Bytes);
+pub struct Namespace(Bytes);
 
 impl Namespace {
-    pub(crate) fn nested(&self, prefix: &[u8]) -> Self {
+    /// The namespace `prefix` inside this one.
+    #[must_use]
+    pub fn nested(&self, prefix: &[u8]) -> Self {
         Self(self.join(prefix))
     }
 
     /// An empty key stays empty, so that the server rejects it as it does without a namespace.
-    pub(crate) fn prefix_key(&self, key: &mut Bytes) {
+    pub fn prefix_key(&self, key: &mut Bytes) {
         if !self.0.is_empty() && !key.is_empty() {
             *key = self.join(key);
         }
     }
 
-    pub(crate) fn prefix_range(&self, key: &mut Bytes, range_end: &mut Bytes) {
+    /// Moves a key or a range into the namespace.
+    pub fn prefix_range(&self, key: &mut Bytes, range_end: &mut Bytes) {
         self.prefix_key(key);
         if *range_end == ZERO {
             *range_end = prefix_end(&self.0);
@@ -37,7 +40,8 @@ impl Namespace {
         }
     }
 
-    pub(crate) fn prefix_watch(&self, request: &mut WatchCreateRequest) {
+    /// Moves the range of a watch into the namespace.
+    pub fn prefix_watch(&self, request: &mut WatchCreateRequest) {
         // Only in a watch does the server accept an empty key, as the lowest key.
         if !self.0.is_empty() && request.key.is_empty() {
             request.key = ZERO;
@@ -45,7 +49,8 @@ impl Namespace {
         self.prefix_range(&mut request.key, &mut request.range_end);
     }
 
-    pub(crate) fn prefix_txn(&self, txn: &mut TxnRequest) {
+    /// Moves the comparisons and operations of a transaction into the namespace.
+    pub fn prefix_txn(&self, txn: &mut TxnRequest) {
         for compare in &mut txn.compare {
             self.prefix_range(&mut compare.key, &mut compare.range_end);
         }
@@ -65,7 +70,7 @@ impl Namespace {
     }
 
     /// Removes the prefix from `key`. Returns false, and changes nothing, if the key is outside.
-    pub(crate) fn strip_key(&self, key: &mut Bytes) -> bool {
+    pub fn strip_key(&self, key: &mut Bytes) -> bool {
         let is_inside = key.len() > self.0.len() && key.starts_with(&self.0);
         if is_inside && !self.0.is_empty() {
             *key = key.slice(self.0.len()..);
@@ -73,19 +78,22 @@ impl Namespace {
         is_inside
     }
 
-    pub(crate) fn strip<'a>(&self, kvs: impl IntoIterator<Item = &'a mut KeyValue>) {
+    /// Removes the prefix from keys.
+    pub fn strip<'a>(&self, kvs: impl IntoIterator<Item = &'a mut KeyValue>) {
         for kv in kvs {
             self.strip_key(&mut kv.key);
         }
     }
 
-    pub(crate) fn strip_events(&self, response: &mut WatchResponse) {
+    /// Removes the prefix from the keys of events.
+    pub fn strip_events(&self, response: &mut WatchResponse) {
         for event in &mut response.events {
             self.strip(event.kv.iter_mut().chain(&mut event.prev_kv));
         }
     }
 
-    pub(crate) fn strip_txn(&self, txn: &mut TxnResponse) {
+    /// Removes the prefix from the keys in a transaction's responses.
+    pub fn strip_txn(&self, txn: &mut TxnResponse) {
         for op in &mut txn.responses {
             match &mut op.response {
                 Some(Response::ResponseRange(it)) => self.strip(&mut it.kvs),

@@ -16,7 +16,7 @@ use tokio::sync::watch;
 /// without a scheme and `unix://` endpoints use it if the client was given a `Tls`.
 #[derive(Clone)]
 pub struct Tls {
-    connector: Arc<tls::Connector>,
+    context: Arc<tls::Context>,
     /// The cause of the latest failed dial, by endpoint; removed when a dial succeeds.
     failures: Arc<Mutex<BTreeMap<String, String>>>,
 }
@@ -28,8 +28,17 @@ impl Tls {
     /// Names the file that cannot be used, and the reason.
     pub fn load(options: tls::Options) -> Result<Self, tls::Error> {
         let context = tls::Context::load(options, Arc::new(RealDisk), Arc::new(RealClock::new()))?;
-        let connector = Arc::new(tls::Connector::new(&context, tls::Protocol::Http2));
-        Ok(Self { connector, failures: Arc::default() })
+        Ok(Self { context, failures: Arc::default() })
+    }
+
+    /// The common name of the client certificate, which a member takes for the name of a user.
+    #[must_use]
+    pub fn common_name(&self) -> Option<String> {
+        self.context.common_name()
+    }
+
+    pub(crate) fn connector(&self, protocol: tls::Protocol) -> tls::Connector {
+        tls::Connector::new(&self.context, protocol)
     }
 
     /// The endpoints whose latest dial failed, each with the cause. A [`Client`](crate::Client)
@@ -57,7 +66,7 @@ impl Tls {
         stream: S,
         verdict: watch::Sender<Verdict>,
     ) -> io::Result<Unconfirmed<tls::ClientStream<S>>> {
-        let stream = self.connector.connect(server_name, stream).await;
+        let stream = self.connector(tls::Protocol::Http2).connect(server_name, stream).await;
         let stream = stream.inspect_err(|error| _ = verdict.send_replace(refused(error)))?;
         Ok(Unconfirmed { stream, verdict: Some(verdict) })
     }

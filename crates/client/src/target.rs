@@ -1,5 +1,6 @@
 //! Endpoint parsing: where to dial, and whether to use TLS. The rules are clientv3's.
 
+use http::uri::Authority;
 use tonic::transport::Uri;
 
 /// Whether an endpoint's scheme requires or forbids TLS.
@@ -57,6 +58,15 @@ impl Target {
         uri.map(Self::Tcp).map_err(|_| "invalid URI".to_owned())
     }
 
+    /// The authority of requests. For a socket it is the path, if that is a valid authority.
+    pub(crate) fn authority(&self) -> &str {
+        match self {
+            Self::Tcp(uri) => uri.authority().map_or("localhost", |authority| authority.as_str()),
+            Self::Unix(path) if path.parse::<Authority>().is_ok() => path,
+            Self::Unix(_) => "localhost",
+        }
+    }
+
     /// The host that the server's certificate must be valid for. For a socket it is the file name
     /// without a `:port` suffix.
     pub(crate) fn host(&self) -> &str {
@@ -90,6 +100,14 @@ mod tests {
         ] {
             assert_eq!(Security::of(endpoint), security, "{endpoint}");
             assert_eq!(Target::parse(endpoint).unwrap().host(), host, "{endpoint}");
+        }
+    }
+
+    #[test]
+    fn socket_path_is_the_authority_if_it_can_be() {
+        for (endpoint, authority) in [("unix:m1:2379", "m1:2379"), ("unix:///run/m1", "localhost")]
+        {
+            assert_eq!(Target::parse(endpoint).unwrap().authority(), authority);
         }
     }
 

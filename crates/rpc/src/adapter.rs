@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use service::DynService;
 use tonic::{Response, Status};
 
 use crate::calls::Calls;
@@ -14,9 +15,8 @@ use crate::traffic::Traffic;
 pub(crate) type UnaryFuture<'a, T> =
     Pin<Box<dyn Future<Output = Result<Response<T>, Status>> + Send + 'a>>;
 
-/// Implements the gRPC services on top of the API.
-#[derive(Debug)]
-pub(crate) struct Adapter<S> {
+/// Implements the gRPC services on top of the API. Only the fast path names the API's type.
+pub(crate) struct Adapter<S: ?Sized = dyn DynService> {
     pub(crate) service: Arc<S>,
     pub(crate) calls: Arc<Calls>,
     pub(crate) traffic: Arc<Traffic>,
@@ -24,7 +24,21 @@ pub(crate) struct Adapter<S> {
     pub(crate) slow: Duration,
 }
 
-impl<S> Clone for Adapter<S> {
+impl<S: ?Sized> std::fmt::Debug for Adapter<S> {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("Adapter").finish_non_exhaustive()
+    }
+}
+
+impl<S: DynService> Adapter<S> {
+    /// The same adapter without the API's type.
+    pub(crate) fn erased(&self) -> Adapter {
+        let Self { service, calls, traffic, slow } = self.clone();
+        Adapter::<dyn DynService> { service, calls, traffic, slow }
+    }
+}
+
+impl<S: ?Sized> Clone for Adapter<S> {
     fn clone(&self) -> Self {
         Self {
             service: Arc::clone(&self.service),

@@ -1,13 +1,12 @@
 //! `etcdserverpb.Auth`.
 
 use proto::etcdserverpb as pb;
-use service::Service;
 
 use crate::adapter::{Adapter, unary};
 use crate::grpc::etcdserverpb::auth_server::Auth;
 
 #[tonic::async_trait]
-impl<S: Service> Auth for Adapter<S> {
+impl Auth for Adapter {
     unary! {
         auth_enable(pb::AuthEnableRequest) -> pb::AuthEnableResponse;
         auth_disable(pb::AuthDisableRequest) -> pb::AuthDisableResponse;

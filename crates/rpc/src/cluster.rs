@@ -1,13 +1,12 @@
 //! `etcdserverpb.Cluster`.
 
 use proto::etcdserverpb as pb;
-use service::Service;
 
 use crate::adapter::{Adapter, unary};
 use crate::grpc::etcdserverpb::cluster_server::Cluster;
 
 #[tonic::async_trait]
-impl<S: Service> Cluster for Adapter<S> {
+impl Cluster for Adapter {
     unary! {
         member_list(pb::MemberListRequest) -> pb::MemberListResponse;
         member_add(pb::MemberAddRequest) -> pb::MemberAddResponse;

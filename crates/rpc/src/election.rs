@@ -1,7 +1,6 @@
 //! `v3electionpb.Election`.
 
 use proto::v3electionpb as pb;
-use service::Service;
 use tonic::{Request, Response, Status};
 
 use crate::adapter::{Adapter, unary};
@@ -10,7 +9,7 @@ use crate::metadata;
 use crate::stream::ReplyStream;
 
 #[tonic::async_trait]
-impl<S: Service> Election for Adapter<S> {
+impl Election for Adapter {
     type ObserveStream = ReplyStream<pb::LeaderResponse>;
 
     unary! {

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use proto::grpc::health::v1 as pb;
 use proto::grpc::health::v1::health_check_response::ServingStatus;
-use service::Service;
 use tonic::{Request, Response, Status};
 
 use crate::adapter::Adapter;
@@ -15,7 +14,7 @@ use crate::stream::ReplyStream;
 const WHOLE_SERVER: &str = "";
 
 #[tonic::async_trait]
-impl<S: Service> Health for Adapter<S> {
+impl Health for Adapter {
     type WatchStream = ReplyStream<pb::HealthCheckResponse>;
 
     async fn check(
@@ -53,29 +52,35 @@ impl<S: Service> Health for Adapter<S> {
         call.received();
         let known = request.get_ref().service == WHOLE_SERVER;
         let (sender, replies) = service::replies();
-        let first = if known {
+        let mut response = if known {
             self.serving()
         } else {
             pb::HealthCheckResponse { status: ServingStatus::ServiceUnknown.into() }
         };
-        // The status changes only when the server stops, which aborts the stream. Until then the
-        // sender keeps it open.
+        let service = std::sync::Arc::clone(&self.service);
+        // When the server stops, it aborts the stream. Until then the sender keeps it open.
         tokio::spawn(async move {
-            if sender.send(Ok(first)).await.is_ok() {
-                sender.closed().await;
+            while sender.send(Ok(response)).await.is_ok() {
+                let was_serving = response.status() == ServingStatus::Serving;
+                tokio::select! {
+                    biased;
+                    () = sender.closed() => return,
+                    () = service.wait_for_defragmenting(was_serving), if known => {}
+                }
+                response = health_response(was_serving);
             }
         });
         Ok(Response::new(ReplyStream::new(replies, &self.service, caller, call)))
     }
 }
 
-impl<S: Service> Adapter<S> {
+impl Adapter {
     fn serving(&self) -> pb::HealthCheckResponse {
-        let status = if self.service.health().is_defragmenting {
-            ServingStatus::NotServing
-        } else {
-            ServingStatus::Serving
-        };
-        pb::HealthCheckResponse { status: status.into() }
+        health_response(self.service.health().is_defragmenting)
     }
+}
+
+fn health_response(is_defragmenting: bool) -> pb::HealthCheckResponse {
+    let status = if is_defragmenting { ServingStatus::NotServing } else { ServingStatus::Serving };
+    pb::HealthCheckResponse { status: status.into() }
 }

@@ -2,7 +2,6 @@
 
 use proto::etcdserverpb as pb;
 use proto::raw;
-use service::Service;
 use tonic::{Request, Response, Status};
 
 use crate::adapter::{Adapter, unary};
@@ -11,7 +10,7 @@ use crate::metadata;
 use crate::stream::ReplyStream;
 
 #[tonic::async_trait]
-impl<S: Service> Kv for Adapter<S> {
+impl Kv for Adapter {
     type RangeStreamStream = ReplyStream<raw::RangeStreamResponse>;
 
     unary! {

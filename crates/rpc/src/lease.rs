@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 
 use futures_util::{Stream, StreamExt};
 use proto::etcdserverpb as pb;
-use service::{Caller, Service};
+use service::{Caller, DynService};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tonic::{Request, Response, Status, Streaming};
@@ -29,7 +29,7 @@ const RESPONSES_MAX: usize = 16;
 const RENEWALS_MAX: usize = 128;
 
 #[tonic::async_trait]
-impl<S: Service> Lease for Adapter<S> {
+impl Lease for Adapter {
     type LeaseKeepAliveStream = KeepAlives;
 
     unary! {
@@ -82,8 +82,8 @@ impl Stream for KeepAlives {
     }
 }
 
-async fn keep_alive<S: Service>(
-    service: Arc<S>,
+async fn keep_alive(
+    service: Arc<dyn DynService>,
     caller: Caller,
     requests: impl Stream<Item = Result<pb::LeaseKeepAliveRequest, Status>>,
     responses: mpsc::Sender<Result<pb::LeaseKeepAliveResponse, Status>>,

@@ -1,7 +1,6 @@
 //! `etcdserverpb.Maintenance`.
 
 use proto::etcdserverpb as pb;
-use service::Service;
 use tonic::{Request, Response, Status};
 
 use crate::adapter::{Adapter, unary};
@@ -10,7 +9,7 @@ use crate::metadata;
 use crate::stream::ReplyStream;
 
 #[tonic::async_trait]
-impl<S: Service> Maintenance for Adapter<S> {
+impl Maintenance for Adapter {
     type SnapshotStream = ReplyStream<pb::SnapshotResponse>;
 
     unary! {

@@ -12,6 +12,7 @@ use http_body::Body;
 use service::{Caller, Remote, Service};
 use telemetry::Registry;
 use tonic::Status;
+use tonic::body::Body as TonicBody;
 use tonic::codec::CompressionEncoding;
 use tonic::server::NamedService;
 use tower::Service as _;
@@ -68,15 +69,7 @@ impl<S: Service> Clone for Grpc<S> {
 
 #[derive(Debug)]
 struct Services<S: Service> {
-    kv: KvServer<Adapter<S>>,
-    watch: WatchServer<Adapter<S>>,
-    lease: LeaseServer<Adapter<S>>,
-    cluster: ClusterServer<Adapter<S>>,
-    maintenance: MaintenanceServer<Adapter<S>>,
-    auth: AuthServer<Adapter<S>>,
-    lock: LockServer<Adapter<S>>,
-    election: ElectionServer<Adapter<S>>,
-    health: HealthServer<Adapter<S>>,
+    generated: Generated,
     /// The adapter that all services share.
     adapter: Adapter<S>,
     traffic: Arc<Traffic>,
@@ -100,28 +93,8 @@ impl<S: Service> Grpc<S> {
             slow: settings.slow_call,
         };
         let message_bytes_max = settings.request_bytes_max.saturating_add(OVERHEAD_BYTES);
-        macro_rules! server {
-            ($server:ident) => {
-                $server::new(adapter.clone())
-                    .accept_compressed(CompressionEncoding::Gzip)
-                    .max_decoding_message_size(message_bytes_max)
-                    .max_encoding_message_size(usize::MAX)
-            };
-        }
-        Self(Arc::new(Services {
-            kv: server!(KvServer),
-            watch: server!(WatchServer),
-            lease: server!(LeaseServer),
-            cluster: server!(ClusterServer),
-            maintenance: server!(MaintenanceServer),
-            auth: server!(AuthServer),
-            lock: server!(LockServer),
-            election: server!(ElectionServer),
-            health: server!(HealthServer),
-            adapter,
-            traffic,
-            message_bytes_max,
-        }))
+        let generated = Generated::new(&adapter.erased(), message_bytes_max);
+        Self(Arc::new(Services { generated, adapter, traffic, message_bytes_max }))
     }
 
     /// Counts the start of a call that arrives by another transport. `None` for an unknown method.
@@ -131,14 +104,11 @@ impl<S: Service> Grpc<S> {
     }
 
     /// Serves a request from `remote`.
-    pub fn call<B>(&self, mut request: Request<B>, remote: Option<&Remote>) -> ResponseFuture
+    pub fn call<B>(&self, request: Request<B>, remote: Option<&Remote>) -> ResponseFuture
     where
         B: Body<Data = Bytes> + Send + Unpin + 'static,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>> + Send + Unpin + 'static,
     {
-        let refuse = |refusal: Status| -> ResponseFuture {
-            Box::pin(std::future::ready(Ok(refusal.into_http())))
-        };
         let timeout = match go_compat::check_metadata(request.headers()) {
             Ok(timeout) => timeout,
             Err(refusal) => return refuse(refusal),
@@ -163,35 +133,7 @@ impl<S: Service> Grpc<S> {
                 _ => {}
             }
         }
-        if let Some(remote) = remote {
-            request.extensions_mut().insert(remote.clone());
-        }
-        macro_rules! route {
-            ($($field:ident: $server:ident),*) => {
-                match service {
-                    // tonic would ignore the query.
-                    $(<$server<Adapter<S>> as NamedService>::NAME if uri.query().is_some() => {
-                        refuse(go_compat::unknown_method(service, method))
-                    }
-                    <$server<Adapter<S>> as NamedService>::NAME => {
-                        let future = self.0.$field.clone().call(request);
-                        with_timeout(Box::pin(reworded(future, uri)), timeout)
-                    })*
-                    _ => refuse(Status::unimplemented(format!("unknown service {service}"))),
-                }
-            };
-        }
-        route!(
-            kv: KvServer,
-            watch: WatchServer,
-            lease: LeaseServer,
-            cluster: ClusterServer,
-            maintenance: MaintenanceServer,
-            auth: AuthServer,
-            lock: LockServer,
-            election: ElectionServer,
-            health: HealthServer
-        )
+        self.0.generated.call(request.map(TonicBody::new), remote.cloned(), timeout)
     }
 
     /// Serves a unary KV method on the fast path if the body is one uncompressed message, and
@@ -210,7 +152,7 @@ impl<S: Service> Grpc<S> {
     {
         let services = Arc::clone(&self.0);
         let future = async move {
-            let (mut head, body) = request.into_parts();
+            let (head, body) = request.into_parts();
             match unary::read(body, services.message_bytes_max).await {
                 ReadBody::Message(message) => {
                     let caller = metadata::caller_of(&head.headers, remote.as_ref());
@@ -218,17 +160,98 @@ impl<S: Service> Grpc<S> {
                     Ok(method(services.adapter.clone(), caller, remote, message).await)
                 }
                 ReadBody::Other(body) => {
-                    if let Some(remote) = remote {
-                        head.extensions.insert(remote);
-                    }
-                    let uri = head.uri.clone();
-                    let future = services.kv.clone().call(Request::from_parts(head, body));
-                    reworded(future, uri).await
+                    let request = Request::from_parts(head, TonicBody::new(body));
+                    services.generated.call(request, remote, None).await
                 }
             }
         };
         with_timeout(Box::pin(future), timeout)
     }
+}
+
+/// tonic's generated servers. They are not generic, so that they are compiled once, in this crate,
+/// however many implementations of [`Service`] a program has.
+#[derive(Debug)]
+struct Generated {
+    kv: KvServer<Adapter>,
+    watch: WatchServer<Adapter>,
+    lease: LeaseServer<Adapter>,
+    cluster: ClusterServer<Adapter>,
+    maintenance: MaintenanceServer<Adapter>,
+    auth: AuthServer<Adapter>,
+    lock: LockServer<Adapter>,
+    election: ElectionServer<Adapter>,
+    health: HealthServer<Adapter>,
+}
+
+impl Generated {
+    fn new(adapter: &Adapter, message_bytes_max: usize) -> Self {
+        macro_rules! server {
+            ($server:ident) => {
+                $server::new(adapter.clone())
+                    .accept_compressed(CompressionEncoding::Gzip)
+                    .max_decoding_message_size(message_bytes_max)
+                    .max_encoding_message_size(usize::MAX)
+            };
+        }
+        Self {
+            kv: server!(KvServer),
+            watch: server!(WatchServer),
+            lease: server!(LeaseServer),
+            cluster: server!(ClusterServer),
+            maintenance: server!(MaintenanceServer),
+            auth: server!(AuthServer),
+            lock: server!(LockServer),
+            election: server!(ElectionServer),
+            health: server!(HealthServer),
+        }
+    }
+
+    fn call(
+        &self,
+        mut request: Request<TonicBody>,
+        remote: Option<Remote>,
+        timeout: Option<Duration>,
+    ) -> ResponseFuture {
+        if let Some(remote) = remote {
+            request.extensions_mut().insert(remote);
+        }
+        let uri = request.uri().clone();
+        let (service, method) = match names(path(&uri)) {
+            Ok(names) => names,
+            Err(refusal) => return refuse(refusal),
+        };
+        macro_rules! route {
+            ($($field:ident: $server:ident),*) => {
+                match service {
+                    // tonic would ignore the query.
+                    $(<$server<Adapter> as NamedService>::NAME if uri.query().is_some() => {
+                        refuse(go_compat::unknown_method(service, method))
+                    }
+                    <$server<Adapter> as NamedService>::NAME => {
+                        let future = self.$field.clone().call(request);
+                        with_timeout(Box::pin(reworded(future, uri)), timeout)
+                    })*
+                    _ => refuse(Status::unimplemented(format!("unknown service {service}"))),
+                }
+            };
+        }
+        route!(
+            kv: KvServer,
+            watch: WatchServer,
+            lease: LeaseServer,
+            cluster: ClusterServer,
+            maintenance: MaintenanceServer,
+            auth: AuthServer,
+            lock: LockServer,
+            election: ElectionServer,
+            health: HealthServer
+        )
+    }
+}
+
+fn refuse(refusal: Status) -> ResponseFuture {
+    Box::pin(std::future::ready(Ok(refusal.into_http())))
 }
 
 /// Applies the call's timeout to a response.
@@ -250,7 +273,7 @@ fn with_timeout(mut future: ResponseFuture, timeout: Option<Duration>) -> Respon
 
 /// Replaces tonic's error texts in a response with grpc-go's.
 async fn reworded(
-    future: impl Future<Output = Result<Response<tonic::body::Body>, Infallible>>,
+    future: impl Future<Output = Result<Response<TonicBody>, Infallible>>,
     uri: Uri,
 ) -> Result<Response<GrpcBody>, Infallible> {
     let mut response = future.await?.map(GrpcBody::from);

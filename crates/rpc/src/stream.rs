@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use service::{Caller, Replies, Service};
+use service::{Caller, DynService, Replies};
 use tokio::sync::oneshot;
 use tokio_stream::Stream;
 use tonic::Status;
@@ -25,9 +25,9 @@ pub(crate) struct ReplyStream<T> {
 
 impl<T> ReplyStream<T> {
     /// Wraps the API's responses for one call.
-    pub(crate) fn new<S: Service>(
+    pub(crate) fn new(
         replies: Replies<T>,
-        service: &Arc<S>,
+        service: &Arc<dyn DynService>,
         caller: Caller,
         call: Call,
     ) -> Self {
@@ -49,7 +49,7 @@ impl<T> ReplyStream<T> {
 }
 
 /// Resolves with the status that aborts this caller's streams.
-pub(crate) fn aborted<S: Service>(service: &Arc<S>, caller: Caller) -> AbortFuture {
+pub(crate) fn aborted(service: &Arc<dyn DynService>, caller: Caller) -> AbortFuture {
     let service = Arc::clone(service);
     Box::pin(async move { status(service.stream_aborted(&caller).await) })
 }

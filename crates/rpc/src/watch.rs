@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use proto::etcdserverpb as pb;
 use proto::raw;
-use service::{Requests, Service};
+use service::Requests;
 use telemetry::Counter;
 use tokio::sync::oneshot;
 use tokio_stream::StreamExt;
@@ -18,7 +18,7 @@ use crate::stream::ReplyStream;
 use crate::traffic::Traffic;
 
 #[tonic::async_trait]
-impl<S: Service> Watch for Adapter<S> {
+impl Watch for Adapter {
     type WatchStream = ReplyStream<raw::WatchResponse>;
 
     async fn watch(

@@ -9,7 +9,7 @@ pub struct Health {
     pub has_leader: bool,
     /// The member is a learner.
     pub is_learner: bool,
-    /// The member has stopped serving while it defragments.
+    /// The member defragments, and clients should prefer other members.
     pub is_defragmenting: bool,
 }
 

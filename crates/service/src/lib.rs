@@ -1,8 +1,8 @@
 //! etcd's API as a trait, independent of both the transport and the implementation.
 //!
-//! `rpc`, `gateway` and `httpd` serve a [`Service`]; `api` implements it for a member. This crate
-//! also has what every implementation shares: the [`check`]s of requests, and the Lock and Election
-//! services as [`recipes`].
+//! `rpc`, `gateway` and `httpd` serve a [`Service`]; `api` implements it for a member, and
+//! `grpc-proxy` for a proxy. This crate also has what implementations share: the [`check`]s of
+//! requests, and the Lock and Election services as [`recipes`].
 //!
 //! Invariant: streams buffer at most [`stream::STREAM_MESSAGES_MAX`] messages.
 
@@ -14,7 +14,7 @@ pub mod recipes;
 mod service;
 pub mod stream;
 
-pub use crate::service::Service;
+pub use crate::service::{DynService, Service};
 pub use caller::{Caller, Remote};
 pub use health::{Health, Read, Versions};
 pub use proto::error::Status as Error;

@@ -1,9 +1,10 @@
 //! The API as one trait, with a method for each RPC.
 //!
 //! `rpc` serves the trait over gRPC, `httpd` over plain HTTP. A member implements it on top of
-//! `node`; a proxy would implement it on top of a client.
+//! `node`, and the gRPC proxy on top of a client.
 
 use std::future::Future;
+use std::pin::Pin;
 
 use proto::etcdserverpb as pb;
 use proto::raw;
@@ -13,6 +14,12 @@ use crate::Error;
 use crate::caller::Caller;
 use crate::health::{Health, Read, Versions};
 use crate::stream::{Replies, Requests};
+
+/// The future of a [`DynService`] method.
+type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// The two halves of a watch stream.
+type WatchStream = (Requests<pb::WatchRequest>, Replies<raw::WatchResponse>);
 
 macro_rules! service {
     ($( $(#[$doc:meta])* $name:ident($request:ty) -> $reply:ty; )*) => {
@@ -34,9 +41,7 @@ macro_rules! service {
             fn watch(
                 &self,
                 caller: &Caller,
-            ) -> impl Future<
-                Output = Result<(Requests<pb::WatchRequest>, Replies<raw::WatchResponse>), Error>,
-            > + Send;
+            ) -> impl Future<Output = Result<WatchStream, Error>> + Send;
 
             /// Checks that this member can serve a new stream: it is not a learner, and it has a
             /// leader if the caller requires one.
@@ -52,6 +57,12 @@ macro_rules! service {
             /// The member's state, for the health endpoints.
             fn health(&self) -> Health;
 
+            /// Resolves when [`Health::is_defragmenting`] has this value. The default is for a
+            /// service in which it never changes.
+            fn wait_for_defragmenting(&self, _: bool) -> impl Future<Output = ()> + Send {
+                std::future::pending()
+            }
+
             /// Performs a read with root's permissions, for the health endpoints.
             fn try_read(&self, read: Read) -> impl Future<Output = Result<(), Error>> + Send;
 
@@ -60,6 +71,51 @@ macro_rules! service {
 
             /// Raft's state as JSON, for `/debug/vars`; `None` while the member stops.
             fn raft_json(&self) -> impl Future<Output = Option<String>> + Send;
+        }
+
+        /// The RPCs of any [`Service`] as a trait object, at the cost of one allocation per call.
+        /// A transport that uses it is compiled once, not once for each implementation.
+        #[allow(missing_docs, reason = "the methods are those of `Service`")]
+        pub trait DynService: Send + Sync + 'static {
+            $(
+                fn $name<'a>(&'a self, caller: &'a Caller, request: $request)
+                    -> Boxed<'a, Result<$reply, Error>>;
+            )*
+            fn watch<'a>(&'a self, caller: &'a Caller) -> Boxed<'a, Result<WatchStream, Error>>;
+            fn check_stream(&self, caller: &Caller) -> Result<(), Error>;
+            fn stream_aborted<'a>(&'a self, caller: &'a Caller) -> Boxed<'a, Error>;
+            fn health(&self) -> Health;
+            fn wait_for_defragmenting(&self, value: bool) -> Boxed<'_, ()>;
+        }
+
+        impl<S: Service> DynService for S {
+            $(
+                fn $name<'a>(&'a self, caller: &'a Caller, request: $request)
+                    -> Boxed<'a, Result<$reply, Error>>
+                {
+                    Box::pin(Service::$name(self, caller, request))
+                }
+            )*
+
+            fn watch<'a>(&'a self, caller: &'a Caller) -> Boxed<'a, Result<WatchStream, Error>> {
+                Box::pin(Service::watch(self, caller))
+            }
+
+            fn check_stream(&self, caller: &Caller) -> Result<(), Error> {
+                Service::check_stream(self, caller)
+            }
+
+            fn stream_aborted<'a>(&'a self, caller: &'a Caller) -> Boxed<'a, Error> {
+                Box::pin(Service::stream_aborted(self, caller))
+            }
+
+            fn health(&self) -> Health {
+                Service::health(self)
+            }
+
+            fn wait_for_defragmenting(&self, value: bool) -> Boxed<'_, ()> {
+                Box::pin(Service::wait_for_defragmenting(self, value))
+            }
         }
     };
 }

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use proto::error::Error as EtcdError;
 use tokio::sync::watch;
@@ -12,7 +13,7 @@ use tokio::task::JoinSet;
 use tonic::Status;
 
 use super::dialer::{BACKOFF_MAX, Dialer, delay};
-use crate::connect::{Channel, invalid};
+use crate::connect::{Channel, Tuning, invalid};
 use crate::error::Error;
 use crate::target::Target;
 
@@ -41,6 +42,14 @@ struct State {
 impl Balancer {
     /// Dials all endpoints, and returns once one of them responds. Fails after the dial timeout.
     pub(crate) async fn start(dialer: &Arc<Dialer>) -> Result<Self, Error> {
+        let balancer = Self::spawn(dialer, false)?;
+        balancer.pick_within(dialer.config.options.dial_timeout).await?;
+        Ok(balancer)
+    }
+
+    /// Dials all endpoints in the background.
+    pub(crate) fn spawn(dialer: &Arc<Dialer>, pings_while_idle: bool) -> Result<Self, Error> {
+        let tuning = Tuning { window_bytes: WINDOW_BYTES, pings_while_idle };
         let endpoints = &dialer.config.endpoints;
         for endpoint in endpoints {
             Target::parse(endpoint).map_err(|reason| invalid(endpoint, &reason))?;
@@ -49,15 +58,17 @@ impl Balancer {
         let state = watch::Sender::new(State { rotation: Vec::new(), last_generation: 0, causes });
         let mut tasks = JoinSet::new();
         for position in 0..endpoints.len() {
-            tasks.spawn(keep_connected(Arc::clone(dialer), position, state.clone()));
+            tasks.spawn(keep_connected(Arc::clone(dialer), position, tuning, state.clone()));
         }
-        let balancer = Self { state, turn: AtomicUsize::new(0), _tasks: tasks };
-        let timeout = dialer.config.options.dial_timeout;
-        if tokio::time::timeout(timeout, balancer.pick()).await.is_err() {
-            let causes = balancer.state.borrow().causes.join("; ");
-            return Err(Status::unavailable(format!("no member is reachable: {causes}")).into());
-        }
-        Ok(balancer)
+        Ok(Self { state, turn: AtomicUsize::new(0), _tasks: tasks })
+    }
+
+    /// As [`pick`](Self::pick), but fails with the endpoints' errors after `timeout`.
+    pub(crate) async fn pick_within(&self, timeout: Duration) -> Result<(Channel, u64), Status> {
+        tokio::time::timeout(timeout, self.pick()).await.map_err(|_| {
+            let causes = self.state.borrow().causes.join("; ");
+            Status::unavailable(format!("no member is reachable: {causes}"))
+        })
     }
 
     /// Returns the next connection of the rotation, waiting for as long as that is empty.
@@ -69,16 +80,21 @@ impl Balancer {
     }
 
     /// Takes a connection out of the rotation, which makes its task dial again.
-    pub(super) fn discard(&self, generation: u64) {
+    pub(crate) fn discard(&self, generation: u64) {
         self.state.send_modify(|state| state.rotation.retain(|(_, other)| *other != generation));
     }
 }
 
-async fn keep_connected(dialer: Arc<Dialer>, position: usize, state: watch::Sender<State>) {
+async fn keep_connected(
+    dialer: Arc<Dialer>,
+    position: usize,
+    tuning: Tuning,
+    state: watch::Sender<State>,
+) {
     let endpoint = &dialer.config.endpoints[position];
     let mut failures = 0u32;
     loop {
-        match open(&dialer, endpoint).await {
+        match open(&dialer, endpoint, tuning).await {
             Ok(channel) => {
                 let generation = add(&state, channel);
                 // A member that keeps rejecting requests, such as a learner, keeps its backoff.
@@ -95,8 +111,8 @@ async fn keep_connected(dialer: Arc<Dialer>, position: usize, state: watch::Send
 }
 
 /// Returns a connection on which the member has responded, or the cause of the failure.
-async fn open(dialer: &Dialer, endpoint: &str) -> Result<Channel, String> {
-    let channel = dialer.dial(endpoint, WINDOW_BYTES).await.map_err(|error| error.with_cause())?;
+async fn open(dialer: &Dialer, endpoint: &str, tuning: Tuning) -> Result<Channel, String> {
+    let channel = dialer.dial(endpoint, tuning).await.map_err(|error| error.with_cause())?;
     match dialer.check(&channel).await {
         // A Go 3.5 learner rejects the check as unavailable, but serves serializable reads.
         Err(error) if error.known() != Some(EtcdError::NotSupportedForLearner) => {

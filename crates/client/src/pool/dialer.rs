@@ -5,7 +5,7 @@ use std::time::Duration;
 use proto::grpc::health::v1::HealthCheckRequest;
 
 use crate::client::Config;
-use crate::connect::{CONNECTION_WINDOW_BYTES, Channel, Credentials, connect_as, system_tls};
+use crate::connect::{Channel, Credentials, Tuning, connect_as, system_tls};
 use crate::error::Error;
 use crate::grpc::health::health_client::HealthClient;
 use crate::secure::Tls;
@@ -40,9 +40,9 @@ impl Dialer {
         Ok(Self { config, credentials, tls, is_tls_by_default })
     }
 
-    /// Dials a configured endpoint, with a connection flow control window of `window` bytes.
-    pub(super) async fn dial(&self, endpoint: &str, window: u32) -> Result<Channel, Error> {
-        self.dial_with(endpoint, window, self.tls.as_ref()).await
+    /// Dials a configured endpoint.
+    pub(super) async fn dial(&self, endpoint: &str, tuning: Tuning) -> Result<Channel, Error> {
+        self.dial_with(endpoint, tuning, self.tls.as_ref()).await
     }
 
     /// Dials any endpoint. It may require TLS although no configured endpoint does.
@@ -51,23 +51,32 @@ impl Dialer {
             Some(tls) => Some(tls.clone()),
             None => system_tls([endpoint])?,
         };
-        self.dial_with(endpoint, CONNECTION_WINDOW_BYTES, tls.as_ref()).await
+        self.dial_with(endpoint, Tuning::DEFAULT, tls.as_ref()).await
     }
 
     async fn dial_with(
         &self,
         endpoint: &str,
-        window: u32,
+        tuning: Tuning,
         tls: Option<&Tls>,
     ) -> Result<Channel, Error> {
-        let tls = tls.filter(|_| match Security::in_list(endpoint, &self.config.endpoints[0]) {
+        let tls = tls.filter(|_| self.uses_tls(endpoint));
+        let credentials = self.credentials.clone();
+        // Boxed, so that the future of every call does not have the size of a dial.
+        Box::pin(connect_as(endpoint, &self.config.options, tuning, tls, credentials)).await
+    }
+
+    fn uses_tls(&self, endpoint: &str) -> bool {
+        match Security::in_list(endpoint, &self.config.endpoints[0]) {
             Security::Required => true,
             Security::Off => false,
             Security::Optional => self.is_tls_by_default,
-        });
-        let credentials = self.credentials.clone();
-        // Boxed, so that the future of every call does not have the size of a dial.
-        Box::pin(connect_as(endpoint, &self.config.options, window, tls, credentials)).await
+        }
+    }
+
+    /// The TLS settings for a configured endpoint; `None` for plain text.
+    pub(crate) fn tls_for(&self, endpoint: &str) -> Option<&Tls> {
+        self.tls.as_ref().filter(|_| self.uses_tls(endpoint))
     }
 
     /// Checks that a member responds within the dial timeout. The kernel accepts connections for a

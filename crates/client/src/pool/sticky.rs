@@ -3,7 +3,7 @@
 use tokio::sync::Mutex;
 
 use super::Dialer;
-use crate::connect::{CONNECTION_WINDOW_BYTES, Channel};
+use crate::connect::{Channel, Tuning};
 use crate::error::Error;
 
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ impl Sticky {
             }
             let count = dialer.config.endpoints.len();
             let endpoint = &dialer.config.endpoints[connection.position % count];
-            match dialer.dial(endpoint, CONNECTION_WINDOW_BYTES).await {
+            match dialer.dial(endpoint, Tuning::DEFAULT).await {
                 // A write cannot be retried elsewhere, so a stalled member is skipped beforehand.
                 Ok(channel) if count == 1 || dialer.check(&channel).await.is_ok() => {
                     connection.channel = Some(channel);

@@ -1,0 +1,311 @@
+//! Forwards the requests of other clients, for a proxy.
+//!
+//! Messages stay encoded, so one piece of code serves every method. A relay has no identity of its
+//! own: each call carries its caller's token, and a rejected token is the caller's to renew.
+//!
+//! Invariants: a request that may have changed state is never sent twice. A member's error response
+//! does not take its connection away from other callers, unless the member is stopping or is a
+//! learner.
+
+use std::sync::{Arc, PoisonError, RwLock};
+
+use bytes::{Buf, BufMut, Bytes};
+use http::uri::PathAndQuery;
+use proto::error::Error as EtcdError;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::client::Grpc;
+use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
+use tonic::metadata::MetadataValue;
+use tonic::{Code, Request, Status, Streaming};
+
+use crate::client::{Config, Safety};
+use crate::connect::{Channel, Options};
+use crate::error::Error;
+use crate::metrics::{FetchError, fetch_metrics};
+use crate::pool::{Balancer, Dialer};
+use crate::secure::Tls;
+
+/// The attempts of one call, beyond one for each endpoint.
+const EXTRA_TRIES: usize = 2;
+/// The requests of a stream that may wait to be sent.
+const REQUESTS_MAX: usize = 4;
+
+/// The settings of a [`Relay`].
+#[derive(Clone, Debug)]
+pub struct RelayConfig {
+    /// Connection options. A call fails if no member is connected within their dial timeout.
+    pub options: Options,
+    /// Used for every endpoint but `http://` ones.
+    pub tls: Option<Tls>,
+    /// Sends keepalive pings also while no call is active.
+    pub pings_while_idle: bool,
+    /// The size limit of a request message.
+    pub send_bytes_max: usize,
+    /// The size limit of a response message.
+    pub receive_bytes_max: usize,
+}
+
+/// A method and the metadata of its caller.
+#[derive(Clone, Copy)]
+pub struct RelayCall<'a> {
+    /// `/package.Service/Method`.
+    pub path: &'static str,
+    /// Whether the request may be repeated.
+    pub safety: Safety,
+    /// The caller's auth token.
+    pub token: Option<&'a str>,
+    /// A member without a leader must reject the call.
+    pub requires_leader: bool,
+}
+
+/// Balances encoded requests over the reachable members of a cluster.
+#[derive(Debug)]
+pub struct Relay {
+    config: RelayConfig,
+    members: RwLock<Arc<Members>>,
+}
+
+/// The connections to one list of endpoints.
+#[derive(Debug)]
+struct Members {
+    dialer: Arc<Dialer>,
+    balancer: Balancer,
+}
+
+impl Members {
+    fn dial(endpoints: Vec<String>, config: &RelayConfig) -> Result<Arc<Self>, Error> {
+        let options = Options { token: None, ..config.options.clone() };
+        let dialer = Dialer::new(Config { endpoints, options, user: None }, config.tls.clone())?;
+        let dialer = Arc::new(dialer);
+        let balancer = Balancer::spawn(&dialer, config.pings_while_idle)?;
+        Ok(Arc::new(Self { dialer, balancer }))
+    }
+}
+
+impl Relay {
+    /// Starts to dial the endpoints. None has to be reachable yet.
+    ///
+    /// # Errors
+    /// If there is no endpoint, or one is not a valid address.
+    pub fn new(endpoints: Vec<String>, config: RelayConfig) -> Result<Self, Error> {
+        Ok(Self { members: RwLock::new(Members::dial(endpoints, &config)?), config })
+    }
+
+    /// The current endpoints.
+    #[must_use]
+    pub fn endpoints(&self) -> Vec<String> {
+        self.members().dialer.config.endpoints.clone()
+    }
+
+    /// Replaces the endpoints, once one of the new ones responds. Calls in flight continue.
+    ///
+    /// # Errors
+    /// As [`new`](Self::new), or if none responds within the dial timeout. Nothing changes then.
+    pub async fn set_endpoints(&self, endpoints: Vec<String>) -> Result<(), Error> {
+        let members = Members::dial(endpoints, &self.config)?;
+        members.balancer.pick_within(self.config.options.dial_timeout).await?;
+        *self.members.write().unwrap_or_else(PoisonError::into_inner) = members;
+        Ok(())
+    }
+
+    /// Sends one message and returns the one response.
+    ///
+    /// # Errors
+    /// The member's status, or `Unavailable` if no member responded.
+    pub async fn unary(&self, call: RelayCall<'_>, message: Bytes) -> Result<Bytes, Status> {
+        self.check_size(&message)?;
+        let send = |mut grpc: Grpc<Channel>| {
+            let request = request(call, message.clone());
+            async move {
+                let path = PathAndQuery::from_static(call.path);
+                Ok(grpc.unary(request?, path, Encoded).await?.into_inner())
+            }
+        };
+        // Boxed, so that the futures of the callers stay small.
+        Box::pin(self.retry(call.safety, send)).await
+    }
+
+    /// Opens a stream with its first request. Unless `is_duplex`, that is also the last one.
+    ///
+    /// # Errors
+    /// As [`unary`](Self::unary).
+    pub async fn stream(
+        &self,
+        call: RelayCall<'_>,
+        first: Bytes,
+        is_duplex: bool,
+    ) -> Result<RelayStream, Status> {
+        self.check_size(&first)?;
+        let send = |mut grpc: Grpc<Channel>| {
+            let (sender, receiver) = mpsc::channel(REQUESTS_MAX);
+            // Go etcd sends no response headers before it has a request.
+            sender.try_send(first.clone()).expect("a new channel has room");
+            let requests = is_duplex.then_some(sender);
+            let request = request(call, ReceiverStream::new(receiver));
+            async move {
+                let path = PathAndQuery::from_static(call.path);
+                let responses = grpc.streaming(request?, path, Encoded).await?.into_inner();
+                Ok(RelayStream { requests, responses })
+            }
+        };
+        Box::pin(self.retry(call.safety, send)).await
+    }
+
+    /// The `/metrics` of the first endpoint that returns them within the dial timeout.
+    ///
+    /// # Errors
+    /// The error of the last endpoint.
+    pub async fn metrics(&self) -> Result<Bytes, FetchError> {
+        let dialer = &self.members().dialer;
+        let mut result = Err(Error::NoEndpoints.into());
+        for endpoint in &dialer.config.endpoints {
+            let fetch = Box::pin(fetch_metrics(endpoint, dialer.tls_for(endpoint)));
+            let fetched = tokio::time::timeout(self.config.options.dial_timeout, fetch).await;
+            result = fetched.unwrap_or_else(|_| Err(Error::Deadline.into()));
+            if result.is_ok() {
+                break;
+            }
+        }
+        result
+    }
+
+    async fn retry<T, Pending>(
+        &self,
+        safety: Safety,
+        send: impl Fn(Grpc<Channel>) -> Pending,
+    ) -> Result<T, Status>
+    where
+        Pending: Future<Output = Result<T, Status>>,
+    {
+        let mut tries = 0;
+        loop {
+            let members = self.members();
+            let endpoints = members.dialer.config.endpoints.len();
+            let (channel, generation) =
+                members.balancer.pick_within(self.config.options.dial_timeout).await?;
+            let mut grpc =
+                Grpc::new(channel).max_decoding_message_size(self.config.receive_bytes_max);
+            let result = match grpc.ready().await {
+                Ok(()) => send(grpc).await,
+                Err(error) => Err(Status::from_error(error.into())),
+            };
+            let status = match result {
+                Ok(response) => return Ok(response),
+                Err(status) => status,
+            };
+            let error = Error::Status(Box::new(status.clone()));
+            let is_learner =
+                endpoints > 1 && error.known() == Some(EtcdError::NotSupportedForLearner);
+            let is_broken = error.is_from_transport() || error.known() == Some(EtcdError::Stopped);
+            if is_broken || is_learner {
+                members.balancer.discard(generation);
+            }
+            let is_transient = is_broken || error.is_unavailable();
+            let may_repeat =
+                is_learner || error.is_unsent() || safety == Safety::Read && is_transient;
+            tries += 1;
+            if !may_repeat || tries >= endpoints + EXTRA_TRIES {
+                return Err(for_caller(status));
+            }
+        }
+    }
+
+    fn check_size(&self, message: &Bytes) -> Result<(), Status> {
+        let (size, limit) = (message.len(), self.config.send_bytes_max);
+        if size > limit {
+            // grpc-go's text.
+            let text = format!("trying to send message larger than max ({size} vs. {limit})");
+            return Err(Status::resource_exhausted(text));
+        }
+        Ok(())
+    }
+
+    fn members(&self) -> Arc<Members> {
+        Arc::clone(&self.members.read().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+/// An open stream of encoded messages. Dropping it cancels the call.
+#[derive(Debug)]
+pub struct RelayStream {
+    requests: Option<mpsc::Sender<Bytes>>,
+    responses: Streaming<Bytes>,
+}
+
+impl RelayStream {
+    /// Queues a further request. It is dropped if the queue is full or the stream is closed.
+    pub fn try_send(&self, message: Bytes) {
+        if let Some(requests) = &self.requests {
+            let _ = requests.try_send(message);
+        }
+    }
+
+    /// The next response; `None` once the member has closed the stream. Cancel safe.
+    ///
+    /// # Errors
+    /// The member's status, or `Unavailable` if the connection broke.
+    pub async fn next(&mut self) -> Result<Option<Bytes>, Status> {
+        self.responses.message().await.map_err(for_caller)
+    }
+}
+
+fn request<T>(call: RelayCall<'_>, message: T) -> Result<Request<T>, Status> {
+    let mut request = Request::new(message);
+    if let Some(token) = call.token {
+        let invalid = |_| Status::unauthenticated(EtcdError::InvalidAuthToken.text());
+        request.metadata_mut().insert("token", token.parse().map_err(invalid)?);
+    }
+    if call.requires_leader {
+        request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
+    }
+    Ok(request)
+}
+
+/// Gives tonic's own errors the codes that grpc-go uses, which clients base their retries on.
+fn for_caller(status: Status) -> Status {
+    if std::error::Error::source(&status).is_some() {
+        return Status::unavailable(format!("error reading from server: {}", status.message()));
+    }
+    if status.code() == Code::OutOfRange && status.message().contains("message length too large") {
+        return Status::resource_exhausted(status.message());
+    }
+    status
+}
+
+/// The codec for messages that are already encoded.
+struct Encoded;
+
+impl Codec for Encoded {
+    type Encode = Bytes;
+    type Decode = Bytes;
+    type Encoder = Self;
+    type Decoder = Self;
+
+    fn encoder(&mut self) -> Self {
+        Self
+    }
+
+    fn decoder(&mut self) -> Self {
+        Self
+    }
+}
+
+impl Encoder for Encoded {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn encode(&mut self, message: Bytes, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        buffer.put_slice(&message);
+        Ok(())
+    }
+}
+
+impl Decoder for Encoded {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
+        Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
+    }
+}
