@@ -1,0 +1,5 @@
+//! The flags for log outputs, profiles and traces.
+
+mod logs;
+mod profiles;
+mod traces;
