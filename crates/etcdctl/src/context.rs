@@ -7,6 +7,7 @@ use client::grpc::etcdserverpb::kv_client::KvClient;
 use client::{Channel, Client, Config, Options, Security, Tls, TlsOptions, User};
 use prost::Message;
 use std::future::Future;
+use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, OnceLock};
 use tonic::Status;
 
@@ -42,11 +43,22 @@ impl Dialer {
     ///
     /// # Errors
     /// If authentication fails.
-    pub async fn client(self) -> Result<Client, client::Error> {
+    pub async fn client(mut self) -> Result<Client, client::Error> {
+        start_at_random(&mut self.config.endpoints);
         match self.tls {
             Some(tls) => Client::with_tls(self.config, tls).await,
             None => Client::new(self.config).await,
         }
+    }
+}
+
+/// Puts a random endpoint first, so that repeated commands spread over the members as Go's do. A
+/// list of mixed schemes keeps its order, because its first endpoint decides on TLS for others.
+fn start_at_random(endpoints: &mut [String]) {
+    let Some(first) = endpoints.first().map(|first| Security::of(first)) else { return };
+    if endpoints.iter().all(|endpoint| Security::of(endpoint) == first) {
+        let random = RandomState::new().hash_one(());
+        endpoints.rotate_left(usize::from(random as u16) % endpoints.len());
     }
 }
 
@@ -236,5 +248,25 @@ impl Context {
     /// The number of positional arguments.
     pub fn count(&self) -> usize {
         self.arguments.positional.len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn first_endpoints(list: &[&str]) -> usize {
+        let first = |_| {
+            let mut endpoints: Vec<String> = list.iter().map(|&it| it.to_owned()).collect();
+            start_at_random(&mut endpoints);
+            endpoints.swap_remove(0)
+        };
+        (0..200).map(first).collect::<std::collections::BTreeSet<_>>().len()
+    }
+
+    #[test]
+    fn every_endpoint_can_be_first_unless_schemes_are_mixed() {
+        assert_eq!(first_endpoints(&["a:1", "b:1", "c:1"]), 3);
+        assert_eq!(first_endpoints(&["https://a:1", "b:1", "c:1"]), 1);
     }
 }

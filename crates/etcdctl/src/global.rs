@@ -104,7 +104,11 @@ impl Globals {
         let endpoints = arguments.texts("endpoints");
         Ok(Self {
             endpoints: endpoints.iter().map(|endpoint| endpoint.trim().to_owned()).collect(),
-            dial_timeout: arguments.duration("dial-timeout"),
+            dial_timeout: match arguments.duration("dial-timeout") {
+                // As in Go, zero leaves only the command's timeout.
+                Duration::ZERO => arguments.duration("command-timeout").max(client::DIAL_TIMEOUT),
+                timeout => timeout,
+            },
             command_timeout: arguments.duration("command-timeout"),
             command_timeout_given: arguments.changed("command-timeout"),
             keepalive_time: arguments.duration("keepalive-time"),

@@ -1,0 +1,100 @@
+//! A DNS server for the domain `cluster.test`, and a network in which programs reach only that one.
+
+use std::net::UdpSocket;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+
+use harness::{Folder, Namespaces};
+
+pub const DOMAIN: &str = "cluster.test";
+
+const TYPE_A: u16 = 1;
+const TYPE_SRV: u16 = 33;
+const HEADER_BYTES: usize = 12;
+
+/// The name, target and port of an SRV record.
+type Record = (String, String, u16);
+
+/// Serves the published SRV records, and 127.0.0.1 for each of their targets.
+pub struct DnsServer {
+    records: Arc<Mutex<Vec<Record>>>,
+    folder: Folder,
+    _network: Namespaces,
+}
+
+impl DnsServer {
+    /// Moves the calling thread into a new network namespace and serves port 53 there. Needs root.
+    pub fn start() -> Self {
+        let network = Namespaces::new(1).unwrap();
+        network.enter().unwrap();
+        let folder = Folder::new("dns").unwrap();
+        std::fs::write(folder.path().join("resolv.conf"), "nameserver 127.0.0.1\n").unwrap();
+        std::fs::write(folder.path().join("nsswitch.conf"), "hosts: dns\n").unwrap();
+        let socket = UdpSocket::bind("127.0.0.1:53").unwrap();
+        let records = Arc::<Mutex<Vec<Record>>>::default();
+        let served = Arc::clone(&records);
+        std::thread::spawn(move || {
+            let mut query = [0; 512];
+            while let Ok((length, client)) = socket.recv_from(&mut query) {
+                let _ = socket.send_to(&respond(&query[..length], &served.lock().unwrap()), client);
+            }
+        });
+        Self { records, folder, _network: network }
+    }
+
+    /// Adds the record `_service._tcp.cluster.test` for `host.cluster.test:port`.
+    pub fn publish(&self, service: &str, host: &str, port: u16) {
+        let record = (format!("_{service}._tcp.{DOMAIN}"), format!("{host}.{DOMAIN}"), port);
+        self.records.lock().unwrap().push(record);
+    }
+
+    /// A script that runs `program` in a mount namespace whose resolver files name this server.
+    pub fn wrap(&self, program: &Path) -> PathBuf {
+        let folder = self.folder.path();
+        // Programs of one name come from several folders.
+        let script = program.display().to_string().replace('/', "_");
+        let text = format!(
+            "#!/bin/sh\nexec unshare --mount sh -ec 'for file in resolv.conf nsswitch.conf; do \
+             mount --bind \"$0/$file\" /etc/$file; done; exec \"$@\"' '{}' '{}' \"$@\"\n",
+            folder.display(),
+            program.display()
+        );
+        e2e::script(&folder.join(script), &text)
+    }
+}
+
+/// The response to a query with one question (RFC 1035, section 4).
+fn respond(query: &[u8], records: &[Record]) -> Vec<u8> {
+    let (mut labels, mut at) = (Vec::new(), HEADER_BYTES);
+    while query[at] != 0 {
+        let end = at + 1 + usize::from(query[at]);
+        labels.push(String::from_utf8_lossy(&query[at + 1..end]).to_lowercase());
+        at = end;
+    }
+    let (name, kind) = (labels.join("."), u16::from_be_bytes([query[at + 1], query[at + 2]]));
+    let is_host = records.iter().any(|(_, target, _)| *target == name);
+    let answers: Vec<Vec<u8>> = match kind {
+        TYPE_A if is_host => vec![vec![127, 0, 0, 1]],
+        TYPE_SRV => records.iter().filter(|record| record.0 == name).map(srv_data).collect(),
+        _ => Vec::new(),
+    };
+    let name_error = if is_host || !answers.is_empty() { 0 } else { 3 };
+    let header = [0x8580 | name_error, 1, answers.len() as u16, 0, 0].map(u16::to_be_bytes);
+    let mut response = [&query[..2], header.as_flattened(), &query[HEADER_BYTES..at + 5]].concat();
+    for data in answers {
+        // A pointer to the question's name, the type, the class IN, a TTL of 60 s and the length.
+        let fields = [0xc00c, kind, 1, 0, 60, data.len() as u16].map(u16::to_be_bytes);
+        response.extend([fields.as_flattened(), &data].concat());
+    }
+    response
+}
+
+fn srv_data((_, target, port): &Record) -> Vec<u8> {
+    let (priority, weight) = (0, 10);
+    let mut data = [priority, weight, *port].map(u16::to_be_bytes).concat();
+    for label in target.split('.').chain([""]) {
+        data.push(label.len() as u8);
+        data.extend(label.as_bytes());
+    }
+    data
+}

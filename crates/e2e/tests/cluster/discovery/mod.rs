@@ -1,0 +1,100 @@
+//! Clusters that form by discovery: DNS SRV records, and the v2 and v3 discovery services.
+
+mod dns_server;
+mod srv;
+mod v2;
+mod v3;
+
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use client::Client;
+use harness::{Cluster, ClusterOptions, Finished, LogLine, Member, Network};
+
+const DEADLINE: Duration = Duration::from_secs(30);
+
+/// Stopped members that have `flags` and no `--initial-cluster`.
+fn members(programs: Vec<PathBuf>, flags: &[String]) -> Cluster {
+    let options =
+        ClusterOptions { programs, arguments: flags.to_vec(), network: Network::Loopback };
+    let mut cluster = Cluster::new(&options).unwrap();
+    for position in 0..options.programs.len() {
+        cluster.member(position).address.initial_cluster.clear();
+    }
+    cluster
+}
+
+/// A stopped single-member cluster to use as a discovery service.
+fn service(program: PathBuf, flags: &[&str]) -> Cluster {
+    let arguments = flags.iter().map(ToString::to_string).collect();
+    let options = ClusterOptions { programs: vec![program], arguments, network: Network::Loopback };
+    Cluster::new(&options).unwrap()
+}
+
+/// Adds an https client listener at `url` beside the plain one.
+fn listen_with_tls(member: &mut Member, url: &str, issued: &harness::pki::Issued) {
+    let flags = [
+        format!("--listen-client-urls=http://{},{url}", member.endpoint()),
+        format!("--cert-file={}", issued.cert_file.display()),
+        format!("--key-file={}", issued.key_file.display()),
+    ];
+    member.options.arguments.extend(flags);
+}
+
+/// Starts m1, m2 and m3, and checks that they replicate a write and know each other by name.
+fn form_three(cluster: &mut Cluster) {
+    for position in 0..3 {
+        if !cluster.member(position).is_running() {
+            cluster.member(position).spawn().unwrap();
+        }
+    }
+    (0..3).for_each(|position| cluster.member(position).wait_ready().unwrap());
+    let endpoints = cluster.endpoints();
+    e2e::runtime().block_on(async {
+        let connect = async |at: usize| {
+            Client::connect([&endpoints[at]]).await.unwrap().with_timeout(DEADLINE)
+        };
+        connect(0).await.put("formed", "yes").await.unwrap();
+        for position in 0..3 {
+            let client = connect(position).await;
+            assert_eq!(client.get("formed").await.unwrap().kvs[0].value, "yes");
+            let members = client.member_list().await.unwrap().members;
+            let mut names: Vec<String> = members.into_iter().map(|member| member.name).collect();
+            names.sort();
+            assert_eq!(names, ["m1", "m2", "m3"]);
+        }
+    });
+}
+
+fn mentions(line: &LogLine, text: &str) -> bool {
+    line.message.contains(text) || line.fields["error"].as_str().is_some_and(|it| it.contains(text))
+}
+
+/// Waits until a message or an error in the member's log contains `text`.
+fn wait_for_log(member: &Member, text: &str) {
+    let start = Instant::now();
+    while !member.log().iter().any(|line| mentions(line, text)) {
+        assert!(start.elapsed() < DEADLINE, "no {text:?} in {:#?}", member.log());
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+/// Starts a member with extra flags. It must exit with code 1 and log `text`. oxetcd must also
+/// leave no `member` directory, so that the data directory can still become a proxy's.
+fn assert_refused(member: &mut Member, flags: &[&str], text: &str) {
+    let before = member.options.arguments.clone();
+    member.options.arguments.extend(flags.iter().map(ToString::to_string));
+    std::fs::write(&member.options.log, "").unwrap();
+    member.spawn().unwrap();
+    let code = member.wait_exit(DEADLINE).unwrap().code;
+    let log = member.log();
+    assert!(code == 1 && log.iter().any(|line| mentions(line, text)), "{text}: {code}: {log:#?}");
+    let is_go = member.options.program == harness::reference().unwrap().program("etcd");
+    assert!(is_go || !member.options.data_dir.join("member").exists(), "{text}");
+    member.options.arguments = before;
+}
+
+fn run(command: Command) -> Finished {
+    harness::run(harness::Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap()
+}
