@@ -5,7 +5,7 @@ use cli::{Arguments, Flag, Kind, Parsed, Spec, text_flag, write_out};
 use std::ffi::OsString;
 
 use crate::error::Result;
-use crate::{defrag, hashkv, migrate, restore, status};
+use crate::{defrag, hashkv, migrate, restore, status, v2};
 
 fn root() -> Spec {
     let timeout = "how long to wait for a database that is in use; 0 waits forever";
@@ -23,6 +23,11 @@ fn root() -> Spec {
             },
         ],
         commands: vec![
+            v2::backup::spec(),
+            Spec {
+                commands: vec![v2::check::spec()],
+                ..command("check", "", "Checks properties of a data directory")
+            },
             cli::completion::spec(),
             defrag::spec(),
             hashkv::spec(),
@@ -54,6 +59,8 @@ pub fn run(words: Vec<OsString>) -> Result<()> {
     check(&path, &arguments)
         .map_err(|message| Failure::new(ERROR, message).with_usage(cli::usage(&root, &path)))?;
     match path.as_slice() {
+        ["backup"] => v2::backup::run(&arguments),
+        ["check", "v2store"] => v2::check::run(&arguments),
         ["completion"] => cli::completion::run(&root, &arguments),
         ["defrag"] => defrag::run(&arguments),
         ["hashkv"] => hashkv::run(&arguments),
@@ -73,7 +80,8 @@ fn check(path: &[&str], arguments: &Arguments) -> Result<(), String> {
     let count = arguments.positional.len();
     let required: &[&str] = match path {
         ["hashkv"] if count != 1 => return Err(format!("accepts 1 arg(s), received {count}")),
-        ["defrag"] => &["data-dir"],
+        ["backup"] => &["backup-dir", "data-dir"],
+        ["defrag"] | ["check", "v2store"] => &["data-dir"],
         ["migrate"] => &["data-dir", "target-version"],
         _ => &[],
     };

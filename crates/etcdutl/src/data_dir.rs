@@ -18,6 +18,11 @@ pub fn path_of(word: &[u8]) -> PathBuf {
     OsStr::from_bytes(word).into()
 }
 
+/// The path in a flag, unless it is empty.
+pub fn path_flag(arguments: &Arguments, name: &str) -> Option<PathBuf> {
+    Some(arguments.bytes(name)).filter(|word| !word.is_empty()).map(|word| path_of(&word))
+}
+
 /// The `member` directory of a data directory.
 pub struct MemberDir(pub PathBuf);
 

@@ -1,7 +1,8 @@
 //! `etcdutl`: works on backups, and on the data directories of stopped members.
 //!
-//! Messages, output formats and exit codes match Go's `etcdutl` 3.7. `command` declares the command
-//! line, `database` opens and verifies a file, and each command has a module of its own.
+//! Messages, output formats and exit codes match Go's `etcdutl` 3.7, and 3.5 for the commands in
+//! `v2`. `command` declares the command line, `database` opens and verifies a file, and each command
+//! has a module of its own.
 //!
 //! Invariants: a file that fails verification is not modified; a command that fails leaves nothing
 //! partial, and removes only what it created.
@@ -20,6 +21,7 @@ mod progress;
 mod report;
 mod restore;
 mod status;
+mod v2;
 
 use env::{Clock as _, RealClock};
 use std::process::ExitCode;

@@ -18,9 +18,12 @@ use std::path::Path;
 
 use crate::data_dir::MemberDir;
 use crate::error::{IoContext as _, Result, failure};
-use crate::lock;
+use crate::{lock, v2};
 
 const META: &[u8] = Bucket::Meta.as_bytes();
+
+const V2_WARNING: &str = "this member has v2 data; it is still there, but Go etcd 3.6 refuses to \
+                          start with it and Go etcd 3.7 drops it";
 
 /// Declares the command and its flags.
 pub fn spec() -> Spec {
@@ -99,6 +102,9 @@ fn migrate(member: &MemberDir, writer: &mut Writer, target: Version, force: bool
             }
         }
         Err(error) => return Err(error.into()),
+    }
+    if target >= V3_6 {
+        v2::check::warn_of_data(member, V2_WARNING);
     }
     warn_of_cluster_version(writer, target)
 }

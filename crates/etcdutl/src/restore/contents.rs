@@ -6,6 +6,7 @@ use backend::schema::{compact_revision, consistent_index, member, term};
 use bolt::{Checksums, Writer};
 use bytes::Bytes;
 use env::RealDisk;
+use membership::Member;
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -62,10 +63,27 @@ fn copy(source: &Database, path: &Path) -> Result<()> {
 /// Replaces the old cluster's rows in the copy, raises its revision by `bump`, and writes its page
 /// checksums.
 pub fn rewrite(dir: &MemberDir, summary: Summary, cluster: &NewCluster, bump: u64) -> Result<()> {
+    let mut writer = open_copy(dir)?;
+    summary.footprints.into_iter().for_each(|footprint| writer.learn(footprint));
+    replace_members(&mut writer, &cluster.members)?;
+    let index = consistent_index::encode(cluster.last_index());
+    put(&mut writer, Bucket::Meta, consistent_index::KEY, &index)?;
+    put(&mut writer, Bucket::Meta, term::KEY, &term::encode(TERM))?;
+    if bump > 0 {
+        bump_revision(&mut writer, summary.revision, bump)?;
+    }
+    dir.trim_database(writer.commit()?.size_bytes())
+}
+
+/// Opens the database in a staged directory, with page checksums. Creates it if it is missing.
+pub fn open_copy(dir: &MemberDir) -> Result<Writer> {
     let options =
         bolt::Options { checksums: Checksums::At(dir.checksums()), ..bolt::Options::default() };
-    let (mut writer, _) = bolt::open(&RealDisk, &dir.database(), &options)?;
-    summary.footprints.into_iter().for_each(|footprint| writer.learn(footprint));
+    Ok(bolt::open(&RealDisk, &dir.database(), &options)?.0)
+}
+
+/// Replaces the rows of present and removed members, and creates any missing bucket.
+pub fn replace_members(writer: &mut Writer, members: &[Member]) -> Result<()> {
     for bucket in [Bucket::Members, Bucket::MembersRemoved] {
         if writer.has_bucket(bucket.as_bytes()) {
             writer.delete_bucket(bucket.as_bytes())?;
@@ -74,16 +92,10 @@ pub fn rewrite(dir: &MemberDir, summary: Summary, cluster: &NewCluster, bump: u6
     for bucket in Bucket::ALL {
         writer.create_bucket(bucket.as_bytes())?;
     }
-    for added in &cluster.members {
-        put(&mut writer, Bucket::Members, &member::key(added.id), added.to_json().as_bytes())?;
+    for added in members {
+        put(writer, Bucket::Members, &member::key(added.id), added.to_json().as_bytes())?;
     }
-    let index = consistent_index::encode(cluster.last_index());
-    put(&mut writer, Bucket::Meta, consistent_index::KEY, &index)?;
-    put(&mut writer, Bucket::Meta, term::KEY, &term::encode(TERM))?;
-    if bump > 0 {
-        bump_revision(&mut writer, summary.revision, bump)?;
-    }
-    dir.trim_database(writer.commit()?.size_bytes())
+    Ok(())
 }
 
 /// Adds an empty record `bump` revisions after the latest, and schedules a compaction at it.
@@ -112,6 +124,7 @@ fn bump_revision(writer: &mut Writer, last_record: i64, bump: u64) -> Result<()>
     put(writer, Bucket::Meta, compact_revision::SCHEDULED, &compact_revision::encode(bumped))
 }
 
-fn put(writer: &mut Writer, bucket: Bucket, key: &[u8], value: &[u8]) -> Result<()> {
+/// Writes a row.
+pub fn put(writer: &mut Writer, bucket: Bucket, key: &[u8], value: &[u8]) -> Result<()> {
     Ok(writer.put(bucket.as_bytes(), Bytes::copy_from_slice(key), Bytes::copy_from_slice(value))?)
 }

@@ -3,6 +3,7 @@
 //!
 //! `cluster` derives the members from the flags, `contents` writes the database, `raft_state` the
 //! WAL and the raft snapshot, and `staging` keeps them out of sight until all are durable.
+//! `backup` builds its directory with the same parts.
 
 mod cluster;
 mod contents;
@@ -11,14 +12,17 @@ mod staging;
 
 use cli::failure::Failure;
 use cli::{Arguments, Flag, Kind, Spec, bool_flag, text_flag};
+use std::path::Path;
 
 use self::cluster::NewCluster;
-use self::staging::{Destination, Staging};
-use crate::data_dir::path_of;
+pub use self::contents::{copy_verified, open_copy, put, replace_members};
+pub use self::raft_state::{add_entry, v2_member};
+pub use self::staging::{Destination, Staging};
+use crate::data_dir::{MemberDir, path_flag, path_of};
 use crate::database::Database;
-use crate::digest;
 use crate::error::{Result, failure};
 use crate::progress::{catch_interrupts, check_interrupt};
+use crate::{digest, v2};
 
 /// Declares the command and its flags.
 pub fn spec() -> Spec {
@@ -53,7 +57,11 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         return Err(Failure::arguments("--mark-compacted required if --revision-bump > 0"));
     }
     let cluster = NewCluster::of(arguments)?;
-    let destination = Destination::of(arguments)?;
+    let default = || format!("{}.etcd", arguments.text("name")).into();
+    let destination = Destination::new(
+        ("data-dir", path_flag(arguments, "data-dir").unwrap_or_else(default)),
+        ("wal-dir", path_flag(arguments, "wal-dir")),
+    )?;
     let path = path_of(file);
     let log = |message: &str| {
         tracing::info!(
@@ -78,6 +86,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         // This file may be all that is left of the cluster.
         tracing::warn!(error = problem.message(), "restoring from the remaining meta page");
     }
+    warn_of_v2_data(&path);
     catch_interrupts()?;
     let staging = Staging::create(&destination)?;
     log("restoring snapshot");
@@ -90,4 +99,13 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     cluster.log_members();
     log("restored snapshot");
     Ok(())
+}
+
+/// Warns if `path` is the database of a member that has v2 data, which is in other files.
+fn warn_of_v2_data(path: &Path) {
+    if let Some(member) = path.ancestors().nth(2).filter(|_| path.ends_with("member/snap/db")) {
+        let warning =
+            "this member has v2 data, which a restore leaves out; `etcdutl backup` keeps it";
+        v2::check::warn_of_data(&MemberDir(member.to_owned()), warning);
+    }
 }

@@ -43,7 +43,8 @@ pub fn write(cluster: &NewCluster, wal_dir: &Path, snap_dir: &Path) -> Result<()
     Ok(())
 }
 
-fn add_entry((index, member): (u64, &Member)) -> Entry {
+/// The entry at `index` that adds a member.
+pub fn add_entry((index, member): (u64, &Member)) -> Entry {
     let change = ConfChange {
         id: 0,
         change_type: ConfChangeType::AddNode,
@@ -54,7 +55,8 @@ fn add_entry((index, member): (u64, &Member)) -> Entry {
     Entry { entry_type: EntryType::ConfChange, term: TERM.get(), index, data }
 }
 
-fn v2_member(member: &Member) -> v2store::Member {
+/// A member as the v2 store records it.
+pub fn v2_member(member: &Member) -> v2store::Member {
     v2store::Member {
         id: member.id,
         peer_urls: member.peer_urls.clone(),

@@ -5,7 +5,6 @@
 //!
 //! Invariant: only directories that this process created are removed.
 
-use cli::Arguments;
 use env::{Disk as _, RealDisk};
 use go_format::quote;
 use std::fs::{self, DirBuilder};
@@ -14,7 +13,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use crate::data_dir::{MemberDir, path_of};
+use crate::data_dir::MemberDir;
 use crate::error::{IoContext as _, Result, failure};
 
 /// Appended to the name of a directory that is being built.
@@ -31,29 +30,29 @@ pub struct Destination {
 }
 
 impl Destination {
-    /// Reads the flags, and checks that nothing is in the way.
-    pub fn of(arguments: &Arguments) -> Result<Self> {
-        let given = |name| Some(arguments.bytes(name)).filter(|word| !word.is_empty());
-        let default = || format!("{}.etcd", arguments.text("name")).into();
-        let data: PathBuf = given("data-dir").map_or_else(default, |word| path_of(&word));
+    /// Checks that nothing is in the way. Each path comes with the name of its flag, for errors.
+    pub fn new(
+        (data_flag, data): (&str, PathBuf),
+        (wal_flag, wal): (&str, Option<PathBuf>),
+    ) -> Result<Self> {
         let member = MemberDir(data.join("member"));
-        let wal = given("wal-dir").map_or_else(|| member.wal(), |word| path_of(&word));
+        let wal = wal.unwrap_or_else(|| member.wal());
         let quoted = |path: &Path| quote(path.as_os_str().as_bytes());
         let is_free = match fs::read_dir(&data) {
             Ok(mut entries) => entries.next().is_none(),
-            Err(error) => error.kind() == ErrorKind::NotFound,
+            Err(error) => error.kind() == ErrorKind::NotFound && !data.as_os_str().is_empty(),
         };
         if !is_free {
             return Err(failure(format!(
-                "data-dir {} not empty or could not be read",
+                "{data_flag} {} not empty or could not be read",
                 quoted(&data)
             )));
         }
         if fs::symlink_metadata(&wal).is_ok() {
-            return Err(failure(format!("wal-dir {} exists", quoted(&wal))));
+            return Err(failure(format!("{wal_flag} {} exists", quoted(&wal))));
         }
         if absolute(&member.snap())?.starts_with(absolute(&wal)?) {
-            return Err(failure(format!("wal-dir {} would contain the database", quoted(&wal))));
+            return Err(failure(format!("{wal_flag} {} would contain the database", quoted(&wal))));
         }
         Ok(Self { data, member, wal })
     }

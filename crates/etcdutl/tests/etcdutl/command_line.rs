@@ -6,8 +6,6 @@ use crate::fixture::{ETCDUTL, Etcd, assert_failed, etcdutl, go_etcdutl, run, suc
 
 /// Every command and flag of Go's `etcdutl` 3.5 to 3.7, with its type and default.
 const COMMANDS: &str = include_str!("../../testdata/commands.tsv");
-/// The commands for the v2 store.
-const LEFT_OUT: [&str; 3] = ["backup", "check", "check v2store"];
 
 #[test]
 fn every_command_and_flag_of_go_exists_with_its_default() {
@@ -16,9 +14,6 @@ fn every_command_and_flag_of_go_exists_with_its_default() {
         let cells: Vec<&str> = row.split('\t').collect();
         let cell = |column: usize| cells.get(column).copied().unwrap_or_default();
         let (command, flag, kind, default) = (cell(1), cell(2), cell(3), cell(4));
-        if LEFT_OUT.contains(&command) {
-            continue;
-        }
         if command == "snapshot save" {
             // As in Go, it is hidden, and only refers to `etcdctl`.
             assert_failed(&etcdutl(&["snapshot", "save", "x"]), 128, &["etcdctl snapshot save"]);
@@ -40,7 +35,7 @@ fn every_command_and_flag_of_go_exists_with_its_default() {
         assert_eq!(shown, Some(default).filter(|it| !["", "0", "false"].contains(it)), "{row}");
         flags += 1;
     }
-    assert_eq!(flags, 17);
+    assert_eq!(flags, 24);
 }
 
 #[test]
@@ -48,6 +43,8 @@ fn errors_equal_those_of_go() {
     let (folder, file) = Etcd::Go.backup().file();
     let lines = [
         "nope",
+        "backup",
+        "backup --data-dir=$DIR",
         "defrag",
         "defrag --nope",
         "snapshot save $FILE",

@@ -8,3 +8,4 @@ mod directories;
 mod fixture;
 mod output;
 mod restore;
+mod v2;
