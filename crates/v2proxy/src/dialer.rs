@@ -1,4 +1,4 @@
-//! Connections to members, with the dial, read and write timeouts.
+//! Connections to members, with read and write timeouts.
 
 use std::io;
 use std::pin::Pin;
@@ -14,8 +14,6 @@ use tokio::time::{Sleep, sleep};
 /// The timeouts of a connection to a member. Zero disables one.
 #[derive(Clone, Copy, Debug)]
 pub struct Timeouts {
-    /// For connecting, including the TLS handshake.
-    pub dial: Duration,
     /// For the next byte from the member, counted from the last byte sent or received.
     pub read: Duration,
     /// For a write that the member does not accept.
@@ -25,7 +23,7 @@ pub struct Timeouts {
 /// Adds timeouts to a connector.
 #[derive(Clone)]
 pub struct Dialer {
-    /// Opens the connections, with or without TLS.
+    /// Opens the connections, with or without TLS, and limits how long that takes.
     pub connector: Arc<dyn Connector>,
     /// The timeouts of each connection.
     pub timeouts: Timeouts,
@@ -33,12 +31,8 @@ pub struct Dialer {
 
 impl Dialer {
     pub(crate) async fn dial(&self, url: &PeerUrl) -> io::Result<TimedIo> {
-        let Timeouts { dial, read, write } = self.timeouts;
-        let connecting = self.connector.connect(url);
-        let io = match dial {
-            Duration::ZERO => connecting.await,
-            dial => tokio::time::timeout(dial, connecting).await.map_err(|_| timed_out())?,
-        }?;
+        let Timeouts { read, write } = self.timeouts;
+        let io = self.connector.connect(url).await?;
         Ok(TimedIo { io, read: Timer::new(read), write: Timer::new(write) })
     }
 }
@@ -50,10 +44,6 @@ impl Connector for Dialer {
     ) -> Pin<Box<dyn Future<Output = io::Result<Box<dyn Io>>> + Send + 'a>> {
         Box::pin(async move { Ok(Box::new(self.dial(url).await?) as Box<dyn Io>) })
     }
-}
-
-fn timed_out() -> io::Error {
-    io::Error::new(io::ErrorKind::TimedOut, "i/o timeout")
 }
 
 /// Times one direction of a connection.
@@ -80,7 +70,7 @@ impl Timer {
         }
         let running = self.running.get_or_insert_with(|| Box::pin(sleep(self.timeout)));
         ready!(running.as_mut().poll(context));
-        Poll::Ready(Err(timed_out()))
+        Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "i/o timeout")))
     }
 
     /// Gives a pending operation the whole timeout again.

@@ -2,7 +2,7 @@
 //! finds through their peer URLs.
 //!
 //! [`Proxy`] forwards requests. [`Refresher`] keeps its endpoints current, and the peer URLs in the
-//! [`ClusterFile`]. Both dial through a [`Dialer`], which applies the `--proxy-*-timeout` flags.
+//! [`ClusterFile`]. Both dial through a [`Dialer`], which applies the read and write timeouts.
 //!
 //! Does not know: flags, listeners, CORS, discovery, or the meaning of a request.
 //!

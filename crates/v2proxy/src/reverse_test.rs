@@ -10,7 +10,7 @@ use crate::Timeouts;
 const END: &str = "value=end";
 
 fn proxy(members: &[&TcpListener], read: Duration, failure_wait: Duration) -> Proxy {
-    let timeouts = Timeouts { dial: Duration::ZERO, read, write: Duration::ZERO };
+    let timeouts = Timeouts { read, write: Duration::ZERO };
     let dialer = Dialer { connector: Arc::new(peer::Plain), timeouts };
     let proxy = Proxy::new(dialer, failure_wait, &Registry::new());
     let url = |member: &&TcpListener| format!("http://{}", member.local_addr().unwrap());

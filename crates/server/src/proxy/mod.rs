@@ -75,8 +75,12 @@ async fn start(
     file.create_dir().map_err(Error::Start)?;
 
     let config::Proxy { dial_timeout, read_timeout, write_timeout, .. } = config.proxy;
-    let timeouts = Timeouts { dial: dial_timeout, read: read_timeout, write: write_timeout };
-    let dialer = |connector| Dialer { connector, timeouts };
+    let timeouts = Timeouts { read: read_timeout, write: write_timeout };
+    let dial_timeout = Some(dial_timeout).filter(|timeout| !timeout.is_zero());
+    let dialer = |connector: peer::Secure| Dialer {
+        connector: Arc::new(connector.with_dial_timeout(dial_timeout)),
+        timeouts,
+    };
     let proxy = Proxy::new(dialer(client_connector), config.proxy.failure_wait, &registry);
     let mut refresher =
         Refresher::new(&proxy, dialer(security.peer_connector(config)), file, peer_urls);
@@ -86,15 +90,12 @@ async fn start(
 
 /// Dials the members' client URLs. As in Go, it uses the peer settings if the client settings have
 /// no certificate, and verifies nothing with `--auto-tls`.
-fn client_connector(
-    config: &Config,
-    disk: &Arc<dyn Disk>,
-) -> Result<Arc<dyn peer::Connector>, Error> {
+fn client_connector(config: &Config, disk: &Arc<dyn Disk>) -> Result<peer::Secure, Error> {
     let (client, peer) = (&config.client_tls, &config.peer_tls);
     let side = if has_certificate(&client.options) { client } else { peer };
     let options = tls::Options { insecure_skip_verify: client.auto, ..side.options.clone() };
     let context = tls::Context::load(options, Arc::clone(disk), Arc::new(RealClock::new()))?;
-    Ok(Arc::new(peer::Secure::new(&context)))
+    Ok(peer::Secure::new(&context))
 }
 
 /// The peer URLs of the cluster file, or else of the cluster that the flags name; at least one.
