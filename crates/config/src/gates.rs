@@ -7,7 +7,8 @@ use crate::flag::parse_bool;
 pub enum Gate {
     /// The leader compares hashes after compactions.
     CompactHashCheck,
-    /// Leases are renewed without waiting for the applied index.
+    /// Leases are renewed without waiting for the applied index. Irrelevant in oxetcd, which
+    /// confirms each renewal like a linearizable read.
     FastLeaseKeepAlive,
     /// Hashes are compared with peers before serving.
     InitialCorruptCheck,
@@ -15,7 +16,7 @@ pub enum Gate {
     LeaseCheckpoint,
     /// Lease checkpoints are persisted; requires [`Gate::LeaseCheckpoint`].
     LeaseCheckpointPersist,
-    /// Some requests bypass the overload limit.
+    /// Lease revocations are accepted under twice the usual apply lag.
     PriorityRequest,
     /// Peers are dialled from the first advertised address that is not loopback.
     SetMemberLocalAddr,
@@ -45,19 +46,20 @@ impl Stage {
 /// The names that stand for all gates of a stage.
 const ALL: [(&str, Stage); 2] = [("AllAlpha", Stage::Alpha), ("AllBeta", Stage::Beta)];
 
-/// Gate, name, stage, default, and whether oxetcd supports the gate.
-type Row = (Gate, &'static str, Stage, bool, bool);
+/// Gate, name, stage, default and help text.
+type Row = (Gate, &'static str, Stage, bool, &'static str);
 
+#[rustfmt::skip]
 const GATES: [Row; 9] = [
-    (Gate::CompactHashCheck, "CompactHashCheck", Stage::Alpha, false, true),
-    (Gate::FastLeaseKeepAlive, "FastLeaseKeepAlive", Stage::Beta, true, true),
-    (Gate::InitialCorruptCheck, "InitialCorruptCheck", Stage::Alpha, false, true),
-    (Gate::LeaseCheckpoint, "LeaseCheckpoint", Stage::Alpha, false, true),
-    (Gate::LeaseCheckpointPersist, "LeaseCheckpointPersist", Stage::Alpha, false, true),
-    (Gate::PriorityRequest, "PriorityRequest", Stage::Alpha, false, false),
-    (Gate::SetMemberLocalAddr, "SetMemberLocalAddr", Stage::Alpha, false, false),
-    (Gate::StopGRPCServiceOnDefrag, "StopGRPCServiceOnDefrag", Stage::Alpha, false, false),
-    (Gate::TxnModeWriteWithSharedBuffer, "TxnModeWriteWithSharedBuffer", Stage::Beta, true, true),
+    (Gate::CompactHashCheck, "CompactHashCheck", Stage::Alpha, false, "The leader compares hashes with its followers after compactions"),
+    (Gate::FastLeaseKeepAlive, "FastLeaseKeepAlive", Stage::Beta, true, "Go renews leases without waiting for apply"),
+    (Gate::InitialCorruptCheck, "InitialCorruptCheck", Stage::Alpha, false, "Compare hashes with peers before serving"),
+    (Gate::LeaseCheckpoint, "LeaseCheckpoint", Stage::Alpha, false, "Keep the remaining TTL of leases across leader changes"),
+    (Gate::LeaseCheckpointPersist, "LeaseCheckpointPersist", Stage::Alpha, false, "Keep it across restarts too; requires LeaseCheckpoint"),
+    (Gate::PriorityRequest, "PriorityRequest", Stage::Alpha, false, "Accept lease revocations under twice the usual apply lag"),
+    (Gate::SetMemberLocalAddr, "SetMemberLocalAddr", Stage::Alpha, false, "Dial peers from the first advertised peer address that is not loopback"),
+    (Gate::StopGRPCServiceOnDefrag, "StopGRPCServiceOnDefrag", Stage::Alpha, false, "The gRPC health service reports NOT_SERVING during defragmentation"),
+    (Gate::TxnModeWriteWithSharedBuffer, "TxnModeWriteWithSharedBuffer", Stage::Beta, true, "Go's write transactions read without copying the buffer"),
 ];
 
 /// Which feature gates are on.
@@ -87,10 +89,14 @@ impl Gate {
         GATES[self as usize].1
     }
 
-    /// Whether oxetcd implements the gate.
-    #[must_use]
-    pub fn is_supported(self) -> bool {
+    /// One sentence without a full stop.
+    pub(crate) fn help(self) -> &'static str {
         GATES[self as usize].4
+    }
+
+    /// Whether the gate selects between two of Go's implementations, and has no effect in oxetcd.
+    pub(crate) const fn is_go_only(self) -> bool {
+        matches!(self, Self::FastLeaseKeepAlive | Self::TxnModeWriteWithSharedBuffer)
     }
 }
 

@@ -1,6 +1,7 @@
 //! `--version`, `--help`, and the usage line after a bad flag.
 
 use crate::flag::Kind;
+use crate::gates::{FeatureGates, Gate};
 use crate::table::{FLAGS, Flag, Status};
 use std::fmt::Write as _;
 
@@ -51,6 +52,8 @@ pub const USAGE: &str = "Usage:
 
 ";
 
+const NO_EFFECT: &str = " Has no effect in oxetcd.";
+
 /// All flags, for `--help`.
 pub fn help_text() -> String {
     let mut out = String::new();
@@ -60,10 +63,22 @@ pub fn help_text() -> String {
             write_flag(&mut out, flag);
         }
     }
+    out.push_str("\nFeature gates (AllAlpha and AllBeta set all gates of a stage):\n");
+    for (name, stage, is_on) in FeatureGates::default().with_stages() {
+        let Some(gate) = Gate::named(name) else { continue };
+        let remark = if gate.is_go_only() { NO_EFFECT } else { "" };
+        writeln!(out, "  {name}={is_on} ({stage})\n    {}.{remark}", gate.help())
+            .expect("writing to a string cannot fail");
+    }
     out.push_str(
         "\nEach flag can also be set by a variable: --snapshot-count by ETCD_SNAPSHOT_COUNT.\n",
     );
     out
+}
+
+fn is_go_only(name: &str) -> bool {
+    let mut flags = FLAGS.iter().flat_map(|group| group.flags);
+    flags.any(|flag| flag.name == name && flag.status == Status::GoOnly)
 }
 
 fn write_flag(out: &mut String, flag: &Flag) {
@@ -74,10 +89,14 @@ fn write_flag(out: &mut String, flag: &Flag) {
     };
     let remark = match flag.status {
         Status::Supported | Status::Ignored => String::new(),
+        Status::Alias(of) if is_go_only(of) => NO_EFFECT.to_owned(),
+        Status::Gate(gate) if Gate::named(gate).is_some_and(Gate::is_go_only) => {
+            NO_EFFECT.to_owned()
+        }
         Status::Alias(of) => format!(" Use --{of}."),
         Status::Gate(gate) => format!(" Use --feature-gates={gate}=true."),
+        Status::GoOnly => NO_EFFECT.to_owned(),
         Status::NotYet => " Not supported yet; has no effect.".to_owned(),
-        Status::Refused => " Not supported yet; rejected if set.".to_owned(),
     };
     writeln!(out, "  --{}{default}\n    {}.{remark}", flag.name, flag.help)
         .expect("writing to a string cannot fail");

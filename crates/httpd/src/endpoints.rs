@@ -86,12 +86,22 @@ impl<S: Service> Endpoints<S> {
         match endpoint {
             Endpoint::Version => self.version(),
             Endpoint::Variables => self.variables().await,
-            Endpoint::Metrics => reply::metrics(self.scrapes.page(&self.registry).await),
+            Endpoint::Metrics => self.metrics_page().await,
             Endpoint::Health => health::health(&*self.service, &self.metrics, &query).await,
             Endpoint::Checks(group, only) => {
                 health::checks(&*self.service, &self.metrics, group, only, &query).await
             }
         }
+    }
+
+    /// The response of `/metrics`.
+    pub async fn metrics_page(&self) -> Reply {
+        reply::metrics(self.scrapes.page(&self.registry).await)
+    }
+
+    /// The response of `/health` for a check that the caller ran; `failure` is its reason.
+    pub fn health_page(&self, failure: Option<String>) -> Reply {
+        health::report(&self.metrics, failure)
     }
 
     async fn variables(&self) -> Reply {

@@ -48,7 +48,12 @@ pub(crate) async fn health<S: Service>(service: &S, metrics: &Metrics, query: &Q
     } else {
         Read::Linearizable
     };
-    match unhealthy(service, read, query).await {
+    report(metrics, unhealthy(service, read, query).await)
+}
+
+/// Counts a health check and returns its response. `failure` is the reason if the check failed.
+pub(crate) fn report(metrics: &Metrics, failure: Option<String>) -> Reply {
+    match failure {
         None => {
             metrics.success.inc();
             reply::sniffed(r#"{"health":"true","reason":""}"#.to_owned())

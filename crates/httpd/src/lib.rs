@@ -14,13 +14,15 @@ mod health;
 pub mod limits;
 mod linger;
 pub mod listener;
+mod pings;
 mod query;
-mod reply;
+pub mod reply;
 pub mod serve;
 mod write_coalescing;
 
 pub use connection::{Connection, Security};
 pub use endpoints::{Endpoints, ROUTES};
 pub use listener::{Address, Listener, Stream};
+pub use pings::PingPolicy;
 pub use reply::Reply;
 pub use serve::{Limits, serve};

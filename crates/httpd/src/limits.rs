@@ -30,6 +30,10 @@ pub const PENDING_RESETS_MAX: usize = 32_768;
 /// Streams that the server resets for a protocol error, over the life of a connection. A frame that
 /// was in flight when its call ended can count as one.
 pub const ERROR_RESETS_MAX: usize = 100_000;
+/// Pings that may come too soon, without a response in between, before the connection is closed.
+pub const PING_STRIKES_MAX: u32 = 2;
+/// The shortest interval between a client's pings while it has no call open.
+pub const IDLE_PING_MIN_TIME: Duration = Duration::from_secs(7200);
 /// The default time that requests get to finish in a graceful shutdown.
 pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a connection that the server has shut down waits for the client to close it.

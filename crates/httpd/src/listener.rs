@@ -46,8 +46,17 @@ impl Listener {
     /// # Errors
     /// The operating system's error.
     pub async fn bind(address: &Address) -> io::Result<Self> {
+        Self::bind_with(address, false).await
+    }
+
+    /// Like [`bind`](Self::bind). With `reuse_port`, a TCP port can be shared with other sockets of
+    /// the same user that set `SO_REUSEPORT`.
+    ///
+    /// # Errors
+    /// The operating system's error.
+    pub async fn bind_with(address: &Address, reuse_port: bool) -> io::Result<Self> {
         match address {
-            Address::Tcp(address) => Ok(Self::Tcp(bind_tcp(*address)?)),
+            Address::Tcp(address) => Ok(Self::Tcp(bind_tcp(*address, reuse_port)?)),
             Address::Unix(path) => {
                 remove_stale(path).await?;
                 Ok(Self::Unix(UnixListener::bind(path)?, path.clone()))
@@ -94,8 +103,8 @@ impl Drop for Listener {
 }
 
 /// Binds a TCP address. As with Go's `net.Listen`, either wildcard address listens on both IPv4 and
-/// IPv6.
-fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
+/// IPv6, and `SO_REUSEADDR` is always set.
+fn bind_tcp(address: SocketAddr, reuse_port: bool) -> io::Result<TcpListener> {
     let is_wildcard = address.ip().to_canonical().is_unspecified();
     let (socket, address) = match is_wildcard.then(dual_stack_socket) {
         Some(Ok(socket)) => (socket, SocketAddr::from((Ipv6Addr::UNSPECIFIED, address.port()))),
@@ -103,6 +112,9 @@ fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
         _ => (TcpSocket::new_v6()?, address),
     };
     socket.set_reuseaddr(true)?;
+    if reuse_port {
+        socket.set_reuseport(true)?;
+    }
     socket.bind(address)?;
     socket.listen(BACKLOG)
 }

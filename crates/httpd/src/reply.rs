@@ -27,7 +27,7 @@ pub(crate) fn text(body: String) -> Reply {
 }
 
 /// 200 with metrics in the Prometheus text format.
-pub(crate) fn metrics(body: Bytes) -> Reply {
+pub fn metrics(body: Bytes) -> Reply {
     let kind = "text/plain; version=0.0.4; charset=utf-8; escaping=underscores";
     let mut reply = Response::new(Full::new(body));
     reply.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
@@ -55,19 +55,19 @@ pub(crate) fn bare(status: StatusCode, text: &str) -> Reply {
 }
 
 /// An error response: the text with a trailing newline.
-pub(crate) fn error(status: StatusCode, text: &str) -> Reply {
+pub fn error(status: StatusCode, text: &str) -> Reply {
     let mut reply = reply(status, PLAIN, format!("{text}\n"));
     reply.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, NOSNIFF);
     reply
 }
 
 /// 404.
-pub(crate) fn not_found() -> Reply {
+pub fn not_found() -> Reply {
     error(StatusCode::NOT_FOUND, "404 page not found")
 }
 
 /// 405 for a path that accepts only GET.
-pub(crate) fn only_get() -> Reply {
+pub fn only_get() -> Reply {
     let mut reply = error(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed");
     reply.headers_mut().insert(ALLOW, HeaderValue::from_static("GET"));
     reply

@@ -18,6 +18,7 @@ use crate::first_byte_timeout::FirstByteTimeout;
 use crate::limits;
 use crate::linger::Lingering;
 use crate::listener::{Listener, Stream};
+use crate::pings::{PingEnforcer, PingPolicy};
 use crate::write_coalescing::Coalescing;
 
 /// The pause after an accept error, which could otherwise repeat immediately (no file descriptors
@@ -33,6 +34,8 @@ pub struct Limits {
     pub ping_interval: Duration,
     /// How long the client has to acknowledge a ping before the connection is closed.
     pub ping_timeout: Duration,
+    /// How often clients may ping; `None` sets no limit.
+    pub ping_policy: Option<PingPolicy>,
     /// Limits the open connections; listeners may share it. At the limit, new connections wait in
     /// the kernel's backlog.
     pub connections: Option<Arc<Semaphore>>,
@@ -41,12 +44,13 @@ pub struct Limits {
 }
 
 impl Default for Limits {
-    /// grpc-go's defaults.
+    /// grpc-go's defaults, except that clients may ping at any rate.
     fn default() -> Self {
         Self {
             concurrent_streams_max: u32::MAX,
             ping_interval: Duration::from_secs(7200),
             ping_timeout: Duration::from_secs(20),
+            ping_policy: None,
             connections: None,
             drain_timeout: limits::DRAIN_TIMEOUT,
         }
@@ -68,7 +72,7 @@ pub async fn serve<S, B>(
     B: Body<Data = bytes::Bytes> + Send + 'static,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
-    let builder = builder(&settings);
+    let (builder, ping_policy) = (builder(&settings), settings.ping_policy);
     let shared = Arc::new((security, service));
     let mut connections = JoinSet::new();
     let mut stopped = stop.clone();
@@ -89,6 +93,9 @@ pub async fn serve<S, B>(
                         };
                         if let Some((stream, remote)) = established {
                             let stream = Lingering::new(stream).with_permit(permit);
+                            let policy =
+                                ping_policy.filter(|policy| policy.includes_tls || !remote.is_tls);
+                            let stream = PingEnforcer::new(stream, policy);
                             connection(builder, stream, service(remote), stop).await;
                         }
                     });
@@ -144,7 +151,7 @@ fn builder(settings: &Limits) -> auto::Builder<TokioExecutor> {
 
 async fn connection<S, B>(
     builder: auto::Builder<TokioExecutor>,
-    stream: Lingering<Stream>,
+    stream: PingEnforcer<Lingering<Stream>>,
     service: S,
     mut stop: watch::Receiver<bool>,
 ) where

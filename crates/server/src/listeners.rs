@@ -6,10 +6,11 @@ use std::net::SocketAddr;
 use std::os::unix::fs::FileTypeExt;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
-use config::Config;
+use config::{Config, SocketOptions};
 use futures_util::future::join_all;
-use httpd::{Address, Limits, Listener, Security};
+use httpd::{Address, Limits, Listener, PingPolicy, Security};
 use membership::Url;
 use rustix::process::{Resource, getrlimit};
 use tls::ListenerKind;
@@ -25,30 +26,45 @@ use crate::{Error, go_error_text};
 const RESERVED_DESCRIPTORS: usize = 150;
 
 /// A bound socket.
-struct Bound {
+pub struct Bound {
     /// Two if a client address is listed with and without TLS.
-    urls: Vec<Url>,
-    listener: Listener,
-    security: Security,
+    pub urls: Vec<Url>,
+    pub listener: Listener,
+    pub security: Security,
 }
 
 /// The sockets of one `--listen-*-urls` flag.
-pub struct Listeners(Vec<Bound>);
+pub struct Listeners(pub Vec<Bound>);
 
 impl Listeners {
     /// Binds `--listen-peer-urls`.
     pub async fn for_peers(config: &Config, security: &TransportSecurity) -> Result<Self, Error> {
-        Self::bind(&config.listen_peer_urls, ListenerKind::Peer, security).await
+        let SocketOptions { reuse_address, reuse_port } = config.sockets;
+        if reuse_address || reuse_port {
+            tracing::info!(
+                "reuse-address" = reuse_address,
+                "reuse-port" = reuse_port,
+                "configuring socket options"
+            );
+        }
+        Self::bind(&config.listen_peer_urls, ListenerKind::Peer, config.sockets, security).await
+    }
+
+    /// Binds `--listen-client-urls` for a v2 proxy.
+    pub async fn for_proxy(config: &Config, security: &TransportSecurity) -> Result<Self, Error> {
+        Self::bind(&config.listen_client_urls, ListenerKind::Client, config.sockets, security).await
     }
 
     /// Binds `--listen-metrics-urls`.
     pub async fn for_metrics(config: &Config, security: &TransportSecurity) -> Result<Self, Error> {
-        Self::bind(&config.listen_metrics_urls, ListenerKind::Metrics, security).await
+        Self::bind(&config.listen_metrics_urls, ListenerKind::Metrics, config.sockets, security)
+            .await
     }
 
     async fn bind(
         urls: &[Url],
         kind: ListenerKind,
+        options: SocketOptions,
         security: &TransportSecurity,
     ) -> Result<Self, Error> {
         let mut sockets: Vec<Bound> = Vec::new();
@@ -62,7 +78,7 @@ impl Listeners {
                 let security = acceptor.map_or(Security::Plain, Security::Tls);
                 sockets.push(Bound {
                     urls: vec![url.clone()],
-                    listener: bind(url).await?,
+                    listener: bind(url, options).await?,
                     security,
                 });
                 continue;
@@ -130,14 +146,16 @@ pub struct ClientListeners {
     /// `--listen-client-http-urls`. Without any, `grpc` serves HTTP too.
     http: Listeners,
     connections_max: usize,
+    ping_min_time: Duration,
 }
 
 impl ClientListeners {
     /// Binds `--listen-client-urls` and `--listen-client-http-urls`.
     pub async fn bind(config: &Config, security: &TransportSecurity) -> Result<Self, Error> {
-        let bind = |urls| Listeners::bind(urls, ListenerKind::Client, security);
+        let bind = |urls| Listeners::bind(urls, ListenerKind::Client, config.sockets, security);
         Ok(Self {
             connections_max: client_connections_max()?,
+            ping_min_time: config.ping_min_time,
             grpc: bind(&config.listen_client_urls).await?,
             http: bind(&config.listen_client_http_urls).await?,
         })
@@ -148,8 +166,12 @@ impl ClientListeners {
         let connections = Some(Arc::new(Semaphore::new(self.connections_max)));
         let limits = Limits { connections, ..limits };
         let traffic = if self.http.0.is_empty() { Traffic::GrpcAndHttp } else { Traffic::Grpc };
+        // In Go, `net/http` serves the TLS connections of a shared listener, and allows all pings.
+        let includes_tls = traffic == Traffic::Grpc;
+        let ping_policy = Some(PingPolicy { min_time: self.ping_min_time, includes_tls });
+        let grpc_limits = Limits { ping_policy, ..limits.clone() };
         tokio::join!(
-            self.grpc.serve(traffic, routes.clone(), limits.clone(), stop.clone()),
+            self.grpc.serve(traffic, routes.clone(), grpc_limits, stop.clone()),
             self.http.serve(Traffic::Http, routes, limits, stop),
         );
     }
@@ -193,7 +215,7 @@ fn is_same_socket(one: &Url, other: &Url) -> bool {
 }
 
 /// Binds the address of a URL. Errors have Go's texts.
-async fn bind(url: &Url) -> Result<Listener, Error> {
+async fn bind(url: &Url, options: SocketOptions) -> Result<Listener, Error> {
     let address = address(url).await?;
     let network = if url.is_unix() { "unix" } else { "tcp" };
     // Binding replaces a stale socket, and must not take any other file for one.
@@ -202,7 +224,7 @@ async fn bind(url: &Url) -> Result<Listener, Error> {
     {
         return Err(Error::Start(format!("listen unix {address}: bind: the file is not a socket")));
     }
-    Listener::bind(&address).await.map_err(|error| {
+    Listener::bind_with(&address, options.reuse_port).await.map_err(|error| {
         Error::Start(format!("listen {network} {address}: bind: {}", go_error_text(&error)))
     })
 }

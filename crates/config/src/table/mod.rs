@@ -36,9 +36,8 @@ pub enum Status {
     Gate(&'static str),
     /// Not implemented; accepted with a warning.
     NotYet,
-    /// Not implemented; rejected unless it has its default value, because ignoring it would start
-    /// something else.
-    Refused,
+    /// Has no meaning in oxetcd, for the reason in its help text; accepted silently.
+    GoOnly,
     /// A no-op in etcd too.
     Ignored,
 }
@@ -79,69 +78,4 @@ const fn flag(
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use std::collections::BTreeMap;
-
-    /// The rows of the test data that lists etcd's flags: flag, type, default, variable.
-    fn rows() -> Vec<Vec<&'static str>> {
-        let text = include_str!("../../testdata/etcd-flags.tsv");
-        text.lines().skip(1).map(|line| line.split('\t').collect()).collect()
-    }
-
-    fn flags() -> BTreeMap<&'static str, &'static Flag> {
-        FLAGS.iter().flat_map(|group| group.flags).map(|flag| (flag.name, flag)).collect()
-    }
-
-    #[test]
-    fn every_etcd_flag_is_listed_with_its_variable() {
-        let flags = flags();
-        let rows = rows();
-        assert_eq!(rows.len(), 168);
-        for row in rows {
-            let flag = flags[row[0].trim_start_matches("--")];
-            assert!(row[3].is_empty() || row[3] == flag.variable(), "{}", row[0]);
-        }
-    }
-
-    #[test]
-    fn defaults_match_etcd() {
-        // For these flags the listing describes the default instead of giving its value.
-        let described = [
-            ("discovery-fallback", "exit"),
-            ("enable-v2", "false"),
-            ("initial-cluster", "default=http://localhost:2380"),
-            ("pre-vote", "true"),
-            ("snapshot-count", "10000"),
-            ("strict-reconfig-check", "true"),
-            ("v2-deprecation", ""),
-        ];
-        let flags = flags();
-        for row in rows() {
-            let name = row[0].trim_start_matches("--");
-            let expected = described.iter().find(|(other, _)| *other == name);
-            let expected = expected.map_or(row[2], |(_, default)| default);
-            assert_eq!(flags[name].default, expected, "{name}");
-        }
-    }
-
-    #[test]
-    fn names_are_unique_and_aliases_resolve() {
-        let flags = flags();
-        let count: usize = FLAGS.iter().map(|group| group.flags.len()).sum();
-        assert_eq!(flags.len(), count);
-        for group in FLAGS {
-            assert!(group.flags.is_sorted_by_key(|flag| flag.name), "{}", group.title);
-        }
-        for flag in flags.values() {
-            match flag.status {
-                Status::Alias(of) => {
-                    assert_eq!(flags[of].kind, flag.kind, "{}", flag.name);
-                    assert!(!matches!(flags[of].status, Status::Alias(_)));
-                }
-                Status::Gate(gate) => assert!(crate::gates::Gate::named(gate).is_some(), "{gate}"),
-                _ => {}
-            }
-        }
-    }
-}
+mod surface_test;
