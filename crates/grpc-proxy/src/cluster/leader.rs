@@ -1,0 +1,56 @@
+//! Tracks whether any member has a leader, for the streams of callers that require one.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto::error::Code;
+use proto::etcdserverpb::{MemberListRequest, MemberListResponse};
+use tokio::sync::watch;
+
+use crate::session::bounded;
+use crate::upstream::{ANONYMOUS, MEMBER_LIST, Upstream, requiring_leader};
+
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// The failed probes in a row that mean there is no leader. An election takes less time.
+const FAILURES_MAX: u32 = 4;
+
+pub struct LeaderMonitor {
+    has_leader: watch::Sender<bool>,
+}
+
+impl LeaderMonitor {
+    pub fn start(upstream: Arc<Upstream>) -> Self {
+        let has_leader = watch::Sender::new(true);
+        tokio::spawn(probe(upstream, has_leader.clone()));
+        Self { has_leader }
+    }
+
+    pub fn has_leader(&self) -> bool {
+        *self.has_leader.borrow()
+    }
+
+    /// Resolves when there is no leader.
+    pub async fn lost(&self) {
+        // This cannot fail while `self` has a sender.
+        let _ = self.has_leader.subscribe().wait_for(|has_leader| !has_leader).await;
+    }
+}
+
+/// Probes only while a stream depends on the result, or the leader is lost.
+async fn probe(upstream: Arc<Upstream>, has_leader: watch::Sender<bool>) {
+    let (caller, request) = (requiring_leader(ANONYMOUS), MemberListRequest::default());
+    let mut failures = 0;
+    loop {
+        tokio::time::sleep(PROBE_INTERVAL).await;
+        if failures == 0 && has_leader.receiver_count() == 0 {
+            continue;
+        }
+        let result: Result<MemberListResponse, _> =
+            bounded(upstream.call(MEMBER_LIST, &caller, &request)).await;
+        // A member checks for a leader before it checks permissions.
+        let has_failed = result.is_err_and(|error| error.code == Code::Unavailable);
+        failures = if has_failed { FAILURES_MAX.min(failures + 1) } else { 0 };
+        let value = failures < FAILURES_MAX;
+        has_leader.send_if_modified(|current| std::mem::replace(current, value) != value);
+    }
+}

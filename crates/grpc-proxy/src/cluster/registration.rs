@@ -1,0 +1,129 @@
+//! Registers the proxy under `--resolver-prefix`, and lists the proxies in place of the members, so
+//! that clients that synchronize their endpoints stay with the proxies.
+//!
+//! The records are those of clientv3's `naming/endpoints` package.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use proto::etcdserverpb::{self as pb, Member};
+use serde_json::{Value, json};
+use service::Error;
+
+use crate::kv::Store;
+use crate::kv::op::Op;
+use crate::session::{RETRY_DELAY, Session, bounded};
+use crate::upstream::ANONYMOUS;
+
+/// `--resolver-prefix` and `--resolver-ttl`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Resolver {
+    pub prefix: String,
+    pub ttl_seconds: i64,
+}
+
+pub struct Registration {
+    store: Arc<Store>,
+    /// `--advertise-client-url`.
+    address: String,
+    host_name: String,
+    resolver: Option<Resolver>,
+}
+
+impl Registration {
+    /// With a `resolver`, starts the task that keeps the proxy registered.
+    pub fn start(store: Arc<Store>, address: String, resolver: Option<Resolver>) -> Arc<Self> {
+        let host_name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+        let host_name = host_name.trim_end().to_owned();
+        let registration = Arc::new(Self { store, address, host_name, resolver: resolver.clone() });
+        if let Some(resolver) = resolver {
+            tokio::spawn(Arc::clone(&registration).run(resolver));
+        }
+        registration
+    }
+
+    /// The registered proxies, or only this one if none can be read.
+    pub async fn member_list(&self) -> pb::MemberListResponse {
+        let mut records = pb::RangeResponse::default();
+        if let Some(resolver) = &self.resolver {
+            let key = format!("{}/", resolver.prefix);
+            let range_end = client::end_of_prefix(key.as_bytes());
+            let (key, serializable) = (key.into(), true);
+            let request = pb::RangeRequest { key, range_end, serializable, ..Default::default() };
+            records = bounded(self.store.range(ANONYMOUS, request)).await.unwrap_or_default();
+        }
+        let mut members: Vec<Member> =
+            records.kvs.iter().filter_map(|kv| parse(&kv.value)).collect();
+        if members.is_empty() {
+            members.push(member(&self.host_name, &self.address));
+        }
+        pb::MemberListResponse { header: Some(records.header.unwrap_or_default()), members }
+    }
+
+    async fn run(self: Arc<Self>, resolver: Resolver) {
+        loop {
+            match Session::grant(&self.store.upstream, resolver.ttl_seconds).await {
+                Ok(mut session) => {
+                    let Err(error) = self.stay_registered(&resolver, &mut session).await;
+                    tracing::warn!(%error, "creating a new session to rejoin");
+                    session.close().await;
+                }
+                Err(error) => tracing::warn!(%error, "failed to create a session"),
+            }
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+    }
+
+    async fn stay_registered(
+        &self,
+        resolver: &Resolver,
+        session: &mut Session,
+    ) -> Result<Infallible, Error> {
+        let put = pb::PutRequest {
+            key: format!("{}/{}", resolver.prefix, self.address).into(),
+            value: record(&self.host_name, &self.address).into(),
+            lease: session.lease,
+            ..pb::PutRequest::default()
+        };
+        bounded(self.store.execute(ANONYMOUS, Op::RequestPut(put))).await?;
+        let (addr, ttl) = (self.address.as_str(), resolver.ttl_seconds);
+        tracing::info!(addr, "lease-ttl" = ttl, "registered session with lease");
+        loop {
+            session.renew().await?;
+        }
+    }
+}
+
+fn member(name: &str, address: &str) -> Member {
+    Member { name: name.to_owned(), client_urls: vec![address.to_owned()], ..Member::default() }
+}
+
+/// `Metadata` is a string that itself holds JSON.
+fn record(name: &str, address: &str) -> String {
+    let (address, metadata) = (json!(address), json!(json!({ "name": name }).to_string()));
+    format!(r#"{{"Op":0,"Addr":{address},"Metadata":{metadata}}}"#)
+}
+
+/// `None` for a value that is not a record.
+fn parse(value: &[u8]) -> Option<Member> {
+    let record: Value = serde_json::from_slice(value).ok()?;
+    let metadata = record["Metadata"].as_str().unwrap_or_default();
+    let metadata: Value = serde_json::from_str(metadata).unwrap_or_default();
+    Some(member(metadata["name"].as_str().unwrap_or_default(), record["Addr"].as_str()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_have_go_format_and_other_values_are_skipped() {
+        let go = r#"{"Op":0,"Addr":"a:1","Metadata":"{\"name\":\"host\"}"}"#;
+        assert_eq!(record("host", "a:1"), go);
+        assert_eq!(parse(go.as_bytes()), Some(member("host", "a:1")));
+        assert_eq!(parse(br#"{"Addr":"b:2","Metadata":null}"#), Some(member("", "b:2")));
+        for value in ["", "[]", r#"{"Addr":7}"#] {
+            assert_eq!(parse(value.as_bytes()), None, "{value}");
+        }
+    }
+}

@@ -1,0 +1,35 @@
+//! `etcd grpc-proxy`: implements [`service::Service`] on top of a cluster, and serves it with the
+//! transports of a member.
+//!
+//! ```text
+//! client -> rpc -> proxy -> kv (cache -> leasing -> store) -> upstream -> members
+//!                        -> watches (stream -> cursor -> feed) ->
+//!                        -> keep_alive ->
+//! ```
+//!
+//! `cluster` has the background tasks that follow the cluster, and `program` the command line and
+//! the listeners. The crate does not know the store, users or roles: members authorize everything.
+//!
+//! Invariants: a request is sent with its caller's token and no other identity. Whatever was
+//! fetched with one token is returned only to callers with the same token, and only after a member
+//! has accepted that token again.
+
+mod call_log;
+mod cluster;
+mod keep_alive;
+mod kv;
+mod metrics;
+mod program;
+mod proxy;
+mod session;
+mod upstream;
+mod watches;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+pub use program::{Host, main};
+
+/// Locks a mutex, also after another task has panicked with it.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

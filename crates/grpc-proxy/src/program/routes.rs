@@ -1,0 +1,143 @@
+//! Dispatches the requests of a connection: gRPC to `rpc`, and the HTTP endpoints by path.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use diagnostics::{PPROF_PATH, Profiles};
+use futures_util::future::BoxFuture;
+use http::request::Parts;
+use http::{Method, Request, Response, StatusCode, Version};
+use http_body_util::{Either, Full};
+use httpd::{Connection, Endpoints, Reply, head, reply};
+use hyper::body::Incoming;
+use proto::error::Error as EtcdError;
+use proto::etcdserverpb::watch_request::RequestUnion;
+use proto::etcdserverpb::{WatchCreateRequest, WatchRequest};
+use rpc::{Grpc, GrpcBody};
+use service::{Read, Remote, Service};
+use telemetry::Registry;
+use tokio::time::timeout;
+
+use crate::proxy::{HEALTH_KEY, Proxy};
+use crate::upstream::ANONYMOUS;
+
+/// Go's timeouts for the read and the watch of a health check.
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
+const WATCH_TIMEOUT: Duration = Duration::from_secs(3);
+/// Requests up to this size are read even if they are too large to forward, as in Go, so that their
+/// error names the limit of `--max-send-bytes`.
+const REQUEST_BYTES_MIN: usize = 4 << 20;
+
+/// What a listener serves.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Scope {
+    Clients,
+    /// Only metrics and health.
+    Metrics,
+}
+
+pub struct Routes {
+    proxy: Arc<Proxy>,
+    grpc: Grpc<Proxy>,
+    endpoints: Endpoints<Proxy>,
+    profiles: Option<Profiles>,
+}
+
+impl Routes {
+    pub fn new(
+        proxy: Proxy,
+        registry: &Registry,
+        send_bytes_max: usize,
+        profiles: Option<Profiles>,
+    ) -> Arc<Self> {
+        let proxy = Arc::new(proxy);
+        let settings = rpc::Settings {
+            request_bytes_max: send_bytes_max.max(REQUEST_BYTES_MIN),
+            // The members report slow calls.
+            slow_call: Duration::MAX,
+            handling_times: false,
+        };
+        let grpc = Grpc::new(Arc::clone(&proxy), settings, registry);
+        let endpoints = Endpoints::new(Arc::clone(&proxy), registry.clone(), String::new);
+        Arc::new(Self { proxy, grpc, endpoints, profiles })
+    }
+
+    /// The service of one connection. A client's certificate identifies no user: members see only
+    /// the proxy's.
+    pub fn router(self: &Arc<Self>, scope: Scope, connection: &Connection) -> Router {
+        Router { routes: Arc::clone(self), scope, remote: Remote::new(&connection.remote_text()) }
+    }
+
+    async fn serve_http(&self, request: &Parts, scope: Scope) -> Reply {
+        let path = match head::path(request) {
+            Ok(path) => path,
+            Err(reply) => return *reply,
+        };
+        if let Some(profiles) = self.profiles.as_ref().filter(|_| scope == Scope::Clients) {
+            match path.strip_prefix(PPROF_PATH).map(|rest| rest.split_once('/')) {
+                Some(Some(("", page))) => return profiles.call(page, request.uri.query()).await,
+                _ if path == PPROF_PATH => return head::moved(request, &format!("{path}/")),
+                _ => {}
+            }
+        }
+        match path.as_str() {
+            "/health" | "/proxy/health" if request.method != Method::GET => reply::only_get(),
+            "/health" => self.endpoints.health_page(self.check_read().await.err()),
+            "/proxy/health" => self.endpoints.health_page(self.check_watch().await.err()),
+            "/proxy/metrics" => self.endpoints.metrics_page().await,
+            "/metrics" => match self.proxy.upstream.relay.metrics().await {
+                Ok(page) => reply::metrics(page),
+                Err(error) => {
+                    tracing::warn!(%error, "failed to fetch the metrics of a member");
+                    reply::error(StatusCode::INTERNAL_SERVER_ERROR, "Internal server error")
+                }
+            },
+            _ => reply::not_found(),
+        }
+    }
+
+    async fn check_read(&self) -> Result<(), String> {
+        let read = timeout(READ_TIMEOUT, self.proxy.try_read(Read::Linearizable)).await;
+        let read = read.unwrap_or_else(|_| Err(EtcdError::ContextDeadlineExceeded.into()));
+        read.map_err(|error| format!("GET ERROR:{}", error.message))
+    }
+
+    /// Checks a read, and that the request for a watch gets a response.
+    async fn check_watch(&self) -> Result<(), String> {
+        self.check_read().await?;
+        let created = async {
+            let (requests, mut replies) = self.proxy.watch(ANONYMOUS).await.ok()?;
+            let create = WatchCreateRequest { key: HEALTH_KEY, ..WatchCreateRequest::default() };
+            let request_union = Some(RequestUnion::CreateRequest(create));
+            requests.send(WatchRequest { request_union }).await;
+            replies.next().await?.ok()
+        };
+        let created = timeout(WATCH_TIMEOUT, created).await.ok().flatten();
+        created.map(drop).ok_or_else(|| "WATCH TIMEOUT".to_owned())
+    }
+}
+
+pub struct Router {
+    routes: Arc<Routes>,
+    scope: Scope,
+    remote: Remote,
+}
+
+impl hyper::service::Service<Request<Incoming>> for Router {
+    type Response = Response<Either<GrpcBody, Full<Bytes>>>;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
+
+    fn call(&self, request: Request<Incoming>) -> Self::Future {
+        let scope = self.scope;
+        if scope == Scope::Clients && request.version() == Version::HTTP_2 && rpc::is_grpc(&request)
+        {
+            let response = self.routes.grpc.call(request, Some(&self.remote));
+            return Box::pin(async { Ok(response.await?.map(Either::Left)) });
+        }
+        let (routes, (head, _)) = (Arc::clone(&self.routes), request.into_parts());
+        Box::pin(async move { Ok(routes.serve_http(&head, scope).await.map(Either::Right)) })
+    }
+}

@@ -1,0 +1,233 @@
+//! One upstream watch, which resumes on another member when its own fails.
+//!
+//! A feed reads from its member only while a reader waits for more. The fastest reader therefore
+//! sets the speed, and flow control holds back a watch that nobody reads.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use proto::error::{Code, Error as EtcdError};
+use proto::etcdserverpb::watch_request::RequestUnion;
+use proto::etcdserverpb::{
+    ResponseHeader, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
+};
+use service::{Caller, Error};
+use tokio::sync::{Notify, watch};
+use tokio::task::AbortHandle;
+use tokio::time::sleep;
+
+use super::history::{AGE_MAX, Closed, History};
+use super::{NO_WATCH_ID, WATCH_PATH};
+use crate::kv::Store;
+use crate::metrics::Metrics;
+use crate::upstream::{self, Method, encode, is_auth_refusal};
+
+/// The pause before a broken watch is opened again.
+const RESUME_DELAY: Duration = Duration::from_millis(200);
+/// A member ignores progress requests while the watch catches up, so they are repeated.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
+
+/// What the feeds of one group have in common.
+pub struct Source {
+    pub store: Arc<Store>,
+    pub metrics: Metrics,
+    /// Requires a leader, so that a partitioned member closes the watch instead of going silent.
+    pub caller: Caller,
+    /// Has the namespace's prefix.
+    pub request: WatchCreateRequest,
+}
+
+/// Dropping a feed cancels its watch.
+pub struct Feed {
+    shared: Arc<Shared>,
+    task: AbortHandle,
+}
+
+/// The state that a feed shares with its task.
+struct Shared {
+    source: Arc<Source>,
+    history: watch::Sender<History>,
+    /// The highest revision that a reader has waited for.
+    wanted: watch::Sender<i64>,
+    progress_wanted: Notify,
+    readers: AtomicU64,
+}
+
+impl Feed {
+    pub fn open(source: Arc<Source>, revision: i64) -> Self {
+        let shared = Arc::new(Shared {
+            source,
+            history: watch::Sender::new(History::starting_at(revision)),
+            wanted: watch::Sender::new(revision),
+            progress_wanted: Notify::new(),
+            readers: AtomicU64::new(0),
+        });
+        Self { task: tokio::spawn(Arc::clone(&shared).run()).abort_handle(), shared }
+    }
+
+    pub fn history(&self) -> &watch::Sender<History> {
+        &self.shared.history
+    }
+
+    /// Makes the feed read until it has passed `revision`.
+    pub fn want(&self, revision: i64) {
+        self.shared.wanted.send_if_modified(|wanted| {
+            let is_higher = revision > *wanted;
+            *wanted = revision.max(*wanted);
+            is_higher
+        });
+    }
+
+    pub fn add_reader(&self) {
+        if self.shared.readers.fetch_add(1, Ordering::Relaxed) > 0 {
+            self.shared.source.metrics.watchers_coalescing.inc();
+        }
+    }
+
+    pub fn remove_reader(&self) {
+        if self.shared.readers.fetch_sub(1, Ordering::Relaxed) > 1 {
+            self.shared.source.metrics.watchers_coalescing.dec();
+        }
+    }
+
+    /// Waits for a new progress notification with at least `revision_min`. The history then has all
+    /// events up to the returned header's revision. The caller must set a timeout.
+    pub async fn progress(&self, revision_min: i64) -> ResponseHeader {
+        let mut changes = self.history().subscribe();
+        let seen = changes.borrow().progress_count;
+        let mut requests = tokio::time::interval(PROGRESS_INTERVAL);
+        loop {
+            let (count, header, next) = {
+                let history = changes.borrow_and_update();
+                (history.progress_count, history.progress, history.next)
+            };
+            if count > seen && header.revision >= revision_min {
+                return header;
+            }
+            self.want(next);
+            tokio::select! {
+                _ = requests.tick() => self.shared.progress_wanted.notify_one(),
+                _ = changes.changed() => {}
+            }
+        }
+    }
+}
+
+impl Drop for Feed {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+impl Shared {
+    async fn run(self: Arc<Self>) {
+        let closed = tokio::select! {
+            closed = self.follow() => closed,
+            never = self.drop_expired() => match never {},
+        };
+        self.history.send_modify(|history| history.closed = Some(closed));
+    }
+
+    async fn drop_expired(&self) -> Infallible {
+        loop {
+            sleep(AGE_MAX / 2).await;
+            // A reader that waits has read these events, so none is notified.
+            self.history.send_if_modified(|history| {
+                history.drop_expired(Instant::now());
+                false
+            });
+        }
+    }
+
+    /// Watches, on one member after another, until the watch cannot be resumed.
+    async fn follow(&self) -> Closed {
+        let mut start_min = 1;
+        loop {
+            // A member reports no progress for a watch that starts after its current revision, so
+            // the watch starts one revision early unless that one is compacted.
+            let start = (self.next_revision() - 1).max(start_min);
+            match self.watch_from(start).await {
+                Ok(Closed::Compacted(_, revision)) if revision <= self.next_revision() => {
+                    start_min = revision;
+                }
+                Ok(closed) => return closed,
+                Err(error) if is_auth_refusal(&error) => return refused(&error.message),
+                Err(error) if is_permanent(&error) => return Closed::Failed(error),
+                Err(error) => tracing::debug!(%error, "resuming an upstream watch"),
+            }
+            sleep(RESUME_DELAY).await;
+        }
+    }
+
+    /// Watches on one member.
+    async fn watch_from(&self, start_revision: i64) -> Result<Closed, Error> {
+        let Source { store, caller, request, .. } = &*self.source;
+        let create =
+            WatchCreateRequest { start_revision, progress_notify: true, ..request.clone() };
+        let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+        let mut stream = store.upstream.duplex(Method::read(WATCH_PATH), caller, &create).await?;
+        let mut wanted = self.wanted.subscribe();
+        loop {
+            let next = self.next_revision();
+            let is_wanted = *wanted.borrow_and_update() >= next;
+            tokio::select! {
+                response = upstream::next(&mut stream), if is_wanted => {
+                    if let Some(closed) = self.receive(response?.ok_or(EtcdError::Stopped)?) {
+                        return Ok(closed);
+                    }
+                }
+                _ = wanted.changed(), if !is_wanted => {}
+                () = self.progress_wanted.notified() => {
+                    let progress = RequestUnion::ProgressRequest(WatchProgressRequest {});
+                    stream.try_send(encode(&WatchRequest { request_union: Some(progress) }));
+                }
+            }
+        }
+    }
+
+    /// Adds a response to the history, unless it cancels the watch.
+    fn receive(&self, mut response: WatchResponse) -> Option<Closed> {
+        let header = response.header.unwrap_or_default();
+        if response.compact_revision != 0 {
+            return Some(Closed::Compacted(header, response.compact_revision));
+        }
+        if response.canceled {
+            return Some(refused(&response.cancel_reason));
+        }
+        if !response.events.is_empty() {
+            self.source.store.namespace.strip_events(&mut response);
+            let events = response
+                .events
+                .iter()
+                .map(|event| (event.kv.as_ref().map_or(0, |kv| kv.mod_revision), encode(event)));
+            let events = events.collect();
+            if self.history.send_if_modified(|history| history.add(header, events, Instant::now()))
+            {
+                let others = self.readers.load(Ordering::Relaxed).saturating_sub(1);
+                self.source.metrics.events_coalescing.add(others);
+            }
+        } else if !response.created {
+            let is_periodic = response.watch_id != NO_WATCH_ID;
+            self.history.send_modify(|history| history.add_progress(header, is_periodic));
+        }
+        None
+    }
+
+    fn next_revision(&self) -> i64 {
+        self.history.borrow().next
+    }
+}
+
+/// A member refuses to resume a watch, usually because its token has expired since. To the clients
+/// this is the failure of their member: they reconnect, and create their watches with a new token.
+fn refused(reason: &str) -> Closed {
+    let text = format!("grpc-proxy: the upstream watch cannot be resumed: {reason}");
+    Closed::Failed(Error::new(Code::Unavailable, text))
+}
+
+/// Whether every member would fail the watch in the same way.
+fn is_permanent(error: &Error) -> bool {
+    matches!(error.code, Code::ResourceExhausted | Code::InvalidArgument | Code::Unimplemented)
+}

@@ -1,0 +1,101 @@
+//! The cache of serializable ranges, ordering and leasing.
+
+use std::path::Path;
+
+use client::{Client, Keys, Put};
+
+use crate::process::Proxy;
+use crate::support::{read, start, until, write};
+
+scenarios!(
+    writes_through_the_proxy_invalidate_and_others_show_in_time,
+    ordering_never_returns_an_older_revision,
+    leased_keys_are_revoked_by_writers_and_read_without_members,
+);
+go_scenarios!(leased_keys_are_revoked_by_writers_and_read_without_members);
+
+/// Repeats a serializable read until it comes from the cache, and returns the pairs.
+pub async fn cached(proxy: &Proxy, client: &Client, keys: impl Into<Keys> + Clone) -> String {
+    let hits = proxy.metric("cache_hits");
+    loop {
+        let pairs = read(client.get(keys.clone()).serializable()).await;
+        if proxy.metric("cache_hits") > hits {
+            return pairs;
+        }
+    }
+}
+
+async fn writes_through_the_proxy_invalidate_and_others_show_in_time(program: &Path) {
+    let (cluster, direct) = start(program, 1, &[]).await;
+    let proxy = Proxy::start(&cluster.endpoints(), &[]).await;
+    let client = proxy.client().await;
+    let expect = async |pairs: &str| {
+        assert_eq!(read(client.get(Keys::all()).serializable()).await, pairs);
+        assert_eq!(cached(&proxy, &client, Keys::all()).await, pairs);
+    };
+    expect("").await;
+    write(&client, "a=1").await;
+    expect("a=1").await;
+    let lease = client.lease_grant(600).await.unwrap().id;
+    client.txn().then(Put::new("b", "2").lease(lease)).await.unwrap();
+    expect("a=1 b=2").await;
+    client.lease_revoke(lease).await.unwrap();
+    expect("a=1").await;
+    client.delete("a").await.unwrap();
+    expect("").await;
+    assert_eq!(proxy.metric("cache_keys"), 1);
+
+    write(&direct, "c=3").await;
+    assert_eq!(read(client.get(Keys::all())).await, "c=3");
+    until(async || read(client.get(Keys::all()).serializable()).await == "c=3").await;
+}
+
+/// Two separate clusters stand in for a member that is up to date and one that lags.
+async fn ordering_never_returns_an_older_revision(program: &Path) {
+    let ((mut current, direct), (lagging, _)) =
+        (start(program, 1, &[]).await, start(program, 1, &[]).await);
+    write(&direct, "k=1").await;
+    let endpoints = [current.endpoints(), lagging.endpoints()].concat();
+    let proxy = Proxy::start(&endpoints, &["--experimental-serializable-ordering"]).await;
+    let client = proxy.client().await;
+    // Each read has another key, so that none comes from the cache.
+    let mut keys = (0..).map(|number: u32| number.to_string());
+    let mut revision = async || {
+        let response = client.get(keys.next().unwrap()).serializable().await;
+        response.map(|response| response.header.unwrap().revision)
+    };
+    until(async || revision().await.unwrap() == 2).await;
+    for _ in 0..10 {
+        assert_eq!(revision().await.unwrap(), 2);
+    }
+    current.member(0).kill().unwrap();
+    let error = revision().await.unwrap_err().to_string();
+    assert!(error.contains("no cluster members have a revision higher"), "{error}");
+}
+
+async fn leased_keys_are_revoked_by_writers_and_read_without_members(program: &Path) {
+    let (mut cluster, direct) = start(program, 1, &[]).await;
+    let flags = ["--experimental-leasing-prefix=owners/", "--namespace=ns/"];
+    let one = Proxy::start(&cluster.endpoints(), &flags).await;
+    let other = Proxy::start(&cluster.endpoints(), &flags).await;
+    let (owner, writer) = (one.client().await, other.client().await);
+    let acquire = async |key: &str| {
+        until(async || {
+            owner.get(key).await.unwrap();
+            direct.get(format!("ns/owners/{key}")).await.unwrap().count == 1
+        })
+        .await;
+    };
+    write(&writer, "a=1 b=1 c=1 d=1 e=1").await;
+    for key in ["a", "b", "c", "d", "e"] {
+        acquire(key).await;
+    }
+    assert_eq!(writer.put("a", "2").prev_kv().await.unwrap().prev_kv.unwrap().value, "1");
+    assert_eq!(writer.delete(Keys::range("b", "d")).await.unwrap().deleted, 2);
+    assert!(owner.txn().then(Put::new("d", "2")).await.unwrap().succeeded);
+    for (key, pairs) in [("a", "a=2"), ("b", ""), ("c", ""), ("d", "d=2")] {
+        assert_eq!(read(owner.get(key)).await, pairs);
+    }
+    cluster.member(0).kill().unwrap();
+    assert_eq!(read(owner.get("e")).await, "e=1");
+}

@@ -1,0 +1,38 @@
+//! `etcd grpc-proxy start` as a process in front of real members.
+
+#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
+
+/// Declares a test with a time limit for each `async fn(program: &Path)`, which gets oxetcd.
+macro_rules! scenarios {
+    ($($scenario:ident),+ $(,)?) => {
+        mod oxetcd {$(
+            #[tokio::test]
+            async fn $scenario() {
+                let program = crate::process::etcd();
+                crate::support::bounded(Box::pin(super::$scenario(&program))).await;
+            }
+        )+}
+    };
+}
+
+/// As [`scenarios`], with Go etcd as the members.
+macro_rules! go_scenarios {
+    ($($scenario:ident),+ $(,)?) => {
+        mod go {$(
+            #[tokio::test]
+            async fn $scenario() {
+                let program = harness::reference().unwrap().program("etcd");
+                crate::support::bounded(Box::pin(super::$scenario(&program))).await;
+            }
+        )+}
+    };
+}
+
+mod caching;
+mod forwarding;
+mod identities;
+mod operation;
+mod process;
+#[path = "../../../client/tests/api/support.rs"]
+mod support;
+mod watches;

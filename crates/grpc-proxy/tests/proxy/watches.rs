@@ -1,0 +1,191 @@
+//! Coalesced watches.
+
+use std::path::Path;
+use std::time::Duration;
+
+use client::grpc::etcdserverpb::watch_client::WatchClient;
+use client::{Channel, EtcdError, StreamExt};
+use futures_util::future::join_all;
+use proto::etcdserverpb::watch_request::RequestUnion;
+use proto::etcdserverpb::{self as pb, WatchCreateRequest, WatchRequest, WatchResponse};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+
+use crate::process::{Proxy, watchers};
+use crate::support::{assert_fails, events, start, until, write};
+
+scenarios!(
+    thousand_watchers_share_one_watch_and_survive_a_killed_member,
+    stream_follows_the_watch_protocol,
+    earlier_watcher_catches_up_and_merges,
+    stalled_watcher_delays_nobody_and_loses_nothing,
+);
+go_scenarios!(stream_follows_the_watch_protocol, earlier_watcher_catches_up_and_merges);
+
+/// A watch stream that does not resume, so that it shows everything that the proxy does.
+pub struct RawStream {
+    requests: mpsc::Sender<WatchRequest>,
+    pub responses: tonic::Streaming<WatchResponse>,
+}
+
+impl RawStream {
+    pub async fn open(channel: Channel, requires_leader: bool) -> Self {
+        let (requests, receiver) = mpsc::channel(16);
+        let mut request = tonic::Request::new(ReceiverStream::new(receiver));
+        request.metadata_mut().insert("hasleader", requires_leader.to_string().parse().unwrap());
+        let mut client = WatchClient::new(channel).max_decoding_message_size(usize::MAX);
+        Self { requests, responses: client.watch(request).await.unwrap().into_inner() }
+    }
+
+    async fn send(&self, request: RequestUnion) {
+        self.requests.send(WatchRequest { request_union: Some(request) }).await.unwrap();
+    }
+
+    pub async fn next(&mut self) -> WatchResponse {
+        self.responses.message().await.unwrap().unwrap()
+    }
+
+    pub async fn create(&mut self, request: WatchCreateRequest) -> WatchResponse {
+        self.send(RequestUnion::CreateRequest(request)).await;
+        let response = self.next().await;
+        assert!(response.created, "{response:?}");
+        response
+    }
+}
+
+pub fn key(key: &'static str) -> WatchCreateRequest {
+    WatchCreateRequest { key: key.into(), ..WatchCreateRequest::default() }
+}
+
+fn revisions(response: &WatchResponse) -> impl Iterator<Item = i64> {
+    response.events.iter().map(|event| event.kv.as_ref().unwrap().mod_revision)
+}
+
+async fn thousand_watchers_share_one_watch_and_survive_a_killed_member(program: &Path) {
+    const STREAMS: usize = 20;
+    const WATCHERS_PER_STREAM: usize = 50;
+    let (mut cluster, direct) = start(program, 3, &[]).await;
+    let proxy = Proxy::start(&cluster.endpoints(), &[]).await;
+    let channel = proxy.channel().await;
+    let mut streams = join_all((0..STREAMS).map(async |_| {
+        let mut stream = RawStream::open(channel.clone(), false).await;
+        for _ in 0..WATCHERS_PER_STREAM {
+            assert!(!stream.create(key("k")).await.canceled);
+        }
+        stream
+    }))
+    .await;
+    until(async || watchers(&cluster).iter().sum::<u64>() == 1).await;
+    assert_eq!(proxy.metric("watchers_coalescing"), 999);
+
+    // Only these writes change the revision, so the events are 2, 3, ... without a gap.
+    let (client, mut last) = (proxy.client().await, 0);
+    let writer = client.with_timeout(Duration::from_secs(2));
+    for round in 0..10 {
+        if round == 5 {
+            let serving = watchers(&cluster).iter().position(|count| *count == 1).unwrap();
+            cluster.member(serving).kill().unwrap();
+        }
+        until(async || writer.put("k", "").await.is_ok()).await;
+    }
+    until(async || direct.get("k").await.map(|it| last = it.kvs[0].mod_revision).is_ok()).await;
+    for stream in &mut streams {
+        let mut next = [2; WATCHERS_PER_STREAM];
+        while next.iter().any(|next| *next <= last) {
+            let response = stream.next().await;
+            let next = &mut next[usize::try_from(response.watch_id).unwrap()];
+            for revision in revisions(&response) {
+                assert_eq!(revision, *next);
+                *next += 1;
+            }
+        }
+    }
+    assert_eq!(watchers(&cluster).iter().sum::<u64>(), 1);
+    assert!(proxy.metric("events_coalescing") >= 999);
+    drop(streams);
+    until(async || watchers(&cluster) == [0; 3]).await;
+    assert_eq!(proxy.metric("watchers_coalescing"), 0);
+}
+
+async fn stream_follows_the_watch_protocol(program: &Path) {
+    let (cluster, direct) = start(program, 1, &[]).await;
+    let proxy = Proxy::start(&cluster.endpoints(), &[]).await;
+    let mut stream = RawStream::open(proxy.channel().await, false).await;
+    write(&direct, "a=1").await;
+    let created = stream.create(WatchCreateRequest { watch_id: 1, ..key("a") }).await;
+    assert_eq!((created.watch_id, created.header.unwrap().revision), (1, 2));
+    assert_eq!(stream.create(key("b")).await.watch_id, 0);
+    let no_put = vec![pb::watch_create_request::FilterType::Noput.into()];
+    assert_eq!(stream.create(WatchCreateRequest { filters: no_put, ..key("a") }).await.watch_id, 2);
+    for (request, reason) in [
+        (WatchCreateRequest { watch_id: 1, ..key("a") }, "duplicate watch ID"),
+        (WatchCreateRequest { range_end: "a".into(), ..key("b") }, "watcher range is empty"),
+        (WatchCreateRequest { start_revision: -1, ..key("a") }, "has been compacted"),
+    ] {
+        let refusal = stream.create(request).await;
+        assert!(refusal.canceled && refusal.cancel_reason.contains(reason), "{refusal:?}");
+    }
+
+    // Progress is reported while the store is idle, and after the events that it covers.
+    let progress = RequestUnion::ProgressRequest(pb::WatchProgressRequest {});
+    stream.send(progress.clone()).await;
+    let response = stream.next().await;
+    assert_eq!((response.watch_id, response.header.unwrap().revision), (-1, 2));
+    write(&direct, "a=2 other=3").await;
+    stream.send(progress).await;
+    let response = stream.next().await;
+    assert_eq!((response.watch_id, revisions(&response).collect()), (1, vec![3]));
+    let response = stream.next().await;
+    assert_eq!((response.watch_id, response.header.unwrap().revision), (-1, 4));
+
+    stream.send(RequestUnion::CancelRequest(pb::WatchCancelRequest { watch_id: 1 })).await;
+    let response = stream.next().await;
+    assert!(response.canceled && response.watch_id == 1, "{response:?}");
+    let future = stream.create(WatchCreateRequest { start_revision: 6, ..key("a") }).await;
+    write(&direct, "a=5 a=6").await;
+    let response = stream.next().await;
+    assert_eq!((response.watch_id, revisions(&response).collect()), (future.watch_id, vec![6]));
+}
+
+async fn earlier_watcher_catches_up_and_merges(program: &Path) {
+    let (cluster, direct) = start(program, 1, &[]).await;
+    let proxy = Proxy::start(&cluster.endpoints(), &[]).await;
+    let client = proxy.client().await;
+    write(&direct, "k=2 k=3 k=4").await;
+    direct.compact(3).await.unwrap();
+    let mut current = client.watch("k").await.unwrap();
+    let mut compacted = client.watch("k").start_revision(2).await.unwrap();
+    let error = compacted.next().await.unwrap();
+    assert_eq!(error.as_ref().unwrap_err().compact_revision(), Some(3));
+    assert_fails(error, EtcdError::Compacted);
+    let mut earlier = client.watch("k").start_revision(3).await.unwrap();
+    assert_eq!(events(&mut earlier, 2).await, "+k=3 +k=4");
+    write(&direct, "k=5").await;
+    for watch in [&mut current, &mut earlier] {
+        assert_eq!(events(watch, 1).await, "+k=5");
+    }
+    until(async || watchers(&cluster) == [1]).await;
+}
+
+async fn stalled_watcher_delays_nobody_and_loses_nothing(program: &Path) {
+    // More than the stalled stream's buffers and the feed's history hold together.
+    const WRITES: i64 = 64;
+    const VALUE_BYTES: usize = 512 << 10;
+    let (cluster, direct) = start(program, 1, &[]).await;
+    let proxy = Proxy::start(&cluster.endpoints(), &[]).await;
+    let mut stalled = RawStream::open(proxy.channel().await, false).await;
+    stalled.create(WatchCreateRequest { fragment: true, ..key("k") }).await;
+    let mut prompt = proxy.client().await.watch("k").await.unwrap();
+    for _ in 0..WRITES {
+        direct.put("k", vec![0; VALUE_BYTES]).await.unwrap();
+        assert_eq!(prompt.next().await.unwrap().unwrap().events.len(), 1);
+    }
+    let mut seen = Vec::new();
+    while seen.last() < Some(&(WRITES + 1)) {
+        let response = stalled.next().await;
+        assert!(response.events.len() * VALUE_BYTES < 2 << 20, "a response is not fragmented");
+        seen.extend(revisions(&response));
+    }
+    assert!(seen.into_iter().eq(2..=WRITES + 1));
+    until(async || watchers(&cluster) == [1]).await;
+}
