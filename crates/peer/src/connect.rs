@@ -15,7 +15,7 @@ use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use rustix::net::sockopt;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::{TcpSocket, TcpStream, UnixStream};
 use tokio::task::{AbortHandle, JoinSet};
 
 use crate::address::{Address, PeerUrl};
@@ -53,41 +53,63 @@ impl Connector for Plain {
                 let reason = format!("{url}: no TLS is configured");
                 return Err(io::Error::new(io::ErrorKind::Unsupported, reason));
             }
-            open(url.address()).await
+            open(url.address(), None).await
         })
     }
 }
 
 /// Opens connections with TLS to `https` and `unixs` URLs, and without it to the others.
 #[derive(Clone)]
-pub struct Secure(tls::Connector);
+pub struct Secure {
+    tls: tls::Connector,
+    dial_timeout: Option<Duration>,
+    source: Option<IpAddr>,
+}
 
 impl Secure {
     /// Dials with the peer certificates. Offers only HTTP/1.1: Go's peer listener would agree to
     /// HTTP/2 and then not speak it.
     #[must_use]
     pub fn new(context: &Arc<tls::Context>) -> Self {
-        Self(tls::Connector::new(context, tls::Protocol::Http1))
+        let tls = tls::Connector::new(context, tls::Protocol::Http1);
+        Self { tls, dial_timeout: None, source: None }
+    }
+
+    /// Limits the time for connecting. The TLS handshake that follows has its own timeout.
+    #[must_use]
+    pub fn with_dial_timeout(self, dial_timeout: Option<Duration>) -> Self {
+        Self { dial_timeout, ..self }
+    }
+
+    /// Dials the peers in the address family of `source` from that address.
+    #[must_use]
+    pub fn with_source(self, source: Option<IpAddr>) -> Self {
+        Self { source, ..self }
     }
 }
 
 impl Connector for Secure {
     fn connect<'a>(&'a self, url: &'a PeerUrl) -> Connecting<'a> {
         Box::pin(async move {
-            let io = open(url.address()).await?;
+            let opening = open(url.address(), self.source);
+            let io = match self.dial_timeout {
+                Some(timeout) => tokio::time::timeout(timeout, opening).await??,
+                None => opening.await?,
+            };
             if !url.is_secure() {
                 return Ok(io);
             }
-            let io: Box<dyn Io> = Box::new(Box::pin(self.0.connect(url.server_name(), io)).await?);
+            let handshake = Box::pin(self.tls.connect(url.server_name(), io));
+            let io: Box<dyn Io> = Box::new(handshake.await?);
             Ok(io)
         })
     }
 }
 
-async fn open(address: &Address) -> io::Result<Box<dyn Io>> {
+async fn open(address: &Address, source: Option<IpAddr>) -> io::Result<Box<dyn Io>> {
     Ok(match address {
         Address::Tcp { host, port } => {
-            let stream = dial(resolve(host, *port).await?).await?;
+            let stream = dial(resolve(host, *port).await?, source).await?;
             set_options(&stream)?;
             Box::new(stream)
         }
@@ -107,15 +129,15 @@ pub async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
 }
 
 /// Dials the addresses with staggered starts, and returns the first connection that succeeds.
-async fn dial(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
+async fn dial(addresses: Vec<SocketAddr>, source: Option<IpAddr>) -> io::Result<TcpStream> {
     if let [address] = addresses[..] {
-        return TcpStream::connect(address).await;
+        return connect_from(source, address).await;
     }
     let mut attempts = JoinSet::new();
     for (position, address) in (0..).zip(addresses) {
         attempts.spawn(async move {
             tokio::time::sleep(DIAL_STAGGER * position).await;
-            TcpStream::connect(address).await
+            connect_from(source, address).await
         });
     }
     let mut failure = io::Error::new(io::ErrorKind::NotFound, "no such host");
@@ -126,6 +148,14 @@ async fn dial(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
         }
     }
     Err(failure)
+}
+
+async fn connect_from(source: Option<IpAddr>, address: SocketAddr) -> io::Result<TcpStream> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+    if let Some(source) = source.filter(|source| source.is_ipv4() == address.is_ipv4()) {
+        socket.bind(SocketAddr::new(source, 0))?;
+    }
+    socket.connect(address).await
 }
 
 fn set_options(stream: &TcpStream) -> io::Result<()> {
@@ -236,11 +266,13 @@ mod tests {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             listener.local_addr().unwrap()
         };
-        let stream = dial(vec![closed, open]).await.unwrap();
+        let source = IpAddr::from([127, 0, 0, 2]);
+        let stream = dial(vec![closed, open], Some(source)).await.unwrap();
+        assert_eq!(stream.local_addr().unwrap().ip(), source);
         assert_eq!(stream.peer_addr().unwrap(), open);
-        let refused = dial(vec![closed, closed]).await.unwrap_err();
+        let refused = dial(vec![closed, closed], None).await.unwrap_err();
         assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
-        assert_eq!(dial(Vec::new()).await.unwrap_err().kind(), io::ErrorKind::NotFound);
+        assert_eq!(dial(Vec::new(), None).await.unwrap_err().kind(), io::ErrorKind::NotFound);
         let zoned = resolve("::1", 1).await.unwrap();
         assert_eq!(zoned, ["[::1]:1".parse().unwrap()]);
     }

@@ -3,6 +3,7 @@
 //!
 //! * [`Transport`]: sends messages to peers and serves their requests under `/raft`.
 //! * [`Inbound`]: messages from peers, and delivery reports.
+//! * [`Statistics`]: optional counts and latencies of append messages.
 //! * [`client`]: single requests to a peer's other endpoints.
 //! * [`append_stream`], [`message_stream`]: the codecs of the two streams, without I/O.
 //!
@@ -38,6 +39,7 @@ mod serve;
 mod shared;
 mod snapshot_receive;
 mod snapshot_send;
+mod statistics;
 mod stream_kind;
 mod stream_writer;
 mod transport;
@@ -51,4 +53,5 @@ pub use membership::UrlError;
 pub use options::Options;
 pub use reply::ReplyBody;
 pub use serve::ROUTES;
+pub use statistics::{Appends, FollowerStatistics, Rate, Statistics};
 pub use transport::Transport;

@@ -58,13 +58,17 @@ async fn work(peer_status: Arc<PeerStatus>, queue: Arc<Queue>) {
     let mut cached = CachedConnection::default();
     while let Some(message) = queue.pop().await {
         let bytes = Bytes::from(message.encode_to_vec());
-        let size = bytes.len() as u64;
+        let size = bytes.len();
         let is_snapshot = message.message_type == MessageType::Snap;
-        let inbox = &peer_status.shared.inbox;
+        let (shared, inbox) = (&peer_status.shared, &peer_status.shared.inbox);
+        let timed = shared.statistics_for(&message).map(|statistics| (statistics, shared.now()));
         match post(&peer_status, &mut cached, bytes).await {
             Ok(()) => {
                 peer_status.activate();
-                peer_status.sent_bytes.add(size);
+                peer_status.sent_bytes.add(size as u64);
+                if let Some((statistics, began)) = timed {
+                    statistics.record_sent(peer_status.id, began, shared.now(), size);
+                }
                 if is_snapshot {
                     inbox.report_snapshot(peer_status.id, SnapshotOutcome::Finished);
                 }
@@ -76,7 +80,10 @@ async fn work(peer_status: Arc<PeerStatus>, queue: Arc<Queue>) {
                 if is_snapshot {
                     inbox.report_snapshot(peer_status.id, SnapshotOutcome::Failed);
                 }
-                peer_status.shared.metrics.sent_failure(peer_status.id);
+                shared.metrics.sent_failure(peer_status.id);
+                if let Some((statistics, _)) = timed {
+                    statistics.record_failure(peer_status.id);
+                }
             }
         }
     }

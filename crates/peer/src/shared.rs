@@ -2,13 +2,13 @@
 //! queue.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
 use env::{Clock, Monotonic};
 use http::header::HOST;
 use http::{HeaderValue, Method, request};
-use proto::raftpb::Message;
+use proto::raftpb::{Message, MessageType};
 use proto::version::{MIN_CLUSTER, Version};
 use snap::Snapshots;
 use tokio::runtime::Handle;
@@ -22,6 +22,7 @@ use crate::inbound::{Credits, Inbox};
 use crate::limits;
 use crate::metrics::Metrics;
 use crate::options::Options;
+use crate::statistics::Statistics;
 
 /// Why a message must not reach raft. `Display` prints etcd's response text.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -46,6 +47,7 @@ pub(crate) struct Shared {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) connector: Arc<dyn Connector>,
     pub(crate) metrics: Metrics,
+    pub(crate) statistics: OnceLock<Arc<Statistics>>,
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) runtime: Handle,
     /// The credits that all senders other than peers share.
@@ -70,6 +72,7 @@ impl Shared {
             clock: options.clock,
             connector: options.connector,
             metrics: Metrics::new(&options.registry),
+            statistics: OnceLock::new(),
             inbox,
             runtime: Handle::current(),
             unknown_senders: Credits::new(),
@@ -111,7 +114,14 @@ impl Shared {
         self.removed.write().unwrap_or_else(PoisonError::into_inner).insert(id);
     }
 
-    /// Checks that a message is addressed to this member and is not from a removed one.
+    /// The statistics, if they are collected and the message counts for them.
+    pub(crate) fn statistics_for(&self, message: &Message) -> Option<&Statistics> {
+        let statistics = self.statistics.get()?;
+        (message.message_type == MessageType::App).then_some(&**statistics)
+    }
+
+    /// Checks that a message is addressed to this member and is not from a removed one, and counts
+    /// it as received.
     pub(crate) fn admit(&self, message: &Message) -> Result<(), Forbidden> {
         let (from, to) = (MemberId(message.from), MemberId(message.to));
         if self.is_removed(from) {
@@ -129,6 +139,9 @@ impl Shared {
                 "rejected Raft message to mismatch member"
             );
             return Err(Forbidden::OtherMember);
+        }
+        if let Some(statistics) = self.statistics_for(message) {
+            statistics.record_received(self.now(), message.encoded_len());
         }
         Ok(())
     }

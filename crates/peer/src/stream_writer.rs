@@ -201,12 +201,22 @@ impl StreamBody {
         Self { writer, attachment, encoder, out: Chunks::default(), heartbeat }
     }
 
+    fn encode(&mut self, message: &Message) {
+        let PeerStatus { shared, id, .. } = &*self.writer.peer_status;
+        let Some(statistics) = shared.statistics_for(message) else {
+            return self.encoder.encode(message, &mut self.out);
+        };
+        let (began, before) = (shared.now(), self.out.len());
+        self.encoder.encode(message, &mut self.out);
+        statistics.record_sent(*id, began, shared.now(), self.out.len() - before);
+    }
+
     /// Encodes queued messages, up to one batch. If there are none, encodes a link heartbeat when
     /// one is due. Returns `None` once the stream is closed.
     fn poll_batch(&mut self, context: &mut Context<'_>) -> Poll<Option<()>> {
         while self.out.len() < BATCH_BYTES {
             match self.attachment.queue.poll_pop(context) {
-                Poll::Ready(Some(message)) => self.encoder.encode(&message, &mut self.out),
+                Poll::Ready(Some(message)) => self.encode(&message),
                 Poll::Ready(None) => return Poll::Ready(None),
                 Poll::Pending => break,
             }

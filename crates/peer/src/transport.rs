@@ -17,6 +17,7 @@ use crate::options::Options;
 use crate::reply::ReplyBody;
 use crate::serve;
 use crate::shared::Shared;
+use crate::statistics::Statistics;
 
 /// Exchanges raft messages with peers. Clones share the same transport.
 ///
@@ -79,6 +80,12 @@ impl Transport {
     /// Changes the server version advertised to peers.
     pub fn set_advertised_version(&self, version: Version) {
         self.shared.set_advertised_version(version);
+    }
+
+    /// The statistics of append messages. The first call starts collecting them.
+    #[must_use]
+    pub fn statistics(&self) -> Arc<Statistics> {
+        Arc::clone(self.shared.statistics.get_or_init(Arc::default))
     }
 
     /// Handles a request whose path is `/raft` or below.

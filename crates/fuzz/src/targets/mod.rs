@@ -15,6 +15,7 @@ mod store;
 mod text;
 mod tokens;
 mod users;
+mod v2;
 mod watching;
 
 pub(crate) use peer_streams::raft_message;
@@ -40,6 +41,7 @@ pub fn all() -> impl Iterator<Item = &'static Target> {
         applying::TARGETS,
         serving::TARGETS,
         gateway::TARGETS,
+        v2::TARGETS,
     ]
     .into_iter()
     .flatten()

@@ -222,7 +222,9 @@ fn options(data: PathBuf) -> Options {
             strict_reconfig_check: true,
             learners_max: 1,
             max_cluster_version: node::MaxClusterVersion::Auto,
+            enable_v2: false,
             warning_apply: Duration::from_secs(10),
+            gates: node::Gates::default(),
         },
     }
 }

@@ -1,0 +1,89 @@
+//! Identifies the client of a request and checks its rights.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use http::header::AUTHORIZATION;
+use http::request::Parts;
+use http::{HeaderValue, StatusCode};
+use proto::error::Status;
+use service::Remote;
+use v2store::{Code, Error};
+
+use super::model::{GUEST, KeyUse, User};
+use super::store::AuthStore;
+use crate::reply::Failure;
+
+const INSUFFICIENT: &str = "Insufficient credentials";
+
+/// The credentials of one request.
+pub(crate) struct Access<'a> {
+    store: &'a AuthStore,
+    authorization: Option<&'a HeaderValue>,
+    /// Of the client's verified certificate, with `--client-cert-auth`.
+    common_name: Option<&'a str>,
+}
+
+enum Client {
+    User(User),
+    Guest,
+    /// The request has credentials, and they are wrong.
+    Refused,
+}
+
+impl<'a> Access<'a> {
+    pub(crate) fn new(store: &'a AuthStore, head: &'a Parts, remote: &'a Remote) -> Self {
+        let authorization = head.headers.get(AUTHORIZATION).filter(|value| !value.is_empty());
+        Self { store, authorization, common_name: remote.common_name().map(|name| &**name) }
+    }
+
+    /// Passes if auth is disabled or the client has the root role.
+    pub(crate) async fn check_root(&self) -> Result<(), Failure> {
+        if !self.store.is_enabled() {
+            return Ok(());
+        }
+        match self.client().await.map_err(Failure::internal)? {
+            Client::User(user) if user.has_root_role() => Ok(()),
+            _ => Err(Failure::Http(StatusCode::UNAUTHORIZED, INSUFFICIENT.to_owned())),
+        }
+    }
+
+    /// Passes if auth is disabled or one of the client's roles permits the request.
+    pub(crate) async fn check_key(&self, key_use: KeyUse<'_>) -> Result<(), Error> {
+        if !self.store.is_enabled() {
+            return Ok(());
+        }
+        let permits = |name: &str| self.store.role(name).is_ok_and(|role| role.permits(key_use));
+        let is_permitted = match self.client().await {
+            Ok(Client::User(user)) => user.roles().iter().any(|role| permits(role)),
+            Ok(Client::Guest) => permits(GUEST),
+            Ok(Client::Refused) => false,
+            Err(status) => return Err(Error::new(Code::RaftInternal, status.message, 0)),
+        };
+        if is_permitted { Ok(()) } else { Err(Error::new(Code::Unauthorized, INSUFFICIENT, 0)) }
+    }
+
+    /// The header takes precedence over the certificate.
+    async fn client(&self) -> Result<Client, Status> {
+        let Some(header) = self.authorization else {
+            let user = self.common_name.and_then(|name| self.store.user(name).ok());
+            return Ok(user.map_or(Client::Guest, Client::User));
+        };
+        let Some((name, password)) = basic_credentials(header) else {
+            tracing::warn!("malformed basic auth encoding");
+            return Ok(Client::Refused);
+        };
+        let user = self.store.login(&name, password).await?;
+        if user.is_none() {
+            tracing::warn!("user-name" = name, "incorrect password");
+        }
+        Ok(user.map_or(Client::Refused, Client::User))
+    }
+}
+
+/// The user name and password of `Basic BASE64`.
+fn basic_credentials(header: &HeaderValue) -> Option<(String, String)> {
+    let (scheme, encoded) = header.to_str().ok()?.split_once(' ')?;
+    let decoded = String::from_utf8(STANDARD.decode(encoded).ok()?).ok()?;
+    let (name, password) = decoded.split_once(':')?;
+    scheme.eq_ignore_ascii_case("basic").then(|| (name.to_owned(), password.to_owned()))
+}

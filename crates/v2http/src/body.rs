@@ -1,0 +1,61 @@
+//! Reads request bodies, up to a limit, and parses JSON as leniently as Go does.
+
+use std::error::Error;
+
+use bytes::Bytes;
+use http::header::CONTENT_TYPE;
+use http::request::Parts;
+use http_body::Body;
+use http_body_util::{BodyExt, LengthLimitError, Limited};
+use serde::de::DeserializeOwned;
+use serde_json::{Deserializer, Value};
+
+use crate::reply::Failure;
+
+/// The largest JSON body: a member, a user, or a role with some ten thousand permissions.
+const JSON_BYTES_MAX: usize = 1 << 20;
+
+/// The body of a request.
+pub trait RequestBody:
+    Body<Data = Bytes, Error: Into<Box<dyn Error + Send + Sync>>> + Send
+{
+}
+
+impl<B: Body<Data = Bytes, Error: Into<Box<dyn Error + Send + Sync>>> + Send> RequestBody for B {}
+
+/// The request's content type in lower case, without parameters.
+pub(crate) fn media_type(head: &Parts) -> String {
+    let value = head.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    value.unwrap_or_default().split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
+}
+
+/// The whole body, or the text of the error.
+pub(crate) async fn read(body: impl RequestBody, bytes_max: usize) -> Result<Bytes, String> {
+    match Limited::new(body, bytes_max).collect().await {
+        Ok(collected) => Ok(collected.to_bytes()),
+        Err(error) if error.is::<LengthLimitError>() => Err("http: POST too large".to_owned()),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+/// Reads a JSON object. See [`parse_json`].
+pub(crate) async fn read_json<T: DeserializeOwned>(body: impl RequestBody) -> Result<T, Failure> {
+    let bytes = read(body, JSON_BYTES_MAX).await.map_err(Failure::bad_request)?;
+    parse_json(&bytes).ok_or_else(|| Failure::bad_request("Invalid JSON in request body."))
+}
+
+/// Parses the first JSON value of `text`, which must be an object. Field names match in any case,
+/// so `T` names them in lower case, and a null field counts as missing.
+pub(crate) fn parse_json<T: DeserializeOwned>(text: &[u8]) -> Option<T> {
+    let value = Deserializer::from_slice(text).into_iter::<Value>().next()?.ok()?;
+    value.is_object().then(|| serde_json::from_value(normalize(value)).ok())?
+}
+
+/// The parser has bounded the depth.
+fn normalize(value: Value) -> Value {
+    let Value::Object(fields) = value else {
+        return value;
+    };
+    let fields = fields.into_iter().filter(|(_, value)| !value.is_null());
+    fields.map(|(name, value)| (name.to_ascii_lowercase(), normalize(value))).collect()
+}

@@ -1,0 +1,24 @@
+//! The v2 HTTP API, as Go etcd 3.5 serves it under `--enable-v2`: keys, members, statistics and v2
+//! auth (`docs/v2.md`).
+//!
+//! [`V2Api`] serves requests from a member's v2 store. [`Route`], [`Form`] and [`KeyRequest`] are
+//! the request parser, which does no I/O. The crate does not know listeners, CORS or the host
+//! whitelist.
+//!
+//! Invariants: a key request never leaves the store's directory for keys, and a user or role name
+//! never leaves the directory for auth; membership changes go through the v3 API's authorization;
+//! every body and path is bounded.
+
+mod api;
+mod auth;
+mod body;
+mod keys;
+mod members;
+mod reply;
+mod route;
+mod stats;
+
+pub use api::{Options, V2Api};
+pub use keys::{Form, KeyRequest, Wait};
+pub use reply::Reply;
+pub use route::Route;
