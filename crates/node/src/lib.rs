@@ -51,6 +51,7 @@ mod handle;
 mod member;
 pub mod stepped;
 
+pub use bootstrap::replay_v2_store;
 pub use cluster::ClusterService;
 pub use environment::Env;
 pub use error::{Error, Stage, WalWriterError};

@@ -141,6 +141,23 @@ impl Replayed {
     }
 }
 
+/// The v2 store after `snapshot` and the `entries` that follow it, for tools that work on the files
+/// of a stopped member. Without a snapshot, pass the default one.
+///
+/// # Errors
+/// If the snapshot's membership is malformed, or an entry is one that no etcd writes.
+pub fn replay_v2_store(
+    snapshot: proto::raftpb::Snapshot,
+    entries: &[Entry],
+    now: env::WallTime,
+) -> Result<v2store::Store, Error> {
+    let cluster = snapshot::data::cluster(&snapshot.data, &Cluster::default())?;
+    let base = BaseSnapshot { metadata: snapshot.metadata, data: snapshot.data };
+    let mut state = Replayed::at(&base, cluster, now);
+    entries.iter().try_for_each(|entry| state.entry(entry, membership::LEARNERS_MAX))?;
+    Ok(std::mem::take(&mut *state.v2.lock()))
+}
+
 /// Whether `range`, all of which must be in the WAL, has a configuration change.
 ///
 /// # Errors

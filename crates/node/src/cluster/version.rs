@@ -66,7 +66,7 @@ impl ClusterService {
         let level = settings.ceiling(known);
         if level < version::V3_7 && !std::mem::replace(&mut logged.held, true) {
             if settings.serves_v2(known) {
-                tracing::info!(level = %level, "the cluster version is held by --enable-v2");
+                tracing::info!("the cluster version is held at 3.5 by --enable-v2");
             } else {
                 tracing::info!(level = %level, "the cluster version is held; to go on, start \
                     every member once with a higher --max-cluster-version");

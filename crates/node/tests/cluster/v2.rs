@@ -24,13 +24,13 @@ async fn bootstrap(name: &str, size: usize) -> Cluster {
     cluster
 }
 
-async fn restart(cluster: &mut Cluster, number: usize) -> Node {
+async fn restart(cluster: &mut Cluster, number: usize) -> &Node {
     if cluster.members[number - 1].is_some() {
         cluster.stop(number);
     }
     cluster.start(number).unwrap();
     soon("a ready member", cluster.node(number).ready()).await;
-    cluster.node(number).clone()
+    cluster.node(number)
 }
 
 fn set(path: &str) -> Request {
@@ -87,16 +87,16 @@ async fn store_survives_restarts_snapshots_repair_and_a_forced_cluster() {
     let index = cluster.node(1).v2().index();
     (1..=3).for_each(|number| cluster.stop(number));
     cluster.options[0].force_new_cluster = true;
-    let node = restart(&mut cluster, 1).await;
+    restart(&mut cluster, 1).await;
     assert_agreement(&cluster, 65).await;
-    assert_eq!(node.v2().index(), index + 5, "two removals and the member's attributes");
+    assert_eq!(cluster.node(1).v2().index(), index + 5, "two removals and the attributes");
     cluster.stop_all();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_without_the_flag_expires_keys() {
     let mut cluster = bootstrap("v2-expiry", 1).await;
-    let v2 = cluster.node(1).v2().clone();
+    let v2 = cluster.node(1).v2();
     let request = Request { expiration: v2.now() + 1_000_000_000, ..set("/1/k") };
     let created = v2.request(request).await.unwrap();
     assert_eq!((created.node.ttl, created.etcd_index), (1, 4));
@@ -132,20 +132,20 @@ async fn data_holds_the_cluster_version_and_is_kept_above_it() {
     let node = restart(&mut cluster, 1).await;
     // The new leader decides on the version long before these writes have finished.
     for _ in 0..25 {
-        put(&node, "k", "v").await.unwrap();
+        put(node, "k", "v").await.unwrap();
     }
     assert_eq!(node.view().cluster.version(), Some(V3_5));
 
     // A Go leader would not hold the version.
-    set_version(&node, V3_7).await;
+    set_version(node, V3_7).await;
     cluster.options[0].settings.enable_v2 = true;
     for _ in 0..2 {
         let node = restart(&mut cluster, 1).await;
         assert!(!node.v2().is_served());
-        assert_agreement(&cluster, 2).await;
         for _ in 0..25 {
-            put(&node, "k", "v").await.unwrap();
+            put(node, "k", "v").await.unwrap();
         }
+        assert_agreement(&cluster, 2).await;
     }
     cluster.stop_all();
 }
@@ -164,7 +164,7 @@ async fn version_rises_without_data_and_a_downgrade_resets_the_store() {
     cluster.options[0].settings.enable_v2 = true;
     let node = restart(&mut cluster, 1).await;
     assert!(!node.v2().is_served());
-    set_version(&node, V3_5).await;
+    set_version(node, V3_5).await;
     assert_eq!(node.v2().request(set("/1/k")).await.unwrap().etcd_index, 4);
     cluster.stop_all();
 }
