@@ -32,7 +32,7 @@ pub const FLAGS: &[Flag] = &[
     flag("experimental-enable-distributed-tracing", Kind::Bool, "false", Status::Alias("enable-distributed-tracing"), "Deprecated alias: turn on OpenTelemetry tracing"),
     flag("experimental-enable-lease-checkpoint", Kind::Bool, "false", Status::Gate("LeaseCheckpoint"), "Deprecated form of feature gate LeaseCheckpoint"),
     flag("experimental-enable-lease-checkpoint-persist", Kind::Bool, "false", Status::Gate("LeaseCheckpointPersist"), "Deprecated form of feature gate LeaseCheckpointPersist"),
-    flag("experimental-enable-v2v3", Kind::Text, "", Status::NotYet, "Serve v2 API stored in v3 under given prefix"),
+    flag("experimental-enable-v2v3", Kind::Text, "", Status::GoOnly, "Go etcd 3.5's emulation of the v2 API on v3 keys; use --enable-v2"),
     flag("experimental-initial-corrupt-check", Kind::Bool, "false", Status::Gate("InitialCorruptCheck"), "Deprecated form of feature gate InitialCorruptCheck"),
     flag("experimental-memory-mlock", Kind::Bool, "false", Status::Alias("memory-mlock"), "Deprecated alias: lock process memory"),
     flag("experimental-peer-skip-client-san-verification", Kind::Bool, "false", Status::Alias("peer-skip-client-san-verification"), "Deprecated alias: skip SAN check of connecting peers"),
