@@ -28,6 +28,9 @@ use crate::secure::Tls;
 
 /// The attempts of one call, beyond one for each endpoint.
 const EXTRA_TRIES: usize = 2;
+/// A longer token is invalid. Sent on, it could exceed a member's limit on headers, which closes
+/// the connection that all callers share.
+const TOKEN_BYTES_MAX: usize = 128 << 10;
 /// The requests of a stream that may wait to be sent.
 const REQUESTS_MAX: usize = 4;
 
@@ -253,8 +256,9 @@ impl RelayStream {
 fn request<T>(call: RelayCall<'_>, message: T) -> Result<Request<T>, Status> {
     let mut request = Request::new(message);
     if let Some(token) = call.token {
-        let invalid = |_| Status::unauthenticated(EtcdError::InvalidAuthToken.text());
-        request.metadata_mut().insert("token", token.parse().map_err(invalid)?);
+        let value = token.parse().ok().filter(|_| token.len() <= TOKEN_BYTES_MAX);
+        let invalid = || Status::unauthenticated(EtcdError::InvalidAuthToken.text());
+        request.metadata_mut().insert("token", value.ok_or_else(invalid)?);
     }
     if call.requires_leader {
         request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));

@@ -218,7 +218,7 @@ impl Service for Proxy {
         };
         snapshot(pb::SnapshotRequest) -> Replies<pb::SnapshotResponse>:
             "/etcdserverpb.Maintenance/Snapshot", |proxy, caller, request, path| {
-            proxy.upstream.stream(Method::read(path), caller, &request, std::convert::identity).await
+            proxy.upstream.stream(Method::read(path), caller, &request, |chunk| chunk).await
         };
         // Callers without a token lose their permissions.
         auth_enable(pb::AuthEnableRequest) -> pb::AuthEnableResponse:

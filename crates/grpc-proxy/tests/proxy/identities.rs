@@ -70,7 +70,9 @@ async fn user_without_rights_gets_nothing_from_cache_or_watch(program: &Path) {
     assert_eq!(cached(&proxy, &ann, "k").await, "k=1");
     assert_gets_nothing(&bob, EtcdError::PermissionDenied).await;
     assert_gets_nothing(&anonymous, EtcdError::UserEmpty).await;
-    assert_gets_nothing(&with_token(&proxy, "forged").await, EtcdError::InvalidAuthToken).await;
+    for token in ["unknown".to_owned(), "long".repeat(40 << 10)] {
+        assert_gets_nothing(&with_token(&proxy, &token).await, EtcdError::InvalidAuthToken).await;
+    }
     assert_eq!(watchers(&cluster), [2]);
     assert_eq!(proxy.get("/proxy/health").status, 200);
 

@@ -4,9 +4,10 @@
 
 /// Declares a test with a time limit for each `async fn(program: &Path)`, which gets oxetcd.
 macro_rules! scenarios {
-    ($($scenario:ident),+ $(,)?) => {
+    ($($(#[$attribute:meta])* $scenario:ident),+ $(,)?) => {
         mod oxetcd {$(
             #[tokio::test]
+            $(#[$attribute])*
             async fn $scenario() {
                 let program = crate::process::etcd();
                 crate::support::bounded(Box::pin(super::$scenario(&program))).await;
@@ -20,6 +21,7 @@ macro_rules! go_scenarios {
     ($($scenario:ident),+ $(,)?) => {
         mod go {$(
             #[tokio::test]
+            #[ignore = "full tier: repeats a scenario with Go members"]
             async fn $scenario() {
                 let program = harness::reference().unwrap().program("etcd");
                 crate::support::bounded(Box::pin(super::$scenario(&program))).await;

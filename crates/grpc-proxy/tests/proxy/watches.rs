@@ -18,6 +18,8 @@ scenarios!(
     thousand_watchers_share_one_watch_and_survive_a_killed_member,
     stream_follows_the_watch_protocol,
     earlier_watcher_catches_up_and_merges,
+    periodic_progress_reaches_only_watchers_that_want_it,
+    #[ignore = "full tier: writes 32 MiB"]
     stalled_watcher_delays_nobody_and_loses_nothing,
 );
 go_scenarios!(stream_follows_the_watch_protocol, earlier_watcher_catches_up_and_merges);
@@ -145,6 +147,22 @@ async fn stream_follows_the_watch_protocol(program: &Path) {
     write(&direct, "a=5 a=6").await;
     let response = stream.next().await;
     assert_eq!((response.watch_id, revisions(&response).collect()), (future.watch_id, vec![6]));
+}
+
+async fn periodic_progress_reaches_only_watchers_that_want_it(program: &Path) {
+    let (cluster, direct) = start(program, 1, &["--watch-progress-notify-interval=100ms"]).await;
+    let proxy = Proxy::start(&cluster.endpoints(), &[]).await;
+    let mut stream = RawStream::open(proxy.channel().await, false).await;
+    stream.create(key("k")).await;
+    let notified = stream.create(WatchCreateRequest { progress_notify: true, ..key("k") }).await;
+    write(&direct, "other=2").await;
+    until(async || {
+        let response = stream.next().await;
+        assert_eq!((response.watch_id, response.events.len()), (notified.watch_id, 0));
+        response.header.unwrap().revision == 2
+    })
+    .await;
+    assert_eq!(watchers(&cluster), [1]);
 }
 
 async fn earlier_watcher_catches_up_and_merges(program: &Path) {
