@@ -1,7 +1,7 @@
 //! Tracks whether any member has a leader, for the streams of callers that require one.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use proto::error::Code;
 use proto::etcdserverpb::{MemberListRequest, MemberListResponse};
@@ -11,8 +11,8 @@ use crate::session::bounded;
 use crate::upstream::{ANONYMOUS, MEMBER_LIST, Upstream, requiring_leader};
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
-/// The failed probes in a row that mean there is no leader. An election takes less time.
-const FAILURES_MAX: u32 = 4;
+/// How long probes must keep failing to mean that there is no leader. An election takes less time.
+const LOST_AFTER: Duration = Duration::from_secs(3);
 
 pub struct LeaderMonitor {
     has_leader: watch::Sender<bool>,
@@ -39,18 +39,18 @@ impl LeaderMonitor {
 /// Probes only while a stream depends on the result, or the leader is lost.
 async fn probe(upstream: Arc<Upstream>, has_leader: watch::Sender<bool>) {
     let (caller, request) = (requiring_leader(ANONYMOUS), MemberListRequest::default());
-    let mut failures = 0;
+    let mut failing_since: Option<Instant> = None;
     loop {
         tokio::time::sleep(PROBE_INTERVAL).await;
-        if failures == 0 && has_leader.receiver_count() == 0 {
+        if failing_since.is_none() && has_leader.receiver_count() == 0 {
             continue;
         }
         let result: Result<MemberListResponse, _> =
             bounded(upstream.call(MEMBER_LIST, &caller, &request)).await;
         // A member checks for a leader before it checks permissions.
         let has_failed = result.is_err_and(|error| error.code == Code::Unavailable);
-        failures = if has_failed { FAILURES_MAX.min(failures + 1) } else { 0 };
-        let value = failures < FAILURES_MAX;
+        failing_since = has_failed.then(|| failing_since.unwrap_or_else(Instant::now));
+        let value = failing_since.is_none_or(|since| since.elapsed() < LOST_AFTER);
         has_leader.send_if_modified(|current| std::mem::replace(current, value) != value);
     }
 }

@@ -18,6 +18,7 @@ go_scenarios!(leased_keys_are_revoked_by_writers_and_read_without_members);
 pub async fn cached(proxy: &Proxy, client: &Client, keys: impl Into<Keys> + Clone) -> String {
     let hits = proxy.metric("cache_hits");
     loop {
+        read(client.get(keys.clone()).serializable()).await;
         let pairs = read(client.get(keys.clone()).serializable()).await;
         if proxy.metric("cache_hits") > hits {
             return pairs;

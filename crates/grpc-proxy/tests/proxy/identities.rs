@@ -8,8 +8,8 @@ use harness::Cluster;
 use proto::etcdserverpb::{AuthenticateRequest, WatchCreateRequest};
 
 use crate::caching::cached;
-use crate::process::{Proxy, watchers};
-use crate::support::{assert_fails, connect, events, start, until, write};
+use crate::process::{Proxy, wait_for_watchers};
+use crate::support::{assert_fails, connect, events, start, write};
 use crate::watches::{RawStream, key};
 
 scenarios!(
@@ -73,7 +73,7 @@ async fn user_without_rights_gets_nothing_from_cache_or_watch(program: &Path) {
     for token in ["unknown".to_owned(), "long".repeat(40 << 10)] {
         assert_gets_nothing(&with_token(&proxy, &token).await, EtcdError::InvalidAuthToken).await;
     }
-    assert_eq!(watchers(&cluster), [2]);
+    wait_for_watchers(&cluster, 2).await;
     assert_eq!(proxy.get("/proxy/health").status, 200);
 
     // The proxy does not see this request.
@@ -91,7 +91,7 @@ async fn watch_with_an_invalid_token_is_not_joined_or_resumed(program: &Path) {
     let mut resumed = renewing.watch("k").await.unwrap();
     let mut stream = RawStream::open(ann.channel().await.unwrap(), false).await;
     stream.create(key("k")).await;
-    until(async || watchers(&cluster) == [2]).await;
+    wait_for_watchers(&cluster, 2).await;
     cached(&proxy, &ann, "k").await;
     // Setting a password invalidates the user's tokens, as their expiry does.
     root.user_change_password("ann", "secret").await.unwrap();

@@ -93,9 +93,16 @@ pub fn member_metric(cluster: &Cluster, prefix: &str) -> Vec<u64> {
     cluster.members().iter().map(value).collect()
 }
 
-/// The number of watchers on each member.
-pub fn watchers(cluster: &Cluster) -> Vec<u64> {
-    member_metric(cluster, "etcd_debugging_mvcc_watcher_total ")
+/// Waits until the members' gauges, which lag, show `total` watchers. Returns each member's count.
+pub async fn wait_for_watchers(cluster: &Cluster, total: u64) -> Vec<u64> {
+    loop {
+        let counts = member_metric(cluster, "etcd_debugging_mvcc_watcher_total ");
+        if counts.iter().sum::<u64>() == total {
+            return counts;
+        }
+        // A scrape is expensive in a debug build.
+        tokio::time::sleep(std::time::Duration::from_millis(250)).await;
+    }
 }
 
 fn sum(page: &str, prefix: &str) -> u64 {

@@ -11,7 +11,7 @@ use proto::etcdserverpb::{self as pb, WatchCreateRequest, WatchRequest, WatchRes
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::process::{Proxy, watchers};
+use crate::process::{Proxy, wait_for_watchers};
 use crate::support::{assert_fails, events, start, until, write};
 
 scenarios!(
@@ -77,7 +77,7 @@ async fn thousand_watchers_share_one_watch_and_survive_a_killed_member(program: 
         stream
     }))
     .await;
-    until(async || watchers(&cluster).iter().sum::<u64>() == 1).await;
+    wait_for_watchers(&cluster, 1).await;
     assert_eq!(proxy.metric("watchers_coalescing"), 999);
 
     // Only these writes change the revision, so the events are 2, 3, ... without a gap.
@@ -85,7 +85,8 @@ async fn thousand_watchers_share_one_watch_and_survive_a_killed_member(program: 
     let writer = client.with_timeout(Duration::from_secs(2));
     for round in 0..10 {
         if round == 5 {
-            let serving = watchers(&cluster).iter().position(|count| *count == 1).unwrap();
+            let counts = wait_for_watchers(&cluster, 1).await;
+            let serving = counts.iter().position(|count| *count == 1).unwrap();
             cluster.member(serving).kill().unwrap();
         }
         until(async || writer.put("k", "").await.is_ok()).await;
@@ -102,10 +103,10 @@ async fn thousand_watchers_share_one_watch_and_survive_a_killed_member(program: 
             }
         }
     }
-    assert_eq!(watchers(&cluster).iter().sum::<u64>(), 1);
+    wait_for_watchers(&cluster, 1).await;
     assert!(proxy.metric("events_coalescing") >= 999);
     drop(streams);
-    until(async || watchers(&cluster) == [0; 3]).await;
+    wait_for_watchers(&cluster, 0).await;
     assert_eq!(proxy.metric("watchers_coalescing"), 0);
 }
 
@@ -162,7 +163,7 @@ async fn periodic_progress_reaches_only_watchers_that_want_it(program: &Path) {
         response.header.unwrap().revision == 2
     })
     .await;
-    assert_eq!(watchers(&cluster), [1]);
+    wait_for_watchers(&cluster, 1).await;
 }
 
 async fn earlier_watcher_catches_up_and_merges(program: &Path) {
@@ -182,7 +183,7 @@ async fn earlier_watcher_catches_up_and_merges(program: &Path) {
     for watch in [&mut current, &mut earlier] {
         assert_eq!(events(watch, 1).await, "+k=5");
     }
-    until(async || watchers(&cluster) == [1]).await;
+    wait_for_watchers(&cluster, 1).await;
 }
 
 async fn stalled_watcher_delays_nobody_and_loses_nothing(program: &Path) {
@@ -205,5 +206,5 @@ async fn stalled_watcher_delays_nobody_and_loses_nothing(program: &Path) {
         seen.extend(revisions(&response));
     }
     assert!(seen.into_iter().eq(2..=WRITES + 1));
-    until(async || watchers(&cluster) == [1]).await;
+    wait_for_watchers(&cluster, 1).await;
 }
