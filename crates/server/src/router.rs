@@ -1,5 +1,5 @@
 //! Dispatches the requests of a client connection: gRPC to `rpc`, everything else through the
-//! access controller to the JSON gateway or to the HTTP endpoints.
+//! access controller to the JSON gateway, the v2 API or the HTTP endpoints.
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -9,6 +9,7 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use config::Config;
+use diagnostics::{PPROF_PATH, Profiles, Tracer};
 use gateway::Gateway;
 use http::request::Parts;
 use http::{Method, Request, Response, StatusCode, Version};
@@ -20,6 +21,7 @@ use hyper::body::Incoming;
 use rpc::{Grpc, GrpcBody};
 use service::Remote;
 use telemetry::Registry;
+use v2http::V2Api;
 
 use crate::access::{self, AccessControl};
 use crate::gateway_metrics::GatewayMetrics;
@@ -61,12 +63,18 @@ struct Handlers {
     grpc: Grpc<api::Server>,
     /// `None` with `--enable-grpc-gateway=false`.
     gateway: Option<Gateway<api::Server>>,
+    /// `None` without `--enable-v2`.
+    v2: Option<Arc<V2Api<api::Server>>>,
     access: AccessControl,
     client_endpoints: Endpoints<api::Server>,
     metrics_endpoints: Endpoints<api::Server>,
     /// `--client-cert-auth` is in effect.
     common_names_are_users: bool,
     http2_debug: bool,
+    /// `None` without `--enable-pprof`.
+    profiles: Option<Profiles>,
+    /// `None` without `--enable-distributed-tracing`.
+    tracer: Option<Tracer>,
 }
 
 impl Routes {
@@ -92,12 +100,27 @@ impl Routes {
             api,
             grpc,
             gateway,
+            v2: None,
             access: AccessControl::new(config),
             metrics_endpoints: endpoints.for_metrics(),
             client_endpoints: endpoints,
             common_names_are_users,
             http2_debug: environment.http2_debug,
+            profiles: config.diagnostics.pprof.then(|| Profiles::new(&environment.command_line)),
+            tracer: None,
         }))
+    }
+
+    /// Traces gRPC calls. Must be called before the routes are cloned.
+    pub fn with_tracer(mut self, tracer: Option<Tracer>) -> Self {
+        Arc::get_mut(&mut self.0).expect("the routes are not shared yet").tracer = tracer;
+        self
+    }
+
+    /// Serves the v2 API. Must be called before the routes are cloned.
+    pub fn with_v2(mut self, v2: Option<V2Api<api::Server>>) -> Self {
+        Arc::get_mut(&mut self.0).expect("the routes are not shared yet").v2 = v2.map(Arc::new);
+        self
     }
 
     /// The service for one connection.
@@ -121,23 +144,28 @@ pub struct Router {
     remote: Remote,
 }
 
-/// What a request for the gateway needs besides its head.
-struct GatewayCall {
-    gateway: Gateway<api::Server>,
-    path: String,
-    body: Incoming,
+/// The handler of a request that is not gRPC, and what it needs besides the head.
+enum Call {
+    Gateway { gateway: Gateway<api::Server>, path: String, body: Incoming },
+    V2 { v2: Arc<V2Api<api::Server>>, body: Incoming },
+    Endpoint,
 }
 
 impl Router {
-    /// `None` if the request is not for the gateway. Its body is then dropped at once: if an unread
+    /// Picks the handler. The body of a request for an endpoint is dropped at once: if an unread
     /// body lives until the response is polled and garbage follows it, hyper loses the response.
-    fn gateway_call(&self, head: &Parts, body: Incoming) -> Option<GatewayCall> {
-        let path = gateway_path(head)?;
-        Some(GatewayCall { gateway: self.handlers.gateway.clone()?, path, body })
+    fn route(&self, head: &Parts, body: Incoming) -> Call {
+        if let Some(v2) = self.handlers.v2.as_ref().filter(|v2| v2.serves(head)) {
+            return Call::V2 { v2: Arc::clone(v2), body };
+        }
+        match (&self.handlers.gateway, gateway_path(head)) {
+            (Some(gateway), Some(path)) => Call::Gateway { gateway: gateway.clone(), path, body },
+            _ => Call::Endpoint,
+        }
     }
 
     /// Handles a request that is not gRPC.
-    async fn serve_http(self, head: Parts, call: Option<GatewayCall>) -> Response<ResponseBody> {
+    async fn serve_http(self, head: Parts, call: Call) -> Response<ResponseBody> {
         match self.traffic {
             Traffic::GrpcAndHttp | Traffic::Http => self.serve_client(head, call).await,
             Traffic::Metrics => {
@@ -147,21 +175,25 @@ impl Router {
         }
     }
 
-    /// Applies the access controller, then passes the request to the gateway or to the endpoints.
-    async fn serve_client(&self, head: Parts, call: Option<GatewayCall>) -> Response<ResponseBody> {
-        if let Some(refusal) = self.refusal(&head, call.as_ref().map(|call| &*call.path)) {
+    /// Applies the access controller, then passes the request to its handler.
+    async fn serve_client(&self, head: Parts, call: Call) -> Response<ResponseBody> {
+        if let Some(refusal) = self.refusal(&head, &call) {
             return refusal.map(ResponseBody::http);
         }
         let origin = self.handlers.access.allowed_origin(&head);
         let mut response = match call {
             _ if head.method == Method::OPTIONS => empty_response(StatusCode::OK),
-            Some(call) if call.path == "/v3" => {
+            Call::Gateway { path, .. } if path == "/v3" => {
                 httpd::head::moved(&head, "/v3/").map(ResponseBody::http)
             }
-            Some(GatewayCall { gateway, path, body }) => {
+            Call::Gateway { gateway, path, body } => {
                 gateway.call(&path, Request::from_parts(head, body)).await.map(ResponseBody::http)
             }
-            None => self.handlers.client_endpoints.call(&head).await.map(ResponseBody::http),
+            // Boxed, so that the futures of other requests do not grow.
+            Call::V2 { v2, body } => {
+                Box::pin(v2.call(&head, body, &self.remote)).await.map(ResponseBody::http)
+            }
+            Call::Endpoint => self.serve_endpoint(&head).await.map(ResponseBody::http),
         };
         if let Some(origin) = origin {
             access::add_cors_headers(response.headers_mut(), origin);
@@ -169,15 +201,30 @@ impl Router {
         response
     }
 
+    /// Serves a profiling page or a plain endpoint.
+    async fn serve_endpoint(&self, head: &Parts) -> Reply {
+        if let Some(profiles) = &self.handlers.profiles
+            && let Ok(path) = httpd::head::path(head)
+            && let Some(rest) = path.strip_prefix(PPROF_PATH)
+        {
+            if let Some(page) = rest.strip_prefix('/') {
+                return profiles.call(page, head.uri.query()).await;
+            } else if rest.is_empty() {
+                return httpd::head::moved(head, &format!("{PPROF_PATH}/"));
+            }
+        }
+        self.handlers.client_endpoints.call(head).await
+    }
+
     /// The response to a request that the access controller refuses.
-    fn refusal(&self, head: &Parts, gateway_path: Option<&str>) -> Option<Reply> {
+    fn refusal(&self, head: &Parts, call: &Call) -> Option<Reply> {
         if let Some(refusal) = httpd::head::refuse_malformed(head) {
             return Some(refusal);
         }
         if !self.connection.is_tls {
             return self.handlers.access.refuse_host(head);
         }
-        let expects_certificate_auth = gateway_path.is_some_and(|path| path != "/v3")
+        let expects_certificate_auth = matches!(call, Call::Gateway { path, .. } if path != "/v3")
             && self.remote.common_name().is_some_and(|name| !name.is_empty())
             && self.handlers.api.is_auth_enabled();
         expects_certificate_auth.then(access::refuse_common_name)
@@ -214,10 +261,16 @@ impl hyper::service::Service<Request<Incoming>> for Router {
             && request.version() == Version::HTTP_2
             && rpc::is_grpc(&request)
         {
-            return ResponseFuture::Grpc(self.handlers.grpc.call(request, Some(&self.remote)));
+            let span = self.handlers.tracer.as_ref().and_then(|tracer| tracer.span(&request));
+            let future = self.handlers.grpc.call(request, Some(&self.remote));
+            let Some(span) = span else { return ResponseFuture::Grpc(future) };
+            return ResponseFuture::Http(Box::pin(async move {
+                let Ok(response) = future.await;
+                span.attach(response).map(ResponseBody::http)
+            }));
         }
         let (head, body) = request.into_parts();
-        let call = self.gateway_call(&head, body);
+        let call = self.route(&head, body);
         ResponseFuture::Http(Box::pin(self.clone().serve_http(head, call)))
     }
 }

@@ -16,10 +16,10 @@ const NOW: i64 = 1_900_000_000_000_000_000;
 #[rustfmt::skip]
 const WORDS: &[&str] = &[
     "\nPUT /v2/keys/", "\nGET /v2/keys/", "\nPOST /v2/keys/", "\nDELETE /v2/keys/", "/v2/members",
-    "/v2/auth/users/", "/v2/auth/roles/", "/", "/..", "/.", "/_", "%2e", "%2F", "%ff", "%", "?", " ",
-    "+", ";", "&value=", "&dir=true", "&ttl=", "&refresh=1", "&prevExist=", "&prevIndex=",
-    "&prevValue=", "&recursive=t", "&sorted=", "&quorum=1", "&wait=true", "&waitIndex=", "&stream=T",
-    "&noValueOnSuccess=", "true", "false", "0", "9223372036", "18446744073709551615",
+    "/v2/auth/users/", "/v2/auth/roles/", "/", "/..", "/.", "/_", "%2e", "%2F", "%ff", "%", "?",
+    " ", "+", ";", "&value=", "&dir=true", "&ttl=", "&refresh=1", "&prevExist=", "&prevIndex=",
+    "&prevValue=", "&recursive=t", "&sorted=", "&quorum=1", "&wait=true", "&waitIndex=",
+    "&stream=T", "&noValueOnSuccess=", "true", "false", "0", "9223372036", "18446744073709551615",
     "/0/members/1/attributes",
 ];
 
