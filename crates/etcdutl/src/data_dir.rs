@@ -6,7 +6,7 @@ use std::ffi::OsStr;
 use std::fs::{self, File, Metadata};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::database::Database;
@@ -32,6 +32,12 @@ impl MemberDir {
         Self(path_of(&arguments.bytes("data-dir")).join("member"))
     }
 
+    /// The one whose database is at `path`, if any.
+    pub fn of_database(path: &Path) -> Option<Self> {
+        let path = std::path::absolute(path).ok().filter(|it| it.ends_with("member/snap/db"))?;
+        path.ancestors().nth(2).map(|member| Self(member.to_owned()))
+    }
+
     /// The directory of the database and the raft snapshots.
     pub fn snap(&self) -> PathBuf {
         self.0.join("snap")
@@ -50,6 +56,17 @@ impl MemberDir {
     /// The side file with the database's page checksums.
     pub fn checksums(&self) -> PathBuf {
         self.0.join("db.sums")
+    }
+
+    /// Copies the page checksums to `target`, where they verify a copy of the database. Returns
+    /// `false` if there are none, or Go etcd has used the directory since they were written.
+    pub fn copy_checksums(&self, wal: &Path, target: &Self) -> Result<bool> {
+        let checksums = self.checksums();
+        let is_valid = checksums.exists() && !wal::is_written_by_another(&RealDisk, wal)?;
+        if is_valid {
+            fs::copy(&checksums, target.checksums()).context("copy", &checksums)?;
+        }
+        Ok(is_valid)
     }
 
     /// Verifies the database before it is opened for writing, which would initialize an empty file.

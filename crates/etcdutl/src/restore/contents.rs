@@ -41,6 +41,22 @@ pub fn copy_verified(
     })
 }
 
+/// Checks the copy of a member's database against that member's page checksums, if it has any.
+pub fn verify_pages(source: &MemberDir, copy: &MemberDir) -> Result<()> {
+    if !source.copy_checksums(&source.wal(), copy)? {
+        return Ok(());
+    }
+    // This reads every page in use, and so checks it against its checksum.
+    open_copy(copy).and_then(|mut writer| Ok(writer.find_free_pages()?)).map_err(|error| {
+        failure(format!(
+            "{} does not match its page checksums: {}; to use it anyway, copy it out of the data \
+             directory and restore the copy",
+            source.database().display(),
+            error.message()
+        ))
+    })
+}
+
 /// Copies the pages up to the high-water mark, which leaves out the digest.
 fn copy(source: &Database, path: &Path) -> Result<()> {
     let size = source.state.size();

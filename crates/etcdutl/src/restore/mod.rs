@@ -12,7 +12,6 @@ mod staging;
 
 use cli::failure::Failure;
 use cli::{Arguments, Flag, Kind, Spec, bool_flag, text_flag};
-use std::path::Path;
 
 use self::cluster::NewCluster;
 pub use self::contents::{copy_verified, open_copy, put, replace_members};
@@ -23,6 +22,10 @@ use crate::database::Database;
 use crate::error::{Result, failure};
 use crate::progress::{catch_interrupts, check_interrupt};
 use crate::{digest, v2};
+
+/// A member's v2 data is not in its database.
+const V2_WARNING: &str =
+    "this member has v2 data, which a restore leaves out; `etcdutl backup` keeps it";
 
 /// Declares the command and its flags.
 pub fn spec() -> Spec {
@@ -86,11 +89,13 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         // This file may be all that is left of the cluster.
         tracing::warn!(error = problem.message(), "restoring from the remaining meta page");
     }
-    warn_of_v2_data(&path);
+    let member = MemberDir::of_database(&path);
+    member.iter().for_each(|member| v2::check::warn_of_data(member, V2_WARNING));
     catch_interrupts()?;
     let staging = Staging::create(&destination)?;
     log("restoring snapshot");
     let summary = contents::copy_verified(&source, &staging.member, checks_digest)?;
+    member.map_or(Ok(()), |member| contents::verify_pages(&member, &staging.member))?;
     contents::rewrite(&staging.member, summary, &cluster, bump)?;
     raft_state::write(&cluster, &staging.wal, &staging.member.snap())?;
     check_interrupt()?;
@@ -99,13 +104,4 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     cluster.log_members();
     log("restored snapshot");
     Ok(())
-}
-
-/// Warns if `path` is the database of a member that has v2 data, which is in other files.
-fn warn_of_v2_data(path: &Path) {
-    if let Some(member) = path.ancestors().nth(2).filter(|_| path.ends_with("member/snap/db")) {
-        let warning =
-            "this member has v2 data, which a restore leaves out; `etcdutl backup` keeps it";
-        v2::check::warn_of_data(&MemberDir(member.to_owned()), warning);
-    }
 }

@@ -39,7 +39,10 @@ impl Destination {
         let wal = wal.unwrap_or_else(|| member.wal());
         let quoted = |path: &Path| quote(path.as_os_str().as_bytes());
         let is_free = match fs::read_dir(&data) {
-            Ok(mut entries) => entries.next().is_none(),
+            // A new ext4 file system is not empty.
+            Ok(mut entries) => {
+                entries.all(|entry| entry.is_ok_and(|entry| entry.file_name() == "lost+found"))
+            }
             Err(error) => error.kind() == ErrorKind::NotFound && !data.as_os_str().is_empty(),
         };
         if !is_free {

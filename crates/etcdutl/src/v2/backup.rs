@@ -69,11 +69,18 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     log.compact(applied)?;
     replace_members(&mut log, &placeholder)?;
 
+    // Not at the end: etcd's e2e suite fails a backup whose output is still unread when it exits.
+    tracing::info!(
+        "backup-dir" = %destination.data.display(),
+        "last-index" = log.last().0.get(),
+        "with-v3" = database.is_some(),
+        "saving backup; start a server on it with --force-new-cluster"
+    );
     catch_interrupts()?;
     let staging = Staging::create(&destination)?;
     match &database {
         Some(database) => {
-            backup_database::copy_checksums(&source, &source_wal, &staging.member)?;
+            source.copy_checksums(&source_wal, &staging.member)?;
             backup_database::copy(database, &staging.member, &placeholder)?;
         }
         None => backup_database::create_empty(&staging.member, &log, &placeholder)?,
@@ -81,12 +88,6 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     write_log(&log, &placeholder, &staging)?;
     check_interrupt()?;
     staging.publish()?;
-    tracing::info!(
-        "backup-dir" = %destination.data.display(),
-        "last-index" = log.last().0.get(),
-        "with-v3" = database.is_some(),
-        "saved backup; start a server on it with --force-new-cluster"
-    );
     Ok(())
 }
 

@@ -4,26 +4,15 @@ use backend::Bucket;
 use backend::schema::{cluster, conf_state, consistent_index, term};
 use bolt::Writer;
 use bytes::Bytes;
-use env::RealDisk;
 use membership::Member;
 use proto::raftpb::ConfState;
-use std::path::Path;
 use types::Index;
 
 use super::raft_log::RaftLog;
 use crate::data_dir::MemberDir;
 use crate::database::Database;
-use crate::error::{IoContext as _, Result, failure};
+use crate::error::{Result, failure};
 use crate::restore::{copy_verified, open_copy, put, replace_members};
-
-/// Copies the page checksums, if the member has valid ones, for [`copy`] to verify the pages with.
-pub fn copy_checksums(source: &MemberDir, source_wal: &Path, target: &MemberDir) -> Result<()> {
-    let checksums = source.checksums();
-    if checksums.exists() && !wal::is_written_by_another(&RealDisk, source_wal)? {
-        std::fs::copy(&checksums, target.checksums()).context("copy", &checksums)?;
-    }
-    Ok(())
-}
 
 /// The index of the last entry that the database has applied. Fails unless `log` includes it.
 pub fn applied_index(source: &Database, log: &RaftLog) -> Result<Index> {

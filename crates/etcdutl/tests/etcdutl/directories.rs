@@ -128,6 +128,22 @@ fn changed_value_is_detected_by_the_page_checksums() {
     let parts = [text(&member.database), "checksum"];
     assert_failed(&etcdutl(&["defrag", "--data-dir", text(&member.data)]), 1, &parts);
     assert_failed(&member.migrate(&["3.6", "--force"]), 1, &parts);
+    let volume = member.data.with_file_name("volume");
+    std::fs::create_dir_all(volume.join("lost+found")).unwrap();
+    let restore = |file: &Path| {
+        etcdutl(&[
+            "snapshot",
+            "restore",
+            text(file),
+            "--skip-hash-check",
+            "--data-dir",
+            text(&volume),
+        ])
+    };
+    assert_failed(&restore(&member.database), 1, &parts);
+    let copy = member.data.with_file_name("copy.db");
+    std::fs::write(&copy, &bytes).unwrap();
+    assert_eq!(restore(&copy).code, 0);
     assert!(std::fs::read(&member.database).unwrap() == bytes);
     assert_eq!(tree(&member.data), files);
 }
