@@ -4,14 +4,15 @@ use crate::workspace::{DependencyKind, Package};
 
 /// The crates, layer by layer. A crate may depend only on lower layers, except that every crate may
 /// use layer 0. A new crate must be added here.
-const LAYERS: [&[&str]; 9] = [
+const LAYERS: [&[&str]; 10] = [
     &["types", "proto", "go-format", "env", "telemetry"],
-    &["raft", "wal", "snap", "bolt", "tls", "concurrency", "cli"],
-    &["backend", "service"],
+    &["raft", "wal", "v2store", "bolt", "tls", "concurrency", "cli", "srv"],
+    &["backend", "snap", "service"],
     &["mvcc", "lease", "auth", "membership"],
     &["apply", "watch", "peer"],
     &["node"],
-    &["api", "rpc", "httpd", "gateway", "client", "config"],
+    &["api", "diagnostics", "rpc", "httpd", "gateway", "client", "config", "v2http", "v2proxy"],
+    &["discovery", "grpc-proxy", "tcp-proxy"],
     &["server"],
     &["etcd", "etcdctl", "etcdutl", "benchmark"],
 ];
@@ -32,6 +33,7 @@ const BANNED_EXTERNAL: [(&[&str], &str, &[&str]); 2] = [
             "raft",
             "wal",
             "snap",
+            "v2store",
             "bolt",
             "backend",
             "mvcc",

@@ -1,7 +1,10 @@
 //! The typed configuration of a member.
 
+use crate::discovery::{self, Discovery};
 use crate::gates::FeatureGates;
 use crate::logging::Logging;
+use crate::pacing::{Batching, CheckIntervals};
+use crate::proxy::Proxy;
 use crate::security::Tls;
 use crate::settings::Settings;
 use membership::Url;
@@ -50,6 +53,10 @@ pub struct Config {
 
     /// `name=url` pairs, given or derived from the defaults. Used only at the member's first start.
     pub initial_cluster: String,
+    /// If set, it provides the initial cluster, and `initial_cluster` is empty.
+    pub discovery: Option<Discovery>,
+    /// The settings for running as a v2 proxy instead of a member.
+    pub proxy: Proxy,
     /// Whether the member bootstraps a new cluster or joins an existing one.
     pub cluster_state: ClusterState,
     /// Seeds the cluster ID and the member IDs.
@@ -64,6 +71,8 @@ pub struct Config {
     pub pre_vote: bool,
     /// The highest cluster version that this member agrees to.
     pub max_cluster_version: MaxClusterVersion,
+    /// Serve the v2 API, which holds the cluster version at 3.5.
+    pub enable_v2: bool,
 
     /// The heartbeat interval, which is one raft tick.
     pub heartbeat: Duration,
@@ -72,12 +81,8 @@ pub struct Config {
 
     /// Rewrites the membership to contain only this member.
     pub force_new_cluster: bool,
-    /// The interval between hash comparisons with the other members; `None` disables them.
-    pub corrupt_check_time: Option<Duration>,
-    /// The interval at which the leader compares compaction hashes.
-    pub compact_hash_check_time: Duration,
-    /// The interval between checks whether a downgrade has finished; `None` disables them.
-    pub downgrade_check_time: Option<Duration>,
+    /// The intervals of the periodic checks.
+    pub check_intervals: CheckIntervals,
     /// The read timeout of a stream from a peer.
     pub raft_read_timeout: Duration,
     /// The write timeout of a stream to a peer.
@@ -94,10 +99,8 @@ pub struct Config {
 
     /// The limit on the database's size.
     pub quota: Quota,
-    /// The longest time before the backend commits.
-    pub backend_batch_interval: Duration,
-    /// The most operations before the backend commits; at least 1.
-    pub backend_batch_limit: u64,
+    /// The batch sizes and intervals of database commits and compaction.
+    pub batching: Batching,
     /// The database is defragmented at startup if that frees at least this many bytes; `None`
     /// disables this.
     pub bootstrap_defrag: Option<u64>,
@@ -112,13 +115,15 @@ pub struct Config {
     pub max_concurrent_streams: u32,
     /// The keep-alive pings on client connections.
     pub client_pings: Pings,
+    /// The shortest interval between a client's pings.
+    pub ping_min_time: Duration,
+    /// The options of TCP listeners.
+    pub sockets: SocketOptions,
+    /// Locks the process's memory. The `etcd` program applies this; an embedded server does not.
+    pub memory_mlock: bool,
 
     /// The automatic compaction policy; `None` disables it.
     pub auto_compaction: Option<AutoCompaction>,
-    /// Revisions removed in one step of a compaction; at least 1.
-    pub compaction_batch_limit: u64,
-    /// Pause between steps of a compaction.
-    pub compaction_sleep_interval: Duration,
     /// The interval between progress notifications, for watches that request them.
     pub watch_progress_notify_interval: Duration,
 
@@ -150,6 +155,8 @@ pub struct Config {
     pub extensive_metrics: bool,
     /// The log level, format and outputs.
     pub logging: Logging,
+    /// Profiling and tracing.
+    pub diagnostics: telemetry::Diagnostics,
     /// The state of the feature gates.
     pub feature_gates: FeatureGates,
 }
@@ -183,6 +190,30 @@ pub enum Quota {
     Bytes(u64),
     /// No limit.
     Unlimited,
+}
+
+/// The options of TCP listeners.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct SocketOptions {
+    /// `SO_REUSEADDR` was requested. As in Go, listeners set it in any case.
+    pub reuse_address: bool,
+    /// Listeners set `SO_REUSEPORT`.
+    pub reuse_port: bool,
+}
+
+impl SocketOptions {
+    fn from_settings(settings: Settings<'_>) -> Self {
+        Self {
+            reuse_address: settings.bool("socket-reuse-address"),
+            reuse_port: settings.bool("socket-reuse-port"),
+        }
+    }
+}
+
+/// As in Go, a value that is not positive means grpc-go's default.
+fn ping_min_time(settings: Settings<'_>) -> Duration {
+    let given = settings.duration_or_zero("grpc-keepalive-min-time");
+    if given.is_zero() { Duration::from_mins(5) } else { given }
 }
 
 /// The keep-alive pings of an HTTP/2 connection.
@@ -240,7 +271,9 @@ impl Config {
             listen_metrics_urls: settings.urls("listen-metrics-urls"),
             advertise_peer_urls: settings.urls("initial-advertise-peer-urls"),
             advertise_client_urls: settings.urls("advertise-client-urls"),
-            initial_cluster: settings.text("initial-cluster"),
+            initial_cluster: discovery::initial_cluster(settings),
+            discovery: Discovery::from_settings(settings),
+            proxy: Proxy::from_settings(settings),
             cluster_state: cluster_state(&settings.text("initial-cluster-state")),
             initial_cluster_token: settings.text("initial-cluster-token"),
             initial_election_tick_advance: settings.bool("initial-election-tick-advance"),
@@ -248,11 +281,9 @@ impl Config {
             max_learners: usize::try_from(settings.int("max-learners")).unwrap_or(0),
             pre_vote: settings.bool("pre-vote"),
             max_cluster_version: max_cluster_version(&settings.text("max-cluster-version")),
+            enable_v2: settings.bool("enable-v2"),
             force_new_cluster: settings.bool("force-new-cluster"),
-            corrupt_check_time: settings.period("corrupt-check-time"),
-            compact_hash_check_time: settings
-                .duration_or("compact-hash-check-time", Duration::from_mins(1)),
-            downgrade_check_time: settings.period("downgrade-check-time"),
+            check_intervals: CheckIntervals::from_settings(settings),
             raft_read_timeout: settings.at_least("raft-read-timeout", RAFT_TIMEOUT_MIN),
             raft_write_timeout: settings.at_least("raft-write-timeout", RAFT_TIMEOUT_MIN),
             heartbeat: settings.millis("heartbeat-interval"),
@@ -262,19 +293,17 @@ impl Config {
             max_wals: unless_zero(settings.uint("max-wals")),
             max_snapshots: unless_zero(settings.uint("max-snapshots")),
             quota: quota(settings.int("quota-backend-bytes")),
-            backend_batch_interval: settings
-                .duration_or("backend-batch-interval", Duration::from_millis(100)),
-            backend_batch_limit: limit_or(settings.int("backend-batch-limit"), 10_000),
+            batching: Batching::from_settings(settings),
             bootstrap_defrag: megabytes(settings.uint("bootstrap-defrag-threshold-megabytes")),
             unsafe_no_fsync: settings.bool("unsafe-no-fsync"),
             max_txn_ops: settings.uint("max-txn-ops"),
             max_request_bytes: settings.uint("max-request-bytes"),
             max_concurrent_streams: settings.uint32("max-concurrent-streams"),
             client_pings: Pings::from_settings(settings),
+            ping_min_time: ping_min_time(settings),
+            sockets: SocketOptions::from_settings(settings),
+            memory_mlock: settings.bool("memory-mlock"),
             auto_compaction,
-            compaction_batch_limit: limit_or(settings.int("compaction-batch-limit"), 1000),
-            compaction_sleep_interval: settings
-                .duration_or("compaction-sleep-interval", Duration::from_millis(10)),
             watch_progress_notify_interval: settings
                 .duration_or("watch-progress-notify-interval", Duration::from_secs(600)),
             client_tls: Tls::for_clients(settings),
@@ -291,6 +320,7 @@ impl Config {
                 .duration_or("warning-unary-request-duration", WARNING_UNARY_DEFAULT),
             extensive_metrics: settings.text("metrics") == "extensive",
             logging,
+            diagnostics: crate::logging::diagnostics(settings),
             feature_gates,
         }
     }
@@ -372,7 +402,7 @@ fn unless_zero(count: u64) -> Option<u64> {
 
 /// A limit for which zero means `default`. A negative limit is reached immediately, so it
 /// becomes 1.
-fn limit_or(limit: i64, default: u64) -> u64 {
+pub(crate) fn limit_or(limit: i64, default: u64) -> u64 {
     match limit {
         0 => default,
         limit => limit.max(1).unsigned_abs(),

@@ -42,7 +42,8 @@ pub fn apply(
         }
         match flags.set(flag.name, value) {
             Ok(()) => {
-                notices.push(Notice::VariableUsed { name: name.clone(), value: value.to_owned() })
+                let value = crate::discovery::redact_value(flag.name, value);
+                notices.push(Notice::VariableUsed { name: name.clone(), value });
             }
             Err(error) => {
                 let text = format!("invalid value {} for {name}: {error}", quote(value));

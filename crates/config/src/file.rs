@@ -56,10 +56,9 @@ const KEY_PATHS: &[(&str, &str)] = &[
 ];
 
 /// Flags that have no key at all.
-const NO_KEYS: [&str; 9] = [
+const NO_KEYS: [&str; 8] = [
     "client-crl-file",
     "config-file",
-    "discovery-fallback",
     "experimental-peer-skip-client-san-verification",
     "experimental-snapshot-catchup-entries",
     "peer-crl-file",
@@ -177,8 +176,7 @@ impl Reader<'_> {
                     let text = text.ok_or_else(|| wrong_shape(&flag.kind.expected()))?;
                     self.settings.push(Setting { flag, path, line, text });
                 }
-            } else if path != "discovery-fallback" {
-                // Go's sample file has that key, though Go ignores it.
+            } else {
                 let hint = hint(self.flags, &path);
                 self.notices.push(Notice::UnknownKey {
                     key: format!("{prefix}{}", key.value),

@@ -55,7 +55,7 @@ fn file_keys_set_their_flags() {
     assert_eq!(config.data_dir.to_str(), Some("/var/lib/x"));
     assert_eq!((config.snapshot_count, config.max_txn_ops), (77, 1000));
     assert_eq!(config.quota, crate::Quota::Unlimited);
-    assert_eq!(config.corrupt_check_time, Some(Duration::from_secs(5)));
+    assert_eq!(config.check_intervals.corruption, Some(Duration::from_secs(5)));
     assert!(!config.pre_vote);
     assert_eq!(config.auto_compaction, Some(crate::AutoCompaction::Revision(5)));
     assert_eq!(config.initial_cluster_token, "true");
@@ -109,25 +109,19 @@ fn an_empty_file_is_all_defaults() {
 
 #[test]
 fn section_keys_map_to_their_flags() {
-    let (config, notices) = started(
+    let (config, _) = started(
         "client-transport-security:\n  cert-file: a\n  auto-tls: false\n\
          peer-transport-security:\n  allowed-cn: [a, b]\n  trusted-ca-file: b\n  nothing: 1\n\
          socket-options: {reuse-port: true}\n\
          cert-file: not-a-key\nraft-read-timeout: not-a-key\n",
     );
-    let whats: Vec<&str> = notices
-        .iter()
-        .filter_map(|notice| match notice {
-            Notice::NotYet { what } => Some(what.as_str()),
-            _ => None,
-        })
-        .collect();
-    assert_eq!(whats, ["--socket-reuse-port"]);
+    assert_eq!(config.sockets, crate::SocketOptions { reuse_address: false, reuse_port: true });
     assert_eq!(config.client_tls.options.cert_file, Some("a".into()));
     assert_eq!(config.peer_tls.options.allowed_common_names, ["a", "b"]);
     assert_eq!(config.peer_tls.options.trusted_ca_file, Some("b".into()));
     let discovery = "discovery-config: {token: a, client: {endpoints: [b]}}\n";
-    assert_eq!(refused(discovery), "--discovery-endpoints is not supported yet");
+    let Some(crate::Discovery::V3(v3)) = started(discovery).0.discovery else { panic!("no v3") };
+    assert_eq!((v3.token, v3.endpoints), ("a".to_owned(), vec!["b".to_owned()]));
     assert!(refused("peer-transport-security:\n").starts_with("invalid peer-transport-security;"));
 }
 

@@ -96,7 +96,6 @@ fn write_flag(out: &mut String, flag: &Flag) {
         Status::Alias(of) => format!(" Use --{of}."),
         Status::Gate(gate) => format!(" Use --feature-gates={gate}=true."),
         Status::GoOnly => NO_EFFECT.to_owned(),
-        Status::NotYet => " Not supported yet; has no effect.".to_owned(),
     };
     writeln!(out, "  --{}{default}\n    {}.{remark}", flag.name, flag.help)
         .expect("writing to a string cannot fail");

@@ -13,6 +13,7 @@
 //! flag and its variable is an error.
 
 mod config;
+mod discovery;
 mod environment;
 mod file;
 mod flag;
@@ -20,7 +21,9 @@ mod gates;
 mod help;
 mod logging;
 mod notice;
+mod pacing;
 mod parse;
+mod proxy;
 mod refusal;
 mod security;
 mod settings;
@@ -30,13 +33,16 @@ mod yaml;
 
 pub use config::{
     AutoCompaction, ClusterState, Config, DEFAULT_NAME, MaxClusterVersion, Pings,
-    QUOTA_DEFAULT_BYTES, Quota,
+    QUOTA_DEFAULT_BYTES, Quota, SocketOptions,
 };
+pub use discovery::{Discovery, Password, V3Discovery, redact_arguments, redact_url};
 pub use gates::{FeatureGates, Gate};
 pub use help::{ETCD_VERSION, GO_VERSION, version_text};
 pub use logging::{LogOutput, Logging};
 pub use notice::Notice;
+pub use pacing::{Batching, CheckIntervals};
 pub use parse::{Outcome, ParseContext, from_flags, parse};
+pub use proxy::{Proxy, ProxyMode};
 pub use security::Tls;
 
 /// Why a command line is refused.
@@ -57,8 +63,4 @@ pub enum Error {
     /// `--listen-client-urls` is set without `--advertise-client-urls`.
     #[error("--advertise-client-urls is required when --listen-client-urls is set explicitly")]
     AdvertiseClientUrlsMissing,
-    /// The flag is not implemented, and ignoring it would start something other than what was
-    /// requested.
-    #[error("--{0} is not supported yet")]
-    NotYet(String),
 }

@@ -27,11 +27,6 @@ pub enum Notice {
         /// The variable's value.
         value: String,
     },
-    /// A flag is accepted but has no effect yet.
-    NotYet {
-        /// The setting, such as `--memory-mlock` or `feature gate PriorityRequest=true`.
-        what: String,
-    },
     /// A warning, in etcd's text where etcd has one.
     Warning(String),
     /// The member has the default name.
@@ -93,9 +88,6 @@ impl Notice {
                 value = value.as_str(),
                 "cannot set special environment variable"
             ),
-            Self::NotYet { what } => {
-                tracing::warn!(what = what.as_str(), "not yet supported, has no effect");
-            }
             Self::Warning(text) => tracing::warn!("{text}"),
             Self::DefaultName { name } => tracing::warn!(
                 name = name.as_str(),

@@ -15,7 +15,7 @@ use crate::{Error, validate};
 use go_format::quote;
 use membership::Url;
 
-const DEFAULT_INITIAL_CLUSTER: &str = "default=http://localhost:2380";
+pub(crate) const DEFAULT_INITIAL_CLUSTER: &str = "default=http://localhost:2380";
 
 /// The inputs of [`parse`] other than the arguments.
 pub struct ParseContext<'a> {
@@ -100,7 +100,7 @@ pub fn parse(arguments: &[String], context: &ParseContext<'_>) -> Outcome {
             None => configure_from_flags(&mut flags, context, &mut notices),
         },
     };
-    notices.push(Notice::Running { arguments: arguments.to_vec() });
+    notices.push(Notice::Running { arguments: crate::redact_arguments(arguments) });
     match outcome {
         Ok(config) => Outcome::Start { config: Box::new(config), notices },
         Err(reason) => {
@@ -197,7 +197,9 @@ fn configure(
 ) -> Result<Config, Error> {
     resolve_aliases(flags, notices)?;
     let gates = feature_gates(flags, notices)?;
-    refuse_and_warn(flags, notices)?;
+    if flags.is_set("experimental-enable-v2v3") {
+        notices.push(Notice::Warning("--experimental-enable-v2v3 has no effect".to_owned()));
+    }
     let settings = Settings(flags);
     let logging = validate::check(settings, &gates, notices)?;
     let auto_compaction = validate::auto_compaction(settings)?;
@@ -256,27 +258,7 @@ fn feature_gates(flags: &FlagSet, notices: &mut Vec<Notice>) -> Result<FeatureGa
         notices
             .push(Notice::Warning(format!("--{old} is an old form, please use {instead} instead")));
     }
-    let default = FeatureGates::default();
-    for (gate, on) in gates.iter().filter(|(gate, on)| *on != default.is_on(*gate)) {
-        if !gate.is_supported() {
-            let what = format!("feature gate {}={on}", gate.name());
-            notices.push(Notice::NotYet { what });
-        }
-    }
     Ok(gates)
-}
-
-/// Rejects the unsupported flags that cannot be ignored, and warns of the others.
-fn refuse_and_warn(flags: &FlagSet, notices: &mut Vec<Notice>) -> Result<(), Error> {
-    for flag in flags.set_flags() {
-        let differs = *flags.value(flag.name) != flag.kind.default_value(flag.default);
-        match flag.status {
-            Status::Refused if differs => return Err(Error::NotYet(flag.name.to_owned())),
-            Status::NotYet => notices.push(Notice::NotYet { what: format!("--{}", flag.name) }),
-            _ => {}
-        }
-    }
-    Ok(())
 }
 
 fn warn_of_deprecated_flags(settings: Settings<'_>, notices: &mut Vec<Notice>) {
@@ -307,8 +289,11 @@ fn complete(config: &mut Config, context: &ParseContext<'_>, notices: &mut Vec<N
                 "http://localhost:2379",
             ),
         ];
+        // The default name keeps the default initial cluster, which the peer URL has to match.
+        let keeps_peer_url =
+            config.name == DEFAULT_NAME && config.initial_cluster == DEFAULT_INITIAL_CLUSTER;
         let mut used = false;
-        for (listen, advertise, default) in pairs {
+        for (listen, advertise, default) in pairs.into_iter().skip(usize::from(keeps_peer_url)) {
             used |= advertise_host(listen, advertise, default, host);
         }
         if used {

@@ -101,8 +101,8 @@ fn defaults_match_etcd() {
     assert_eq!(config.request_timeout(), Duration::from_secs(7));
     assert_eq!(config.quota, Quota::Bytes(2 << 30));
     assert_eq!((config.snapshot_count, config.snapshot_catchup_entries), (10_000, 5000));
-    assert_eq!(config.backend_batch_interval, Duration::from_millis(100));
-    assert_eq!((config.backend_batch_limit, config.compaction_batch_limit), (10_000, 1000));
+    assert_eq!(config.batching.commit_interval, Duration::from_millis(100));
+    assert_eq!((config.batching.commit_limit, config.batching.compaction_limit), (10_000, 1000));
     assert_eq!(config.max_request_bytes, 1_572_864);
     assert_eq!(config.max_concurrent_streams, u32::MAX);
     assert_eq!(config.client_pings, Pings::default());
@@ -111,7 +111,6 @@ fn defaults_match_etcd() {
     assert_eq!(config.logging.outputs, [LogOutput::Stderr]);
     assert!(config.pre_vote && config.strict_reconfig_check);
     assert!(notices.contains(&Notice::DefaultDataDir { data_dir: "default.etcd".to_owned() }));
-    assert!(!notices.iter().any(|notice| matches!(notice, Notice::NotYet { .. })));
 }
 
 #[test]
@@ -235,7 +234,7 @@ fn deprecated_aliases_set_their_flags() {
         &["--experimental-compaction-batch-limit=7", "--experimental-enable-lease-checkpoint"],
         &[("ETCD_EXPERIMENTAL_WATCH_PROGRESS_NOTIFY_INTERVAL", "5s")],
     );
-    assert_eq!(config.compaction_batch_limit, 7);
+    assert_eq!(config.batching.compaction_limit, 7);
     assert_eq!(config.watch_progress_notify_interval, Duration::from_secs(5));
     assert!(config.feature_gates.is_on(Gate::LeaseCheckpoint));
     let warnings = notices.iter().filter(|notice| match notice {
@@ -255,28 +254,18 @@ fn deprecated_aliases_set_their_flags() {
 }
 
 #[test]
-fn unsupported_flags_warn_or_are_rejected() {
-    let (_, notices) = started(
-        &["--cors=http://a:1", "--memory-mlock", "--snapshot", "--v", "--force=x"],
+fn v2_emulation_is_accepted_with_a_warning() {
+    let warning = Notice::Warning("--experimental-enable-v2v3 has no effect".to_owned());
+    assert!(started(&["--experimental-enable-v2v3=/v2"], &[]).1.contains(&warning));
+    assert!(!started(&["--enable-v2"], &[]).1.contains(&warning));
+}
+
+#[test]
+fn ignored_flags_and_empty_values_are_accepted() {
+    started(
+        &["--cors=http://a:1", "--snapshot", "--v", "--force=x"],
         &[("ETCD_HOST_WHITELIST", "a")],
     );
-    let whats: Vec<&str> = notices
-        .iter()
-        .filter_map(|notice| match notice {
-            Notice::NotYet { what } => Some(what.as_str()),
-            _ => None,
-        })
-        .collect();
-    assert_eq!(whats, ["--memory-mlock"]);
-    let (_, notices) = started(&["--feature-gates=PriorityRequest=true"], &[]);
-    let what = "feature gate PriorityRequest=true".to_owned();
-    assert!(notices.contains(&Notice::NotYet { what }));
-    for argument in
-        ["--discovery=http://x", "--discovery-srv=x", "--discovery-endpoints=x", "--proxy=on"]
-    {
-        let name = argument.trim_start_matches("--").split('=').next().unwrap();
-        assert_eq!(refused(&[argument], &[]), format!("--{name} is not supported yet"));
-    }
     started(&["--proxy=off", "--config-file="], &[]);
 }
 
@@ -372,6 +361,14 @@ fn pings_need_an_interval_and_a_timeout() {
 }
 
 #[test]
+fn a_ping_min_time_that_is_not_positive_means_five_minutes() {
+    for (given, seconds) in [("1s", 1), ("0s", 300), ("-1s", 300)] {
+        let config = config(&[&format!("--grpc-keepalive-min-time={given}")]);
+        assert_eq!(config.ping_min_time, Duration::from_secs(seconds));
+    }
+}
+
+#[test]
 fn a_negative_number_of_learners_is_refused() {
     let fault = "membership: too many learner members in cluster";
     assert_eq!(refused(&["--max-learners=-1"], &[]), fault);
@@ -440,8 +437,8 @@ fn cross_flag_errors_have_etcd_texts() {
              LeaseCheckpoint",
         ),
         (
-            &["--discovery-fallback=proxy"],
-            "v2 proxy is deprecated, and --discovery-fallback can't be configured as \"proxy\"",
+            &["--discovery-token=without-endpoints"],
+            "both --discovery-token and --discovery-endpoints must be set",
         ),
         (&["--logger=capnslog"], "--logger=capnslog is removed in v3.5"),
     ];
@@ -509,6 +506,9 @@ fn default_host_replaces_localhost_in_advertised_urls() {
     assert_eq!(config.advertise_client_urls[0].to_string(), "http://localhost:2379");
     assert_eq!(config.initial_cluster, "a=http://10.1.2.3:99");
     assert!(notices.contains(&Notice::DefaultHost { host: "10.1.2.3".to_owned() }));
+    let unnamed = [arguments[0].clone(), arguments[2].clone()];
+    let Outcome::Start { config, .. } = parse(&unnamed, &context) else { panic!("not started") };
+    assert_eq!(config.initial_cluster, format!("default={}", config.advertise_peer_urls[0]));
 }
 
 /// A valid value for the flag that differs from its default.
@@ -552,23 +552,11 @@ fn every_flag_is_set_by_both_forms_and_by_its_variable() {
 }
 
 #[test]
-fn every_flag_is_supported_warns_or_is_rejected() {
+fn only_flags_with_an_effect_can_prevent_a_start() {
     for flag in crate::table::FLAGS.iter().flat_map(|group| group.flags) {
         let argument = format!("--{}={}", flag.name, sample(flag));
-        let what = format!("--{}", flag.name);
-        let is_warned =
-            |notices: &[Notice]| notices.contains(&Notice::NotYet { what: what.clone() });
         match run(&[&argument], &[]) {
-            Outcome::Start { notices, .. } | Outcome::Refused { notices, .. }
-                if flag.status == Status::NotYet =>
-            {
-                assert!(is_warned(&notices), "{argument}");
-            }
-            Outcome::Refused { reason, .. } if flag.status == Status::Refused => {
-                let expected = Error::NotYet(flag.name.to_owned());
-                assert!(reason == expected || flag.name == "discovery-fallback", "{reason}");
-            }
-            Outcome::Start { notices, .. } => assert!(!is_warned(&notices), "{argument}"),
+            Outcome::Start { .. } => {}
             Outcome::Refused { .. } | Outcome::Exit { .. } => {
                 // The flag breaks a rule between flags, or makes the program exit by itself.
                 let by_rule =

@@ -81,8 +81,7 @@ mod tests {
             write_timeout: Duration::from_millis(5),
         };
         assert_eq!(config.proxy, expected);
-        let is_ignored =
-            |it: &Notice| matches!(it, Notice::NotYet { .. } | Notice::UnknownKey { .. });
+        let is_ignored = |it: &Notice| matches!(it, Notice::UnknownKey { .. });
         assert!(!notices.iter().any(is_ignored), "{notices:?}");
     }
 }

@@ -12,6 +12,7 @@ use crate::{logs, notify, run};
 pub fn dispatch(arguments: Vec<OsString>) -> Option<ExitCode> {
     let main = match arguments.first()?.to_str()? {
         "gateway" => gateway,
+        "grpc-proxy" => grpc_proxy,
         _ => return None,
     };
     // A stop signal terminates a subcommand at once, also as PID 1: it has no data to save.
@@ -26,4 +27,14 @@ fn gateway(arguments: Vec<OsString>) -> ExitCode {
     // Standard error is always open.
     let _ = logs::install(&Logging::default());
     tcp_proxy::main(arguments, notify::ready)
+}
+
+fn grpc_proxy(arguments: Vec<OsString>) -> ExitCode {
+    let host = grpc_proxy::Host {
+        // Standard error is always open.
+        install_logger: |level| drop(logs::install(&Logging { level, ..Logging::default() })),
+        register_metrics: server::register_process_metrics,
+        on_ready: notify::ready,
+    };
+    grpc_proxy::main(arguments, host)
 }

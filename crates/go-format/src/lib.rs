@@ -1,11 +1,13 @@
 //! Go's text formats, for output that must match Go etcd's byte for byte: quoted strings, JSON
-//! strings and durations.
+//! strings, durations and operating system errors.
 
 mod duration;
 pub mod json;
+mod os_error;
 mod parse_duration;
 mod quote;
 
 pub use duration::GoDuration;
+pub use os_error::go_error_text;
 pub use parse_duration::parse_duration;
 pub use quote::{quote, quote_list, unquote};

@@ -7,6 +7,9 @@ pub enum Error {
     /// `embed.StartEtcd` returns an error in the same cases.
     #[error("{0}")]
     Start(String),
+    /// The discovery service did not provide a cluster, for example because the cluster is full.
+    #[error("{}", discovery::Error::Service(.0.clone()))]
+    Discovery(discovery::ServiceError),
     /// The member cannot run, usually because of its storage.
     #[error("{0}")]
     Fatal(String),
@@ -20,6 +23,15 @@ impl From<node::Error> for Error {
         match error.stage() {
             node::Stage::Bootstrap | node::Stage::Later => Self::Start(error.to_string()),
             node::Stage::None => Self::Fatal(error.to_string()),
+        }
+    }
+}
+
+impl From<discovery::Error> for Error {
+    fn from(error: discovery::Error) -> Self {
+        match error {
+            discovery::Error::Service(cause) => Self::Discovery(cause),
+            other => Self::Start(other.to_string()),
         }
     }
 }

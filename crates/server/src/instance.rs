@@ -4,9 +4,10 @@ use std::io;
 use std::sync::Arc;
 
 use config::Config;
+use diagnostics::Tracer;
 use env::Disk;
 use httpd::{Endpoints, Limits};
-use node::Member;
+use node::{Member, Node};
 use telemetry::Registry;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -36,6 +37,7 @@ pub struct Instance {
     /// Turns true when the client listeners accept connections.
     is_serving: watch::Receiver<bool>,
     api: Arc<api::Server>,
+    tracer: Option<Tracer>,
     /// Closes the client listeners.
     close_clients: watch::Sender<bool>,
     /// Closes the peer and metrics listeners.
@@ -60,6 +62,8 @@ impl Instance {
         check_data_dir(config, &**disk)?;
         let security = TransportSecurity::load(config, disk)?;
         security.monitor(&registry);
+        let tracer = config.diagnostics.tracing.as_ref().map(Tracer::start);
+        let tracer = tracer.transpose().map_err(Error::Start)?;
 
         // Bind before the data directory is opened: a port conflict must leave it untouched.
         let peers = within(peer_runtime, Listeners::for_peers(config, &security)).await?;
@@ -67,7 +71,7 @@ impl Instance {
         let metrics = Listeners::for_metrics(config, &security).await?;
 
         // Start the member.
-        let connector = security.peer_connector();
+        let connector = Arc::new(security.peer_connector(config));
         let is_first_start = member::is_first_start(config, &**disk);
         let (member, transport) = tokio::select! {
             biased;
@@ -79,6 +83,8 @@ impl Instance {
         let node = member.node().clone();
         let api = Arc::new(api::Server::new(node.clone(), member::api_settings(config)));
         let routes = routes(config, environment, Arc::clone(&api), &security, &registry);
+        let v2 = member::v2_api(config, &node, &api, &transport, &registry);
+        let routes = routes.with_tracer(tracer.clone()).with_v2(v2);
         let (close_others, others_closed) = watch::channel(false);
         let limits = listeners::limits(config);
 
@@ -93,23 +99,24 @@ impl Instance {
         // Serve clients, once the member has published itself to its cluster.
         let mut client_tasks = JoinSet::new();
         let (serving, is_serving) = watch::channel(false);
-        let (close_clients, mut clients_closed) = watch::channel(false);
+        let (close_clients, clients_closed) = watch::channel(false);
         let client_limits = Limits { drain_timeout: config.request_timeout(), ..limits.clone() };
         let serve_clients = clients.serve(routes.clone(), client_limits, clients_closed.clone());
-        client_tasks.spawn(async move {
-            tokio::select! {
-                () = node.ready() => {}
-                _ = clients_closed.wait_for(|is_closed| *is_closed) => return,
-            }
-            tracing::info!("ready to serve client requests");
-            serving.send_replace(true);
-            serve_clients.await;
-        });
+        client_tasks.spawn(serve_when_ready(node, serve_clients, serving, clients_closed));
 
         // Serve metrics.
         other_tasks.spawn(metrics.serve_metrics(routes, limits, others_closed));
 
-        Ok(Self { member, is_serving, api, close_clients, close_others, client_tasks, other_tasks })
+        Ok(Self {
+            member,
+            is_serving,
+            api,
+            tracer,
+            close_clients,
+            close_others,
+            client_tasks,
+            other_tasks,
+        })
     }
 
     /// Serves until there is a reason to exit. Calls `on_ready` when clients are served.
@@ -159,6 +166,7 @@ impl Instance {
         self.close_others.send_replace(true);
         tokio::task::block_in_place(|| self.member.stop());
         while self.other_tasks.join_next().await.is_some() {}
+        tokio::task::block_in_place(|| self.tracer.iter().for_each(Tracer::shut_down));
         match node.failure() {
             Some(reason) if is_requested => Err(Error::Fatal(reason)),
             _ => Ok(()),
@@ -169,6 +177,7 @@ impl Instance {
     pub async fn abort(mut self) {
         self.client_tasks.shutdown().await;
         self.other_tasks.shutdown().await;
+        tokio::task::block_in_place(|| self.tracer.iter().for_each(Tracer::shut_down));
         tokio::task::block_in_place(|| self.member.stop());
     }
 }
@@ -205,4 +214,20 @@ fn routes(
     let variables = move || metrics::debug_variables(&command_line);
     let endpoints = Endpoints::new(Arc::clone(&api), registry.clone(), variables);
     Routes::new(config, environment, api, endpoints, security.common_names_are_users(), registry)
+}
+
+/// Runs `serve` once the member is ready, unless the client listeners are closed first.
+async fn serve_when_ready(
+    node: Node,
+    serve: impl Future<Output = ()>,
+    is_serving: watch::Sender<bool>,
+    mut is_closed: watch::Receiver<bool>,
+) {
+    tokio::select! {
+        () = node.ready() => {}
+        _ = is_closed.wait_for(|is_closed| *is_closed) => return,
+    }
+    tracing::info!("ready to serve client requests");
+    is_serving.send_replace(true);
+    serve.await;
 }

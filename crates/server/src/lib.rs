@@ -27,15 +27,16 @@ mod listeners;
 mod member;
 mod metrics;
 mod peers;
+mod proxy;
 mod router;
 mod runtimes;
 mod startup_log;
 mod supervisor;
-mod system;
 mod transport_security;
 
 pub use environment::Environment;
 pub use error::Error;
+pub use go_format::go_error_text;
 pub use handle::Handle;
+pub use metrics::register_process_metrics;
 pub use supervisor::Server;
-pub use system::go_error_text;

@@ -116,6 +116,24 @@ pub fn api_settings(config: &Config) -> api::Settings {
     }
 }
 
+/// The v2 API, with `--enable-v2`.
+pub fn v2_api(
+    config: &Config,
+    node: &Node,
+    v3: &Arc<api::Server>,
+    transport: &Transport,
+    registry: &Registry,
+) -> Option<v2http::V2Api<api::Server>> {
+    config.enable_v2.then(|| {
+        let options = v2http::Options {
+            name: config.name.clone(),
+            bcrypt_cost: api_settings(config).bcrypt_cost,
+            statistics: transport.statistics(),
+        };
+        v2http::V2Api::new(node.clone(), Arc::clone(v3), options, registry)
+    })
+}
+
 fn options(config: &Config) -> Options {
     let files =
         |count: Option<u64>| count.map(|count| usize::try_from(count).unwrap_or(usize::MAX));
@@ -137,8 +155,8 @@ fn options(config: &Config) -> Options {
         snapshot_count: config.snapshot_count,
         catchup_entries: config.snapshot_catchup_entries,
         keep: Keep { wals: files(config.max_wals), snapshots: files(config.max_snapshots) },
-        batch_interval: config.backend_batch_interval,
-        batch_limit: usize::try_from(config.backend_batch_limit).unwrap_or(usize::MAX),
+        batch_interval: config.batching.commit_interval,
+        batch_limit: usize::try_from(config.batching.commit_limit).unwrap_or(usize::MAX),
         segment_bytes: node::SEGMENT_BYTES,
         limits: node::Limits::default(),
         unsafe_no_fsync: config.unsafe_no_fsync,
@@ -147,8 +165,8 @@ fn options(config: &Config) -> Options {
             Some(AutoCompaction::Periodic(period)) => Retention::Period(period),
             Some(AutoCompaction::Revision(keep)) => Retention::Revisions(keep),
         },
-        compaction_batch: usize::try_from(config.compaction_batch_limit).unwrap_or(usize::MAX),
-        compaction_sleep: config.compaction_sleep_interval,
+        compaction_batch: usize::try_from(config.batching.compaction_limit).unwrap_or(usize::MAX),
+        compaction_sleep: config.batching.compaction_sleep,
         watch_progress_interval: config.watch_progress_notify_interval,
         auth_token: config.auth_token.clone(),
         auth_token_ttl: config.auth_token_ttl,
@@ -156,12 +174,12 @@ fn options(config: &Config) -> Options {
         persist_checkpoints: gate(config::Gate::LeaseCheckpointPersist),
         checks: node::Checks {
             initial: gate(config::Gate::InitialCorruptCheck),
-            period: config.corrupt_check_time,
+            period: config.check_intervals.corruption,
             compaction: gate(config::Gate::CompactHashCheck)
-                .then_some(config.compact_hash_check_time),
+                .then_some(config.check_intervals.compact_hash),
         },
         scrub_interval: node::SCRUB_INTERVAL,
-        downgrade_check: config.downgrade_check_time,
+        downgrade_check: config.check_intervals.downgrade,
         force_new_cluster: config.force_new_cluster,
         skip_first_ticks: config.initial_election_tick_advance,
         settings: settings(config),

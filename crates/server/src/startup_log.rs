@@ -56,10 +56,10 @@ pub fn log(config: &Config, disk: &dyn Disk) {
         "max-request-bytes" = config.max_request_bytes,
         "max-concurrent-streams" = config.max_concurrent_streams,
         "pre-vote" = config.pre_vote,
-        "corrupt-check-time-interval" = duration(config.corrupt_check_time.unwrap_or_default()),
+        "corrupt-check-time-interval" = duration(config.check_intervals.corruption.unwrap_or_default()),
         "auto-compaction-mode" = compaction_mode,
         "auto-compaction-interval" = compaction_interval,
-        "downgrade-check-interval" = duration(config.downgrade_check_time.unwrap_or_default()),
+        "downgrade-check-interval" = duration(config.check_intervals.downgrade.unwrap_or_default()),
         "max-learners" = config.max_learners,
         "v2-deprecation" = V2_DEPRECATION,
         "starting an etcd server"

@@ -13,6 +13,7 @@ use tokio::sync::watch;
 
 use crate::handle::Status;
 use crate::instance::{ExitReason, Instance};
+use crate::proxy::{self, Role};
 use crate::runtimes::Runtimes;
 use crate::{Environment, Error, Handle};
 
@@ -89,6 +90,11 @@ impl Supervisor {
     }
 
     async fn serve(&self, runtimes: &Runtimes) -> Next {
+        let role = match Role::choose(&self.config, &*self.environment.disk) {
+            Ok(Role::Proxy) => return self.serve_proxy().await,
+            Ok(role) => role,
+            Err(error) => return self.fail(error),
+        };
         let starting = Instance::start(&self.config, &self.environment, runtimes.peers.handle());
         // A repair can wait minutes for its peers. Abandoning it is as safe as a crash.
         let started = tokio::select! {
@@ -98,6 +104,7 @@ impl Supervisor {
         };
         let mut instance = match started {
             Ok(instance) => instance,
+            Err(error) if role.falls_back(&error) => return self.serve_proxy().await,
             Err(error) => return self.fail(error),
         };
         // Only the first instance has a receiver.
@@ -121,6 +128,18 @@ impl Supervisor {
         };
         instance.abort().await;
         next
+    }
+
+    async fn serve_proxy(&self) -> Next {
+        let on_ready = || {
+            self.status.send_modify(|status| status.is_ready = true);
+            let _ = self.started.try_send(());
+        };
+        let served =
+            proxy::serve(&self.config, &self.environment.disk, self.stop.clone(), on_ready);
+        let served = Box::pin(served).await;
+        self.status.send_modify(|status| status.is_ready = false);
+        served.map_or_else(|error| self.fail(error), |()| Next::Exit)
     }
 
     async fn stop_requested(&self) {

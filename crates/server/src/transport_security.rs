@@ -40,7 +40,10 @@ impl TransportSecurity {
         }
 
         let peer_urls = &config.listen_peer_urls;
-        let peer = effective_options(config, &**disk, "peer", &config.peer_tls, peer_urls)?;
+        let mut peer = effective_options(config, &**disk, "peer", &config.peer_tls, peer_urls)?;
+        // Only a first start takes its peers from DNS.
+        peer.server_name = discovery::peer_server_name(config)
+            .filter(|_| crate::member::is_first_start(config, &**disk));
         check_peer_urls(&peer, peer_urls)?;
         log_settings("peer", &peer);
         let peer = load(peer)?;
@@ -70,8 +73,8 @@ impl TransportSecurity {
     }
 
     /// Dials peers.
-    pub fn peer_connector(&self) -> Arc<dyn peer::Connector> {
-        Arc::new(peer::Secure::new(&self.peer))
+    pub fn peer_connector(&self, config: &Config) -> peer::Secure {
+        peer::Secure::new(&self.peer).with_source(crate::peers::local_address(config))
     }
 
     /// Whether the common name of a client's certificate identifies a user.
@@ -95,7 +98,8 @@ impl TransportSecurity {
     }
 }
 
-const fn has_certificate(options: &Options) -> bool {
+/// Whether a certificate or a key is configured.
+pub const fn has_certificate(options: &Options) -> bool {
     options.cert_file.is_some() || options.key_file.is_some()
 }
 

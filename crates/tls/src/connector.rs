@@ -47,6 +47,7 @@ impl Connector {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
+        let host = self.context.options.server_name.as_deref().unwrap_or(host);
         let verifier = Verifier::for_dial(&self.context, host);
         // The verifier matches `host` itself. For an address, rustls sends no server name.
         let server_name = ServerName::try_from(host.to_owned())

@@ -95,6 +95,13 @@ impl Context {
         }
     }
 
+    /// The common name of the certificate that dials present; `None` without a certificate.
+    #[must_use]
+    pub fn common_name(&self) -> Option<String> {
+        let (identity, _) = self.client_identity.as_ref().or(self.identity.as_ref())?.cached();
+        Some(identity.certificates.first()?.common_name().to_owned())
+    }
+
     /// Seconds since 1970.
     pub(crate) fn now(&self) -> i64 {
         i64::try_from(self.clock.wall().unix_seconds()).unwrap_or(i64::MAX)

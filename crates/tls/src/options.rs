@@ -23,6 +23,8 @@ pub struct Options {
     pub skip_client_san_verification: bool,
     /// Dials verify neither the server's chain nor its name.
     pub insecure_skip_verify: bool,
+    /// If set, dials expect this name in the server's certificate instead of the dialed host.
+    pub server_name: Option<String>,
     /// If not empty, the remote certificate must have one of these common names.
     pub allowed_common_names: Vec<String>,
     /// If not empty, the remote certificate must be valid for one of these hosts.

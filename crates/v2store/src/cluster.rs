@@ -98,22 +98,13 @@ impl Store {
             name: Some(member.name.clone()).filter(|name| !name.is_empty()),
             client_urls: Some(member.client_urls.clone()).filter(|urls| !urls.is_empty()),
         };
-        self.put(
-            format!("/0/members/{}/attributes", member.id),
-            compact(&attributes),
-            None,
-        );
+        self.put(format!("/0/members/{}/attributes", member.id), compact(&attributes), None);
     }
 
     /// Records the removal of a member, which takes two indexes.
     pub fn remove_member(&mut self, id: MemberId) {
         let (method, path) = (Method::Delete, format!("/0/members/{id}"));
-        self.record_change(&Request {
-            method,
-            path,
-            recursive: true,
-            ..Request::default()
-        });
+        self.record_change(&Request { method, path, recursive: true, ..Request::default() });
         self.mark_removed(id);
     }
 
@@ -143,11 +134,7 @@ impl Store {
         Ok(Membership {
             members: members.collect::<Result<_, _>>()?,
             removed: removed.collect::<Result<_, _>>()?,
-            version: self
-                .root
-                .find("/0/version")
-                .ok()
-                .map(|entry| entry.value.clone()),
+            version: self.root.find("/0/version").ok().map(|entry| entry.value.clone()),
         })
     }
 
@@ -167,48 +154,26 @@ impl Store {
     /// `/2` are never removed, so only their contents count.
     fn has_node(&self, counts: fn(&str) -> bool) -> bool {
         let is_filled = |dir: &Entry| dir.iter().any(|(name, _)| counts(name));
-        self.root
-            .iter()
-            .filter(|(name, _)| counts(name))
-            .any(|(name, dir)| match name {
-                "0" => false,
-                "2" => dir
-                    .iter()
-                    .any(|(name, child)| counts(name) && is_filled(child)),
-                _ => is_filled(dir),
-            })
+        self.root.iter().filter(|(name, _)| counts(name)).any(|(name, dir)| match name {
+            "0" => false,
+            "2" => dir.iter().any(|(name, child)| counts(name) && is_filled(child)),
+            _ => is_filled(dir),
+        })
     }
 
     fn put_raft_attributes(&mut self, member: &Member, exists: bool) {
         let (peer_urls, is_learner) = (Some(member.peer_urls.clone()), member.is_learner);
-        let value = compact(&RaftAttributes {
-            peer_urls,
-            is_learner,
-        });
-        self.put(
-            format!("/0/members/{}/raftAttributes", member.id),
-            value,
-            Some(exists),
-        );
+        let value = compact(&RaftAttributes { peer_urls, is_learner });
+        self.put(format!("/0/members/{}/raftAttributes", member.id), value, Some(exists));
     }
 
     fn mark_removed(&mut self, id: MemberId) {
-        self.put(
-            format!("/0/removed_members/{id}"),
-            String::new(),
-            Some(false),
-        );
+        self.put(format!("/0/removed_members/{id}"), String::new(), Some(false));
     }
 
     fn put(&mut self, path: String, value: String, prev_exist: Option<bool>) {
         let method = Method::Put;
-        self.record_change(&Request {
-            method,
-            path,
-            value,
-            prev_exist,
-            ..Request::default()
-        });
+        self.record_change(&Request { method, path, value, prev_exist, ..Request::default() });
     }
 
     fn record_change(&mut self, request: &Request) {
@@ -224,10 +189,7 @@ fn visible(dir: &Entry) -> impl Iterator<Item = (&str, &Entry)> {
 fn member(id: &str, dir: &Entry) -> Result<Member, Malformed> {
     let is_unknown = |name: &&str| !matches!(*name, "attributes" | "raftAttributes");
     if let Some(name) = visible(dir).map(|(name, _)| name).find(is_unknown) {
-        return Err(Malformed::new(
-            "attributes and raftAttributes of a member",
-            name,
-        ));
+        return Err(Malformed::new("attributes and raftAttributes of a member", name));
     }
     let raft: RaftAttributes = parse(dir, "raftAttributes")?
         .ok_or_else(|| Malformed::new("raftAttributes of a member", "none"))?;
@@ -242,16 +204,10 @@ fn member(id: &str, dir: &Entry) -> Result<Member, Malformed> {
 }
 
 fn parse<T: DeserializeOwned>(dir: &Entry, name: &'static str) -> Result<Option<T>, Malformed> {
-    let parsed = dir
-        .child(name)
-        .map(|entry| serde_json::from_str(&entry.value));
-    parsed
-        .transpose()
-        .map_err(|error| Malformed::new(name, error))
+    let parsed = dir.child(name).map(|entry| serde_json::from_str(&entry.value));
+    parsed.transpose().map_err(|error| Malformed::new(name, error))
 }
 
 fn parse_id(id: &str) -> Result<MemberId, Malformed> {
-    u64::from_str_radix(id, 16)
-        .map(MemberId)
-        .map_err(|_| Malformed::new("a member's id", id))
+    u64::from_str_radix(id, 16).map(MemberId).map_err(|_| Malformed::new("a member's id", id))
 }

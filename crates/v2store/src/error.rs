@@ -84,11 +84,7 @@ impl Error {
     /// Creates an error.
     #[must_use]
     pub fn new(code: Code, cause: impl Into<String>, index: u64) -> Self {
-        Self {
-            code,
-            cause: cause.into(),
-            index,
-        }
+        Self { code, cause: cause.into(), index }
     }
 
     /// The body of the error response, without a final newline.
@@ -115,9 +111,6 @@ pub struct Malformed {
 
 impl Malformed {
     pub(crate) fn new(expected: &'static str, found: impl ToString) -> Self {
-        Self {
-            expected,
-            found: found.to_string(),
-        }
+        Self { expected, found: found.to_string() }
     }
 }

@@ -23,13 +23,7 @@ pub enum Method {
 }
 
 impl Method {
-    const LOGGED: [Self; 5] = [
-        Self::QuorumGet,
-        Self::Post,
-        Self::Put,
-        Self::Delete,
-        Self::Sync,
-    ];
+    const LOGGED: [Self; 5] = [Self::QuorumGet, Self::Post, Self::Put, Self::Delete, Self::Sync];
 
     /// The name in the raft log.
     #[must_use]
@@ -142,9 +136,7 @@ impl Request {
     /// If the data is not an `etcdserverpb.Request`.
     pub fn decode(data: &[u8]) -> Result<(u64, Option<Self>), Malformed> {
         let logged = Logged::decode(data).map_err(|error| Malformed::new("a v2 request", error))?;
-        let method = Method::LOGGED
-            .into_iter()
-            .find(|method| method.name() == logged.method);
+        let method = Method::LOGGED.into_iter().find(|method| method.name() == logged.method);
         let request = method.map(|method| Self {
             method,
             path: lossy(&logged.path),

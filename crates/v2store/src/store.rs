@@ -57,15 +57,7 @@ impl Store {
             }
         };
         root.walk("/", |_, _| true, note);
-        Self {
-            root,
-            index,
-            history,
-            stats,
-            expirations,
-            expiry_task: None,
-            hub: Hub::default(),
-        }
+        Self { root, index, history, stats, expirations, expiry_task: None, hub: Hub::default() }
     }
 
     /// Replaces the contents with those of `other`. Watchers are closed, since they may have missed
@@ -87,10 +79,7 @@ impl Store {
     /// The current counters.
     #[must_use]
     pub fn stats(&self) -> Stats {
-        Stats {
-            watchers: self.hub.count() as u64,
-            ..self.stats.clone()
-        }
+        Stats { watchers: self.hub.count() as u64, ..self.stats.clone() }
     }
 
     /// The earliest expiration of any node; pending while no node has a TTL. Only the most recent
@@ -142,18 +131,10 @@ impl Store {
     /// If there is no such node.
     pub fn get(&mut self, path: &str, recursive: bool, now: i64) -> Result<Event, Error> {
         let path = path::clean(path);
-        let node = self
-            .find(&path)
-            .map(|entry| entry.listing(&path, recursive, now));
+        let node = self.find(&path).map(|entry| entry.listing(&path, recursive, now));
         self.stats.count(Action::Get, node.as_ref().err());
         let (action, etcd_index) = (Action::Get, self.index);
-        Ok(Event {
-            action,
-            node: node?,
-            prev_node: None,
-            etcd_index,
-            refresh: false,
-        })
+        Ok(Event { action, node: node?, prev_node: None, etcd_index, refresh: false })
     }
 
     /// Waits for events at or after the index `since`, or for future ones if it is 0. If the
@@ -176,20 +157,8 @@ impl Store {
             return Err(self.error(Code::EventIndexCleared, cause));
         }
         let past = self.history.find(&path, recursive, since);
-        let past = past.map(|event| Event {
-            etcd_index: self.index,
-            ..event.clone()
-        });
-        Ok(self.hub.watch(
-            path,
-            Filter {
-                recursive,
-                stream,
-                since,
-            },
-            past,
-            self.index,
-        ))
+        let past = past.map(|event| Event { etcd_index: self.index, ..event.clone() });
+        Ok(self.hub.watch(path, Filter { recursive, stream, since }, past, self.index))
     }
 
     fn create(&mut self, action: Action, path: &str, request: &Request, now: i64) -> Changed {
@@ -224,19 +193,9 @@ impl Store {
         let mut entry = Entry::new(self.next_index(), false);
         entry.created = previous.created;
         entry.expiration = Some(request.expiration).filter(|at| *at != 0);
-        entry.value.clone_from(if request.refresh {
-            &previous.value
-        } else {
-            &request.value
-        });
+        entry.value.clone_from(if request.refresh { &previous.value } else { &request.value });
         let previous = Some(previous.node(path, now));
-        Ok(self.write(
-            action,
-            entry.node(path, now),
-            entry,
-            previous,
-            request.refresh,
-        ))
+        Ok(self.write(action, entry.node(path, now), entry, previous, request.refresh))
     }
 
     fn delete(&mut self, action: Action, path: &str, request: &Request, now: i64) -> Changed {
@@ -249,15 +208,11 @@ impl Store {
         } else if !request.recursive && entry.iter().next().is_some() {
             return Err(self.error(Code::DirNotEmpty, path));
         }
-        self.remove(action, path, now)
-            .ok_or_else(|| self.error(Code::KeyNotFound, path))
+        self.remove(action, path, now).ok_or_else(|| self.error(Code::KeyNotFound, path))
     }
 
     fn expire(&mut self, cutoff: i64, now: i64) {
-        while self
-            .expirations
-            .first()
-            .is_some_and(|(expiration, _)| *expiration <= cutoff)
+        while self.expirations.first().is_some_and(|(expiration, _)| *expiration <= cutoff)
             && let Some((_, path)) = self.expirations.pop_first()
         {
             if self.remove(Action::Expire, &path, now).is_some() {
@@ -286,13 +241,7 @@ impl Store {
         }
         self.root.insert(&node.key, entry);
         let etcd_index = node.modified_index;
-        self.record(Arc::new(Event {
-            action,
-            node,
-            prev_node,
-            etcd_index,
-            refresh,
-        }))
+        self.record(Arc::new(Event { action, node, prev_node, etcd_index, refresh }))
     }
 
     /// Removes a node and its descendants.
@@ -303,13 +252,7 @@ impl Store {
         (node.key, node.dir) = (path.to_owned(), removed.is_dir());
         (node.modified_index, node.created_index) = (etcd_index, removed.created);
         let prev_node = Some(removed.node(path, now));
-        let event = Arc::new(Event {
-            action,
-            node,
-            prev_node,
-            etcd_index,
-            refresh: false,
-        });
+        let event = Arc::new(Event { action, node, prev_node, etcd_index, refresh: false });
         // As in Go etcd, a stream that watches `path` itself receives the event twice.
         let release = |visit, path: &str, entry: &Entry| {
             if visit == Visit::Leave {
@@ -358,9 +301,7 @@ impl Store {
     }
 
     fn find(&self, path: &str) -> Result<&Entry, Error> {
-        self.root
-            .find(path)
-            .map_err(|(code, cause)| self.error(code, cause))
+        self.root.find(path).map_err(|(code, cause)| self.error(code, cause))
     }
 
     fn error(&self, code: Code, cause: impl Into<String>) -> Error {

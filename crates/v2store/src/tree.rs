@@ -34,13 +34,7 @@ pub(crate) type Miss<'a> = (Code, &'a str);
 impl Entry {
     pub(crate) fn new(index: u64, is_dir: bool) -> Self {
         let children = is_dir.then(BTreeMap::new);
-        Self {
-            created: index,
-            modified: index,
-            expiration: None,
-            value: String::new(),
-            children,
-        }
+        Self { created: index, modified: index, expiration: None, value: String::new(), children }
     }
 
     pub(crate) const fn is_dir(&self) -> bool {
@@ -53,10 +47,7 @@ impl Entry {
 
     /// All children, sorted by name.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &Self)> {
-        self.children
-            .iter()
-            .flatten()
-            .map(|(name, child)| (name.as_str(), child))
+        self.children.iter().flatten().map(|(name, child)| (name.as_str(), child))
     }
 
     /// Looks up the entry at `path` below this one.
@@ -80,14 +71,9 @@ impl Entry {
         let (dir, name) = path::split(path);
         let parent = path::components(dir).fold(self, |parent, name| {
             let children = parent.children.get_or_insert_default();
-            children
-                .entry(name.to_owned())
-                .or_insert_with(|| Self::new(entry.created, true))
+            children.entry(name.to_owned()).or_insert_with(|| Self::new(entry.created, true))
         });
-        parent
-            .children
-            .get_or_insert_default()
-            .insert(name.to_owned(), entry);
+        parent.children.get_or_insert_default().insert(name.to_owned(), entry);
     }
 
     pub(crate) fn remove(&mut self, path: &str) -> Option<Self> {
@@ -128,9 +114,7 @@ impl Entry {
 
     /// The entry as clients see it, without children.
     pub(crate) fn node(&self, path: &str, now: i64) -> Node {
-        let left = self
-            .expiration
-            .map_or(0, |expiration| expiration.saturating_sub(now));
+        let left = self.expiration.map_or(0, |expiration| expiration.saturating_sub(now));
         Node {
             key: path.to_owned(),
             value: (!self.is_dir()).then(|| self.value.clone()),
@@ -147,15 +131,13 @@ impl Entry {
     pub(crate) fn listing(&self, path: &str, recursive: bool, now: i64) -> Node {
         let include = |depth, name: &str| (recursive || depth == 1) && !path::is_hidden(name);
         let mut open: Vec<Node> = Vec::new();
-        self.walk(path, include, |visit, path, entry| {
-            match (visit, open.as_mut_slice()) {
-                (Visit::Enter, _) => open.push(entry.node(path, now)),
-                (Visit::Leave, [.., parent, child]) => {
-                    parent.nodes.push(std::mem::take(child));
-                    open.pop();
-                }
-                (Visit::Leave, _) => {}
+        self.walk(path, include, |visit, path, entry| match (visit, open.as_mut_slice()) {
+            (Visit::Enter, _) => open.push(entry.node(path, now)),
+            (Visit::Leave, [.., parent, child]) => {
+                parent.nodes.push(std::mem::take(child));
+                open.pop();
             }
+            (Visit::Leave, _) => {}
         });
         open.pop().unwrap_or_default()
     }
@@ -166,11 +148,7 @@ impl Drop for Entry {
     fn drop(&mut self) {
         let mut pending: Vec<_> = self.children.take().into_iter().collect();
         while let Some(children) = pending.pop() {
-            pending.extend(
-                children
-                    .into_values()
-                    .filter_map(|mut child| child.children.take()),
-            );
+            pending.extend(children.into_values().filter_map(|mut child| child.children.take()));
         }
     }
 }

@@ -31,10 +31,8 @@ impl Watcher {
     pub async fn next(&mut self) -> Option<Arc<Event>> {
         poll_fn(|context| {
             let mut registry = self.hub.lock();
-            let is_open = registry
-                .waiting
-                .get(&self.path)
-                .is_some_and(|w| w.contains_key(&self.id));
+            let is_open =
+                registry.waiting.get(&self.path).is_some_and(|w| w.contains_key(&self.id));
             let inbox = registry.inboxes.entry(self.id).or_default();
             let event = inbox.unread.pop_front();
             if event.is_some() || !is_open {
@@ -102,26 +100,10 @@ impl Hub {
         registry.last_id += 1;
         let id = registry.last_id;
         match past {
-            Some(event) => registry
-                .inboxes
-                .entry(id)
-                .or_default()
-                .unread
-                .push_back(event.into()),
-            None => drop(
-                registry
-                    .waiting
-                    .entry(path.clone())
-                    .or_default()
-                    .insert(id, filter),
-            ),
+            Some(event) => registry.inboxes.entry(id).or_default().unread.push_back(event.into()),
+            None => drop(registry.waiting.entry(path.clone()).or_default().insert(id, filter)),
         }
-        Watcher {
-            hub: self.clone(),
-            id,
-            path,
-            start_index,
-        }
+        Watcher { hub: self.clone(), id, path, start_index }
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -153,11 +135,7 @@ impl Hub {
     pub(crate) fn close_all(&self) {
         let mut registry = self.lock();
         registry.waiting.clear();
-        registry
-            .inboxes
-            .values_mut()
-            .filter_map(|inbox| inbox.waker.take())
-            .for_each(Waker::wake);
+        registry.inboxes.values_mut().filter_map(|inbox| inbox.waker.take()).for_each(Waker::wake);
     }
 }
 

@@ -8,7 +8,8 @@ use crate::response::event_bytes;
 
 /// Splits a response into fragments smaller than `bytes_max`, each with at least one event. All but
 /// the last have `fragment` set.
-pub(crate) fn split(response: WatchResponse, bytes_max: usize) -> Vec<WatchResponse> {
+#[must_use]
+pub fn split(response: WatchResponse, bytes_max: usize) -> Vec<WatchResponse> {
     if response.events.len() < 2 || response.encoded_len() < bytes_max {
         return vec![response];
     }

@@ -22,9 +22,9 @@ use crate::watcher::{COMPACTED, Watcher};
 pub const PROGRESS_SLOTS: u64 = 10;
 
 /// etcd's cancel reason for a duplicate watch id.
-const DUPLICATE_ID: &str = "mvcc: duplicate watch ID provided on the WatchStream";
+pub const DUPLICATE_ID: &str = "mvcc: duplicate watch ID provided on the WatchStream";
 /// etcd's cancel reason for a range that can contain no key.
-const EMPTY_RANGE: &str = "mvcc: watcher range is empty";
+pub const EMPTY_RANGE: &str = "mvcc: watcher range is empty";
 /// etcd's cancel reason for a negative start revision.
 const NEGATIVE_START: &str = "etcdserver: mvcc: required revision has been compacted";
 

@@ -6,7 +6,7 @@ use serde_json::Value;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use crate::workspace;
+use crate::release;
 
 /// One of the two servers under comparison.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -57,10 +57,7 @@ impl Subjects {
     /// with the binaries.
     pub fn prepare() -> Result<Self> {
         let reference = harness::reference()?;
-        let built = match std::env::var_os("OXETCD_BIN") {
-            Some(folder) => PathBuf::from(folder),
-            None => build()?,
-        };
+        let built = release::binaries(&["etcd", "benchmark"])?;
         Ok(Self {
             reference: reference.program("etcd"),
             oxetcd: built.join("etcd"),
@@ -101,27 +98,6 @@ impl Subjects {
             Side::Oxetcd => &self.oxetcd,
         }
     }
-}
-
-/// Builds `etcd` and `benchmark`, and returns the output directory that cargo reports.
-fn build() -> Result<PathBuf> {
-    let output = workspace::cargo(&["build", "--quiet", "--release"])
-        .args(["--package=etcd", "--package=benchmark"])
-        .arg("--message-format=json-render-diagnostics")
-        .stderr(Stdio::inherit())
-        .output()
-        .context("run cargo build")?;
-    ensure!(output.status.success(), "cargo build failed");
-    let messages = String::from_utf8_lossy(&output.stdout);
-    folder_of_programs(&messages).context("cargo built no executable")
-}
-
-/// The directory of the executables listed in the output of `cargo build --message-format=json`.
-fn folder_of_programs(messages: &str) -> Option<PathBuf> {
-    messages.lines().find_map(|line| {
-        let message: Value = serde_json::from_str(line).ok()?;
-        Some(PathBuf::from(message["executable"].as_str()?).parent()?.to_owned())
-    })
 }
 
 /// A running server.
@@ -277,14 +253,5 @@ mod tests {
         assert_eq!(median(vec![3.0, 1.0, 2.0]), 2.0);
         assert_eq!(median(vec![4.0, 1.0, 2.0, 3.0]), 2.0);
         assert!(median(Vec::new()).is_nan());
-    }
-
-    #[test]
-    fn binary_directory_comes_from_cargo_messages() {
-        let library = r#"{"reason":"compiler-artifact","executable":null}"#;
-        let program = r#"{"reason":"compiler-artifact","executable":"/else/release/etcd"}"#;
-        let folder = folder_of_programs(&format!("{library}\n{program}\n"));
-        assert_eq!(folder, Some("/else/release".into()));
-        assert_eq!(folder_of_programs(library), None);
     }
 }

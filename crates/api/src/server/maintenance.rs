@@ -162,8 +162,7 @@ pub(crate) fn health(server: &Server) -> Health {
         alarms: alarms.iter().map(name).collect(),
         has_leader: server.node.has_leader(),
         is_learner: server.node.is_learner(),
-        // The member keeps serving during defragmentation.
-        is_defragmenting: false,
+        is_defragmenting: *server.node.maintenance().reported_defrag().borrow(),
     }
 }
 

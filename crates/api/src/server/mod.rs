@@ -121,6 +121,12 @@ macro_rules! serve {
                 maintenance::health(self)
             }
 
+            async fn wait_for_defragmenting(&self, is_defragmenting: bool) {
+                let mut reported = self.node.maintenance().reported_defrag();
+                // The node owns the sender.
+                let _ = reported.wait_for(|now| *now == is_defragmenting).await;
+            }
+
             async fn try_read(&self, read: Read) -> Result<(), Error> {
                 kv::try_read(self, read).await
             }

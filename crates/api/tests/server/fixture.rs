@@ -160,7 +160,9 @@ pub fn options(paths: Paths, quota: Quota) -> Options {
             strict_reconfig_check: true,
             learners_max: 1,
             max_cluster_version: MaxClusterVersion::Auto,
+            enable_v2: false,
             warning_apply: Duration::from_millis(100),
+            gates: node::Gates::default(),
         },
     }
 }

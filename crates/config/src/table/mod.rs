@@ -34,8 +34,6 @@ pub enum Status {
     Alias(&'static str),
     /// A deprecated form of the named feature gate.
     Gate(&'static str),
-    /// Not implemented; accepted with a warning.
-    NotYet,
     /// Has no meaning in oxetcd, for the reason in its help text; accepted silently.
     GoOnly,
     /// A no-op in etcd too.

@@ -93,16 +93,6 @@ fn every_configuration_key_sets_its_flag() {
 }
 
 #[test]
-fn every_etcd_flag_is_implemented() {
-    let is_missing = |flag: &&Flag| flag.status == Status::NotYet;
-    let may_be_missing =
-        |name: &&str| ["discovery", "proxy", "v2"].iter().any(|subject| name.contains(subject));
-    let missing = listed().into_iter().map(|(_, flag)| flag).filter(is_missing);
-    let missing: Vec<_> = missing.map(|flag| flag.name).filter(|it| !may_be_missing(it)).collect();
-    assert!(missing.is_empty(), "{missing:?}");
-}
-
-#[test]
 fn the_help_and_the_manual_name_what_has_no_meaning_outside_go() {
     let manual = include_str!("../../../../docs/compatibility.md");
     let (_, section) = manual.split_once("## Settings without effect\n").unwrap();

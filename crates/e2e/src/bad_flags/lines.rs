@@ -84,7 +84,7 @@ const TEXTS: &[(&str, &[&str])] = &[
             "stderr,.",
             ",",
             "default,default",
-            "systemd/journal",
+            "stderr,systemd/journal",
         ],
     ),
     ("metrics", &["", "junk", "extensive", "Extensive"]),

@@ -16,7 +16,7 @@ const DEADLINE: Duration = Duration::from_secs(20);
 const IGNORED_MESSAGES: &[&str] = &[
     "Running http and grpc server on single port",
     "it isn't recommended to use default name",
-    "not yet supported, has no effect",
+    "--experimental-enable-v2v3 has no effect",
     "use default bcrypt cost instead of the invalid given cost",
     "'data-dir' was empty; using default",
     "--max-snapshots is deprecated",

@@ -13,9 +13,9 @@ use tonic::Code;
 
 /// Errors that no call to a single member triggers reliably, and why.
 const NOT_TRIGGERED: &[(EtcdError, &str)] = &[
-    (EtcdError::RangeStreamAdapter, "gRPC proxy only"),
-    (EtcdError::RangeStreamProxy, "gRPC proxy only"),
-    (EtcdError::ClientClosing, "gRPC proxy only"),
+    (EtcdError::RangeStreamAdapter, "Go's gRPC proxy only"),
+    (EtcdError::RangeStreamProxy, "Go's gRPC proxy only"),
+    (EtcdError::ClientClosing, "Go's gRPC proxy only"),
     (EtcdError::NotPrimaryLessor, "leadership lost in the middle of a call"),
     (EtcdError::WatchCanceled, "responses that pile up"),
     (EtcdError::MemberExist, "two members with the same id"),

@@ -10,3 +10,4 @@ mod everyday;
 mod gateway;
 mod http2_debug;
 mod sequences;
+mod v2;

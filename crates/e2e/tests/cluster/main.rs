@@ -3,6 +3,7 @@
 
 mod basic;
 mod catchup;
+mod discovery;
 mod downgrade;
 mod faults;
 mod golden;

@@ -3,7 +3,10 @@
 
 mod bootstrap;
 mod config_files;
+mod diagnostics;
 mod flags;
 mod process_limits;
+mod proxies;
 mod reference;
 mod startup_log;
+mod system_flags;

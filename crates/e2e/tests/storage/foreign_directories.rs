@@ -106,9 +106,12 @@ const SHAPES: [Case; 13] = [
         Some("failed to find database snapshot file (snap: snapshot file doesn't exist)"),
     ),
     (
-        "a proxy's",
-        |data| fs::rename(data.join("member"), data.join("proxy")).unwrap(),
-        Some("v2 http proxy has already been deprecated in 3.6"),
+        "a proxy's with a corrupt cluster file",
+        |data| {
+            fs::rename(data.join("member"), data.join("proxy")).unwrap();
+            fs::write(data.join("proxy/cluster"), "{").unwrap();
+        },
+        Some("invalid cluster file"),
     ),
     (
         "a proxy's and a member's",

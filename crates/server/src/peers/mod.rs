@@ -1,9 +1,11 @@
 //! The member's side of the peer protocol: the HTTP service, the HTTP client, and access control
 //! for the repair routes.
 
+mod local_address;
 mod network;
 mod repair_access;
 mod service;
 
+pub use local_address::local_address;
 pub use network::PeerNetwork;
 pub use service::PeerService;

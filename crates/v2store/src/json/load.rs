@@ -68,11 +68,7 @@ impl Store {
         if json.is_empty() {
             return Ok(Self::new());
         }
-        let mut reader = Reader {
-            json,
-            at: 0,
-            is_first: true,
-        };
+        let mut reader = Reader { json, at: 0, is_first: true };
         let (mut root, mut index) = (Entry::default(), 0);
         let (mut hub, mut stats) = (SavedHub::default(), Stats::default());
         let is_object = reader.open()?;
@@ -88,12 +84,7 @@ impl Store {
         if !reader.rest().is_empty() {
             return Err(reader.unexpected());
         }
-        Ok(Self::of_parts(
-            root,
-            index,
-            hub.event_history.queue.into_history()?,
-            stats,
-        ))
+        Ok(Self::of_parts(root, index, hub.event_history.queue.into_history()?, stats))
     }
 }
 
@@ -102,26 +93,11 @@ impl SavedQueue {
         let mut slots = self.events.unwrap_or_default();
         let front = self.front.min(slots.len());
         slots.rotate_left(front);
-        let mut history = History {
-            front: front % EVENTS_MAX,
-            ..History::default()
-        };
-        for SavedEvent {
-            action,
-            node,
-            prev_node,
-            refresh,
-        } in slots.into_iter().flatten()
-        {
+        let mut history = History { front: front % EVENTS_MAX, ..History::default() };
+        for SavedEvent { action, node, prev_node, refresh } in slots.into_iter().flatten() {
             let (node, prev_node) = (node.into_node()?, prev_node.map(SavedNode::into_node));
             let prev_node = prev_node.transpose()?;
-            history.push(Arc::new(Event {
-                action,
-                node,
-                prev_node,
-                etcd_index: 0,
-                refresh,
-            }));
+            history.push(Arc::new(Event { action, node, prev_node, etcd_index: 0, refresh }));
         }
         Ok(history)
     }
@@ -129,26 +105,9 @@ impl SavedQueue {
 
 impl SavedNode {
     fn into_node(self) -> Result<Node, Malformed> {
-        let Self {
-            key,
-            value,
-            dir,
-            expiration,
-            ttl,
-            modified_index,
-            created_index,
-        } = self;
+        let Self { key, value, dir, expiration, ttl, modified_index, created_index } = self;
         let (expiration, nodes) = (parse_time(expiration)?, Vec::new());
-        Ok(Node {
-            key,
-            value,
-            dir,
-            expiration,
-            ttl,
-            nodes,
-            modified_index,
-            created_index,
-        })
+        Ok(Node { key, value, dir, expiration, ttl, nodes, modified_index, created_index })
     }
 }
 
@@ -157,9 +116,7 @@ fn parse_time(text: Option<String>) -> Result<Option<i64>, Malformed> {
     let Some(text) = text else { return Ok(None) };
     let time =
         OffsetDateTime::parse(&text, &Rfc3339).map_err(|_| Malformed::new("a time", text))?;
-    let nanos = time
-        .unix_timestamp_nanos()
-        .clamp(i64::MIN.into(), i64::MAX.into());
+    let nanos = time.unix_timestamp_nanos().clamp(i64::MIN.into(), i64::MAX.into());
     Ok((time.year() > 1).then_some(nanos as i64))
 }
 
@@ -180,11 +137,7 @@ struct OpenNode {
 
 impl Reader<'_> {
     fn tree(&mut self) -> Result<Entry, Malformed> {
-        let begin = |name| OpenNode {
-            name,
-            entry: Entry::default(),
-            is_in_children: false,
-        };
+        let begin = |name| OpenNode { name, entry: Entry::default(), is_in_children: false };
         if !self.open()? {
             return Ok(Entry::default());
         }
@@ -207,10 +160,7 @@ impl Reader<'_> {
                         return Ok(node.entry);
                     };
                     let child = std::mem::replace(&mut node, parent);
-                    node.entry
-                        .children
-                        .get_or_insert_default()
-                        .insert(child.name, child.entry);
+                    node.entry.children.get_or_insert_default().insert(child.name, child.entry);
                 }
             }
         }
@@ -235,11 +185,7 @@ impl Reader<'_> {
     /// Reads the start of an object, or `null`, for which it returns `false`.
     fn open(&mut self) -> Result<bool, Malformed> {
         self.is_first = self.take(b"{");
-        if self.is_first || self.take(b"null") {
-            Ok(self.is_first)
-        } else {
-            Err(self.unexpected())
-        }
+        if self.is_first || self.take(b"null") { Ok(self.is_first) } else { Err(self.unexpected()) }
     }
 
     /// Reads the name of the next field, or the end of the object.
@@ -252,11 +198,7 @@ impl Reader<'_> {
             return Err(self.unexpected());
         }
         let name = self.value()?;
-        if self.take(b":") {
-            Ok(Some(name))
-        } else {
-            Err(self.unexpected())
-        }
+        if self.take(b":") { Ok(Some(name)) } else { Err(self.unexpected()) }
     }
 
     /// Reads a value with serde. `null` is the default value.
@@ -264,10 +206,7 @@ impl Reader<'_> {
         let mut values = serde_json::Deserializer::from_slice(self.rest()).into_iter::<Option<T>>();
         let (value, length) = (values.next(), values.byte_offset());
         let value = value.ok_or_else(|| self.unexpected())?.map_err(|error| {
-            Malformed::new(
-                "a v2 store",
-                format!("{error} of the value at byte {}", self.at),
-            )
+            Malformed::new("a v2 store", format!("{error} of the value at byte {}", self.at))
         })?;
         self.at += length;
         Ok(value.unwrap_or_default())
@@ -293,11 +232,7 @@ impl Reader<'_> {
     }
 
     fn unexpected(&self) -> Malformed {
-        let what = if self.at == self.json.len() {
-            "EOF"
-        } else {
-            "an unexpected character"
-        };
+        let what = if self.at == self.json.len() { "EOF" } else { "an unexpected character" };
         Malformed::new("a v2 store", format!("{what} at byte {}", self.at))
     }
 }

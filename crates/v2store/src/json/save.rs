@@ -20,11 +20,7 @@ impl Store {
         let mut out = Writer::default();
         out.open('{');
         out.name("Root");
-        self.root.walk(
-            "/",
-            |_, _| true,
-            |visit, path, entry| out.entry(visit, path, entry),
-        );
+        self.root.walk("/", |_, _| true, |visit, path, entry| out.entry(visit, path, entry));
         out.name("WatcherHub").open('{');
         out.name("EventHistory").history(&self.history);
         out.close('}');
@@ -117,11 +113,7 @@ impl Writer {
         self.name("ExpireTime").time(entry.expiration);
         self.name("Value").string(&entry.value);
         self.name("Children");
-        if entry.is_dir() {
-            self.open('{')
-        } else {
-            self.plain("null")
-        }
+        if entry.is_dir() { self.open('{') } else { self.plain("null") }
     }
 
     /// Writes the history as a ring buffer with all its slots.
@@ -143,8 +135,7 @@ impl Writer {
         self.name("Capacity").plain(EVENTS_MAX);
         self.close('}');
         self.name("StartIndex").plain(history.start_index());
-        self.name("LastIndex")
-            .plain(events.back().map_or(0, |event| event.index()));
+        self.name("LastIndex").plain(events.back().map_or(0, |event| event.index()));
         self.close('}');
     }
 

@@ -1,6 +1,7 @@
 //! Ordinary operation that Go etcd handles: stalls, bursts, slow readers and rolling restarts.
 
 mod connections;
+mod pings;
 mod shutdown;
 mod tools;
 

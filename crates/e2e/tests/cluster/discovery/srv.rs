@@ -1,4 +1,4 @@
-//! DNS SRV discovery for members and for `etcdctl`.
+//! DNS SRV discovery for members, `etcdctl` and the gRPC proxy.
 
 use std::path::Path;
 use std::process::Command;
@@ -48,6 +48,32 @@ fn three_members_form_a_cluster_with_go_and_etcdctl_finds_it() {
         let expected = "Error: dns lookup errors: lookup _etcd-client-ssl._tcp.cluster.test";
         assert!(missing.code == 1 && missing.err().starts_with(expected), "{}", missing.err());
     }
+}
+
+#[test]
+#[ignore = "full tier: needs root, for network and mount namespaces"]
+fn grpc_proxy_finds_its_members() {
+    let dns = DnsServer::start();
+    let program = dns.wrap(&server_under_test());
+    let mut server = service(server_under_test(), &[]);
+    server.start().unwrap();
+    dns.publish("etcd-client-blue", "m1", server.member(0).address.client.port());
+
+    let mut proxy = service(program.clone(), &[]);
+    let (address, etcd) = (proxy.member(0).endpoint(), program.display());
+    let flags = format!(
+        "grpc-proxy start --listen-addr={address} --advertise-client-url={address} --endpoints= \
+         --discovery-srv={DOMAIN} --insecure-discovery"
+    );
+    let mut command = Command::new(&program);
+    command.args(flags.split(' '));
+    let missing = run(command);
+    assert!(missing.code == 1 && missing.err().contains("dns lookup errors"), "{}", missing.err());
+
+    // The harness takes the proxy for a member. It is ready once `/health` has read from a member.
+    let script = format!("#!/bin/sh\nexec '{etcd}' {flags} --discovery-srv-name=blue\n");
+    proxy.member(0).options.program = e2e::script(&proxy.folder().join("proxy"), &script);
+    proxy.start().unwrap();
 }
 
 /// Three members with `-ssl` records and the certificate `issued`. `ca` is a system root to them.

@@ -194,7 +194,10 @@ impl RaftDriver {
         let vote = append.hard_state.map(|state| (state.term, state.vote));
         let is_known = vote.is_none() || vote == self.last_vote;
         self.last_vote = vote.or(self.last_vote);
-        if is_commit && is_known && self.appending == 0 {
+        // Go's v2 `backup` drops the entries after the WAL's commit index, so with the v2 API that
+        // index is written at once, though not synced.
+        let may_defer = !self.context.settings().enable_v2;
+        if is_commit && is_known && may_defer && self.appending == 0 {
             if let Some(hard_state) = append.hard_state {
                 self.queues.wal().push_no_wake(WalTask::Commit(hard_state));
             }

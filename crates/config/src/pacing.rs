@@ -1,0 +1,53 @@
+//! Settings that pace background work.
+
+use std::time::Duration;
+
+use crate::config::limit_or;
+use crate::settings::Settings;
+
+/// The batch sizes and intervals of database commits and compaction.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Batching {
+    /// The longest time before the backend commits.
+    pub commit_interval: Duration,
+    /// The most operations before the backend commits; at least 1.
+    pub commit_limit: u64,
+    /// Revisions removed in one step of a compaction; at least 1.
+    pub compaction_limit: u64,
+    /// Pause between steps of a compaction.
+    pub compaction_sleep: Duration,
+}
+
+impl Batching {
+    pub(crate) fn from_settings(settings: Settings<'_>) -> Self {
+        Self {
+            commit_interval: settings
+                .duration_or("backend-batch-interval", Duration::from_millis(100)),
+            commit_limit: limit_or(settings.int("backend-batch-limit"), 10_000),
+            compaction_limit: limit_or(settings.int("compaction-batch-limit"), 1000),
+            compaction_sleep: settings
+                .duration_or("compaction-sleep-interval", Duration::from_millis(10)),
+        }
+    }
+}
+
+/// The intervals of the periodic checks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct CheckIntervals {
+    /// The interval between hash comparisons with the other members; `None` disables them.
+    pub corruption: Option<Duration>,
+    /// The interval at which the leader compares compaction hashes.
+    pub compact_hash: Duration,
+    /// The interval between checks whether a downgrade has finished; `None` disables them.
+    pub downgrade: Option<Duration>,
+}
+
+impl CheckIntervals {
+    pub(crate) fn from_settings(settings: Settings<'_>) -> Self {
+        Self {
+            corruption: settings.period("corrupt-check-time"),
+            compact_hash: settings.duration_or("compact-hash-check-time", Duration::from_mins(1)),
+            downgrade: settings.period("downgrade-check-time"),
+        }
+    }
+}
