@@ -7,7 +7,7 @@ use proto::v3electionpb::{
     ProclaimResponse, ResignRequest, ResignResponse,
 };
 
-use super::store::{CallerStore, DequeueGuard};
+use super::store::{CallerStore, DequeueGuard, uninterrupted};
 use crate::{Caller, Error, Replies, Service};
 
 /// Waits until the caller is the leader.
@@ -21,9 +21,13 @@ pub async fn campaign<S: Service + Clone>(
 ) -> Result<CampaignResponse, Error> {
     let store = CallerStore::new(service, caller);
     let lease = store.session_lease(request.lease).await?;
-    let enqueued = election::enqueue(&store, request.name, lease, request.value).await?;
-    let (entry, header) = enqueued.ok_or(EtcdError::ElectionNotLeader)?;
-    let guard = DequeueGuard::new(&store, &entry);
+    let own_store = store.clone();
+    let enqueued = uninterrupted(async move {
+        let enqueued = election::enqueue(&own_store, request.name, lease, request.value).await?;
+        let (entry, header) = enqueued.ok_or(EtcdError::ElectionNotLeader)?;
+        Ok((DequeueGuard::new(&own_store, &entry), entry, header))
+    });
+    let (guard, entry, header) = enqueued.await?;
     let waited = entry.wait_for_predecessors(&store).await;
     // As in Go, only a canceled call gives up its position.
     guard.disarm();

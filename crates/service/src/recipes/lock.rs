@@ -5,7 +5,7 @@ use proto::error::Error as EtcdError;
 use proto::etcdserverpb::DeleteRangeRequest;
 use proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 
-use super::store::{CallerStore, DequeueGuard};
+use super::store::{CallerStore, DequeueGuard, uninterrupted};
 use crate::{Caller, Error, Service};
 
 /// Waits for the lock. It is held until its key is deleted or its lease expires.
@@ -19,9 +19,14 @@ pub async fn lock<S: Service + Clone>(
 ) -> Result<LockResponse, Error> {
     let store = CallerStore::new(service, caller);
     let lease = store.session_lease(request.lease).await?;
-    let (entry, mut header) = lock::enqueue(&store, request.name, lease).await?;
-    if header.is_none() {
-        let guard = DequeueGuard::new(&store, &entry);
+    let own_store = store.clone();
+    let enqueued = uninterrupted(async move {
+        let (entry, header) = lock::enqueue(&own_store, request.name, lease).await?;
+        let guard = header.is_none().then(|| DequeueGuard::new(&own_store, &entry));
+        Ok((entry, header, guard))
+    });
+    let (entry, mut header, guard) = enqueued.await?;
+    if let Some(guard) = guard {
         header = Some(lock::wait(&store, &entry).await?.ok_or(EtcdError::MutexSessionExpired)?);
         guard.disarm();
     }

@@ -74,6 +74,17 @@ fn decode<M: Message + Default>(response: Result<impl Message, Error>) -> Result
     M::decode(&encoded[..]).map_err(|_| Error::from(EtcdError::Corrupt).into_unknown())
 }
 
+/// Runs `work` to its end even if the call is canceled, and then drops the result. Entering a queue
+/// needs this: the key can be written before the call sees the response and can arm its guard.
+pub(super) async fn uninterrupted<T: Send + 'static>(
+    work: impl Future<Output = Result<T, Error>> + Send + 'static,
+) -> Result<T, Error> {
+    tokio::spawn(work).await.unwrap_or_else(|error| match error.try_into_panic() {
+        Ok(panic) => std::panic::resume_unwind(panic),
+        Err(_) => Err(Error::from(EtcdError::Stopped).into_unknown()),
+    })
+}
+
 /// Removes a waiter's key when it is dropped, so that a canceled call leaves the queue.
 pub(super) struct DequeueGuard<S: Service>(Option<(CallerStore<S>, QueueEntry)>);
 
@@ -95,5 +106,31 @@ impl<S: Service> Drop for DequeueGuard<S> {
             // If this fails, the key is deleted when its lease expires.
             let _ = entry.remove(&store).await;
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn canceled_call_finishes_its_work_and_drops_the_result() {
+        let (respond, response) = oneshot::channel();
+        let (guard, dropped) = oneshot::channel::<()>();
+        let (finish, finished) = oneshot::channel();
+        let call = uninterrupted(async move {
+            finish.send(response.await).unwrap();
+            Ok(guard)
+        });
+        tokio::select! {
+            biased;
+            _ = call => panic!("the work has no response yet"),
+            () = std::future::ready(()) => {}
+        }
+        respond.send(7).unwrap();
+        assert_eq!(finished.await, Ok(Ok(7)));
+        assert!(dropped.await.is_err());
     }
 }
