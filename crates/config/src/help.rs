@@ -50,6 +50,12 @@ pub const USAGE: &str = "Usage:
   etcd -h | --help
     Prints all flags.
 
+  etcd gateway start [flags]
+    Forwards TCP connections to the members of a cluster.
+
+  etcd grpc-proxy start [flags]
+    Runs a gRPC proxy that caches reads and coalesces watches.
+
 ";
 
 const NO_EFFECT: &str = " Has no effect in oxetcd.";
