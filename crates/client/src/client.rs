@@ -318,10 +318,11 @@ impl Client {
             || self.was_not_executed(error)
     }
 
-    /// Whether a request failed only because the balancer picked a dead connection or a learner.
+    /// Whether a request failed only because it went to a learner, or the balancer picked a dead
+    /// connection.
     fn was_not_executed(&self, error: &Error) -> bool {
         let is_learner = error.known() == Some(EtcdError::NotSupportedForLearner);
-        self.pool.is_balanced() && (error.is_unsent() || is_learner && self.endpoints().len() > 1)
+        is_learner && self.endpoints().len() > 1 || self.pool.is_balanced() && error.is_unsent()
     }
 
     fn config(&self) -> &Config {

@@ -32,6 +32,14 @@ async fn members_and_learners(program: &Path) {
         drop(client.watch("k").await.unwrap());
     }
     assert_eq!(client.get("k").await.unwrap().kvs[0].version, 10);
+    // So do those of a client that uses one member at a time, as etcdctl does.
+    let config = client::Config {
+        endpoints: client.endpoints().to_vec(),
+        options: client::Options::default(),
+        user: None,
+    };
+    client::Client::new(config).await.unwrap().put("k", "").await.unwrap();
+    assert_eq!(client.get("k").await.unwrap().kvs[0].version, 11);
 
     until(async || client.member_promote(learner.id).await.is_ok()).await;
     until(async || alone.get("k").await.is_ok()).await;
