@@ -10,6 +10,7 @@ use crate::descent::{self, DEPTH_MAX};
 use crate::error::{Error, Result};
 use crate::free_pages::persisted_list;
 use crate::page::{Page, PageId};
+use crate::scan::Footprint;
 use crate::view::View;
 use crate::writer::Writer;
 
@@ -36,8 +37,17 @@ const PROBLEMS_MAX: usize = 1000;
 /// # Errors
 /// If the file cannot be read. Corruption is reported as a problem, not as an error.
 pub fn check(view: &View) -> Result<Vec<Problem>> {
-    let mut check =
-        Check { view, reached: Bitmap::new(view.meta().high_water), problems: Vec::new() };
+    check_after_scan(view, &[])
+}
+
+/// As [`check`], but does not read the buckets again that [`View::scan`] has validated on this
+/// view. Their footprints stand in for their pages.
+///
+/// # Errors
+/// As [`check`].
+pub fn check_after_scan(view: &View, scanned: &[Footprint]) -> Result<Vec<Problem>> {
+    let reached = Bitmap::new(view.meta().high_water);
+    let mut check = Check { view, scanned, reached, problems: Vec::new() };
     check.reach(PageId(0), 2);
     check.visit(view.meta().root, Constraints::top(true))?;
     check.visit_freelist()?;
@@ -58,6 +68,7 @@ impl Writer {
         }
         let mut check = Check {
             view: &self.view,
+            scanned: &[],
             reached: Bitmap::new(self.view.meta().high_water),
             problems: Vec::new(),
         };
@@ -83,6 +94,7 @@ impl Writer {
 
 struct Check<'a> {
     view: &'a View,
+    scanned: &'a [Footprint],
     reached: Bitmap,
     problems: Vec<Problem>,
 }
@@ -168,9 +180,17 @@ impl Check<'_> {
             }
             let bucket = Entry::new(page, index).bucket(self.view.file());
             let Some(bucket) = self.report_if_corrupt(page.id(), bucket)? else { continue };
-            match bucket.root {
-                Root::Page(root) => self.visit(root, Constraints::top(false))?,
-                Root::Inline(inline) => self.visit_leaf(&inline, false)?,
+            let footprint = self.scanned.iter().find(|footprint| {
+                footprint.txid == self.view.txid() && footprint.bucket == page.key(index)
+            });
+            match (bucket.root, footprint) {
+                (Root::Page(_), Some(footprint)) => {
+                    if let Err(twice) = self.reached.add_all(&footprint.pages) {
+                        self.report(twice, "multiple references");
+                    }
+                }
+                (Root::Page(root), None) => self.visit(root, Constraints::top(false))?,
+                (Root::Inline(inline), _) => self.visit_leaf(&inline, false)?,
             }
         }
         Ok(())

@@ -60,7 +60,7 @@ mod transaction;
 mod view;
 mod writer;
 
-pub use check::{Problem, check};
+pub use check::{Problem, check, check_after_scan};
 pub use checksum_swap::{discard_checksums, stage_checksums};
 pub use commit::Prepared;
 pub use compaction::{Compaction, Progress, compact_to};

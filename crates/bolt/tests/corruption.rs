@@ -106,6 +106,12 @@ fn use_all(content: Vec<u8>) -> bool {
     let opened = bolt::open(&disk, Path::new(PATH), &options());
     let Some((mut writer, view)) = ok_or_corrupt(opened) else { return true };
     let problems = bolt::check(&view).unwrap();
+    let scan = |name: &bytes::Bytes| view.scan(name, |_, _| Ok::<_, bolt::Error>(()));
+    let footprints: bolt::Result<Vec<_>> = view.bucket_names().map(scan).collect();
+    if let Some(footprints) = ok_or_corrupt(footprints) {
+        let after_scan = bolt::check_after_scan(&view, &footprints).unwrap();
+        assert_eq!(after_scan.is_empty(), problems.is_empty(), "{problems:?}");
+    }
     let read = ok_or_corrupt(read_all(&view));
     let scanned = ok_or_corrupt(scan_all(&view));
     if let (Some(read), Some(scanned)) = (&read, &scanned) {

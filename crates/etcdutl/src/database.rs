@@ -88,9 +88,8 @@ impl Database {
         progress: Progress,
         visit: impl FnMut(RecordKey, &[u8]),
     ) -> Result<Summary> {
-        // The scan reads sequentially, and so fills the OS cache for the check.
         let summary = self.scan(progress, visit)?;
-        let problems = bolt::check(self.state.pages())?;
+        let problems = bolt::check_after_scan(self.state.pages(), &summary.footprints)?;
         if problems.is_empty() {
             return Ok(summary);
         }
