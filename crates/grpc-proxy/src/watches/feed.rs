@@ -1,7 +1,7 @@
 //! One upstream watch, which resumes on another member when its own fails.
 //!
 //! A feed reads from its member only while a reader waits for more. The fastest reader therefore
-//! sets the speed, and flow control holds back a watch that nobody reads.
+//! sets the speed, and flow control holds back an unread watch.
 
 use std::convert::Infallible;
 use std::sync::Arc;
