@@ -6,7 +6,7 @@ use crate::workspace::{DependencyKind, Package};
 /// use layer 0. A new crate must be added here.
 const LAYERS: [&[&str]; 10] = [
     &["types", "proto", "go-format", "env", "telemetry"],
-    &["raft", "wal", "v2store", "bolt", "tls", "concurrency", "cli", "srv"],
+    &["raft", "wal", "v2store", "bolt", "tls", "http2", "concurrency", "cli", "srv"],
     &["backend", "snap", "service"],
     &["mvcc", "lease", "auth", "membership"],
     &["apply", "watch", "peer"],

@@ -28,17 +28,6 @@ impl Latencies {
         self.total += count;
     }
 
-    /// Adds the samples of `other`.
-    pub fn merge(&mut self, other: &Self) {
-        if self.counts.len() < other.counts.len() {
-            self.counts.resize(other.counts.len(), 0);
-        }
-        for (count, other_count) in self.counts.iter_mut().zip(&other.counts) {
-            *count += other_count;
-        }
-        self.total += other.total;
-    }
-
     /// The latency that the fraction `share` of the samples did not exceed; zero if there are none.
     #[must_use]
     pub fn quantile(&self, share: f64) -> Duration {

@@ -5,15 +5,19 @@
 //! whose process ID is given, it also reports CPU seconds per 100,000 requests and resident memory.
 
 mod latency;
-mod load;
 mod process;
 mod report;
-mod unary;
-mod watch;
-mod workload;
+mod stopwatch;
+mod wire;
+mod workloads;
+
+use std::ops::Range;
+use std::path::PathBuf;
 
 use anyhow::Result;
-use clap::{Parser, Subcommand, ValueEnum};
+use clap::{Parser, ValueEnum};
+
+use crate::workloads::Workload;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -40,6 +44,15 @@ struct Arguments {
     /// Number of unmeasured requests of the same kind to send first.
     #[arg(long, global = true, default_value_t = 0)]
     warm_up: u64,
+    /// Use TLS, and verify the servers with the CA certificates in this file.
+    #[arg(long, global = true)]
+    cacert: Option<PathBuf>,
+    /// Use TLS, and present the client certificate in this file.
+    #[arg(long, global = true, requires = "key_file")]
+    cert: Option<PathBuf>,
+    /// The private key of --cert.
+    #[arg(long = "key", value_name = "KEY", global = true, requires = "cert")]
+    key_file: Option<PathBuf>,
     /// Output format.
     #[arg(long, global = true, default_value = "simple")]
     format: Format,
@@ -52,6 +65,24 @@ impl Arguments {
     fn endpoints_of_connections(&self) -> impl Iterator<Item = &str> {
         self.endpoints.iter().map(String::as_str).cycle().take(self.conns.max(1))
     }
+
+    fn clients(&self) -> usize {
+        self.clients.max(1)
+    }
+
+    /// The numbers of the requests that follow the warm-up.
+    fn measured(&self) -> Range<u64> {
+        self.warm_up..self.warm_up + self.total
+    }
+
+    fn tls(&self) -> tls::Options {
+        tls::Options {
+            trusted_ca_file: self.cacert.clone(),
+            cert_file: self.cert.clone(),
+            key_file: self.key_file.clone(),
+            ..tls::Options::default()
+        }
+    }
 }
 
 /// The output format.
@@ -63,61 +94,9 @@ enum Format {
     Json,
 }
 
-/// The kind of requests to send.
-#[derive(Subcommand, Clone, Debug)]
-enum Workload {
-    /// Sends put requests.
-    Put {
-        /// Key size in bytes, excluding the suffix.
-        #[arg(long, default_value_t = 8)]
-        key_size: usize,
-        /// Value size in bytes.
-        #[arg(long, default_value_t = 8)]
-        val_size: usize,
-        /// Number of distinct keys; request n writes key (n * stride) modulo this number.
-        #[arg(long, default_value_t = 1)]
-        key_space_size: u64,
-        /// Distance between the key numbers of consecutive requests.
-        #[arg(long, default_value_t = 1)]
-        key_stride: u64,
-        /// Suffix appended to each key.
-        #[arg(long, default_value = "")]
-        key_suffix: String,
-    },
-    /// Sends range requests.
-    Range {
-        /// The first key.
-        key: String,
-        /// The exclusive end of the range; omit it to read a single key.
-        range_end: Option<String>,
-        /// Maximum number of keys; 0 for no limit.
-        #[arg(long, default_value_t = 0)]
-        limit: i64,
-        /// Revision to read at; 0 for the latest.
-        #[arg(long, default_value_t = 0)]
-        rev: i64,
-        /// `l` linearizable or `s` serializable.
-        #[arg(long, default_value = "l")]
-        consistency: String,
-    },
-    /// Writes to one key with many watchers. Counts events; latency is from put to event.
-    Watch {
-        /// Number of watch streams, spread over the connections.
-        #[arg(long, default_value_t = 4)]
-        streams: usize,
-        /// Number of watchers, spread over the streams.
-        #[arg(long, default_value_t = 1000)]
-        watchers: usize,
-        /// Value size in bytes, at least 8.
-        #[arg(long, default_value_t = 64)]
-        val_size: usize,
-    },
-}
-
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let report = runtime.block_on(load::run(&arguments))?;
+    let report = workloads::run(&arguments)?;
     match arguments.format {
         Format::Simple => println!("{report}"),
         Format::Json => println!("{}", serde_json::to_string(&report.figures())?),

@@ -16,10 +16,27 @@ pub struct Report {
     pub cost: Cost,
     /// For watches: the time from the last put's response to the last event.
     pub drain: Option<Duration>,
+    /// What the responses showed.
+    pub tally: Tally,
+}
+
+/// A summary of the responses of a run.
+#[derive(Debug, Default)]
+pub struct Tally {
     /// The latency of each request.
     pub latencies: Latencies,
     /// The highest revision in any response header.
-    pub newest_revision: i64,
+    newest_revision: i64,
+    /// The total size of the response messages.
+    response_bytes: u64,
+}
+
+impl Tally {
+    /// Counts a response of `length` bytes with `revision` in its header.
+    pub fn add_response(&mut self, length: usize, revision: i64) {
+        self.response_bytes += length as u64;
+        self.newest_revision = self.newest_revision.max(revision);
+    }
 }
 
 /// The time and CPU that a run took.
@@ -27,7 +44,7 @@ pub struct Report {
 pub struct Cost {
     /// Wall-clock time.
     pub elapsed: Duration,
-    /// User and system time of this program. If it approaches `elapsed` per core, the client is the
+    /// User and system time of this program. If it approaches `elapsed`, the client is the
     /// bottleneck.
     pub client_cpu_seconds: f64,
     /// One entry per process ID given with `--pids`.
@@ -43,6 +60,8 @@ pub struct ServerCost {
     pub cpu_seconds_since_start: f64,
     /// Resident memory right after the run.
     pub resident_bytes: u64,
+    /// The highest resident memory since the server started.
+    pub peak_resident_bytes: u64,
 }
 
 /// The JSON form of a [`Report`]. Field names include their units.
@@ -57,6 +76,7 @@ pub struct Figures {
     p90_ms: f64,
     p99_ms: f64,
     newest_revision: i64,
+    response_bytes: u64,
     servers: Vec<ServerCost>,
 }
 
@@ -72,13 +92,14 @@ impl Report {
             p50_ms: self.millis(0.5),
             p90_ms: self.millis(0.9),
             p99_ms: self.millis(0.99),
-            newest_revision: self.newest_revision,
+            newest_revision: self.tally.newest_revision,
+            response_bytes: self.tally.response_bytes,
             servers: self.cost.servers.clone(),
         }
     }
 
     fn millis(&self, share: f64) -> f64 {
-        self.latencies.quantile(share).as_secs_f64() * 1000.0
+        self.tally.latencies.quantile(share).as_secs_f64() * 1000.0
     }
 }
 
@@ -97,7 +118,7 @@ impl fmt::Display for Report {
         if let Some(drain) = self.drain {
             write!(f, ", drained in {:.2} s", drain.as_secs_f64())?;
         }
-        let per_100k = |cpu_seconds: f64| cpu_seconds * 100_000.0 / self.requests as f64;
+        let per_100k = |cpu_seconds: f64| cpu_seconds * 100_000.0 / self.requests.max(1) as f64;
         write!(f, ", client {:.3} CPU s per 100k", per_100k(self.cost.client_cpu_seconds))?;
         for server in &self.cost.servers {
             let per_100k = per_100k(server.cpu_seconds);

@@ -186,6 +186,14 @@ impl Cursor {
     }
 
     fn go_to(&mut self, key: &[u8]) -> Result<()> {
+        // Seeks in ascending order often ask for the very next key, which needs no search.
+        if let Some(leaf) = self.frames.last_mut()
+            && leaf.index + 1 < leaf.page.count()
+            && leaf.page.key(leaf.index + 1) == key
+        {
+            leaf.index += 1;
+            return Ok(());
+        }
         let Some(root) = self.root.clone() else { return Ok(()) };
         if self.frames.is_empty() {
             self.push(root, Direction::Forward);

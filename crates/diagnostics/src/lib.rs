@@ -15,4 +15,4 @@ mod traces;
 pub use journal::{JOURNAL_SOCKET, Journal};
 pub use profiles::{PPROF_PATH, Profiles};
 pub use rotation::RotatingFile;
-pub use traces::{CallSpan, TracedBody, Tracer};
+pub use traces::{CallSpan, Tracer};

@@ -7,7 +7,7 @@ use rustix::net::{RecvFlags, recv};
 use tls::{Acceptor, Certificate};
 use tokio::io::Interest;
 
-use crate::limits::FIRST_BYTES_TIMEOUT;
+use crate::limits::{FIRST_BYTES_TIMEOUT, TLS_BUFFER_BYTES_MAX};
 use crate::listener::Stream;
 
 /// The first byte of a TLS handshake record. No HTTP request starts with it.
@@ -59,7 +59,8 @@ impl Security {
             return Some((stream, Connection { address, is_tls: false, certificate: None }));
         };
         // Boxed, so that an open connection does not keep the memory of its handshake.
-        let (stream, certificate) = Box::pin(acceptor.accept(stream, address)).await?;
+        let (mut stream, certificate) = Box::pin(acceptor.accept(stream, address)).await?;
+        stream.get_mut().1.set_buffer_limit(Some(TLS_BUFFER_BYTES_MAX));
         Some((Stream::Tls(Box::new(stream)), Connection { address, is_tls: true, certificate }))
     }
 }

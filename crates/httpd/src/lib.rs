@@ -1,28 +1,28 @@
 //! HTTP: listeners, connections, and the plain endpoints beside gRPC.
 //!
 //! Does not know the store: endpoints get their data from a [`service::Service`]. Does not know
-//! gRPC: such requests go to the HTTP service that the caller provides.
+//! gRPC: the caller serves such requests as [`http2::Exchange`]s. HTTP/1 runs on hyper, and HTTP/2
+//! on the `http2` crate.
 //!
 //! Invariants: an accept error never stops a listener; a connection that sends nothing is closed
 //! after [`limits::FIRST_BYTES_TIMEOUT`].
 
 mod connection;
 mod endpoints;
-mod first_byte_timeout;
 pub mod head;
 mod health;
 pub mod limits;
 mod linger;
 pub mod listener;
-mod pings;
+mod multiplex;
+mod preface;
 mod query;
 pub mod reply;
 pub mod serve;
-mod write_coalescing;
 
 pub use connection::{Connection, Security};
 pub use endpoints::{Endpoints, ROUTES};
 pub use listener::{Address, Listener, Stream};
-pub use pings::PingPolicy;
+pub use multiplex::RequestBody;
 pub use reply::Reply;
-pub use serve::{Limits, serve};
+pub use serve::{Limits, PingPolicy, serve, serve_with_exchanges};

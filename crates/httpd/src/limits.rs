@@ -18,22 +18,13 @@ pub const HTTP1_HEADERS_MAX: usize = 1024;
 /// HTTP/2 flow control: a stream's window, in bytes.
 pub const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 /// HTTP/2 flow control: a connection's window, in bytes. grpc-go does not limit this at all.
-///
-/// h2 charges about 256 bytes for each small unread frame and closes the connection when they sum
-/// to half this window. A stream window full of lease keep-alives, which a stall produces, must fit.
 pub const CONNECTION_WINDOW_BYTES: u32 = 128 << 20;
 /// What one stream may buffer for a slow reader, in bytes.
 pub const SEND_BUFFER_BYTES_MAX: usize = 256 << 10;
-/// Streams that a client has reset before the server read them. After a stall, these are all calls
-/// that timed out meanwhile.
-pub const PENDING_RESETS_MAX: usize = 32_768;
-/// Streams that the server resets for a protocol error, over the life of a connection. A frame that
-/// was in flight when its call ended can count as one.
-pub const ERROR_RESETS_MAX: usize = 100_000;
-/// Pings that may come too soon, without a response in between, before the connection is closed.
-pub const PING_STRIKES_MAX: u32 = 2;
-/// The shortest interval between a client's pings while it has no call open.
-pub const IDLE_PING_MIN_TIME: Duration = Duration::from_secs(7200);
+/// The finished responses that a connection may have unsent, in bytes. Above it, new requests wait.
+pub const UNSENT_BYTES_MAX: usize = 128 << 20;
+/// The encrypted output that a TLS connection may buffer, in bytes. It holds one write of HTTP/2.
+pub const TLS_BUFFER_BYTES_MAX: usize = 320 << 10;
 /// The default time that requests get to finish in a graceful shutdown.
 pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a connection that the server has shut down waits for the client to close it.

@@ -1,29 +1,44 @@
 //! Serving connections: HTTP/1 and HTTP/2 (with prior knowledge) on one port.
 
 use std::convert::Infallible;
+use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Context;
 use std::time::Duration;
 
+use bytes::Bytes;
 use http::{Request, Response};
 use http_body::Body;
+use http_body_util::BodyExt;
+use http2::{Exchange, Head, Keepalive};
 use hyper::body::Incoming;
+use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use hyper_util::server::conn::auto;
+use hyper_util::rt::TokioIo;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::connection::{Connection, Security};
-use crate::first_byte_timeout::FirstByteTimeout;
 use crate::limits;
 use crate::linger::Lingering;
 use crate::listener::{Listener, Stream};
-use crate::pings::{PingEnforcer, PingPolicy};
-use crate::write_coalescing::Coalescing;
+use crate::multiplex::{BoxError, Driver, HttpService, RequestBody};
+use crate::preface::{self, Rewound};
 
 /// The pause after an accept error, which could otherwise repeat immediately (no file descriptors
 /// left).
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+/// How often the clients of a listener may ping.
+#[derive(Clone, Copy, Debug)]
+pub struct PingPolicy {
+    /// The shortest interval between pings while a call is open.
+    pub min_time: Duration,
+    /// Whether the policy applies to TLS connections too.
+    pub includes_tls: bool,
+}
 
 /// The connection limits that the caller configures.
 #[derive(Clone, Debug)]
@@ -57,6 +72,21 @@ impl Default for Limits {
     }
 }
 
+impl Limits {
+    fn http2(&self, is_tls: bool) -> http2::Config {
+        let ping_policy = self.ping_policy.filter(|policy| policy.includes_tls || !is_tls);
+        http2::Config {
+            max_concurrent_streams: self.concurrent_streams_max,
+            stream_window: limits::STREAM_WINDOW_BYTES,
+            connection_window: limits::CONNECTION_WINDOW_BYTES,
+            header_bytes_max: limits::HEADER_BYTES_MAX,
+            send_buffer_bytes: limits::SEND_BUFFER_BYTES_MAX,
+            ping_min_time: ping_policy.map(|policy| policy.min_time),
+            keepalive: Some(Keepalive { interval: self.ping_interval, timeout: self.ping_timeout }),
+        }
+    }
+}
+
 /// Accepts and serves connections until `stop` turns true, then lets requests in flight finish for
 /// at most [`Limits::drain_timeout`]. `service` creates the service of each connection.
 pub async fn serve<S, B>(
@@ -66,14 +96,34 @@ pub async fn serve<S, B>(
     settings: Limits,
     stop: watch::Receiver<bool>,
 ) where
-    S: Service<Request<Incoming>, Response = Response<B>, Error = Infallible>,
+    S: Service<Request<RequestBody>, Response = Response<B>, Error = Infallible>,
     S: Send + 'static,
     S::Future: Send + 'static,
-    B: Body<Data = bytes::Bytes> + Send + 'static,
-    B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+    B: Body<Data = Bytes> + Send + 'static,
+    B::Error: Into<BoxError>,
 {
-    let (builder, ping_policy) = (builder(&settings), settings.ping_policy);
-    let shared = Arc::new((security, service));
+    let handlers = move |connection| (service(connection), NoExchange::open);
+    serve_with_exchanges(listener, security, handlers, settings, stop).await;
+}
+
+/// Like [`serve`], with a second handler for each connection. It sees the head of each HTTP/2
+/// request first, and either returns the exchange that serves it or leaves it to the service.
+pub async fn serve_with_exchanges<S, B, O, E>(
+    listener: Listener,
+    security: Security,
+    handlers: impl Fn(Connection) -> (S, O) + Send + Sync + 'static,
+    settings: Limits,
+    stop: watch::Receiver<bool>,
+) where
+    S: Service<Request<RequestBody>, Response = Response<B>, Error = Infallible>,
+    S: Send + 'static,
+    S::Future: Send + 'static,
+    B: Body<Data = Bytes> + Send + 'static,
+    B::Error: Into<BoxError>,
+    O: FnMut(Head<'_, E::Meaning>) -> Option<E> + Send + 'static,
+    E: Exchange,
+{
+    let shared = Arc::new((security, handlers, settings.clone()));
     let mut connections = JoinSet::new();
     let mut stopped = stop.clone();
     loop {
@@ -83,20 +133,20 @@ pub async fn serve<S, B>(
             Some(_) = connections.join_next() => {}
             (permit, accepted) = accept(&listener, settings.connections.as_ref()) => match accepted {
                 Ok(stream) => {
-                    let (builder, shared) = (builder.clone(), Arc::clone(&shared));
-                    let mut stop = stop.clone();
+                    let (shared, mut stop) = (Arc::clone(&shared), stop.clone());
                     connections.spawn(async move {
-                        let (security, service) = &*shared;
+                        let (security, handlers, settings) = &*shared;
                         let established = tokio::select! {
                             established = security.establish(stream) => established,
                             () = stop_requested(&mut stop) => None,
                         };
-                        if let Some((stream, remote)) = established {
-                            let stream = Lingering::new(stream).with_permit(permit);
-                            let policy =
-                                ping_policy.filter(|policy| policy.includes_tls || !remote.is_tls);
-                            let stream = PingEnforcer::new(stream, policy);
-                            connection(builder, stream, service(remote), stop).await;
+                        let Some((stream, remote)) = established else { return };
+                        let stream = Lingering::new(stream).with_permit(permit);
+                        let config = settings.http2(remote.is_tls);
+                        let (service, open) = handlers(remote);
+                        let handlers = (erase(service), open);
+                        if let Err(error) = connection(stream, config, handlers, stop).await {
+                            tracing::debug!(%error, "connection closed with an error");
                         }
                     });
                 }
@@ -117,7 +167,7 @@ pub async fn serve<S, B>(
 async fn accept(
     listener: &Listener,
     connections: Option<&Arc<Semaphore>>,
-) -> (Option<OwnedSemaphorePermit>, std::io::Result<Stream>) {
+) -> (Option<OwnedSemaphorePermit>, io::Result<Stream>) {
     let permit = match connections {
         // The semaphore is never closed.
         Some(connections) => Arc::clone(connections).acquire_owned().await.ok(),
@@ -126,62 +176,99 @@ async fn accept(
     (permit, listener.accept().await)
 }
 
-fn builder(settings: &Limits) -> auto::Builder<TokioExecutor> {
-    let mut builder = auto::Builder::new(TokioExecutor::new());
-    builder
-        .http1()
+/// Hides a service's type, so that the code of a connection is not compiled for each service.
+fn erase<S, B>(service: S) -> HttpService
+where
+    S: Service<Request<RequestBody>, Response = Response<B>, Error = Infallible>,
+    S: Send + 'static,
+    S::Future: Send + 'static,
+    B: Body<Data = Bytes> + Send + 'static,
+    B::Error: Into<BoxError>,
+{
+    Box::new(move |request| {
+        let response = service.call(request);
+        Box::pin(async move {
+            let Ok(response) = response.await;
+            response.map(|body| body.map_err(Into::into).boxed_unsync())
+        })
+    })
+}
+
+/// Serves a connection with the version of HTTP that its first bytes show.
+async fn connection<E: Exchange>(
+    mut stream: Lingering<Stream>,
+    config: http2::Config,
+    (service, open): (HttpService, impl FnMut(Head<'_, E::Meaning>) -> Option<E> + Send + 'static),
+    mut stop: watch::Receiver<bool>,
+) -> io::Result<()> {
+    let deadline = Instant::now() + limits::FIRST_BYTES_TIMEOUT;
+    let first = tokio::select! {
+        first = timeout_at(deadline, preface::read(&mut stream)) => first??,
+        () = stop_requested(&mut stop) => return Ok(()),
+    };
+    if first != http2::PREFACE {
+        let served = Box::pin(serve_http1(Rewound { first, stream }, service, deadline, stop));
+        return served.await.map_err(io::Error::other);
+    }
+    let stop = Box::pin(async move { stop_requested(&mut stop).await });
+    let driver = Box::new(Driver::new(stream, config, (service, Box::new(open)), stop));
+    driver.run().await
+}
+
+/// Serves HTTP/1. The head of the first request must arrive before `deadline`.
+async fn serve_http1(
+    stream: Rewound<Lingering<Stream>>,
+    service: HttpService,
+    deadline: Instant,
+    mut stop: watch::Receiver<bool>,
+) -> hyper::Result<()> {
+    let has_request = Arc::new(AtomicBool::new(false));
+    let on_request = Arc::clone(&has_request);
+    let service = service_fn(move |request: Request<Incoming>| {
+        on_request.store(true, Ordering::Relaxed);
+        let response = service(request.map(RequestBody::from));
+        async { Ok::<_, Infallible>(response.await) }
+    });
+    let served = http1::Builder::new()
         // hyper's header timeout would also close idle keep-alive connections.
         .header_read_timeout(None)
         .max_headers(limits::HTTP1_HEADERS_MAX)
-        .max_buf_size(limits::HEADER_BYTES_MAX as usize);
-    builder
-        .http2()
-        .timer(TokioTimer::new())
-        .max_concurrent_streams(settings.concurrent_streams_max)
-        .keep_alive_interval(settings.ping_interval)
-        .keep_alive_timeout(settings.ping_timeout)
-        .initial_stream_window_size(limits::STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(limits::CONNECTION_WINDOW_BYTES)
-        .max_send_buf_size(limits::SEND_BUFFER_BYTES_MAX)
-        .max_header_list_size(limits::HEADER_BYTES_MAX)
-        .max_local_error_reset_streams(limits::ERROR_RESETS_MAX)
-        .max_pending_accept_reset_streams(limits::PENDING_RESETS_MAX);
-    builder
-}
-
-async fn connection<S, B>(
-    builder: auto::Builder<TokioExecutor>,
-    stream: PingEnforcer<Lingering<Stream>>,
-    service: S,
-    mut stop: watch::Receiver<bool>,
-) where
-    S: Service<Request<Incoming>, Response = Response<B>, Error = Infallible>,
-    S: Send + 'static,
-    S::Future: Send + 'static,
-    B: Body<Data = bytes::Bytes> + Send + 'static,
-    B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
-{
-    let timeout = FirstByteTimeout::default();
-    let on_request = timeout.clone();
-    let service = service_fn(move |request: Request<Incoming>| {
-        on_request.cancel();
-        service.call(request)
-    });
-    let served = builder.serve_connection_with_upgrades(
-        TokioIo::new(timeout.watch(Coalescing::new(stream))),
-        service,
-    );
+        .max_buf_size(limits::HEADER_BYTES_MAX as usize)
+        .serve_connection(TokioIo::new(stream), service)
+        .with_upgrades();
+    let stayed_silent = async {
+        sleep_until(deadline).await;
+        !has_request.load(Ordering::Relaxed)
+    };
     tokio::pin!(served);
-    let result = tokio::select! {
+    tokio::select! {
         result = served.as_mut() => result,
-        () = timeout.expired(limits::FIRST_BYTES_TIMEOUT) => return,
+        true = stayed_silent => Ok(()),
         () = stop_requested(&mut stop) => {
             served.as_mut().graceful_shutdown();
             served.await
         }
-    };
-    if let Err(error) = result {
-        tracing::debug!(%error, "connection closed with an error");
+    }
+}
+
+/// The exchange of a listener that leaves all requests to its service.
+enum NoExchange {}
+
+impl NoExchange {
+    const fn open(_: Head<'_, ()>) -> Option<Self> {
+        None
+    }
+}
+
+impl Exchange for NoExchange {
+    type Meaning = ();
+
+    fn receive(&mut self, _: &[u8], _: bool) {}
+
+    fn poll(&mut self, _: &mut http2::Connection<()>, _: http2::Stream, _: &mut Context<'_>) {}
+
+    fn has_started(&self) -> bool {
+        match *self {}
     }
 }
 
@@ -195,7 +282,6 @@ mod tests {
     use std::net::{Ipv4Addr, SocketAddr};
 
     use http_body_util::Full;
-    use hyper::service::service_fn;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpStream;
 
@@ -217,7 +303,7 @@ mod tests {
         let (stop, stopped) = watch::channel(false);
         let service = |_| {
             service_fn(|_| async {
-                Ok::<_, Infallible>(Response::new(Full::new(bytes::Bytes::from_static(b"here"))))
+                Ok::<_, Infallible>(Response::new(Full::new(Bytes::from_static(b"here"))))
             })
         };
         (address, stop, tokio::spawn(serve(listener, Security::Plain, service, settings, stopped)))

@@ -5,7 +5,8 @@
 //!   [`Store::put`], [`Store::delete_range`], [`Store::delete_keys`], [`Store::txn`],
 //!   [`Store::compact`]. It publishes a [`ReadView`] per batch of entries.
 //! - **Readers** on any thread query a [`ReadView`]: [`ReadView::range`], [`ReadView::txn`],
-//!   [`RangeStream`], [`ReadView::events`], [`ReadView::prev_kv`], [`ReadView::hash`].
+//!   [`LargeRange`], [`RangeStream`], [`ReadView::events`], [`ReadView::prev_kv`],
+//!   [`ReadView::hash`].
 //! - The **commit** thread runs a [`Compaction`] step by step.
 //!
 //! The crate does not depend on the lessor (each [`Changed`] key carries its lease id, and the
@@ -21,7 +22,6 @@ mod events;
 mod hash;
 mod index;
 mod range;
-mod range_stream;
 mod record;
 mod restore;
 mod store;
@@ -33,7 +33,7 @@ pub use compaction::{Compaction, ScheduledCompaction, Slice, Step};
 pub use error::{Error, Result};
 pub use events::{Event, EventKind, Events};
 pub use hash::{HASHES_MAX, Hashes, KvHash};
-pub use range_stream::RangeStream;
+pub use range::{LargeRange, RangeStream};
 pub use record::user_key;
 pub use restore::Restored;
 pub use store::Store;

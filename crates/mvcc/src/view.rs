@@ -188,7 +188,7 @@ impl ReadView {
         Record::parse(bytes).ok_or_else(|| self.corrupted(key, "an encoded KeyValue", bytes))
     }
 
-    fn corrupted(&self, key: RecordKey, expected: &'static str, found: &[u8]) -> Error {
+    pub(crate) fn corrupted(&self, key: RecordKey, expected: &'static str, found: &[u8]) -> Error {
         corrupted(self.records.committed(), key, expected, found).into()
     }
 }

@@ -4,7 +4,7 @@
 mod support;
 
 use mvcc::Error;
-use proto::etcdserverpb::{DeleteRangeRequest, PutRequest};
+use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
 use support::Fixture;
 use types::Revision;
 
@@ -193,4 +193,23 @@ fn first_view_after_a_compaction_still_has_previous_values() {
         assert_eq!(view.new_prev_kv(b"key", 3).unwrap().is_some(), is_there);
         assert_eq!(view.new_prev_kv(b"key", 2).unwrap(), None);
     }
+}
+
+#[test]
+fn large_range_continues_in_a_later_view_unless_a_record_is_compacted() {
+    let mut fixture = Fixture::new();
+    put(&mut fixture, "kept");
+    put(&mut fixture, "overwritten");
+    let first = fixture.view();
+    let all = RangeRequest { key: "a".into(), range_end: "z".into(), ..RangeRequest::default() };
+    let [mut pinned, mut moved] =
+        [(); 2].map(|()| first.large_range(&all, &mut |_| false).unwrap());
+    put(&mut fixture, "overwritten");
+    fixture.compact(4).unwrap();
+    fixture.finish_compactions();
+    let later = fixture.view();
+    assert_eq!(moved.read_chunk(&later, 1).unwrap(), pinned.read_chunk(&first, 1).unwrap());
+    assert!(matches!(moved.read_chunk(&later, 1), Err(Error::Compacted)));
+    pinned.read_chunk(&first, 1).unwrap();
+    assert!(pinned.is_finished());
 }

@@ -5,7 +5,8 @@ mod support;
 
 use bytes::Bytes;
 use env::{Rng, SeededRng};
-use mvcc::{EventKind, RangeStream, Ranges, ReadView};
+use mvcc::{EventKind, LargeRange, RangeStream, Ranges, ReadView};
+use prost::Message;
 use proto::etcdserverpb::compare::TargetUnion;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::*;
@@ -403,6 +404,28 @@ fn compare_range(view: &ReadView, model: &Model, request: &RangeRequest, seed: u
     let actual = view.range(request).map_err(Refusal::from);
     let expected = model.range(request).map(|response| raw::RangeResponse::from(&response));
     assert_eq!(actual, expected, "seed {seed}: {request:?}");
+    if LargeRange::supports(request) {
+        let expected = expected.map(|response| response.encode_to_vec());
+        for is_held in [true, false] {
+            let actual = encode_in_chunks(view, request, is_held).map_err(Refusal::from);
+            assert_eq!(actual, expected, "seed {seed}, held {is_held}: {request:?}");
+        }
+    }
+}
+
+/// The concatenated chunks of a large range, with a few keys in each.
+fn encode_in_chunks(
+    view: &ReadView,
+    request: &RangeRequest,
+    is_held: bool,
+) -> mvcc::Result<Vec<u8>> {
+    let mut range = view.large_range(request, &mut |_| is_held)?;
+    let mut all = Vec::new();
+    while !range.is_finished() {
+        all.extend(if is_held { range.held_chunk(40) } else { range.read_chunk(view, 40)? });
+    }
+    assert_eq!(all.len(), range.encoded_len());
+    Ok(all)
 }
 
 /// The multiplier for the number of runs, for long manual runs.

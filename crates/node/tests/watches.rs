@@ -117,6 +117,27 @@ async fn watch_from_the_current_revision_skips_acknowledged_writes() {
 }
 
 #[tokio::test]
+async fn writes_do_not_wake_the_hub_until_a_stream_opens() {
+    let mut member = SteppedMember::start(Limits::default()).await;
+    // A commit does wake the hub, and may fall on any write.
+    let revision = soon("a write that leaves the hub idle", async {
+        loop {
+            member.watch();
+            let revision = member.put().await;
+            if member.member.due(Worker::Watch).is_none_or(|due| due > member.node.now()) {
+                break revision;
+            }
+        }
+    })
+    .await;
+    let (requests, mut stream) = member.node.open_watch();
+    requests.create(from_now()).await;
+    assert_eq!(member.next(&mut stream).await.header.unwrap().revision, revision);
+    let next = member.put().await;
+    assert_eq!(revisions(&member.next(&mut stream).await), [next]);
+}
+
+#[tokio::test]
 async fn flooding_the_hub_blocks_the_sender() {
     let mut member = SteppedMember::start(Limits::default()).await;
     let (requests, mut stream) = member.node.open_watch();

@@ -405,6 +405,12 @@ impl<S: Storage> RawNode<S> {
         self.raft.term
     }
 
+    /// Whether this member is the only voter, in a configuration that is not joint.
+    #[must_use]
+    pub fn is_sole_voter(&self) -> bool {
+        self.raft.tracker.config().sole_voter() == Some(self.raft.id)
+    }
+
     /// Whether this member is in the configuration and is not a learner.
     #[must_use]
     pub fn is_voter(&self) -> bool {

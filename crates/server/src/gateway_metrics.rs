@@ -7,7 +7,7 @@ use proto::error::Code;
 use rpc::Grpc;
 
 /// The gRPC counters, as the gateway uses them.
-pub struct GatewayMetrics(pub Grpc<api::Server>);
+pub struct GatewayMetrics(pub Grpc);
 
 struct GatewayCall(Mutex<rpc::Call>);
 

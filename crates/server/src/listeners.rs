@@ -133,8 +133,9 @@ impl Listeners {
         for Bound { urls, listener, security } in self.0 {
             urls.iter().for_each(|url| log_serving(traffic, url));
             let routes = routes.clone();
-            let service = move |connection| routes.router(traffic, connection);
-            tasks.spawn(httpd::serve(listener, security, service, limits.clone(), stop.clone()));
+            let handlers = move |connection| routes.handlers(traffic, connection);
+            let (limits, stop) = (limits.clone(), stop.clone());
+            tasks.spawn(httpd::serve_with_exchanges(listener, security, handlers, limits, stop));
         }
         while tasks.join_next().await.is_some() {}
     }

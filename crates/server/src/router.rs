@@ -2,23 +2,21 @@
 //! access controller to the JSON gateway, the v2 API or the HTTP endpoints.
 
 use std::convert::Infallible;
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use config::Config;
 use diagnostics::{PPROF_PATH, Profiles, Tracer};
+use futures_util::future::BoxFuture;
 use gateway::Gateway;
 use http::request::Parts;
-use http::{Method, Request, Response, StatusCode, Version};
-use http_body::{Body, Frame, SizeHint};
+use http::{Method, Request, Response, StatusCode};
+use http_body::Body;
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Empty};
-use httpd::{Connection, Endpoints, Reply};
-use hyper::body::Incoming;
-use rpc::{Grpc, GrpcBody};
+use http2::Head;
+use httpd::{Connection, Endpoints, Reply, RequestBody};
+use rpc::{Grpc, GrpcExchange, Metadata, Session};
 use service::Remote;
 use telemetry::Registry;
 use v2http::V2Api;
@@ -28,6 +26,7 @@ use crate::gateway_metrics::GatewayMetrics;
 use crate::{Environment, http2_debug};
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
+type ResponseBody = UnsyncBoxBody<Bytes, BoxError>;
 
 /// The kinds of request that a listener serves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -60,7 +59,7 @@ pub struct Routes(Arc<Handlers>);
 
 struct Handlers {
     api: Arc<api::Server>,
-    grpc: Grpc<api::Server>,
+    grpc: Grpc,
     /// `None` with `--enable-grpc-gateway=false`.
     gateway: Option<Gateway<api::Server>>,
     /// `None` without `--enable-v2`.
@@ -123,15 +122,45 @@ impl Routes {
         self
     }
 
-    /// The service for one connection.
-    pub fn router(&self, traffic: Traffic, connection: Connection) -> Router {
+    /// The handlers of one connection: its HTTP service, and the function that opens its gRPC calls.
+    ///
+    /// Only HTTP/2 is gRPC, as in Go: a browser must not get past the host whitelist by setting the
+    /// content type.
+    pub fn handlers(
+        &self,
+        traffic: Traffic,
+        connection: Connection,
+    ) -> (Router, impl FnMut(Head<'_, Metadata>) -> Option<GrpcExchange> + use<>) {
         let mut remote = Remote::new(&connection.remote_text());
         if self.0.common_names_are_users
             && let Some(certificate) = &connection.certificate
         {
             remote = remote.with_common_name(certificate.common_name());
         }
-        Router { handlers: Arc::clone(&self.0), traffic, connection, remote }
+        let has_grpc = matches!(traffic, Traffic::GrpcAndHttp | Traffic::Grpc);
+        let mut session = has_grpc.then(|| self.0.grpc.session(remote.clone()));
+        let router = Router { handlers: Arc::clone(&self.0), traffic, connection, remote };
+        let handlers = Arc::clone(&self.0);
+        (router, move |head: Head<'_, Metadata>| handlers.open_call(session.as_mut(), head))
+    }
+}
+
+impl Handlers {
+    /// Sees every HTTP/2 request, and opens those that are gRPC calls.
+    fn open_call(
+        &self,
+        session: Option<&mut Session>,
+        head: Head<'_, Metadata>,
+    ) -> Option<GrpcExchange> {
+        let fields = || head.fields().map(|field| (field.name, field.value));
+        if self.http2_debug {
+            http2_debug::print_headers(fields());
+        }
+        let mut call = session?.open(head)?;
+        if let Some(span) = self.tracer.as_ref().and_then(|it| it.span(head.path(), fields())) {
+            call.on_status(|status| span.finish(status.code.number(), &status.message));
+        }
+        Some(call)
     }
 }
 
@@ -146,15 +175,15 @@ pub struct Router {
 
 /// The handler of a request that is not gRPC, and what it needs besides the head.
 enum Call {
-    Gateway { gateway: Gateway<api::Server>, path: String, body: Incoming },
-    V2 { v2: Arc<V2Api<api::Server>>, body: Incoming },
+    Gateway { gateway: Gateway<api::Server>, path: String, body: RequestBody },
+    V2 { v2: Arc<V2Api<api::Server>>, body: RequestBody },
     Endpoint,
 }
 
 impl Router {
     /// Picks the handler. The body of a request for an endpoint is dropped at once: if an unread
     /// body lives until the response is polled and garbage follows it, hyper loses the response.
-    fn route(&self, head: &Parts, body: Incoming) -> Call {
+    fn route(&self, head: &Parts, body: RequestBody) -> Call {
         if let Some(v2) = self.handlers.v2.as_ref().filter(|v2| v2.serves(head)) {
             return Call::V2 { v2: Arc::clone(v2), body };
         }
@@ -168,9 +197,7 @@ impl Router {
     async fn serve_http(self, head: Parts, call: Call) -> Response<ResponseBody> {
         match self.traffic {
             Traffic::GrpcAndHttp | Traffic::Http => self.serve_client(head, call).await,
-            Traffic::Metrics => {
-                self.handlers.metrics_endpoints.call(&head).await.map(ResponseBody::http)
-            }
+            Traffic::Metrics => self.handlers.metrics_endpoints.call(&head).await.map(boxed),
             Traffic::Grpc => empty_response(StatusCode::UNSUPPORTED_MEDIA_TYPE),
         }
     }
@@ -178,22 +205,20 @@ impl Router {
     /// Applies the access controller, then passes the request to its handler.
     async fn serve_client(&self, head: Parts, call: Call) -> Response<ResponseBody> {
         if let Some(refusal) = self.refusal(&head, &call) {
-            return refusal.map(ResponseBody::http);
+            return refusal.map(boxed);
         }
         let origin = self.handlers.access.allowed_origin(&head);
         let mut response = match call {
             _ if head.method == Method::OPTIONS => empty_response(StatusCode::OK),
             Call::Gateway { path, .. } if path == "/v3" => {
-                httpd::head::moved(&head, "/v3/").map(ResponseBody::http)
+                httpd::head::moved(&head, "/v3/").map(boxed)
             }
             Call::Gateway { gateway, path, body } => {
-                gateway.call(&path, Request::from_parts(head, body)).await.map(ResponseBody::http)
+                gateway.call(&path, Request::from_parts(head, body)).await.map(boxed)
             }
             // Boxed, so that the futures of other requests do not grow.
-            Call::V2 { v2, body } => {
-                Box::pin(v2.call(&head, body, &self.remote)).await.map(ResponseBody::http)
-            }
-            Call::Endpoint => self.serve_endpoint(&head).await.map(ResponseBody::http),
+            Call::V2 { v2, body } => Box::pin(v2.call(&head, body, &self.remote)).await.map(boxed),
+            Call::Endpoint => self.serve_endpoint(&head).await.map(boxed),
         };
         if let Some(origin) = origin {
             access::add_cors_headers(response.headers_mut(), origin);
@@ -241,96 +266,23 @@ fn gateway_path(head: &Parts) -> Option<String> {
 }
 
 fn empty_response(status: StatusCode) -> Response<ResponseBody> {
-    let mut response = Response::new(ResponseBody::http(Empty::new()));
+    let mut response = Response::new(boxed(Empty::new()));
     *response.status_mut() = status;
     response
 }
 
-impl hyper::service::Service<Request<Incoming>> for Router {
+fn boxed(body: impl Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static) -> ResponseBody {
+    body.map_err(Into::into).boxed_unsync()
+}
+
+impl hyper::service::Service<Request<RequestBody>> for Router {
     type Response = Response<ResponseBody>;
     type Error = Infallible;
-    type Future = ResponseFuture;
+    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
 
-    fn call(&self, request: Request<Incoming>) -> Self::Future {
-        if self.handlers.http2_debug {
-            http2_debug::print_headers(&request);
-        }
-        // Only HTTP/2 is gRPC, as in Go: a browser must not get past the host whitelist by setting
-        // the content type.
-        if matches!(self.traffic, Traffic::GrpcAndHttp | Traffic::Grpc)
-            && request.version() == Version::HTTP_2
-            && rpc::is_grpc(&request)
-        {
-            let span = self.handlers.tracer.as_ref().and_then(|tracer| tracer.span(&request));
-            let future = self.handlers.grpc.call(request, Some(&self.remote));
-            let Some(span) = span else { return ResponseFuture::Grpc(future) };
-            return ResponseFuture::Http(Box::pin(async move {
-                let Ok(response) = future.await;
-                span.attach(response).map(ResponseBody::http)
-            }));
-        }
+    fn call(&self, request: Request<RequestBody>) -> Self::Future {
         let (head, body) = request.into_parts();
-        let call = self.route(&head, body);
-        ResponseFuture::Http(Box::pin(self.clone().serve_http(head, call)))
-    }
-}
-
-/// A pending response. An enum, so that gRPC calls need no second allocation.
-pub enum ResponseFuture {
-    Grpc(rpc::ResponseFuture),
-    Http(Pin<Box<dyn Future<Output = Response<ResponseBody>> + Send>>),
-}
-
-impl Future for ResponseFuture {
-    type Output = Result<Response<ResponseBody>, Infallible>;
-
-    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        match self.get_mut() {
-            Self::Grpc(future) => {
-                future.as_mut().poll(context).map_ok(|response| response.map(ResponseBody::Grpc))
-            }
-            Self::Http(future) => future.as_mut().poll(context).map(Ok),
-        }
-    }
-}
-
-/// The body of a response; both kinds may stream.
-pub enum ResponseBody {
-    Grpc(GrpcBody),
-    Http(UnsyncBoxBody<Bytes, BoxError>),
-}
-
-impl ResponseBody {
-    fn http(body: impl Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static) -> Self {
-        Self::Http(body.map_err(Into::into).boxed_unsync())
-    }
-}
-
-impl Body for ResponseBody {
-    type Data = Bytes;
-    type Error = BoxError;
-
-    fn poll_frame(
-        self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
-        match self.get_mut() {
-            Self::Grpc(body) => Pin::new(body).poll_frame(context).map_err(Into::into),
-            Self::Http(body) => Pin::new(body).poll_frame(context),
-        }
-    }
-
-    fn is_end_stream(&self) -> bool {
-        match self {
-            Self::Grpc(body) => body.is_end_stream(),
-            Self::Http(body) => body.is_end_stream(),
-        }
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        match self {
-            Self::Grpc(body) => body.size_hint(),
-            Self::Http(body) => body.size_hint(),
-        }
+        let (call, router) = (self.route(&head, body), self.clone());
+        Box::pin(async { Ok(router.serve_http(head, call).await) })
     }
 }

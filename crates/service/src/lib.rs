@@ -8,6 +8,7 @@
 
 mod caller;
 pub mod check;
+mod chunked;
 mod health;
 mod overlap;
 pub mod recipes;
@@ -16,6 +17,7 @@ pub mod stream;
 
 pub use crate::service::{DynService, Service};
 pub use caller::{Caller, Remote};
+pub use chunked::{ChunkedRange, RangeReply};
 pub use health::{Health, Read, Versions};
 pub use proto::error::Status as Error;
 pub use stream::{Replies, Requests, replies, requests};

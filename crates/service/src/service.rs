@@ -12,14 +12,18 @@ use proto::{v3electionpb, v3lockpb};
 
 use crate::Error;
 use crate::caller::Caller;
+use crate::chunked::RangeReply;
 use crate::health::{Health, Read, Versions};
 use crate::stream::{Replies, Requests};
 
 /// The future of a [`DynService`] method.
-type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+pub type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// The two halves of a watch stream.
 type WatchStream = (Requests<pb::WatchRequest>, Replies<raw::WatchResponse>);
+
+/// The result of each request in a batch of keep-alives.
+type KeepAliveResults = Vec<Result<pb::LeaseKeepAliveResponse, Error>>;
 
 macro_rules! service {
     ($( $(#[$doc:meta])* $name:ident($request:ty) -> $reply:ty; )*) => {
@@ -35,6 +39,26 @@ macro_rules! service {
                     request: $request,
                 ) -> impl Future<Output = Result<$reply, Error>> + Send;
             )*
+
+            /// Like [`range`](Self::range), but a large response may be produced in chunks.
+            fn range_chunked(
+                &self,
+                caller: &Caller,
+                request: pb::RangeRequest,
+            ) -> impl Future<Output = Result<RangeReply, Error>> + Send {
+                async move { Service::range(self, caller, request).await.map(RangeReply::Whole) }
+            }
+
+            /// Several messages of `Lease.LeaseKeepAlive`, served concurrently. The results are in
+            /// request order, and may stop after an error.
+            fn lease_keep_alives(
+                &self,
+                caller: &Caller,
+                requests: Vec<pb::LeaseKeepAliveRequest>,
+            ) -> impl Future<Output = KeepAliveResults> + Send {
+                let renew = |request| Service::lease_keep_alive(self, caller, request);
+                futures_util::future::join_all(requests.into_iter().map(renew))
+            }
 
             /// `Watch.Watch`: takes create, cancel and progress requests, and yields responses and
             /// events until the caller drops the [`Replies`].
@@ -82,6 +106,13 @@ macro_rules! service {
                     -> Boxed<'a, Result<$reply, Error>>;
             )*
             fn watch<'a>(&'a self, caller: &'a Caller) -> Boxed<'a, Result<WatchStream, Error>>;
+            fn range_chunked<'a>(&'a self, caller: &'a Caller, request: pb::RangeRequest)
+                -> Boxed<'a, Result<RangeReply, Error>>;
+            fn lease_keep_alives<'a>(
+                &'a self,
+                caller: &'a Caller,
+                requests: Vec<pb::LeaseKeepAliveRequest>,
+            ) -> Boxed<'a, KeepAliveResults>;
             fn check_stream(&self, caller: &Caller) -> Result<(), Error>;
             fn stream_aborted<'a>(&'a self, caller: &'a Caller) -> Boxed<'a, Error>;
             fn health(&self) -> Health;
@@ -99,6 +130,20 @@ macro_rules! service {
 
             fn watch<'a>(&'a self, caller: &'a Caller) -> Boxed<'a, Result<WatchStream, Error>> {
                 Box::pin(Service::watch(self, caller))
+            }
+
+            fn range_chunked<'a>(&'a self, caller: &'a Caller, request: pb::RangeRequest)
+                -> Boxed<'a, Result<RangeReply, Error>>
+            {
+                Box::pin(Service::range_chunked(self, caller, request))
+            }
+
+            fn lease_keep_alives<'a>(
+                &'a self,
+                caller: &'a Caller,
+                requests: Vec<pb::LeaseKeepAliveRequest>,
+            ) -> Boxed<'a, KeepAliveResults> {
+                Box::pin(Service::lease_keep_alives(self, caller, requests))
             }
 
             fn check_stream(&self, caller: &Caller) -> Result<(), Error> {

@@ -1,21 +1,69 @@
 //! The two directions of a stream, independent of the transport: bounded queues with backpressure.
+//!
+//! A server that has queues of its own implements [`RequestSink`] and [`ReplySource`] on them, and
+//! needs no task to move the messages.
+
+use std::fmt;
+use std::task::{Context, Poll};
 
 use tokio::sync::mpsc;
 
 use crate::Error;
+pub use crate::service::Boxed;
 
 /// The number of messages that a stream buffers before its sender waits. The producer of a message
 /// bounds its size.
 pub const STREAM_MESSAGES_MAX: usize = 16;
 
+/// The server's end of [`Requests`].
+pub trait RequestSink<T>: Send + Sync {
+    /// See [`Requests::send`].
+    fn send(&self, request: T) -> Boxed<'_, bool>;
+
+    /// See [`Requests::closed`].
+    fn closed(&self) -> Boxed<'_, ()>;
+}
+
+impl<T: Send> RequestSink<T> for mpsc::Sender<T> {
+    fn send(&self, request: T) -> Boxed<'_, bool> {
+        Box::pin(async { Self::send(self, request).await.is_ok() })
+    }
+
+    fn closed(&self) -> Boxed<'_, ()> {
+        Box::pin(Self::closed(self))
+    }
+}
+
+/// The server's end of [`Replies`].
+pub trait ReplySource<T>: Send + Sync {
+    /// See [`Replies::poll_next`].
+    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<T, Error>>>;
+}
+
+impl<T: Send> ReplySource<T> for mpsc::Receiver<Result<T, Error>> {
+    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<T, Error>>> {
+        self.poll_recv(context)
+    }
+}
+
 /// The sending half of a request stream, held by the transport.
-#[derive(Debug)]
-pub struct Requests<T>(mpsc::Sender<T>);
+pub struct Requests<T>(Box<dyn RequestSink<T>>);
+
+impl<T> fmt::Debug for Requests<T> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Requests").finish_non_exhaustive()
+    }
+}
 
 impl<T> Requests<T> {
+    /// A stream whose requests go directly to `sink`.
+    pub fn new(sink: impl RequestSink<T> + 'static) -> Self {
+        Self(Box::new(sink))
+    }
+
     /// Sends a request, waiting for capacity. Returns `false` if the stream is closed.
     pub async fn send(&self, request: T) -> bool {
-        self.0.send(request).await.is_ok()
+        self.0.send(request).await
     }
 
     /// Resolves when the stream is closed.
@@ -25,40 +73,49 @@ impl<T> Requests<T> {
 }
 
 /// The receiving half of a response stream, held by the transport. An error is the last item.
-#[derive(Debug)]
-pub struct Replies<T>(mpsc::Receiver<Result<T, Error>>);
+pub struct Replies<T>(Box<dyn ReplySource<T>>);
+
+impl<T> fmt::Debug for Replies<T> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Replies").finish_non_exhaustive()
+    }
+}
 
 impl<T> Replies<T> {
+    /// A stream whose responses come directly from `source`.
+    pub fn new(source: impl ReplySource<T> + 'static) -> Self {
+        Self(Box::new(source))
+    }
+
     /// The next response; `None` once the stream is closed.
     pub async fn next(&mut self) -> Option<Result<T, Error>> {
-        self.0.recv().await
+        std::future::poll_fn(|context| self.poll_next(context)).await
     }
 
     /// Polls for the next response, like `Stream::poll_next`.
-    pub fn poll_next(
-        &mut self,
-        context: &mut std::task::Context<'_>,
-    ) -> std::task::Poll<Option<Result<T, Error>>> {
-        self.0.poll_recv(context)
+    pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<T, Error>>> {
+        self.0.poll_next(context)
     }
 }
 
 /// Creates a request queue. Returns the transport's half and the server's half.
 #[must_use]
-pub fn requests<T>() -> (Requests<T>, mpsc::Receiver<T>) {
+pub fn requests<T: Send + 'static>() -> (Requests<T>, mpsc::Receiver<T>) {
     let (sender, receiver) = mpsc::channel(STREAM_MESSAGES_MAX);
-    (Requests(sender), receiver)
+    (Requests::new(sender), receiver)
 }
 
 /// Creates a response queue. Returns the server's half and the transport's half.
 #[must_use]
-pub fn replies<T>() -> (mpsc::Sender<Result<T, Error>>, Replies<T>) {
+pub fn replies<T: Send + 'static>() -> (mpsc::Sender<Result<T, Error>>, Replies<T>) {
     replies_of(STREAM_MESSAGES_MAX)
 }
 
 /// Like [`replies`], with a smaller capacity for large messages.
 #[must_use]
-pub fn replies_of<T>(messages_max: usize) -> (mpsc::Sender<Result<T, Error>>, Replies<T>) {
+pub fn replies_of<T: Send + 'static>(
+    messages_max: usize,
+) -> (mpsc::Sender<Result<T, Error>>, Replies<T>) {
     let (sender, receiver) = mpsc::channel(messages_max);
-    (sender, Replies(receiver))
+    (sender, Replies::new(receiver))
 }

@@ -42,7 +42,6 @@ mod run;
 mod scenario;
 mod servers;
 mod sim;
-mod streams;
 mod summary;
 mod tasks;
 mod trace;

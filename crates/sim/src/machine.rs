@@ -16,7 +16,6 @@ use crate::executor::{Local, TaskId};
 use crate::kernel::{Kernel, Owner};
 use crate::members::Role;
 use crate::network::SimNetwork;
-use crate::streams::Streams;
 use crate::tasks::SimTasks;
 
 /// The slot that receives the result of a start-up.
@@ -55,8 +54,6 @@ pub struct Machine {
     /// The number of the current or most recent process.
     pub(crate) process: u64,
     pub(crate) stage: Stage,
-    /// The runtime for the process's API streams.
-    pub(crate) streams: Streams,
     /// The process's metrics.
     pub(crate) registry: Registry,
     pub(crate) clocks: Clocks,
@@ -97,7 +94,6 @@ impl Machine {
             is_past_bootstrap: false,
             process: 0,
             stage: Stage::Down,
-            streams: Streams::new(),
             registry: Registry::new(),
             clocks: Clocks::true_time(),
             clock: SimClock::new(),
@@ -247,7 +243,6 @@ impl Machine {
     /// Kills the process.
     pub(crate) fn stop(&mut self) {
         self.resume();
-        self.streams = Streams::new();
         match std::mem::replace(&mut self.stage, Stage::Down) {
             Stage::Down => {}
             Stage::Starting(_, outcome) => {

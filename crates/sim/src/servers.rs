@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use api::{Server, Settings};
 use auth::password::Cost;
 use node::Node;
-use tokio::runtime::Handle;
 
 use crate::machine::Machine;
 
@@ -21,8 +20,6 @@ pub struct ServerHandle {
     pub server: Arc<Server>,
     /// The member's node.
     pub node: Node,
-    /// The runtime on which the API spawns its stream tasks.
-    pub streams: Handle,
 }
 
 /// The reachable members, by machine number.
@@ -35,7 +32,7 @@ impl Servers {
     }
 
     pub(crate) fn register(&self, machine: &Machine, node: &Node) {
-        let Machine { number, process, options, streams, .. } = machine;
+        let Machine { number, process, options, .. } = machine;
         let (number, process) = (*number, *process);
         let settings = Settings {
             txn_ops_max: 128,
@@ -44,8 +41,7 @@ impl Servers {
             election: options.settings.election,
         };
         let server = Arc::new(Server::new(node.clone(), settings));
-        let streams = streams.handle();
-        let handle = ServerHandle { number, process, server, node: node.clone(), streams };
+        let handle = ServerHandle { number, process, server, node: node.clone() };
         self.lock().insert(number, handle);
     }
 

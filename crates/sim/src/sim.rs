@@ -45,7 +45,6 @@ enum Choice {
     Work(usize),
     Step(usize, Worker),
     Opened(usize),
-    Streams(usize),
 }
 
 /// How a process is terminated.
@@ -207,7 +206,6 @@ impl Sim {
             Choice::Work(index) => self.do_work(index),
             Choice::Step(number, part) => self.step_worker(number, part),
             Choice::Opened(number) => self.opened(number),
-            Choice::Streams(number) => self.serve_streams(number),
         }
         true
     }
@@ -235,9 +233,6 @@ impl Sim {
                 Stage::Up(_) => {
                     let parts = Worker::ALL.into_iter().filter(|part| machine.is_due(*part, now));
                     choices.extend(parts.map(|part| Choice::Step(machine.number, part)));
-                    if machine.streams.has_ready_tasks() && machine.paused_until <= now {
-                        choices.push(Choice::Streams(machine.number));
-                    }
                 }
                 Stage::Opened(_) if machine.disk_until.max(machine.paused_until) <= now => {
                     choices.push(Choice::Opened(machine.number));
@@ -299,14 +294,6 @@ impl Sim {
                 Err(error) => self.failed(number, &format!("does not start: {error}")),
             }
         }
-    }
-
-    fn serve_streams(&mut self, number: usize) {
-        let now = self.kernel.now();
-        self.kernel.hash_numbers([8, number as u64, now.0]);
-        self.machines[number].disk.begin_at(now);
-        self.machines[number].streams.run_ready();
-        self.check_failure(number);
     }
 
     fn do_work(&mut self, index: usize) {

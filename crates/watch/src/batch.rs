@@ -6,6 +6,8 @@
 //! Invariants: a batch covers whole revisions; if more than one of them has events, the encoded
 //! events, `prev_kv` included, take at most [`Limits::read_bytes_max`].
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use prost::Message;
 use proto::raw;
@@ -42,6 +44,32 @@ impl<H: History> Matcher<'_, H> {
     }
 }
 
+/// A watcher's positions in the events of a batch, as ascending runs. Watchers of the same keys
+/// have a single run, which needs no allocation.
+#[derive(Default)]
+struct Positions {
+    earlier: Vec<Range<usize>>,
+    last: Range<usize>,
+}
+
+impl Positions {
+    fn push(&mut self, position: usize) {
+        if position == self.last.end {
+            self.last.end += 1;
+            return;
+        }
+        let before = std::mem::replace(&mut self.last, position..position + 1);
+        if !before.is_empty() {
+            self.earlier.push(before);
+        }
+    }
+
+    /// The runs, cut off at position `end`.
+    fn before(&self, end: usize) -> impl Iterator<Item = Range<usize>> {
+        self.earlier.iter().chain([&self.last]).map(move |run| run.start.min(end)..run.end.min(end))
+    }
+}
+
 /// Encoded events of consecutive revisions, with the watchers that each event goes to.
 pub(crate) struct Batch {
     /// The last revision covered. Events after it belong to a revision that did not fit.
@@ -50,18 +78,27 @@ pub(crate) struct Batch {
     /// Encoded events with their revisions, ascending.
     events: Vec<(i64, Bytes)>,
     /// Positions in `events` by watcher id.
-    recipients: IdMap<u64, Vec<usize>>,
+    positions: IdMap<u64, Positions>,
+    /// The keys of `positions`, in the order of their first match, which is mostly ascending.
+    recipients: Vec<u64>,
     /// The size of `events` in a response, in bytes.
     bytes: usize,
-    /// The number of positions in `recipients`.
+    /// The number of events summed over all watchers.
     matches: usize,
 }
 
 impl Batch {
     /// An empty batch that starts at revision `from`.
     pub(crate) fn new(from: i64, limits: Limits) -> Self {
-        let recipients = IdMap::default();
-        Self { through: from - 1, limits, events: Vec::new(), recipients, bytes: 0, matches: 0 }
+        Self {
+            through: from - 1,
+            limits,
+            events: Vec::new(),
+            positions: IdMap::default(),
+            recipients: Vec::new(),
+            bytes: 0,
+            matches: 0,
+        }
     }
 
     /// Adds all changes of the next revision. Returns false if they do not fit, which completes the
@@ -90,16 +127,16 @@ impl Batch {
 
     /// The ids of the watchers that matched, in the order of their creation.
     pub(crate) fn recipients(&self) -> Vec<u64> {
-        let mut ids: Vec<u64> = self.recipients.keys().copied().collect();
+        let mut ids = self.recipients.clone();
         ids.sort_unstable();
         ids
     }
 
-    /// A watcher's events up to and including revision `through`.
-    pub(crate) fn events(&self, id: u64, through: i64) -> impl ExactSizeIterator<Item = &Bytes> {
-        let positions = self.recipients.get(&id).map_or(&[][..], Vec::as_slice);
-        let count = positions.partition_point(|position| self.events[*position].0 <= through);
-        positions[..count].iter().map(|position| &self.events[*position].1)
+    /// A watcher's events up to and including revision `through`, in runs that may be empty.
+    pub(crate) fn events(&self, id: u64, through: i64) -> impl Iterator<Item = &[(i64, Bytes)]> {
+        let end = self.events.partition_point(|(revision, _)| *revision <= through);
+        let runs = self.positions.get(&id).into_iter().flat_map(move |all| all.before(end));
+        runs.map(|run| &self.events[run])
     }
 
     fn add_change<H: History>(
@@ -110,6 +147,9 @@ impl Batch {
     ) -> Result<(), H::Error> {
         let mut found = Vec::new();
         matcher.index.find(&change.key, &mut |id| found.push(id));
+        if self.positions.is_empty() {
+            self.positions.reserve(found.len());
+        }
         // The event's position and size, without and with `prev_kv`.
         let mut encoded = [None; 2];
         for id in found {
@@ -127,8 +167,12 @@ impl Batch {
                     *slot.insert((self.events.len() - 1, bytes))
                 }
             };
-            let positions = self.recipients.entry(id).or_default();
-            let envelope = if positions.is_empty() { response::ENVELOPE_WEIGHT_MAX } else { 0 };
+            let mut envelope = 0;
+            let positions = self.positions.entry(id).or_insert_with(|| {
+                self.recipients.push(id);
+                envelope = response::ENVELOPE_WEIGHT_MAX;
+                Positions::default()
+            });
             charge(watcher.stream, bytes + envelope);
             positions.push(position);
             self.matches += 1;

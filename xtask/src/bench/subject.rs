@@ -1,46 +1,54 @@
 //! The two servers under comparison, and the load generator.
 
 use anyhow::{Context, Result, ensure};
-use harness::{Cluster, ClusterOptions, Folder, Network, Port, Server, ServerOptions};
+use harness::pki::{Ca, Profile};
+use harness::{Cluster, ClusterOptions, Network, Port};
 use serde_json::Value;
-use std::path::PathBuf;
+use std::fmt;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Instant;
 
+use super::results::{Samples, Side, shown};
 use crate::release;
-
-/// One of the two servers under comparison.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Side {
-    /// Go etcd.
-    Reference,
-    /// This project's server.
-    Oxetcd,
-}
-
-/// Both sides, in the order of the table's columns.
-pub const SIDES: [Side; 2] = [Side::Reference, Side::Oxetcd];
-
-/// One value per side.
-#[derive(Clone, Debug, Default)]
-pub struct Pair<T> {
-    pub reference: T,
-    pub oxetcd: T,
-}
-
-impl<T> Pair<T> {
-    /// The value of `side`.
-    pub fn side(&mut self, side: Side) -> &mut T {
-        match side {
-            Side::Reference => &mut self.reference,
-            Side::Oxetcd => &mut self.oxetcd,
-        }
-    }
-}
 
 /// The order of the sides in a round. It alternates, because the second server finds the machine in
 /// a different state.
 pub fn order(round: usize) -> [Side; 2] {
-    if round.is_multiple_of(2) { SIDES } else { [Side::Oxetcd, Side::Reference] }
+    let (go, oxetcd) = (Side::Reference, Side::Oxetcd);
+    if round.is_multiple_of(2) { [go, oxetcd] } else { [oxetcd, go] }
+}
+
+/// The size of the benchmarks.
+#[derive(Clone, Copy, Debug)]
+pub struct Scale {
+    /// Divides the numbers of requests and keys.
+    pub divisor: u64,
+    /// The number of runs from which a median is taken.
+    pub rounds: usize,
+}
+
+impl Scale {
+    /// The scaled value of a full-size `count`.
+    pub fn of(self, count: u64) -> u64 {
+        count / self.divisor
+    }
+}
+
+/// What a measurement of one side needs.
+pub struct Run<'a> {
+    pub subjects: &'a Subjects,
+    pub side: Side,
+    pub scale: Scale,
+    pub samples: &'a mut Samples,
+}
+
+impl Run<'_> {
+    /// Adds a sample, and shows it in the progress display.
+    pub fn record(&mut self, name: &str, value: f64) {
+        eprintln!("    {name}: {}", shown(value));
+        self.samples.add(name, self.side, value);
+    }
 }
 
 /// The paths of both servers and of the load generator.
@@ -58,55 +66,68 @@ impl Subjects {
     pub fn prepare() -> Result<Self> {
         let reference = harness::reference()?;
         let built = release::binaries(&["etcd", "benchmark"])?;
-        Ok(Self {
-            reference: reference.program("etcd"),
-            oxetcd: built.join("etcd"),
-            benchmark: built.join("benchmark"),
-            reference_version: reference.version,
-        })
+        let [oxetcd, benchmark] = ["etcd", "benchmark"].map(|name| built.join(name));
+        for program in [&oxetcd, &benchmark] {
+            ensure!(program.is_file(), "{} does not exist", program.display());
+        }
+        let reference_version = reference.version.clone();
+        Ok(Self { reference: reference.program("etcd"), oxetcd, benchmark, reference_version })
     }
 
-    /// Starts a server of `side` with an empty data directory.
-    pub fn start(&self, side: Side) -> Result<Subject<'_>> {
-        let folder = Folder::new("bench")?;
-        let options = ServerOptions {
-            program: self.program(side).clone(),
-            name: "bench".to_owned(),
-            data_dir: folder.path().join("data"),
-            log: folder.path().join("log"),
-            arguments: vec!["--log-level=warn".to_owned()],
-            variables: Vec::new(),
-        };
-        let ports = [Port::take()?, Port::take()?];
-        let server = Server::start(&options, &ports[0], &ports[1])?;
-        Ok(Subject { benchmark: &self.benchmark, options, ports, server, _folder: folder })
+    /// Starts one member of `side` with an empty data directory.
+    pub fn start(&self, side: Side) -> Result<Subject> {
+        self.stopped(side, 1)?.started()
     }
 
     /// Starts a three-member cluster of `side`.
-    pub fn start_three(&self, side: Side) -> Result<ThreeMembers<'_>> {
-        let options = ClusterOptions {
-            programs: vec![self.program(side).clone(); 3],
-            arguments: vec!["--log-level=warn".to_owned()],
-            network: Network::Loopback,
-        };
-        Ok(ThreeMembers { benchmark: &self.benchmark, cluster: Cluster::started(&options)? })
+    pub fn start_three(&self, side: Side) -> Result<Subject> {
+        self.stopped(side, 3)?.started()
     }
 
-    fn program(&self, side: Side) -> &PathBuf {
-        match side {
+    /// Starts one member of `side` that requires client certificates.
+    ///
+    /// HTTP gets a port of its own, because Go otherwise serves gRPC through the slower `net/http`.
+    pub fn start_with_tls(&self, side: Side) -> Result<Subject> {
+        let mut subject = self.stopped(side, 1)?;
+        let ca = Ca::new(subject.cluster.folder(), "ca")?;
+        let server = ca.issue("server", &Profile::loopback("server"))?;
+        let client = ca.issue("client", &Profile::client("client"))?;
+        let file = |flag: &str, file: &Path| format!("--{flag}={}", file.display());
+        let (http, metrics) = (Port::take()?, Port::take()?);
+        let member = subject.cluster.member(0);
+        let endpoint = member.endpoint();
+        member.options.arguments.extend([
+            format!("--listen-client-urls=https://{endpoint}"),
+            format!("--advertise-client-urls=https://{endpoint}"),
+            format!("--listen-client-http-urls=https://127.0.0.1:{}", http.number()),
+            format!("--listen-metrics-urls={}", metrics.url()),
+            "--client-cert-auth".to_owned(),
+            file("trusted-ca-file", &ca.cert_file),
+            file("cert-file", &server.cert_file),
+            file("key-file", &server.key_file),
+        ]);
+        subject.client_flags = vec![
+            file("cacert", &ca.cert_file),
+            file("cert", &client.cert_file),
+            file("key", &client.key_file),
+        ];
+        subject.ports.extend([http, metrics]);
+        subject.started()
+    }
+
+    fn stopped(&self, side: Side, members: usize) -> Result<Subject> {
+        let program = match side {
             Side::Reference => &self.reference,
             Side::Oxetcd => &self.oxetcd,
-        }
+        };
+        let cluster = Cluster::new(&ClusterOptions {
+            programs: vec![program.clone(); members],
+            arguments: Vec::new(),
+            network: Network::Loopback,
+        })?;
+        let benchmark = self.benchmark.clone();
+        Ok(Subject { benchmark, cluster, client_flags: Vec::new(), ports: Vec::new() })
     }
-}
-
-/// A running server.
-pub struct Subject<'a> {
-    benchmark: &'a PathBuf,
-    options: ServerOptions,
-    ports: [Port; 2],
-    server: Server,
-    _folder: Folder,
 }
 
 /// The concurrency and request count of a workload.
@@ -130,86 +151,68 @@ impl Load {
     }
 }
 
-/// The results of one workload.
-#[derive(Clone, Copy, Default, Debug)]
-pub struct Figures {
-    pub per_second: f64,
-    pub p50_ms: f64,
-    pub p99_ms: f64,
-    pub cpu_s_per_100k: f64,
-    pub resident_mib: f64,
-    /// The server's CPU time since it started.
-    pub cpu_s: f64,
-    pub newest_revision: i64,
+/// A running member or cluster.
+pub struct Subject {
+    benchmark: PathBuf,
+    cluster: Cluster,
+    /// The TLS flags of the load generator.
+    client_flags: Vec<String>,
+    /// Keeps the ports of additional listeners reserved.
+    ports: Vec<Port>,
 }
 
-impl Subject<'_> {
-    /// Runs a workload of the `benchmark` program against the server. CPU time is reported per
-    /// request, or per event for watches.
+impl Subject {
+    fn started(mut self) -> Result<Self> {
+        self.cluster.start()?;
+        Ok(self)
+    }
+
+    /// Runs the `benchmark` program with the space-separated arguments `workload`. Connections are
+    /// spread over all members.
     ///
     /// # Errors
-    /// If a request fails. The error includes the tail of the server's log.
-    pub fn load(&self, load: Load, workload: &[&str]) -> Result<Figures> {
-        let servers = [(self.server.endpoint(), self.server.pid())];
-        benchmark(self.benchmark, &servers, load, workload).with_context(|| {
-            format!("the server's log ends with\n{}", log_tail(&self.server.log()))
-        })
+    /// If a request fails. The error includes the tail of the first member's log.
+    pub fn load(&self, load: Load, workload: &str) -> Result<Figures> {
+        let members = self.cluster.members();
+        let pids = members.iter().map(|member| Ok(member.server()?.pid().to_string()));
+        let output = Command::new(&self.benchmark)
+            .arg(format!("--endpoints={}", self.cluster.endpoints().join(",")))
+            .arg(format!("--pids={}", pids.collect::<Result<Vec<_>>>()?.join(",")))
+            .arg(format!("--clients={}", load.clients))
+            .arg(format!("--conns={}", load.connections))
+            .arg(format!("--total={}", load.requests))
+            .arg(format!("--warm-up={}", load.warm_up))
+            .arg("--format=json")
+            .args(&self.client_flags)
+            .args(workload.split(' '))
+            .stdin(Stdio::null())
+            .stderr(Stdio::inherit())
+            .output()
+            .context("run benchmark")?;
+        ensure!(
+            output.status.success(),
+            "benchmark {workload} failed; the server's log ends with\n{}",
+            log_tail(&members[0].server()?.log())
+        );
+        let results: Value =
+            serde_json::from_slice(&output.stdout).context("parse the benchmark output")?;
+        figures(&results).context("the benchmark output lacks a field")
     }
 
-    /// Stops the server gracefully and restarts it on the same data. Returns the seconds from
-    /// process start until it serves requests.
-    pub fn restart(self) -> Result<(Self, f64)> {
-        let Self { server, .. } = self;
-        server.terminate()?;
-        let start = std::time::Instant::now();
-        let server = Server::start(&self.options, &self.ports[0], &self.ports[1])?;
-        Ok((Self { server, ..self }, start.elapsed().as_secs_f64()))
+    /// The CPU time since the start and the memory, read with a minimal request.
+    pub fn usage(&self) -> Result<Figures> {
+        self.load(Load::new(1, 1, 1), "range 0")
     }
-}
 
-/// A running three-member cluster.
-pub struct ThreeMembers<'a> {
-    benchmark: &'a PathBuf,
-    cluster: Cluster,
-}
-
-impl ThreeMembers<'_> {
-    /// As [`Subject::load`], with connections spread over all members. CPU time is the sum of the
-    /// three members, and memory is the maximum.
-    pub fn load(&self, load: Load, workload: &[&str]) -> Result<Figures> {
-        let members = self.cluster.members().iter();
-        let servers = members.map(|member| Ok((member.endpoint(), member.server()?.pid())));
-        let servers = servers.collect::<Result<Vec<_>>>()?;
-        benchmark(self.benchmark, &servers, load, workload)
+    /// Stops a single member gracefully and restarts it on the same data. Returns the seconds from
+    /// process start until it is ready, which includes a linearizable read.
+    pub fn restart(&mut self) -> Result<f64> {
+        let member = self.cluster.member(0);
+        member.terminate()?;
+        let start = Instant::now();
+        member.start()?;
+        Ok(start.elapsed().as_secs_f64())
     }
-}
-
-/// Runs the `benchmark` program against `servers`, each given as address and process ID.
-fn benchmark(
-    program: &PathBuf,
-    servers: &[(String, u32)],
-    load: Load,
-    workload: &[&str],
-) -> Result<Figures> {
-    let list =
-        |part: fn(&(String, u32)) -> String| servers.iter().map(part).collect::<Vec<_>>().join(",");
-    let output = Command::new(program)
-        .arg(format!("--endpoints={}", list(|(endpoint, _)| endpoint.clone())))
-        .arg(format!("--pids={}", list(|(_, pid)| pid.to_string())))
-        .arg(format!("--clients={}", load.clients))
-        .arg(format!("--conns={}", load.connections))
-        .arg(format!("--total={}", load.requests))
-        .arg(format!("--warm-up={}", load.warm_up))
-        .arg("--format=json")
-        .args(workload)
-        .stdin(Stdio::null())
-        .stderr(Stdio::inherit())
-        .output()
-        .context("run benchmark")?;
-    ensure!(output.status.success(), "benchmark of {workload:?} failed");
-    let results: Value =
-        serde_json::from_slice(&output.stdout).context("parse the benchmark output")?;
-    figures(&results).context("the benchmark output lacks a field")
 }
 
 /// The last lines of a log.
@@ -219,39 +222,66 @@ fn log_tail(log: &str) -> String {
     lines[lines.len().saturating_sub(LINES)..].join("\n")
 }
 
+/// The results of one workload, per request or, for watches, per event. CPU time is the sum of the
+/// members, and memory is the maximum.
+#[derive(Clone, Copy, Debug)]
+pub struct Figures {
+    pub seconds: f64,
+    pub per_second: f64,
+    pub p50_ms: f64,
+    pub p99_ms: f64,
+    pub cpu_s_per_100k: f64,
+    pub generator_cpu_s_per_100k: f64,
+    pub resident_mib: f64,
+    /// The highest resident memory since the server started.
+    pub peak_resident_mib: f64,
+    /// The CPU time since the server started.
+    pub cpu_s: f64,
+    pub newest_revision: i64,
+    bytes_per_response: f64,
+}
+
+impl Figures {
+    /// Fails unless the responses had at least `bytes` on average: a short read would look cheap.
+    pub fn ensure_responses_of(&self, bytes: u64) -> Result<()> {
+        let actual = self.bytes_per_response;
+        ensure!(actual >= bytes as f64, "responses had {actual:.0} bytes, expected {bytes}");
+        Ok(())
+    }
+}
+
+impl fmt::Display for Figures {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { per_second, p50_ms, p99_ms, resident_mib, .. } = self;
+        let [server, generator] = [self.cpu_s_per_100k, self.generator_cpu_s_per_100k].map(shown);
+        write!(
+            f,
+            "{server} CPU s per 100k (generator {generator}), {per_second:.0}/s, \
+             p50 {p50_ms:.2} ms, p99 {p99_ms:.2} ms, {resident_mib:.0} MiB"
+        )
+    }
+}
+
 fn figures(results: &Value) -> Option<Figures> {
     let servers = results["servers"].as_array()?;
     let figures = |name: &str| -> Option<Vec<f64>> {
         servers.iter().map(|server| server[name].as_f64()).collect()
     };
     let sum = |name: &str| Some(figures(name)?.iter().sum::<f64>());
-    let largest = figures("resident_bytes")?.into_iter().fold(0.0, f64::max);
-    let requests = results["requests"].as_f64()?;
+    let mib =
+        |name: &str| Some(figures(name)?.into_iter().fold(0.0, f64::max) / f64::from(1 << 20));
+    let (requests, seconds) = (results["requests"].as_f64()?, results["seconds"].as_f64()?);
     Some(Figures {
-        per_second: requests / results["seconds"].as_f64()?,
+        seconds,
+        per_second: requests / seconds,
         p50_ms: results["p50_ms"].as_f64()?,
         p99_ms: results["p99_ms"].as_f64()?,
         cpu_s_per_100k: sum("cpu_seconds")? * 100_000.0 / requests,
-        resident_mib: largest / f64::from(1 << 20),
+        generator_cpu_s_per_100k: results["client_cpu_seconds"].as_f64()? * 100_000.0 / requests,
+        resident_mib: mib("resident_bytes")?,
+        peak_resident_mib: mib("peak_resident_bytes")?,
         cpu_s: sum("cpu_seconds_since_start")?,
         newest_revision: results["newest_revision"].as_i64()?,
+        bytes_per_response: results["response_bytes"].as_f64()? / requests,
     })
-}
-
-/// The median. For an even count, the lower of the two middle values; NaN if there are none.
-pub fn median(mut figures: Vec<f64>) -> f64 {
-    figures.sort_by(f64::total_cmp);
-    figures.get(figures.len().saturating_sub(1) / 2).copied().unwrap_or(f64::NAN)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn median_is_the_lower_middle_value() {
-        assert_eq!(median(vec![3.0, 1.0, 2.0]), 2.0);
-        assert_eq!(median(vec![4.0, 1.0, 2.0, 3.0]), 2.0);
-        assert!(median(Vec::new()).is_nan());
-    }
 }

@@ -2,6 +2,7 @@
 
 use ::auth::Identity;
 use apply::{Response, View};
+use futures_util::future::join_all;
 use node::ApplyResult;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{self as pb, InternalRaftRequest};
@@ -61,6 +62,34 @@ pub(crate) async fn keep_alive(
         Err(error) => return Err(error),
     };
     Ok(pb::LeaseKeepAliveResponse { header, id: request.id, ttl })
+}
+
+/// Renews the leases together if possible, and the others concurrently as in [`keep_alive`].
+pub(crate) async fn keep_alives(
+    server: &Server,
+    principal: &Principal,
+    requests: Vec<pb::LeaseKeepAliveRequest>,
+) -> Vec<Result<pb::LeaseKeepAliveResponse, Error>> {
+    if let [request] = requests[..] {
+        return vec![keep_alive(server, principal, request).await];
+    }
+    let header = server.header_now();
+    let ids: Vec<LeaseId> = requests.iter().map(|request| LeaseId(request.id)).collect();
+    let is_permitted = |view: &View, id: LeaseId| {
+        let user = server.identity_in(view, principal);
+        user.is_ok_and(|user| check_keys(view, &user, id, KeyAccess::Write).is_ok())
+    };
+    let ttls = server.node.leases().renew_batch(&ids, is_permitted).await;
+    let mut others = Vec::new();
+    for (request, _) in requests.iter().zip(&ttls).filter(|(_, ttl)| ttl.is_none()) {
+        others.push(keep_alive(server, principal, *request));
+    }
+    let mut others = join_all(others).await.into_iter();
+    let respond = |(id, ttl): (LeaseId, Option<i64>)| match ttl {
+        Some(ttl) => Ok(pb::LeaseKeepAliveResponse { header, id: id.get(), ttl }),
+        None => others.next().expect("each lease without a TTL has a result"),
+    };
+    ids.into_iter().zip(ttls).map(respond).collect()
 }
 
 /// The permission that an RPC needs on the keys of a lease.

@@ -12,7 +12,6 @@ mod kv;
 mod lease;
 mod maintenance;
 mod quota;
-mod range_stream;
 mod read;
 mod recipes;
 mod snapshot;
@@ -28,7 +27,7 @@ use proto::raw;
 use proto::{v3electionpb, v3lockpb};
 
 use crate::server::authorize::Rule;
-use service::{Caller, Error, Health, Read, Replies, Requests, Service, Versions};
+use service::{Caller, Error, Health, RangeReply, Read, Replies, Requests, Service, Versions};
 
 /// The flags that configure the API.
 #[derive(Clone, Copy, Debug)]
@@ -54,6 +53,8 @@ pub struct Server {
     login_queue: Arc<tokio::sync::Semaphore>,
     /// Limits the reads that are too large for the network threads.
     large_reads: Arc<tokio::sync::Semaphore>,
+    /// The bytes that large range responses may still hold in memory.
+    response_budget: Arc<tokio::sync::Semaphore>,
     /// Turns true when a graceful shutdown begins.
     is_draining: tokio::sync::watch::Sender<bool>,
 }
@@ -71,8 +72,15 @@ impl Server {
         let logins = Arc::new(tokio::sync::Semaphore::new(auth::RUNNING_LOGINS_MAX));
         let login_queue = Arc::new(tokio::sync::Semaphore::new(auth::LOGINS_MAX));
         let large_reads = Arc::new(tokio::sync::Semaphore::new(read::LARGE_READS_MAX));
+        let response_budget = Arc::new(tokio::sync::Semaphore::new(kv::RESPONSE_BYTES_MAX));
         let is_draining = tokio::sync::watch::Sender::new(false);
-        Self { node, settings, logins, login_queue, large_reads, is_draining }
+        Self { node, settings, logins, login_queue, large_reads, response_budget, is_draining }
+    }
+
+    /// Sets the bytes that large range responses may hold in memory together. Tests lower it.
+    #[must_use]
+    pub fn with_response_budget(self, bytes: usize) -> Self {
+        Self { response_budget: Arc::new(tokio::sync::Semaphore::new(bytes)), ..self }
     }
 
     /// Begins a graceful shutdown: aborts streams and lock waits, which would never finish by
@@ -101,6 +109,26 @@ macro_rules! serve {
                     $function(self, &principal, request).await
                 }
             )*
+
+            async fn range_chunked(
+                &self,
+                caller: &Caller,
+                request: pb::RangeRequest,
+            ) -> Result<RangeReply, Error> {
+                let principal = self.authorize(caller, Rule::LearnerToo).await?;
+                kv::range_chunked(self, &principal, request).await
+            }
+
+            async fn lease_keep_alives(
+                &self,
+                caller: &Caller,
+                requests: Vec<pb::LeaseKeepAliveRequest>,
+            ) -> Vec<Result<pb::LeaseKeepAliveResponse, Error>> {
+                match self.authorize(caller, Rule::User).await {
+                    Ok(principal) => lease::keep_alives(self, &principal, requests).await,
+                    Err(error) => vec![Err(error)],
+                }
+            }
 
             async fn watch(
                 &self,
@@ -144,7 +172,7 @@ macro_rules! serve {
 
 serve! {
     range(pb::RangeRequest) -> raw::RangeResponse: LearnerToo, kv::range;
-    range_stream(pb::RangeRequest) -> Replies<raw::RangeStreamResponse>: Keys, range_stream::open;
+    range_stream(pb::RangeRequest) -> Replies<raw::RangeStreamResponse>: Keys, kv::range_stream;
     put(pb::PutRequest) -> raw::PutResponse: Keys, kv::put;
     delete_range(pb::DeleteRangeRequest) -> raw::DeleteRangeResponse: Keys, kv::delete_range;
     txn(pb::TxnRequest) -> raw::TxnResponse: Keys, kv::txn;

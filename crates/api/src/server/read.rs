@@ -27,8 +27,18 @@ const KEYS_INLINE_MAX: i64 = 1000;
 /// key.
 const BYTES_INLINE_MAX: usize = 512 << 10;
 
-/// Executes a request on a view. Returns the response and the store's operation counts.
-type Run<R, T> = fn(&ReadView, &R) -> mvcc::Result<(T, Counts)>;
+/// Executes a request on a view. Returns the response and the store's operation counts. A large
+/// read, which runs off the network threads, also gets the server's budget for responses.
+pub(crate) type Run<R, T> = fn(&ReadView, &R, Option<&Arc<Semaphore>>) -> mvcc::Result<(T, Counts)>;
+
+/// Where a read runs.
+#[derive(Clone, Copy)]
+enum Place {
+    /// On a network thread, with an optional limit on the bytes of records.
+    Inline(Option<usize>),
+    /// On a blocking thread.
+    Blocking,
+}
 
 impl Server {
     /// Serves a read-only request from the newest view.
@@ -49,7 +59,8 @@ impl Server {
             None => {
                 let (server, identity) = (self.clone(), principal.identity.clone());
                 let request = Arc::clone(request);
-                let read = move || read_now(&server, &identity, kind, &*request, run, None);
+                let read =
+                    move || read_now(&server, &identity, kind, &*request, run, Place::Blocking);
                 let result = self.spawn_large_read(read).await?;
                 result.unwrap_or_else(|| Err(EtcdError::RequestTooLarge.into()))
             }
@@ -132,17 +143,17 @@ where
         return None;
     }
     let bytes_max = (keys > 1).then_some(BYTES_INLINE_MAX);
-    read_now(server, identity, kind, request, run, bytes_max)
+    read_now(server, identity, kind, request, run, Place::Inline(bytes_max))
 }
 
-/// Reads with the caller's permissions. Returns `None` if the records exceed `bytes_max`.
+/// Reads with the caller's permissions. Returns `None` if the records exceed the limit of `place`.
 fn read_now<R, T>(
     server: &Server,
     identity: &Identity,
     kind: ReadKind,
     request: &R,
     run: Run<R, T>,
-    bytes_max: Option<usize>,
+    place: Place,
 ) -> Option<Result<T, Error>>
 where
     for<'a> Op<'a>: From<&'a R>,
@@ -152,9 +163,13 @@ where
     if let Err(refusal) = view.auth.check_op(identity, op, |lease| view.leases.keys(lease)) {
         return Some(Err(EtcdError::from(refusal).into()));
     }
+    let (bytes_max, budget) = match place {
+        Place::Inline(bytes_max) => (bytes_max, None),
+        Place::Blocking => (None, Some(&server.response_budget)),
+    };
     let limited = bytes_max.map(|bytes| view.read.with_read_limit(bytes));
     let read = limited.as_ref().unwrap_or(&view.read);
-    match server.timed(kind, || run(read, request)) {
+    match server.timed(kind, || run(read, request, budget)) {
         Err(mvcc::Error::TooMuch) => None,
         result => Some(result.map_err(|error| read_error(&server.node, error))),
     }

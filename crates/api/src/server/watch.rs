@@ -2,133 +2,133 @@
 //! the caller.
 //!
 //! Invariants: a watch is created only with permission to read its range; responses keep the hub's
-//! order; at most [`CREATES_MAX`] create requests are pending; at most [`RESPONSES_MAX`] responses
-//! have left the hub without being read by the caller.
+//! order; at most [`CREATES_MAX`] create requests are pending; a stream has no task and no queue
+//! besides the hub's.
 
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use node::{Sent, WatchRequests, WatchStream};
+use node::{WatchRequests, WatchStream};
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::watch_create_request::FilterType;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchRequest};
 use proto::raw::WatchResponse;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::Semaphore;
 use types::KeyRange;
 use watch::{Create, Filter};
 
 use crate::server::Server;
 use crate::server::authorize::Rule;
-use service::{Caller, Error, Replies, Requests, stream};
+use service::stream::{Boxed, ReplySource, RequestSink};
+use service::{Caller, Error, Replies, Requests};
 
-/// The most responses buffered for the caller, in addition to those that the hub accounts for. One
-/// response can be a few megabytes.
-const RESPONSES_MAX: usize = 4;
 /// The most create requests without a response. At this limit no more requests are read.
 const CREATES_MAX: usize = 1024;
-
-type Sender = mpsc::Sender<Result<WatchResponse, Error>>;
 
 pub(crate) fn open(
     server: &Server,
     caller: &Caller,
 ) -> Result<(Requests<WatchRequest>, Replies<WatchResponse>), Error> {
     server.check_member(caller, Rule::Stream)?;
-    let (requests, incoming) = stream::requests();
-    let (sender, replies) = stream::replies_of(RESPONSES_MAX);
     let (hub, responses) = server.node.open_watch();
-    let creates = Arc::new(Semaphore::new(CREATES_MAX));
-    let reader = Reader {
+    let session = Arc::new(Session {
         server: server.clone(),
-        caller: caller.clone(),
-        hub,
-        creates: Arc::clone(&creates),
-    };
-    let reading = tokio::spawn(reader.run(incoming));
-    let server = server.clone();
-    tokio::spawn(async move {
-        forward(&server, responses, &creates, &sender).await;
-        // No more responses can be sent, so stop reading requests.
-        reading.abort();
+        creates: Semaphore::new(CREATES_MAX),
+        closed: Semaphore::new(0),
     });
-    Ok((requests, replies))
+    let reader = Reader { session: Arc::clone(&session), caller: caller.clone(), hub };
+    Ok((Requests::new(reader), Replies::new(Responder { session, responses: Some(responses) })))
 }
 
-/// Forwards responses until the caller disconnects or the hub closes the stream.
-async fn forward(
-    server: &Server,
-    mut responses: WatchStream,
-    creates: &Semaphore,
-    sender: &Sender,
-) {
-    loop {
-        // Until there is a slot, the next response stays in the hub, which accounts for it.
-        let Ok(slot) = sender.reserve().await else { return };
-        let response = tokio::select! {
-            biased;
-            response = responses.next() => response,
-            () = sender.closed() => return,
-        };
-        let Some(mut response) = response else {
-            return slot.send(Err(close_reason(server).await));
+/// What the two directions of a stream share.
+struct Session {
+    server: Server,
+    /// One permit for each further create request that may be pending.
+    creates: Semaphore,
+    /// Has no permits, and is closed with the stream.
+    closed: Semaphore,
+}
+
+impl Session {
+    fn close(&self) {
+        self.creates.close();
+        self.closed.close();
+    }
+}
+
+/// Yields the hub's responses with their headers, and then the reason that the hub closed the
+/// stream.
+struct Responder {
+    session: Arc<Session>,
+    /// `None` after the last item.
+    responses: Option<WatchStream>,
+}
+
+impl ReplySource<WatchResponse> for Responder {
+    fn poll_next(
+        &mut self,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<WatchResponse, Error>>> {
+        let Some(responses) = &mut self.responses else { return Poll::Ready(None) };
+        let Session { server, creates, .. } = &*self.session;
+        let Some(mut response) = ready!(responses.poll_next(context)) else {
+            self.responses = None;
+            self.session.close();
+            // A running member closes a stream whose caller lets too many responses accumulate.
+            let reason = if server.node.is_stopping() {
+                EtcdError::Stopped
+            } else {
+                EtcdError::WatchCanceled
+            };
+            return Poll::Ready(Some(Err(reason.into())));
         };
         if response.created {
             creates.add_permits(1);
         }
-        let start = server.node.now();
-        let kind = kind_of(&response);
         // Keep the hub's revision: the response for a compacted watch has none.
-        let revision = response.header.map_or(0, |header| header.revision);
-        response.header = server.header(revision);
-        slot.send(Ok(response));
-        server.node.metrics().watches.sent(kind, server.node.now().since(start));
+        response.header = server.header(response.header.map_or(0, |header| header.revision));
+        Poll::Ready(Some(Ok(response)))
     }
 }
 
-fn kind_of(response: &WatchResponse) -> Sent {
-    match response.events.len() {
-        0 if response.created || response.canceled => Sent::Control,
-        0 => Sent::Progress,
-        events => Sent::Events(events),
+impl Drop for Responder {
+    fn drop(&mut self) {
+        self.session.close();
     }
 }
 
-/// The reason that the hub closed a stream.
-async fn close_reason(server: &Server) -> Error {
-    tokio::select! {
-        biased;
-        () = server.node.stopped() => EtcdError::Stopped.into(),
-        // The caller let too many responses accumulate.
-        () = std::future::ready(()) => EtcdError::WatchCanceled.into(),
-    }
-}
-
-/// The task that reads the caller's requests.
+/// Checks the caller's requests and passes them to the hub.
 struct Reader {
-    server: Server,
+    session: Arc<Session>,
     caller: Caller,
     hub: WatchRequests,
-    /// One permit for each further create request that may be pending.
-    creates: Arc<Semaphore>,
 }
 
-impl Reader {
-    async fn run(self, mut incoming: mpsc::Receiver<WatchRequest>) {
-        while let Some(request) = incoming.recv().await {
+impl RequestSink<WatchRequest> for Reader {
+    fn send(&self, request: WatchRequest) -> Boxed<'_, bool> {
+        Box::pin(async move {
             match request.request_union {
                 Some(RequestUnion::CreateRequest(create)) => {
-                    let Ok(permit) = self.creates.acquire().await else { return };
-                    permit.forget();
+                    let Ok(permit) = self.session.creates.acquire().await else { return false };
                     self.create(create).await;
+                    permit.forget();
                 }
                 Some(RequestUnion::CancelRequest(cancel)) => self.hub.cancel(cancel.watch_id).await,
                 Some(RequestUnion::ProgressRequest(_)) => self.hub.progress().await,
                 None => tracing::info!("ignored an empty watch request"),
             }
-        }
+            !self.session.closed.is_closed()
+        })
     }
 
+    fn closed(&self) -> Boxed<'_, ()> {
+        Box::pin(async { _ = self.session.closed.acquire().await })
+    }
+}
+
+impl Reader {
     async fn create(&self, request: WatchCreateRequest) {
         if request.start_revision < 0 {
             return self.hub.refuse(EtcdError::Compacted.text().to_owned()).await;
@@ -143,8 +143,9 @@ impl Reader {
     /// Checks that the caller may read a range. As in Go, this is checked again for each watch.
     async fn check_permission(&self, range: &KeyRange) -> Result<(), EtcdError> {
         let permitted = async {
-            let identity = self.server.identity(&self.caller).await?;
-            self.server.node.view().auth.access(&identity).read(range)
+            let server = &self.session.server;
+            let identity = server.identity(&self.caller).await?;
+            server.node.view().auth.access(&identity).read(range)
         };
         permitted.await.map_err(|refusal| match refusal {
             auth::Error::InvalidAuthToken => EtcdError::InvalidAuthToken,

@@ -210,6 +210,7 @@ async fn lease_access_requires_permission_on_its_keys() {
     member.put(&root, put).await.unwrap();
     let denied = Some(EtcdError::PermissionDenied);
     assert_eq!(refusal(member.lease_keep_alive(&ann, keep).await), denied);
+    assert_eq!(refusal(member.lease_keep_alives(&ann, vec![keep; 2]).await.remove(0)), denied);
     assert_eq!(refusal(member.lease_time_to_live(&ann, query).await), denied);
     assert_eq!(refusal(member.lease_leases(&ann, pb::LeaseLeasesRequest {}).await), denied);
     let revoke = pb::LeaseRevokeRequest { id: 5 };

@@ -65,3 +65,17 @@ async fn lock_has_one_holder_at_a_time() {
     assert_eq!(second.key, "l/2");
     assert_eq!(member.get("l/", "l0").await, pairs(&[("l/2", "")]));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn batch_of_keep_alives_has_a_result_for_each_in_order() {
+    let member = TestMember::start("lease-batch").await;
+    for (id, ttl) in [(1, 60), (2, 90)] {
+        member.lease_grant(&anonymous(), pb::LeaseGrantRequest { ttl, id }).await.unwrap();
+    }
+    let batch = [2, 7, 1, 2, 8].map(|id| pb::LeaseKeepAliveRequest { id }).to_vec();
+    let results = member.lease_keep_alives(&anonymous(), batch).await;
+    let kept: Vec<_> = results.into_iter().map(Result::unwrap).collect();
+    let ttls: Vec<_> = kept.iter().map(|kept| (kept.id, kept.ttl)).collect();
+    assert_eq!(ttls, [(2, 90), (7, 0), (1, 60), (2, 90), (8, 0)]);
+    assert!(kept.iter().all(|kept| kept.header.unwrap().revision == 1));
+}

@@ -6,6 +6,7 @@ mod cluster;
 mod fixture;
 mod kv;
 mod lagging;
+mod large_range;
 mod lease;
 mod maintenance;
 mod watch;

@@ -8,7 +8,6 @@ mod span;
 
 use std::time::Duration;
 
-use http::{HeaderMap, Request};
 use opentelemetry::propagation::{Extractor, TextMapPropagator};
 use opentelemetry::trace::{Span as _, SpanBuilder, SpanKind, TracerProvider as _};
 use opentelemetry::{Context, KeyValue};
@@ -18,7 +17,7 @@ use opentelemetry_sdk::trace::{Sampler, SdkTracer, SdkTracerProvider};
 use telemetry::Tracing;
 
 use exporter::Exporter;
-pub use span::{CallSpan, TracedBody};
+pub use span::CallSpan;
 
 /// How long a stop waits for the collector.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -62,10 +61,15 @@ impl Tracer {
     /// Starts the span of a gRPC request, as a child of its W3C trace context if it has a valid
     /// one. `None` if the call is not sampled.
     #[must_use]
-    pub fn span<B>(&self, request: &Request<B>) -> Option<CallSpan> {
-        let parent = TraceContextPropagator::new()
-            .extract_with_context(&Context::new(), &Headers(request.headers()));
-        let name = request.uri().path().trim_start_matches('/');
+    pub fn span<'a>(
+        &self,
+        path: &[u8],
+        headers: impl Iterator<Item = (&'a [u8], &'a [u8])>,
+    ) -> Option<CallSpan> {
+        let headers = Headers(headers.filter(|(name, _)| name.starts_with(b"trace")).collect());
+        let parent = TraceContextPropagator::new().extract_with_context(&Context::new(), &headers);
+        let path = String::from_utf8_lossy(path);
+        let name = path.split('?').next().unwrap_or_default().trim_start_matches('/');
         let name = &name[..name.floor_char_boundary(NAME_BYTES_MAX)];
         let span = SpanBuilder::from_name(name.to_owned()).with_kind(SpanKind::Server);
         let span = span.start_with_context(&self.tracer, &parent);
@@ -80,14 +84,16 @@ impl Tracer {
     }
 }
 
-struct Headers<'a>(&'a HeaderMap);
+/// The names and values of the headers that may hold a trace context.
+struct Headers<'a>(Vec<(&'a [u8], &'a [u8])>);
 
 impl Extractor for Headers<'_> {
     fn get(&self, key: &str) -> Option<&str> {
-        self.0.get(key)?.to_str().ok()
+        let (_, value) = self.0.iter().find(|(name, _)| *name == key.as_bytes())?;
+        str::from_utf8(value).ok()
     }
 
     fn keys(&self) -> Vec<&str> {
-        self.0.keys().map(http::HeaderName::as_str).collect()
+        self.0.iter().filter_map(|(name, _)| str::from_utf8(name).ok()).collect()
     }
 }

@@ -2,15 +2,10 @@
 //!
 //! Invariant: the span ends exactly once, when the call's status is sent or the call is dropped.
 
-use std::pin::Pin;
-use std::task::{Context, Poll, ready};
-
-use http::{HeaderMap, Response};
-use http_body::{Body, Frame, SizeHint};
 use opentelemetry::KeyValue;
 use opentelemetry::trace::{Span as _, Status as SpanStatus};
 use opentelemetry_sdk::trace::Span;
-use tonic::{Code, Status};
+use tonic::Code;
 
 /// The span of a sampled call. If it is dropped before the call has a status, the client has
 /// canceled the call.
@@ -24,16 +19,9 @@ impl CallSpan {
         Self(Some(span))
     }
 
-    /// Keeps the span open until the response, which may be a stream, has sent its status.
-    pub fn attach<B>(mut self, response: Response<B>) -> Response<TracedBody<B>> {
-        self.end_on_status(response.headers());
-        response.map(|body| TracedBody { body, span: self })
-    }
-
-    fn end_on_status(&mut self, headers: &HeaderMap) {
-        if let Some(status) = Status::from_header_map(headers) {
-            self.end(status.code(), status.message());
-        }
+    /// Ends the span with the call's status: the number of its code, and its text.
+    pub fn finish(mut self, code: i32, message: &str) {
+        self.end(Code::from_i32(code), message);
     }
 
     fn end(&mut self, code: Code, message: &str) {
@@ -73,38 +61,5 @@ const fn describe(code: Code) -> (&'static str, bool) {
         Code::Unavailable => ("UNAVAILABLE", true),
         Code::DataLoss => ("DATA_LOSS", true),
         Code::Unauthenticated => ("UNAUTHENTICATED", false),
-    }
-}
-
-/// A response body that ends its call's span with the status in its trailers.
-#[derive(Debug)]
-pub struct TracedBody<B> {
-    body: B,
-    span: CallSpan,
-}
-
-impl<B: Body + Unpin> Body for TracedBody<B> {
-    type Data = B::Data;
-    type Error = B::Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
-        let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
-        match frame.as_ref().map(|frame| frame.as_ref().map(Frame::trailers_ref)) {
-            Some(Ok(Some(trailers))) => self.span.end_on_status(trailers),
-            Some(Err(_)) => self.span.end(Code::Internal, "the response stream failed"),
-            Some(Ok(None)) | None => {}
-        }
-        Poll::Ready(frame)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
     }
 }

@@ -6,6 +6,7 @@ mod consensus;
 mod decode;
 mod files;
 mod gateway;
+mod http2;
 mod intervals;
 mod leases;
 mod peer_streams;
@@ -39,6 +40,7 @@ pub fn all() -> impl Iterator<Item = &'static Target> {
         intervals::TARGETS,
         users::TARGETS,
         applying::TARGETS,
+        http2::TARGETS,
         serving::TARGETS,
         gateway::TARGETS,
         v2::TARGETS,

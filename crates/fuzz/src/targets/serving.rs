@@ -7,7 +7,7 @@
 mod peers;
 
 use std::convert::Infallible;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -15,11 +15,8 @@ use std::time::Duration;
 use api::Server;
 use auth::password::Cost;
 use bytes::Bytes;
-use http::{HeaderName, HeaderValue, Method, Request, Response};
-use http_body_util::combinators::UnsyncBoxBody;
-use http_body_util::{BodyExt, Full};
-use httpd::{Address, Endpoints, Listener};
-use hyper::body::Incoming;
+use http::{HeaderName, HeaderValue, Method, Request};
+use httpd::{Address, Endpoints, Listener, RequestBody};
 use hyper::service::service_fn;
 use node::peer_api::{Alone, Network};
 use node::{Member, Options};
@@ -84,11 +81,10 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 const FRAMES_MAX: usize = 4;
 const CLUSTER: ClusterId = ClusterId(0xc1);
 
-/// A member with its gRPC service, client listener and peer transport.
+/// A member with its client listener and peer transport.
 struct Fixture {
     runtime: Runtime,
     member: Option<Member>,
-    grpc: Grpc<Server>,
     transport: Transport,
     socket: PathBuf,
     folder: PathBuf,
@@ -126,11 +122,11 @@ impl Fixture {
         runtime.spawn(discard_inbound(inbound));
         let listener = runtime.block_on(Listener::bind(&Address::Unix(socket.clone())));
         let listener = listener.expect("a socket in a new folder");
-        runtime.spawn(listen(listener, grpc.clone(), endpoints, stopped));
+        runtime.spawn(listen(listener, grpc, endpoints, stopped));
         runtime.block_on(member.node().ready());
         drop(entered);
         let member = Some(member);
-        Self { runtime, member, grpc, transport, socket, folder, inputs: 0, _stop: stop }
+        Self { runtime, member, transport, socket, folder, inputs: 0, _stop: stop }
     }
 
     fn node(&self) -> &node::Node {
@@ -234,36 +230,24 @@ async fn discard_inbound(mut inbound: Inbound) {
     while inbound.next().await.is_some() {}
 }
 
-type Body = UnsyncBoxBody<Bytes, Infallible>;
-
 /// Serves the client port.
 async fn listen(
     listener: Listener,
-    grpc: Grpc<Server>,
+    grpc: Grpc,
     endpoints: Endpoints<Server>,
     stop: tokio::sync::watch::Receiver<bool>,
 ) {
     let limits = httpd::Limits { concurrent_streams_max: 100, ..httpd::Limits::default() };
-    let service = move |connection: httpd::Connection| {
-        let remote = Some(service::Remote::new(&connection.remote_text()));
-        let (grpc, endpoints) = (grpc.clone(), endpoints.clone());
-        service_fn(move |request: Request<Incoming>| {
-            let (grpc, endpoints, remote) = (grpc.clone(), endpoints.clone(), remote.clone());
-            async move {
-                let response: Response<Body> = if rpc::is_grpc(&request) {
-                    let Ok(response) = grpc.call(request, remote.as_ref()).await;
-                    response.map(|body| {
-                        body.map_err(|_| unreachable!("a body cannot fail")).boxed_unsync()
-                    })
-                } else {
-                    let (parts, _) = request.into_parts();
-                    endpoints.call(&parts).await.map(BodyExt::boxed_unsync)
-                };
-                Ok::<_, Infallible>(response)
-            }
-        })
+    let handlers = move |connection: httpd::Connection| {
+        let mut session = grpc.session(service::Remote::new(&connection.remote_text()));
+        let endpoints = endpoints.clone();
+        let service = service_fn(move |request: Request<RequestBody>| {
+            let (endpoints, (parts, _)) = (endpoints.clone(), request.into_parts());
+            async move { Ok::<_, Infallible>(endpoints.call(&parts).await) }
+        });
+        (service, move |head: http2::Head<'_, rpc::Metadata>| session.open(head))
     };
-    httpd::serve(listener, httpd::Security::Plain, service, limits, stop).await;
+    httpd::serve_with_exchanges(listener, httpd::Security::Plain, handlers, limits, stop).await;
 }
 
 /// The gRPC methods of the `etcdserverpb` package.
@@ -355,25 +339,9 @@ fn grpc(input: &[u8]) -> u64 {
     let is_raw = input.one_in(4);
     let bytes = input.rest();
     let body = if is_raw { Bytes::copy_from_slice(bytes) } else { framed(bytes) };
-    let Ok(request) = request.body(Full::new(body)) else { return features.number() };
+    let Ok(request) = request.body(()) else { return features.number() };
     serving(|serving| {
-        let exchange = async {
-            let Ok(response) = serving.grpc.call(request, None).await;
-            let (head, mut body) = response.into_parts();
-            let mut grpc_status = head.headers.get("grpc-status").cloned();
-            let mut size = 0;
-            for _ in 0..FRAMES_MAX {
-                let Some(Ok(frame)) = body.frame().await else { break };
-                match frame.into_data() {
-                    Ok(data) => size += data.len(),
-                    Err(frame) => {
-                        let trailers = frame.into_trailers().unwrap_or_default();
-                        grpc_status = trailers.get("grpc-status").cloned();
-                    }
-                }
-            }
-            (grpc_status, size)
-        };
+        let exchange = async { call(&serving.socket, request, body).await.unwrap_or_default() };
         let result = serving
             .runtime
             .block_on(async { tokio::time::timeout(RESPONSE_TIMEOUT, exchange).await });
@@ -389,6 +357,29 @@ fn grpc(input: &[u8]) -> u64 {
         }
     });
     features.number()
+}
+
+/// Makes a call on a new connection. Returns its status, if it came soon, and the response's size.
+async fn call(
+    socket: &Path,
+    request: Request<()>,
+    body: Bytes,
+) -> Result<(Option<HeaderValue>, usize), h2::Error> {
+    let stream = UnixStream::connect(socket).await.expect("the member listens");
+    let (mut client, connection) = h2::client::handshake(stream).await?;
+    tokio::spawn(connection);
+    let (response, mut sender) = client.send_request(request, false)?;
+    sender.send_data(body, true)?;
+    let (head, mut body) = response.await?.into_parts();
+    let mut size = 0;
+    for _ in 0..FRAMES_MAX {
+        let Some(data) = body.data().await else {
+            let last = body.trailers().await?.unwrap_or(head.headers);
+            return Ok((last.get("grpc-status").cloned(), size));
+        };
+        size += data?.len();
+    }
+    Ok((None, size))
 }
 
 fn framed(message: &[u8]) -> Bytes {

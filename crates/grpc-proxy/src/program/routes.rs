@@ -4,18 +4,16 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use diagnostics::{PPROF_PATH, Profiles};
 use futures_util::future::BoxFuture;
 use http::request::Parts;
-use http::{Method, Request, Response, StatusCode, Version};
-use http_body_util::{Either, Full};
-use httpd::{Connection, Endpoints, Reply, head, reply};
-use hyper::body::Incoming;
+use http::{Method, Request, StatusCode};
+use http2::Head;
+use httpd::{Connection, Endpoints, Reply, RequestBody, head, reply};
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchRequest};
-use rpc::{Grpc, GrpcBody};
+use rpc::{Grpc, GrpcExchange, Metadata};
 use service::{Read, Remote, Service};
 use telemetry::Registry;
 use tokio::time::timeout;
@@ -40,7 +38,7 @@ pub enum Scope {
 
 pub struct Routes {
     proxy: Arc<Proxy>,
-    grpc: Grpc<Proxy>,
+    grpc: Grpc,
     endpoints: Endpoints<Proxy>,
     profiles: Option<Profiles>,
 }
@@ -64,10 +62,18 @@ impl Routes {
         Arc::new(Self { proxy, grpc, endpoints, profiles })
     }
 
-    /// The service of one connection. A client's certificate identifies no user: members see only
-    /// the proxy's.
-    pub fn router(self: &Arc<Self>, scope: Scope, connection: &Connection) -> Router {
-        Router { routes: Arc::clone(self), scope, remote: Remote::new(&connection.remote_text()) }
+    /// The handlers of one connection: its HTTP service, and the function that opens its gRPC calls.
+    /// A client's certificate identifies no user: members see only the proxy's.
+    pub fn handlers(
+        self: &Arc<Self>,
+        scope: Scope,
+        connection: &Connection,
+    ) -> (Router, impl FnMut(Head<'_, Metadata>) -> Option<GrpcExchange> + use<>) {
+        let remote = Remote::new(&connection.remote_text());
+        let mut session = (scope == Scope::Clients).then(|| self.grpc.session(remote));
+        (Router { routes: Arc::clone(self), scope }, move |head: Head<'_, Metadata>| {
+            session.as_mut()?.open(head)
+        })
     }
 
     async fn serve_http(&self, request: &Parts, scope: Scope) -> Reply {
@@ -122,22 +128,16 @@ impl Routes {
 pub struct Router {
     routes: Arc<Routes>,
     scope: Scope,
-    remote: Remote,
 }
 
-impl hyper::service::Service<Request<Incoming>> for Router {
-    type Response = Response<Either<GrpcBody, Full<Bytes>>>;
+impl hyper::service::Service<Request<RequestBody>> for Router {
+    type Response = Reply;
     type Error = Infallible;
-    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
+    type Future = BoxFuture<'static, Result<Reply, Infallible>>;
 
-    fn call(&self, request: Request<Incoming>) -> Self::Future {
-        let scope = self.scope;
-        if scope == Scope::Clients && request.version() == Version::HTTP_2 && rpc::is_grpc(&request)
-        {
-            let response = self.routes.grpc.call(request, Some(&self.remote));
-            return Box::pin(async { Ok(response.await?.map(Either::Left)) });
-        }
-        let (routes, (head, _)) = (Arc::clone(&self.routes), request.into_parts());
-        Box::pin(async move { Ok(routes.serve_http(&head, scope).await.map(Either::Right)) })
+    fn call(&self, request: Request<RequestBody>) -> Self::Future {
+        let (routes, scope, (head, _)) =
+            (Arc::clone(&self.routes), self.scope, request.into_parts());
+        Box::pin(async move { Ok(routes.serve_http(&head, scope).await) })
     }
 }

@@ -51,8 +51,9 @@ pub async fn serve(options: Options, command_line: &[String], host: Host) -> Res
     let (_stop, stopped) = tokio::sync::watch::channel(false);
     let serve = |listener, security, scope| {
         let routes = Arc::clone(&routes);
-        let router = move |connection| routes.router(scope, &connection);
-        httpd::serve(listener, security, router, options.limits.clone(), stopped.clone())
+        let handlers = move |connection| routes.handlers(scope, &connection);
+        let (limits, stopped) = (options.limits.clone(), stopped.clone());
+        httpd::serve_with_exchanges(listener, security, handlers, limits, stopped)
     };
     if let Some((listener, security)) = metrics_listener {
         tokio::spawn(serve(listener, security, Scope::Metrics));

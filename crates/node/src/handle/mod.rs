@@ -259,6 +259,12 @@ impl Node {
         self.0.lifecycle.begin_stop();
     }
 
+    /// Whether [`stopped`](Self::stopped) has resolved.
+    #[must_use]
+    pub fn is_stopping(&self) -> bool {
+        self.0.lifecycle.is_stopping()
+    }
+
     /// Resolves once the member is stopping.
     pub async fn stopped(&self) {
         self.0.lifecycle.stopped().await;

@@ -94,6 +94,41 @@ impl LeaseService {
         self.raft.with_request_timeout(attempts).await
     }
 
+    /// Renews many leases on the leader, with one confirmation of its leadership. Returns the TTL
+    /// of each, or `None` where the caller must use [`renew`](Self::renew): on a follower, and for
+    /// a lease that is not permitted, unknown, expired or checkpointed.
+    pub async fn renew_batch(
+        &self,
+        ids: &[LeaseId],
+        is_permitted: impl Fn(&View, LeaseId) -> bool,
+    ) -> Vec<Option<i64>> {
+        let none = || vec![None; ids.len()];
+        if !self.state.raft_status().is_leader {
+            return none();
+        }
+        let extend = || -> Vec<Option<i64>> {
+            let (view, now) = (self.state.view(), self.context.now());
+            let renew = |id| match self.deadlines.lock().renew(now, id) {
+                Ok(Renewal::Renewed { ttl }) => Some(ttl),
+                _ => None,
+            };
+            ids.iter().map(|id| is_permitted(&view, *id).then(|| renew(*id))?).collect()
+        };
+        if !self.raft.is_view_linearizable() {
+            // As in `renew_as_leader`, no lease may expire during the wait.
+            extend();
+        }
+        let validity = self.context.settings().election;
+        let confirming = self.confirm_leading(self.raft.linearize());
+        let Ok(Ok(began)) = self.context.timeout(validity, confirming).await else { return none() };
+        let ttls = extend();
+        if self.context.now().since(began) > validity {
+            return none();
+        }
+        ttls.iter().flatten().for_each(|_| self.context.metrics().leases.renewed());
+        ttls
+    }
+
     /// Forwards a renewal once a slot is free. Gives up when the leader changes, or requests stuck
     /// on the old leader would hold all slots.
     async fn forward_renewal<T>(

@@ -40,7 +40,7 @@ pub struct WatchLimits {
     pub total_bytes: usize,
     /// Bytes that each stream may queue however many streams there are. At most `stream_bytes`.
     pub stream_bytes_min: usize,
-    /// Responses that may be queued for a stream; one more closes it. Every response has a
+    /// Responses that may wait for a stream's reader; one more closes it. Every response has a
     /// [weight](watch::weight), so events reach `stream_bytes` first and only a flood of control
     /// messages reaches this limit.
     pub stream_responses: usize,

@@ -67,6 +67,10 @@ impl Lifecycle {
         self.pending.proposals().close();
     }
 
+    pub(crate) fn is_stopping(&self) -> bool {
+        *self.stopping.borrow()
+    }
+
     /// Resolves once the member is stopping.
     pub(crate) async fn stopped(&self) {
         wait_until_set(&self.stopping).await;

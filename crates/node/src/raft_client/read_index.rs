@@ -18,7 +18,19 @@ impl RaftClient {
     /// # Errors
     /// On timeout, or if the member is stopping.
     pub(crate) async fn linearize(&self) -> Result<(), Status> {
+        if self.is_view_linearizable() {
+            return Ok(());
+        }
         self.confirm(async { Ok(self.state.wait_applied(self.read_index().await?).await?) }).await
+    }
+
+    /// True on a sole voter that has applied everything committed, whose reads need not wait.
+    pub(crate) fn is_view_linearizable(&self) -> bool {
+        self.local_read_index().is_some_and(|index| self.state.applied() >= index)
+    }
+
+    fn local_read_index(&self) -> Option<Index> {
+        self.state.local_read_index().filter(|_| !self.lifecycle.is_stopping())
     }
 
     /// Waits until a quorum has confirmed the leader, without waiting for apply.
@@ -28,6 +40,9 @@ impl RaftClient {
 
     /// The index that a read arriving now must wait for.
     pub(crate) async fn read_index(&self) -> Result<Index, Status> {
+        if let Some(index) = self.local_read_index() {
+            return Ok(index);
+        }
         let (sender, receiver) = oneshot::channel();
         if self.queues.raft().try_push_urgent(RaftEvent::Read(sender)).is_err() {
             return Err(self.refused());

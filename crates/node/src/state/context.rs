@@ -14,6 +14,9 @@ use crate::options::{Limits, Options, Settings};
 use crate::peer_api::Network;
 use crate::runtime::blocking;
 
+/// The number of wake-ups from which [`Context::wake_each`] hands them to the runtime together.
+const WAKES_TOGETHER_MIN: usize = 3;
+
 /// A member's identity and configuration, and its access to time, tasks and the network.
 pub(crate) struct Context {
     cluster_id: ClusterId,
@@ -96,6 +99,16 @@ impl Context {
 
     pub(crate) fn timeout<F: Future>(&self, limit: Duration, future: F) -> Timeout<F> {
         env::timeout(self.tasks(), limit, future)
+    }
+
+    /// Calls `wake`, which wakes a task, for each item. From a thread outside the runtime each
+    /// wake-up can cost a system call and a context switch, so several are done by one task.
+    pub(crate) fn wake_each<T: Send + 'static>(&self, items: Vec<T>, wake: fn(T)) {
+        if items.len() < WAKES_TOGETHER_MIN {
+            items.into_iter().for_each(wake);
+        } else {
+            self.tasks().spawn(Box::pin(async move { items.into_iter().for_each(wake) }));
+        }
     }
 
     /// Runs `work` on a blocking thread and propagates its panic. Returns `None` if the runtime has

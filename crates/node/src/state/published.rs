@@ -1,8 +1,10 @@
 //! The state that the raft and apply threads publish for readers.
 //!
-//! The raft thread alone writes the raft status and the leadership. The apply thread alone writes
-//! the view, the v2 keys, the applied index, the compacted revision and the compaction hashes.
+//! The raft thread alone writes the raft status, the local read index and the leadership. The apply
+//! thread alone writes the view, the v2 keys, the applied index, the compacted revision and the
+//! compaction hashes.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -47,6 +49,8 @@ pub struct Leadership {
 pub(crate) struct PublishedState {
     context: Arc<Context>,
     raft_status: RwLock<RaftStatus>,
+    /// The read index of a sole voter; 0 if reads must go through raft.
+    local_read_index: AtomicU64,
     leadership: Sender<Leadership>,
     view: Published<View>,
     v2: V2,
@@ -70,6 +74,7 @@ impl PublishedState {
     ) -> Self {
         Self {
             raft_status: RwLock::default(),
+            local_read_index: AtomicU64::new(0),
             leadership: Sender::new(Leadership { leader: MemberId(0), since: context.now() }),
             applied: Sender::new(view.index),
             view: Published::new(view),
@@ -104,6 +109,15 @@ impl PublishedState {
             self.leadership.send_replace(Leadership { leader: status.leader, since: now });
         }
         before.is_leader && !status.is_leader
+    }
+
+    /// The read index, if this member leads and needs no other member to confirm it.
+    pub(crate) fn local_read_index(&self) -> Option<Index> {
+        Some(Index(self.local_read_index.load(Ordering::SeqCst))).filter(|index| index.get() > 0)
+    }
+
+    pub(crate) fn set_local_read_index(&self, index: Option<Index>) {
+        self.local_read_index.store(index.map_or(0, Index::get), Ordering::SeqCst);
     }
 
     pub(crate) fn has_leader(&self) -> bool {

@@ -43,6 +43,7 @@ struct State<T> {
     /// The peer bytes in `work`, and (`peer_bytes`) in `items`.
     work_bytes: usize,
     peer_bytes: usize,
+    /// What the consumer waits for, until it is notified.
     waiting: Option<WakeOn>,
     closed: bool,
 }
@@ -52,7 +53,7 @@ struct State<T> {
 pub enum Urgency {
     /// New work, which can wait until the work in flight is done.
     Work,
-    /// A peer's acknowledgement, which can wait while the consumer has a write in flight.
+    /// An acknowledgement, which can wait while the consumer has a write in flight.
     Response,
     /// Wakes the consumer immediately.
     Urgent,
@@ -186,6 +187,16 @@ impl<T> Inbox<T> {
         }
     }
 
+    /// Like [`push`](Self::push), for an item of [`Urgency::Response`].
+    pub fn push_response(&self, item: T) {
+        let mut state = self.lock();
+        if !state.closed {
+            state.items.push(item);
+            state.responses += 1;
+            self.wake(state);
+        }
+    }
+
     /// Like [`push`](Self::push), but does not wake the consumer.
     pub fn push_no_wake(&self, item: T) {
         let mut state = self.lock();
@@ -266,9 +277,13 @@ impl<T> Inbox<T> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notifies the consumer only if it is waiting. Under load it finds the item on its next drain.
-    fn wake(&self, state: MutexGuard<'_, State<T>>) {
+    /// Notifies a waiting consumer once: each notification is a system call, and many items can
+    /// arrive before the consumer runs.
+    fn wake(&self, mut state: MutexGuard<'_, State<T>>) {
         let is_wanted = state.waiting.is_some_and(|wanted| state.closed || state.has(wanted));
+        if is_wanted {
+            state.waiting = None;
+        }
         drop(state);
         if is_wanted {
             self.arrived.notify_one();

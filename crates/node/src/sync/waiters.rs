@@ -5,7 +5,7 @@
 //! Invariants: an ID is completed at most once; a dropped waiter leaves nothing behind; after
 //! `close`, current and future waiters get `None` immediately.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 
 const SHARDS: usize = 64;
 
-type Shard<T> = HashMap<u64, oneshot::Sender<T>>;
+type Shard<T> = BTreeMap<u64, oneshot::Sender<T>>;
 
 /// Waiters by request id.
 #[derive(Debug)]
@@ -71,11 +71,15 @@ impl<T> Waiters<T> {
 
     /// Delivers `result` to the waiter for `id`, if there is one.
     pub fn complete(&self, id: u64, result: T) {
-        let sender = self.shard(id).remove(&id);
-        if let Some(sender) = sender {
+        if let Some(sender) = self.take(id) {
             // The waiter may have been dropped just now.
             let _ = sender.send(result);
         }
+    }
+
+    /// Unregisters the waiter for `id`, so that the caller can deliver its result later.
+    pub fn take(&self, id: u64) -> Option<oneshot::Sender<T>> {
+        self.shard(id).remove(&id)
     }
 
     fn shard(&self, id: u64) -> MutexGuard<'_, Shard<T>> {
@@ -93,7 +97,10 @@ impl<T> Waiter<'_, T> {
 
 impl<T> Drop for Waiter<'_, T> {
     fn drop(&mut self) {
-        self.waiters.shard(self.id).remove(&self.id);
+        // A waiter that has finished is no longer registered.
+        if !self.receiver.is_terminated() {
+            self.waiters.take(self.id);
+        }
     }
 }
 

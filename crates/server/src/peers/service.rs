@@ -12,8 +12,7 @@ use http::header::{ALLOW, AUTHORIZATION, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use http::{HeaderValue, Request, Response, StatusCode};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::{BodyExt, Full, Limited};
-use httpd::Connection;
-use hyper::body::Incoming;
+use httpd::{Connection, RequestBody};
 use node::Node;
 use node::peer_api;
 use node::peer_api::{Method, PeerRequest, PeerResponse};
@@ -64,12 +63,12 @@ pub struct PeerRouter {
     connection: Connection,
 }
 
-impl hyper::service::Service<Request<Incoming>> for PeerRouter {
+impl hyper::service::Service<Request<RequestBody>> for PeerRouter {
     type Response = Reply;
     type Error = Infallible;
     type Future = Pin<Box<dyn Future<Output = Result<Reply, Infallible>> + Send>>;
 
-    fn call(&self, request: Request<Incoming>) -> Self::Future {
+    fn call(&self, request: Request<RequestBody>) -> Self::Future {
         let (parts, body) = request.into_parts();
         let path = match httpd::head::path(&parts) {
             Ok(path) => path,
@@ -99,7 +98,7 @@ async fn serve_endpoint(
     node: &Node,
     connection: &Connection,
     path: String,
-    request: Request<Incoming>,
+    request: Request<RequestBody>,
 ) -> Response<Full<Bytes>> {
     let (parts, body) = request.into_parts();
     let Some(wanted) = peer_api::method(&path) else {

@@ -8,8 +8,7 @@ use config::{Config, ProxyMode};
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::Full;
-use httpd::Connection;
-use hyper::body::Incoming;
+use httpd::{Connection, RequestBody};
 use hyper::service::{Service, service_fn};
 use telemetry::Registry;
 use v2proxy::{Proxy, ResponseBody};
@@ -28,8 +27,12 @@ pub struct Routes {
 pub fn service(
     routes: &Arc<Routes>,
     connection: &Connection,
-) -> impl Service<Request<Incoming>, Response = Response<ResponseBody>, Error = Infallible, Future: Send>
-+ use<> {
+) -> impl Service<
+    Request<RequestBody>,
+    Response = Response<ResponseBody>,
+    Error = Infallible,
+    Future: Send,
+> + use<> {
     let (routes, client) = (Arc::clone(routes), connection.address.map(|address| address.ip()));
     service_fn(move |request| {
         let routes = Arc::clone(&routes);
@@ -45,7 +48,7 @@ impl Routes {
 
     async fn call(
         &self,
-        request: Request<Incoming>,
+        request: Request<RequestBody>,
         client: Option<IpAddr>,
     ) -> Response<ResponseBody> {
         let (head, body) = request.into_parts();

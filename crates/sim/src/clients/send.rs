@@ -54,7 +54,9 @@ pub(super) async fn send(
         }
         Call::KeepAlive(id) => {
             let request = LeaseKeepAliveRequest { id: id.get() };
-            let reply = server.lease_keep_alive(caller, request).await?;
+            // A batch takes another path through the leader.
+            let batch = vec![request; if id.get() % 3 == 0 { 2 } else { 1 }];
+            let reply = server.lease_keep_alives(caller, batch).await.swap_remove(0)?;
             (header(reply.header.as_ref())?, Reply::KeepAlive { ttl: reply.ttl })
         }
         Call::TimeToLive(id) => {

@@ -3,7 +3,7 @@
 //! A learner does not serve watches, but its watch hub must still be correct, so it is used
 //! directly.
 
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::sync::Arc;
 
 use node::{WatchRequests, WatchStream};
@@ -43,7 +43,7 @@ impl Stream {
             return Ok(Self::Learner(requests, responses));
         }
         handle.server.check_stream(&caller)?;
-        let (requests, replies) = within(handle, handle.server.watch(&caller)).await?;
+        let (requests, replies) = handle.server.watch(&caller).await?;
         let server = Arc::clone(&handle.server);
         let cut = Box::pin(async move { server.stream_aborted(&caller).await });
         Ok(Self::Api(ApiStream { requests, replies, cut }))
@@ -106,16 +106,6 @@ impl ApiStream {
         // The reader notices a closed stream.
         let _ = self.requests.send(WatchRequest { request_union: Some(union) }).await;
     }
-}
-
-/// Polls a future in the context of the member's tokio runtime, on which the API spawns its tasks.
-async fn within<T>(handle: &ServerHandle, work: impl Future<Output = T>) -> T {
-    let mut work = pin!(work);
-    std::future::poll_fn(|context| {
-        let _entered = handle.streams.enter();
-        work.as_mut().poll(context)
-    })
-    .await
 }
 
 /// Converts a create request to the hub's type.

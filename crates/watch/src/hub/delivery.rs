@@ -7,8 +7,6 @@
 //! Invariant: the header of a response with events holds the revision through which its watcher has
 //! been sent everything, so a client may resume after it.
 
-use bytes::Bytes;
-
 use super::Hub;
 use crate::batch::{Batch, Matcher};
 use crate::catch_up::{Scan, Scanned};
@@ -58,6 +56,9 @@ impl<H: History> Hub<H> {
         let newest = view.revision();
         self.views.advance(view);
         self.release_views();
+        if self.watchers.is_empty() {
+            self.revision = self.revision.max(newest);
+        }
         while self.revision < newest {
             let view = self.views.newest();
             let read = view.new_changes(self.revision + 1, newest, self.limits.read_bytes_max)?;
@@ -122,7 +123,9 @@ impl<H: History> Hub<H> {
     fn deliver_synced(&mut self, batch: &Batch, actions: &mut Vec<Action>) {
         let from = self.revision + 1;
         self.revision = batch.through;
-        for id in batch.recipients() {
+        let recipients = batch.recipients();
+        actions.reserve(recipients.len());
+        for id in recipients {
             if !self.deliver(id, batch, batch.through, actions) {
                 env::cover!("watch: a stream is full");
                 env::planted!("slow-watch-loses", { continue });
@@ -163,8 +166,8 @@ impl<H: History> Hub<H> {
     /// Sends a watcher its events of a batch through a revision. Returns false if there are some
     /// and its stream has no room.
     fn deliver(&mut self, id: u64, batch: &Batch, through: i64, actions: &mut Vec<Action>) -> bool {
-        let events = batch.events(id, through);
-        if events.len() == 0 {
+        let count = batch.events(id, through).map(<[_]>::len).sum();
+        if count == 0 {
             return true;
         }
         let stream = self.watchers[&id].stream;
@@ -173,7 +176,10 @@ impl<H: History> Hub<H> {
         }
         let watcher = self.watchers.get_mut(&id).expect("a recipient exists");
         watcher.idle = false;
-        let events: Vec<Bytes> = events.cloned().collect();
+        let mut events = Vec::with_capacity(count);
+        for run in batch.events(id, through) {
+            events.extend(run.iter().map(|(_, event)| event.clone()));
+        }
         let whole = response::events(through, watcher.watch_id, events);
         if watcher.fragment {
             for fragment in fragment::split(whole, self.limits.fragment_bytes_max) {

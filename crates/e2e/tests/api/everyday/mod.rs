@@ -1,5 +1,6 @@
 //! Ordinary operation that Go etcd handles: stalls, bursts, slow readers and rolling restarts.
 
+mod calls;
 mod connections;
 mod pings;
 mod shutdown;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use proto::RequestKind;
 use proto::error::Error as EtcdError;
+use tokio::sync::oneshot;
 
 use super::ApplyContext;
 use super::core::{ApplyAction, Cost, Delay, Origin};
@@ -12,30 +13,41 @@ use crate::pipeline::commit::{CommitTask, compaction_task};
 use crate::pipeline::raft::RaftEvent;
 use crate::pipeline::{ApplyResult, ProposalOutcome, SnapshotWaiter};
 
+/// A waiting proposer and its result.
+type Completion = (oneshot::Sender<ProposalOutcome>, ProposalOutcome);
+
 impl ApplyContext {
-    /// Performs one action of the core.
-    pub(super) fn perform(&self, action: ApplyAction<SnapshotWaiter>) {
+    /// Performs the actions of one round, then delivers its results to the proposers.
+    pub(super) fn perform_all(&self, actions: Vec<ApplyAction<SnapshotWaiter>>) {
+        let mut completions = Vec::new();
+        for action in actions {
+            self.perform(action, &mut completions);
+        }
+        // A proposer may have left.
+        self.context.wake_each(completions, |(proposer, outcome)| _ = proposer.send(outcome));
+    }
+
+    fn perform(&self, action: ApplyAction<SnapshotWaiter>, completions: &mut Vec<Completion>) {
         match action {
             ApplyAction::Publish(view, origin) => {
-                let read = view.read.clone();
-                let event = match origin {
-                    Origin::Applied => watch::Event::View(read),
-                    Origin::Installed => watch::Event::Replaced(read),
-                };
-                self.state.publish_view(*view, || self.queues.watch().push(event));
+                let (read, index) = (view.read.clone(), view.index);
+                self.state.publish_view(*view, || match origin {
+                    Origin::Applied => self.streams.feed().advance(read, index),
+                    Origin::Installed => self.streams.feed().replace(read),
+                });
             }
             ApplyAction::Effects(index, effects) => self.perform_effects(index, effects),
             ApplyAction::Applied(index) => self.state.set_applied(index),
             ApplyAction::Respond(applied, cost) => {
                 self.record_applied(&applied, cost);
                 let apply::Applied { index, request_id, revision, outcome, .. } = applied;
-                if request_id != 0 {
+                if let Some(proposer) = self.pending.proposals().take(request_id) {
                     let result = outcome.map(|response| ApplyResult { index, revision, response });
-                    self.pending.proposals().complete(request_id, ProposalOutcome::Applied(result));
+                    completions.push((proposer, ProposalOutcome::Applied(result)));
                 }
             }
             ApplyAction::AckToRaft(responses) => {
-                self.queues.raft().push(RaftEvent::Applied(responses));
+                self.queues.raft().push_response(RaftEvent::Applied(responses));
             }
             ApplyAction::Commit(job) => self.queues.commit().push(CommitTask::Commit(job)),
             ApplyAction::Compact(compaction, delay, file) => {

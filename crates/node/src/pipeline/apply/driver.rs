@@ -85,9 +85,7 @@ impl ApplyDriver {
             .core
             .round(self.events.drain(..), waiter, self.context.clock())
             .map_err(|error| error.to_string())?;
-        for action in actions {
-            self.actions.perform(action);
-        }
+        self.actions.perform_all(actions);
         if stopping && self.core.is_settled() {
             self.queues.apply().close();
             return Ok(Step::Last);

@@ -11,6 +11,7 @@ pub(crate) use self::driver::{ApplyDriver, Step};
 
 use std::sync::Arc;
 
+use crate::pipeline::watch::WatchStreams;
 use crate::pipeline::{Intervals, Lifecycle, Owners, PendingRequests, Queues};
 use crate::snapshot::Installer;
 use crate::state::{Context, KnownPeers, LeaseDeadlines, PublishedState, TokenTable};
@@ -27,6 +28,7 @@ pub(super) struct ApplyContext {
     peers: Arc<KnownPeers>,
     deadlines: Arc<LeaseDeadlines>,
     tokens: Arc<TokenTable>,
+    streams: Arc<WatchStreams>,
 }
 
 impl ApplyContext {
@@ -42,6 +44,7 @@ impl ApplyContext {
             peers: Arc::clone(&owners.peers),
             deadlines: Arc::clone(&owners.deadlines),
             tokens: Arc::clone(&owners.tokens),
+            streams: Arc::clone(&owners.streams),
         }
     }
 }

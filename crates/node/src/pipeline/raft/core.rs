@@ -251,6 +251,15 @@ impl<R> RaftCore<R> {
         }
     }
 
+    /// The index that raft would return for any read without a round of messages: the commit index
+    /// of a leader that is the sole voter, once it has committed an entry in its term.
+    #[must_use]
+    pub fn local_read_index(&self) -> Option<Index> {
+        let committed = Index(self.raw.hard_state().commit);
+        let leads_alone = self.raw.soft_state().role == Role::Leader && self.raw.is_sole_voter();
+        (leads_alone && self.is_of_this_term(committed)).then_some(committed)
+    }
+
     /// The index of the last applied entry.
     #[must_use]
     pub fn applied(&self) -> Index {

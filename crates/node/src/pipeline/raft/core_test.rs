@@ -61,6 +61,24 @@ fn a_vote_request_is_not_sent_before_its_term_is_stored() {
 }
 
 #[test]
+fn only_a_sole_voter_that_committed_in_its_term_has_a_local_read_index() {
+    let (mut alone, now) = (member(&[1]), Monotonic(0));
+    let mut events = Vec::new();
+    while alone.status().committed == Index(10) {
+        assert_eq!(alone.local_read_index(), None);
+        events = stored(alone.round(now, events.into_iter()));
+    }
+    assert_eq!(alone.local_read_index(), Some(Index(11)));
+
+    let change = ConfChangeEntry::V1(ConfChange { node_id: 2, ..ConfChange::default() });
+    let conf_state = ConfState { voters: vec![1, 2], ..ConfState::default() };
+    let added = RaftEvent::ConfChange { index: Index(11), change: Some(change), conf_state };
+    alone.round(now, [added].into_iter());
+    assert!(alone.status().is_leader);
+    assert_eq!(alone.local_read_index(), None);
+}
+
+#[test]
 fn leader_only_proposal_is_dropped_in_a_later_term() {
     let mut member = member(&[1]);
     let now = Monotonic(0);

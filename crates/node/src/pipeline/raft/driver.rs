@@ -105,6 +105,8 @@ impl RaftDriver {
         }
         loop {
             let actions = self.core.round(now, self.events.drain(..));
+            // Before the actions: nothing that this round commits or sends may be visible earlier.
+            self.state.set_local_read_index(self.core.local_read_index());
             let stepped_down = self.state.publish_raft_status(self.core.status(), now);
             if stepped_down {
                 self.deadlines.lock().demote();
@@ -136,10 +138,9 @@ impl RaftDriver {
             }
             RaftAction::Release(index) => self.queues.wal().push(WalTask::Release(index)),
             RaftAction::Reads(index, reads) => {
-                for read in reads {
-                    // The reader may have left.
-                    let _ = read.send(index);
-                }
+                let reads = reads.into_iter().map(|read| (read, index)).collect();
+                // A reader may have left.
+                self.context.wake_each(reads, |(read, index)| _ = read.send(index));
             }
             RaftAction::LateRead => {
                 self.context.metrics().requests.late_read();

@@ -1,6 +1,9 @@
-//! The watch thread: `driver` runs the hub of the `watch` crate, and `stream` is the client side.
+//! The watch thread: `driver` runs the hub of the `watch` crate, `feed` passes it the views, and
+//! `stream` is the client side, with an `outbox` for each stream.
 
 mod driver;
+mod feed;
+mod outbox;
 mod stream;
 mod timers;
 

@@ -1,13 +1,18 @@
 //! Watch streams: the bounded channels between the hub and each client.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
+use std::task::{self, Poll, Waker, ready};
+use std::time::Duration;
 
 use mvcc::ReadView;
 use proto::raw::WatchResponse;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::Semaphore;
 use watch::{Action, Create, Event, StreamId};
 
+use super::feed::ViewFeed;
+use super::outbox::Outbox;
+use crate::metrics::Sent;
 use crate::pipeline::Queues;
 use crate::state::Context;
 use crate::sync::locked;
@@ -19,6 +24,7 @@ const WAITING_MAX: u32 = 1024;
 pub(crate) struct WatchStreams {
     context: Arc<Context>,
     queues: Arc<Queues>,
+    feed: ViewFeed,
     table: Mutex<Table>,
 }
 
@@ -26,42 +32,62 @@ pub(crate) struct WatchStreams {
 #[derive(Default)]
 struct Table {
     next: u64,
-    open: HashMap<StreamId, Open>,
+    open: BTreeMap<StreamId, Open>,
 }
 
 /// The hub's side of a stream.
 struct Open {
-    responses: mpsc::Sender<WatchResponse>,
+    outbox: Arc<Outbox>,
     /// Limits the stream's requests in the hub's queue.
     permits: Arc<Semaphore>,
 }
 
 impl Drop for Open {
-    /// Wakes the senders that wait for a permit.
+    /// Wakes the reader, and the senders that wait for a permit.
     fn drop(&mut self) {
+        self.outbox.close();
         self.permits.close();
     }
 }
 
 impl WatchStreams {
     pub(crate) fn new(context: &Arc<Context>, queues: &Arc<Queues>) -> Self {
-        Self { context: Arc::clone(context), queues: Arc::clone(queues), table: Mutex::default() }
+        Self {
+            context: Arc::clone(context),
+            queues: Arc::clone(queues),
+            feed: ViewFeed::new(queues),
+            table: Mutex::default(),
+        }
+    }
+
+    pub(crate) const fn feed(&self) -> &ViewFeed {
+        &self.feed
     }
 
     /// Opens a stream and returns its two sides.
     pub(crate) fn open(self: &Arc<Self>) -> (WatchRequests, WatchStream) {
-        let (sender, responses) = mpsc::channel(self.context.limits().watch.stream_responses);
+        let outbox = Arc::<Outbox>::default();
         let permits = Arc::new(Semaphore::new(WAITING_MAX as usize));
         let id = {
             let mut table = locked(&self.table);
             let id = StreamId(table.next);
             table.next += 1;
-            table.open.insert(id, Open { responses: sender, permits: Arc::clone(&permits) });
+            let open = Open { outbox: Arc::clone(&outbox), permits: Arc::clone(&permits) };
+            table.open.insert(id, open);
             id
         };
-        self.queues.watch().push(Event::Open(id));
+        self.feed.open(id);
         let requests = WatchRequests { queues: Arc::clone(&self.queues), id, permits };
-        (requests, WatchStream { streams: Arc::clone(self), id, responses, taken: 0 })
+        let stream = WatchStream {
+            streams: Arc::clone(self),
+            id,
+            outbox,
+            batch: VecDeque::new(),
+            waited: Duration::ZERO,
+            taken_bytes: 0,
+            taken_events: 0,
+        };
+        (requests, stream)
     }
 
     /// Closes all streams, so that their readers get `None`.
@@ -76,34 +102,53 @@ impl WatchStreams {
         }
     }
 
+    /// Queues the hub's responses, one batch per stream.
     pub(super) fn deliver(&self, actions: Vec<Action>) {
         if actions.is_empty() {
             return;
         }
         env::fail_point!("beforeSendWatchResponse");
-        let mut table = locked(&self.table);
+        let mut batches: BTreeMap<StreamId, Vec<WatchResponse>> = BTreeMap::new();
         for Action::Send(stream, response) in actions {
-            let events = response.events.len();
-            let sent = table.open.get(&stream).map(|open| open.responses.try_send(response));
-            if matches!(sent, Some(Ok(()))) {
-                self.context.metrics().watches.queued(events);
-            }
-            if sent.is_some_and(|sent| sent.is_err()) {
-                // The reader is gone, or lets control messages pile up. Close the stream so that it
-                // notices.
+            batches.entry(stream).or_default().push(response);
+        }
+        let (now, responses_max) =
+            (self.context.now(), self.context.limits().watch.stream_responses);
+        let mut readers = Vec::new();
+        let mut table = locked(&self.table);
+        for (stream, mut batch) in batches {
+            let Some(Open { outbox, .. }) = table.open.get(&stream) else { continue };
+            let room = responses_max.saturating_sub(outbox.len());
+            let overflows = batch.len() > room;
+            batch.truncate(room);
+            self.context.metrics().watches.queued(count_events(&batch));
+            readers.extend(outbox.push(batch, now));
+            if overflows {
+                // The reader lets control messages pile up. Close the stream so that it notices.
                 table.open.remove(&stream);
             }
         }
+        drop(table);
+        self.context.wake_each(readers, Waker::wake);
     }
+}
+
+fn count_events<'a>(responses: impl IntoIterator<Item = &'a WatchResponse>) -> usize {
+    responses.into_iter().map(|response| response.events.len()).sum()
 }
 
 /// The receiving side of a watch stream. Dropping it cancels the stream's watchers.
 pub struct WatchStream {
     streams: Arc<WatchStreams>,
     id: StreamId,
-    responses: mpsc::Receiver<WatchResponse>,
+    outbox: Arc<Outbox>,
+    /// The rest of the last batch from the outbox, and how long that batch was queued.
+    batch: VecDeque<WatchResponse>,
+    waited: Duration,
     /// The weight of the responses received but not yet reported to the hub.
-    taken: usize,
+    taken_bytes: usize,
+    /// The events received but not yet counted in the metrics.
+    taken_events: usize,
 }
 
 /// The sending side of a watch stream, usable concurrently with the receiving side. Sending waits
@@ -148,27 +193,65 @@ impl WatchRequests {
 impl WatchStream {
     /// The next response, with only the revision set in its header; `None` once the member stops.
     pub async fn next(&mut self) -> Option<WatchResponse> {
-        let response = self.responses.recv().await?;
-        self.streams.context.metrics().watches.taken(response.events.len());
-        self.taken += watch::weight(&response);
-        // The hub refills what is reported in one step, so larger reports yield larger responses.
-        if self.taken >= self.streams.context.limits().watch.stream_bytes / 2
-            || self.responses.is_empty()
+        std::future::poll_fn(|context| self.poll_next(context)).await
+    }
+
+    /// Polls for the [next](Self::next) response.
+    pub fn poll_next(&mut self, context: &task::Context<'_>) -> Poll<Option<WatchResponse>> {
+        if self.batch.is_empty()
+            && let Some(batch) = ready!(self.outbox.poll_take(context))
         {
-            let taken = std::mem::take(&mut self.taken);
-            self.streams.queues.watch().push(Event::Drained(self.id, taken));
+            self.waited = self.streams.context.now().since(batch.since);
+            self.batch = batch.responses;
         }
-        Some(response)
+        Poll::Ready(self.batch.pop_front().inspect(|response| self.account(response)))
+    }
+
+    /// Reports a received response to the metrics and the hub, together with others if possible.
+    fn account(&mut self, response: &WatchResponse) {
+        let WatchStreams { context, queues, .. } = &*self.streams;
+        let (metrics, limits) = (&context.metrics().watches, &context.limits().watch);
+        metrics.sent(kind_of(response), self.waited);
+        self.taken_bytes += watch::weight(response);
+        self.taken_events += response.events.len();
+        let report_bytes = if self.batch.is_empty() {
+            self.batch = VecDeque::new();
+            // Less than this leaves the hub most of the stream's room, and is not worth a wake-up.
+            limits.stream_bytes_min / 4
+        } else if self.taken_bytes < limits.stream_bytes / 2 {
+            // The hub refills what is reported in one step, so larger reports yield larger
+            // responses.
+            return;
+        } else {
+            0
+        };
+        metrics.taken(std::mem::take(&mut self.taken_events));
+        if self.taken_bytes >= report_bytes {
+            queues.watch().push(Event::Drained(self.id, std::mem::take(&mut self.taken_bytes)));
+        }
     }
 }
 
 impl Drop for WatchStream {
     fn drop(&mut self) {
         locked(&self.streams.table).open.remove(&self.id);
-        while let Ok(response) = self.responses.try_recv() {
-            self.streams.context.metrics().watches.dropped(response.events.len());
+        let mut unread = count_events(&self.batch);
+        let context = task::Context::from_waker(Waker::noop());
+        if let Poll::Ready(Some(batch)) = self.outbox.poll_take(&context) {
+            unread += count_events(&batch.responses);
         }
-        self.streams.queues.watch().push(Event::Close(self.id));
+        let metrics = &self.streams.context.metrics().watches;
+        metrics.taken(self.taken_events);
+        metrics.dropped(unread);
+        self.streams.feed.close(self.id);
+    }
+}
+
+fn kind_of(response: &WatchResponse) -> Sent {
+    match response.events.len() {
+        0 if response.created || response.canceled => Sent::Control,
+        0 => Sent::Progress,
+        events => Sent::Events(events),
     }
 }
 

@@ -1,0 +1,51 @@
+//! The workloads: each sends its warm-up, then its measured requests. A failed request aborts the
+//! run.
+
+mod clients;
+mod fields;
+mod kv;
+mod lease;
+mod range;
+mod watch;
+
+use anyhow::Result;
+use clap::Subcommand;
+
+use crate::Arguments;
+use crate::report::Report;
+use crate::wire::Pool;
+
+/// The kind of requests to send.
+#[derive(Subcommand, Clone, Debug)]
+pub enum Workload {
+    /// Sends put requests.
+    Put(kv::PutOptions),
+    /// Sends range requests.
+    Range(range::Options),
+    /// Sends transactions that replace a value if its revision is unchanged; one key per client.
+    CompareAndSwap(kv::SwapOptions),
+    /// Writes to one key with many watchers. Counts events; latency is from put to event.
+    Watch(watch::Options),
+    /// Sends lease grant requests.
+    LeaseGrant,
+    /// Grants leases, and then renews them in turn on keep-alive streams.
+    LeaseKeepalive(lease::Options),
+}
+
+/// Connects and runs the workload of `arguments`.
+pub fn run(arguments: &Arguments) -> Result<Report> {
+    let pool = &mut Pool::connect(arguments.endpoints_of_connections(), &arguments.tls())?;
+    let callers = arguments.clients();
+    match &arguments.workload {
+        Workload::Put(options) => clients::measure(arguments, pool, kv::Puts::new(options)),
+        Workload::Range(options) => {
+            clients::measure(arguments, pool, range::Ranges::new(options, callers))
+        }
+        Workload::CompareAndSwap(options) => {
+            clients::measure(arguments, pool, kv::Swaps::new(options, callers))
+        }
+        Workload::Watch(options) => watch::measure(arguments, pool, options),
+        Workload::LeaseGrant => clients::measure(arguments, pool, lease::Grants::default()),
+        Workload::LeaseKeepalive(options) => lease::measure(arguments, pool, options),
+    }
+}

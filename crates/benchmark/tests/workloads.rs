@@ -1,0 +1,144 @@
+//! Runs the workloads against Go etcd, whose HTTP/2 stack is independent of the generator's.
+
+use std::process::{Command, Output};
+
+use anyhow::{Result, ensure};
+use harness::pki::{Ca, Profile};
+use harness::{Folder, Port, Server, ServerOptions};
+use serde_json::Value;
+
+struct Reference {
+    server: Server,
+    _ports: [Port; 2],
+    _folder: Folder,
+}
+
+impl Reference {
+    /// Starts a server with the flags that `flags` returns for its client port.
+    fn start(flags: impl Fn(u16) -> Vec<String>, variables: &[(&str, &str)]) -> Result<Self> {
+        let (folder, ports) = (Folder::new("benchmark")?, [Port::take()?, Port::take()?]);
+        let options = ServerOptions {
+            program: harness::reference()?.program("etcd"),
+            name: "benchmark".to_owned(),
+            data_dir: folder.path().join("data"),
+            log: folder.path().join("log"),
+            arguments: flags(ports[0].number()),
+            variables: variables.iter().map(|&(name, value)| (name.into(), value.into())).collect(),
+        };
+        let server = Server::start(&options, &ports[0], &ports[1])?;
+        Ok(Self { server, _ports: ports, _folder: folder })
+    }
+
+    fn output(&self, arguments: &str, more: &[String]) -> Result<Output> {
+        Ok(Command::new(env!("CARGO_BIN_EXE_benchmark"))
+            .arg(format!("--endpoints={}", self.server.endpoint()))
+            .arg(format!("--pids={}", self.server.pid()))
+            .arg("--format=json")
+            .args(arguments.split(' '))
+            .args(more)
+            .output()?)
+    }
+
+    fn run_with(&self, arguments: &str, more: &[String]) -> Result<Value> {
+        let output = self.output(arguments, more)?;
+        ensure!(
+            output.status.success(),
+            "{arguments}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
+        Ok(serde_json::from_slice(&output.stdout)?)
+    }
+
+    fn run(&self, arguments: &str) -> Result<Value> {
+        self.run_with(arguments, &[])
+    }
+}
+
+#[test]
+fn every_workload_sends_its_requests() -> Result<()> {
+    let etcd = Reference::start(|_| vec!["--max-concurrent-streams=8".to_owned()], &[])?;
+    // More clients than streams, and enough calls to turn the HPACK table over.
+    let puts = etcd.run("--clients=20 --warm-up=50 --total=250 put --key-space-size=300")?;
+    assert_eq!((&puts["requests"], &puts["newest_revision"]), (&250.into(), &301.into()));
+    assert!(puts["servers"][0]["peak_resident_bytes"].as_u64() > Some(1 << 20));
+
+    let bytes =
+        |arguments| anyhow::Ok(etcd.run(arguments)?["response_bytes"].as_u64().unwrap_or(0));
+    let (count, whole) =
+        (bytes("--total=1 range 0 : --count-only")?, bytes("--total=1 range 0 :")?);
+    assert!(count < 50 && whole > 300 * 16, "{count} {whole}");
+    // Three pages differ from one response by two more headers.
+    let pages = bytes("--total=1 range 0 : --limit=100 --paginate")?;
+    assert!(pages.abs_diff(whole + 2 * count) < 10, "{pages} {whole} {count}");
+
+    let swap = "--clients=4 --conns=2 --total=40 compare-and-swap";
+    assert_eq!(etcd.run(swap)?["newest_revision"], 341);
+    // The keys exist now, so each client's first compare fails.
+    assert_eq!(etcd.run(swap)?["newest_revision"], 377);
+
+    let watch = etcd.run("--clients=2 --conns=2 --warm-up=3 --total=20 watch --watchers=101")?;
+    assert_eq!((&watch["requests"], &watch["newest_revision"]), (&2020.into(), &400.into()));
+
+    assert!(bytes("--total=10 lease-grant")? > 10 * 20);
+    assert!(bytes("--clients=4 --total=5000 lease-keepalive --leases=20")? > 5000 * 20);
+
+    let failed = etcd.output("range 0 --rev=1000", &[])?;
+    let message = String::from_utf8_lossy(&failed.stderr);
+    assert!(!failed.status.success());
+    assert!(message.contains("gRPC status 11: etcdserver: mvcc: required revision"), "{message}");
+    Ok(())
+}
+
+#[test]
+fn mutual_tls_carries_messages_larger_than_the_windows() -> Result<()> {
+    let (folder, metrics) = (Folder::new("benchmark-pki")?, Port::take()?);
+    let ca = Ca::new(folder.path(), "ca")?;
+    let identity = ca.issue("identity", &Profile::loopback("identity"))?;
+    let files = [&ca.cert_file, &identity.cert_file, &identity.key_file];
+    let with_files = |flags: [&str; 3]| -> Vec<String> {
+        flags.iter().zip(files).map(|(flag, file)| format!("--{flag}={}", file.display())).collect()
+    };
+    let flags = |port| {
+        let mut flags = with_files(["trusted-ca-file", "cert-file", "key-file"]);
+        flags.push(format!("--listen-client-urls=https://127.0.0.1:{port}"));
+        flags.push(format!("--listen-metrics-urls={}", metrics.url()));
+        flags
+    };
+    let etcd = Reference::start(flags, &[])?;
+    let tls = with_files(["cacert", "cert", "key"]);
+    etcd.run_with("--clients=4 --total=4 put --key-space-size=4 --val-size=1200000", &tls)?;
+    let lists = etcd.run_with("--clients=2 --total=2 range 0 :", &tls)?;
+    assert!(lists["response_bytes"].as_u64() > Some(2 * 4 * 1_200_000));
+    assert_eq!(lists["newest_revision"], 5);
+    assert!(!etcd.output("--total=1 range 0", &tls[..1])?.status.success());
+    Ok(())
+}
+
+#[test]
+fn server_decodes_the_headers_of_clientv3() -> Result<()> {
+    let etcd = Reference::start(|_| Vec::new(), &[("GODEBUG", "http2debug=2")])?;
+    etcd.run("--total=200 range 0")?;
+    let log = etcd.server.log();
+    let fields: Vec<String> = log
+        .lines()
+        .filter_map(|line| line.split_once("decoded hpack field header field "))
+        .map(|(_, field)| field.replace(['"', '\\', '}'], ""))
+        .collect();
+    let calls = fields.split(|field| field == ":method = POST");
+    let calls: Vec<_> = calls.filter(|call| call.iter().any(|f| f.ends_with("KV/Range"))).collect();
+    assert_eq!(calls.len(), 200);
+    for (number, call) in calls.into_iter().enumerate() {
+        let expected = [
+            ":scheme = http",
+            ":path = /etcdserverpb.KV/Range",
+            &format!(":authority = {}", etcd.server.endpoint()),
+            "content-type = application/grpc",
+            "user-agent = grpc-go/1.82.1",
+            "te = trailers",
+            &format!("grpc-timeout = {}u", 59_999_999 - number),
+            "client-api-version = 3.7",
+        ];
+        assert_eq!(call[..expected.len()], expected);
+    }
+    Ok(())
+}

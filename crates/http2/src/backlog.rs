@@ -1,0 +1,63 @@
+//! The queue of a stream: response data that waits for window or for its turn.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+
+/// Further copied data starts a new chunk, so that a long queue is not moved when it grows.
+const TAIL_BYTES_MAX: usize = 64 << 10;
+
+#[derive(Default)]
+pub(crate) struct Backlog {
+    chunks: VecDeque<Bytes>,
+    /// Copied data, which follows the chunks.
+    tail: Vec<u8>,
+    length: usize,
+    /// The header block that follows the data.
+    pub(crate) trailers: Option<Vec<u8>>,
+    /// Whether the stream is in the connection's round robin.
+    pub(crate) is_scheduled: bool,
+    /// Whether the caller waits for `Event::Writable`.
+    pub(crate) was_full: bool,
+}
+
+impl Backlog {
+    pub(crate) const fn len(&self) -> usize {
+        self.length
+    }
+
+    pub(crate) fn push_with(&mut self, size_hint: usize, write: impl FnOnce(&mut Vec<u8>)) {
+        if self.tail.len().saturating_add(size_hint) > TAIL_BYTES_MAX {
+            self.seal_tail();
+        }
+        let before = self.tail.len();
+        self.tail.reserve(size_hint);
+        write(&mut self.tail);
+        self.length += self.tail.len() - before;
+    }
+
+    pub(crate) fn push_shared(&mut self, data: Bytes) {
+        self.seal_tail();
+        self.length += data.len();
+        self.chunks.push_back(data);
+    }
+
+    /// Removes between 1 and `count` bytes from the front. The queue must not be empty.
+    pub(crate) fn pop(&mut self, count: usize) -> Bytes {
+        if self.chunks.is_empty() {
+            self.seal_tail();
+        }
+        let piece = match self.chunks.front_mut() {
+            Some(chunk) if chunk.len() > count => chunk.split_to(count),
+            _ => self.chunks.pop_front().expect("the queue is not empty"),
+        };
+        self.length -= piece.len();
+        piece
+    }
+
+    fn seal_tail(&mut self) {
+        if !self.tail.is_empty() {
+            self.chunks.push_back(std::mem::take(&mut self.tail).into());
+        }
+    }
+}

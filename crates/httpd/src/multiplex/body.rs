@@ -1,0 +1,130 @@
+//! The body of a request, from either version of HTTP.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Waker};
+
+use bytes::Bytes;
+use http_body::{Body, Frame, SizeHint};
+use hyper::body::Incoming;
+
+/// The body of a request. Its reader may run in any task.
+#[derive(Debug)]
+pub struct RequestBody(Source);
+
+#[derive(Debug)]
+enum Source {
+    Http1(Incoming),
+    Http2(Arc<Mutex<Pipe>>),
+}
+
+/// The bytes between a connection and the reader of a body. Flow control bounds them.
+#[derive(Debug, Default)]
+struct Pipe {
+    unread: Vec<u8>,
+    /// Bytes that were read, and for which the client has no new credit yet.
+    consumed: usize,
+    /// What `content-length` leaves to be read.
+    remaining: Option<u64>,
+    has_ended: bool,
+    is_sender_gone: bool,
+    reader: Option<Waker>,
+    sender: Option<Waker>,
+}
+
+fn lock(pipe: &Mutex<Pipe>) -> MutexGuard<'_, Pipe> {
+    pipe.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The connection's end of an HTTP/2 request body. If it is dropped before the end, the body fails.
+pub(super) struct BodySender(Arc<Mutex<Pipe>>);
+
+impl BodySender {
+    pub(super) fn new(length: Option<u64>) -> (Self, RequestBody) {
+        let pipe = Arc::new(Mutex::new(Pipe { remaining: length, ..Pipe::default() }));
+        (Self(Arc::clone(&pipe)), RequestBody(Source::Http2(pipe)))
+    }
+
+    pub(super) fn send(&self, data: &[u8], end: bool) {
+        let mut pipe = lock(&self.0);
+        pipe.unread.extend_from_slice(data);
+        pipe.has_ended |= end;
+        pipe.reader.take().into_iter().for_each(Waker::wake);
+    }
+
+    /// The bytes that were read since the last call. The next read wakes the context.
+    pub(super) fn take_consumed(&self, context: &Context<'_>) -> usize {
+        let mut pipe = lock(&self.0);
+        pipe.sender = Some(context.waker().clone());
+        std::mem::take(&mut pipe.consumed)
+    }
+}
+
+impl Drop for BodySender {
+    fn drop(&mut self) {
+        let mut pipe = lock(&self.0);
+        pipe.is_sender_gone = true;
+        pipe.reader.take().into_iter().for_each(Waker::wake);
+    }
+}
+
+impl Pipe {
+    fn poll_read(&mut self, context: &Context<'_>) -> Poll<Option<io::Result<Bytes>>> {
+        if !self.unread.is_empty() {
+            let data = std::mem::take(&mut self.unread);
+            self.consumed += data.len();
+            self.remaining = self.remaining.map(|bytes| bytes.saturating_sub(data.len() as u64));
+            self.sender.take().into_iter().for_each(Waker::wake);
+            Poll::Ready(Some(Ok(data.into())))
+        } else if self.has_ended {
+            Poll::Ready(None)
+        } else if self.is_sender_gone {
+            let text = "the stream was closed before the end of the request body";
+            Poll::Ready(Some(Err(io::Error::new(io::ErrorKind::ConnectionReset, text))))
+        } else {
+            self.reader = Some(context.waker().clone());
+            Poll::Pending
+        }
+    }
+}
+
+impl From<Incoming> for RequestBody {
+    fn from(body: Incoming) -> Self {
+        Self(Source::Http1(body))
+    }
+}
+
+impl Body for RequestBody {
+    type Data = Bytes;
+    type Error = io::Error;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        match &mut self.get_mut().0 {
+            Source::Http1(body) => Pin::new(body).poll_frame(context).map_err(io::Error::other),
+            Source::Http2(pipe) => lock(pipe).poll_read(context).map_ok(Frame::data),
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        match &self.0 {
+            Source::Http1(body) => body.is_end_stream(),
+            Source::Http2(pipe) => {
+                let pipe = lock(pipe);
+                pipe.has_ended && pipe.unread.is_empty()
+            }
+        }
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match &self.0 {
+            Source::Http1(body) => body.size_hint(),
+            Source::Http2(pipe) => {
+                lock(pipe).remaining.map(SizeHint::with_exact).unwrap_or_default()
+            }
+        }
+    }
+}

@@ -1,0 +1,240 @@
+//! The loop of a connection's task.
+
+use std::future::poll_fn;
+use std::io::{self, IoSlice};
+use std::mem::MaybeUninit;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::{Duration, Instant};
+
+use http2::{Closed, Config, Connection, Event, Exchange, Head, PREFACE};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
+use tokio::task::{coop, yield_now};
+use tokio::time::Sleep;
+
+use super::bridge::{Bridge, HttpService};
+use super::scheduler::{Handler, Scheduler, earlier};
+use super::wakers::{KeyedWaker, WokenList};
+use crate::limits::LINGER_TIMEOUT;
+use crate::linger::Lingering;
+use crate::listener::Stream;
+
+/// The most input of one turn.
+const READ_BYTES_MAX: usize = 64 << 10;
+/// A turn starts no further write once it has written this much.
+const WRITE_BYTES_MAX: usize = 1 << 20;
+/// The most buffers in one vectored write.
+const SLICES_MAX: usize = 64;
+/// The key that the timer and the stop signal wake.
+const CONTROL: usize = usize::MAX;
+
+/// Returns the exchange of a request that does not go to the HTTP service.
+type Open<E> = Box<dyn FnMut(Head<'_, <E as Exchange>::Meaning>) -> Option<E> + Send>;
+type Stop = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+/// An HTTP/2 connection with its socket and its requests.
+pub(crate) struct Driver<E: Exchange> {
+    socket: Lingering<Stream>,
+    connection: Connection<E::Meaning>,
+    open: Open<E>,
+    http: HttpService,
+    scheduler: Scheduler<E>,
+    woken: WokenList,
+    /// Empty between turns; kept for its capacity.
+    woken_keys: Vec<usize>,
+    control: KeyedWaker,
+    timer: Pin<Box<Sleep>>,
+    /// The timer's deadline, while it runs.
+    armed: Option<Instant>,
+    /// `None` once it has resolved.
+    stop: Option<Stop>,
+    has_input_ended: bool,
+    /// TLS may hold written bytes back until a flush.
+    needs_flush: bool,
+}
+
+impl<E: Exchange> Driver<E> {
+    /// Takes over a socket from which the preface has been read. Once `stop` resolves, the
+    /// connection shuts down gracefully.
+    pub(crate) fn new(
+        socket: Lingering<Stream>,
+        config: Config,
+        (http, open): (HttpService, Open<E>),
+        stop: Stop,
+    ) -> Self {
+        let (now, woken) = (Instant::now(), WokenList::default());
+        let mut driver = Self {
+            socket,
+            connection: Connection::new(config, now),
+            open,
+            http,
+            scheduler: Scheduler::new(woken.clone()),
+            control: woken.waker(CONTROL),
+            woken,
+            woken_keys: Vec::new(),
+            timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
+            armed: None,
+            stop: Some(stop),
+            has_input_ended: false,
+            needs_flush: false,
+        };
+        driver.dispatch(PREFACE, now);
+        driver.control.get().wake_by_ref();
+        driver
+    }
+
+    /// Serves requests until the connection closes.
+    pub(crate) async fn run(mut self: Box<Self>) -> io::Result<()> {
+        // A turn has its own bounds. tokio's budget would split it into many small writes.
+        while coop::unconstrained(poll_fn(|context| self.poll_turn(context))).await? {
+            yield_now().await;
+        }
+        self.scheduler = Scheduler::new(self.woken.clone());
+        let Some(reason) = self.connection.closed() else { return Ok(()) };
+        if reason == Closed::Drained {
+            return self.close().await;
+        }
+        // The client may never read the GOAWAY frame.
+        let _ = tokio::time::timeout(2 * LINGER_TIMEOUT, self.close()).await;
+        Err(io::Error::other(reason.to_string()))
+    }
+
+    /// Writes the remaining output and waits for the client to close.
+    async fn close(&mut self) -> io::Result<()> {
+        while !poll_fn(|context| self.poll_write(context)).await? {}
+        self.socket.shutdown().await
+    }
+
+    /// Runs one turn. Returns `true` if more work is ready, and `false` if the connection is over.
+    fn poll_turn(&mut self, context: &mut Context<'_>) -> Poll<io::Result<bool>> {
+        let now = Instant::now();
+        let is_input_drained = self.read(context, now)?;
+        self.collect_woken();
+        if self.connection.closed().is_none() {
+            self.scheduler.run(&mut self.connection);
+        }
+        let has_output = self.poll_write(context)? == Poll::Ready(false);
+        if self.connection.has_events() {
+            self.dispatch(&[], now);
+        }
+        if self.has_input_ended || self.connection.closed().is_some() {
+            return Poll::Ready(Ok(false));
+        }
+        self.scheduler.shrink(&self.connection);
+        self.arm_timer();
+        let has_input = !is_input_drained && self.connection.wants_input();
+        let has_work = has_input || has_output || self.scheduler.has_runnable(&self.connection);
+        if has_work || !self.woken.sleep(context.waker()) {
+            return Poll::Ready(Ok(true));
+        }
+        Poll::Pending
+    }
+
+    /// Reads and dispatches input. Returns `true` if there is no more for now.
+    ///
+    /// After a short read tokio knows that the socket is empty, so the last poll is no system call.
+    fn read(&mut self, context: &mut Context<'_>, now: Instant) -> io::Result<bool> {
+        let mut storage = [const { MaybeUninit::uninit() }; READ_BYTES_MAX];
+        let mut buffer = ReadBuf::uninit(&mut storage);
+        while buffer.remaining() > 0 && self.connection.wants_input() {
+            let start = buffer.filled().len();
+            if Pin::new(&mut self.socket).poll_read(context, &mut buffer)?.is_pending() {
+                return Ok(true);
+            }
+            if buffer.filled().len() == start {
+                self.has_input_ended = true;
+                return Ok(true);
+            }
+            self.dispatch(&buffer.filled()[start..], now);
+        }
+        Ok(false)
+    }
+
+    fn dispatch(&mut self, mut input: &[u8], now: Instant) {
+        while let Some(event) = self.connection.next_event(&mut input, now) {
+            match event {
+                Event::Request { stream, end } => {
+                    let head = self.connection.head();
+                    let handler = match (self.open)(head) {
+                        Some(exchange) => Handler::Direct(exchange),
+                        None => Handler::Boxed(Box::new(Bridge::new(head, end, &self.http))),
+                    };
+                    self.scheduler.insert(stream, handler, now);
+                    if end {
+                        self.scheduler.receive(stream, &[], true);
+                    }
+                }
+                Event::Data { stream, data, end } => self.scheduler.receive(stream, data, end),
+                Event::Reset { stream, .. } => self.scheduler.cancel(stream),
+                Event::Writable { stream } => self.scheduler.schedule(stream.slot()),
+            }
+        }
+    }
+
+    fn collect_woken(&mut self) {
+        let mut keys = std::mem::take(&mut self.woken_keys);
+        self.woken.take(&mut keys);
+        for key in keys.drain(..) {
+            match key {
+                CONTROL => self.poll_control(),
+                slot => self.scheduler.wake(slot),
+            }
+        }
+        self.woken_keys = keys;
+    }
+
+    /// Handles the stop signal and the timer.
+    fn poll_control(&mut self) {
+        self.control.rearm();
+        let mut context = Context::from_waker(self.control.get());
+        if self.stop.take_if(|stop| stop.as_mut().poll(&mut context).is_ready()).is_some() {
+            self.connection.shut_down(Instant::now());
+        }
+        if self.armed.take_if(|_| self.timer.as_mut().poll(&mut context).is_ready()).is_some() {
+            let now = Instant::now();
+            self.connection.on_timer(now);
+            self.scheduler.expire(&mut self.connection, now);
+        }
+    }
+
+    /// Moves the timer if something is due before it fires.
+    fn arm_timer(&mut self) {
+        let due = earlier(self.connection.deadline(), self.scheduler.next_expiry());
+        if let Some(due) = due.filter(|due| self.armed.is_none_or(|armed| *due < armed)) {
+            self.armed = Some(due);
+            self.timer.as_mut().reset(due.into());
+            if self.timer.as_mut().poll(&mut Context::from_waker(self.control.get())).is_ready() {
+                self.control.get().wake_by_ref();
+            }
+        }
+    }
+
+    /// Writes output. Returns `false` if some is left for the next turn.
+    fn poll_write(&mut self, context: &mut Context<'_>) -> Poll<io::Result<bool>> {
+        let mut total = 0;
+        while self.connection.has_output() {
+            if total >= WRITE_BYTES_MAX {
+                return Poll::Ready(Ok(false));
+            }
+            let mut slices = [IoSlice::new(&[]); SLICES_MAX];
+            let count = self.connection.output(&mut slices);
+            let socket = Pin::new(&mut self.socket);
+            let written = ready!(match &slices[..count] {
+                [] => break,
+                [slice] => socket.poll_write(context, slice),
+                slices => socket.poll_write_vectored(context, slices),
+            })?;
+            if written == 0 {
+                return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
+            }
+            self.connection.advance(written);
+            self.needs_flush = true;
+            total += written;
+        }
+        if self.needs_flush {
+            ready!(Pin::new(&mut self.socket).poll_flush(context))?;
+            self.needs_flush = false;
+        }
+        Poll::Ready(Ok(true))
+    }
+}

@@ -1,0 +1,267 @@
+//! Range requests with all their options, served from a view with the semantics of Go etcd 3.7.
+//!
+//! Only records that appear in the response are read. Filters, counts, `keys_only` and all sort
+//! targets except the value need only the index.
+
+mod large;
+mod stream;
+
+pub use self::large::LargeRange;
+pub use self::stream::RangeStream;
+
+use std::cmp::Ordering;
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
+use proto::etcdserverpb::{RangeRequest, ResponseHeader};
+use proto::raw::RangeResponse;
+use types::{KeyRange, LeaseId, RecordKey};
+
+use crate::index::{Direction, Entry, Key};
+use crate::record::Record;
+use crate::view::Found;
+use crate::{ReadView, Result};
+
+/// What the `count` of a response counts.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Count {
+    /// All keys in the range, regardless of the limit.
+    All,
+    /// The keys visited: at most the limit plus one. Used by [`RangeStream`],
+    /// which counts only at the end, and which cuts chunks in key order before sorting them.
+    Visited,
+}
+
+impl ReadView {
+    /// Executes a range request.
+    ///
+    /// `count` is the number of keys in the range at the revision, regardless of limit and filters.
+    /// `more` is set if the limit truncated the result. `keys_only` also omits leases, unless the
+    /// sort target is VALUE. Keys that sort as equal stay in key order.
+    ///
+    /// # Errors
+    /// [`Error::FutureRevision`](crate::Error::FutureRevision),
+    /// [`Error::Compacted`](crate::Error::Compacted), or if the backend cannot be read.
+    pub fn range(&self, request: &RangeRequest) -> Result<RangeResponse> {
+        self.range_counting(request, Count::All)
+    }
+
+    pub(crate) fn range_counting(
+        &self,
+        request: &RangeRequest,
+        counting: Count,
+    ) -> Result<RangeResponse> {
+        let at = self.read_at(request.revision)?;
+        let keys = KeyRange::parse(request.key.clone(), request.range_end.clone());
+        let header = Some(ResponseHeader { revision: self.revision, ..ResponseHeader::default() });
+        if request.count_only {
+            let count = self.index.count(&keys, at);
+            return Ok(RangeResponse { header, count, ..RangeResponse::default() });
+        }
+        let selection = Selection::of(request);
+        let (mut found, visited) =
+            self.select(&selection, &keys, at, |key, entry| Found { key, entry });
+        let count = match (counting, visited) {
+            (Count::Visited, Visited::All(count) | Visited::Limited(count))
+            | (Count::All, Visited::All(count)) => count as i64,
+            (Count::All, Visited::Limited(_)) => self.index.count(&keys, at),
+        };
+        let limit = usize::try_from(request.limit).unwrap_or(0);
+        let more = limit > 0 && found.len() > limit;
+        let page = if more { limit } else { found.len() };
+        if counting == Count::Visited {
+            found.truncate(page);
+        }
+        let kvs = self.page(&selection, found, page)?;
+        Ok(RangeResponse { header, kvs, more, count })
+    }
+
+    /// The number of keys in a range at a revision (0 for the newest).
+    ///
+    /// # Errors
+    /// The revision errors of [`range`](Self::range). The backend is not read.
+    pub fn count(&self, keys: &KeyRange, revision: i64) -> Result<i64> {
+        let at = self.read_at(revision)?;
+        Ok(self.index.count(keys, at))
+    }
+
+    /// The candidate keys for the response, in key order in the selection's direction, each as
+    /// `convert` returns it.
+    fn select<'a, T>(
+        &'a self,
+        selection: &Selection,
+        keys: &KeyRange,
+        at: i64,
+        convert: impl Fn(Key<'a>, Entry) -> T,
+    ) -> (Vec<T>, Visited) {
+        let mut found = Vec::new();
+        let mut visited = 0;
+        let mut reached_limit = false;
+        self.index.visit(keys, at, selection.direction, &mut |key, entry| {
+            visited += 1;
+            if selection.filter.matches(&entry) {
+                found.push(convert(key, entry));
+            }
+            reached_limit = selection.take.is_some_and(|most| found.len() == most);
+            if reached_limit { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        });
+        (found, if reached_limit { Visited::Limited(visited) } else { Visited::All(visited) })
+    }
+
+    /// Sorts `found` and returns its first `page` key-values, encoded.
+    fn page(
+        &self,
+        selection: &Selection,
+        mut found: Vec<Found<'_>>,
+        page: usize,
+    ) -> Result<Vec<Bytes>> {
+        if let Some((SortTarget::Value, order)) = selection.sort {
+            return self.page_by_value(selection, &found, order, page);
+        }
+        if let Some((target, order)) = selection.sort {
+            found
+                .sort_by(|a, b| order.apply(field(target, &a.entry).cmp(&field(target, &b.entry))));
+        }
+        found.truncate(page);
+        if selection.keys_only {
+            return Ok(found.iter().map(key_only).collect());
+        }
+        self.fetch(&found)
+    }
+
+    fn page_by_value(
+        &self,
+        selection: &Selection,
+        found: &[Found<'_>],
+        order: Order,
+        page: usize,
+    ) -> Result<Vec<Bytes>> {
+        let kvs = self.fetch(found)?;
+        let mut records = Vec::with_capacity(kvs.len());
+        for (found, bytes) in found.iter().zip(&kvs) {
+            let key = RecordKey { revision: found.entry.revision, tombstone: false };
+            records.push((self.parse(key, bytes)?, bytes));
+        }
+        records.sort_by(|(a, _), (b, _)| order.apply(a.value.cmp(b.value)));
+        records.truncate(page);
+        let encode = |(record, bytes): (Record<'_>, &Bytes)| match selection.keys_only {
+            true => Record { value: b"", ..record }.encode(),
+            false => bytes.clone(),
+        };
+        Ok(records.into_iter().map(encode).collect())
+    }
+}
+
+/// The number of keys that a selection visited.
+enum Visited {
+    /// The whole range was visited.
+    All(usize),
+    /// The visit stopped at the limit.
+    Limited(usize),
+}
+
+/// Which keys of a range are visited, and the order in which they are returned.
+struct Selection {
+    direction: Direction,
+    /// The number of matching keys after which the visit stops.
+    take: Option<usize>,
+    filter: Filter,
+    /// The sort to apply after the visit, or `None` to keep the visit order.
+    sort: Option<(SortTarget, Order)>,
+    keys_only: bool,
+}
+
+impl Selection {
+    fn of(request: &RangeRequest) -> Self {
+        let (target, order) = (request.sort_target(), request.sort_order());
+        let filter = Filter::of(request);
+        let by_key = target == SortTarget::Key;
+        let direction = match order {
+            SortOrder::Descend if by_key => Direction::Descending,
+            _ => Direction::Ascending,
+        };
+        let sort = match order {
+            _ if by_key => None,
+            SortOrder::Descend => Some((target, Order::Descending)),
+            // No order means ascending for a target that is not the key.
+            SortOrder::None | SortOrder::Ascend => Some((target, Order::Ascending)),
+        };
+        // One key beyond the limit determines `more`. As in Go etcd, a sort target without an order
+        // sorts only the keys within the limit, unless a filter is set.
+        let limits = sort.is_none() || order == SortOrder::None && filter.is_unbounded();
+        let limit = usize::try_from(request.limit).unwrap_or(0);
+        let take = (limits && limit > 0).then(|| limit.saturating_add(1));
+        Self { direction, take, filter, sort, keys_only: request.keys_only }
+    }
+}
+
+/// Inclusive revision bounds. 0 means unbounded.
+struct Filter {
+    min_mod: i64,
+    max_mod: i64,
+    min_create: i64,
+    max_create: i64,
+}
+
+impl Filter {
+    const fn of(request: &RangeRequest) -> Self {
+        Self {
+            min_mod: request.min_mod_revision,
+            max_mod: request.max_mod_revision,
+            min_create: request.min_create_revision,
+            max_create: request.max_create_revision,
+        }
+    }
+
+    const fn is_unbounded(&self) -> bool {
+        self.min_mod == 0 && self.max_mod == 0 && self.min_create == 0 && self.max_create == 0
+    }
+
+    const fn matches(&self, entry: &Entry) -> bool {
+        let main = entry.revision.main;
+        (self.max_mod == 0 || main <= self.max_mod)
+            && (self.min_mod == 0 || main >= self.min_mod)
+            && (self.max_create == 0 || entry.create <= self.max_create)
+            && (self.min_create == 0 || entry.create >= self.min_create)
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Order {
+    Ascending,
+    Descending,
+}
+
+impl Order {
+    const fn apply(self, ordering: Ordering) -> Ordering {
+        match self {
+            Self::Ascending => ordering,
+            Self::Descending => ordering.reverse(),
+        }
+    }
+}
+
+/// The sort key for a target other than key and value.
+const fn field(target: SortTarget, entry: &Entry) -> i64 {
+    match target {
+        SortTarget::Version => entry.version,
+        SortTarget::Create => entry.create,
+        SortTarget::Mod => entry.revision.main,
+        SortTarget::Key | SortTarget::Value => 0,
+    }
+}
+
+/// The encoded key-value without its value and lease.
+fn key_only(found: &Found<'_>) -> Bytes {
+    let Found { key, entry } = found;
+    Record {
+        key: &key.to_vec(),
+        create_revision: entry.create,
+        mod_revision: entry.revision.main,
+        version: entry.version,
+        value: b"",
+        lease: LeaseId::NONE,
+    }
+    .encode()
+}

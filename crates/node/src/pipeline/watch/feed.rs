@@ -1,0 +1,72 @@
+//! Passes published views to the watch hub. While no stream is open, most views are held back, so
+//! that a write does not wake the watch thread.
+//!
+//! Invariants: the hub gets the newest view before a stream opens; it gets the first view of each
+//! commit and compaction, so that its own view pins no old pages.
+
+use std::sync::{Arc, Mutex};
+
+use mvcc::ReadView;
+use types::Index;
+use watch::{Event, StreamId};
+
+use crate::pipeline::Queues;
+use crate::sync::locked;
+
+/// Orders views and the opening and closing of streams in the hub's queue.
+pub(crate) struct ViewFeed {
+    queues: Arc<Queues>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    streams: usize,
+    /// The newest view, if the hub does not have it.
+    held: Option<ReadView>,
+    /// The committed index and the compact revision of the last view.
+    base: Option<(Index, i64)>,
+}
+
+impl ViewFeed {
+    pub(super) fn new(queues: &Arc<Queues>) -> Self {
+        Self { queues: Arc::clone(queues), state: Mutex::default() }
+    }
+
+    /// Takes the view after the entries up to `applied`.
+    pub(crate) fn advance(&self, view: ReadView, applied: Index) {
+        let committed = view.committed().position().index;
+        let base = Some((committed, view.compact_revision()));
+        let mut state = locked(&self.state);
+        let has_same_base = std::mem::replace(&mut state.base, base) == base;
+        // Entries that are not in the database yet will be committed, which publishes another view.
+        if state.streams == 0 && has_same_base && applied > committed {
+            state.held = Some(view);
+        } else {
+            state.held = None;
+            self.queues.watch().push(Event::View(view));
+        }
+    }
+
+    /// Takes the view of a received database.
+    pub(crate) fn replace(&self, view: ReadView) {
+        let mut state = locked(&self.state);
+        (state.held, state.base) = (None, None);
+        self.queues.watch().push(Event::Replaced(view));
+    }
+
+    pub(super) fn open(&self, stream: StreamId) {
+        let mut state = locked(&self.state);
+        state.streams += 1;
+        if let Some(view) = state.held.take() {
+            self.queues.watch().push_no_wake(Event::View(view));
+        }
+        self.queues.watch().push(Event::Open(stream));
+    }
+
+    pub(super) fn close(&self, stream: StreamId) {
+        let mut state = locked(&self.state);
+        state.streams -= 1;
+        self.queues.watch().push(Event::Close(stream));
+    }
+}

@@ -1,0 +1,178 @@
+//! The life of one call: its request, the API's future, its responses and its status.
+//!
+//! Invariant: a call is counted from the moment its request is decoded. Dropping it cancels the
+//! API's work.
+
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http2::{Connection, Exchange, Stream, block};
+use proto::error::{Code, Error as EtcdError, Status};
+
+use crate::handlers::{self, Channel, Reply, ReplyFuture, ResponseStream};
+use crate::methods::{Kind, Method};
+use crate::metrics::calls::Call;
+use crate::scope::Scope;
+use crate::wire::codec::PREFIX_BYTES;
+use crate::wire::inbox::Inbox;
+use crate::wire::metadata::Metadata;
+use crate::wire::status;
+
+type Observer = Box<dyn FnOnce(&Status) + Send>;
+
+/// One gRPC call on an HTTP/2 stream.
+pub struct GrpcExchange {
+    scope: Arc<Scope>,
+    state: State,
+    inbox: Inbox,
+    timeout: Option<Duration>,
+    /// `None` until the API is called.
+    call: Option<Call>,
+    has_sent_headers: bool,
+    observer: Option<Observer>,
+}
+
+enum State {
+    /// The metadata is invalid, or names no method.
+    Refused(Status),
+    /// Waits for the request message, and then for the end of the body.
+    Receiving(Method, Option<Bytes>),
+    Running(ReplyFuture),
+    Streaming(ResponseStream),
+}
+
+impl GrpcExchange {
+    pub(crate) fn new(
+        scope: Arc<Scope>,
+        method: Result<Method, Status>,
+        inbox: Inbox,
+        timeout: Option<Duration>,
+    ) -> Self {
+        let state = method.map_or_else(State::Refused, |method| State::Receiving(method, None));
+        Self { scope, state, inbox, timeout, call: None, has_sent_headers: false, observer: None }
+    }
+
+    /// Passes the call's status to `observer`, unless the client cancels the call first.
+    pub fn on_status(&mut self, observer: impl FnOnce(&Status) + Send + 'static) {
+        self.observer = Some(Box::new(observer));
+    }
+
+    /// Goes through the states as far as possible. Ready when only the status is left to be sent.
+    fn advance(
+        &mut self,
+        connection: &mut Connection<Metadata>,
+        stream: Stream,
+        context: &mut Context<'_>,
+    ) -> Poll<Result<(), Status>> {
+        let traffic = &self.scope.shared.traffic;
+        loop {
+            self.state = match &mut self.state {
+                State::Refused(refusal) => return Poll::Ready(Err(refusal.clone())),
+                State::Receiving(method, message) => {
+                    let has_request = method.kind() != Kind::BidiStream;
+                    if has_request {
+                        ready!(receive_request(&mut self.inbox, message))?;
+                    }
+                    let message = message.take().unwrap_or_default();
+                    traffic.received.add(message.len() as u64);
+                    let future = handlers::start(*method, Arc::clone(&self.scope), message)?;
+                    let call = self.call.insert(self.scope.shared.calls.start(*method));
+                    if has_request {
+                        call.received();
+                    }
+                    State::Running(future)
+                }
+                State::Running(future) => {
+                    let reply = ready!(future.as_mut().poll(context))?;
+                    connection.send_headers(stream, block::GRPC_HEADERS, false);
+                    self.has_sent_headers = true;
+                    match reply {
+                        Reply::Stream(responses) => State::Streaming(responses),
+                        Reply::Message(framed) => {
+                            traffic.sent.add((framed.len() - PREFIX_BYTES) as u64);
+                            self.call.iter().for_each(Call::sent);
+                            connection.send_shared(stream, framed);
+                            return Poll::Ready(Ok(()));
+                        }
+                    }
+                }
+                State::Streaming(responses) => {
+                    let mut channel = Channel::new(connection, stream, &mut self.inbox, traffic);
+                    let outcome = responses.poll(&mut channel, context);
+                    let (received, sent) = channel.finish(context);
+                    self.call.iter().for_each(|call| call.count(received, sent));
+                    return outcome;
+                }
+            };
+        }
+    }
+
+    /// Sends and records the status.
+    fn finish(
+        &mut self,
+        connection: &mut Connection<Metadata>,
+        stream: Stream,
+        outcome: Result<(), Status>,
+    ) {
+        match &outcome {
+            Ok(()) => connection.send_trailers(stream, block::GRPC_OK),
+            Err(error) if self.has_sent_headers => {
+                connection.send_trailers(stream, &status::trailers(error, true));
+            }
+            Err(error) => connection.send_headers(stream, &status::trailers(error, false), true),
+        }
+        let status = outcome.err().unwrap_or_else(|| Status::new(Code::Ok, ""));
+        if let Some(call) = &mut self.call {
+            call.finish(status.code);
+        }
+        if let Some(observer) = self.observer.take() {
+            observer(&status);
+        }
+    }
+}
+
+/// Reads the only message of a request. Ready once the body has ended; further messages are ignored.
+fn receive_request(inbox: &mut Inbox, message: &mut Option<Bytes>) -> Poll<Result<(), Status>> {
+    if message.is_none() {
+        let missing = || Err(Status::new(Code::Internal, "Missing request message."));
+        *message = Some(ready!(inbox.next()).unwrap_or_else(missing)?);
+    }
+    if inbox.discard() { Poll::Ready(Ok(())) } else { Poll::Pending }
+}
+
+impl Exchange for GrpcExchange {
+    type Meaning = Metadata;
+
+    fn receive(&mut self, data: &[u8], end: bool) {
+        self.inbox.push(data, end);
+    }
+
+    fn poll(
+        &mut self,
+        connection: &mut Connection<Metadata>,
+        stream: Stream,
+        context: &mut Context<'_>,
+    ) {
+        match self.advance(connection, stream, context) {
+            Poll::Ready(outcome) => self.finish(connection, stream, outcome),
+            Poll::Pending => connection.release(stream, self.inbox.take_credit()),
+        }
+    }
+
+    fn has_started(&self) -> bool {
+        self.call.is_some()
+    }
+
+    fn timeout(&self) -> Option<Duration> {
+        self.timeout
+    }
+
+    /// A response that has begun is left to the client, which cancels it at the same deadline.
+    fn expire(&mut self, connection: &mut Connection<Metadata>, stream: Stream) {
+        if !self.has_sent_headers {
+            self.finish(connection, stream, Err(EtcdError::ContextDeadlineExceeded.into()));
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! Both directions of a streaming call, for the duration of one poll.
+//!
+//! Invariant: a poll handles a bounded amount of messages, and the call is polled again if that
+//! bound was reached.
+
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use http2::{Connection, Stream};
+use prost::{Message, Name};
+use proto::error::Status;
+
+use crate::metrics::traffic::Traffic;
+use crate::wire::codec::{self, PREFIX_BYTES};
+use crate::wire::inbox::Inbox;
+use crate::wire::metadata::Metadata;
+
+/// The cost after which a poll handles no further message in the same direction.
+const POLL_COST_MAX: usize = 128 << 10;
+/// What a message costs in addition to its bytes.
+const MESSAGE_COST: usize = 64;
+
+/// The messages of one direction in one poll.
+#[derive(Clone, Copy, Default)]
+struct Tally {
+    messages: usize,
+    bytes: usize,
+}
+
+impl Tally {
+    const fn add(&mut self, bytes: usize) {
+        self.messages += 1;
+        self.bytes += bytes;
+    }
+
+    const fn is_full(self) -> bool {
+        self.bytes + MESSAGE_COST * self.messages >= POLL_COST_MAX
+    }
+}
+
+/// Reads the requests of a stream and writes its responses.
+pub(crate) struct Channel<'a> {
+    connection: &'a mut Connection<Metadata>,
+    stream: Stream,
+    inbox: &'a mut Inbox,
+    traffic: &'a Traffic,
+    received: Tally,
+    sent: Tally,
+}
+
+impl<'a> Channel<'a> {
+    pub(crate) fn new(
+        connection: &'a mut Connection<Metadata>,
+        stream: Stream,
+        inbox: &'a mut Inbox,
+        traffic: &'a Traffic,
+    ) -> Self {
+        let (received, sent) = Default::default();
+        Self { connection, stream, inbox, traffic, received, sent }
+    }
+
+    /// The next request; `None` once the client has half-closed the stream. An error is final, and
+    /// is counted with the label `api`.
+    pub(super) fn next_request<Q: Message + Name + Default>(
+        &mut self,
+        api: &'static str,
+    ) -> Poll<Option<Result<Q, Status>>> {
+        if self.received.is_full() {
+            return Poll::Pending;
+        }
+        let Some(message) = ready!(self.inbox.next()) else { return Poll::Ready(None) };
+        let bytes = message.as_ref().map_or(0, Bytes::len);
+        let request = message.and_then(codec::decode);
+        match request {
+            Ok(_) => self.received.add(bytes),
+            Err(_) => self.traffic.receive_failed(api),
+        }
+        Poll::Ready(Some(request))
+    }
+
+    /// Whether to produce another response. If not, the call is polled again when it may.
+    pub(super) fn has_room(&self) -> bool {
+        !self.sent.is_full() && self.connection.is_writable(self.stream)
+    }
+
+    /// Encodes a response into the connection's buffer.
+    pub(super) fn send(&mut self, response: &impl Message) -> Result<(), Status> {
+        let len = response.encoded_len();
+        let prefix = codec::prefix(len)?;
+        self.connection.send_with(self.stream, PREFIX_BYTES + len, |buffer| {
+            buffer.extend_from_slice(&prefix);
+            response.encode_raw(buffer);
+        });
+        self.sent.add(len);
+        Ok(())
+    }
+
+    /// Begins a response of `len` bytes, which follow through [`Self::send_piece`].
+    pub(super) fn send_prefix(&mut self, len: usize) -> Result<(), Status> {
+        self.connection.send_data(self.stream, &codec::prefix(len)?);
+        self.sent.add(0);
+        Ok(())
+    }
+
+    pub(super) fn send_piece(&mut self, piece: Bytes) {
+        self.sent.bytes += piece.len();
+        self.connection.send_shared(self.stream, piece);
+    }
+
+    /// Ends the poll. Returns the numbers of messages received and sent.
+    pub(crate) fn finish(self, context: &Context<'_>) -> (u64, u64) {
+        if self.received.is_full()
+            || (self.sent.is_full() && self.connection.is_writable(self.stream))
+        {
+            context.waker().wake_by_ref();
+        }
+        self.traffic.received.add(self.received.bytes as u64);
+        self.traffic.sent.add(self.sent.bytes as u64);
+        (self.received.messages as u64, self.sent.messages as u64)
+    }
+}

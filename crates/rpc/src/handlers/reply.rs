@@ -1,0 +1,82 @@
+//! What a handler returns: one message, or a stream of them.
+
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use prost::Message;
+use proto::error::Status;
+use service::Replies;
+use service::stream::Boxed;
+
+use super::channel::Channel;
+use crate::scope::Scope;
+
+/// A call of the API in progress.
+pub(crate) type ReplyFuture = Boxed<'static, Result<Reply, Status>>;
+
+pub(crate) enum Reply {
+    /// An encoded message with its prefix.
+    Message(Bytes),
+    Stream(ResponseStream),
+}
+
+/// Produces the responses of a streaming call.
+pub(super) trait Responses: Send {
+    /// Sends responses while the channel has room. Ready when there are no more.
+    fn poll(
+        &mut self,
+        channel: &mut Channel<'_>,
+        context: &mut Context<'_>,
+    ) -> Poll<Result<(), Status>>;
+}
+
+/// The responses of a call, and the event that cuts them short.
+pub(crate) struct ResponseStream {
+    responses: Box<dyn Responses>,
+    aborted: Option<Boxed<'static, Status>>,
+}
+
+impl Reply {
+    /// A stream that is aborted when the server stops, or if the caller requires a leader and there
+    /// is none for too long.
+    pub(super) fn stream(scope: Arc<Scope>, responses: impl Responses + 'static) -> Self {
+        let aborted = Box::pin(async move { scope.service().stream_aborted(&scope.caller).await });
+        Self::Stream(ResponseStream { responses: Box::new(responses), aborted: Some(aborted) })
+    }
+
+    /// The pieces of one message. Like any unary response, it is sent to its end.
+    pub(super) fn pieces(responses: impl Responses + 'static) -> Self {
+        Self::Stream(ResponseStream { responses: Box::new(responses), aborted: None })
+    }
+}
+
+impl ResponseStream {
+    pub(crate) fn poll(
+        &mut self,
+        channel: &mut Channel<'_>,
+        context: &mut Context<'_>,
+    ) -> Poll<Result<(), Status>> {
+        match (self.responses.poll(channel, context), &mut self.aborted) {
+            // Responses that are ready are sent before the abort.
+            (Poll::Pending, Some(aborted)) if channel.has_room() => {
+                aborted.as_mut().poll(context).map(Err)
+            }
+            (outcome, _) => outcome,
+        }
+    }
+}
+
+impl<T: Message> Responses for Replies<T> {
+    fn poll(
+        &mut self,
+        channel: &mut Channel<'_>,
+        context: &mut Context<'_>,
+    ) -> Poll<Result<(), Status>> {
+        while channel.has_room() {
+            let Some(reply) = ready!(self.poll_next(context)) else { return Poll::Ready(Ok(())) };
+            channel.send(&reply?)?;
+        }
+        Poll::Pending
+    }
+}

@@ -1,0 +1,303 @@
+//! Per-method call metrics, with the names of gRPC's Prometheus middleware.
+//!
+//! A call that does not parse or names no method is rejected earlier and is not counted.
+//!
+//! Invariants: for each method, calls started ≥ calls handled. A [`Call`] is counted as handled
+//! exactly once, with its final code, or as `Canceled` if it is dropped before it has one.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Instant;
+
+use proto::error::Code;
+use telemetry::{Counter, Histogram, Kind, Labelled, Registry, Samples};
+
+use crate::methods::{self, Method};
+
+/// The names of the status codes as Go prints them, indexed by number.
+const CODES: [&str; 17] = [
+    "OK",
+    "Canceled",
+    "Unknown",
+    "InvalidArgument",
+    "DeadlineExceeded",
+    "NotFound",
+    "AlreadyExists",
+    "PermissionDenied",
+    "ResourceExhausted",
+    "FailedPrecondition",
+    "Aborted",
+    "OutOfRange",
+    "Unimplemented",
+    "Internal",
+    "Unavailable",
+    "DataLoss",
+    "Unauthenticated",
+];
+
+/// The bucket bounds of the latency histogram, in seconds.
+const HANDLING_BOUNDS: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
+
+/// What `/metrics` shows of a method before its first call.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Unused {
+    /// Every series, with the value zero.
+    Zeros,
+    /// No series: etcd registers these services after it has initialized its metrics.
+    Nothing,
+}
+
+/// The metrics of one method.
+struct Counts {
+    /// The `grpc_method`, `grpc_service` and `grpc_type` labels.
+    labels: Labels,
+    unused: Unused,
+    started: Counter,
+    received: Counter,
+    sent: Counter,
+    /// Calls that finished with OK.
+    succeeded: Counter,
+    /// Calls that finished with another code, indexed by its number.
+    failed: [AtomicU64; CODES.len()],
+    /// The latency histogram, if it is enabled.
+    times: OnceLock<Times>,
+}
+
+/// The histogram family of all methods, and this method's histogram, created on first use.
+struct Times {
+    family: Labelled<Histogram>,
+    histogram: OnceLock<Histogram>,
+}
+
+impl Counts {
+    fn new(method: Method) -> Self {
+        let kind = match method.kind() {
+            methods::Kind::Unary => "unary",
+            methods::Kind::ServerStream => "server_stream",
+            methods::Kind::BidiStream => "bidi_stream",
+        };
+        let (name, service) = (method.name(), method.service());
+        let is_recipe = matches!(service, "v3lockpb.Lock" | "v3electionpb.Election");
+        Self {
+            labels: [("grpc_method", name), ("grpc_service", service), ("grpc_type", kind)],
+            unused: if is_recipe { Unused::Nothing } else { Unused::Zeros },
+            started: Counter::new(),
+            received: Counter::new(),
+            sent: Counter::new(),
+            succeeded: Counter::new(),
+            failed: std::array::from_fn(|_| AtomicU64::new(0)),
+            times: OnceLock::new(),
+        }
+    }
+
+    /// Enables the latency histogram.
+    fn time(&self, family: &Labelled<Histogram>) {
+        let times =
+            self.times.get_or_init(|| Times { family: family.clone(), histogram: OnceLock::new() });
+        if self.unused == Unused::Zeros {
+            let _ = times.histogram(self.labels);
+        }
+    }
+}
+
+impl Times {
+    fn histogram(&self, labels: Labels) -> &Histogram {
+        self.histogram.get_or_init(|| self.family.with(&labels.map(|(_, value)| value)))
+    }
+}
+
+type Labels = [(&'static str, &'static str); 3];
+
+/// A call in progress. It is counted as handled when it is dropped.
+pub struct Call {
+    counts: Arc<Counts>,
+    code: Code,
+    /// The start time, if the latency histogram is enabled.
+    started_at: Option<Instant>,
+}
+
+impl Call {
+    /// Counts a request message.
+    pub fn received(&self) {
+        self.counts.received.inc();
+    }
+
+    /// Counts a response message.
+    pub fn sent(&self) {
+        self.counts.sent.inc();
+    }
+
+    /// Counts several messages at once.
+    pub(crate) fn count(&self, received: u64, sent: u64) {
+        self.counts.received.add(received);
+        self.counts.sent.add(sent);
+    }
+
+    /// Sets the status that the call is counted with.
+    pub const fn finish(&mut self, code: Code) {
+        self.code = code;
+    }
+}
+
+impl Drop for Call {
+    fn drop(&mut self) {
+        if let (Some(started_at), Some(times)) = (self.started_at, self.counts.times.get()) {
+            times.histogram(self.counts.labels).observe_duration(started_at.elapsed());
+        }
+        match self.code {
+            Code::Ok => self.counts.succeeded.inc(),
+            code => self.counts.fail(code),
+        }
+    }
+}
+
+impl Counts {
+    fn fail(&self, code: Code) {
+        self.failed[code as usize].fetch_add(1, Ordering::Relaxed);
+    }
+
+    fn is_exported(&self, value: u64) -> bool {
+        value > 0 || self.unused == Unused::Zeros
+    }
+
+    fn add(&self, samples: &mut Samples, counter: &Counter) {
+        let value = counter.value();
+        if self.is_exported(value) {
+            samples.add("", &self.labels, value as f64);
+        }
+    }
+
+    fn add_handled(&self, samples: &mut Samples) {
+        let [method, service, kind] = self.labels;
+        for (number, code) in CODES.iter().enumerate() {
+            let value = match number {
+                0 => self.succeeded.value(),
+                number => self.failed[number].load(Ordering::Relaxed),
+            };
+            if self.is_exported(value) {
+                samples.add("", &[("grpc_code", *code), method, service, kind], value as f64);
+            }
+        }
+    }
+}
+
+/// The metrics of every method, in the order of [`Method::ALL`].
+pub(crate) struct Calls(Vec<Arc<Counts>>);
+
+impl Calls {
+    /// Creates the metrics and registers them.
+    pub(crate) fn new(registry: &Registry, handling_times: bool) -> Self {
+        let calls = Self(Method::ALL.iter().map(|method| Arc::new(Counts::new(*method))).collect());
+        if handling_times {
+            let family = registry.histograms(
+                "grpc_server_handling_seconds",
+                "Latency of gRPC calls, in seconds.",
+                &["grpc_method", "grpc_service", "grpc_type"],
+                &HANDLING_BOUNDS,
+            );
+            calls.0.iter().for_each(|counts| counts.time(&family));
+        }
+        let family = |name, help, add: fn(&Counts, &mut Samples)| {
+            let mut methods = calls.0.clone();
+            methods.sort_by_key(|counts| counts.labels);
+            registry.collect(name, help, Kind::Counter, move |samples| {
+                methods.iter().for_each(|counts| add(counts, samples));
+            });
+        };
+        family(
+            "grpc_server_started_total",
+            "Total number of RPCs started on the server.",
+            |counts, samples| counts.add(samples, &counts.started),
+        );
+        family(
+            "grpc_server_handled_total",
+            "Total number of RPCs completed on the server, regardless of success or failure.",
+            |counts, samples| counts.add_handled(samples),
+        );
+        family(
+            "grpc_server_msg_received_total",
+            "Total number of RPC stream messages received on the server.",
+            |counts, samples| counts.add(samples, &counts.received),
+        );
+        family(
+            "grpc_server_msg_sent_total",
+            "Total number of gRPC stream messages sent by the server.",
+            |counts, samples| counts.add(samples, &counts.sent),
+        );
+        calls
+    }
+
+    /// Counts the start of a call.
+    pub(crate) fn start(&self, method: Method) -> Call {
+        let counts = Arc::clone(&self.0[method as usize]);
+        counts.started.inc();
+        let started_at = counts.times.get().map(|_| Instant::now());
+        Call { counts, code: Code::Canceled, started_at }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn lines(registry: &Registry, with: &str) -> Vec<String> {
+        let text = registry.render();
+        text.lines().filter(|line| line.contains(with)).map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn call_is_counted_with_its_final_code() {
+        let registry = Registry::new();
+        let calls = Calls::new(&registry, false);
+        let mut good = calls.start(Method::Put);
+        good.received();
+        good.sent();
+        good.finish(Code::Ok);
+        drop(good);
+        drop(calls.start(Method::Put));
+        let mut refused = calls.start(Method::Put);
+        refused.finish(Code::NotFound);
+        drop(refused);
+        let mut late = calls.start(Method::Put);
+        late.finish(Code::DeadlineExceeded);
+        drop(late);
+        let _open = calls.start(Method::Put);
+        let put = r#"grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"}"#;
+        let of = |name: &str, code: &str| {
+            let line = format!("grpc_server_{name}_total{{{code}{put} ");
+            let line = lines(&registry, &line);
+            assert_eq!(line.len(), 1, "{name} {code}");
+            line[0].rsplit_once(' ').unwrap().1.parse::<u64>().unwrap()
+        };
+        assert_eq!([of("started", ""), of("msg_received", ""), of("msg_sent", "")], [5, 1, 1]);
+        let handled = |code: &str| of("handled", &format!("grpc_code=\"{code}\","));
+        assert_eq!([handled("OK"), handled("Canceled"), handled("NotFound")], [1, 1, 1]);
+        assert_eq!(handled("DeadlineExceeded"), 1);
+        assert_eq!(handled("Internal"), 0);
+    }
+
+    #[test]
+    fn latency_histograms_are_exported_when_enabled() {
+        let registry = Registry::new();
+        drop(Calls::new(&registry, true).start(Method::Put));
+        let put = r#"{grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"}"#;
+        let count = lines(&registry, &format!("grpc_server_handling_seconds_count{put}"));
+        assert!(count[0].ends_with(" 1"), "{count:?}");
+        assert!(
+            lines(&registry, "grpc_server_handling_seconds_count{grpc_method=\"Lock\"").is_empty()
+        );
+    }
+
+    #[test]
+    fn unused_methods_export_zeros_except_locks_and_elections() {
+        let registry = Registry::new();
+        let calls = Calls::new(&registry, false);
+        // The same series as a freshly started etcd 3.7.
+        assert_eq!(lines(&registry, "grpc_server_started_total{").len(), 45);
+        assert_eq!(lines(&registry, "grpc_server_handled_total{").len(), 45 * CODES.len());
+        assert!(lines(&registry, "v3lockpb").is_empty());
+        drop(calls.start(Method::Lock));
+        let series = lines(&registry, "v3lockpb");
+        assert_eq!(series.len(), 2, "started and canceled: {series:?}");
+    }
+}

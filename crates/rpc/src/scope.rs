@@ -1,0 +1,41 @@
+//! What a call needs besides its request: the API, the metrics and the caller.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use service::{Caller, DynService, Remote};
+
+use crate::metrics::calls::Calls;
+use crate::metrics::traffic::Traffic;
+
+/// The flags that configure gRPC calls.
+#[derive(Clone, Copy, Debug)]
+pub struct Settings {
+    /// `--max-request-bytes`.
+    pub request_bytes_max: usize,
+    /// `--warning-unary-request-duration`.
+    pub slow_call: Duration,
+    /// Enables per-method latency histograms (`--metrics=extensive`).
+    pub handling_times: bool,
+}
+
+/// What all connections share.
+pub(crate) struct Shared {
+    pub(crate) service: Arc<dyn DynService>,
+    pub(crate) settings: Settings,
+    pub(crate) calls: Calls,
+    pub(crate) traffic: Traffic,
+}
+
+/// What the calls of one connection share as long as their credentials are the same.
+pub(crate) struct Scope {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) remote: Remote,
+    pub(crate) caller: Caller,
+}
+
+impl Scope {
+    pub(crate) fn service(&self) -> &dyn DynService {
+        &*self.shared.service
+    }
+}

@@ -1,0 +1,162 @@
+//! The request headers that gRPC and the API use. A header is parsed once per connection if the
+//! client keeps it in its HPACK table.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http2::Meaning;
+use proto::error::{Error as EtcdError, Status};
+
+use super::go_compat;
+use crate::methods::Method;
+
+/// The parsed form of one request header.
+#[derive(Clone, Debug)]
+pub struct Metadata(Parsed);
+
+#[derive(Clone, Debug)]
+enum Parsed {
+    Path(Method),
+    ContentType {
+        is_grpc: bool,
+    },
+    Encoding {
+        is_gzip: bool,
+    },
+    Timeout(Duration),
+    Token(Arc<str>),
+    /// The alternative key of the token, as in HTTP.
+    Authorization(Arc<str>),
+    /// Whether the client requires a leader.
+    HasLeader(bool),
+    /// Go's JSON gateway adds this key. That gateway dials with the server's certificate, so the
+    /// common name is not its client's (CVE-2018-16886).
+    GatewayAccept,
+    ClientVersion(Arc<str>),
+    /// A value for which a gRPC call is refused.
+    Invalid(Box<Status>),
+    Other,
+}
+
+impl Meaning for Metadata {
+    fn parse(name: &[u8], value: &[u8]) -> Self {
+        Self(parse(name, value).unwrap_or_else(|refusal| Parsed::Invalid(Box::new(refusal))))
+    }
+}
+
+fn parse(name: &[u8], value: &[u8]) -> Result<Parsed, Status> {
+    // A token that is not text is kept, so that it is rejected and the certificate does not take
+    // its place.
+    let token = || String::from_utf8_lossy(value).into();
+    Ok(match name {
+        b":path" => Method::at_path(value).map_or(Parsed::Other, Parsed::Path),
+        b"content-type" => {
+            let encoding = value.strip_prefix(b"application/grpc");
+            Parsed::ContentType { is_grpc: matches!(encoding, Some([] | [b'+' | b';', ..])) }
+        }
+        b"grpc-encoding" => Parsed::Encoding { is_gzip: go_compat::is_gzip(value)? },
+        b"grpc-timeout" => Parsed::Timeout(go_compat::timeout(value)?),
+        b"token" => Parsed::Token(token()),
+        b"authorization" => Parsed::Authorization(token()),
+        b"hasleader" => Parsed::HasLeader(value == b"true"),
+        b"grpcgateway-accept" => Parsed::GatewayAccept,
+        b"client-api-version" => Parsed::ClientVersion(
+            str::from_utf8(value).map_err(|_| EtcdError::InvalidClientApiVersion)?.into(),
+        ),
+        _ if name.ends_with(b"-bin") => {
+            go_compat::check_binary(name, value)?;
+            Parsed::Other
+        }
+        _ => Parsed::Other,
+    })
+}
+
+/// The metadata of a call. Of several values for one key, the first counts.
+#[derive(Default)]
+pub(crate) struct CallHead<'a> {
+    /// `None` unless the path is exactly that of a method.
+    pub(crate) method: Option<Method>,
+    pub(crate) timeout: Option<Duration>,
+    pub(crate) client_version: Option<&'a Arc<str>>,
+    pub(crate) is_from_gateway: bool,
+    /// The status for the first invalid value.
+    pub(crate) refusal: Option<&'a Status>,
+    is_grpc: Option<bool>,
+    is_gzip: Option<bool>,
+    requires_leader: Option<bool>,
+    token: Option<&'a str>,
+    authorization: Option<&'a str>,
+}
+
+impl<'a> CallHead<'a> {
+    /// `None` if the request has no gRPC content type.
+    pub(crate) fn new(headers: impl Iterator<Item = &'a Metadata>) -> Option<Self> {
+        let mut head = Self::default();
+        for Metadata(header) in headers {
+            match header {
+                Parsed::Path(method) => head.method = Some(*method),
+                Parsed::ContentType { is_grpc } => _ = head.is_grpc.get_or_insert(*is_grpc),
+                Parsed::Encoding { is_gzip } => _ = head.is_gzip.get_or_insert(*is_gzip),
+                Parsed::Timeout(timeout) => _ = head.timeout.get_or_insert(*timeout),
+                Parsed::Token(token) => _ = head.token.get_or_insert(token),
+                Parsed::Authorization(token) => _ = head.authorization.get_or_insert(token),
+                Parsed::HasLeader(value) => _ = head.requires_leader.get_or_insert(*value),
+                Parsed::GatewayAccept => head.is_from_gateway = true,
+                Parsed::ClientVersion(version) => _ = head.client_version.get_or_insert(version),
+                Parsed::Invalid(refusal) => _ = head.refusal.get_or_insert(refusal),
+                Parsed::Other => {}
+            }
+        }
+        head.is_grpc?.then_some(head)
+    }
+
+    pub(crate) fn is_gzip(&self) -> bool {
+        self.is_gzip == Some(true)
+    }
+
+    pub(crate) fn requires_leader(&self) -> bool {
+        self.requires_leader == Some(true)
+    }
+
+    pub(crate) fn token(&self) -> Option<&'a str> {
+        self.token.or(self.authorization)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parsed(headers: &[(&str, &[u8])]) -> Vec<Metadata> {
+        headers.iter().map(|(name, value)| Metadata::parse(name.as_bytes(), value)).collect()
+    }
+
+    const GRPC: (&str, &[u8]) = ("content-type", b"application/grpc");
+
+    #[test]
+    fn grpc_is_recognized_by_content_type() {
+        let is_grpc = |content_type: &str| {
+            CallHead::new(parsed(&[("content-type", content_type.as_bytes())]).iter()).is_some()
+        };
+        for content_type in ["application/grpc", "application/grpc+proto", "application/grpc;x"] {
+            assert!(is_grpc(content_type), "{content_type}");
+        }
+        for content_type in ["application/grpcx", "application/json", "text/plain"] {
+            assert!(!is_grpc(content_type), "{content_type}");
+        }
+    }
+
+    #[test]
+    fn first_token_takes_precedence_even_if_it_is_not_text() {
+        let headers = parsed(&[GRPC, ("authorization", b"a"), ("token", b"\xff"), ("token", b"c")]);
+        assert_eq!(CallHead::new(headers.iter()).unwrap().token(), Some("\u{fffd}"));
+        assert_eq!(CallHead::new(headers[..2].iter()).unwrap().token(), Some("a"));
+    }
+
+    #[test]
+    fn client_version_must_be_text() {
+        let headers = parsed(&[GRPC, ("client-api-version", b"\xff")]);
+        let refusal = CallHead::new(headers.iter()).unwrap().refusal;
+        assert_eq!(refusal, Some(&EtcdError::InvalidClientApiVersion.into()));
+    }
+}

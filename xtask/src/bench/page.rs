@@ -1,0 +1,128 @@
+//! Writes results to files: a run's own under `target/bench`, and the manual's.
+//!
+//! `docs/performance/results.tsv` keeps the latest medians of every row, so that a run of some rows
+//! leaves the others in place. In `docs/performance.md`, only the text between markers is replaced.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+
+use super::results::{self, Medians};
+use super::{layout, plot, table};
+use crate::workspace;
+
+/// The Go etcd that the manual compares with.
+pub const REFERENCE_VERSION: &str = "3.5.16";
+
+const PAGE: &str = "docs/performance.md";
+const FOLDER: &str = "docs/performance";
+const RESULTS: &str = "results.tsv";
+const END_MARKER: &str = "<!-- /bench -->";
+
+/// Files and their contents.
+type Files = Vec<(PathBuf, String)>;
+
+/// Replaces `target/bench` with the tables, medians and plots of a run.
+pub fn write_run(medians: &Medians, version: &str) -> Result<()> {
+    let folder = harness::target_folder().join("bench");
+    if folder.exists() {
+        fs::remove_dir_all(&folder).with_context(|| format!("remove {}", folder.display()))?;
+    }
+    let mut files = data_files(&folder, medians, version);
+    files.push((folder.join("results.md"), table::report(medians, version)));
+    write(&folder, &files)?;
+    eprintln!("wrote {}", folder.display());
+    Ok(())
+}
+
+/// Replaces the figures of `medians` in the manual.
+pub fn update(medians: &Medians) -> Result<()> {
+    write(&workspace::root().join(FOLDER), &manual_files(medians)?)?;
+    eprintln!("updated {PAGE}");
+    Ok(())
+}
+
+/// The manual's files after `changes` have replaced the stored figures.
+fn manual_files(changes: &Medians) -> Result<Files> {
+    let (page, folder) = (workspace::root().join(PAGE), workspace::root().join(FOLDER));
+    let stored = results::from_tsv(&read(&folder.join(RESULTS))?);
+    let mut medians = stored.with_context(|| format!("{FOLDER}/{RESULTS}"))?;
+    medians.extend(changes.clone());
+    let mut files = data_files(&folder, &medians, REFERENCE_VERSION);
+    let text = with_tables(read(&page)?, &medians).context(PAGE)?;
+    files.push((page, text));
+    Ok(files)
+}
+
+fn data_files(folder: &Path, medians: &Medians, version: &str) -> Files {
+    let plots = layout::sections(medians).into_iter().filter_map(|section| {
+        Some((folder.join(format!("{}.svg", section.name)), plot::svg(&section, version)?))
+    });
+    plots.chain([(folder.join(RESULTS), results::to_tsv(medians))]).collect()
+}
+
+/// Puts each table, and a link to its plot, between its markers.
+fn with_tables(mut page: String, medians: &Medians) -> Result<String> {
+    for section in layout::sections(medians) {
+        let marker = format!("<!-- bench: {} -->\n", section.name);
+        let start = page.find(&marker).with_context(|| format!("no line {}", marker.trim_end()))?;
+        let start = start + marker.len();
+        let length =
+            page[start..].find("<!--").filter(|at| page[start + at..].starts_with(END_MARKER));
+        let length = length.with_context(|| format!("no {END_MARKER} for {}", section.name))?;
+        let mut text = String::new();
+        if plot::svg(&section, REFERENCE_VERSION).is_some() {
+            text += &format!(
+                "\n![{}, relative to Go](performance/{}.svg)\n",
+                section.title, section.name
+            );
+        }
+        if !section.lines.is_empty() {
+            text += &format!("\n{}\n", table::markdown(&section, REFERENCE_VERSION));
+        }
+        page.replace_range(start..start + length, &text);
+    }
+    Ok(page)
+}
+
+fn read(file: &Path) -> Result<String> {
+    fs::read_to_string(file).with_context(|| format!("read {}", file.display()))
+}
+
+fn write(folder: &Path, files: &Files) -> Result<()> {
+    fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;
+    files.iter().try_for_each(|(file, text)| {
+        fs::write(file, text).with_context(|| format!("write {}", file.display()))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn manual_shows_the_stored_results() {
+        for (file, text) in manual_files(&Medians::new()).unwrap() {
+            let hint = "is outdated: run `cargo xtask bench --render`";
+            assert!(read(&file).unwrap() == text, "{} {hint}", file.display());
+        }
+    }
+
+    #[test]
+    fn new_results_replace_only_their_rows() {
+        let page =
+            |changes| manual_files(&results::from_tsv(changes).unwrap()).unwrap().pop().unwrap().1;
+        let (before, after) = (page(""), page("cas.cpu\t80\t8"));
+        let changed = before.lines().zip(after.lines()).filter(|(old, new)| old != new);
+        let changed: Vec<&str> = changed.map(|(_, new)| new).collect();
+        assert_eq!(changed.len(), 1);
+        assert!(changed[0].contains("| `cas` | 80.0 | 8.00 | 0.100 |"), "{changed:?}");
+    }
+
+    #[test]
+    fn missing_end_marker_is_an_error() {
+        let page = read(&workspace::root().join(PAGE)).unwrap().replacen(END_MARKER, "", 1);
+        assert!(with_tables(page, &Medians::new()).is_err());
+    }
+}

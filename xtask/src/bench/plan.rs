@@ -1,0 +1,209 @@
+//! The command line, and the steps that it selects.
+
+use anyhow::{Context, Result, bail, ensure};
+
+use super::loads::{LOADS, Setup, Workload};
+use super::results::Side;
+use super::subject::{Scale, order};
+
+/// The default number of rounds, and the fewest whose medians go into the manual.
+const ROUNDS: usize = 5;
+/// The most rounds of a short measurement of memory or of large reads.
+const SHORT_ROUNDS_MAX: usize = 3;
+
+/// The tasks other than the request workloads, each with its part.
+const OTHER_TASKS: [(&str, Task); 6] = [
+    ("memory", Task::IdleMember),
+    ("memory", Task::IdleStreams),
+    ("memory", Task::LargeLists),
+    ("memory", Task::RangeStream),
+    ("million", Task::Million),
+    ("one-key", Task::OneKey),
+];
+
+/// What is measured on one fresh server or cluster.
+#[derive(Clone, Debug)]
+pub enum Task {
+    Loads(Setup, Vec<&'static Workload>),
+    IdleMember,
+    IdleStreams,
+    LargeLists,
+    RangeStream,
+    Million,
+    OneKey,
+}
+
+impl Task {
+    /// The names that select the task's rows.
+    pub fn rows(&self) -> Vec<&'static str> {
+        vec![match self {
+            Self::Loads(_, loads) => return loads.iter().map(|load| load.row).collect(),
+            Self::IdleMember => "idle-member",
+            Self::IdleStreams => "idle-streams",
+            Self::LargeLists => "large-lists",
+            Self::RangeStream => "range-stream",
+            Self::Million => "million",
+            Self::OneKey => "one-key",
+        }]
+    }
+
+    /// In how many of `rounds` the task runs on `side`.
+    fn rounds(&self, side: Side, rounds: usize) -> usize {
+        match (self, side) {
+            (Self::Loads(..), _) | (Self::OneKey, Side::Oxetcd) => rounds,
+            (Self::IdleMember, _) => rounds.min(SHORT_ROUNDS_MAX),
+            // The reference has no RangeStream.
+            (Self::RangeStream, Side::Reference) => 0,
+            _ => 1,
+        }
+    }
+}
+
+/// One task on one server.
+#[derive(Debug)]
+pub struct Step {
+    pub task: Task,
+    pub side: Side,
+    pub round: usize,
+}
+
+/// The benchmarks to run, and their size.
+#[derive(Debug)]
+pub struct Plan {
+    pub scale: Scale,
+    /// The parts and rows named by `--only`.
+    only: Option<Vec<String>>,
+}
+
+/// Every row, with its part.
+fn rows() -> Vec<(&'static str, &'static str)> {
+    let others = OTHER_TASKS.into_iter().map(|(part, task)| (part, task.rows()[0]));
+    LOADS.iter().map(|load| (load.part, load.row)).chain(others).collect()
+}
+
+pub fn usage() -> String {
+    let mut usage = format!(
+        "Usage: cargo xtask bench [--quick] [--rounds N] [--only NAME[,NAME]]
+       cargo xtask bench --render
+
+  --quick      use a tenth of the requests and keys (a smoke test, not a measurement)
+  --rounds N   number of runs from which medians are taken (default {ROUNDS})
+  --only       run only these parts or rows; one-key runs only if it is named
+  --render     run nothing; rewrite docs/performance.md from docs/performance/results.tsv
+
+A run writes its tables and plots to target/bench. With at least {ROUNDS} rounds and without --quick,
+it also replaces its rows in docs/performance.md.
+
+Parts and their rows:
+"
+    );
+    let mut rows = rows();
+    rows.sort_by_key(|(part, _)| *part);
+    for part in rows.chunk_by(|left, right| left.0 == right.0) {
+        let names: Vec<&str> = part.iter().map(|(_, row)| *row).collect();
+        usage += &format!("  {:<9}{}\n", part[0].0, names.join(", "));
+    }
+    usage
+}
+
+impl Plan {
+    pub fn parse(arguments: &[&str]) -> Result<Self> {
+        let mut plan = Self { scale: Scale { divisor: 1, rounds: ROUNDS }, only: None };
+        let mut arguments = arguments.iter();
+        while let Some(argument) = arguments.next() {
+            let mut value =
+                || arguments.next().with_context(|| format!("{argument} needs a value"));
+            match *argument {
+                "--quick" => plan.scale.divisor = 10,
+                "--rounds" => plan.scale.rounds = value()?.parse().context("--rounds")?,
+                "--only" => plan.only = Some(value()?.split(',').map(str::to_owned).collect()),
+                "--render" => bail!("--render takes no other arguments"),
+                other => bail!("unknown bench argument {other}\n{}", usage()),
+            }
+        }
+        for name in plan.only.iter().flatten() {
+            let is_known = rows().iter().any(|(part, row)| name == part || name == row);
+            ensure!(is_known, "unknown bench part or row {name}\n{}", usage());
+        }
+        ensure!(plan.scale.rounds > 0, "--rounds must be at least 1");
+        Ok(plan)
+    }
+
+    /// Whether the run follows the method that the manual describes.
+    pub fn is_publishable(&self) -> bool {
+        self.scale.divisor == 1 && self.scale.rounds >= ROUNDS
+    }
+
+    fn selects(&self, part: &str, row: &str) -> bool {
+        match &self.only {
+            Some(names) => names.iter().any(|name| name == part || name == row),
+            None => part != "one-key",
+        }
+    }
+
+    /// The steps in order. A task's rounds are consecutive, so both sides meet the same noise.
+    pub fn steps(&self) -> Vec<Step> {
+        let loads: Vec<_> = LOADS.iter().filter(|load| self.selects(load.part, load.row)).collect();
+        let groups = loads.chunk_by(|a, b| a.setup == b.setup && a.setup != Setup::Empty);
+        let others = OTHER_TASKS.into_iter();
+        let others = others.filter(|(part, task)| self.selects(part, task.rows()[0]));
+        let tasks = groups.map(|group| Task::Loads(group[0].setup, group.to_vec()));
+        let mut steps = Vec::new();
+        for task in tasks.chain(others.map(|(_, task)| task)) {
+            for round in 0..self.scale.rounds {
+                for side in order(round) {
+                    if round < task.rounds(side, self.scale.rounds) {
+                        steps.push(Step { task: task.clone(), side, round });
+                    }
+                }
+            }
+        }
+        steps
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn steps(arguments: &[&str]) -> Vec<String> {
+        let steps = Plan::parse(arguments).unwrap().steps();
+        steps.iter().map(|step| format!("{} {}", step.side, step.task.rows().join(","))).collect()
+    }
+
+    #[test]
+    fn flags_choose_scale_and_parts() {
+        let plan = Plan::parse(&["--quick", "--rounds", "7", "--only", "million,puts"]).unwrap();
+        assert_eq!((plan.scale.of(1_000_000), plan.scale.rounds), (100_000, 7));
+        assert!(!plan.is_publishable());
+        assert!(!Plan::parse(&["--rounds", "4"]).unwrap().is_publishable());
+        assert!(Plan::parse(&["--only", "puts,watches,members,one-key"]).unwrap().is_publishable());
+        for wrong in [&["--only", "gets"][..], &["--rounds"], &["--rounds", "0"], &["fast"]] {
+            assert!(Plan::parse(wrong).is_err(), "{wrong:?}");
+        }
+    }
+
+    #[test]
+    fn selected_rows_share_a_server_and_sides_alternate() {
+        assert_eq!(
+            steps(&["--rounds", "2", "--only", "range-stream,get-1000,put-1"]),
+            [
+                "Go put-1,get-1000",
+                "oxetcd put-1,get-1000",
+                "oxetcd put-1,get-1000",
+                "Go put-1,get-1000",
+                "oxetcd range-stream",
+            ]
+        );
+        assert_eq!(steps(&["--rounds", "1", "--only", "watches"]).len(), 4);
+    }
+
+    #[test]
+    fn default_plan_has_every_row_but_one_key() {
+        let steps = Plan::parse(&[]).unwrap().steps();
+        for (_, row) in rows() {
+            let is_run = steps.iter().any(|step| step.task.rows().contains(&row));
+            assert_eq!(is_run, row != "one-key", "{row}");
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! Samples, their medians, and the file that keeps the medians.
+//!
+//! A figure is named `<row>.<measure>`. A side that has no figure is NaN.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use anyhow::{Context, Result};
+
+const HEADING: &str = "figure\tgo\toxetcd";
+
+/// One of the two servers under comparison.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Side {
+    /// Go etcd.
+    Reference,
+    /// This project's server.
+    Oxetcd,
+}
+
+impl fmt::Display for Side {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if *self == Self::Reference { "Go" } else { "oxetcd" })
+    }
+}
+
+/// One figure for both sides.
+#[derive(Clone, Copy, Debug)]
+pub struct Pair {
+    pub reference: f64,
+    pub oxetcd: f64,
+}
+
+impl Pair {
+    pub fn ratio(self) -> f64 {
+        self.oxetcd / self.reference
+    }
+}
+
+/// The medians by figure name.
+pub type Medians = BTreeMap<String, Pair>;
+
+/// The samples of a run by figure name and side.
+#[derive(Debug, Default)]
+pub struct Samples(BTreeMap<String, [Vec<f64>; 2]>);
+
+impl Samples {
+    pub fn add(&mut self, name: &str, side: Side, value: f64) {
+        self.0.entry(name.to_owned()).or_default()[side as usize].push(value);
+    }
+
+    pub fn medians(self) -> Medians {
+        let medians = self.0.into_iter().map(|(name, samples)| {
+            let [reference, oxetcd] = samples.map(median);
+            (name, Pair { reference, oxetcd })
+        });
+        medians.collect()
+    }
+}
+
+/// The median. For an even count, the lower of the two middle values; NaN if there are none.
+fn median(mut figures: Vec<f64>) -> f64 {
+    figures.sort_by(f64::total_cmp);
+    figures.get(figures.len().saturating_sub(1) / 2).copied().unwrap_or(f64::NAN)
+}
+
+/// Formats medians as tab-separated values, without losing digits.
+pub fn to_tsv(medians: &Medians) -> String {
+    let lines =
+        medians.iter().map(|(name, it)| format!("{name}\t{}\t{}\n", it.reference, it.oxetcd));
+    format!("{HEADING}\n{}", lines.collect::<String>())
+}
+
+pub fn from_tsv(text: &str) -> Result<Medians> {
+    let parse = |line: &str| {
+        let [name, reference, oxetcd] = line.split('\t').collect::<Vec<_>>()[..] else {
+            return None;
+        };
+        let pair = Pair { reference: reference.parse().ok()?, oxetcd: oxetcd.parse().ok()? };
+        Some((name.to_owned(), pair))
+    };
+    let lines = text.lines().filter(|line| *line != HEADING);
+    lines
+        .map(|line| {
+            parse(line).with_context(|| format!("expected a name and two numbers: {line:?}"))
+        })
+        .collect()
+}
+
+/// Formats a value with about three significant digits; a missing one is empty.
+pub fn shown(figure: f64) -> String {
+    match figure.abs() {
+        size if !size.is_finite() => String::new(),
+        size if size >= 1000.0 => {
+            let digits = format!("{figure:.0}");
+            let groups = digits.as_bytes().rchunks(3).rev().map(String::from_utf8_lossy);
+            groups.collect::<Vec<_>>().join(",")
+        }
+        size if size >= 100.0 => format!("{figure:.0}"),
+        size if size >= 10.0 => format!("{figure:.1}"),
+        size if size >= 1.0 => format!("{figure:.2}"),
+        _ => format!("{figure:.3}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn median_is_the_lower_middle_value() {
+        assert_eq!(median(vec![3.0, 1.0, 2.0]), 2.0);
+        assert_eq!(median(vec![4.0, 1.0, 2.0, 3.0]), 2.0);
+        assert!(median(Vec::new()).is_nan());
+    }
+
+    #[test]
+    fn medians_survive_their_file() {
+        let mut samples = Samples::default();
+        samples.add("a.cpu", Side::Oxetcd, 0.125);
+        samples.add("b.cpu", Side::Reference, 7.0);
+        let text = to_tsv(&samples.medians());
+        assert_eq!(text, "figure\tgo\toxetcd\na.cpu\tNaN\t0.125\nb.cpu\t7\tNaN\n");
+        assert_eq!(to_tsv(&from_tsv(&text).unwrap()), text);
+        assert!(from_tsv("a.cpu\t1").is_err());
+    }
+}
