@@ -23,7 +23,7 @@ pub fn handle_help(root: &Spec, parsed: &Parsed<'_>) -> Option<Result<(), Failur
                 (0..arguments.positional.len()).map(|at| arguments.argument(at)).collect();
             print_help(root, &topic.iter().map(String::as_str).collect::<Vec<_>>())
         }
-        path if !parsed.spec.commands.is_empty() => print_help(root, path),
+        path if !parsed.spec.is_runnable() => print_help(root, path),
         _ => return None,
     })
 }
@@ -63,11 +63,12 @@ pub fn usage(root: &Spec, path: &[&str]) -> String {
     let full = std::iter::once(root.name).chain(path.iter().copied());
     let full = full.collect::<Vec<_>>().join(" ");
     let mut out = String::from("Usage:\n");
-    if spec.commands.is_empty() {
+    if spec.is_runnable() {
         let arguments = spec.arguments;
         let space = if arguments.is_empty() { "" } else { " " };
         out.push_str(&format!("  {full}{space}{arguments} [flags]\n"));
-    } else {
+    }
+    if !spec.commands.is_empty() {
         out.push_str(&format!("  {full} [command]\n\nAvailable Commands:\n"));
         let names = spec.commands.iter().map(|command| command.name.len());
         let width = names.max().unwrap_or(0).max(11);

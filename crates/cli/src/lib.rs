@@ -16,7 +16,8 @@ mod spec;
 mod table;
 mod value;
 
-pub use format::{Format, human_size};
+pub use display::human_size;
+pub use format::Format;
 pub use help::{handle_help, help, options, usage};
 pub use output::write_out;
 pub use parse::{Parsed, parse};

@@ -108,6 +108,7 @@ fn build(spec: &Spec) -> Command {
     let help = Arg::new("help").long("help").short('h').action(ArgAction::SetTrue);
     let positional = Arg::new(POSITIONAL).num_args(0..).action(ArgAction::Append);
     let mut command = Command::new(spec.name)
+        .aliases(spec.abbreviations)
         .disable_help_flag(true)
         .disable_help_subcommand(true)
         .disable_version_flag(true)

@@ -64,7 +64,9 @@ pub const fn text_flag(name: &'static str, default: &'static str, help: &'static
 pub struct Spec {
     /// The command's name, a single word.
     pub name: &'static str,
-    /// The text after the name in the usage line; empty for a group.
+    /// Prefixes that select this command although they also match another one.
+    pub abbreviations: &'static [&'static str],
+    /// The text after the name in the usage line. A group has it only if it is a command too.
     pub arguments: &'static str,
     /// A one-line description for lists of commands.
     pub summary: &'static str,
@@ -79,6 +81,11 @@ pub struct Spec {
 }
 
 impl Spec {
+    /// Whether the command runs without a subcommand.
+    pub(crate) fn is_runnable(&self) -> bool {
+        self.commands.is_empty() || !self.arguments.is_empty()
+    }
+
     /// Looks up a subcommand by its exact name.
     pub fn command(&self, name: &str) -> Option<&Spec> {
         self.commands.iter().find(|command| command.name == name)

@@ -39,6 +39,22 @@ pub struct Dialer {
 }
 
 impl Dialer {
+    /// The same settings for a single endpoint. The password is not prompted for again.
+    pub fn only(&self, endpoint: &str) -> Self {
+        let mut dialer = self.clone();
+        dialer.config.endpoints = vec![endpoint.to_owned()];
+        dialer
+    }
+
+    /// Whether a request to `endpoint` would send a password or token in plain text, although the
+    /// command line asks for TLS.
+    pub fn would_expose_credentials(&self, endpoint: &str) -> bool {
+        let is_plain = |endpoint: &str| Security::of(endpoint) == Security::Off;
+        let has_secret = self.config.user.is_some() || self.config.options.token.is_some();
+        let wants_tls = self.tls.is_some() && !self.config.endpoints.iter().any(|it| is_plain(it));
+        has_secret && wants_tls && is_plain(endpoint)
+    }
+
     /// Creates the client.
     ///
     /// # Errors
@@ -197,6 +213,18 @@ impl Context {
         timed.unwrap_or(Err(client::Error::Deadline))
     }
 
+    /// Runs `work`, whose duration depends on the size of the database, under `--command-timeout`
+    /// only if that flag was given.
+    ///
+    /// # Errors
+    /// As [`timed`](Self::timed).
+    pub async fn timed_if_given<T>(
+        &self,
+        work: impl Future<Output = Result<T, client::Error>>,
+    ) -> Result<T, client::Error> {
+        if self.globals.command_timeout_given { self.timed(work).await } else { work.await }
+    }
+
     /// A KV client that limits responses to `--max-recv-bytes`.
     pub fn kv(&self, channel: Channel) -> KvClient<Channel> {
         let limit = match self.globals.max_recv_bytes {
@@ -238,6 +266,20 @@ impl Context {
     /// If the format is unknown.
     pub fn format(&self) -> Result<Format, Failure> {
         self.globals.format.ok_or_else(|| Failure::new(BAD_FEATURE, "unsupported output format"))
+    }
+
+    /// Whether `--write-out` is `json`, for a command whose only other format is `simple`.
+    ///
+    /// # Errors
+    /// For any other format.
+    pub fn is_json(&self) -> Result<bool, Failure> {
+        match self.format()? {
+            Format::Json => Ok(true),
+            Format::Simple => Ok(false),
+            _ => {
+                Err(Failure::new(BAD_FEATURE, "this command's output formats are simple and json"))
+            }
+        }
     }
 
     /// The positional argument at `position`. The caller has checked the argument count.

@@ -1,14 +1,16 @@
 //! `etcdctl`: the command-line client.
 //!
 //! Messages, output formats and exit codes match Go's `etcdctl` 3.7. `command` has one file per
-//! command, `print` formats responses, `pages` reads large ranges, and `global` reads the global
-//! flags.
+//! command, `print` formats responses, `pages` reads large ranges, `members` finds every member,
+//! and `global` reads the global flags.
 
 mod argify;
 mod command;
 mod context;
 mod discovery;
 mod global;
+mod members;
+mod metrics;
 mod pages;
 mod print;
 

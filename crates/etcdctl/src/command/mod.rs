@@ -6,10 +6,12 @@ mod check;
 mod compaction;
 mod defrag;
 mod del;
+mod doctor;
 mod downgrade;
 mod elect;
 mod endpoint;
 mod get;
+mod history;
 mod lease;
 mod lock;
 mod make_mirror;
@@ -22,6 +24,7 @@ mod range;
 mod role;
 mod signal;
 mod snapshot;
+mod space;
 mod txn;
 mod user;
 mod version;
@@ -35,7 +38,8 @@ use std::sync::Arc;
 use crate::context::Context;
 use crate::global::Globals;
 
-/// The root of the command tree.
+/// The root of the command tree. The abbreviations are those that Go's `etcdctl` accepts and that
+/// oxetcd's additional commands would make ambiguous.
 pub fn root() -> Spec {
     Spec {
         name: "etcdctl",
@@ -49,16 +53,19 @@ pub fn root() -> Spec {
             completion::spec(),
             defrag::spec(),
             del::spec(),
-            downgrade::spec(),
+            doctor::spec(),
+            Spec { abbreviations: &["do"], ..downgrade::spec() },
             elect::spec(),
             endpoint::spec(),
             get::spec(),
             Spec {
                 name: "help",
+                abbreviations: &["h"],
                 arguments: "[command]",
                 summary: "Shows the help for a command",
                 ..Spec::default()
             },
+            history::spec(),
             lease::spec(),
             lock::spec(),
             make_mirror::spec(),
@@ -67,8 +74,9 @@ pub fn root() -> Spec {
             Spec { name: "options", summary: "Lists the global flags", ..Spec::default() },
             put::spec(),
             role::spec(),
-            snapshot::spec(),
-            txn::spec(),
+            Spec { abbreviations: &["s"], ..snapshot::spec() },
+            space::spec(),
+            Spec { abbreviations: &["t"], ..txn::spec() },
             user::spec(),
             version::spec(),
             watch::spec(),
@@ -126,10 +134,12 @@ async fn dispatch(
         ["compaction"] => compaction::run(context).await,
         ["defrag"] => defrag::run(context).await,
         ["del"] => del::run(context).await,
+        ["doctor"] => Box::pin(doctor::run(context)).await,
         ["downgrade", which] => downgrade::run(context, which).await,
         ["elect"] => elect::run(context).await,
         ["endpoint", which] => endpoint::run(context, which).await,
         ["get"] => get::run(context).await,
+        ["history"] => Box::pin(history::run(context)).await,
         ["lease", which] => lease::run(context, which).await,
         ["lock"] => lock::run(context).await,
         ["make-mirror"] => make_mirror::run(context).await,
@@ -138,6 +148,8 @@ async fn dispatch(
         ["put"] => put::run(context).await,
         ["role", which] => role::run(context, which).await,
         ["snapshot", "save"] => snapshot::run(context).await,
+        ["space"] => Box::pin(space::run(context)).await,
+        ["space", "reclaim"] => Box::pin(space::reclaim::run(context)).await,
         ["txn"] => txn::run(context).await,
         ["user", which] => user::run(context, which).await,
         ["watch"] => watch::run(context, words).await,

@@ -7,7 +7,7 @@ mod alarm;
 mod auth;
 mod endpoint;
 mod header;
-mod json;
+pub mod json;
 mod kv;
 mod lease;
 mod maintenance;

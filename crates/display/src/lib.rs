@@ -1,0 +1,13 @@
+//! Formats data for people, for `etcdctl` and the console: untrusted bytes, quantities and diffs.
+//!
+//! Invariants: no result has a control, bidirectional or invisible character, except the line
+//! breaks and tabs of a [`block`]; the length of a result is bounded, except for [`json_string`].
+//! Results are plain text, so HTML still needs its own escaping.
+
+mod diff;
+mod quantity;
+mod text;
+
+pub use diff::{Change, Diff, DiffLine, diff};
+pub use quantity::{count, duration, human_size, size};
+pub use text::{Excerpt, NAME_CHARS, as_text, block, hex_dump, json_string, line, name};

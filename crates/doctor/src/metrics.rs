@@ -1,0 +1,66 @@
+//! Reads samples from the Prometheus text of a member's `/metrics`.
+
+use proto::oxetcd::v1::Latency;
+
+/// The body of a `/metrics` response. Malformed lines are ignored.
+#[derive(Clone, Debug)]
+pub struct Metrics(pub String);
+
+impl Metrics {
+    /// The value of a metric without labels.
+    #[must_use]
+    pub fn value(&self, name: &str) -> Option<f64> {
+        self.0.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
+    }
+
+    /// `--quota-backend-bytes`, which `Status` lacks before etcd 3.6; negative for no limit.
+    #[must_use]
+    pub fn quota(&self) -> Option<i64> {
+        self.value("etcd_server_quota_backend_bytes").map(|bytes| bytes as i64)
+    }
+
+    /// The series of a metric with one label: the label's value and the sample.
+    pub(crate) fn series(&self, name: &str, label: &str) -> Vec<(&str, f64)> {
+        let start = format!("{name}{{{label}=\"");
+        let series = self.0.lines().filter_map(|line| {
+            let (label, value) = line.strip_prefix(&start)?.split_once("\"} ")?;
+            Some((label, value.parse().ok()?))
+        });
+        series.collect()
+    }
+
+    /// Summarizes a histogram of seconds. A quantile is the lower bound of its bucket, so it is
+    /// never too high.
+    pub(crate) fn latency(&self, name: &str) -> Option<Latency> {
+        let count = self.value(&format!("{name}_count"))?;
+        let buckets = self.series(&format!("{name}_bucket"), "le");
+        let micros = |seconds: f64| (seconds * 1e6).round() as u64;
+        let quantile = |share: f64| {
+            let below = buckets.iter().take_while(|(_, seen)| *seen < share * count).last();
+            below.and_then(|(bound, _)| bound.parse().ok()).map_or(0, micros)
+        };
+        Some(Latency {
+            count: count as u64,
+            mean_us: micros(self.value(&format!("{name}_sum"))? / count),
+            p50_us: quantile(0.5),
+            p99_us: quantile(0.99),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn histogram_gives_lower_bounds_of_quantiles() {
+        let text = "# HELP t x\nt_bucket{le=\"0.001\"} 10\nt_bucket{le=\"0.064\"} 60\n\
+                    t_bucket{le=\"0.128\"} 60\nt_bucket{le=\"+Inf\"} 100\nt_sum 5\nt_count 100\n\
+                    etcd_server_quota_backend_bytes 2.147483648e+09\nbad{le=\"1\" x\n";
+        let metrics = Metrics(text.to_owned());
+        let expected = Latency { count: 100, mean_us: 50_000, p50_us: 1000, p99_us: 128_000 };
+        assert_eq!(metrics.latency("t"), Some(expected));
+        assert_eq!(metrics.quota(), Some(2 << 30));
+        assert_eq!((metrics.value("t"), metrics.latency("bad")), (None, None));
+    }
+}

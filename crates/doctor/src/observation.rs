@@ -1,0 +1,176 @@
+//! The facts about one member, from oxetcd's report or from etcd's status and metrics.
+
+use proto::etcdserverpb::{self as pb, AlarmMember, AlarmType, StatusResponse};
+use proto::oxetcd::v1::{Certificate, Latency, Listener, Peer, ReportResponse, event, listener};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use crate::{Metrics, Unchecked};
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+/// What a member said about itself. Facts that it did not provide are empty.
+#[derive(Clone, Debug, Default)]
+pub struct Observation {
+    pub(crate) status: StatusResponse,
+    /// `None` if there is no limit or it is unknown.
+    pub(crate) quota: Option<u64>,
+    /// The version that its peers see; empty if unknown.
+    pub(crate) advertised_version: String,
+    /// Zero if unknown.
+    pub(crate) heartbeat: Duration,
+    /// Zero if unknown.
+    pub(crate) election_timeout: Duration,
+    /// The leader changes after the first election, and the period that they were counted in.
+    pub(crate) leader_changes: (u64, Duration),
+    pub(crate) wal_fsync: Latency,
+    pub(crate) history: Option<History>,
+    pub(crate) peers: Vec<Peer>,
+    pub(crate) listeners: Vec<Listener>,
+    /// False if `listeners` are the advertised URLs, whose client authentication is unknown.
+    pub(crate) has_report: bool,
+    pub(crate) certificates: Vec<Certificate>,
+    /// The member's clock, in seconds since 1970.
+    pub(crate) now_unix: i64,
+    pub(crate) unchecked: Vec<Unchecked>,
+}
+
+/// The state of compaction.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct History {
+    /// 0 or less before the first compaction.
+    pub compact_revision: i64,
+    pub keys: i64,
+    /// The time since the last compaction, or since the start if there was none.
+    pub idle: Duration,
+    /// False if auto-compaction is off or unknown.
+    pub is_automatic: bool,
+}
+
+impl Observation {
+    /// The facts of an oxetcd member.
+    #[must_use]
+    pub fn of_report(report: &ReportResponse) -> Self {
+        let status = report.status.clone().unwrap_or_default();
+        let uptime = Duration::from_millis(report.uptime_ms);
+        let compaction = report.events.iter().find(|it| it.kind() == event::Kind::Compaction);
+        let age = |event: &proto::oxetcd::v1::Event| {
+            let millis = report.now_unix_ms.saturating_sub(event.time_unix_ms);
+            Duration::from_millis(millis.try_into().unwrap_or(0))
+        };
+        Self {
+            quota: positive(status.db_size_quota),
+            status,
+            advertised_version: report.advertised_version.clone(),
+            heartbeat: Duration::from_millis(report.heartbeat_ms),
+            election_timeout: Duration::from_millis(report.election_timeout_ms),
+            leader_changes: (report.leader_changes.into(), uptime.min(HOUR)),
+            wal_fsync: report.wal_fsync.unwrap_or_default(),
+            history: Some(History {
+                compact_revision: report.compact_revision,
+                keys: report.keys,
+                idle: compaction.map_or(uptime, age),
+                is_automatic: report.auto_compaction_period_ms > 0
+                    || report.auto_compaction_revisions > 0,
+            }),
+            peers: report.peers.clone(),
+            listeners: report.listeners.clone(),
+            has_report: true,
+            certificates: report.certificates.clone(),
+            now_unix: report.now_unix_ms / 1000,
+            unchecked: Vec::new(),
+        }
+    }
+
+    /// The facts of a member that gave no report, for the printable `reason`. Its metrics cover the
+    /// whole time since its start. `now_unix` is in seconds since 1970.
+    #[must_use]
+    pub fn of_status(
+        info: &pb::Member,
+        status: StatusResponse,
+        metrics: Result<Metrics, String>,
+        reason: String,
+        now_unix: i64,
+    ) -> Self {
+        let clients = info.client_urls.iter().map(|url| advertised(listener::Kind::Client, url));
+        let peers = info.peer_urls.iter().map(|url| advertised(listener::Kind::Peer, url));
+        let listeners: Vec<Listener> = clients.chain(peers).collect();
+        let what = match listeners.iter().any(|listener| listener.tls) {
+            true => "certificates, client certificate checks and unadvertised listeners",
+            false => "unadvertised listeners",
+        };
+        let mut observation = Self {
+            quota: positive(status.db_size_quota),
+            status,
+            listeners,
+            now_unix,
+            unchecked: vec![Unchecked { what: what.to_owned(), reason }],
+            ..Self::default()
+        };
+        match metrics {
+            Ok(metrics) => observation.add_metrics(&metrics),
+            Err(error) => {
+                let quota = if observation.status.db_size_quota == 0 { "quota, " } else { "" };
+                observation.unchecked.push(Unchecked {
+                    what: format!("{quota}elections, fsync, peer latency and compaction"),
+                    reason: format!("/metrics failed: {error}"),
+                });
+            }
+        }
+        observation
+    }
+
+    fn add_metrics(&mut self, metrics: &Metrics) {
+        let now = self.now_unix as f64;
+        let since = |name| Duration::try_from_secs_f64(now - metrics.value(name)?).ok();
+        let uptime = since("process_start_time_seconds").unwrap_or_default();
+        let changes = metrics.value("etcd_server_leader_changes_seen_total").unwrap_or(0.0);
+        self.leader_changes = ((changes as u64).saturating_sub(1), uptime);
+        self.quota = self.quota.or_else(|| positive(metrics.quota()?));
+        self.wal_fsync =
+            metrics.latency("etcd_disk_wal_fsync_duration_seconds").unwrap_or_default();
+        let compact_revision = metrics.value("etcd_debugging_mvcc_compact_revision");
+        let keys = metrics.value("etcd_debugging_mvcc_keys_total");
+        self.history = compact_revision.zip(keys).map(|(compact_revision, keys)| History {
+            compact_revision: compact_revision as i64,
+            keys: keys as i64,
+            idle: since("etcd_debugging_mvcc_db_compaction_last").unwrap_or_default().min(uptime),
+            is_automatic: false,
+        });
+        let counts = metrics.series("etcd_network_peer_round_trip_time_seconds_count", "To");
+        let sums = metrics.series("etcd_network_peer_round_trip_time_seconds_sum", "To");
+        let peers = sums.iter().zip(counts).filter_map(|((id, sum), (_, count))| {
+            let id = u64::from_str_radix(id, 16).ok()?;
+            Some(Peer { id, round_trip_us: Some((sum / count * 1e6) as u64), ..Peer::default() })
+        });
+        self.peers = peers.collect();
+    }
+
+    /// The active alarms. `Status` lists them as text, and unlike `Alarm` needs no leader.
+    pub(crate) fn alarms(&self) -> impl Iterator<Item = AlarmMember> {
+        self.status.errors.iter().filter_map(|error| {
+            let field = |name| error.split_whitespace().find_map(|word| word.strip_prefix(name));
+            let alarm = AlarmType::from_str_name(field("alarm:")?)?.into();
+            let member_id = field("memberID:").and_then(|id| id.parse().ok()).unwrap_or(0);
+            Some(AlarmMember { member_id, alarm })
+        })
+    }
+}
+
+fn positive(number: i64) -> Option<u64> {
+    u64::try_from(number).ok().filter(|number| *number > 0)
+}
+
+/// The listener that an advertised URL implies.
+fn advertised(kind: listener::Kind, url: &str) -> Listener {
+    let (scheme, address) = url.split_once("://").unwrap_or_default();
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+    let is_local = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    Listener {
+        kind: kind.into(),
+        url: url.to_owned(),
+        tls: matches!(scheme, "https" | "unixs"),
+        loopback: is_local || url.starts_with("unix"),
+        client_cert_auth: false,
+    }
+}

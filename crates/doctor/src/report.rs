@@ -1,0 +1,68 @@
+//! The result of an examination.
+
+/// How urgent a finding is.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Severity {
+    /// The cluster works, but is at risk.
+    Warning,
+    /// Requests fail or data is wrong, now or very soon.
+    Critical,
+}
+
+impl Severity {
+    /// `warning` or `critical`.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Warning => "warning",
+            Self::Critical => "critical",
+        }
+    }
+
+    pub(crate) const fn critical_if(condition: bool) -> Self {
+        if condition { Self::Critical } else { Self::Warning }
+    }
+}
+
+/// A problem of the cluster. One finding covers all members that have the problem.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Finding {
+    /// The identifier for scripts, such as `no-leader`.
+    pub name: &'static str,
+    /// How urgent the problem is.
+    pub severity: Severity,
+    /// One sentence.
+    pub summary: String,
+    /// The measurements, one line each; never empty.
+    pub evidence: Vec<String>,
+    /// What to do.
+    pub advice: &'static str,
+    /// A shell command without connection flags. `...` stands for a member's other flags.
+    pub command: String,
+}
+
+/// Checks that lacked their facts.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Unchecked {
+    /// The checks, and the member if they concern only one.
+    pub what: String,
+    /// Why the facts are missing.
+    pub reason: String,
+}
+
+/// Everything that an examination found.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Report {
+    /// Critical findings first.
+    pub findings: Vec<Finding>,
+    /// What the findings do not cover.
+    pub unchecked: Vec<Unchecked>,
+}
+
+impl Report {
+    /// The highest severity; `None` for a healthy cluster.
+    #[must_use]
+    pub fn worst(&self) -> Option<Severity> {
+        self.findings.iter().map(|finding| finding.severity).max()
+    }
+}

@@ -1,0 +1,112 @@
+//! Differences between members: data and versions.
+
+use proto::etcdserverpb::{AlarmType, HashKvResponse};
+use std::collections::BTreeSet;
+
+use crate::{Facts, Finding, Hash, Severity, State, Unchecked};
+
+/// The members that raised an alarm, as far as any member knows.
+pub fn alarm_evidence(facts: &Facts, kind: AlarmType) -> Vec<String> {
+    let alarms = facts.observed().flat_map(|(_, observation)| observation.alarms());
+    let ids: BTreeSet<u64> =
+        alarms.filter(|alarm| alarm.alarm() == kind).map(|alarm| alarm.member_id).collect();
+    let line = |id| match id {
+        0 => format!("{} is raised for the cluster", kind.as_str_name()),
+        id => format!("{} is raised for {}", kind.as_str_name(), facts.label_of(id)),
+    };
+    ids.into_iter().map(line).collect()
+}
+
+pub fn alarm_corrupt(facts: &Facts) -> Finding {
+    Finding {
+        name: "alarm-corrupt",
+        severity: Severity::Critical,
+        summary: "The CORRUPT alarm is active, so the cluster rejects reads and writes.".to_owned(),
+        evidence: alarm_evidence(facts, AlarmType::Corrupt),
+        advice: "Remove the member whose data differs, and add it again with an empty data \
+                 directory. Then disarm the alarm.",
+        command: "etcdctl alarm disarm".to_owned(),
+    }
+}
+
+/// The other members' responses that are comparable with `own`: hashes depend on the compact
+/// revision, which members apply at different times.
+fn comparable<'a>(hashes: &'a [Hash], own: &Hash) -> Vec<&'a HashKvResponse> {
+    let Ok(response) = &own.response else { return Vec::new() };
+    let others = hashes.iter().filter(|other| !std::ptr::eq(*other, own));
+    let others = others.filter_map(|other| other.response.as_ref().ok());
+    others.filter(|other| other.compact_revision == response.compact_revision).collect()
+}
+
+pub fn hash_mismatch(facts: &Facts) -> Finding {
+    let hashes = facts.hashes.as_deref().unwrap_or_default();
+    let mut evidence = Vec::new();
+    let mut outvoted = None;
+    for own in hashes {
+        let (Ok(response), others) = (&own.response, comparable(hashes, own)) else { continue };
+        if others.iter().all(|other| other.hash == response.hash) {
+            continue;
+        }
+        evidence
+            .push(format!("{}: hash {} at revision {}", own.member, response.hash, own.revision));
+        let votes = |hash| others.iter().filter(|other| other.hash == hash).count();
+        if others.iter().any(|it| it.hash != response.hash && votes(it.hash) > hashes.len() / 2) {
+            outvoted = response.header.map(|header| format!("{:x}", header.member_id));
+        }
+    }
+    Finding {
+        name: "hash-mismatch",
+        severity: Severity::Critical,
+        summary: "The members have different data at the same revision.".to_owned(),
+        evidence,
+        advice: "Save a snapshot of each member. Then remove the member that differs from the \
+                 majority, and add it again with an empty data directory.",
+        command: format!("etcdctl member remove {}", outvoted.as_deref().unwrap_or("ID")),
+    }
+}
+
+pub fn unchecked_hashes(facts: &Facts) -> Vec<Unchecked> {
+    let hashes = match &facts.hashes {
+        _ if facts.members.len() < 2 => return Vec::new(),
+        Ok(hashes) => hashes,
+        Err(reason) => return vec![Unchecked { what: "hashes".into(), reason: reason.clone() }],
+    };
+    let alone = hashes.iter().filter(|hash| comparable(hashes, hash).is_empty());
+    let unchecked = alone.map(|hash| Unchecked {
+        what: format!("hash of {}", hash.member),
+        reason: match &hash.response {
+            Ok(_) => "no other member has a hash with the same compact revision".to_owned(),
+            Err(error) => error.clone(),
+        },
+    });
+    unchecked.collect()
+}
+
+pub fn version_skew(facts: &Facts) -> Finding {
+    // Peers know only the advertised version, which oxetcd lowers beside older members.
+    let by_peers = facts.members.iter().any(|member| matches!(member.state, State::NotQueried));
+    let versions = facts.members.iter().filter_map(|member| {
+        let version = match &member.state {
+            State::Observed(observation) if by_peers => &observation.advertised_version,
+            State::Observed(observation) => &observation.status.version,
+            State::NotQueried => &facts.views_of(member.info.id).next()?.version,
+            State::Unreachable(_) => return None,
+        };
+        (!version.is_empty()).then_some((member, version))
+    });
+    let mut versions: Vec<_> = versions.collect();
+    if versions.windows(2).all(|pair| pair[0].1 == pair[1].1) {
+        versions.clear();
+    }
+    let evidence =
+        versions.iter().map(|(it, version)| format!("{}: {}", it.label(), display::name(version)));
+    Finding {
+        name: "version-skew",
+        severity: Severity::Warning,
+        summary: "The members run different versions.".to_owned(),
+        evidence: evidence.collect(),
+        advice: "Finish the upgrade: restart the older members with the new program, one at a time, \
+                 and check each before the next.",
+        command: "etcdctl endpoint status --cluster -w table".to_owned(),
+    }
+}

@@ -1,0 +1,129 @@
+//! Slow disks and networks, and their effects: lagging members and elections.
+
+use display::{count, duration};
+use std::time::Duration;
+
+use crate::{Facts, Finding, Observation, Severity, State};
+
+/// A rolling restart of three members causes up to three.
+const LEADER_CHANGES_PER_HOUR_MAX: u64 = 3;
+const LAG_ENTRIES_MAX: u64 = 1000;
+
+/// The limits for WAL syncs, in microseconds, each with the number of syncs that it needs. The
+/// limit for the 99th percentile is that of etcd's Prometheus alerts.
+const FSYNC_MEDIAN_MAX: (u64, u64) = (50_000, 10);
+const FSYNC_P99_MAX: (u64, u64) = (500_000, 100);
+
+/// The limit of etcd's Prometheus alerts. A longer heartbeat interval raises it.
+const ROUND_TRIP_MAX: Duration = Duration::from_millis(150);
+
+const DEFAULT_ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
+
+fn micros(micros: u64) -> String {
+    duration(Duration::from_micros(micros))
+}
+
+/// The flags for a heartbeat interval, with etcd's default ratio of the two.
+fn timeout_flags(heartbeat: Duration) -> String {
+    // etcd accepts election timeouts of up to 50 s.
+    let millis = heartbeat.as_millis().next_multiple_of(50).min(5000);
+    format!("etcd --heartbeat-interval={millis} --election-timeout={} ...", millis * 10)
+}
+
+pub fn frequent_elections(facts: &Facts) -> Finding {
+    let evidence = facts.evidence(|observation| {
+        let (changes, period) = observation.leader_changes;
+        let hours = period.as_secs().div_ceil(3600).max(1);
+        (changes > LEADER_CHANGES_PER_HOUR_MAX * hours)
+            .then(|| format!("{changes} leader changes in {}", duration(period)))
+    });
+    let timeouts = facts.observed().map(|(_, observation)| observation.election_timeout);
+    let timeout = timeouts.fold(DEFAULT_ELECTION_TIMEOUT, Duration::max);
+    Finding {
+        name: "frequent-elections",
+        severity: Severity::Warning,
+        summary: "The leader changes often, and requests stall during each election.".to_owned(),
+        evidence,
+        advice: "Unless restarts or transfers explain it, look for a slow disk, a slow network or \
+                 a busy CPU. Longer timeouts on all members tolerate longer stalls.",
+        command: timeout_flags(timeout / 5),
+    }
+}
+
+pub fn member_lagging(facts: &Facts) -> Finding {
+    let evidence = facts.members.iter().filter_map(|member| {
+        let (index, verb) = match &member.state {
+            State::Observed(observation) => (observation.status.raft_applied_index, "applied"),
+            _ => {
+                let mut connected = facts.views_of(member.info.id).filter(|peer| peer.connected);
+                (connected.find_map(|peer| peer.match_index)?, "received")
+            }
+        };
+        let lag = facts.commit_index.saturating_sub(index);
+        // `Status` has no applied index before etcd 3.4.
+        (lag > LAG_ENTRIES_MAX && (index > 0 || verb == "received"))
+            .then(|| format!("{}: {} committed entries not {verb} yet", member.label(), count(lag)))
+    });
+    Finding {
+        name: "member-lagging",
+        severity: Severity::Warning,
+        summary: "A member lags, so its reads are slow or stale.".to_owned(),
+        evidence: evidence.collect(),
+        advice: "A member that has just started catches up by itself. Otherwise check its disk, \
+                 CPU and network, and find the clients that write most.",
+        command: "etcdctl top --by=client".to_owned(),
+    }
+}
+
+pub fn slow_fsync(facts: &Facts) -> Finding {
+    let evidence = facts.evidence(|observation| {
+        let syncs = observation.wal_fsync;
+        let exceeds = |value, (limit, samples)| value > limit && syncs.count >= samples;
+        let is_slow =
+            exceeds(syncs.p50_us, FSYNC_MEDIAN_MAX) || exceeds(syncs.p99_us, FSYNC_P99_MAX);
+        let period = if observation.has_report { "in the last 5 min" } else { "since its start" };
+        let (median, p99) = (micros(syncs.p50_us), micros(syncs.p99_us));
+        is_slow
+            .then(|| format!("median {median}, p99 {p99} of {} syncs {period}", count(syncs.count)))
+    });
+    Finding {
+        name: "slow-fsync",
+        severity: Severity::Warning,
+        summary: "Syncs of the WAL are slow, and every write waits for them.".to_owned(),
+        evidence,
+        advice: "Stop the member, move member/wal to an SSD that nothing else writes to, and start \
+                 it with that directory.",
+        command: "etcd --wal-dir=DIRECTORY ...".to_owned(),
+    }
+}
+
+/// The peers that a member reaches slowly, with their round-trip times.
+fn slow_links(observation: &Observation) -> impl Iterator<Item = (u64, Duration)> {
+    let limit = ROUND_TRIP_MAX.max(observation.heartbeat * 3 / 2);
+    let links = observation.peers.iter();
+    let links = links.filter_map(|it| Some((it.id, Duration::from_micros(it.round_trip_us?))));
+    links.filter(move |(_, round_trip)| *round_trip > limit)
+}
+
+pub fn slow_peer(facts: &Facts) -> Finding {
+    let (mut evidence, mut slowest) = (Vec::new(), Duration::ZERO);
+    for (member, observation) in facts.observed() {
+        for (id, round_trip) in slow_links(observation) {
+            // Go etcd keeps the metrics of removed members.
+            let Some(peer) = facts.members.iter().find(|peer| peer.info.id == id) else { continue };
+            let (from, to) = (member.label(), peer.label());
+            evidence.push(format!("{from}: a round trip to {to} takes {}", duration(round_trip)));
+            slowest = slowest.max(round_trip);
+        }
+    }
+    Finding {
+        name: "slow-peer",
+        severity: Severity::Warning,
+        summary: "The network between members is slow, which delays writes and heartbeats."
+            .to_owned(),
+        evidence,
+        advice: "Check the link for congestion and loss. If the distance explains the time, raise \
+                 the timeouts on all members.",
+        command: timeout_flags(slowest),
+    }
+}

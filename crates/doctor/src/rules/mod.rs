@@ -1,0 +1,77 @@
+//! The rules, by subject. Each returns a finding, which counts only if it has evidence.
+
+mod availability;
+mod consistency;
+mod latency;
+mod security;
+mod space;
+
+pub use space::{QUOTA_CRITICAL_PERCENT, QUOTA_WARNING_PERCENT, percent};
+
+use std::cmp::Reverse;
+
+use crate::{Facts, Finding, Report, State, Unchecked};
+
+/// Among findings of one severity, causes come before their effects.
+const RULES: [fn(&Facts) -> Finding; 17] = [
+    availability::member_down,
+    availability::no_leader,
+    consistency::alarm_corrupt,
+    consistency::hash_mismatch,
+    space::alarm_nospace,
+    space::quota_nearly_used,
+    space::no_compaction,
+    availability::no_failure_tolerated,
+    availability::member_unreachable,
+    latency::slow_fsync,
+    latency::slow_peer,
+    latency::member_lagging,
+    latency::frequent_elections,
+    consistency::version_skew,
+    security::certificate_expiring,
+    security::auth_off,
+    security::tls_off,
+];
+
+/// Applies every rule.
+#[must_use]
+pub fn examine(facts: &Facts) -> Report {
+    let mut findings: Vec<Finding> = RULES.iter().map(|rule| rule(facts)).collect();
+    findings.retain(|finding| !finding.evidence.is_empty());
+    findings.sort_by_key(|finding| Reverse(finding.severity));
+    let mut unchecked = unchecked_members(facts);
+    unchecked.extend(consistency::unchecked_hashes(facts));
+    unchecked.extend(security::unchecked_auth(facts));
+    Report { findings, unchecked }
+}
+
+fn unchecked_members(facts: &Facts) -> Vec<Unchecked> {
+    let mut unchecked = Vec::new();
+    let mut not_queried = Vec::new();
+    let subjects = |members: &str| format!("disk, space and TLS of {members}");
+    for member in &facts.members {
+        let label = member.label();
+        match &member.state {
+            State::NotQueried => not_queried.push(label),
+            State::Unreachable(_) => {
+                let reason = "the member did not respond".to_owned();
+                unchecked.push(Unchecked { what: subjects(&label), reason });
+            }
+            State::Observed(observation) => {
+                unchecked.extend(observation.unchecked.iter().map(|it| Unchecked {
+                    what: format!("{} of {label}", it.what),
+                    reason: it.reason.clone(),
+                }));
+            }
+        }
+    }
+    if !not_queried.is_empty() {
+        let reason = "etcdctl doctor queries every member".to_owned();
+        unchecked.push(Unchecked { what: subjects(&not_queried.join(", ")), reason });
+    }
+    unchecked
+}
+
+#[cfg(test)]
+#[path = "rules_test.rs"]
+mod tests;

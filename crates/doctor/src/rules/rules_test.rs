@@ -1,0 +1,197 @@
+//! The limits of the rules, and the cases that must not become findings.
+
+use proto::etcdserverpb::{self as pb, HashKvResponse, ResponseHeader, StatusResponse};
+use proto::oxetcd::v1::{Certificate, Event, Latency, Listener, Peer, ReportResponse, event};
+
+use crate::{Facts, Hash, Metrics, Observation, Severity, State, examine};
+
+const HOUR_MS: i64 = 3_600_000;
+
+/// The report of m1, the leader of three healthy members.
+fn healthy() -> ReportResponse {
+    let header = Some(ResponseHeader { member_id: 1, revision: 10, ..ResponseHeader::default() });
+    let member = |id| pb::Member { id, name: format!("m{id}"), ..pb::Member::default() };
+    let peer = |id| Peer {
+        id,
+        connected: true,
+        round_trip_us: Some(500),
+        match_index: Some(5000),
+        version: "3.7.1".to_owned(),
+    };
+    ReportResponse {
+        header,
+        status: Some(StatusResponse {
+            header,
+            version: "3.7.1".to_owned(),
+            leader: 1,
+            raft_index: 5000,
+            raft_applied_index: 5000,
+            db_size_quota: 1000,
+            ..StatusResponse::default()
+        }),
+        members: (1..=3).map(member).collect(),
+        peers: vec![peer(2), peer(3)],
+        advertised_version: "3.7.1".to_owned(),
+        uptime_ms: 100 * HOUR_MS as u64,
+        now_unix_ms: 1000 * HOUR_MS,
+        compact_revision: -1,
+        ..ReportResponse::default()
+    }
+}
+
+fn status(report: &mut ReportResponse) -> &mut StatusResponse {
+    report.status.as_mut().unwrap()
+}
+
+/// The names of the findings; a critical one has a `!`.
+fn names(facts: &Facts) -> String {
+    let names = examine(facts).findings.into_iter().map(|finding| {
+        let mark = if finding.severity == Severity::Critical { "!" } else { "" };
+        format!("{}{mark}", finding.name)
+    });
+    names.collect::<Vec<_>>().join(" ")
+}
+
+fn after(change: impl FnOnce(&mut ReportResponse)) -> String {
+    let mut report = healthy();
+    change(&mut report);
+    names(&Facts::of_member(&report))
+}
+
+#[test]
+fn one_healthy_report_has_no_finding_and_lists_its_gaps() {
+    let report = examine(&Facts::of_member(&healthy()));
+    assert_eq!(report.worst(), None);
+    let gaps: Vec<&str> = report.unchecked.iter().map(|it| it.what.as_str()).collect();
+    assert_eq!(gaps, ["disk, space and TLS of m2, m3", "hashes"]);
+    assert_eq!(names(&Facts::of_member(&ReportResponse::default())), "");
+}
+
+#[test]
+fn peers_are_judged_by_the_local_view() {
+    assert_eq!(after(|it| it.peers[0].connected = false), "member-down no-failure-tolerated");
+    assert_eq!(after(|it| it.peers.clear()), "member-down!");
+    assert_eq!(after(|it| status(it).leader = 0), "no-leader!");
+    assert_eq!(after(|it| it.peers[0].match_index = Some(4000)), "");
+    assert_eq!(after(|it| it.peers[0].match_index = Some(3999)), "member-lagging");
+    assert_eq!(after(|it| it.peers[0].version = "3.5.16".to_owned()), "version-skew");
+    assert_eq!(after(|it| it.peers[0].round_trip_us = Some(200_000)), "slow-peer");
+    assert_eq!(after(|it| (it.peers[0].round_trip_us, it.heartbeat_ms) = (Some(200_000), 200)), "");
+    assert_eq!(after(|it| it.members[2].is_learner = true), "no-failure-tolerated");
+    assert_eq!(after(|it| it.members.truncate(1)), "");
+}
+
+#[test]
+fn member_that_only_its_peers_reach_is_not_down() {
+    let mut facts = Facts::of_member(&healthy());
+    facts.members[1].state = State::Unreachable("refused".to_owned());
+    assert_eq!(names(&facts), "member-unreachable");
+}
+
+#[test]
+fn rare_events_are_not_findings() {
+    assert_eq!(after(|it| it.leader_changes = 3), "");
+    assert_eq!(after(|it| it.leader_changes = 4), "frequent-elections");
+    let syncs = |count, p50_us, p99_us| {
+        after(|it| it.wal_fsync = Some(Latency { count, mean_us: 0, p50_us, p99_us }))
+    };
+    assert_eq!([syncs(9, 900_000, 900_000), syncs(99, 1000, 900_000)], ["", ""]);
+    assert_eq!([syncs(10, 60_000, 60_000), syncs(100, 1000, 900_000)], ["slow-fsync"; 2]);
+}
+
+#[test]
+fn quota_has_two_levels_and_may_be_unlimited() {
+    let sized = |size| after(|it| status(it).db_size = size);
+    assert_eq!([799, 800, 950].map(sized), ["", "quota-nearly-used", "quota-nearly-used!"]);
+    assert_eq!(after(|it| (status(it).db_size, status(it).db_size_quota) = (i64::MAX, -1)), "");
+}
+
+#[test]
+fn long_history_is_a_finding_only_if_nothing_compacts_it() {
+    let long = |change: fn(&mut ReportResponse)| {
+        after(|it| {
+            status(it).header.as_mut().unwrap().revision = 50_000;
+            change(it);
+        })
+    };
+    assert_eq!([long(|_| ()), long(|it| it.compact_revision = 5)], ["no-compaction"; 2]);
+    assert_eq!(long(|it| it.keys = 45_000), "");
+    assert_eq!(long(|it| it.auto_compaction_period_ms = 1), "");
+    let by_kubernetes = long(|it| {
+        let (time_unix_ms, kind) = (it.now_unix_ms - 300_000, event::Kind::Compaction.into());
+        it.events = vec![Event { time_unix_ms, kind, text: String::new() }];
+        it.compact_revision = 5;
+    });
+    assert_eq!(by_kubernetes, "");
+}
+
+#[test]
+fn only_listeners_beyond_loopback_need_tls_and_auth() {
+    let listening = |loopback, tls, client_cert_auth, auth| {
+        let listener = Listener { loopback, tls, client_cert_auth, ..Listener::default() };
+        after(|it| (it.listeners, it.auth_enabled) = (vec![listener], auth))
+    };
+    assert_eq!(listening(true, false, false, false), "");
+    assert_eq!(listening(false, false, false, false), "auth-off tls-off");
+    assert_eq!(listening(false, false, false, true), "tls-off");
+    assert_eq!(listening(false, true, false, false), "auth-off");
+    assert_eq!(listening(false, true, true, false), "");
+}
+
+#[test]
+fn certificate_is_critical_in_its_last_week_and_its_names_are_escaped() {
+    let mut report = healthy();
+    let mut expiring = |days: i64| {
+        let not_after_unix = report.now_unix_ms / 1000 + days * 86_400;
+        let subject = "CN=\x1b[2J".to_owned();
+        report.certificates = vec![Certificate { subject, not_after_unix, ..Default::default() }];
+        let finding = examine(&Facts::of_member(&report)).findings.pop()?;
+        assert!(finding.evidence[0].starts_with(r"m1: CN=\x1b[2J "), "{finding:?}");
+        Some(finding.severity)
+    };
+    let (warning, critical) = (Some(Severity::Warning), Some(Severity::Critical));
+    assert_eq!([31, 30, 7, -1].map(&mut expiring), [None, warning, critical, critical]);
+}
+
+#[test]
+fn hashes_are_compared_at_equal_compact_revisions_only() {
+    let hashed = |hashes: [(u32, i64); 3]| {
+        let hashes = (1..).zip(hashes).map(|(member_id, (hash, compact_revision))| {
+            let header = Some(ResponseHeader { member_id, ..ResponseHeader::default() });
+            let response = HashKvResponse { header, hash, compact_revision, hash_revision: 9 };
+            Hash { member: format!("m{member_id}"), revision: 9, response: Ok(response) }
+        });
+        examine(&Facts { hashes: Ok(hashes.collect()), ..Facts::of_member(&healthy()) })
+    };
+    let compacting = hashed([(7, 1), (7, 1), (8, 5)]);
+    assert_eq!((compacting.worst(), &*compacting.unchecked[1].what), (None, "hash of m3"));
+    assert_eq!(hashed([(7, 1), (8, 1), (7, 1)]).findings[0].command, "etcdctl member remove 2");
+    assert_eq!(hashed([(7, 1), (8, 1), (9, 1)]).findings[0].command, "etcdctl member remove ID");
+}
+
+#[test]
+fn go_member_is_judged_by_its_status_metrics_and_urls() {
+    let text = "process_start_time_seconds 1000\netcd_server_leader_changes_seen_total 9\n\
+                etcd_server_quota_backend_bytes 1e+03\n\
+                etcd_network_peer_round_trip_time_seconds_sum{To=\"2\"} 0.8\n\
+                etcd_network_peer_round_trip_time_seconds_count{To=\"2\"} 2\n";
+    let observed = |metrics, url: &str, now| {
+        let mut facts = Facts::of_member(&healthy());
+        let errors = vec!["memberID:2 alarm:NOSPACE ".to_owned()];
+        let status = status(&mut healthy()).clone();
+        let status = StatusResponse { db_size: 900, db_size_quota: 0, errors, ..status };
+        let info = pb::Member { client_urls: vec![url.to_owned()], ..pb::Member::default() };
+        let observation = Observation::of_status(&info, status, metrics, "Go".to_owned(), now);
+        facts.members.iter_mut().for_each(|member| member.info.is_learner = member.info.id > 1);
+        facts.members[0].state = State::Observed(Box::new(observation));
+        facts.members[1].state = State::Observed(Box::default());
+        facts.members.truncate(2);
+        names(&facts).replace(" member-down", "")
+    };
+    let metrics = || Ok(Metrics(text.to_owned()));
+    let common = "alarm-nospace! quota-nearly-used slow-peer";
+    assert_eq!(observed(metrics(), "http://[::1]:1", 2000), format!("{common} frequent-elections"));
+    assert_eq!(observed(metrics(), "http://localhost:1", 100_000), common);
+    let exposed = "alarm-nospace! no-failure-tolerated auth-off tls-off";
+    assert_eq!(observed(Err("404".to_owned()), "http://10.0.0.1:1", 2000), exposed);
+}

@@ -1,0 +1,93 @@
+//! The quota, its alarm, and history that is never compacted.
+
+use display::{count, duration, human_size, size};
+use proto::etcdserverpb::AlarmType;
+use std::time::Duration;
+
+use super::consistency::alarm_evidence;
+use crate::{Facts, Finding, Observation, Severity};
+
+/// The share of the quota from which a database is nearly full.
+pub const QUOTA_WARNING_PERCENT: u64 = 80;
+/// The share of the quota from which a database counts as full.
+pub const QUOTA_CRITICAL_PERCENT: u64 = 95;
+
+/// The number of old revisions from which a history is long. `FEW` applies if they are the majority
+/// of the records and the records fill a quarter of the quota.
+const OLD_REVISIONS_MANY: i64 = 10_000;
+const OLD_REVISIONS_FEW: i64 = 100;
+
+/// Periodic auto-compaction runs at least hourly, and Kubernetes compacts every five minutes.
+const COMPACTION_IDLE_MAX: Duration = Duration::from_secs(2 * 3600);
+
+const RECLAIM: &str = "etcdctl space reclaim";
+
+/// `part` as a percentage of `whole`, rounded down.
+#[must_use]
+pub fn percent(part: i64, whole: u64) -> u64 {
+    u64::try_from(part).unwrap_or(0).saturating_mul(100) / whole.max(1)
+}
+
+pub fn alarm_nospace(facts: &Facts) -> Finding {
+    Finding {
+        name: "alarm-nospace",
+        severity: Severity::Critical,
+        summary: "The NOSPACE alarm is active, so the cluster rejects puts.".to_owned(),
+        evidence: alarm_evidence(facts, AlarmType::Nospace),
+        advice: "Discard the history, defragment the members and disarm the alarm.",
+        command: RECLAIM.to_owned(),
+    }
+}
+
+pub fn quota_nearly_used(facts: &Facts) -> Finding {
+    let mut highest = 0;
+    let evidence = facts.evidence(|Observation { status, quota, .. }| {
+        let quota = (*quota)?;
+        let used = percent(status.db_size, quota);
+        highest = highest.max(used);
+        let (file, quota) = (human_size(status.db_size), size(quota));
+        let free = human_size(status.db_size.saturating_sub(status.db_size_in_use).max(0));
+        (used >= QUOTA_WARNING_PERCENT)
+            .then(|| format!("{file} of {quota} ({used}%), including {free} of free pages"))
+    });
+    Finding {
+        name: "quota-nearly-used",
+        severity: Severity::critical_if(highest >= QUOTA_CRITICAL_PERCENT),
+        summary: format!("The database has used {highest}% of its quota."),
+        evidence,
+        advice: "Discard the history and release the free pages. If etcdctl space shows mostly \
+                 live data, delete keys or raise --quota-backend-bytes.",
+        command: RECLAIM.to_owned(),
+    }
+}
+
+pub fn no_compaction(facts: &Facts) -> Finding {
+    // A compaction by any member applies to all.
+    let mut histories = facts.observed().filter_map(|(_, observation)| observation.history);
+    let is_automatic = histories.any(|history| history.is_automatic);
+    let evidence = facts.evidence(|observation| {
+        let history = observation.history.filter(|_| !is_automatic)?;
+        let revision = observation.status.header?.revision;
+        // A lower bound: each live key accounts for at most one revision.
+        let kept = revision.saturating_sub(history.compact_revision.max(1));
+        let old = kept.saturating_sub(history.keys);
+        let in_use = observation.status.db_size_in_use;
+        let is_large = observation.quota.is_some_and(|quota| percent(in_use, quota) >= 25);
+        let is_long =
+            old >= OLD_REVISIONS_MANY || is_large && old >= OLD_REVISIONS_FEW.max(history.keys);
+        let last = match history.compact_revision {
+            ..=0 => "never compacted".to_owned(),
+            _ if history.idle < COMPACTION_IDLE_MAX => return None,
+            _ => format!("not compacted for {}", duration(history.idle)),
+        };
+        is_long.then(|| format!("at least {} old revisions, {last}", count(old.unsigned_abs())))
+    });
+    Finding {
+        name: "no-compaction",
+        severity: Severity::Warning,
+        summary: "The history is not compacted, so the database keeps growing.".to_owned(),
+        evidence,
+        advice: "Restart the members with auto-compaction. etcdctl space reclaim compacts once.",
+        command: "etcd --auto-compaction-retention=1h ...".to_owned(),
+    }
+}

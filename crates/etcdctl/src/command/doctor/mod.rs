@@ -1,0 +1,109 @@
+//! `doctor`: gathers facts from every member, and prints the findings of the `doctor` crate.
+
+mod gather;
+
+use cli::failure::Failure;
+use cli::{Spec, write_out};
+use doctor::{Finding, Report, Severity, Unchecked};
+
+use crate::context::Context;
+use crate::members;
+use crate::print::json::{Object, array, string};
+
+/// The exit codes for findings. They differ from those of every failure.
+const WARNINGS: u8 = 10;
+const CRITICAL: u8 = 11;
+
+/// The width at which advice is wrapped, in characters.
+const ADVICE_WIDTH: usize = 88;
+
+/// Declares the command.
+pub fn spec() -> Spec {
+    Spec {
+        name: "doctor",
+        summary: "Examines the cluster and explains how to fix its problems",
+        details: "\
+Examines every member of the cluster: leader, quorum, lag, disk and network latency, space, alarms,
+hashes, versions, certificates and open listeners. Each finding has its evidence and a fix. Checks
+that were not possible are listed. Each member reads its whole database to compute its hash.
+
+Exit codes:
+  0   no finding
+  10  warnings only
+  11  a critical finding
+  2   no member could be reached, or logging in failed",
+        ..Spec::default()
+    }
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// If there are findings, or the cluster cannot be reached.
+pub async fn run(context: &Context) -> Result<(), Failure> {
+    if context.count() != 0 {
+        return Err(Failure::arguments("doctor command accepts no arguments"));
+    }
+    let is_json = context.is_json()?;
+    let (report, members) = match members::discover(context).await {
+        Ok(members) => (doctor::examine(&gather::facts(context, &members).await), members.len()),
+        Err(failure) => (gather::report_without_login(context, failure).await?, 0),
+    };
+    write_out(if is_json { json(&report) } else { text(&report, members) }.as_bytes())?;
+    match report.worst() {
+        None => Ok(()),
+        Some(Severity::Warning) => Err(Failure::silent(WARNINGS)),
+        Some(Severity::Critical) => Err(Failure::silent(CRITICAL)),
+    }
+}
+
+fn text(report: &Report, members: usize) -> String {
+    let mut lines = Vec::new();
+    for Finding { name, severity, summary, evidence, advice, command } in &report.findings {
+        lines.push(format!("{} {name}: {summary}", severity.name().to_uppercase()));
+        lines.extend(evidence.iter().map(|line| format!("  - {line}")));
+        lines.extend(wrap(advice).iter().map(|line| format!("  {line}")));
+        lines.extend([format!("  $ {command}"), String::new()]);
+    }
+    if !report.unchecked.is_empty() {
+        lines.push("Not checked:".to_owned());
+        lines.extend(report.unchecked.iter().map(|it| format!("  - {}: {}", it.what, it.reason)));
+        lines.push(String::new());
+    }
+    let count = |severity| report.findings.iter().filter(|it| it.severity == severity).count();
+    let plural = |count| if count == 1 { "" } else { "s" };
+    lines.push(match (count(Severity::Critical), count(Severity::Warning)) {
+        (0, 0) => format!("No findings in a cluster of {members} member{}.", plural(members)),
+        (critical, warnings) => {
+            format!("Findings: {critical} critical, {warnings} warning{}.", plural(warnings))
+        }
+    });
+    lines.join("\n") + "\n"
+}
+
+fn wrap(text: &str) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for word in text.split(' ') {
+        match lines.last_mut() {
+            Some(line) if line.len() + word.len() < ADVICE_WIDTH => line.extend([" ", word]),
+            _ => lines.push(word.to_owned()),
+        }
+    }
+    lines
+}
+
+fn json(report: &Report) -> String {
+    let finding = |finding: &Finding| {
+        let object = Object::new().text("name", finding.name);
+        let object = object.text("severity", finding.severity.name());
+        let object = object.text("summary", &finding.summary).texts("evidence", &finding.evidence);
+        object.text("advice", finding.advice).text("command", &finding.command).finish()
+    };
+    let unchecked =
+        |it: &Unchecked| Object::new().text("what", &it.what).text("reason", &it.reason).finish();
+    let object = Object::new()
+        .always("status", string(report.worst().map_or("healthy", Severity::name)))
+        .always("findings", array(report.findings.iter().map(finding)))
+        .always("unchecked", array(report.unchecked.iter().map(unchecked)));
+    object.finish() + "\n"
+}

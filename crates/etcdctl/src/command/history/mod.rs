@@ -1,0 +1,140 @@
+//! `history`: a key's revisions since the last compaction.
+//!
+//! A watch from the compact revision replays them, deletions included. That works on Go members
+//! too, and needs only read permission on the key. Revisions are printed as they arrive, so memory
+//! does not grow with their number.
+
+mod print;
+
+use bytes::Bytes;
+use cli::Spec;
+use cli::failure::{ERROR, Failure};
+use client::{Client, EtcdError, StreamExt};
+use proto::mvccpb::Event;
+use std::time::Duration;
+
+use crate::context::Context;
+use print::Printer;
+
+/// How often progress is requested. A server ignores the request while the watch catches up.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Declares the command.
+pub fn spec() -> Spec {
+    Spec {
+        name: "history",
+        arguments: "<key>",
+        summary: "Shows a key's revisions since the last compaction",
+        details: "\
+Shows a key's revisions since the last compaction, oldest first: creations, updates and deletions.
+An update of a text value is shown as a diff, and a binary value in hexadecimal. Long values are
+cut, and control characters are escaped; -w json has the complete values. The server searches its
+whole history, so there is no timeout for that unless --command-timeout is given.",
+        ..Spec::default()
+    }
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// If the arguments are invalid, a request fails, or a compaction overtakes the command.
+pub async fn run(context: &Context) -> Result<(), Failure> {
+    if context.count() != 1 {
+        return Err(Failure::arguments("history command needs one argument as key"));
+    }
+    let key = context.positional(0);
+    let mut printer = Printer::new(&key, context.is_json()?, context.globals.hex);
+    let client = context.client().await?;
+    let current = context.timed(client.get(&key[..]).into_future()).await?;
+    let end = End {
+        revision: current.header.unwrap_or_default().revision,
+        last_put: current.kvs.first().map(|kv| kv.mod_revision),
+    };
+    let replayed = async { Ok(replay(&client, &key, end, &mut printer).await) };
+    context.timed_if_given(replayed).await??;
+    printer.finish(end.revision)
+}
+
+/// Where the history ends: the state when the command started.
+#[derive(Clone, Copy)]
+struct End {
+    /// The revision of the store.
+    revision: i64,
+    /// The revision of the key's value; `None` if the key does not exist.
+    last_put: Option<i64>,
+}
+
+impl End {
+    /// Whether the key has no event after `revision`.
+    fn is_reached(self, revision: i64) -> bool {
+        revision >= self.last_put.unwrap_or(self.revision)
+    }
+}
+
+/// Watches from the first revision. If that is compacted, the error has the compact revision.
+async fn replay(
+    client: &Client,
+    key: &Bytes,
+    end: End,
+    printer: &mut Printer,
+) -> Result<(), Failure> {
+    let mut start = 1;
+    loop {
+        let error = match replay_from(client, key, start, end, printer).await {
+            Ok(outcome) => return outcome,
+            Err(error) if error.known() != Some(EtcdError::Compacted) => return Err(error.into()),
+            Err(error) => error,
+        };
+        match error.compact_revision() {
+            Some(revision) if revision > start && printer.last_revision() == 0 => start = revision,
+            _ => {
+                let message = "the history was compacted while it was read; run the command again";
+                return Err(Failure::new(ERROR, message));
+            }
+        }
+    }
+}
+
+/// The outer error is the server's, and the inner one the printer's.
+async fn replay_from(
+    client: &Client,
+    key: &Bytes,
+    start: i64,
+    end: End,
+    printer: &mut Printer,
+) -> Result<Result<(), Failure>, client::Error> {
+    let mut events = Vec::new();
+    let mut reached = 0;
+    if start > 1 {
+        // The value that survived the compaction may be older than any event.
+        let survivor = client.get(&key[..]).revision(start).await?.kvs.pop();
+        events.extend(survivor.map(|kv| Event { kv: Some(kv), ..Event::default() }));
+        printer.compact_revision = start;
+    }
+    let mut watch = client.watch(&key[..]).start_revision(start).await?;
+    loop {
+        for event in events {
+            let revision = event.kv.as_ref().map_or(0, |kv| kv.mod_revision);
+            let is_new = revision > printer.last_revision() && revision <= end.revision.max(start);
+            if is_new && let Err(failure) = printer.event(event) {
+                return Ok(Err(failure));
+            }
+            reached = reached.max(revision);
+        }
+        if end.is_reached(reached) {
+            return Ok(Ok(()));
+        }
+        let response = loop {
+            match tokio::time::timeout(PROGRESS_INTERVAL, watch.try_next()).await {
+                Ok(response) => break response?.ok_or(client::Error::WatchLost)?,
+                // The last event of an existing key is known, so only a missing one needs this.
+                Err(_) if end.last_put.is_none() => watch.request_progress(),
+                Err(_) => {}
+            }
+        };
+        if response.events.is_empty() {
+            reached = reached.max(response.header.unwrap_or_default().revision);
+        }
+        events = response.events;
+    }
+}

@@ -1,0 +1,152 @@
+//! The output of `history`, written one revision at a time.
+
+use bytes::Bytes;
+use cli::failure::Failure;
+use cli::write_out;
+use display::{Change, Excerpt, count, size};
+use proto::mvccpb::event::EventType;
+use proto::mvccpb::{Event, KeyValue};
+use std::time::{Duration, Instant};
+
+use crate::print::json::{Object, base64, string};
+
+/// The bytes that are shown of a text value and of a binary one.
+const TEXT_BYTES_MAX: usize = 2048;
+const BINARY_BYTES_MAX: usize = 64;
+
+/// The time after which a diff becomes coarser.
+const DIFF_TIME_MAX: Duration = Duration::from_millis(200);
+
+/// Prints the revisions of one key.
+pub struct Printer {
+    key: Bytes,
+    is_json: bool,
+    /// Every value is shown as a binary one.
+    is_hex: bool,
+    /// 0 if the history is complete. Set before the first event.
+    pub compact_revision: i64,
+    /// The last event that was printed.
+    previous: Option<(EventType, KeyValue)>,
+}
+
+impl Printer {
+    /// Prints nothing yet.
+    pub fn new(key: &Bytes, is_json: bool, is_hex: bool) -> Self {
+        Self { key: key.clone(), is_json, is_hex, compact_revision: 0, previous: None }
+    }
+
+    /// The revision of the last event that was printed; 0 before the first.
+    pub fn last_revision(&self) -> i64 {
+        self.previous.as_ref().map_or(0, |(_, kv)| kv.mod_revision)
+    }
+
+    /// Prints the next event.
+    ///
+    /// # Errors
+    /// If the write fails.
+    pub fn event(&mut self, event: Event) -> Result<(), Failure> {
+        let (kind, kv) = (event.r#type(), event.kv.unwrap_or_default());
+        let separator = match self.previous {
+            None => self.head(),
+            Some(_) => if self.is_json { "," } else { "\n" }.to_owned(),
+        };
+        let body = if self.is_json { json(kind, &kv) } else { self.text(kind, &kv) };
+        self.previous = Some((kind, kv));
+        write_out((separator + &body).as_bytes())
+    }
+
+    /// Finishes the output. `revision` is that of the store.
+    ///
+    /// # Errors
+    /// If the write fails.
+    pub fn finish(self, revision: i64) -> Result<(), Failure> {
+        let head = if self.previous.is_none() { self.head() } else { String::new() };
+        let tail = match (self.is_json, &self.previous) {
+            (true, _) => format!("],\"revision\":{revision}}}\n"),
+            (false, None) => format!("{} has no revisions.\n", display::name(&self.key)),
+            (false, Some(_)) => String::new(),
+        };
+        write_out((head + &tail).as_bytes())
+    }
+
+    fn head(&self) -> String {
+        match (self.is_json, self.compact_revision) {
+            (true, compacted) => {
+                let key = base64(&self.key);
+                format!("{{\"key\":{key},\"compact_revision\":{compacted},\"revisions\":[")
+            }
+            (false, 0) => String::new(),
+            (false, compacted) => {
+                format!("The history before revision {compacted} is compacted.\n\n")
+            }
+        }
+    }
+
+    fn text(&self, kind: EventType, kv: &KeyValue) -> String {
+        let mut lines = vec![format!("revision {}: {}", kv.mod_revision, action(kind, kv))];
+        if kind == EventType::Put {
+            let lease =
+                if kv.lease == 0 { String::new() } else { format!(", lease {:016x}", kv.lease) };
+            lines[0] +=
+                &format!(", version {}, {}{lease}", kv.version, size(kv.value.len() as u64));
+            let previous = self.previous.as_ref().filter(|(kind, _)| *kind == EventType::Put);
+            lines.extend(self.value(previous.map(|(_, kv)| &kv.value[..]), &kv.value));
+        }
+        lines.join("\n  ") + "\n"
+    }
+
+    /// A value, or its difference from the one before. Each line starts with a mark and a space, so
+    /// that no value can pass for a heading.
+    fn value(&self, old: Option<&[u8]>, new: &[u8]) -> Vec<String> {
+        let as_text = |bytes| display::as_text(bytes).filter(|_| !self.is_hex);
+        match (old.and_then(as_text), as_text(new)) {
+            _ if old == Some(new) => vec!["(same value)".to_owned()],
+            (Some(old), Some(new)) => diff(old, new),
+            (None, Some(new)) => excerpt(&display::block(new, TEXT_BYTES_MAX)),
+            (_, None) => {
+                let common = old.map(|old| old.iter().zip(new).take_while(|(a, b)| a == b).count());
+                let mut lines = excerpt(&display::hex_dump(new, BINARY_BYTES_MAX));
+                lines.extend(common.map(|at| format!("(first difference at offset {at:#x})")));
+                lines
+            }
+        }
+    }
+}
+
+fn action(kind: EventType, kv: &KeyValue) -> &'static str {
+    match kind {
+        EventType::Delete => "deleted",
+        EventType::Put if kv.version == 1 => "created",
+        EventType::Put => "updated",
+    }
+}
+
+fn excerpt(excerpt: &Excerpt) -> Vec<String> {
+    let mut lines: Vec<String> = excerpt.text.lines().map(|line| format!("| {line}")).collect();
+    if excerpt.omitted_bytes > 0 {
+        lines.push(format!("({} more bytes)", count(excerpt.omitted_bytes as u64)));
+    }
+    lines
+}
+
+fn diff(old: &str, new: &str) -> Vec<String> {
+    let diff = display::diff(old, new, Instant::now() + DIFF_TIME_MAX);
+    let lines = diff.lines.iter().map(|line| match line.change {
+        Change::Same => format!("| {}", line.text),
+        Change::Removed => format!("- {}", line.text),
+        Change::Added => format!("+ {}", line.text),
+        Change::Gap => format!("({})", line.text),
+    });
+    let omitted = diff.omitted_lines as u64;
+    lines.chain((omitted > 0).then(|| format!("({} more lines)", count(omitted)))).collect()
+}
+
+fn json(kind: EventType, kv: &KeyValue) -> String {
+    let object = Object::new().always("revision", kv.mod_revision);
+    let object = object.always("action", string(action(kind, kv)));
+    if kind == EventType::Delete {
+        return object.finish();
+    }
+    let object = object.always("create_revision", kv.create_revision).always("version", kv.version);
+    object.number("lease", kv.lease).always("value", base64(&kv.value)).finish()
+}

@@ -1,0 +1,131 @@
+//! `space`: what the members' databases are filled with.
+
+mod print;
+pub mod reclaim;
+mod scan;
+mod usage;
+
+use cli::failure::{BAD_CONNECTION, Failure};
+use cli::{Flag, Kind, Spec, text_flag, write_out};
+use futures_util::future::join_all;
+use proto::oxetcd::v1::{SpaceRequest, SpaceResponse};
+
+use crate::context::{Context, Dialer};
+use crate::members::{self, Link, Member, describe, describe_refusal};
+use usage::Usage;
+
+/// The server's limits for `--depth` and `--limit`.
+const DEPTH_MAX: u64 = 16;
+const LIMIT_MAX: u64 = 1000;
+
+/// The contents of one member's database.
+#[derive(Debug)]
+struct Contents {
+    /// The member's label.
+    member: String,
+    space: SpaceResponse,
+    /// Set if the keys were read with `Range`, which does not show their history.
+    why_no_history: Option<String>,
+}
+
+/// Declares the command, its subcommand and their flags.
+pub fn spec() -> Spec {
+    let number = |name, default, help| Flag { kind: Kind::Uint, ..text_flag(name, default, help) };
+    Spec {
+        name: "space",
+        arguments: "[options]",
+        summary: "Shows what fills the database, and reclaims space",
+        details: "\
+Shows each member's database size against its quota, the bytes of live keys, history and free pages,
+and the largest prefixes. One member reads its whole database for this, a follower if possible. If
+all members run Go etcd, the live keys are downloaded instead, and the history is not measured.
+There is no timeout for that unless --command-timeout is given.",
+        flags: vec![
+            number("depth", "3", "number of path segments in a prefix, from 1 to 16"),
+            number("limit", "10", "number of prefixes to list, from 1 to 1000"),
+        ],
+        commands: vec![reclaim::spec()],
+        ..Spec::default()
+    }
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// If the arguments are invalid, or no member can be reached.
+pub async fn run(context: &Context) -> Result<(), Failure> {
+    if context.count() != 0 {
+        let word = context.arguments.argument(0);
+        return Err(Failure::arguments(format!("unknown command {word:?} for \"etcdctl space\"")));
+    }
+    let bounded = |name, max| match context.arguments.uint(name) {
+        value if (1..=max).contains(&value) => Ok(value as u32),
+        value => Err(Failure::arguments(format!("--{name} must be from 1 to {max}, not {value}"))),
+    };
+    let (depth, limit) = (bounded("depth", DEPTH_MAX)?, bounded("limit", LIMIT_MAX)?);
+    let is_json = context.is_json()?;
+    let dialer = context.dialer(context.globals.endpoints.clone())?;
+    let members = members::discover_with(context, &dialer).await?;
+    let usages = join_all(members.iter().map(|member| Usage::found(context, member))).await;
+    if usages.iter().all(Result::is_err) {
+        let reasons: Vec<String> = usages.into_iter().filter_map(Result::err).collect();
+        let message = format!("no member responded: {}", reasons.join("; "));
+        return Err(Failure::new(BAD_CONNECTION, message));
+    }
+    let request = SpaceRequest { depth, limit, ..SpaceRequest::default() };
+    let contents = contents(context, &dialer, &members, request).await;
+    let rows: Vec<_> = members.iter().zip(usages).collect();
+    let out = if is_json { print::json(&rows, &contents) } else { print::text(&rows, &contents) };
+    write_out(out.as_bytes())
+}
+
+/// The reachable members in the order in which they are given work: the leader last.
+fn leader_last(members: &[Member]) -> Vec<(&Member, &Link)> {
+    let reachable = members.iter().filter_map(|member| Some((member, member.link.as_ref().ok()?)));
+    let mut reachable: Vec<_> = reachable.collect();
+    reachable.sort_by_key(|(member, _)| member.is_leader());
+    reachable
+}
+
+/// Measures one database: on the server if a member can, else by reading the keys.
+async fn contents(
+    context: &Context,
+    dialer: &Dialer,
+    members: &[Member],
+    request: SpaceRequest,
+) -> Result<Contents, String> {
+    let refusal = match measure(context, members, &request).await {
+        Ok(contents) => return Ok(contents),
+        Err(error) => error,
+    };
+    let voter = leader_last(members).into_iter().find(|(member, _)| !member.info.is_learner);
+    let Some((member, link)) = voter.filter(|_| refusal.is_unimplemented()) else {
+        return Err(describe_refusal(&refusal));
+    };
+    let scanned = async {
+        let client = dialer.only(&link.endpoint).client().await?;
+        context.timed_if_given(scan::live_keys(context, &client, &request)).await
+    };
+    let space = scanned.await.map_err(|error| describe(&error))?;
+    Ok(Contents { member: member.label(), space, why_no_history: Some(describe_refusal(&refusal)) })
+}
+
+/// Calls `Space` on the first member that has it.
+async fn measure(
+    context: &Context,
+    members: &[Member],
+    request: &SpaceRequest,
+) -> Result<Contents, client::Error> {
+    let mut refusal = client::Error::NoEndpoints;
+    for (member, link) in leader_last(members) {
+        let client = link.client.with_timeout(std::time::Duration::MAX);
+        match context.timed_if_given(client.space(&link.endpoint, request.clone())).await {
+            Ok(space) => {
+                return Ok(Contents { member: member.label(), space, why_no_history: None });
+            }
+            Err(error) if error.is_unimplemented() => refusal = error,
+            Err(error) => return Err(error),
+        }
+    }
+    Err(refusal)
+}

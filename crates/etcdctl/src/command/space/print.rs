@@ -1,0 +1,143 @@
+//! The output of `space`.
+
+use display::{count, human_size, size};
+use proto::oxetcd::v1::PrefixUsage;
+
+use super::Contents;
+use super::usage::Usage;
+use crate::members::Member;
+use crate::print::json::{Object, array, base64, string};
+
+/// A member, and its usage or why it is unknown.
+type Row<'a> = (&'a Member, Result<Usage, String>);
+
+/// Aligns cells in columns: the first to the left, and the others to the right.
+fn columns(rows: &[Vec<String>]) -> Vec<String> {
+    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max();
+    let widths: Vec<usize> = (0..rows[0].len()).filter_map(width).collect();
+    let line = |row: &Vec<String>| {
+        let cells =
+            row.iter().zip(&widths).skip(1).map(|(cell, width)| format!("  {cell:>width$}"));
+        format!("{:<1$}", row[0], widths[0]) + &cells.collect::<String>()
+    };
+    rows.iter().map(line).collect()
+}
+
+fn head(names: &[&str]) -> Vec<Vec<String>> {
+    vec![names.iter().map(|&name| name.to_owned()).collect()]
+}
+
+/// The simple format.
+pub fn text(rows: &[Row<'_>], contents: &Result<Contents, String>) -> String {
+    let mut table = head(&["MEMBER", "SIZE", "FREE", "QUOTA", "USED"]);
+    let mut gaps = Vec::new();
+    for (member, usage) in rows {
+        match usage {
+            Ok(usage) => table.push(vec![
+                member.label(),
+                human_size(usage.file),
+                human_size(usage.free),
+                usage.quota_text(),
+                usage.percent().map_or_else(|| "-".to_owned(), |percent| format!("{percent}%")),
+            ]),
+            Err(reason) => gaps.push(format!("{}: {reason}", member.label())),
+        }
+    }
+    let mut sections = vec![columns(&table)];
+    match contents {
+        Ok(contents) => {
+            sections.push(breakdown(contents));
+            if !contents.space.prefixes.is_empty() {
+                sections.push(prefixes(contents));
+            }
+            gaps.extend(contents.why_no_history.iter().map(|why| format!("history: {why}")));
+        }
+        Err(reason) => gaps.push(format!("live keys, history and prefixes: {reason}")),
+    }
+    if !gaps.is_empty() {
+        let gaps = gaps.iter().map(|gap| format!("  - {gap}"));
+        sections.push(["Not measured:".to_owned()].into_iter().chain(gaps).collect());
+    }
+    if has_nospace(rows) {
+        let hint = "The NOSPACE alarm is active. To free space and disarm it, run: ";
+        sections.push(vec![format!("{hint}etcdctl space reclaim")]);
+    }
+    sections.iter().map(|lines| lines.join("\n") + "\n").collect::<Vec<_>>().join("\n")
+}
+
+/// Whether any member reports the alarm. `Status` has it as text, and needs no leader.
+fn has_nospace(rows: &[Row<'_>]) -> bool {
+    let links = rows.iter().filter_map(|(member, _)| member.link.as_ref().ok());
+    links.flat_map(|link| &link.status.errors).any(|error| error.contains("alarm:NOSPACE"))
+}
+
+fn breakdown(Contents { member, space, why_no_history }: &Contents) -> Vec<String> {
+    let total = space.total.clone().unwrap_or_default();
+    let line = |name, bytes, note: &str| format!("  {name:<8} {:>7}  {note}", size(bytes));
+    let live = line("live", total.live_bytes, &format!("{} keys", count(total.keys)));
+    let mut lines = vec![format!("Database of {member}:"), live];
+    if why_no_history.is_none() {
+        let measured = space.free_bytes + total.live_bytes + total.history_bytes;
+        let revisions = count(total.history_revisions);
+        lines.extend([
+            line("history", total.history_bytes, &format!("{revisions} old revisions")),
+            line("free", space.free_bytes, "pages that a defragmentation releases"),
+            line("other", space.db_size.saturating_sub(measured), "partly filled pages, metadata"),
+        ]);
+    }
+    lines
+}
+
+fn prefixes(contents: &Contents) -> Vec<String> {
+    let mut table = head(&["PREFIX", "KEYS", "LIVE", "HISTORY"]);
+    table.extend(contents.space.prefixes.iter().map(|usage| {
+        let history = match contents.why_no_history {
+            None => size(usage.history_bytes),
+            Some(_) => "-".to_owned(),
+        };
+        vec![display::name(&usage.prefix), count(usage.keys), size(usage.live_bytes), history]
+    }));
+    columns(&table)
+}
+
+/// The fields that identify a member in JSON.
+pub fn member_object(member: &Member) -> Object {
+    let id = string(&format!("{:x}", member.info.id));
+    Object::new().always("id", id).always("name", display::json_string(&member.info.name))
+}
+
+/// Adds the fields of a usage. `quota` is -1 for no limit, and absent if it is unknown.
+pub fn with_usage(object: Object, usage: &Usage) -> Object {
+    let quota = usage.quota.map(|quota| quota.max(-1).to_string());
+    object.always("size", usage.file).always("free", usage.free).maybe("quota", quota)
+}
+
+/// The JSON format.
+pub fn json(rows: &[Row<'_>], contents: &Result<Contents, String>) -> String {
+    let members = rows.iter().map(|(member, usage)| match usage {
+        Ok(usage) => with_usage(member_object(member), usage).finish(),
+        Err(reason) => member_object(member).text("error", reason).finish(),
+    });
+    let contents = match contents {
+        Ok(contents) => contents_object(contents),
+        Err(reason) => Object::new().text("error", reason),
+    };
+    let object = Object::new().always("members", array(members));
+    object.always("nospace", has_nospace(rows)).always("contents", contents.finish()).finish()
+        + "\n"
+}
+
+fn contents_object(Contents { member, space, why_no_history }: &Contents) -> Object {
+    let with_counts = |object: Object, usage: &PrefixUsage| {
+        let known = |number: u64| why_no_history.is_none().then(|| number.to_string());
+        let object = object.always("keys", usage.keys).always("live", usage.live_bytes);
+        let object = object.maybe("history", known(usage.history_bytes));
+        object.maybe("history_revisions", known(usage.history_revisions))
+    };
+    let prefixes = space.prefixes.iter().map(|usage| {
+        with_counts(Object::new().always("prefix", base64(&usage.prefix)), usage).finish()
+    });
+    with_counts(Object::new().text("member", member), &space.total.clone().unwrap_or_default())
+        .text("history_error", why_no_history.as_deref().unwrap_or_default())
+        .always("prefixes", array(prefixes))
+}

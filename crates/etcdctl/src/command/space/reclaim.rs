@@ -1,0 +1,261 @@
+//! `space reclaim`: compacts, defragments one member at a time, and disarms NOSPACE.
+//!
+//! Invariants: at most one member defragments at a time, so the command stops at the first that
+//! fails; the alarm stays active while a reachable member is known to be full.
+
+use cli::failure::{ERROR, Failure};
+use cli::{Flag, Kind, Spec, bool_flag, int_flag, write_out};
+use client::{Client, EtcdError};
+use display::{duration, human_size, size};
+use doctor::{QUOTA_CRITICAL_PERCENT, QUOTA_WARNING_PERCENT};
+use proto::etcdserverpb::AlarmType;
+use proto::oxetcd::v1::SpaceRequest;
+use std::time::Instant;
+
+use super::print::{member_object, with_usage};
+use super::usage::Usage;
+use super::{leader_last, measure};
+use crate::context::{Context, Dialer};
+use crate::members::{self, Link, Member, describe};
+use crate::print::json::{Object, array};
+
+/// Declares the command and its flags.
+pub fn spec() -> Spec {
+    let keep = int_flag("keep", "number of most recent revisions whose history is kept");
+    Spec {
+        name: "reclaim",
+        arguments: "[options]",
+        summary: "Discards the history, defragments each member and disarms NOSPACE",
+        details: "\
+Compacts the history, defragments one member at a time with the leader last, and disarms the NOSPACE
+alarm. Live keys are not changed. Old revisions can no longer be read or watched, except those of
+--keep. A Go member delays its requests while it defragments; an oxetcd member serves them.
+
+The command fails, and leaves the alarm active, if a member still uses 95% of its quota. It also
+fails if a member is down, after it has done the rest. Compaction and defragmentation have no
+timeout unless --command-timeout is given.",
+        flags: vec![
+            Flag { kind: Kind::Uint, ..keep },
+            bool_flag("dry-run", "print the steps without changing anything"),
+        ],
+        ..Spec::default()
+    }
+}
+
+/// The state of one run.
+struct Reclaim<'a> {
+    context: &'a Context,
+    dialer: &'a Dialer,
+    is_json: bool,
+    is_dry: bool,
+    /// The revision to compact to; `None` if `--keep` covers the whole history.
+    revision: Option<i64>,
+    /// The JSON object of each member that has been handled.
+    members: Vec<String>,
+    /// The members that have been handled, with their usage afterwards.
+    usages: Vec<(&'a Member, Usage)>,
+    has_disarmed: bool,
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// If a step fails, a member is down, or the remaining data does not fit.
+pub async fn run(context: &Context) -> Result<(), Failure> {
+    if context.count() != 0 {
+        return Err(Failure::arguments("space reclaim command accepts no arguments"));
+    }
+    let is_json = context.is_json()?;
+    let dialer = context.dialer(context.globals.endpoints.clone())?;
+    let members = members::discover_with(context, &dialer).await?;
+    let mut reclaim = Reclaim {
+        context,
+        dialer: &dialer,
+        is_json,
+        is_dry: context.arguments.is_set("dry-run"),
+        revision: None,
+        members: Vec::new(),
+        usages: Vec::new(),
+        has_disarmed: false,
+    };
+    let outcome = reclaim.all_steps(&members).await;
+    if is_json {
+        let object = Object::new()
+            .always("dry_run", reclaim.is_dry)
+            .maybe("compact_revision", reclaim.revision.map(|revision| revision.to_string()))
+            .always("members", array(reclaim.members))
+            .always("disarmed", reclaim.has_disarmed)
+            .text("error", outcome.as_ref().err().map_or("", Failure::message));
+        write_out((object.finish() + "\n").as_bytes())?;
+    }
+    outcome
+}
+
+fn failed(step: &str, error: &client::Error) -> Failure {
+    Failure::new(ERROR, format!("failed to {step}: {}", describe(error)))
+}
+
+impl<'a> Reclaim<'a> {
+    async fn all_steps(&mut self, members: &'a [Member]) -> Result<(), Failure> {
+        let reachable = leader_last(members);
+        let mut voters = reachable.iter().rev().filter(|(member, _)| !member.info.is_learner);
+        let Some((_, main)) = voters.find(|(_, link)| link.status.leader != 0) else {
+            return Err(Failure::new(ERROR, "no reachable voter has a leader; run etcdctl doctor"));
+        };
+        let client = self.client_of(main).await?;
+        self.compact(&client, main.revision()).await?;
+        for (member, link) in reachable {
+            self.defragment(member, link).await?;
+        }
+        let mut down = Vec::new();
+        for member in members {
+            let Err(reason) = &member.link else { continue };
+            self.say(format!("Skipped {}: {reason}", member.label()))?;
+            self.members.push(member_object(member).text("error", reason).finish());
+            down.push(member.label());
+        }
+        if self.is_dry {
+            self.predict(members).await?;
+        } else {
+            self.check_fit()?;
+        }
+        self.disarm(&client).await?;
+        if down.is_empty() {
+            return Ok(());
+        }
+        let advice = "run the command again when it is back, or it may raise NOSPACE";
+        Err(Failure::new(ERROR, format!("{} could not be reached; {advice}", down.join(", "))))
+    }
+
+    async fn client_of(&self, link: &Link) -> Result<Client, Failure> {
+        self.dialer.only(&link.endpoint).client().await.map_err(|error| failed("log in", &error))
+    }
+
+    /// Prints a line of the simple format.
+    fn say(&self, line: impl AsRef<str>) -> Result<(), Failure> {
+        if self.is_json { Ok(()) } else { write_out(format!("{}\n", line.as_ref()).as_bytes()) }
+    }
+
+    async fn compact(&mut self, client: &Client, current: i64) -> Result<(), Failure> {
+        let keep = self.context.arguments.uint("keep");
+        let revision = current.saturating_sub_unsigned(keep);
+        if revision < 1 {
+            return self.say(format!("Nothing to compact: the newest revision is {current}."));
+        }
+        let line = match self.is_dry {
+            true => format!("Would compact the history to revision {revision} of {current}."),
+            false => match self.context.timed_if_given(client.compact_physical(revision)).await {
+                Ok(_) => format!("Compacted the history to revision {revision}."),
+                Err(error) if error.known() == Some(EtcdError::Compacted) => {
+                    format!("The history up to revision {revision} is already compacted.")
+                }
+                Err(error) => return Err(failed("compact", &error)),
+            },
+        };
+        self.revision = Some(revision);
+        self.say(line)
+    }
+
+    async fn defragment(&mut self, member: &'a Member, link: &Link) -> Result<(), Failure> {
+        let label = member.label();
+        let before = Usage::found(self.context, member).await;
+        let before = before.map_err(|reason| Failure::new(ERROR, reason))?;
+        let object = member_object(member);
+        let (after, object) = if member.info.is_learner {
+            self.say(format!("Skipped {label}: a learner cannot be defragmented while it runs."))?;
+            (before, object.always("defragmented", false))
+        } else if self.is_dry {
+            let free = human_size(before.free);
+            self.say(format!("Would defragment {label}: {}, {free} free.", before.text()))?;
+            (before, object.always("defragmented", false))
+        } else {
+            let start = Instant::now();
+            let client = self.client_of(link).await?;
+            let status = async {
+                self.context.timed_if_given(self.rewrite(&client, link)).await?;
+                link.client.status(&link.endpoint).await
+            };
+            let status = status.await.map_err(|it| failed(&format!("defragment {label}"), &it))?;
+            let after = Usage::new(&status, before.quota);
+            let (took, from) = (duration(start.elapsed()), human_size(before.file));
+            self.say(format!("Defragmented {label} in {took}: {from} -> {}.", after.text()))?;
+            (after, object.always("defragmented", true).always("size_before", before.file))
+        };
+        self.members.push(with_usage(object, &after).finish());
+        self.usages.push((member, after));
+        Ok(())
+    }
+
+    /// Waits until a member has deleted the compacted records, and defragments it. A physical
+    /// compaction waits only for the member that receives it, so each gets the request again.
+    async fn rewrite(&self, client: &Client, link: &Link) -> Result<(), client::Error> {
+        if let Some(revision) = self.revision
+            && let Err(error) = client.compact_physical(revision).await
+            && error.known() != Some(EtcdError::Compacted)
+        {
+            return Err(error);
+        }
+        client.defragment(&link.endpoint).await.map(drop)
+    }
+
+    /// Prints how much a run can free, if a member can measure it.
+    async fn predict(&self, members: &[Member]) -> Result<(), Failure> {
+        if self.is_json {
+            return Ok(());
+        }
+        let Ok(contents) = measure(self.context, members, &SpaceRequest::default()).await else {
+            return Ok(());
+        };
+        let total = contents.space.total.unwrap_or_default();
+        let (history, live) = (size(total.history_bytes), size(total.live_bytes));
+        self.say(format!("The whole history takes {history}; the live keys take {live} and stay."))
+    }
+
+    /// Fails if a member would raise the alarm again at once.
+    fn check_fit(&self) -> Result<(), Failure> {
+        let fullest = self.usages.iter().max_by_key(|(_, usage)| usage.percent());
+        let Some((member, usage)) = fullest else { return Ok(()) };
+        let state = format!("{} still has {}", member.label(), usage.text());
+        let percent = usage.percent().unwrap_or(0);
+        if percent < QUOTA_WARNING_PERCENT {
+            return Ok(());
+        }
+        if percent < QUOTA_CRITICAL_PERCENT {
+            return self
+                .say(format!("Warning: {state}. etcdctl space shows the largest prefixes."));
+        }
+        let advice = "delete keys (etcdctl space shows the largest prefixes) and run this command \
+                      again, or restart the members with a higher --quota-backend-bytes";
+        let message = match (member.info.is_learner, self.context.arguments.uint("keep")) {
+            (true, _) => format!(
+                "the learner {state}; stop it, run etcdutl defrag on its data directory, start it, \
+                 and run this command again"
+            ),
+            (false, 0) => format!("the live data does not fit: {state}; {advice}"),
+            (false, _) => format!(
+                "the live data and the kept history do not fit: {state}; lower --keep, or {advice}"
+            ),
+        };
+        Err(Failure::new(ERROR, format!("{message}. No alarm was disarmed.")))
+    }
+
+    async fn disarm(&mut self, client: &Client) -> Result<(), Failure> {
+        let client = client.with_timeout(self.context.globals.command_timeout);
+        let list = client.alarm_list().await.map_err(|error| failed("list the alarms", &error))?;
+        let mut alarms = list.alarms;
+        alarms.retain(|alarm| alarm.alarm() == AlarmType::Nospace);
+        if alarms.is_empty() {
+            return self.say("The NOSPACE alarm is not active.");
+        }
+        if self.is_dry {
+            return self.say("Would disarm the NOSPACE alarm, if the remaining data fits.");
+        }
+        for alarm in alarms {
+            let member = client::MemberId(alarm.member_id);
+            let disarmed = client.alarm_disarm(member, AlarmType::Nospace).await;
+            disarmed.map_err(|error| failed("disarm the NOSPACE alarm", &error))?;
+        }
+        self.has_disarmed = true;
+        self.say("Disarmed the NOSPACE alarm. The cluster accepts writes again.")
+    }
+}

@@ -1,0 +1,63 @@
+//! The size of one member's database against its quota.
+
+use display::{human_size, size};
+use proto::etcdserverpb::StatusResponse;
+
+use crate::context::Context;
+use crate::members::{Member, metrics};
+
+/// Sizes in bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct Usage {
+    /// The size that counts against the quota.
+    pub file: i64,
+    /// The part of the file that a defragmentation releases.
+    pub free: i64,
+    /// Negative for no limit; `None` if the member reports it neither in `Status` nor in metrics.
+    pub quota: Option<i64>,
+}
+
+impl Usage {
+    /// The usage at the time when the member was found.
+    ///
+    /// # Errors
+    /// Why the member cannot be reached.
+    pub async fn found(context: &Context, member: &Member) -> Result<Self, String> {
+        let link = member.link.as_ref().map_err(String::clone)?;
+        let quota = match link.status.db_size_quota {
+            0 => metrics(context, &link.endpoint).await.ok().and_then(|metrics| metrics.quota()),
+            quota => Some(quota),
+        };
+        Ok(Self::new(&link.status, quota))
+    }
+
+    /// The usage in a status, with the quota from elsewhere.
+    pub fn new(status: &StatusResponse, quota: Option<i64>) -> Self {
+        let free = status.db_size.saturating_sub(status.db_size_in_use).max(0);
+        Self { file: status.db_size, free, quota }
+    }
+
+    /// The used percentage of the quota, if there is one.
+    pub fn percent(&self) -> Option<u64> {
+        let quota = self.quota.filter(|quota| *quota > 0)?;
+        Some(doctor::percent(self.file, quota.unsigned_abs()))
+    }
+
+    /// The quota for people.
+    pub fn quota_text(&self) -> String {
+        match self.quota {
+            None => "unknown".to_owned(),
+            Some(..=0) => "none".to_owned(),
+            Some(quota) => size(quota.unsigned_abs()),
+        }
+    }
+
+    /// `1.7 GB (80% of 2.1 GB)`.
+    pub fn text(&self) -> String {
+        let (file, quota) = (human_size(self.file), self.quota_text());
+        match self.percent() {
+            Some(percent) => format!("{file} ({percent}% of {quota})"),
+            None => format!("{file} (quota: {quota})"),
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! Finds every member of the cluster, and an endpoint at which each responds. This needs no leader,
+//! except to log in.
+
+use cli::failure::{BAD_CONNECTION, Failure};
+use client::grpc::etcdserverpb::cluster_client::ClusterClient;
+use client::{Client, Safety};
+use futures_util::StreamExt;
+use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
+use proto::etcdserverpb::{self as pb, MemberListRequest, MemberListResponse, StatusResponse};
+use std::error::Error;
+
+use crate::context::{Context, Dialer};
+
+/// The length at which an error text is cut, in characters.
+const ERROR_CHARS_MAX: usize = 300;
+
+/// An entry of the member list.
+#[derive(Debug)]
+pub struct Member {
+    /// Its ID, name and URLs.
+    pub info: pb::Member,
+    /// The error is a printable reason why the member cannot be reached.
+    pub link: Result<Link, String>,
+}
+
+/// A way to reach one member.
+#[derive(Debug)]
+pub struct Link {
+    /// One of its client URLs or, if none works, of `--endpoints`.
+    pub endpoint: String,
+    /// Shared by all members: only its methods that take an endpoint go to this one. It has the
+    /// command timeout.
+    pub client: Client,
+    /// Its status when it was found.
+    pub status: StatusResponse,
+}
+
+impl Member {
+    /// The printable name, or the ID of a member that has never started.
+    pub fn label(&self) -> String {
+        doctor::label(&self.info)
+    }
+
+    /// Whether it is reachable and takes itself for the leader.
+    pub fn is_leader(&self) -> bool {
+        self.link.as_ref().is_ok_and(|link| link.status.leader == self.info.id)
+    }
+}
+
+impl Link {
+    /// The member's revision when it was found.
+    pub fn revision(&self) -> i64 {
+        self.status.header.unwrap_or_default().revision
+    }
+}
+
+/// Lists the members, ordered by name, and queries them all at once.
+///
+/// # Errors
+/// If none of `--endpoints` returns the member list.
+pub async fn discover(context: &Context) -> Result<Vec<Member>, Failure> {
+    discover_with(context, &context.dialer(context.globals.endpoints.clone())?).await
+}
+
+/// As [`discover`], for a command that creates more clients from `dialer`.
+///
+/// # Errors
+/// As [`discover`].
+pub async fn discover_with(context: &Context, dialer: &Dialer) -> Result<Vec<Member>, Failure> {
+    let (client, list) = first_member_list(context, dialer).await.map_err(|error| {
+        Failure::new(BAD_CONNECTION, format!("failed to list the members: {}", describe(&error)))
+    })?;
+    let (client, cluster_id) = (&client, list.header.unwrap_or_default().cluster_id);
+    let members = list.members.into_iter().map(|info| async move {
+        let link = link(client, dialer, cluster_id, &info).await;
+        Member { info, link }
+    });
+    let mut members = join_all(members).await;
+    members.sort_by_key(Member::label);
+    Ok(members)
+}
+
+/// Tries all endpoints at once, so that a stalled member does not use up the timeout.
+async fn first_member_list(
+    context: &Context,
+    dialer: &Dialer,
+) -> Result<(Client, MemberListResponse), client::Error> {
+    let attempts = dialer.config.endpoints.iter().map(|endpoint| async move {
+        let client = dialer.only(endpoint).client().await?;
+        let client = client.with_timeout(context.globals.command_timeout);
+        let send = |channel| async move {
+            ClusterClient::new(channel).member_list(MemberListRequest { linearizable: false }).await
+        };
+        let list = client.call(Safety::Read, send).await?;
+        Ok::<_, client::Error>((client, list))
+    });
+    let mut attempts: FuturesUnordered<_> = attempts.collect();
+    let mut failure = client::Error::NoEndpoints;
+    while let Some(attempt) = attempts.next().await {
+        match attempt {
+            Ok(found) => return Ok(found),
+            // A server's refusal explains more than a timeout.
+            Err(_) if failure.known().is_some() => {}
+            Err(error) => failure = error,
+        }
+    }
+    Err(failure)
+}
+
+/// Prefers the member's own URLs, since one of `--endpoints` may be a load balancer.
+async fn link(
+    client: &Client,
+    dialer: &Dialer,
+    cluster_id: u64,
+    member: &pb::Member,
+) -> Result<Link, String> {
+    let attempt = async |endpoint: &String| {
+        let shown = display::name(endpoint);
+        if dialer.would_expose_credentials(endpoint) {
+            return Err(format!(
+                "{shown}: not tried, because it would get credentials without TLS"
+            ));
+        }
+        let status = client.status(endpoint).await;
+        let status = status.map_err(|error| format!("{shown}: {}", describe(&error)))?;
+        let header = status.header.unwrap_or_default();
+        if (header.cluster_id, header.member_id) != (cluster_id, member.id) {
+            return Err(format!("{shown}: another member responds, {:x}", header.member_id));
+        }
+        Ok(Link { endpoint: endpoint.clone(), client: client.clone(), status })
+    };
+    if member.client_urls.is_empty() {
+        return Err("added, but never started".to_owned());
+    }
+    let mut reasons = Vec::new();
+    for result in join_all(member.client_urls.iter().map(&attempt)).await {
+        match result {
+            Ok(link) => return Ok(link),
+            Err(reason) => reasons.push(reason),
+        }
+    }
+    let was_tried = |endpoint: &str| {
+        let same = |url: &String| url == endpoint || url.ends_with(&format!("://{endpoint}"));
+        member.client_urls.iter().any(same)
+    };
+    let others = dialer.config.endpoints.iter().filter(|endpoint| !was_tried(endpoint));
+    join_all(others.map(&attempt)).await.into_iter().flatten().next().ok_or(reasons.join("; "))
+}
+
+/// An error as one printable line. For a failed dial, this is the root cause.
+pub fn describe(error: &client::Error) -> String {
+    let text = match error {
+        client::Error::Connect { source, .. } => {
+            let causes = std::iter::successors(Some(source as &dyn Error), |&cause| cause.source());
+            causes.last().map(ToString::to_string).unwrap_or_default()
+        }
+        other => other.to_string(),
+    };
+    display::line(text, ERROR_CHARS_MAX)
+}
+
+/// Why a member refused a method of oxetcd's own service.
+pub fn describe_refusal(error: &client::Error) -> String {
+    match error.known() {
+        Some(client::EtcdError::PermissionDenied) => "this needs the root role".to_owned(),
+        _ if error.is_unimplemented() => "Go etcd does not report this".to_owned(),
+        _ => describe(error),
+    }
+}
+
+/// The metrics of the member at `endpoint`, or a printable error.
+pub async fn metrics(context: &Context, endpoint: &str) -> Result<doctor::Metrics, String> {
+    let text = crate::metrics::fetch(endpoint, &context.globals).await;
+    text.map(doctor::Metrics).map_err(|error| display::line(error.to_string(), ERROR_CHARS_MAX))
+}

@@ -1,0 +1,23 @@
+//! Fetches a member's `/metrics` with the TLS settings of the global flags.
+
+use client::{Security, Tls};
+
+use crate::global::Globals;
+
+type Error = Box<dyn std::error::Error + Send + Sync>;
+
+/// The metrics of the member at `endpoint`, as Prometheus text.
+///
+/// # Errors
+/// If the request fails or exceeds `--command-timeout`.
+pub async fn fetch(endpoint: &str, globals: &Globals) -> Result<String, Error> {
+    let options = match Security::of(endpoint) {
+        Security::Required => Some(globals.tls.clone().unwrap_or_default()),
+        Security::Optional => globals.tls.clone(),
+        Security::Off => None,
+    };
+    let tls = options.map(Tls::load).transpose()?;
+    let request = client::fetch_metrics(endpoint, tls.as_ref());
+    let body = tokio::time::timeout(globals.command_timeout, request).await;
+    Ok(String::from_utf8_lossy(&body.map_err(|_| client::Error::Deadline)??).into_owned())
+}
