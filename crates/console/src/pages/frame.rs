@@ -1,0 +1,137 @@
+//! What surrounds every page: the document head, the navigation and the current user.
+
+use http::StatusCode;
+use http::request::Parts;
+use maud::{DOCTYPE, Markup, html};
+
+use super::{Problem, Visitor};
+use crate::form::Form;
+use crate::link;
+use crate::reply::{self, Reply};
+use crate::widgets::name;
+
+/// The seconds between two loads of a page with auto-refresh.
+const REFRESH_SECONDS: u32 = 5;
+
+/// The request that a page responds to.
+pub(crate) struct Frame<'a> {
+    member: &'a str,
+    head: &'a Parts,
+    visitor: Option<&'a Visitor>,
+}
+
+impl<'a> Frame<'a> {
+    pub(crate) const fn new(member: &'a str, head: &'a Parts) -> Self {
+        Self { member, head, visitor: None }
+    }
+
+    pub(super) const fn for_visitor(self, visitor: &'a Visitor) -> Self {
+        Self { visitor: Some(visitor), ..self }
+    }
+
+    pub(super) fn path(&self) -> &str {
+        self.head.uri.path()
+    }
+
+    /// The path with the query.
+    pub(crate) fn url(&self) -> &str {
+        self.head.uri.path_and_query().map_or("", http::uri::PathAndQuery::as_str)
+    }
+
+    pub(crate) fn query(&self) -> Form<'_> {
+        Form(self.head.uri.query().unwrap_or_default().as_bytes())
+    }
+
+    fn is_refreshing(&self) -> bool {
+        self.visitor.is_some() && self.query().bytes("refresh").is_some()
+    }
+
+    /// A link that switches auto-refresh on or off.
+    pub(super) fn refresh_switch(&self) -> Markup {
+        html! {
+            @if self.is_refreshing() {
+                a.button.on href=(self.path()) { "Stop auto-refresh" }
+            } @else {
+                a.button href={ (self.path()) "?refresh=on" } { "Auto-refresh" }
+            }
+        }
+    }
+
+    pub(super) fn page(&self, title: &str, content: &Markup) -> Reply {
+        self.page_with_status(StatusCode::OK, title, content)
+    }
+
+    pub(crate) fn problem(&self, problem: &Problem) -> Reply {
+        let title = problem.status.canonical_reason().unwrap_or("Error");
+        let content = html! {
+            section.card.narrow {
+                h1 { (title) }
+                p.error role="alert" { (name(&*problem.text)) }
+                p { a href=(link::OVERVIEW) { "Back to the console" } }
+            }
+        };
+        self.page_with_status(problem.status, title, &content)
+    }
+
+    pub(super) fn page_with_status(&self, status: StatusCode, title: &str, main: &Markup) -> Reply {
+        let document = html! {
+            (DOCTYPE)
+            html lang="en" {
+                head {
+                    meta charset="utf-8";
+                    meta name="viewport" content="width=device-width, initial-scale=1";
+                    @if self.is_refreshing() { meta http-equiv="refresh" content=(REFRESH_SECONDS); }
+                    title { (title) " · " (name(self.member)) " · oxetcd" }
+                    link rel="stylesheet" href=(link::STYLE);
+                    link rel="icon" href=(link::ICON);
+                }
+                body {
+                    a.skip href="#main" { "Skip to the content" }
+                    header.bar {
+                        div {
+                            a.brand href=(link::OVERVIEW) { img src=(link::ICON) alt=""; "oxetcd" }
+                            @if let Some(visitor) = self.visitor { (self.tabs(visitor)) }
+                            span.member { "Member " b { (name(self.member)) } }
+                            @if let Some(visitor) = self.visitor { (account(visitor)) }
+                        }
+                    }
+                    main #main { (main) }
+                }
+            }
+        };
+        reply::page(status, document)
+    }
+
+    fn tabs(&self, visitor: &Visitor) -> Markup {
+        let tabs = [
+            ("Overview", link::OVERVIEW),
+            ("Keys", link::KEYS),
+            ("Activity", link::ACTIVITY),
+            ("Events", link::EVENTS),
+        ];
+        let current = if self.path() == link::KEY { link::KEYS } else { self.path() };
+        html! {
+            nav aria-label="Pages" {
+                @for (label, path) in tabs {
+                    @if visitor.user.is_root || path == link::KEYS {
+                        a href=(path) aria-current=[(path == current).then_some("page")] { (label) }
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn account(visitor: &Visitor) -> Markup {
+    html! {
+        @if let Some(user) = &visitor.user.name {
+            span { "User " b #user { (name(user)) } }
+            @if visitor.caller.token.is_some() {
+                form method="post" action=(link::LOGOUT) { button #logout { "Log out" } }
+            } @else {
+                span.badge { "client certificate" }
+                a.button href=(link::LOGIN) { "Switch user" }
+            }
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! One key: a revision's value, its change from the revision before, and the key's history.
+
+use bytes::Bytes;
+use http::StatusCode;
+use maud::{Markup, html};
+use service::{Caller, KeyHistory, KeyRevision};
+
+use super::{Frame, Problem};
+use crate::reply::{self, Reply};
+use crate::widgets::{breadcrumbs, empty, parent, value};
+use crate::{Source, link};
+
+const HISTORY_ROWS: usize = 20;
+const TITLE_CHARS_MAX: usize = 1000;
+
+/// The revision that the URL selects.
+struct Selected {
+    key: Bytes,
+    entry: KeyRevision,
+    /// `None` for a deletion.
+    value: Option<Bytes>,
+    /// The revision before, if it has a value.
+    previous: Option<(i64, Bytes)>,
+}
+
+pub(super) async fn serve(
+    source: &impl Source,
+    frame: &Frame<'_>,
+    caller: &Caller,
+) -> Result<Reply, Problem> {
+    let selected = select(source, frame, caller).await?;
+    let newest = revision_field(frame, "history")?;
+    let history = source.history(caller, selected.key.clone(), newest, HISTORY_ROWS).await?;
+    let Selected { key, entry, value, previous } = &selected;
+    let change = previous.as_ref().zip(value.as_ref());
+    let change = change.and_then(|((revision, old), new)| Some((revision, value::diff(old, new)?)));
+    let content = html! {
+        (breadcrumbs(parent(key)))
+        div.heading { h1.key { (display::line(key, TITLE_CHARS_MAX)) } }
+        div.split {
+            div.stack {
+                (value_card(key, entry, value.as_deref()))
+                @if let Some((revision, diff)) = change {
+                    section.card { header { h2 { "Change from revision " (revision) } } (diff) }
+                }
+            }
+            (history_card(&selected, &history, newest))
+        }
+    };
+    Ok(frame.page("Key", &content))
+}
+
+pub(super) async fn download(
+    source: &impl Source,
+    frame: &Frame<'_>,
+    caller: &Caller,
+) -> Result<Reply, Problem> {
+    select(source, frame, caller).await?.value.map(reply::download).ok_or_else(missing)
+}
+
+fn missing() -> Problem {
+    Problem::new(StatusCode::NOT_FOUND, "The key does not exist, or the revision was compacted.")
+}
+
+/// 0 if the field is missing.
+fn revision_field(frame: &Frame<'_>, field: &str) -> Result<i64, Problem> {
+    let text = frame.query().text(field);
+    let revision = if text.is_empty() { Some(0) } else { text.parse().ok() };
+    revision.filter(|revision| *revision >= 0).ok_or_else(|| {
+        Problem::new(
+            StatusCode::BAD_REQUEST,
+            format!("The URL's {field} is not a revision number."),
+        )
+    })
+}
+
+async fn select(
+    source: &impl Source,
+    frame: &Frame<'_>,
+    caller: &Caller,
+) -> Result<Selected, Problem> {
+    let key = frame.query().bytes("key").filter(|key| !key.is_empty()).ok_or_else(missing)?;
+    let history =
+        source.history(caller, key.clone(), revision_field(frame, "revision")?, 2).await?;
+    let mut values = Vec::new();
+    for entry in history.revisions.iter().take_while(|entry| !entry.is_deletion) {
+        // The oldest value may have survived a compaction, and is then read at that revision.
+        let revision = entry.revision.max(history.compact_revision);
+        let found = source.get(caller, key.clone(), revision).await?;
+        let Some(found) = found.filter(|found| found.mod_revision == entry.revision) else { break };
+        values.push((entry.revision, found.value));
+    }
+    let mut values = values.into_iter();
+    let value = values.next().map(|(_, value)| value);
+    let entry = history.revisions.into_iter().next();
+    let entry = entry.filter(|entry| entry.is_deletion || value.is_some()).ok_or_else(missing)?;
+    Ok(Selected { key, entry, value, previous: values.next() })
+}
+
+fn value_card(key: &[u8], entry: &KeyRevision, value: Option<&[u8]>) -> Markup {
+    html! {
+        section.card {
+            header {
+                h2 { "Value at revision " (entry.revision) }
+                @if let Some(value) = value {
+                    (value::object_badges(value))
+                    a.button.end href=(link::key(link::DOWNLOAD, key, entry.revision)) { "Download" }
+                }
+            }
+            @if let Some(value) = value {
+                dl.facts {
+                    div { dt { "Size" } dd { (display::size(entry.value_bytes)) } }
+                    div { dt { "Version" } dd { (entry.version) } }
+                    div { dt { "Created at revision" } dd { (entry.create_revision) } }
+                    div {
+                        dt { "Lease" }
+                        dd { @if entry.lease == 0 { "none" } @else { (format!("{:x}", entry.lease)) } }
+                    }
+                }
+                (value::value(value))
+            } @else {
+                (empty("The key was deleted at this revision."))
+            }
+        }
+    }
+}
+
+/// `newest` is the revision at which this page of the history begins; 0 for the first page.
+fn history_card(selected: &Selected, history: &KeyHistory, newest: i64) -> Markup {
+    let url = |revision: i64, newest: i64| {
+        let url = link::key(link::KEY, &selected.key, revision);
+        if newest == 0 { url } else { format!("{url}&history={newest}") }
+    };
+    html! {
+        section.card {
+            header { h2 { "History" } }
+            table #history {
+                thead { tr { th { "Revision" } th.number { "Version" } th.number { "Size" } } }
+                tbody {
+                    @for entry in &history.revisions {
+                        tr aria-current=[(entry.revision == selected.entry.revision).then_some("true")] {
+                            td { a href=(url(entry.revision, newest)) { (entry.revision) } }
+                            @if entry.is_deletion {
+                                td.number colspan="2" { span.badge.critical { "deleted" } }
+                            } @else {
+                                td.number { (entry.version) }
+                                td.number { (display::size(entry.value_bytes)) }
+                            }
+                        }
+                    }
+                }
+            }
+            @if history.next.is_none() && history.compact_revision > 0 {
+                p.note { "The history is compacted up to revision " (history.compact_revision) "." }
+            }
+            @if newest != 0 || history.next.is_some() {
+                footer {
+                    @if newest != 0 { a.button href=(url(0, 0)) { "Newest" } }
+                    @if let Some(next) = history.next {
+                        a.button rel="next" href=(url(next, next)) { "Older" }
+                    }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! Keys: one page of the keys and prefixes directly below a prefix.
+
+use bytes::Bytes;
+use http::StatusCode;
+use maud::{Markup, html};
+use service::{Child, Children};
+
+use super::{Frame, Problem, Visitor};
+use crate::Source;
+use crate::link::{self, KEY_BYTES_MAX};
+use crate::reply::Reply;
+use crate::widgets::{breadcrumbs, empty, meter, name, parent};
+
+const PAGE_ROWS: usize = 100;
+
+pub(super) async fn serve(
+    source: &impl Source,
+    frame: &Frame<'_>,
+    visitor: &Visitor,
+) -> Result<Reply, Problem> {
+    let query = frame.query();
+    let prefix = match query.bytes("find") {
+        Some(typed) => unquoted(typed),
+        None => query.bytes("prefix").unwrap_or_default(),
+    };
+    if prefix.len() > KEY_BYTES_MAX {
+        let text = format!("The prefix has more than {KEY_BYTES_MAX} bytes.");
+        return Err(Problem::new(StatusCode::URI_TOO_LONG, text));
+    }
+    let from = query.bytes("from").unwrap_or_default();
+    let page = source.children(&visitor.caller, prefix.clone(), from.clone(), PAGE_ROWS).await?;
+    let content = html! {
+        div.heading {
+            div {
+                h1 { "Keys" }
+                p #count {
+                    (display::count(page.keys)) (if page.keys == 1 { " key" } else { " keys" })
+                    @if !visitor.user.is_root { " that you may read" }
+                    @if !prefix.is_empty() { " with this prefix" }
+                    ", at revision " (page.revision)
+                }
+            }
+            form.find action=(link::KEYS) role="search" {
+                input #find name="find" aria-label="Key or prefix" spellcheck="false"
+                    placeholder=r#"Key or prefix, such as /app/ or "a\x00""#;
+                button { "Find" }
+            }
+        }
+        section.card {
+            header { (breadcrumbs(&prefix)) }
+            @if page.children.is_empty() { (empty("No keys here.")) } @else { (table(&prefix, &page)) }
+            @if !from.is_empty() || page.next.is_some() {
+                footer {
+                    @if !from.is_empty() { a.button href=(link::keys(&prefix)) { "First page" } }
+                    @if let Some(next) = &page.next {
+                        a.button rel="next" href=(link::keys_from(&prefix, &cursor(&from, next))) {
+                            "Next page"
+                        }
+                    }
+                }
+            }
+        }
+    };
+    Ok(frame.page("Keys", &content))
+}
+
+/// A keyboard cannot type every byte, so text in quotes is read with Go's escapes.
+fn unquoted(typed: Bytes) -> Bytes {
+    match go_format::unquote(&typed) {
+        Some((key, [])) if typed.starts_with(b"\"") => key.into(),
+        _ => typed,
+    }
+}
+
+/// The start of the next page, short enough for a link. If a whole page of keys has the same
+/// beginning of that length, the rest of such keys is skipped.
+fn cursor(from: &[u8], next: &[u8]) -> Vec<u8> {
+    let cut = &next[..next.len().min(KEY_BYTES_MAX)];
+    if cut > from { cut.to_vec() } else { [cut, b"\xff\xff"].concat() }
+}
+
+fn table(prefix: &[u8], page: &Children) -> Markup {
+    let largest = page.children.iter().map(|child| child.bytes).max().unwrap_or_default();
+    html! {
+        table #keys {
+            thead { tr { th.wide { "Name" } th.number { "Keys" } th.number { "Size" } td {} } }
+            tbody {
+                @for child in &page.children {
+                    tr {
+                        td.wide { (child_link(parent(prefix).len(), child)) }
+                        td.number { @if child.is_prefix { (display::count(child.keys)) } }
+                        td.number { @if child.is_estimate { "about " } (display::size(child.bytes)) }
+                        td { (meter(child.bytes as f64, largest as f64)) }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// The child's name without the `shared` bytes that the breadcrumbs show.
+fn child_link(shared: usize, child: &Child) -> Markup {
+    let path = &child.path[..];
+    // The key that equals the prefix has no name of its own.
+    let label = name(path.get(shared..).filter(|rest| !rest.is_empty()).unwrap_or(path));
+    html! {
+        @if path.len() > KEY_BYTES_MAX {
+            span.key { (label) } " " span.badge { "name too long to open" }
+        } @else if child.is_prefix {
+            a.key.prefix href=(link::keys(path)) { (label) }
+        } @else {
+            a.key.leaf href=(link::key(link::KEY, path, 0)) { (label) }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_whole_quoted_string_is_unquoted() {
+        assert_eq!(unquoted(Bytes::from(r#""a\x00\xff""#)), b"a\0\xff"[..]);
+        for typed in [r"a\x00", r#""a"b"#, "\"a", "'a'"] {
+            assert_eq!(unquoted(Bytes::from(typed)), typed);
+        }
+    }
+
+    #[test]
+    fn paging_advances_past_keys_that_do_not_fit_into_a_link() {
+        assert_eq!(cursor(b"a", b"b"), b"b");
+        let long = vec![b'k'; 1_000_000];
+        let second = cursor(b"", &long);
+        assert!(second.len() == KEY_BYTES_MAX && second < long);
+        assert!(cursor(&second, &long) > long);
+    }
+}

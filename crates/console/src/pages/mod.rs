@@ -1,0 +1,67 @@
+//! The pages. Each fetches its data from the [`Source`] and renders it inside the [`Frame`].
+
+mod activity;
+mod events;
+mod frame;
+mod key;
+mod keys;
+mod login;
+mod overview;
+mod trends;
+
+use std::borrow::Cow;
+
+use http::StatusCode;
+use proto::error::Code;
+use service::{Caller, Error, User};
+
+use crate::reply::{self, Reply};
+use crate::{Source, link};
+pub(crate) use frame::Frame;
+pub(crate) use login::login;
+
+/// A caller whose credentials are valid, or any caller while auth is off.
+pub(crate) struct Visitor {
+    pub(crate) caller: Caller,
+    pub(crate) user: User,
+}
+
+/// The reason that a page cannot be shown.
+pub(crate) struct Problem {
+    status: StatusCode,
+    text: Cow<'static, str>,
+}
+
+impl Problem {
+    pub(crate) fn new(status: StatusCode, text: impl Into<Cow<'static, str>>) -> Self {
+        Self { status, text: text.into() }
+    }
+}
+
+impl From<Error> for Problem {
+    fn from(error: Error) -> Self {
+        let status = match error.code {
+            Code::PermissionDenied | Code::Unauthenticated => StatusCode::FORBIDDEN,
+            Code::InvalidArgument | Code::FailedPrecondition => StatusCode::BAD_REQUEST,
+            Code::OutOfRange => StatusCode::NOT_FOUND,
+            _ => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        Self::new(status, error.message)
+    }
+}
+
+pub(crate) async fn serve(source: &impl Source, frame: Frame<'_>, visitor: &Visitor) -> Reply {
+    let frame = &frame.for_visitor(visitor);
+    let caller = &visitor.caller;
+    let reply = match frame.path() {
+        link::OVERVIEW if !visitor.user.is_root => Ok(reply::redirect(link::KEYS)),
+        link::OVERVIEW => overview::serve(source, frame, caller).await,
+        link::KEYS => keys::serve(source, frame, visitor).await,
+        link::KEY => key::serve(source, frame, caller).await,
+        link::DOWNLOAD => key::download(source, frame, caller).await,
+        link::ACTIVITY => activity::serve(source, frame, caller).await,
+        link::EVENTS => events::serve(source, frame, caller).await,
+        _ => Err(Problem::new(StatusCode::NOT_FOUND, "The console has no such page.")),
+    };
+    reply.unwrap_or_else(|problem| frame.problem(&problem))
+}
