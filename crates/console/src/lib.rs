@@ -19,3 +19,6 @@ mod widgets;
 pub use reply::Reply;
 pub use router::{Console, serves};
 pub use source::Source;
+
+#[cfg(test)]
+mod pages_test;

@@ -1,0 +1,117 @@
+//! Renders every page from sample data in which each untrusted field contains markup.
+
+use bytes::Bytes;
+use http_body_util::{BodyExt, Empty};
+use proto::etcdserverpb::{Member, ResponseHeader, StatusResponse};
+use proto::mvccpb::KeyValue;
+use proto::oxetcd::v1::{self, ActivityResponse, ReportResponse};
+use service::{Caller, Child, Children, Error, KeyHistory, KeyRevision, Remote, Sample, User};
+
+use crate::{Console, Source};
+
+const MARKUP: &str = "\"><img src=x>\u{202e}";
+const NOW_MS: i64 = 1_800_000_000_000;
+
+struct Samples;
+
+impl Source for Samples {
+    async fn login(&self, _: String, _: String) -> Result<String, Error> {
+        Err(proto::error::Error::AuthFailed.into())
+    }
+
+    async fn user(&self, _: &Caller) -> Result<User, Error> {
+        Ok(User { name: Some(MARKUP.into()), is_root: true })
+    }
+
+    async fn report(&self, _: &Caller) -> Result<ReportResponse, Error> {
+        let (db_size, db_size_in_use, db_size_quota) = (600_000_000, 400_000_000, 1 << 31);
+        let sizes = StatusResponse { db_size, db_size_in_use, db_size_quota, ..Default::default() };
+        let peer =
+            |id| v1::Peer { id, connected: id == 2, version: MARKUP.into(), ..Default::default() };
+        let event = |kind| v1::Event { time_unix_ms: NOW_MS - 90_000, kind, text: MARKUP.into() };
+        Ok(ReportResponse {
+            header: Some(ResponseHeader { member_id: 1, ..Default::default() }),
+            status: Some(StatusResponse { leader: 1, ..sizes }),
+            members: [1, 2, 3]
+                .map(|id| Member { id, name: MARKUP.into(), ..Default::default() })
+                .into(),
+            peers: [2, 3].map(peer).into(),
+            events: (0..6).map(event).collect(),
+            now_unix_ms: NOW_MS,
+            ..Default::default()
+        })
+    }
+
+    async fn samples(&self, _: &Caller) -> Result<Vec<Sample>, Error> {
+        let sample = |age: i64| Sample {
+            time_unix_ms: NOW_MS - age * 5000,
+            writes_per_second: (age % 90) as f64,
+            ..Default::default()
+        };
+        Ok((0..720).rev().map(sample).collect())
+    }
+
+    async fn activity(&self, _: &Caller, _: u32) -> Result<ActivityResponse, Error> {
+        let (client, user, key) = (MARKUP.to_owned(), MARKUP.to_owned(), Bytes::from(MARKUP));
+        let total = Some(v1::ActivityCounts { requests: 12_340, ..Default::default() });
+        let row = v1::ActivityRow { client, user, prefix: key.clone(), counts: total };
+        let slow = v1::SlowRequest { user: MARKUP.into(), key: key.clone(), ..Default::default() };
+        let watcher = v1::LaggingWatcher { user: MARKUP.into(), key, ..Default::default() };
+        Ok(ActivityResponse {
+            window_nanos: 10_000_000_000,
+            total,
+            clients: vec![row.clone()],
+            users: vec![row.clone()],
+            prefixes: vec![row],
+            slow_requests: vec![slow],
+            lagging_watchers: vec![watcher],
+            ..Default::default()
+        })
+    }
+
+    async fn children(&self, _: &Caller, _: Bytes, _: Bytes, _: usize) -> Result<Children, Error> {
+        let child = |is_prefix| Child {
+            path: MARKUP.into(),
+            is_prefix,
+            keys: 1,
+            bytes: 900,
+            is_estimate: is_prefix,
+        };
+        let children = [true, false].map(child).into();
+        Ok(Children { children, next: Some(MARKUP.into()), keys: 1_000_000, revision: 3 })
+    }
+
+    async fn history(&self, _: &Caller, _: Bytes, _: i64, _: usize) -> Result<KeyHistory, Error> {
+        let revisions = [3, 2].map(|revision| KeyRevision { revision, ..Default::default() });
+        Ok(KeyHistory { revisions: revisions.into(), next: None, compact_revision: 2 })
+    }
+
+    async fn get(&self, _: &Caller, key: Bytes, at: i64) -> Result<Option<KeyValue>, Error> {
+        let value = serde_json::json!({ "apiVersion": MARKUP, "kind": MARKUP, "at": at });
+        Ok(Some(KeyValue {
+            key,
+            mod_revision: at,
+            value: value.to_string().into(),
+            ..Default::default()
+        }))
+    }
+}
+
+#[tokio::test]
+async fn every_page_shows_its_data_and_untrusted_text_stays_text() {
+    let console = Console::new(Samples, 1, MARKUP.to_owned());
+    for (path, expected) in [
+        ("/ui/", "member-down"),
+        ("/ui/keys?prefix=%22%3E%3Cimg", "1,000,000 keys"),
+        ("/ui/key?key=%3Cimg%20src=x%3E/a", "Change from revision 2"),
+        ("/ui/activity", "1,234/s"),
+        ("/ui/events", "2027-01-15 07:58:30"),
+    ] {
+        let head = http::Request::get(path).body(()).unwrap().into_parts().0;
+        let reply = console.call(&head, Empty::<Bytes>::new(), &Remote::new(""), false).await;
+        let page = reply.into_body().collect().await.unwrap().to_bytes();
+        let page = str::from_utf8(&page).unwrap();
+        assert!(page.contains(expected), "{path}: {page}");
+        assert!(!page.contains("<img src=x") && !page.contains('\u{202e}'), "{path}: {page}");
+    }
+}
