@@ -1,0 +1,222 @@
+//! The sender of requests, and the counting of its unary calls.
+
+use std::any::Any;
+use std::fmt;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use env::Monotonic;
+use proto::oxetcd::v1::{RequestWaits, SlowRequest};
+
+use crate::counts::Counts;
+use crate::message::{self, Kind};
+use crate::sketch::{Label, Name};
+use crate::tables::Sender;
+use crate::timeline::Span;
+use crate::{Activity, shortened};
+
+/// The length at which a user's name is cut.
+const USER_BYTES_MAX: usize = 96;
+
+/// A connection with one set of credentials. Its row names are built and hashed once.
+pub struct Source {
+    activity: Arc<Activity>,
+    address: Arc<str>,
+    /// The client's row while the user is unknown.
+    anonymous: Label,
+    identity: OnceLock<Identity>,
+    /// The raft index of the write that is about to finish, or zero.
+    applied: AtomicU64,
+}
+
+struct Identity {
+    user: String,
+    user_row: Label,
+    client_row: Label,
+}
+
+/// A unary call in progress.
+pub struct Call {
+    kind: Kind,
+    key: Option<Bytes>,
+    received_bytes: usize,
+    start: Monotonic,
+    /// When a response in pieces began to be sent.
+    sending: Option<Monotonic>,
+    /// The raft index of a finished write; zero if it is unknown.
+    index: u64,
+}
+
+impl Source {
+    /// A client at `address`, which has no spaces.
+    #[must_use]
+    pub fn new(activity: &Arc<Activity>, address: &str) -> Self {
+        Self {
+            activity: Arc::clone(activity),
+            address: address.into(),
+            anonymous: client_row(address, ""),
+            identity: OnceLock::new(),
+            applied: AtomicU64::new(0),
+        }
+    }
+
+    /// The connection's remote address.
+    #[must_use]
+    pub fn address(&self) -> &str {
+        &self.address
+    }
+
+    /// The user, cut if it is long; empty until it is [identified](Self::identify).
+    #[must_use]
+    pub fn user(&self) -> &str {
+        self.identity.get().map_or("", |identity| &identity.user)
+    }
+
+    /// Records the user that the credentials were verified to name. Only the first name counts.
+    #[inline]
+    pub fn identify(&self, user: &str) {
+        if !user.is_empty() {
+            self.identity.get_or_init(|| {
+                let user = &user[..user.floor_char_boundary(USER_BYTES_MAX)];
+                let client_row = client_row(&self.address, user);
+                Identity {
+                    user: user.to_owned(),
+                    user_row: Label::new(user.into()),
+                    client_row,
+                }
+            });
+        }
+    }
+
+    /// Records the raft index of a write. The call must finish before its task next waits, because
+    /// the connection's other writes use the same place.
+    #[inline]
+    pub fn applied(&self, index: u64) {
+        self.applied.store(index, Ordering::Relaxed);
+    }
+
+    /// Starts timing a unary call, whose `request` has `bytes` in protobuf.
+    #[inline(always)]
+    #[must_use]
+    pub fn begin(&self, request: &dyn Any, bytes: usize) -> Call {
+        let (kind, key) = message::of_request(request);
+        let (key, start) = (key.cloned(), self.now());
+        Call {
+            kind,
+            key,
+            received_bytes: bytes,
+            start,
+            sending: None,
+            index: 0,
+        }
+    }
+
+    /// Records that the rest of a call's time is spent sending its response.
+    pub fn start_sending(&self, call: &mut Call) {
+        call.sending = Some(self.now());
+    }
+
+    /// Counts a finished call and returns its duration. `sent_bytes` is `None` if it failed.
+    #[inline(never)]
+    pub fn finish(&self, call: &mut Call, sent_bytes: Option<usize>) -> Duration {
+        call.index = self.applied.swap(0, Ordering::Relaxed);
+        let now = self.now();
+        let nanos = now.0.saturating_sub(call.start.0);
+        let timed = u64::from(call.kind != Kind::Blocking);
+        let counts = Counts {
+            requests: 1,
+            writes: u64::from(call.kind == Kind::Write),
+            failed: u64::from(sent_bytes.is_none()),
+            received_bytes: call.received_bytes as u64,
+            sent_bytes: sent_bytes.unwrap_or(0) as u64,
+            events: 0,
+            timed,
+            latency_nanos: nanos * timed,
+            latency_max_nanos: nanos * timed,
+        };
+        self.count(now, call.key.as_deref(), &counts);
+        Duration::from_nanos(nanos)
+    }
+
+    /// Where a call that has just finished after `took` spent that time.
+    #[must_use]
+    pub fn waits(&self, call: &Call, took: Duration) -> RequestWaits {
+        let end = call.start + took;
+        let span = Span {
+            start: call.start,
+            sending: call.sending.unwrap_or(end),
+            end,
+        };
+        self.activity
+            .timeline()
+            .waits(call.kind, span, Some(call.index).filter(|it| *it > 0))
+    }
+
+    /// Adds a call that has just finished to the slow requests, unless it waits by design.
+    pub fn record_slow(
+        &self,
+        call: &Call,
+        method: &str,
+        (took, waits): (Duration, RequestWaits),
+        has_failed: bool,
+    ) {
+        if call.kind == Kind::Blocking {
+            return;
+        }
+        let took_nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
+        self.activity.add_slow(SlowRequest {
+            start_unix_nanos: self.activity.clock.wall().0.saturating_sub(took_nanos),
+            took_nanos,
+            method: method.to_owned(),
+            client: self.address().to_owned(),
+            user: self.user().to_owned(),
+            key: call.key.as_deref().map(shortened).unwrap_or_default(),
+            failed: has_failed,
+            waits: Some(waits),
+        });
+    }
+
+    #[inline]
+    pub(crate) fn now(&self) -> Monotonic {
+        self.activity.clock.now()
+    }
+
+    pub(crate) fn count(&self, now: Monotonic, key: Option<&[u8]>, counts: &Counts) {
+        let sender = match self.identity.get() {
+            Some(known) => Sender {
+                client: known.client_row.name(),
+                user: known.user_row.name(),
+            },
+            None => Sender {
+                client: self.anonymous.name(),
+                user: Name::EMPTY,
+            },
+        };
+        self.activity.count(now, sender, key, counts);
+    }
+}
+
+fn client_row(address: &str, user: &str) -> Label {
+    Label::new([address, " ", user].concat().into_bytes())
+}
+
+impl PartialEq for Source {
+    /// A source equals only itself.
+    fn eq(&self, other: &Self) -> bool {
+        std::ptr::eq(self, other)
+    }
+}
+
+impl Eq for Source {}
+
+impl fmt::Debug for Source {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter
+            .debug_tuple("Source")
+            .field(&self.address)
+            .field(&self.user())
+            .finish()
+    }
+}
