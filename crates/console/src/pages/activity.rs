@@ -37,7 +37,10 @@ fn content(frame: &Frame<'_>, activity: &ActivityResponse) -> Markup {
         div.heading {
             div {
                 h1 { "Activity" }
-                p { "The requests that this member served in the last " (display::duration(window.0)) "." }
+                p {
+                    "The requests that this member served in the last "
+                    (display::duration(window.0)) "."
+                }
             }
             (frame.refresh_switch())
         }
@@ -81,7 +84,9 @@ fn mean_latency(counts: &ActivityCounts) -> String {
 }
 
 fn name_or_dash(text: impl AsRef<[u8]>) -> Markup {
-    html! { @if text.as_ref().is_empty() { span.muted { "–" } } @else { span.key { (name(text)) } } }
+    html! {
+        @if text.as_ref().is_empty() { span.muted { "–" } } @else { span.key { (name(text)) } }
+    }
 }
 
 fn traffic(subject: &str, labels: &[Label], rows: &[ActivityRow], window: Window) -> Markup {
@@ -112,7 +117,8 @@ fn traffic(subject: &str, labels: &[Label], rows: &[ActivityRow], window: Window
                                 td.number { (window.bandwidth(counts.sent_bytes)) }
                                 td.number { (mean_latency(&counts)) }
                                 td.number {
-                                    @if counts.timed == 0 { "–" } @else { (nanos(counts.latency_max_nanos)) }
+                                    @if counts.timed == 0 { "–" }
+                                    @else { (nanos(counts.latency_max_nanos)) }
                                 }
                             }
                         }
@@ -181,7 +187,9 @@ fn lagging_watchers(activity: &ActivityResponse) -> Markup {
                 h2 { "Lagging watchers" }
                 span.badge { (display::count(activity.lagging_watcher_count)) }
             }
-            @if activity.lagging_watchers.is_empty() { (empty("All watchers are up to date.")) } @else {
+            @if activity.lagging_watchers.is_empty() {
+                (empty("All watchers are up to date."))
+            } @else {
                 table {
                     thead {
                         tr {

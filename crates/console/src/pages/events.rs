@@ -19,13 +19,17 @@ pub(super) async fn serve(
     let report = source.report(caller).await?;
     let content = html! {
         div.heading {
-            div { h1 { "Events" } p { "What this member has seen since it started, newest first." } }
+            div {
+                h1 { "Events" } p { "What this member has seen since it started, newest first." }
+            }
             (frame.refresh_switch())
         }
         section.card {
             @if report.events.is_empty() { (empty("No events yet.")) } @else {
                 table #events {
-                    thead { tr { th { "Time (UTC)" } th { "Age" } th { "Kind" } th.wide { "Event" } } }
+                    thead {
+                        tr { th { "Time (UTC)" } th { "Age" } th { "Kind" } th.wide { "Event" } }
+                    }
                     tbody {
                         @for event in &report.events {
                             @let (label, tone) = badge(event.kind());

@@ -80,7 +80,9 @@ impl<'a> Frame<'a> {
                 head {
                     meta charset="utf-8";
                     meta name="viewport" content="width=device-width, initial-scale=1";
-                    @if self.is_refreshing() { meta http-equiv="refresh" content=(REFRESH_SECONDS); }
+                    @if self.is_refreshing() {
+                        meta http-equiv="refresh" content=(REFRESH_SECONDS);
+                    }
                     title { (title) " · " (name(self.member)) " · oxetcd" }
                     link rel="stylesheet" href=(link::STYLE);
                     link rel="icon" href=(link::ICON);

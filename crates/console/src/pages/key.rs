@@ -104,7 +104,9 @@ fn value_card(key: &[u8], entry: &KeyRevision, value: Option<&[u8]>) -> Markup {
                 h2 { "Value at revision " (entry.revision) }
                 @if let Some(value) = value {
                     (value::object_badges(value))
-                    a.button.end href=(link::key(link::DOWNLOAD, key, entry.revision)) { "Download" }
+                    a.button.end href=(link::key(link::DOWNLOAD, key, entry.revision)) {
+                        "Download"
+                    }
                 }
             }
             @if let Some(value) = value {
@@ -114,7 +116,9 @@ fn value_card(key: &[u8], entry: &KeyRevision, value: Option<&[u8]>) -> Markup {
                     div { dt { "Created at revision" } dd { (entry.create_revision) } }
                     div {
                         dt { "Lease" }
-                        dd { @if entry.lease == 0 { "none" } @else { (format!("{:x}", entry.lease)) } }
+                        dd {
+                            @if entry.lease == 0 { "none" } @else { (format!("{:x}", entry.lease)) }
+                        }
                     }
                 }
                 (value::value(value))
@@ -138,7 +142,8 @@ fn history_card(selected: &Selected, history: &KeyHistory, newest: i64) -> Marku
                 thead { tr { th { "Revision" } th.number { "Version" } th.number { "Size" } } }
                 tbody {
                     @for entry in &history.revisions {
-                        tr aria-current=[(entry.revision == selected.entry.revision).then_some("true")] {
+                        @let is_selected = entry.revision == selected.entry.revision;
+                        tr aria-current=[is_selected.then_some("true")] {
                             td { a href=(url(entry.revision, newest)) { (entry.revision) } }
                             @if entry.is_deletion {
                                 td.number colspan="2" { span.badge.critical { "deleted" } }

@@ -48,7 +48,8 @@ pub(super) async fn serve(
         }
         section.card {
             header { (breadcrumbs(&prefix)) }
-            @if page.children.is_empty() { (empty("No keys here.")) } @else { (table(&prefix, &page)) }
+            @if page.children.is_empty() { (empty("No keys here.")) }
+            @else { (table(&prefix, &page)) }
             @if !from.is_empty() || page.next.is_some() {
                 footer {
                     @if !from.is_empty() { a.button href=(link::keys(&prefix)) { "First page" } }
@@ -89,7 +90,9 @@ fn table(prefix: &[u8], page: &Children) -> Markup {
                     tr {
                         td.wide { (child_link(parent(prefix).len(), child)) }
                         td.number { @if child.is_prefix { (display::count(child.keys)) } }
-                        td.number { @if child.is_estimate { "about " } (display::size(child.bytes)) }
+                        td.number {
+                            @if child.is_estimate { "about " } (display::size(child.bytes))
+                        }
                         td { (meter(child.bytes as f64, largest as f64)) }
                     }
                 }

@@ -157,7 +157,8 @@ fn space(report: &ReportResponse, status: &StatusResponse) -> Markup {
                 }
                 dl.rows {
                     dt.legend.first { "Keys and history" } dd { (display::human_size(in_use)) }
-                    dt.legend.second { "Free pages" } dd { (display::human_size((size - in_use).max(0))) }
+                    dt.legend.second { "Free pages" }
+                    dd { (display::human_size((size - in_use).max(0))) }
                     dt { "Last compaction" }
                     dd {
                         @if report.compact_revision > 0 { "revision " (report.compact_revision) }

@@ -60,7 +60,8 @@ impl Render for Chart {
                     @for (series, color) in self.series.iter().zip(COLORS) {
                         @let latest = series.points.last().and_then(|point| point.1);
                         span.legend.(color) {
-                            (series.label) " " b { (latest.map_or_else(|| "–".to_owned(), self.format)) }
+                            (series.label) " "
+                            b { (latest.map_or_else(|| "–".to_owned(), self.format)) }
                         }
                     }
                 }
@@ -70,7 +71,8 @@ impl Render for Chart {
                         @let y = BOTTOM - (BOTTOM - TOP) * share;
                         line x1=(LEFT) x2=(RIGHT) y1=(y) y2=(y) {}
                         text x=(LEFT - 8.0) y=(y + 4.0) text-anchor="end" {
-                            @if share == 0.0 { "0" } @else if peak > 0.0 { ((self.format)(top * share)) }
+                            @if share == 0.0 { "0" }
+                            @else if peak > 0.0 { ((self.format)(top * share)) }
                         }
                     }
                     text x=(LEFT) y="121" { (self.minutes) " min ago" }

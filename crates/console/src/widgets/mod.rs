@@ -52,7 +52,9 @@ pub(crate) fn percent(part: f64, whole: f64) -> String {
 /// A small bar beside a number in a table.
 pub(crate) fn meter(part: f64, whole: f64) -> Markup {
     html! {
-        svg.gauge.small aria-hidden="true" { rect.first width=(percent(part, whole)) height="100%" {} }
+        svg.gauge.small aria-hidden="true" {
+            rect.first width=(percent(part, whole)) height="100%" {}
+        }
     }
 }
 
@@ -79,7 +81,9 @@ pub(crate) fn breadcrumbs(prefix: &[u8]) -> Markup {
         nav.crumbs aria-label="Prefix" {
             a href=(link::KEYS) { "All keys" }
             @if hidden > 0 { span { "…" } }
-            @for (level, path) in &levels[hidden..] { a.key href=(link::keys(path)) { (name(level)) } }
+            @for (level, path) in &levels[hidden..] {
+                a.key href=(link::keys(path)) { (name(level)) }
+            }
         }
     }
 }
