@@ -1,0 +1,77 @@
+//! Fetches the activity of one endpoint, or the little that a Go member's metrics have.
+
+use client::grpc::oxetcd::inspect_client::InspectClient;
+use client::{Client, Safety};
+use proto::oxetcd::v1::{ActivityRequest, ActivityResponse};
+
+use crate::context::{Context, Dialer};
+use crate::members;
+
+/// What cannot be seen of a Go member.
+pub const NOT_SEEN: &str = "Go etcd does not report requests by client, user or prefix, slow \
+                            requests, or which watchers lag";
+
+/// The metrics that are shown of a Go member, each with its name in the output.
+const GO_METRICS: [(&str, &str); 6] = [
+    ("watcher_count", "etcd_debugging_mvcc_watcher_total"),
+    ("lagging_watcher_count", "etcd_debugging_mvcc_slow_watcher_total"),
+    ("ranges_since_start", "etcd_mvcc_range_total"),
+    ("puts_since_start", "etcd_mvcc_put_total"),
+    ("received_bytes_since_start", "etcd_network_client_grpc_received_bytes_total"),
+    ("sent_bytes_since_start", "etcd_network_client_grpc_sent_bytes_total"),
+];
+
+/// One endpoint at one moment.
+pub struct Snapshot {
+    pub endpoint: String,
+    pub seen: Seen,
+}
+
+/// What an endpoint has shown.
+pub enum Seen {
+    Activity(Box<ActivityResponse>),
+    /// A Go member, with those of its metrics that could be read.
+    Go(Vec<(&'static str, u64)>),
+    /// The printable reason for a failure.
+    Nothing(String),
+}
+
+/// An endpoint with its own connection, which lasts across refreshes.
+pub struct Member {
+    endpoint: String,
+    dialer: Dialer,
+    /// `None` until a login has succeeded.
+    client: Option<Client>,
+}
+
+impl Member {
+    pub fn new(dialer: &Dialer, endpoint: String) -> Self {
+        let mut dialer = dialer.clone();
+        dialer.config.endpoints = vec![endpoint.clone()];
+        Self { endpoint, dialer, client: None }
+    }
+
+    pub async fn snapshot(&mut self, context: &Context) -> Snapshot {
+        let seen = match context.timed(self.activity()).await {
+            Ok(activity) => Seen::Activity(Box::new(activity)),
+            Err(error) if error.is_unimplemented() => {
+                let metrics = members::metrics(context, &self.endpoint).await.ok();
+                let value = |(name, metric)| Some((name, metrics.as_ref()?.value(metric)? as u64));
+                Seen::Go(GO_METRICS.into_iter().filter_map(value).collect())
+            }
+            Err(error) => Seen::Nothing(members::describe_refusal(&error)),
+        };
+        Snapshot { endpoint: self.endpoint.clone(), seen }
+    }
+
+    async fn activity(&mut self) -> Result<ActivityResponse, client::Error> {
+        let client = match self.client.take() {
+            Some(client) => client,
+            None => self.dialer.clone().client().await?,
+        };
+        let send = |channel| async move {
+            InspectClient::new(channel).activity(ActivityRequest::default()).await
+        };
+        self.client.insert(client).call(Safety::Read, send).await
+    }
+}

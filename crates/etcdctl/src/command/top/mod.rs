@@ -1,0 +1,98 @@
+//! `top`: the busiest clients, users or prefixes of each member, with its lagging watchers and slow
+//! requests. `member` fetches a snapshot, `text` and `json` format it, and `screen` shows it live.
+
+mod json;
+mod member;
+mod screen;
+mod text;
+
+use cli::failure::{BAD_FEATURE, ERROR, Failure};
+use cli::{Flag, Format, Spec, text_flag, write_out};
+use futures_util::future::join_all;
+use std::io::IsTerminal;
+use std::time::Duration;
+
+use self::member::{Member, Seen, Snapshot};
+use self::screen::Screen;
+use self::text::By;
+use super::endpoint::{CLUSTER, endpoints};
+use super::signal::Signals;
+use crate::context::Context;
+
+/// The pause between two refreshes of the live view.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Declares the command and its flags.
+pub fn spec() -> Spec {
+    let by = text_flag("by", "client", "group the requests by client, user or prefix");
+    Spec {
+        name: "top",
+        summary: "Shows the busiest clients, users or prefixes, and lagging watchers",
+        details: "Shows each member's requests of the last ten seconds, its lagging watchers and \
+                  its latest slow requests. On a terminal the view is live until Ctrl-C; otherwise \
+                  it is printed once. -w json prints one snapshot with all three groupings.",
+        flags: vec![Flag { choices: &["client", "user", "prefix"], ..by }, CLUSTER],
+        ..Spec::default()
+    }
+}
+
+/// Shows the live view, or prints one snapshot.
+///
+/// # Errors
+/// If the arguments are invalid, or a member of a single snapshot did not respond.
+pub async fn run(context: &Context) -> Result<(), Failure> {
+    if context.count() > 0 {
+        return Err(Failure::arguments("top takes no arguments"));
+    }
+    let by = context.arguments.text("by");
+    let by = By::named(&by).ok_or_else(|| {
+        let by = display::name(&by);
+        Failure::arguments(format!("--by must be client, user or prefix, not \"{by}\""))
+    })?;
+    let format = context.format()?;
+    if matches!(format, Format::Fields | Format::Protobuf) {
+        return Err(Failure::new(BAD_FEATURE, "top supports the formats simple, table and json"));
+    }
+    let endpoints = endpoints(context).await?;
+    let dialer = context.dialer(endpoints.clone())?;
+    let mut members: Vec<_> = endpoints.into_iter().map(|it| Member::new(&dialer, it)).collect();
+    let snapshots = fetch(context, &mut members).await;
+    let has_failed = |snapshot: &Snapshot| matches!(snapshot.seen, Seen::Nothing(_));
+    if format == Format::Json {
+        write_out(json::render(&snapshots).as_bytes())?;
+    } else if std::io::stdout().is_terminal() && !snapshots.iter().all(has_failed) {
+        return live(context, members, snapshots, by).await;
+    } else {
+        write_out((text::render(&snapshots, by, None).join("\n") + "\n").as_bytes())?;
+    }
+    match snapshots.iter().filter(|snapshot| has_failed(snapshot)).count() {
+        0 => Ok(()),
+        count => Err(Failure::new(ERROR, format!("no activity from {count} of the endpoints"))),
+    }
+}
+
+async fn fetch(context: &Context, members: &mut [Member]) -> Vec<Snapshot> {
+    join_all(members.iter_mut().map(|member| member.snapshot(context))).await
+}
+
+/// Redraws the view until a signal arrives.
+async fn live(
+    context: &Context,
+    mut members: Vec<Member>,
+    mut snapshots: Vec<Snapshot>,
+    by: By,
+) -> Result<(), Failure> {
+    let mut signals = Signals::catch()?;
+    let screen = Screen::enter()?;
+    loop {
+        screen.draw(|height| text::render(&snapshots, by, Some(height)))?;
+        let next = async {
+            tokio::time::sleep(REFRESH_INTERVAL).await;
+            fetch(context, &mut members).await
+        };
+        tokio::select! {
+            next = next => snapshots = next,
+            _ = signals.next() => return Ok(()),
+        }
+    }
+}

@@ -1,0 +1,205 @@
+//! A snapshot as lines of text. Every string from a member passes through `display`.
+
+use proto::oxetcd::v1::{ActivityResponse, ActivityRow, LaggingWatcher, SlowRequest};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use super::member::{NOT_SEEN, Seen, Snapshot};
+
+/// The width at which a name is cut, in characters.
+const NAME_CHARS_MAX: usize = 48;
+/// The most lagging watchers, and the most slow requests, of each member.
+const DETAILS_MAX: usize = 10;
+
+/// What the rows are grouped by.
+#[derive(Clone, Copy)]
+pub enum By {
+    Client,
+    User,
+    Prefix,
+}
+
+impl By {
+    pub fn named(name: &str) -> Option<Self> {
+        match name {
+            "client" => Some(Self::Client),
+            "user" => Some(Self::User),
+            "prefix" => Some(Self::Prefix),
+            _ => None,
+        }
+    }
+}
+
+/// The lines for all endpoints, which share `height` lines if that is given.
+pub fn render(snapshots: &[Snapshot], by: By, height: Option<usize>) -> Vec<String> {
+    let height = height.map_or(usize::MAX, |height| (height + 1) / snapshots.len().max(1));
+    let sections = snapshots.iter().map(|Snapshot { endpoint, seen }| {
+        let endpoint = display::name(endpoint);
+        match seen {
+            Seen::Activity(response) => section(&endpoint, response, by, height.saturating_sub(1)),
+            Seen::Go(metrics) => {
+                let show = |(name, value): &(&str, u64)| {
+                    format!("  {}: {}", name.replace('_', " "), display::count(*value))
+                };
+                let title = format!("{endpoint}: {NOT_SEEN}");
+                std::iter::once(title).chain(metrics.iter().map(show)).collect()
+            }
+            Seen::Nothing(reason) => vec![format!("{endpoint}: {reason}")],
+        }
+    });
+    sections.collect::<Vec<_>>().join(&String::new())
+}
+
+fn section(endpoint: &str, response: &ActivityResponse, by: By, height: usize) -> Vec<String> {
+    let seconds = Duration::from_nanos(response.window_nanos).as_secs_f64().max(0.001);
+    let (watchers, lagging) = (response.watcher_count, response.lagging_watcher_count);
+    let mut lines =
+        vec![format!("{endpoint}: last {seconds:.0} s; watchers: {watchers}, lagging: {lagging}")];
+
+    let limit = (height / 6).clamp(1, DETAILS_MAX);
+    let head = ["LAGGING WATCHER", "USER", "KEYS", "REVISIONS BEHIND", "QUEUED"];
+    let mut details = table(&head, 3, response.lagging_watchers.iter().take(limit).map(watcher));
+    let head = [
+        "SLOW REQUEST",
+        "CLIENT",
+        "USER",
+        "KEY",
+        "AGE",
+        "TOOK",
+        "QUEUE",
+        "FSYNC",
+        "PEERS",
+        "APPLY",
+        "SEND",
+    ];
+    details.extend(table(&head, 4, response.slow_requests.iter().take(limit).map(slow_request)));
+
+    let (rows, names): (_, &[&str]) = match by {
+        By::Client => (&response.clients, &["CLIENT", "USER", "MAIN PREFIX"]),
+        By::User => (&response.users, &["USER", "MAIN PREFIX"]),
+        By::Prefix => (&response.prefixes, &["PREFIX", "MAIN CLIENT"]),
+    };
+    let figures = ["REQ/S", "WRITE/S", "EVENT/S", "IN/S", "OUT/S", "MEAN", "MAX", "FAILED"];
+    let mut total = row(&ActivityRow { counts: response.total, ..Default::default() }, by, seconds);
+    total[..names.len()].fill(String::new());
+    total[0].push_str("total");
+    // The title, a blank line, the head and the total take four lines.
+    let limit = height.saturating_sub(details.len() + 4).max(1);
+    let rows = rows.iter().take(limit).map(|it| row(it, by, seconds)).chain([total]);
+    lines.extend(table(&[names, &figures].concat(), names.len(), rows));
+    lines.extend(details);
+    lines
+}
+
+fn name(name: impl AsRef<[u8]>) -> String {
+    if name.as_ref().is_empty() { "-".to_owned() } else { display::line(name, NAME_CHARS_MAX) }
+}
+
+fn time(nanos: u64) -> String {
+    if nanos == 0 { "-".to_owned() } else { display::duration(Duration::from_nanos(nanos)) }
+}
+
+fn row(row: &ActivityRow, by: By, seconds: f64) -> Vec<String> {
+    let mut cells = match by {
+        By::Client => vec![name(&row.client), name(&row.user), name(&row.prefix)],
+        By::User => vec![name(&row.user), name(&row.prefix)],
+        By::Prefix => vec![name(&row.prefix), name(&row.client)],
+    };
+    let counts = row.counts.unwrap_or_default();
+    let rate = |count: u64| match count as f64 / seconds {
+        rate if count > 0 && rate < 10.0 => format!("{rate:.1}"),
+        rate => display::count(rate.round() as u64),
+    };
+    let bytes = |bytes: u64| display::size((bytes as f64 / seconds).round() as u64);
+    cells.extend([counts.requests, counts.writes, counts.events].map(rate));
+    cells.extend([counts.received_bytes, counts.sent_bytes].map(bytes));
+    cells.extend([counts.latency_nanos / counts.timed.max(1), counts.latency_max_nanos].map(time));
+    cells.push(display::count(counts.failed));
+    cells
+}
+
+fn watcher(watcher: &LaggingWatcher) -> Vec<String> {
+    let keys = match (&watcher.key[..], &watcher.range_end[..]) {
+        (key, []) => name(key),
+        ([0], [0]) => "all".to_owned(),
+        (key, [0]) => format!("from {}", name(key)),
+        (key, end) => format!("[{}, {})", name(key), name(end)),
+    };
+    let behind = display::count(watcher.revisions_behind);
+    vec![
+        name(&watcher.client),
+        name(&watcher.user),
+        keys,
+        behind,
+        display::size(watcher.queued_bytes),
+    ]
+}
+
+fn slow_request(request: &SlowRequest) -> Vec<String> {
+    let method = name(&request.method) + if request.failed { " (failed)" } else { "" };
+    let start = UNIX_EPOCH + Duration::from_nanos(request.start_unix_nanos);
+    let age = display::duration(SystemTime::now().duration_since(start).unwrap_or_default());
+    let mut cells = vec![method, name(&request.client), name(&request.user), name(&request.key)];
+    cells.extend([age, time(request.took_nanos)]);
+    let it = request.waits.unwrap_or_default();
+    let waits = [it.queue_nanos, it.fsync_nanos, it.peers_nanos, it.apply_nanos, it.send_nanos];
+    cells.extend(waits.map(time));
+    cells
+}
+
+/// A blank line and aligned columns, of which the first `names` are text and the rest figures.
+/// Nothing if there are no rows.
+fn table(head: &[&str], names: usize, rows: impl Iterator<Item = Vec<String>>) -> Vec<String> {
+    let head: Vec<String> = head.iter().map(|&title| title.to_owned()).collect();
+    let rows: Vec<_> = std::iter::once(head).chain(rows).collect();
+    if rows.len() == 1 {
+        return Vec::new();
+    }
+    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max();
+    let widths: Vec<usize> = (0..rows[0].len()).filter_map(width).collect();
+    let line = |row: &Vec<String>| {
+        let cells = row.iter().zip(&widths).enumerate().map(|(column, (cell, &width))| {
+            if column < names { format!("{cell:<width$}") } else { format!("{cell:>width$}") }
+        });
+        cells.collect::<Vec<_>>().join("  ")
+    };
+    std::iter::once(String::new()).chain(rows.iter().map(line)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn snapshot(text: &str) -> Snapshot {
+        let (name, key) = (|| text.to_owned(), || bytes::Bytes::from(text.to_owned()));
+        let rows =
+            vec![ActivityRow { client: name(), user: name(), prefix: key(), counts: None }; 99];
+        let slow = SlowRequest { method: name(), user: name(), key: key(), ..Default::default() };
+        let watcher = LaggingWatcher { user: name(), range_end: key(), ..Default::default() };
+        let response = ActivityResponse {
+            clients: rows.clone(),
+            users: rows.clone(),
+            prefixes: rows,
+            slow_requests: vec![slow; 99],
+            lagging_watchers: vec![watcher; 99],
+            ..ActivityResponse::default()
+        };
+        Snapshot { endpoint: name(), seen: Seen::Activity(Box::new(response)) }
+    }
+
+    #[test]
+    fn no_escape_sequence_reaches_the_terminal() {
+        let snapshots = [snapshot("\x1b[2J\u{9b}\r\u{202e}")];
+        let texts = [By::Client, By::User, By::Prefix].map(|by| render(&snapshots, by, None));
+        let json = super::super::json::render(&snapshots);
+        for text in texts.concat().iter().map(String::as_str).chain([json.trim_end()]) {
+            assert!(text.chars().all(|it| !it.is_control() && it != '\u{202e}'), "{text:?}");
+        }
+        assert!(texts[0][3].starts_with(r"\x1b[2J"));
+    }
+
+    #[test]
+    fn members_share_the_height_of_the_terminal() {
+        assert_eq!(render(&[snapshot("a")], By::Client, Some(24)).len(), 24);
+        assert_eq!(render(&["a", "b", "c"].map(snapshot), By::User, Some(50)).len(), 50);
+    }
+}
