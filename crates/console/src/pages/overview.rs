@@ -99,13 +99,19 @@ fn members(report: &ReportResponse, status: &StatusResponse) -> Markup {
                 thead {
                     tr {
                         th.wide { "Name" } th { "Role" } th { "Connection" } th { "Version" }
-                        th.number { "Round trip" } th.number { "Entries behind" }
+                        th.number { "Round trip" }
+                        @if knows_lag(report) { th.number { "Entries behind" } }
                     }
                 }
                 tbody { @for member in members { (member_row(member, report, status)) } }
             }
         }
     }
+}
+
+/// Only the leader knows how far its peers lag.
+fn knows_lag(report: &ReportResponse) -> bool {
+    report.peers.iter().any(|peer| peer.match_index.is_some())
 }
 
 fn member_row(member: &Member, report: &ReportResponse, status: &StatusResponse) -> Markup {
@@ -132,7 +138,7 @@ fn member_row(member: &Member, report: &ReportResponse, status: &StatusResponse)
             }
             td { (or_dash((!version.is_empty()).then(|| name(version)))) }
             td.number { (or_dash(peer.and_then(|peer| peer.round_trip_us).map(micros))) }
-            td.number { (or_dash(lag.map(display::count))) }
+            @if knows_lag(report) { td.number { (or_dash(lag.map(display::count))) } }
         }
     }
 }
