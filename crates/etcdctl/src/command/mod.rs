@@ -25,6 +25,7 @@ mod role;
 mod signal;
 mod snapshot;
 mod space;
+mod top;
 mod txn;
 mod user;
 mod version;
@@ -76,6 +77,7 @@ pub fn root() -> Spec {
             role::spec(),
             Spec { abbreviations: &["s"], ..snapshot::spec() },
             space::spec(),
+            top::spec(),
             Spec { abbreviations: &["t"], ..txn::spec() },
             user::spec(),
             version::spec(),
@@ -150,6 +152,7 @@ async fn dispatch(
         ["snapshot", "save"] => snapshot::run(context).await,
         ["space"] => Box::pin(space::run(context)).await,
         ["space", "reclaim"] => Box::pin(space::reclaim::run(context)).await,
+        ["top"] => Box::pin(top::run(context)).await,
         ["txn"] => txn::run(context).await,
         ["user", which] => user::run(context, which).await,
         ["watch"] => watch::run(context, words).await,
