@@ -3,7 +3,7 @@
 use std::error::Error;
 
 /// The files that declare services.
-const SERVICES: [&str; 9] = [
+const SERVICES: [&str; 10] = [
     "etcdserverpb/auth.proto",
     "etcdserverpb/cluster.proto",
     "etcdserverpb/kv.proto",
@@ -13,6 +13,7 @@ const SERVICES: [&str; 9] = [
     "v3lockpb/v3lock.proto",
     "v3electionpb/v3election.proto",
     "grpc/health/v1/health.proto",
+    "oxetcd/v1/inspect.proto",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -22,6 +23,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     for package in ["authpb", "etcdserverpb", "mvccpb", "v3electionpb", "v3lockpb"] {
         builder = builder.extern_path(format!(".{package}"), format!("::proto::{package}"));
     }
+    builder = builder.extern_path(".oxetcd.v1", "::proto::oxetcd::v1");
     builder.extern_path(".grpc.health.v1", "::proto::grpc::health::v1").compile_fds(descriptors)?;
     Ok(())
 }

@@ -8,4 +8,4 @@
 
 mod server;
 
-pub use server::{Server, Settings};
+pub use server::{Deployment, Server, Settings};

@@ -73,6 +73,12 @@ impl Error {
         status.metadata().get(COMPACT_REVISION)?.to_str().ok()?.parse().ok()
     }
 
+    /// Whether the server does not have the method, as a Go member lacks oxetcd's own.
+    #[must_use]
+    pub fn is_unimplemented(&self) -> bool {
+        matches!(self, Self::Status(status) if status.code() == Code::Unimplemented)
+    }
+
     /// An error of etcd's table, as a server would have returned it.
     pub(crate) fn from_known(known: EtcdError) -> Self {
         status_of(known).into()

@@ -91,4 +91,8 @@ pub mod grpc {
     pub mod health {
         tonic::include_proto!("grpc.health.v1");
     }
+    /// Package `oxetcd.v1`.
+    pub mod oxetcd {
+        tonic::include_proto!("oxetcd.v1");
+    }
 }

@@ -20,3 +20,4 @@ pub use proto::etcdserverpb::{
 };
 pub use proto::mvccpb::event::EventType;
 pub use proto::mvccpb::{Event, KeyValue};
+pub use proto::oxetcd::v1 as inspect;

@@ -105,7 +105,9 @@ impl Namespace {
         }
     }
 
-    fn join(&self, key: &[u8]) -> Bytes {
+    /// The namespace's prefix followed by `key`, even if that is empty.
+    #[must_use]
+    pub fn join(&self, key: &[u8]) -> Bytes {
         [&self.0, key].concat().into()
     }
 }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use client::{Namespace, Relay};
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb as pb;
+use proto::oxetcd::v1;
 use proto::{raw, v3electionpb as election, v3lockpb as lock};
 use service::{Caller, Error, Health, Read, Replies, Requests, Service, Versions, recipes};
 use telemetry::Registry;
@@ -165,6 +166,8 @@ impl Service for Proxy {
         role_revoke_permission(pb::AuthRoleRevokePermissionRequest)
             -> pb::AuthRoleRevokePermissionResponse:
             write "/etcdserverpb.Auth/RoleRevokePermission";
+        report(v1::ReportRequest) -> v1::ReportResponse: read "/oxetcd.v1.Inspect/Report";
+        activity(v1::ActivityRequest) -> v1::ActivityResponse: read "/oxetcd.v1.Inspect/Activity";
     }
 
     handle! {
@@ -219,6 +222,18 @@ impl Service for Proxy {
         snapshot(pb::SnapshotRequest) -> Replies<pb::SnapshotResponse>:
             "/etcdserverpb.Maintenance/Snapshot", |proxy, caller, request, path| {
             proxy.upstream.stream(Method::read(path), caller, &request, |chunk| chunk).await
+        };
+        space(v1::SpaceRequest) -> v1::SpaceResponse: "/oxetcd.v1.Inspect/Space",
+            |proxy, caller, request, path| {
+            let namespace = &proxy.kv.store.namespace;
+            let prefix = request.prefix.clone();
+            let request = v1::SpaceRequest { prefix: namespace.join(&prefix), ..request };
+            let response = proxy.upstream.call(Method::read(path), caller, &request).await;
+            response.map(|mut response: v1::SpaceResponse| {
+                response.total.get_or_insert_default().prefix = prefix;
+                response.prefixes.retain_mut(|usage| namespace.strip_key(&mut usage.prefix));
+                response
+            })
         };
         // Callers without a token lose their permissions.
         auth_enable(pb::AuthEnableRequest) -> pb::AuthEnableResponse:

@@ -6,7 +6,8 @@
 //!   [`Store::compact`]. It publishes a [`ReadView`] per batch of entries.
 //! - **Readers** on any thread query a [`ReadView`]: [`ReadView::range`], [`ReadView::txn`],
 //!   [`LargeRange`], [`RangeStream`], [`ReadView::events`], [`ReadView::prev_kv`],
-//!   [`ReadView::hash`].
+//!   [`ReadView::hash`]; and for operators [`UsageScan`], [`ReadView::children`] and
+//!   [`ReadView::key_history`].
 //! - The **commit** thread runs a [`Compaction`] step by step.
 //!
 //! The crate does not depend on the lessor (each [`Changed`] key carries its lease id, and the
@@ -21,6 +22,7 @@ mod error;
 mod events;
 mod hash;
 mod index;
+mod inspect;
 mod range;
 mod record;
 mod restore;
@@ -33,6 +35,7 @@ pub use compaction::{Compaction, ScheduledCompaction, Slice, Step};
 pub use error::{Error, Result};
 pub use events::{Event, EventKind, Events};
 pub use hash::{HASHES_MAX, Hashes, KvHash};
+pub use inspect::UsageScan;
 pub use range::{LargeRange, RangeStream};
 pub use record::user_key;
 pub use restore::Restored;

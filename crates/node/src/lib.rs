@@ -37,6 +37,7 @@ mod raft_client;
 
 // Services.
 mod cluster;
+mod inspection;
 mod leases;
 mod maintenance;
 mod tokens;
@@ -56,6 +57,7 @@ pub use cluster::ClusterService;
 pub use environment::Env;
 pub use error::{Error, Stage, WalWriterError};
 pub use handle::Node;
+pub use inspection::InspectionService;
 pub use leases::{Check, LeaseService};
 pub use maintenance::MaintenanceService;
 pub use member::{Member, open, start};

@@ -12,6 +12,7 @@
 
 pub mod access;
 pub mod error;
+pub mod inspection;
 pub mod raftpb;
 pub mod raw;
 pub mod redacted;
@@ -71,6 +72,13 @@ package!(
 package!(
     /// The Lock service.
     v3lockpb, "v3lockpb");
+
+/// oxetcd's own packages, which Go etcd does not have.
+pub mod oxetcd {
+    package!(
+        /// The Inspect service.
+        v1, "oxetcd.v1");
+}
 
 /// gRPC's own packages.
 pub mod grpc {

@@ -112,6 +112,11 @@ methods! {
         HealthList: "List" Unary;
         HealthWatch: "Watch" ServerStream;
     }
+    "oxetcd.v1.Inspect" {
+        Report: "Report" Unary;
+        Space: "Space" Unary;
+        Activity: "Activity" Unary;
+    }
 }
 
 impl Method {

@@ -20,4 +20,5 @@ pub use caller::{Caller, Remote};
 pub use chunked::{ChunkedRange, RangeReply};
 pub use health::{Health, Read, Versions};
 pub use proto::error::Status as Error;
+pub use proto::inspection::{Child, Children, KeyHistory, KeyRevision, Sample, User};
 pub use stream::{Replies, Requests, replies, requests};

@@ -7,6 +7,7 @@ use std::future::Future;
 use std::pin::Pin;
 
 use proto::etcdserverpb as pb;
+use proto::oxetcd::v1;
 use proto::raw;
 use proto::{v3electionpb, v3lockpb};
 
@@ -269,4 +270,11 @@ service! {
     observe(v3electionpb::LeaderRequest) -> Replies<v3electionpb::LeaderResponse>;
     /// `v3electionpb.Election.Resign`.
     resign(v3electionpb::ResignRequest) -> v3electionpb::ResignResponse;
+
+    /// `oxetcd.v1.Inspect.Report`.
+    report(v1::ReportRequest) -> v1::ReportResponse;
+    /// `oxetcd.v1.Inspect.Space`.
+    space(v1::SpaceRequest) -> v1::SpaceResponse;
+    /// `oxetcd.v1.Inspect.Activity`.
+    activity(v1::ActivityRequest) -> v1::ActivityResponse;
 }

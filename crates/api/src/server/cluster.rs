@@ -81,7 +81,7 @@ async fn change(server: &Server, change: Change) -> Result<Vec<pb::Member>, Erro
     Ok(members.iter().map(to_wire).collect())
 }
 
-fn to_wire(member: &Member) -> pb::Member {
+pub(crate) fn to_wire(member: &Member) -> pb::Member {
     pb::Member {
         id: member.id.get(),
         name: member.attributes.name.clone(),

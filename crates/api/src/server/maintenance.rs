@@ -53,15 +53,20 @@ pub(crate) async fn status(
         db_size_in_use: sizes.in_use() as i64,
         is_learner: server.node.is_learner(),
         storage_version: schema_version(server).map_or_else(String::new, |v| v.to_string()),
-        db_size_quota: match server.node.maintenance().quota() {
-            Quota::Unlimited => -1,
-            Quota::Bytes(bytes) => bytes as i64,
-        },
+        db_size_quota: quota_bytes(server),
         downgrade_info: Some(pb::DowngradeInfo {
             enabled: downgrade.is_enabled,
             target_version: downgrade.target,
         }),
     })
+}
+
+/// The quota as responses carry it: -1 for no limit.
+pub(crate) fn quota_bytes(server: &Server) -> i64 {
+    match server.node.maintenance().quota() {
+        Quota::Unlimited => -1,
+        Quota::Bytes(bytes) => bytes as i64,
+    }
 }
 
 /// An alarm in protobuf text format as 3.5 and 3.6 print it, with a space after each field. (3.7

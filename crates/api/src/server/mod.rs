@@ -5,9 +5,11 @@
 
 mod auth;
 mod authorize;
+mod browse;
 mod cluster;
 mod downgrade;
 mod header;
+mod inspect;
 mod kv;
 mod lease;
 mod maintenance;
@@ -17,12 +19,15 @@ mod recipes;
 mod snapshot;
 mod watch;
 
+pub use self::inspect::Deployment;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use ::auth::password::Cost;
 use node::Node;
 use proto::etcdserverpb as pb;
+use proto::oxetcd::v1;
 use proto::raw;
 use proto::{v3electionpb, v3lockpb};
 
@@ -57,6 +62,8 @@ pub struct Server {
     response_budget: Arc<tokio::sync::Semaphore>,
     /// Turns true when a graceful shutdown begins.
     is_draining: tokio::sync::watch::Sender<bool>,
+    /// Absent for a member without listeners.
+    deployment: Option<Arc<dyn Deployment>>,
 }
 
 impl Server {
@@ -64,6 +71,12 @@ impl Server {
     #[must_use]
     pub fn is_auth_enabled(&self) -> bool {
         self.node.view().auth.is_enabled()
+    }
+
+    /// Where the transports count this member's requests.
+    #[must_use]
+    pub fn counters(&self) -> Arc<::activity::Activity> {
+        Arc::clone(self.node.activity())
     }
 
     /// Creates the API of a member.
@@ -74,13 +87,28 @@ impl Server {
         let large_reads = Arc::new(tokio::sync::Semaphore::new(read::LARGE_READS_MAX));
         let response_budget = Arc::new(tokio::sync::Semaphore::new(kv::RESPONSE_BYTES_MAX));
         let is_draining = tokio::sync::watch::Sender::new(false);
-        Self { node, settings, logins, login_queue, large_reads, response_budget, is_draining }
+        Self {
+            node,
+            settings,
+            logins,
+            login_queue,
+            large_reads,
+            response_budget,
+            is_draining,
+            deployment: None,
+        }
     }
 
     /// Sets the bytes that large range responses may hold in memory together. Tests lower it.
     #[must_use]
     pub fn with_response_budget(self, bytes: usize) -> Self {
         Self { response_budget: Arc::new(tokio::sync::Semaphore::new(bytes)), ..self }
+    }
+
+    /// Adds the listeners and certificates to the member's reports.
+    #[must_use]
+    pub fn with_deployment(self, deployment: impl Deployment) -> Self {
+        Self { deployment: Some(Arc::new(deployment)), ..self }
     }
 
     /// Begins a graceful shutdown: aborts streams and lock waits, which would never finish by
@@ -235,4 +263,8 @@ serve! {
     observe(v3electionpb::LeaderRequest) -> Replies<v3electionpb::LeaderResponse>:
         Recipe, recipes::observe;
     resign(v3electionpb::ResignRequest) -> v3electionpb::ResignResponse: Recipe, recipes::resign;
+
+    report(v1::ReportRequest) -> v1::ReportResponse: LearnerRoot, inspect::report;
+    space(v1::SpaceRequest) -> v1::SpaceResponse: LearnerRoot, inspect::space;
+    activity(v1::ActivityRequest) -> v1::ActivityResponse: LearnerRoot, inspect::activity;
 }

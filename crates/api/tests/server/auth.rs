@@ -236,3 +236,28 @@ async fn overlong_user_or_role_name_is_not_proposed() {
     assert_eq!(refusal(member.role_add(&anonymous(), role).await), too_large);
     assert_eq!(index().await, before);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn console_reads_cover_only_what_the_user_may_read() {
+    let member = with_users("console").await;
+    let (root, ann) = (login(&member, "root").await, login(&member, "ann").await);
+    for key in ["a/1", "a/2", "b/1"] {
+        member.put_as(&root, key, "v").await.unwrap();
+    }
+    let list = async |caller: &Caller| member.children(caller, "".into(), "".into(), 9).await;
+    assert_eq!(list(&root).await.unwrap().keys, 3);
+    let page = list(&ann).await.unwrap();
+    assert_eq!((page.keys, page.children.len(), page.children[0].bytes), (2, 1, 8));
+    assert_eq!(refusal(list(&anonymous()).await), Some(EtcdError::UserEmpty));
+
+    assert_eq!(member.key_history(&ann, "a/1".into(), 0, 9).await.unwrap().revisions.len(), 1);
+    let denied = Some(EtcdError::PermissionDenied);
+    assert_eq!(refusal(member.key_history(&ann, "b/1".into(), 0, 9).await), denied);
+    assert_eq!(refusal(member.samples(&ann).await), denied);
+
+    let user = member.user(&ann).await.unwrap();
+    assert_eq!((user.name.as_deref(), user.is_root), (Some("ann"), false));
+    assert!(member.user(&root).await.unwrap().is_root);
+    let unknown = Caller { common_name: Some("unknown".into()), ..anonymous() };
+    assert_eq!(refusal(member.user(&unknown).await), denied);
+}

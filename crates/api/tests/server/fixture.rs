@@ -139,6 +139,7 @@ pub fn options(paths: Paths, quota: Quota) -> Options {
         limits: node::Limits::default(),
         unsafe_no_fsync: true,
         retention: Retention::Off,
+        auto_defrag: false,
         compaction_batch: 1000,
         compaction_sleep: Duration::ZERO,
         watch_progress_interval: Duration::from_secs(600),

@@ -19,6 +19,7 @@ mod auth;
 mod cluster;
 mod compare;
 mod connect;
+mod inspect;
 mod kv;
 mod lease;
 mod maintenance;

@@ -22,6 +22,7 @@ scenarios!(
     administration_is_forwarded,
     large_messages_are_streamed_or_refused,
     keep_alives_of_one_lease_share_renewals,
+    inspection_is_forwarded_and_space_stays_in_the_namespace,
 );
 go_scenarios!(keys_leases_and_locks_stay_in_the_namespace, administration_is_forwarded);
 
@@ -152,4 +153,17 @@ async fn keep_alives_of_one_lease_share_renewals(program: &Path) {
     assert!((1..CLIENTS / 2).contains(&renewals), "{renewals}");
     direct.lease_revoke(id).await.unwrap();
     assert_eq!(renew().await, 0);
+}
+
+async fn inspection_is_forwarded_and_space_stays_in_the_namespace(program: &Path) {
+    let (cluster, direct) = start(program, 1, &[]).await;
+    let proxy = Proxy::start(&cluster.endpoints(), &["--namespace=ns/"]).await;
+    let (client, endpoint) = (proxy.client().await, proxy.endpoint());
+    write(&direct, "ns/a/1=1 outside/1=1").await;
+    assert_eq!(client.report(&endpoint).await.unwrap().keys, 2);
+    assert!(client.activity(&endpoint, Default::default()).await.unwrap().header.is_some());
+    let space = client.space(&endpoint, Default::default()).await.unwrap();
+    let usages = space.total.iter().chain(&space.prefixes);
+    let usages: Vec<_> = usages.map(|usage| (&usage.prefix[..], usage.keys)).collect();
+    assert_eq!(usages, [(&b""[..], 1), (b"a/", 1)]);
 }

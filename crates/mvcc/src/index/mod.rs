@@ -108,6 +108,19 @@ impl Index {
         }
     }
 
+    /// The first keys at or after `start` that have entries, deleted ones included. Returns no more
+    /// once they have `bytes_max` bytes together.
+    pub(crate) fn stored_keys(&self, start: &[u8], bytes_max: usize) -> Vec<Vec<u8>> {
+        let (mut keys, mut bytes) = (Vec::new(), 0);
+        let bounds = Bounds { start: Some(start), end: None };
+        let _ = walk::visit_stored(&self.root, bounds, &mut |key| {
+            bytes += key.len();
+            keys.push(key.to_vec());
+            if bytes < bytes_max { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        });
+        keys
+    }
+
     /// Whether any key was live at a revision.
     pub(crate) fn has_live(&self, at: i64) -> bool {
         walk::count(&self.root, Bounds::NONE, at) > 0

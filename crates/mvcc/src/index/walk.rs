@@ -75,6 +75,22 @@ pub(super) fn visit<'a>(
     }
 }
 
+/// Calls `visitor` with each key that has an entry, live or not, in ascending order.
+pub(super) fn visit_stored(
+    child: &Child,
+    bounds: Bounds<'_>,
+    visitor: &mut dyn FnMut(Key<'_>) -> ControlFlow<()>,
+) -> ControlFlow<()> {
+    match &*child.node {
+        Node::Branch(branch) => branch
+            .overlapping(bounds)
+            .try_for_each(|(child, bounds)| visit_stored(child, bounds, visitor)),
+        Node::Leaf(leaf) => {
+            leaf.slots(bounds.start, bounds.end).try_for_each(|slot| visitor(leaf.key(slot)))
+        }
+    }
+}
+
 /// Whether any entry, including tombstones, has `main <= at`.
 pub(super) fn has_any(child: &Child, at: i64) -> bool {
     if child.summary.first_created > at {

@@ -1,5 +1,6 @@
 //! [`Node`], the handle through which the API and the transport use a running member.
 
+mod activity;
 mod peer_handler;
 
 use std::sync::Arc;
@@ -13,9 +14,11 @@ use proto::etcdserverpb::InternalRaftRequest;
 use types::{ClusterId, MemberId, Term};
 
 use crate::cluster::ClusterService;
+use crate::inspection::InspectionService;
 use crate::leases::LeaseService;
 use crate::maintenance::MaintenanceService;
 use crate::metrics::Metrics;
+use crate::options::Options;
 use crate::peer_api::{Incoming, PeerRequest, PeerResponse, serve};
 use crate::pipeline::watch::{WatchRequests, WatchStream, WatchStreams};
 use crate::pipeline::{ApplyResult, Lifecycle, Owners};
@@ -44,6 +47,7 @@ struct Inner {
     leases: LeaseService,
     cluster: ClusterService,
     maintenance: MaintenanceService,
+    inspection: InspectionService,
     tokens: TokenService,
     v2: V2Service,
     repair: RepairSource,
@@ -51,7 +55,7 @@ struct Inner {
 
 impl Node {
     /// Builds the services over the shared state.
-    pub(crate) fn new(owners: &Owners) -> Self {
+    pub(crate) fn new(owners: &Owners, options: &Options) -> Self {
         let raft = Arc::new(RaftClient::new(owners));
         let maintenance = MaintenanceService::new(owners, &raft);
         Self(Arc::new(Inner {
@@ -61,6 +65,7 @@ impl Node {
             streams: Arc::clone(&owners.streams),
             leases: LeaseService::new(owners, &raft),
             cluster: ClusterService::new(owners, &raft),
+            inspection: InspectionService::new(owners, &raft, options),
             tokens: TokenService::new(owners, &raft),
             v2: V2Service::new(owners, &raft),
             repair: RepairSource::new(owners, &raft, &maintenance),
@@ -85,6 +90,12 @@ impl Node {
     #[must_use]
     pub fn maintenance(&self) -> &MaintenanceService {
         &self.0.maintenance
+    }
+
+    /// The member's report and samples, for operators.
+    #[must_use]
+    pub fn inspection(&self) -> &InspectionService {
+        &self.0.inspection
     }
 
     /// Issuing and verifying auth tokens.

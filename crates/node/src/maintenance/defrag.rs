@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use backend::{Committer, Defrag, DefragProgress, Done, Error as BackendError};
 use proto::error::{Code, Error as EtcdError, Status};
+use proto::oxetcd::v1::event::Kind as EventKind;
 use tokio::sync::{oneshot, watch};
 
 use super::MaintenanceService;
@@ -35,7 +36,7 @@ impl MaintenanceService {
         let (sender, receiver) = oneshot::channel();
         let service = self.clone();
         self.context.tasks().spawn(Box::pin(async move {
-            let start = service.context.now();
+            let (start, size) = (service.context.now(), service.sizes().committed());
             let in_flight = service.context.metrics().storage.defragmentation();
             let is_reported = service.context.settings().gates.stop_grpc_on_defrag;
             service.reported_defrag.send_replace(is_reported);
@@ -48,14 +49,27 @@ impl MaintenanceService {
                 }
                 Err(_) => {}
             }
+            // Status and quota use the apply thread's sizes. It learns of the new file before it
+            // serves this request.
+            let done = match done {
+                Ok(()) => service.committed_snapshot().await.map(drop),
+                failed => failed,
+            };
+            service.record_event(size, &done);
             drop(guard);
             // The caller may have left.
             let _ = sender.send(done);
         }));
-        receiver.await.map_err(|_| EtcdError::Stopped)??;
-        // Status and quota use the apply thread's sizes. It learns of the new file before it serves
-        // this request.
-        self.committed_snapshot().await.map(drop)
+        receiver.await.map_err(|_| EtcdError::Stopped)?
+    }
+
+    fn record_event(&self, size_before: u64, result: &Result<(), Status>) {
+        let (before, after) = (display::size(size_before), display::size(self.sizes().committed()));
+        let text = match result {
+            Ok(()) => format!("defragmented the database from {before} to {after}"),
+            Err(status) => format!("failed to defragment the database: {}", status.message),
+        };
+        self.state.events().record(self.context.clock(), EventKind::Defragmentation, &text);
     }
 
     async fn rewrite(&self) -> Result<(), Status> {

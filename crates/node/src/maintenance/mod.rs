@@ -1,5 +1,6 @@
 //! Maintenance of the database: snapshots, hashes, compaction, defragmentation and old files.
 
+mod auto_defrag;
 mod compactor;
 mod defrag;
 mod hash_check;

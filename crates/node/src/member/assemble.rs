@@ -106,7 +106,7 @@ async fn assemble_once(
         commit: CommitDriver::new(CommitCore::new(booted.committer), &owners),
         watch: WatchDriver::new(&owners),
     };
-    Ok(Assembled { node: Node::new(&owners), owners, drivers })
+    Ok(Assembled { node: Node::new(&owners, options), owners, drivers })
 }
 
 /// Starts the raft transport and adds the known members as its peers.

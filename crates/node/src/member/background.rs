@@ -23,6 +23,9 @@ pub(crate) fn start_background_tasks(node: &Node, owners: &Owners, options: &Opt
     if let Some(interval) = options.checks.compaction {
         spawn(owners, maintenance().check_compactions(interval));
     }
+    if options.auto_defrag {
+        spawn(owners, maintenance().auto_defrag());
+    }
     if options.skip_first_ticks {
         spawn(owners, cluster().skip_ticks(options.election_ticks.saturating_sub(2)));
     }
@@ -36,7 +39,8 @@ pub(crate) fn start_background_tasks(node: &Node, owners: &Owners, options: &Opt
     spawn(owners, node.v2().clone().expire_keys());
 }
 
-fn spawn(owners: &Owners, task: impl Future<Output = ()> + Send + 'static) {
+/// Spawns a task that stops with the member.
+pub(super) fn spawn(owners: &Owners, task: impl Future<Output = ()> + Send + 'static) {
     let lifecycle = Arc::clone(&owners.lifecycle);
     owners.context.tasks().spawn(Box::pin(async move {
         tokio::select! {

@@ -74,5 +74,7 @@ pub async fn open(
     let threads = Threads::start(drivers, &owners)
         .map_err(|source| Error::io("start the threads of", &options.paths.data, source))?;
     start_background_tasks(&node, &owners, options);
+    // Only operators read the samples, so a stepped member takes none.
+    background::spawn(&owners, node.inspection().clone().take_samples());
     Ok(Member { node, threads, peers: owners.peers })
 }

@@ -1,9 +1,11 @@
 //! A member's metrics, under etcd's names.
 
+mod distribution;
 mod requests;
 mod storage;
 mod store;
 
+pub(crate) use self::distribution::Distribution;
 pub use self::requests::{ReadKind, Requests, Slow};
 pub use self::storage::Storage;
 pub use self::store::{Sent, Store, Watches};

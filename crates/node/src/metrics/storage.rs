@@ -5,6 +5,8 @@ use std::time::Duration;
 use snap::Saved;
 use telemetry::{Gauge, Histogram, Registry, exponential_buckets};
 
+use super::Distribution;
+
 /// The disk metrics.
 pub struct Storage {
     wal_syncs: Histogram,
@@ -85,6 +87,16 @@ impl Storage {
             self.wal_writes.observe_duration(write);
             self.wal_bytes.add(bytes as f64);
         }
+    }
+
+    /// The durations of all WAL syncs so far.
+    pub(crate) fn wal_syncs(&self) -> Distribution {
+        Distribution::of(&self.wal_syncs)
+    }
+
+    /// The durations of all database commits so far.
+    pub(crate) fn commits(&self) -> Distribution {
+        Distribution::of(&self.commits)
     }
 
     /// Records the saving of a snapshot file.

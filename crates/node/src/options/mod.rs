@@ -50,6 +50,8 @@ pub struct Options {
     pub unsafe_no_fsync: bool,
     /// `--auto-compaction-*`.
     pub retention: Retention,
+    /// `--auto-defrag`.
+    pub auto_defrag: bool,
     /// `--compaction-batch-limit`.
     pub compaction_batch: usize,
     /// `--compaction-sleep-interval`.

@@ -110,6 +110,11 @@ pub trait Peers: Send + Sync {
     /// Since when the peer has been connected; `None` while it is not.
     fn active_since(&self, id: MemberId) -> Option<Monotonic>;
 
+    /// The round-trip time of the latest probes; `None` if they failed, or if none are sent.
+    fn round_trip(&self, _: MemberId) -> Option<Duration> {
+        None
+    }
+
     /// Changes the server version reported to peers.
     fn set_advertised_version(&self, advertised_version: Version);
 

@@ -1,8 +1,10 @@
 //! What stays fixed while a member runs: its identity, settings, environment and metrics.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::Arc;
 use std::time::Duration;
 
+use activity::Activity;
 use env::{Clock, Monotonic, Rng, Task, Tasks, Timeout};
 use telemetry::Registry;
 use types::{ClusterId, MemberId};
@@ -26,6 +28,7 @@ pub(crate) struct Context {
     env: Env,
     request_ids: RequestIds,
     metrics: Metrics,
+    activity: Arc<Activity>,
 }
 
 impl Context {
@@ -42,6 +45,7 @@ impl Context {
             settings: options.settings,
             limits: options.limits,
             env: env.clone(),
+            activity: Arc::new(Activity::new(Arc::clone(&env.clock))),
             metrics: Metrics::new(registry, &options.settings),
             request_ids: RequestIds::new(member_id, env.clock.wall()),
         }
@@ -65,6 +69,10 @@ impl Context {
 
     pub(crate) const fn metrics(&self) -> &Metrics {
         &self.metrics
+    }
+
+    pub(crate) const fn activity(&self) -> &Arc<Activity> {
+        &self.activity
     }
 
     /// A request ID that is unique in the cluster.

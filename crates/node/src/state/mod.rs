@@ -5,6 +5,7 @@
 
 mod context;
 mod deadlines;
+mod events;
 mod gauges;
 mod peers;
 mod published;

@@ -14,11 +14,13 @@ use env::Monotonic;
 use membership::Member;
 use mvcc::Hashes;
 use proto::error::Error as EtcdError;
+use proto::oxetcd::v1::event::Kind as EventKind;
 use proto::version::Version;
 use tokio::sync::watch::{Receiver, Sender};
 use types::{Index, MemberId, Term};
 
 use super::context::Context;
+use super::events::Events;
 use crate::sync::{Published, locked};
 
 /// A snapshot of raft's state, published after each round.
@@ -56,10 +58,12 @@ pub(crate) struct PublishedState {
     v2: V2,
     /// Entries up to this index are visible in the view, and their effects are performed.
     applied: Sender<Index>,
-    /// The revision of the last finished physical compaction.
+    /// The revision of the last finished physical compaction. One from before the start counts as
+    /// finished.
     compacted: Sender<i64>,
     hashes: Mutex<Hashes>,
     sizes: Sizes,
+    events: Events,
     /// The cluster version at the time this member joined, if it joined in this run.
     joined_version: Option<Version>,
 }
@@ -72,14 +76,18 @@ impl PublishedState {
         sizes: Sizes,
         joined_version: Option<Version>,
     ) -> Self {
+        let events = Events::default();
+        let started = format!("started at revision {}", view.read.revision());
+        events.record(context.clock(), EventKind::Start, &started);
         Self {
+            events,
             raft_status: RwLock::default(),
             local_read_index: AtomicU64::new(0),
             leadership: Sender::new(Leadership { leader: MemberId(0), since: context.now() }),
             applied: Sender::new(view.index),
+            compacted: Sender::new(view.read.compact_revision().max(0)),
             view: Published::new(view),
             v2,
-            compacted: Sender::new(0),
             hashes: Mutex::default(),
             sizes,
             joined_version,
@@ -107,6 +115,11 @@ impl PublishedState {
         metrics.leader(before.leader, status.leader, status.is_leader);
         if before.leader != status.leader {
             self.leadership.send_replace(Leadership { leader: status.leader, since: now });
+        }
+        let is_reelected = status.leader != MemberId(0) && before.term != status.term;
+        if before.leader != status.leader || is_reelected {
+            let (clock, view) = (self.context.clock(), self.view());
+            self.events.leader(clock, &view.cluster, status.leader, status.term);
         }
         before.is_leader && !status.is_leader
     }
@@ -161,7 +174,13 @@ impl PublishedState {
 
     /// Publishes a view. See [`Published::replace`] for when `notify` runs.
     pub(crate) fn publish_view(&self, view: View, notify: impl FnOnce()) {
+        self.events.applied(self.context.clock(), &self.view(), &view);
         self.view.replace(view, notify);
+    }
+
+    /// The recent events. Those that follow from raft's status and from views are recorded here.
+    pub(crate) const fn events(&self) -> &Events {
+        &self.events
     }
 
     pub(crate) fn applied(&self) -> Index {

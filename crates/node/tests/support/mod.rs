@@ -64,6 +64,7 @@ pub fn options(data: &Path) -> Options {
         limits: node::Limits { buffer_bytes: 4 << 20, ..node::Limits::default() },
         unsafe_no_fsync: false,
         retention: Retention::Off,
+        auto_defrag: false,
         compaction_batch: 10,
         compaction_sleep: Duration::ZERO,
         watch_progress_interval: Duration::from_secs(600),

@@ -1,0 +1,91 @@
+//! `oxetcd.v1.Inspect`. Every method uses this member's own state, so it works without a leader.
+
+use mvcc::UsageScan;
+use proto::etcdserverpb::{AlarmType, StatusRequest};
+use proto::oxetcd::v1;
+use service::Error;
+
+use crate::server::authorize::Principal;
+use crate::server::read::read_error;
+use crate::server::{Server, cluster, maintenance};
+
+/// The defaults and limits of `SpaceRequest`.
+const DEPTH: u32 = 3;
+const DEPTH_MAX: u32 = 16;
+const PREFIXES: u32 = 20;
+const PREFIXES_MAX: u32 = 1000;
+/// The longest prefix that can be measured. Each listed prefix repeats it.
+const PREFIX_BYTES_MAX: usize = 16 << 10;
+
+/// What only the program around a member knows.
+pub trait Deployment: Send + Sync + 'static {
+    /// The URLs that the member listens on.
+    fn listeners(&self) -> Vec<v1::Listener>;
+
+    /// The certificates in use now.
+    fn certificates(&self) -> Vec<v1::Certificate>;
+}
+
+pub(crate) async fn report(
+    server: &Server,
+    principal: &Principal,
+    _: v1::ReportRequest,
+) -> Result<v1::ReportResponse, Error> {
+    // Boxed, because few calls get here and the queries of the peers make a large future.
+    let report = Box::pin(server.node.inspection().report()).await;
+    let status = maintenance::status(server, principal, StatusRequest {}).await?;
+    let (view, deployment) = (server.node.view(), server.deployment.as_deref());
+    Ok(v1::ReportResponse {
+        header: status.header,
+        status: Some(status),
+        members: view.cluster.members().map(cluster::to_wire).collect(),
+        alarms: view.alarms.of_kind(AlarmType::None.into()),
+        listeners: deployment.map(Deployment::listeners).unwrap_or_default(),
+        certificates: deployment.map(Deployment::certificates).unwrap_or_default(),
+        ..report
+    })
+}
+
+/// Each step of the scan is a large read of its own, so the scan stops when its caller leaves.
+pub(crate) async fn space(
+    server: &Server,
+    _: &Principal,
+    request: v1::SpaceRequest,
+) -> Result<v1::SpaceResponse, Error> {
+    if request.prefix.len() > PREFIX_BYTES_MAX {
+        let message = format!("the prefix is longer than {PREFIX_BYTES_MAX} bytes");
+        return Err(Error::new(proto::error::Code::InvalidArgument, message));
+    }
+    let bounded = |value: u32, default, max| if value == 0 { default } else { value.min(max) };
+    let depth = bounded(request.depth, DEPTH, DEPTH_MAX) as usize;
+    let limit = bounded(request.limit, PREFIXES, PREFIXES_MAX) as usize;
+    let (mut scan, mut has_more) = (UsageScan::new(request.prefix, depth, limit), true);
+    while has_more {
+        let node = server.node.clone();
+        let step = move || scan.step(&node.view().read).map(|has_more| (scan, has_more));
+        let result = server.spawn_large_read(step).await?;
+        (scan, has_more) = result.map_err(|error| read_error(&server.node, error))?;
+    }
+    let (total, prefixes) = scan.finish();
+    // The scan has counted buffered writes, which the file's sizes include only after a commit.
+    server.node.maintenance().committed_snapshot().await.map(drop)?;
+    let sizes = server.node.maintenance().sizes();
+    Ok(v1::SpaceResponse {
+        header: server.header_now(),
+        db_size: sizes.committed(),
+        free_bytes: sizes.committed().saturating_sub(sizes.in_use()),
+        quota_bytes: maintenance::quota_bytes(server),
+        compact_revision: server.node.view().read.compact_revision(),
+        total: Some(total),
+        prefixes,
+    })
+}
+
+pub(crate) async fn activity(
+    server: &Server,
+    _: &Principal,
+    request: v1::ActivityRequest,
+) -> Result<v1::ActivityResponse, Error> {
+    let report = server.node.activity_report(request.limit).await;
+    Ok(v1::ActivityResponse { header: server.header_now(), ..report })
+}

@@ -1,0 +1,38 @@
+//! The Inspect service, which only oxetcd has.
+
+use crate::client::Client;
+use crate::error::Error;
+use crate::grpc::oxetcd::inspect_client::InspectClient;
+use crate::messages::inspect::{
+    ActivityRequest, ActivityResponse, ReportRequest, ReportResponse, SpaceRequest, SpaceResponse,
+};
+
+/// # Inspection
+///
+/// Each method describes the member at `endpoint`, and requires the root role while auth is on. A
+/// Go member returns an error for which [`Error::is_unimplemented`] is true.
+impl Client {
+    /// Returns a member's settings, recent latencies, peers, certificates and events.
+    pub async fn report(&self, endpoint: &str) -> Result<ReportResponse, Error> {
+        self.call_member(endpoint, rpc!(InspectClient::report, ReportRequest {})).await
+    }
+
+    /// Measures a member's database and its largest prefixes. The member reads every record below
+    /// the request's prefix, so a large database needs a long timeout.
+    pub async fn space(
+        &self,
+        endpoint: &str,
+        request: SpaceRequest,
+    ) -> Result<SpaceResponse, Error> {
+        self.call_member(endpoint, rpc!(InspectClient::space, request)).await
+    }
+
+    /// Returns a member's recent requests by client, user and prefix.
+    pub async fn activity(
+        &self,
+        endpoint: &str,
+        request: ActivityRequest,
+    ) -> Result<ActivityResponse, Error> {
+        self.call_member(endpoint, rpc!(InspectClient::activity, request)).await
+    }
+}

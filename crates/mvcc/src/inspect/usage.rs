@@ -1,0 +1,167 @@
+//! Measures the live and superseded records of each prefix.
+//!
+//! The scan goes in key order, so the keys of a prefix are consecutive. It keeps only the prefixes
+//! of the current key and the largest finished ones, and the sums are exact. Each step takes a new
+//! view, so that the scan pins no pages and no old file for long.
+
+use std::cmp::Reverse;
+
+use bytes::Bytes;
+use proto::oxetcd::v1::PrefixUsage;
+
+use super::SEPARATOR;
+use crate::{ReadView, Result};
+
+/// The records, and their bytes, after which a step returns.
+const STEP_RECORDS: usize = 4096;
+const STEP_BYTES: u64 = 16 << 20;
+/// The bytes of keys that a step copies from the index.
+const STEP_KEY_BYTES: usize = 64 << 10;
+/// The longest part of a key, after the scanned prefix, that a listed prefix can have.
+const PREFIX_BYTES_MAX: usize = 1024;
+/// What a page holds for each record besides its value: the revision and a leaf element.
+const RECORD_OVERHEAD: u64 = 17 + 16;
+
+/// A scan of all records below a prefix, in steps.
+pub struct UsageScan {
+    /// The key at which the next step starts.
+    key: Vec<u8>,
+    /// The newest revision of `key` that is not counted yet, if newer ones are.
+    resume_at: Option<i64>,
+    tally: Tally,
+}
+
+impl UsageScan {
+    /// Starts a scan for the `limit` largest prefixes with up to `depth` separators after `prefix`.
+    #[must_use]
+    pub fn new(prefix: Bytes, depth: usize, limit: usize) -> Self {
+        let key = prefix.to_vec();
+        let total = Open::new(prefix);
+        let tally = Tally { depth, limit, total, open: Vec::new(), largest: Vec::new() };
+        Self { key, resume_at: None, tally }
+    }
+
+    /// Counts the next records. Returns whether there may be more.
+    ///
+    /// # Errors
+    /// If the backend cannot be read.
+    pub fn step(&mut self, view: &ReadView) -> Result<bool> {
+        let keys = view.index.stored_keys(&self.key, STEP_KEY_BYTES);
+        let (mut records, mut bytes) = (0, 0);
+        for key in &keys {
+            if !key.starts_with(&self.tally.total.usage.prefix) {
+                return Ok(false);
+            }
+            // A compaction may have removed the key that the last step stopped in.
+            let resume_at = self.resume_at.take().filter(|_| *key == self.key);
+            let usage = self.tally.enter(key);
+            let mut is_newest = resume_at.is_none();
+            for entry in view.entries(key, resume_at.unwrap_or(view.revision)) {
+                if records >= STEP_RECORDS || bytes >= STEP_BYTES {
+                    self.key.clone_from(key);
+                    self.resume_at = (!is_newest).then_some(entry.revision.main);
+                    return Ok(true);
+                }
+                // A tombstone's record has only the key.
+                let length = match entry.is_live() {
+                    true => view.record(key, entry.revision)?.len(),
+                    false => key.len(),
+                };
+                let size = length as u64 + RECORD_OVERHEAD;
+                if std::mem::take(&mut is_newest) && entry.is_live() {
+                    usage.keys += 1;
+                    usage.live_bytes += size;
+                } else {
+                    usage.history_revisions += 1;
+                    usage.history_bytes += size;
+                }
+                (records, bytes) = (records + 1, bytes + size);
+            }
+        }
+        let Some(last) = keys.last() else { return Ok(false) };
+        self.key = [last, &b"\0"[..]].concat();
+        Ok(true)
+    }
+
+    /// The usage of the scanned prefix, and that of the largest prefixes below it, largest first.
+    #[must_use]
+    pub fn finish(self) -> (PrefixUsage, Vec<PrefixUsage>) {
+        let mut tally = self.tally;
+        tally.close_to(0);
+        tally.keep_largest();
+        (tally.total.usage, tally.largest)
+    }
+}
+
+/// Sums by prefix, for keys that come in ascending order.
+struct Tally {
+    depth: usize,
+    limit: usize,
+    total: Open,
+    /// The prefixes of the current key, shortest first. Each is added to its parent when it closes.
+    open: Vec<Open>,
+    /// At most twice `limit` closed prefixes, among them the largest.
+    largest: Vec<PrefixUsage>,
+}
+
+/// A prefix that later keys may still have.
+struct Open {
+    usage: PrefixUsage,
+    /// The bytes of the largest closed prefix below it.
+    largest_child: u64,
+}
+
+impl Open {
+    fn new(prefix: Bytes) -> Self {
+        Self { usage: PrefixUsage { prefix, ..PrefixUsage::default() }, largest_child: 0 }
+    }
+}
+
+impl Tally {
+    /// Moves on to `key`, and returns the usage of its longest prefix.
+    fn enter(&mut self, key: &[u8]) -> &mut PrefixUsage {
+        let start = self.total.usage.prefix.len();
+        let key = &key[..key.len().min(start + PREFIX_BYTES_MAX)];
+        let separators = (start + 1..key.len()).filter(|at| key[*at] == SEPARATOR);
+        let mut prefixes: Vec<&[u8]> = separators.take(self.depth).map(|at| &key[..=at]).collect();
+        if prefixes.is_empty() && key.len() > start {
+            prefixes.push(key);
+        }
+        let pairs = self.open.iter().zip(&prefixes);
+        let shared = pairs.take_while(|(open, prefix)| open.usage.prefix == **prefix).count();
+        self.close_to(shared);
+        let added = prefixes[shared..].iter().map(|prefix| Bytes::copy_from_slice(prefix));
+        self.open.extend(added.map(Open::new));
+        &mut self.open.last_mut().unwrap_or(&mut self.total).usage
+    }
+
+    /// Closes all but the first `count` open prefixes.
+    fn close_to(&mut self, count: usize) {
+        while self.open.len() > count
+            && let Some(Open { usage, largest_child }) = self.open.pop()
+        {
+            let parent = self.open.last_mut().unwrap_or(&mut self.total);
+            parent.usage.keys += usage.keys;
+            parent.usage.live_bytes += usage.live_bytes;
+            parent.usage.history_revisions += usage.history_revisions;
+            parent.usage.history_bytes += usage.history_bytes;
+            parent.largest_child = parent.largest_child.max(size(&usage));
+            // Otherwise it is empty, or the child says the same more precisely.
+            if size(&usage) > largest_child {
+                self.largest.push(usage);
+            }
+            if self.largest.len() > 2 * self.limit {
+                self.keep_largest();
+            }
+        }
+    }
+
+    fn keep_largest(&mut self) {
+        self.largest.sort_by_key(|usage| Reverse(size(usage)));
+        self.largest.truncate(self.limit);
+    }
+}
+
+const fn size(usage: &PrefixUsage) -> u64 {
+    usage.live_bytes + usage.history_bytes
+}

@@ -1,0 +1,117 @@
+//! What a member knows about itself, for operators: recent latencies, peers, events, and samples of
+//! the last hour. Nothing here proposes or needs a leader.
+
+mod samples;
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use env::Monotonic;
+use futures_util::future::join_all;
+use membership::Member;
+use proto::oxetcd::v1::{Peer, ReportResponse};
+
+use self::samples::Samples;
+use crate::options::{Options, Retention};
+use crate::peer_api;
+use crate::pipeline::Owners;
+use crate::raft_client::RaftClient;
+use crate::state::{Context, KnownPeers, PublishedState};
+use crate::sync::locked;
+
+/// The period in which a report counts leader changes.
+const ELECTIONS_PERIOD: Duration = Duration::from_hours(1);
+/// How long a report waits for the peers and for the raft thread. It matters most when they stall.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Reports on this member.
+#[derive(Clone)]
+pub struct InspectionService {
+    context: Arc<Context>,
+    state: Arc<PublishedState>,
+    peers: Arc<KnownPeers>,
+    raft: Arc<RaftClient>,
+    samples: Arc<Mutex<Samples>>,
+    started_at: Monotonic,
+    retention: Retention,
+    auto_defrag: bool,
+}
+
+impl InspectionService {
+    pub(crate) fn new(owners: &Owners, raft: &Arc<RaftClient>, options: &Options) -> Self {
+        Self {
+            context: Arc::clone(&owners.context),
+            state: Arc::clone(&owners.state),
+            peers: Arc::clone(&owners.peers),
+            raft: Arc::clone(raft),
+            samples: Arc::new(Mutex::new(Samples::new(&owners.context))),
+            started_at: owners.context.now(),
+            retention: options.retention,
+            auto_defrag: options.auto_defrag,
+        }
+    }
+
+    /// The member's report, without the header and the fields that etcd's API or the listeners
+    /// supply.
+    pub async fn report(&self) -> ReportResponse {
+        let peers = self.peers().await;
+        let (view, now, settings) =
+            (self.state.view(), self.context.now(), self.context.settings());
+        let (wal_fsync, backend_commit) = locked(&self.samples).recent_latencies(&self.context);
+        let millis = |duration: Duration| duration.as_millis() as u64;
+        let (auto_compaction_period_ms, auto_compaction_revisions) = match self.retention {
+            Retention::Off => (0, 0),
+            Retention::Period(period) => (millis(period).max(1), 0),
+            Retention::Revisions(revisions) => (0, revisions),
+        };
+        ReportResponse {
+            now_unix_ms: self.context.clock().wall().unix_millis() as i64,
+            uptime_ms: millis(now.since(self.started_at)),
+            heartbeat_ms: millis(settings.tick),
+            election_timeout_ms: millis(settings.election),
+            cluster_version: view.cluster.version().map(|it| it.to_string()).unwrap_or_default(),
+            advertised_version: self.state.advertised_version().to_string(),
+            auth_enabled: view.auth.is_enabled(),
+            wal_fsync: Some(wal_fsync),
+            backend_commit: Some(backend_commit),
+            peers,
+            leader_changes: self.state.events().leader_changes(now, ELECTIONS_PERIOD) as u32,
+            compact_revision: view.read.compact_revision(),
+            keys: view.read.live_keys(),
+            auto_compaction_period_ms,
+            auto_compaction_revisions,
+            auto_defrag: self.auto_defrag,
+            events: self.state.events().recent(),
+            ..ReportResponse::default()
+        }
+    }
+
+    async fn peers(&self) -> Vec<Peer> {
+        let members = self.state.other_members();
+        let mut peers = join_all(members.iter().map(|member| self.peer(member))).await;
+        if let Ok(Ok(Some(progress))) =
+            self.context.timeout(QUERY_TIMEOUT, self.raft.progress()).await
+        {
+            for peer in &mut peers {
+                let found = progress.iter().find(|(id, _)| id.get() == peer.id);
+                peer.match_index = found.map(|(_, matched)| matched.get());
+            }
+        }
+        peers
+    }
+
+    async fn peer(&self, member: &Member) -> Peer {
+        let transport = self.peers.transport();
+        let mut peer = Peer { id: member.id.get(), ..Peer::default() };
+        peer.connected = transport.active_since(member.id).is_some();
+        if peer.connected {
+            peer.round_trip_us = transport.round_trip(member.id).map(|it| it.as_micros() as u64);
+            let network = self.context.network();
+            let query = peer_api::client::member_versions(network, member, QUERY_TIMEOUT);
+            if let Ok(Some(versions)) = self.context.timeout(QUERY_TIMEOUT, query).await {
+                peer.version = versions.server;
+            }
+        }
+        peer
+    }
+}
