@@ -5,14 +5,26 @@ use crate::workspace::{DependencyKind, Package};
 /// The crates, layer by layer. A crate may depend only on lower layers, except that every crate may
 /// use layer 0. A new crate must be added here.
 const LAYERS: [&[&str]; 10] = [
-    &["types", "proto", "go-format", "env", "telemetry"],
-    &["raft", "wal", "v2store", "bolt", "tls", "http2", "concurrency", "cli", "srv"],
+    &["types", "proto", "go-format", "display", "env", "telemetry"],
+    &[
+        "raft",
+        "wal",
+        "v2store",
+        "bolt",
+        "tls",
+        "http2",
+        "concurrency",
+        "cli",
+        "srv",
+        "doctor",
+        "activity",
+    ],
     &["backend", "snap", "service"],
     &["mvcc", "lease", "auth", "membership"],
     &["apply", "watch", "peer"],
     &["node"],
     &["api", "diagnostics", "rpc", "httpd", "gateway", "client", "config", "v2http", "v2proxy"],
-    &["discovery", "grpc-proxy", "tcp-proxy"],
+    &["discovery", "grpc-proxy", "tcp-proxy", "console"],
     &["server"],
     &["etcd", "etcdctl", "etcdutl", "benchmark"],
 ];

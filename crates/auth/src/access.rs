@@ -224,6 +224,17 @@ impl Access<'_> {
         self.covers(|permissions| permissions.read.cover(range))
     }
 
+    /// All readable keys, as ascending and disjoint ranges, each a `Range` or a `From`.
+    ///
+    /// # Errors
+    /// As for [`read`](Self::read), but only if the identity itself is invalid.
+    pub fn readable(&self) -> Result<Vec<KeyRange>, Error> {
+        Ok(match self.scope? {
+            Scope::Everything => vec![KeyRange::From(Bytes::from_static(b"\0"))],
+            Scope::Granted(permissions) => permissions.read.to_key_ranges(),
+        })
+    }
+
     /// Checks write permission for all keys of the range.
     ///
     /// # Errors

@@ -122,6 +122,15 @@ impl Ranges {
         self.before(key).is_some_and(below)
     }
 
+    /// The set as ascending, disjoint ranges.
+    pub(crate) fn to_key_ranges(&self) -> Vec<KeyRange> {
+        let range = |Interval { start, end }| match end {
+            Some(end) => KeyRange::Range(start, end),
+            None => KeyRange::From(start),
+        };
+        self.intervals.iter().cloned().map(range).collect()
+    }
+
     fn is_open_from(&self, start: &[u8]) -> bool {
         self.before(start).is_some_and(|interval| interval.end.is_none())
     }

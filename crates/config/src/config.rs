@@ -104,6 +104,8 @@ pub struct Config {
     /// The database is defragmented at startup if that frees at least this many bytes; `None`
     /// disables this.
     pub bootstrap_defrag: Option<u64>,
+    /// Defragments online whenever much of the database file is free.
+    pub auto_defrag: bool,
     /// Skips every fsync, so a crash can lose data.
     pub unsafe_no_fsync: bool,
 
@@ -135,6 +137,8 @@ pub struct Config {
     pub self_signed_cert_validity_years: u64,
     /// Client listeners serve the JSON gateway.
     pub enable_grpc_gateway: bool,
+    /// Client listeners serve the console.
+    pub enable_ui: bool,
     /// The origins allowed for cross-origin requests; `*` allows all.
     pub cors: Vec<String>,
     /// The `Host` headers allowed on plain-text HTTP; `*` allows all.
@@ -295,6 +299,7 @@ impl Config {
             quota: quota(settings.int("quota-backend-bytes")),
             batching: Batching::from_settings(settings),
             bootstrap_defrag: megabytes(settings.uint("bootstrap-defrag-threshold-megabytes")),
+            auto_defrag: settings.bool("auto-defrag"),
             unsafe_no_fsync: settings.bool("unsafe-no-fsync"),
             max_txn_ops: settings.uint("max-txn-ops"),
             max_request_bytes: settings.uint("max-request-bytes"),
@@ -310,6 +315,7 @@ impl Config {
             peer_tls: Tls::for_peers(settings),
             self_signed_cert_validity_years: settings.uint("self-signed-cert-validity"),
             enable_grpc_gateway: settings.bool("enable-grpc-gateway"),
+            enable_ui: settings.bool("enable-ui"),
             cors: settings.texts("cors"),
             host_whitelist: settings.texts("host-whitelist"),
             auth_token: settings.text("auth-token"),

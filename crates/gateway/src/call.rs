@@ -50,19 +50,20 @@ pub(crate) struct Call<S> {
 pub(crate) async fn run<S: Service>(
     gateway: Gateway<S>,
     route: &Route,
-    metadata: Metadata,
+    mut metadata: Metadata,
     transport: Transport,
     chunks: Chunks,
 ) -> Result<Output, Error> {
     let method = route.descriptor();
     let deadline = metadata.timeout.and_then(|timeout| Instant::now().checked_add(timeout));
+    let metrics = gateway.metrics.start(route, metadata.remote, &mut metadata.caller).into();
     let mut call = Call {
         service: gateway.service,
         caller: metadata.caller,
         input: Some(Input::new(chunks, transport, method.input(), gateway.message_bytes_max)),
         response: method.output(),
         deadline,
-        metrics: gateway.metrics.start(route).into(),
+        metrics,
     };
     let output = tokio::select! {
         biased;
@@ -73,15 +74,19 @@ pub(crate) async fn run<S: Service>(
 }
 
 impl<S: Service> Call<S> {
-    pub(crate) async fn single_request<M: Message + Name + Default>(&mut self) -> Result<M, Error> {
-        let request = self.take_input().single().await?;
-        self.metrics.received();
+    pub(crate) async fn single_request<M>(&mut self) -> Result<M, Error>
+    where
+        M: Message + Name + Default + 'static,
+    {
+        let request: M = self.take_input().single().await?;
+        self.metrics.received(&request, request.encode_to_vec().into());
         Ok(request)
     }
 
-    pub(crate) fn respond(&self, response: &impl Message) -> Result<Output, Error> {
-        let body = render(&self.response, &response.encode_to_vec(), "", "")?;
-        self.metrics.sent();
+    pub(crate) fn respond(&self, response: &(impl Message + 'static)) -> Result<Output, Error> {
+        let encoded = response.encode_to_vec();
+        let body = render(&self.response, &encoded, "", "")?;
+        self.metrics.sent(response, encoded.len());
         self.metrics.finish(Code::Ok);
         Ok(Output::Unary(body))
     }
@@ -142,7 +147,7 @@ impl<S: Service> Call<S> {
 
     /// Renders the responses until they end or fail, `failure` resolves, the deadline passes or the
     /// server aborts the stream.
-    fn stream<M: Message>(
+    fn stream<M: Message + 'static>(
         &self,
         responses: impl Stream<Item = Result<M, Error>> + Send + 'static,
         failure: impl Future<Output = Error> + Send + 'static,
@@ -159,7 +164,13 @@ impl<S: Service> Call<S> {
         }
         .boxed();
         let (message, metrics) = (self.response.clone(), Arc::clone(&self.metrics));
-        let mut responses = responses.map_ok(|response| response.encode_to_vec()).boxed();
+        let counter = Arc::clone(&metrics);
+        let encode = move |response: M| {
+            let encoded = response.encode_to_vec();
+            counter.sent(&response, encoded.len());
+            encoded
+        };
+        let mut responses = responses.map_ok(encode).boxed();
         let (mut aborted, mut is_finished) = (None, false);
         let lines = stream::poll_fn(move |context| {
             if is_finished {
@@ -178,7 +189,7 @@ impl<S: Service> Call<S> {
             };
             let line = next.map(|encoded| render(&message, &encoded?, "{\"result\":", "}\n"));
             match &line {
-                Some(Ok(_)) => metrics.sent(),
+                Some(Ok(_)) => {}
                 Some(Err(error)) => metrics.finish(error.code),
                 None => metrics.finish(Code::Ok),
             }

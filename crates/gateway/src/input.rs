@@ -70,7 +70,7 @@ impl Input {
     }
 
     /// The requests of a client stream. An error is the last item.
-    pub(crate) fn into_stream<M: Message + Name + Default>(
+    pub(crate) fn into_stream<M: Message + Name + Default + 'static>(
         self,
         metrics: Arc<dyn CallMetrics>,
     ) -> impl Stream<Item = Result<M, Error>> + Send {
@@ -78,9 +78,9 @@ impl Input {
             let Some(encoded) = input.next_encoded().await? else { return Ok(None) };
             Ok(Some((input.decode(encoded)?, input)))
         });
-        requests.inspect(move |request| {
-            if request.is_ok() {
-                metrics.received();
+        requests.inspect(move |request: &Result<M, Error>| {
+            if let Ok(request) = request {
+                metrics.received(request, request.encode_to_vec().into());
             }
         })
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use http::HeaderMap;
 use proto::error::Code;
-use service::{Caller, Error};
+use service::{Caller, Error, Remote};
 
 /// The headers that may hold the token, by precedence.
 const TOKEN_HEADERS: [&str; 3] =
@@ -15,13 +15,14 @@ const TOKEN_HEADERS: [&str; 3] =
 
 /// What the headers say about a call.
 pub(crate) struct Metadata {
+    pub(crate) remote: Remote,
     pub(crate) caller: Caller,
     /// From `Grpc-Timeout`.
     pub(crate) timeout: Option<Duration>,
 }
 
 impl Metadata {
-    pub(crate) fn parse(headers: &HeaderMap) -> Result<Self, Error> {
+    pub(crate) fn parse(headers: &HeaderMap, remote: Remote) -> Result<Self, Error> {
         let text = |name| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
         let caller = Caller {
             token: TOKEN_HEADERS.into_iter().find_map(text).map(Cow::into_owned),
@@ -33,7 +34,7 @@ impl Metadata {
                 Error::new(Code::InvalidArgument, format!("invalid grpc-timeout: {text}"))
             })
         });
-        Ok(Self { caller, timeout: timeout.transpose()?.flatten() })
+        Ok(Self { remote, caller, timeout: timeout.transpose()?.flatten() })
     }
 }
 

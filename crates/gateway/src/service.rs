@@ -7,7 +7,7 @@ use futures_util::{StreamExt, TryStreamExt};
 use http::{Method, Request, Response};
 use http_body_util::BodyExt;
 use proto::error::Code;
-use service::{Error, Service};
+use service::{Error, Remote, Service};
 
 use crate::input::Transport;
 use crate::metadata::Metadata;
@@ -42,25 +42,31 @@ impl<S: Service> Gateway<S> {
 
     /// Serves a request for `path`, which is the request's percent-decoded path under `/v3/`.
     /// Dropping the future or the response body cancels the call.
-    pub async fn call<B>(self, path: &str, request: Request<B>) -> Response<Body>
+    pub async fn call<B>(self, path: &str, remote: Remote, request: Request<B>) -> Response<Body>
     where
         B: http_body::Body<Data = Bytes> + Send + 'static,
     {
-        self.try_call(path, request).await.unwrap_or_else(|error| response::unary_error(&error))
+        let response = self.try_call(path, remote, request).await;
+        response.unwrap_or_else(|error| response::unary_error(&error))
     }
 
-    async fn try_call<B>(self, path: &str, request: Request<B>) -> Result<Response<Body>, Error>
+    async fn try_call<B>(
+        self,
+        path: &str,
+        remote: Remote,
+        request: Request<B>,
+    ) -> Result<Response<Body>, Error>
     where
         B: http_body::Body<Data = Bytes> + Send + 'static,
     {
         let route = Route::find(path).ok_or_else(|| Error::new(Code::NotFound, "Not Found"))?;
         if websocket::is_upgrade(request.headers()) {
-            return websocket::accept(self, route, request);
+            return websocket::accept(self, route, remote, request);
         }
         if request.method() != Method::POST {
             return Err(Error::new(Code::Unimplemented, "Method Not Allowed"));
         }
-        let metadata = Metadata::parse(request.headers())?;
+        let metadata = Metadata::parse(request.headers(), remote)?;
         let chunks = request.into_body().into_data_stream();
         let chunks =
             chunks.map_err(|_| Error::new(Code::InvalidArgument, "unexpected EOF")).boxed();

@@ -46,6 +46,7 @@ pub(crate) fn is_upgrade(headers: &HeaderMap) -> bool {
 pub(crate) fn accept<S: Service, B>(
     gateway: Gateway<S>,
     route: &'static Route,
+    remote: service::Remote,
     mut request: Request<B>,
 ) -> Result<Response<Body>, Error> {
     let upgrade = request.extensions_mut().remove::<OnUpgrade>();
@@ -59,7 +60,7 @@ pub(crate) fn accept<S: Service, B>(
         response.headers_mut().insert(SEC_WEBSOCKET_VERSION, HeaderValue::from_static("13"));
         return Ok(response);
     };
-    let mut metadata = Metadata::parse(headers)?;
+    let mut metadata = Metadata::parse(headers, remote)?;
     if let Some(token) = browser_token(headers) {
         metadata.caller.token = Some(token.to_owned());
     }

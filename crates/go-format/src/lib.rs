@@ -10,4 +10,4 @@ mod quote;
 pub use duration::GoDuration;
 pub use os_error::go_error_text;
 pub use parse_duration::parse_duration;
-pub use quote::{quote, quote_list, unquote};
+pub use quote::{is_printable, quote, quote_list, unquote};

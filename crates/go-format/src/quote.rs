@@ -47,7 +47,8 @@ fn push(out: &mut String, character: char) {
 
 /// Approximates Go's `unicode.IsPrint`: false for control, format and private-use characters, and
 /// for every space except U+0020.
-fn is_printable(character: char) -> bool {
+#[must_use]
+pub fn is_printable(character: char) -> bool {
     let hidden = matches!(
         character,
         '\u{ad}'

@@ -10,7 +10,8 @@ use service::{Caller, Error, Replies};
 const RESPONSES_MAX: usize = 4;
 
 /// A caller without credentials, which is how the proxy makes its own requests.
-pub const ANONYMOUS: &Caller = &Caller { token: None, requires_leader: false, common_name: None };
+pub const ANONYMOUS: &Caller =
+    &Caller { token: None, requires_leader: false, common_name: None, source: None };
 
 /// A gRPC method.
 #[derive(Clone, Copy)]

@@ -34,7 +34,7 @@ pub use folder::{Folder, target_folder, workspace_folder};
 pub use http::{HttpReply, http_get, http_get_at};
 pub use log_line::{LogLine, read_log};
 pub use mask::{Mask, Masks};
-pub use network::{Cuts, LinkDelay, Namespaces, Proxies, Proxy, Route};
+pub use network::{Cuts, LinkDelay, Namespaces, Proxies, Proxy, Route, Tool};
 pub use oxetcd::{oxetcd, oxetcd_on_faulty_disk, oxetcd_with_fail_points};
 pub use pins::{Compared, Pins};
 pub use port::Port;

@@ -17,3 +17,4 @@ mod tool;
 pub use cuts::Cuts;
 pub use namespaces::{Namespaces, Proxies};
 pub use proxy::{LinkDelay, Proxy, Route};
+pub use tool::Tool;

@@ -2,6 +2,7 @@
 
 use std::io::Read;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use env::Monotonic;
 use proto::raftpb::{Message, MessageType};
@@ -115,6 +116,10 @@ impl Peer {
 
     pub(crate) fn active_since(&self) -> Option<Monotonic> {
         self.peer_status.active_since()
+    }
+
+    pub(crate) fn round_trip(&self) -> Option<Duration> {
+        self.peer_status.round_trips().iter().flatten().min().copied()
     }
 
     pub(crate) fn credits(&self) -> &Credits {

@@ -21,6 +21,8 @@ pub(crate) struct PeerStatus {
     pub(crate) id: MemberId,
     urls: Mutex<Urls>,
     activity: Mutex<Activity>,
+    /// The time that the last probe of each route took; `None` if it failed.
+    round_trips: Mutex<[Option<Duration>; 2]>,
     pub(crate) credits: Credits,
     pub(crate) sent_bytes: Counter,
     pub(crate) received_bytes: Counter,
@@ -62,6 +64,7 @@ impl PeerStatus {
             id,
             urls: Mutex::new(Urls { list: urls, picked: 0 }),
             activity: Mutex::new(Activity::Inactive),
+            round_trips: Mutex::default(),
             credits: Credits::new(),
             sent_bytes,
             received_bytes,
@@ -98,6 +101,10 @@ impl PeerStatus {
             Activity::Active(since) => Some(since),
             Activity::Inactive | Activity::Retired => None,
         }
+    }
+
+    pub(crate) fn round_trips(&self) -> MutexGuard<'_, [Option<Duration>; 2]> {
+        self.round_trips.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn is_active(&self) -> bool {

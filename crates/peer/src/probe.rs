@@ -1,5 +1,5 @@
 //! Probes a peer every few seconds to measure round-trip time and clock drift. The results feed
-//! only metrics and log lines.
+//! only metrics, log lines and the member's report.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,6 +51,8 @@ struct State {
     is_healthy: bool,
     /// The smoothed round-trip time.
     round_trip: Duration,
+    /// The round-trip time of the last successful probe.
+    last_round_trip: Duration,
     clock_difference: GoDuration,
     error: Option<String>,
 }
@@ -63,7 +65,11 @@ pub(crate) async fn run(peer_status: Arc<PeerStatus>, route: Route) {
     let (mut state, mut cached, mut picked) = (State::default(), CachedConnection::default(), 0);
     loop {
         tokio::select! {
-            _ = probes.tick() => probe(&peer_status, &mut state, &mut cached, &mut picked).await,
+            _ = probes.tick() => {
+                probe(&peer_status, &mut state, &mut cached, &mut picked).await;
+                let last = state.is_healthy.then_some(state.last_round_trip);
+                peer_status.round_trips()[route as usize] = last;
+            }
             () = &mut next_report => {
                 let interval = report(&peer_status, route, &state);
                 next_report = Box::pin(tokio::time::sleep(interval));
@@ -105,6 +111,7 @@ impl State {
         let saturated = difference.clamp(i128::from(i64::MIN), i128::from(i64::MAX));
         self.clock_difference = GoDuration(saturated as i64);
         self.round_trip = self.round_trip.mul_f64(1.0 - SMOOTHING) + round_trip.mul_f64(SMOOTHING);
+        self.last_round_trip = round_trip;
         self.is_healthy = true;
         self.error = None;
     }

@@ -2,6 +2,7 @@
 
 use std::io::Read;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use env::Monotonic;
@@ -75,6 +76,12 @@ impl Transport {
     #[must_use]
     pub fn active_since(&self, id: MemberId) -> Option<Monotonic> {
         self.members.peer(id)?.active_since()
+    }
+
+    /// The shorter round-trip time of a peer's last two probes; `None` if both failed.
+    #[must_use]
+    pub fn round_trip(&self, id: MemberId) -> Option<Duration> {
+        self.members.peer(id)?.round_trip()
     }
 
     /// Changes the server version advertised to peers.

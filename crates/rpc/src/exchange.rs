@@ -99,7 +99,8 @@ impl GrpcExchange {
                     }
                 }
                 State::Streaming(responses) => {
-                    let mut channel = Channel::new(connection, stream, &mut self.inbox, traffic);
+                    let mut channel =
+                        Channel::new(connection, stream, &mut self.inbox, &self.scope);
                     let outcome = responses.poll(&mut channel, context);
                     let (received, sent) = channel.finish(context);
                     self.call.iter().for_each(|call| call.count(received, sent));

@@ -16,7 +16,7 @@ mod session;
 mod wire;
 
 pub use exchange::GrpcExchange;
-pub use metrics::calls::Call;
+pub use metrics::foreign::ForeignCall;
 pub use scope::Settings;
 pub use session::{Grpc, Session};
 pub use wire::metadata::Metadata;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use activity::{Activity, Source};
 use service::{Caller, DynService, Remote};
 
 use crate::metrics::calls::Calls;
@@ -25,6 +26,7 @@ pub(crate) struct Shared {
     pub(crate) settings: Settings,
     pub(crate) calls: Calls,
     pub(crate) traffic: Traffic,
+    pub(crate) activity: Arc<Activity>,
 }
 
 /// What the calls of one connection share as long as their credentials are the same.
@@ -32,9 +34,18 @@ pub(crate) struct Scope {
     pub(crate) shared: Arc<Shared>,
     pub(crate) remote: Remote,
     pub(crate) caller: Caller,
+    /// The same as the caller's.
+    pub(crate) source: Arc<Source>,
 }
 
 impl Scope {
+    /// Gives the caller a new source.
+    pub(crate) fn new(shared: &Arc<Shared>, remote: Remote, caller: Caller) -> Arc<Self> {
+        let source = Arc::new(Source::new(&shared.activity, remote.as_str()));
+        let caller = Caller { source: Some(Arc::clone(&source)), ..caller };
+        Arc::new(Self { shared: Arc::clone(shared), remote, caller, source })
+    }
+
     pub(crate) fn service(&self) -> &dyn DynService {
         &*self.shared.service
     }

@@ -4,6 +4,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use activity::Activity;
+use env::RealClock;
 use http2::Head;
 use proto::error::{Error as EtcdError, Status};
 use service::{Caller, DynService, Remote};
@@ -11,7 +13,8 @@ use telemetry::Registry;
 
 use crate::exchange::GrpcExchange;
 use crate::methods::{Kind, Method, names};
-use crate::metrics::calls::{Call, Calls};
+use crate::metrics::calls::Calls;
+use crate::metrics::foreign::ForeignCall;
 use crate::metrics::traffic::{Traffic, VersionCounters};
 use crate::scope::{Scope, Settings, Shared};
 use crate::wire::inbox::Inbox;
@@ -30,20 +33,40 @@ impl Grpc {
     pub fn new(service: Arc<impl DynService>, settings: Settings, registry: &Registry) -> Self {
         let traffic = Traffic::new(registry);
         let calls = Calls::new(registry, settings.handling_times);
-        Self(Arc::new(Shared { service, settings, calls, traffic }))
+        let activity = Arc::new(Activity::new(Arc::new(RealClock::new())));
+        Self(Arc::new(Shared { service, settings, calls, traffic, activity }))
     }
 
-    /// Counts the start of a call that arrives by another transport. `None` for an unknown method.
+    /// Counts the calls in a member's activity, whose timeline tells where a slow one waited.
+    ///
+    /// # Panics
+    /// If the services have been cloned.
     #[must_use]
-    pub fn start_call(&self, service: &str, method: &str) -> Option<Call> {
-        Method::named(service, method).ok().map(|method| self.0.calls.start(method))
+    pub fn with_activity(mut self, activity: Arc<Activity>) -> Self {
+        Arc::get_mut(&mut self.0).expect("the services are not shared yet").activity = activity;
+        self
+    }
+
+    /// Counts the start of a call that arrives by another transport, and sets the caller's source.
+    /// `None` for an unknown method.
+    #[must_use]
+    pub fn start_call(
+        &self,
+        (service, method): (&str, &str),
+        remote: Remote,
+        caller: &mut Caller,
+    ) -> Option<ForeignCall> {
+        let method = Method::named(service, method).ok()?;
+        let scope = Scope::new(&self.0, remote, Caller::default());
+        caller.source = Some(Arc::clone(&scope.source));
+        Some(ForeignCall::start(scope, method))
     }
 
     /// The services for one connection.
     #[must_use]
     pub fn session(&self, remote: Remote) -> Session {
-        let scope = Scope { shared: Arc::clone(&self.0), remote, caller: Caller::default() };
-        Session { scope: Arc::new(scope), versions: VersionCounters::default() }
+        let scope = Scope::new(&self.0, remote, Caller::default());
+        Session { scope, versions: VersionCounters::default() }
     }
 }
 
@@ -92,15 +115,14 @@ impl Session {
     }
 
     fn scope_of(&mut self, head: &CallHead<'_>) -> Arc<Scope> {
-        let Scope { shared, remote, caller } = &*self.scope;
+        let Scope { shared, remote, caller, .. } = &*self.scope;
         let common_name = remote.common_name().filter(|_| !head.is_from_gateway);
         let (token, requires_leader) = (head.token(), head.requires_leader());
         let latest = (caller.token.as_deref(), caller.requires_leader, caller.common_name.as_ref());
         if latest != (token, requires_leader, common_name) {
             let (token, common_name) = (token.map(str::to_owned), common_name.cloned());
-            let caller = Caller { token, requires_leader, common_name };
-            self.scope =
-                Arc::new(Scope { shared: Arc::clone(shared), remote: remote.clone(), caller });
+            let caller = Caller { token, requires_leader, common_name, source: None };
+            self.scope = Scope::new(shared, remote.clone(), caller);
         }
         Arc::clone(&self.scope)
     }

@@ -1,36 +1,40 @@
-//! Counts the JSON gateway's calls in the `grpc_server_*` metrics, as Go does.
+//! Counts the JSON gateway's calls in the `grpc_server_*` metrics, as Go does, and in the member's
+//! activity.
 
+use std::any::Any;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use bytes::Bytes;
 use gateway::{CallMetrics, Route};
 use proto::error::Code;
-use rpc::Grpc;
+use rpc::{ForeignCall, Grpc};
+use service::{Caller, Remote};
 
 /// The gRPC counters, as the gateway uses them.
 pub struct GatewayMetrics(pub Grpc);
 
-struct GatewayCall(Mutex<rpc::Call>);
+struct GatewayCall(Mutex<ForeignCall>);
 
 impl gateway::Metrics for GatewayMetrics {
-    fn start(&self, route: &Route) -> Box<dyn CallMetrics> {
-        let call = self.0.start_call(route.service, route.method);
+    fn start(&self, route: &Route, remote: Remote, caller: &mut Caller) -> Box<dyn CallMetrics> {
+        let call = self.0.start_call((route.service, route.method), remote, caller);
         Box::new(GatewayCall(Mutex::new(call.expect("every route is a gRPC method"))))
     }
 }
 
 impl GatewayCall {
-    fn lock(&self) -> MutexGuard<'_, rpc::Call> {
+    fn lock(&self) -> MutexGuard<'_, ForeignCall> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl CallMetrics for GatewayCall {
-    fn received(&self) {
-        self.lock().received();
+    fn received(&self, request: &dyn Any, encoded: Bytes) {
+        self.lock().received(request, encoded);
     }
 
-    fn sent(&self) {
-        self.lock().sent();
+    fn sent(&self, response: &dyn Any, bytes: usize) {
+        self.lock().sent(response, bytes);
     }
 
     fn finish(&self, code: Code) {

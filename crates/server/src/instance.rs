@@ -12,6 +12,7 @@ use telemetry::Registry;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use crate::deployment::Deployment;
 use crate::listeners::{self, ClientListeners, Listeners};
 use crate::peers::PeerService;
 use crate::router::Routes;
@@ -81,10 +82,12 @@ impl Instance {
             never = peers.refuse_connections(), if is_first_start => match never {},
         };
         let node = member.node().clone();
-        let api = Arc::new(api::Server::new(node.clone(), member::api_settings(config)));
+        let api = api::Server::new(node.clone(), member::api_settings(config));
+        let api = Arc::new(api.with_deployment(Deployment::new(&clients, &peers, &metrics, &security)));
         let routes = routes(config, environment, Arc::clone(&api), &security, &registry);
         let v2 = member::v2_api(config, &node, &api, &transport, &registry);
         let routes = routes.with_tracer(tracer.clone()).with_v2(v2);
+        let routes = routes.with_console(crate::console_source::console(config, &node, &api));
         let (close_others, others_closed) = watch::channel(false);
         let limits = listeners::limits(config);
 

@@ -17,6 +17,8 @@
 //! through `tracing`), catches no signals and never exits.
 
 mod access;
+mod deployment;
+mod console_source;
 mod environment;
 mod error;
 mod gateway_metrics;

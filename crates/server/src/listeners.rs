@@ -162,6 +162,10 @@ impl ClientListeners {
         })
     }
 
+    pub fn sockets(&self) -> impl Iterator<Item = &Bound> {
+        self.grpc.0.iter().chain(&self.http.0)
+    }
+
     /// Serves clients until `stop` turns true.
     pub async fn serve(self, routes: Routes, limits: Limits, stop: watch::Receiver<bool>) {
         let connections = Some(Arc::new(Semaphore::new(self.connections_max)));

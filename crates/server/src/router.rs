@@ -1,11 +1,12 @@
 //! Dispatches the requests of a client connection: gRPC to `rpc`, everything else through the
-//! access controller to the JSON gateway, the v2 API or the HTTP endpoints.
+//! access controller to the JSON gateway, the v2 API, the console or the HTTP endpoints.
 
 use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use config::Config;
+use console::Console;
 use diagnostics::{PPROF_PATH, Profiles, Tracer};
 use futures_util::future::BoxFuture;
 use gateway::Gateway;
@@ -22,6 +23,7 @@ use telemetry::Registry;
 use v2http::V2Api;
 
 use crate::access::{self, AccessControl};
+use crate::console_source::ConsoleSource;
 use crate::gateway_metrics::GatewayMetrics;
 use crate::{Environment, http2_debug};
 
@@ -64,6 +66,8 @@ struct Handlers {
     gateway: Option<Gateway<api::Server>>,
     /// `None` without `--enable-v2`.
     v2: Option<Arc<V2Api<api::Server>>>,
+    /// `None` without `--enable-ui`.
+    console: Option<Arc<Console<ConsoleSource>>>,
     access: AccessControl,
     client_endpoints: Endpoints<api::Server>,
     metrics_endpoints: Endpoints<api::Server>,
@@ -90,7 +94,7 @@ impl Routes {
             slow_call: config.warning_unary_request_duration,
             handling_times: config.extensive_metrics,
         };
-        let grpc = Grpc::new(Arc::clone(&api), settings, registry);
+        let grpc = Grpc::new(Arc::clone(&api), settings, registry).with_activity(api.counters());
         let gateway = config.enable_grpc_gateway.then(|| {
             let metrics = Arc::new(GatewayMetrics(grpc.clone()));
             Gateway::new(Arc::clone(&api), settings.request_bytes_max, metrics)
@@ -100,6 +104,7 @@ impl Routes {
             grpc,
             gateway,
             v2: None,
+            console: None,
             access: AccessControl::new(config),
             metrics_endpoints: endpoints.for_metrics(),
             client_endpoints: endpoints,
@@ -119,6 +124,13 @@ impl Routes {
     /// Serves the v2 API. Must be called before the routes are cloned.
     pub fn with_v2(mut self, v2: Option<V2Api<api::Server>>) -> Self {
         Arc::get_mut(&mut self.0).expect("the routes are not shared yet").v2 = v2.map(Arc::new);
+        self
+    }
+
+    /// Serves the console. Must be called before the routes are cloned.
+    pub fn with_console(mut self, console: Option<Console<ConsoleSource>>) -> Self {
+        let handlers = Arc::get_mut(&mut self.0).expect("the routes are not shared yet");
+        handlers.console = console.map(Arc::new);
         self
     }
 
@@ -177,6 +189,7 @@ pub struct Router {
 enum Call {
     Gateway { gateway: Gateway<api::Server>, path: String, body: RequestBody },
     V2 { v2: Arc<V2Api<api::Server>>, body: RequestBody },
+    Console { console: Arc<Console<ConsoleSource>>, body: RequestBody },
     Endpoint,
 }
 
@@ -184,6 +197,11 @@ impl Router {
     /// Picks the handler. The body of a request for an endpoint is dropped at once: if an unread
     /// body lives until the response is polled and garbage follows it, hyper loses the response.
     fn route(&self, head: &Parts, body: RequestBody) -> Call {
+        if let Some(console) = &self.handlers.console
+            && console::serves(head.uri.path())
+        {
+            return Call::Console { console: Arc::clone(console), body };
+        }
         if let Some(v2) = self.handlers.v2.as_ref().filter(|v2| v2.serves(head)) {
             return Call::V2 { v2: Arc::clone(v2), body };
         }
@@ -209,12 +227,18 @@ impl Router {
         }
         let origin = self.handlers.access.allowed_origin(&head);
         let mut response = match call {
+            // No other origin may read its pages, so it gets no CORS headers.
+            Call::Console { console, body } => {
+                let reply = console.call(&head, body, &self.remote, self.connection.is_tls);
+                return Box::pin(reply).await.map(boxed);
+            }
             _ if head.method == Method::OPTIONS => empty_response(StatusCode::OK),
             Call::Gateway { path, .. } if path == "/v3" => {
                 httpd::head::moved(&head, "/v3/").map(boxed)
             }
             Call::Gateway { gateway, path, body } => {
-                gateway.call(&path, Request::from_parts(head, body)).await.map(boxed)
+                let request = Request::from_parts(head, body);
+                gateway.call(&path, self.remote.clone(), request).await.map(boxed)
             }
             // Boxed, so that the futures of other requests do not grow.
             Call::V2 { v2, body } => Box::pin(v2.call(&head, body, &self.remote)).await.map(boxed),

@@ -82,9 +82,14 @@ impl TransportSecurity {
         self.common_names_are_users
     }
 
+    /// The loaded files of each side.
+    pub fn contexts(&self) -> Arc<[Arc<Context>]> {
+        self.client.iter().chain([&self.peer]).cloned().collect()
+    }
+
     /// Exports the expiry metrics, and refreshes the files until the runtime shuts down.
     pub fn monitor(&self, registry: &Registry) {
-        let contexts: Arc<[_]> = self.client.iter().chain([&self.peer]).cloned().collect();
+        let contexts = self.contexts();
         tls::register_metrics(registry, &contexts);
         tokio::spawn(async move {
             loop {

@@ -47,6 +47,8 @@ pub struct Caller {
     /// The common name of the client's verified certificate, which is the user if there is no
     /// token. Never set for the JSON gateway.
     pub common_name: Option<Arc<str>>,
+    /// Where the transport counts the caller's requests. The API adds what only it knows.
+    pub source: Option<Arc<activity::Source>>,
 }
 
 impl std::fmt::Debug for Caller {
@@ -56,6 +58,7 @@ impl std::fmt::Debug for Caller {
             .field("token", &self.token.as_ref().map(|_| "<redacted>"))
             .field("requires_leader", &self.requires_leader)
             .field("common_name", &self.common_name)
+            .field("source", &self.source)
             .finish()
     }
 }

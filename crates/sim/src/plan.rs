@@ -232,6 +232,7 @@ fn options(number: usize, initial: &str, flags: &Flags) -> Options {
         checks: flags.checks,
         limits: flags.limits,
         scrub_interval: Duration::from_secs(10),
+        auto_defrag: false,
         downgrade_check: Some(Duration::from_secs(5)),
         force_new_cluster: false,
         skip_first_ticks: true,

@@ -87,6 +87,13 @@ impl Acceptor {
         Ok(Self { context: context.clone(), kind, pending: Arc::default() })
     }
 
+    /// Whether a handshake needs a trusted client certificate.
+    #[must_use]
+    pub fn requires_certificate(&self) -> bool {
+        let options = &self.context.options;
+        options.client_cert_auth || options.trusted_ca_file.is_some()
+    }
+
     /// Runs the handshake and returns the stream with the client's verified certificate, if one
     /// is required. Logs a failure and returns `None`. `remote` is `None` on unix sockets.
     pub async fn accept<S: AsyncRead + AsyncWrite + Unpin + Send>(
@@ -126,8 +133,7 @@ impl Acceptor {
         // Files are read only once a ClientHello has arrived.
         let hello = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), stream).await?;
         attempt.server_name = hello.client_hello().server_name().unwrap_or_default().to_owned();
-        let options = &self.context.options;
-        if options.client_cert_auth || options.trusted_ca_file.is_some() {
+        if self.requires_certificate() {
             attempt.verifier = Some(Verifier::for_listener(&self.context));
         }
         let config = Arc::new(self.config(attempt.verifier.clone()));

@@ -105,17 +105,47 @@ fn register<const N: usize>(
 }
 
 fn collect_expiries(context: &Context, series: &mut Series<3>) {
-    let mut add = |path: &Path, certificates: &[Certificate]| {
-        for it in certificates {
-            let labels = [path.display().to_string(), format_serial(it.serial()), it.subject()];
-            series.insert(labels, it.not_after() as f64);
-        }
-    };
-    for identity in context.identity.iter().chain(&context.client_identity) {
-        add(identity.path(), &identity.cached().0.certificates);
+    for it in context.expiries() {
+        series.insert([it.file, it.serial, it.subject], it.not_after as f64);
     }
-    if let Some(roots) = &context.roots {
-        add(roots.path(), &roots.cached().0);
+}
+
+/// When a certificate in use expires.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Expiry {
+    /// The path of the file that holds the certificate.
+    pub file: String,
+    /// The serial number, as logs show it.
+    pub serial: String,
+    /// The distinguished name.
+    pub subject: String,
+    /// Seconds since 1970.
+    pub not_after: i64,
+    /// Whether the file is the trusted CA file.
+    pub is_trusted_ca: bool,
+}
+
+impl Context {
+    /// The expiry of each certificate that is presented or trusted, as last loaded.
+    #[must_use]
+    pub fn expiries(&self) -> Vec<Expiry> {
+        let mut expiries = Vec::new();
+        let mut add = |path: &Path, certificates: &[Certificate], is_trusted_ca| {
+            expiries.extend(certificates.iter().map(|it| Expiry {
+                file: path.display().to_string(),
+                serial: format_serial(it.serial()),
+                subject: it.subject(),
+                not_after: it.not_after(),
+                is_trusted_ca,
+            }));
+        };
+        for identity in self.identity.iter().chain(&self.client_identity) {
+            add(identity.path(), &identity.cached().0.certificates, false);
+        }
+        if let Some(roots) = &self.roots {
+            add(roots.path(), &roots.cached().0, true);
+        }
+        expiries
     }
 }
 

@@ -35,7 +35,7 @@ pub use auto::self_signed;
 pub use connector::{Connector, Protocol};
 pub use context::Context;
 pub use error::{Error, describe};
-pub use expiry::register_metrics;
+pub use expiry::{Expiry, register_metrics};
 pub use options::{Options, Version};
 pub use suites::is_cipher_suite;
 pub use tokio_rustls::client::TlsStream as ClientStream;

@@ -71,6 +71,8 @@ pub enum Event<H> {
     /// Expires the earlier views that were already retained at the previous such tick. Watchers
     /// that still need them are cancelled as compacted.
     PastTick,
+    /// Changes nothing. It wakes the hub's caller, to read [`Hub::lagging`](crate::Hub::lagging).
+    Wake,
 }
 
 /// An output of the hub, for the caller to perform.

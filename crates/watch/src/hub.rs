@@ -3,6 +3,7 @@
 //! This file handles client requests and accounts for stream queues; [`delivery`] sends events.
 
 mod delivery;
+pub(crate) mod lag;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -118,6 +119,7 @@ impl<H: History> Hub<H> {
             Event::Drained(stream, bytes) => self.drained(stream, bytes),
             Event::ProgressTick(slot) => self.progress_tick(slot, &mut actions),
             Event::PastTick => self.views.tick(),
+            Event::Wake => {}
         }
         Ok(actions)
     }

@@ -46,6 +46,15 @@ pub(crate) struct Principal {
     pub(crate) identity: Identity,
 }
 
+impl Principal {
+    /// Lets the transport find the entry of a write that turns out slow.
+    pub(crate) fn note_applied(&self, index: types::Index) {
+        if let Some(source) = &self.caller.source {
+            source.applied(index.get());
+        }
+    }
+}
+
 impl Server {
     /// Checks the caller against a rule.
     pub(crate) async fn authorize(&self, caller: &Caller, rule: Rule) -> Result<Principal, Error> {
@@ -81,15 +90,19 @@ impl Server {
 
     /// The caller's current identity, regardless of any rule.
     pub(crate) async fn identity(&self, caller: &Caller) -> Result<Identity, ::auth::Error> {
-        match (caller.token.as_deref(), &caller.common_name) {
+        let identity = match (caller.token.as_deref(), &caller.common_name) {
             // Boxed, because most calls have no token and would otherwise carry the lookup's state
             // in their future.
             (Some(token), _) if self.node.view().auth.is_enabled() => {
-                Box::pin(self.node.tokens().identify(token)).await
+                Box::pin(self.node.tokens().identify(token)).await?
             }
-            (None, Some(_)) => Ok(certificate_user(&self.node.view(), caller)),
-            _ => Ok(Identity::default()),
+            (None, Some(_)) => certificate_user(&self.node.view(), caller),
+            _ => return Ok(Identity::default()),
+        };
+        if let Some(source) = &caller.source {
+            source.identify(&identity.user);
         }
+        Ok(identity)
     }
 
     /// The principal's identity in `view`. Users and roles may have changed since it was

@@ -33,6 +33,7 @@ pub(crate) fn open(
 ) -> Result<(Requests<WatchRequest>, Replies<WatchResponse>), Error> {
     server.check_member(caller, Rule::Stream)?;
     let (hub, responses) = server.node.open_watch();
+    responses.set_source(caller.source.clone());
     let session = Arc::new(Session {
         server: server.clone(),
         creates: Semaphore::new(CREATES_MAX),

@@ -8,6 +8,7 @@ pub const FLAGS: &[Flag] = &[
     flag("advertise-client-urls", Kind::Urls, "http://localhost:2379", Status::Supported, "Client URLs published to other members and clients"),
     flag("auto-compaction-mode", Kind::Text, "periodic", Status::Supported, "Unit of --auto-compaction-retention: periodic or revision"),
     flag("auto-compaction-retention", Kind::Text, "0", Status::Supported, "History kept by auto compaction; 0 turns it off"),
+    flag("auto-defrag", Kind::Bool, "false", Status::Supported, "Defragment online whenever much of the database file is free; never compacts"),
     flag("discovery-cacert", Kind::Text, "", Status::Supported, "CA for v3 discovery endpoints"),
     flag("discovery-cert", Kind::Text, "", Status::Supported, "Client certificate for v3 discovery"),
     flag("discovery-dial-timeout", Kind::Duration, "2s", Status::Supported, "Dial timeout for v3 discovery"),

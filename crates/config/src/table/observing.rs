@@ -12,6 +12,7 @@ pub const FLAGS: &[Flag] = &[
     flag("enable-distributed-tracing", Kind::Bool, "false", Status::Supported, "Turn on OpenTelemetry tracing"),
     flag("enable-log-rotation", Kind::Bool, "false", Status::Supported, "Rotate the single log output file"),
     flag("enable-pprof", Kind::Bool, "false", Status::Supported, "Serve CPU profiles at /debug/pprof/profile on client URLs; Go's other profiles do not exist"),
+    flag("enable-ui", Kind::Bool, "false", Status::Supported, "Serve a read-only web console at /ui/ on client URLs"),
     flag("listen-metrics-urls", Kind::Urls, "", Status::Supported, "Extra listeners for metrics and health"),
     flag("log-format", Kind::Text, "json", Status::Supported, "Log format: json or console"),
     flag("log-level", Kind::Text, "info", Status::Supported, "Log level: debug, info, warn, error, panic or fatal"),

@@ -11,6 +11,7 @@
 //! - `LOST`: like `EIO`, but the file's writes since its last sync are lost.
 //! - `DEAD`: like `EIO`, and all later operations of this kind fail too.
 //! - `ENOSPC`: this operation and all later ones of this kind fail.
+//! - `SLOW`: nothing fails, but every operation of this kind takes 100 ms longer.
 //!
 //! A failed write has written its first half, rounded down to a sector boundary.
 
@@ -72,6 +73,7 @@ enum Error {
     Lost,
     Dead,
     Enospc,
+    Slow,
 }
 
 impl Fault {
@@ -83,6 +85,7 @@ impl Fault {
             "LOST" => Error::Lost,
             "DEAD" => Error::Dead,
             "ENOSPC" => Error::Enospc,
+            "SLOW" => Error::Slow,
             _ => return None,
         };
         let count: u64 = words.next()?.parse().ok()?;
@@ -114,6 +117,10 @@ impl Faults {
         }
         let fault = fault.as_mut()?;
         if fault.operation != operation || fault.file != kind(path) {
+            return None;
+        }
+        if fault.error == Error::Slow {
+            std::thread::sleep(std::time::Duration::from_millis(100));
             return None;
         }
         if fault.left == DONE {
@@ -149,7 +156,7 @@ impl Faults {
 impl From<Error> for io::Error {
     fn from(error: Error) -> Self {
         Self::from_raw_os_error(match error {
-            Error::Eio | Error::Lost | Error::Dead => EIO,
+            Error::Eio | Error::Lost | Error::Dead | Error::Slow => EIO,
             Error::Enospc => ENOSPC,
         })
     }

@@ -206,6 +206,7 @@ fn options(data: PathBuf) -> Options {
         persist_checkpoints: false,
         checks: node::Checks::default(),
         scrub_interval: node::SCRUB_INTERVAL,
+        auto_defrag: false,
         downgrade_check: None,
         force_new_cluster: false,
         skip_first_ticks: true,

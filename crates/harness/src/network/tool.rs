@@ -32,7 +32,11 @@ impl Tool {
         Self::find("ip", "iproute2")
     }
 
-    fn find(name: &str, package: &str) -> Result<Self> {
+    /// The program `name`, which the Debian package `package` contains.
+    ///
+    /// # Errors
+    /// If it is missing and cannot be installed.
+    pub fn find(name: &str, package: &str) -> Result<Self> {
         let searched = std::env::var_os("PATH").unwrap_or_default();
         let mut folders: Vec<PathBuf> = std::env::split_paths(&searched).collect();
         folders.extend(["/usr/sbin", "/sbin"].map(PathBuf::from));

@@ -5,12 +5,14 @@
 
 use std::task::{Context, Poll, ready};
 
+use activity::StreamMeter;
 use bytes::Bytes;
 use http2::{Connection, Stream};
 use prost::{Message, Name};
 use proto::error::Status;
 
 use crate::metrics::traffic::Traffic;
+use crate::scope::Scope;
 use crate::wire::codec::{self, PREFIX_BYTES};
 use crate::wire::inbox::Inbox;
 use crate::wire::metadata::Metadata;
@@ -44,6 +46,7 @@ pub(crate) struct Channel<'a> {
     stream: Stream,
     inbox: &'a mut Inbox,
     traffic: &'a Traffic,
+    meter: StreamMeter<'a>,
     received: Tally,
     sent: Tally,
 }
@@ -53,15 +56,16 @@ impl<'a> Channel<'a> {
         connection: &'a mut Connection<Metadata>,
         stream: Stream,
         inbox: &'a mut Inbox,
-        traffic: &'a Traffic,
+        scope: &'a Scope,
     ) -> Self {
+        let (traffic, meter) = (&scope.shared.traffic, StreamMeter::new(&scope.source));
         let (received, sent) = Default::default();
-        Self { connection, stream, inbox, traffic, received, sent }
+        Self { connection, stream, inbox, traffic, meter, received, sent }
     }
 
     /// The next request; `None` once the client has half-closed the stream. An error is final, and
     /// is counted with the label `api`.
-    pub(super) fn next_request<Q: Message + Name + Default>(
+    pub(super) fn next_request<Q: Message + Name + Default + 'static>(
         &mut self,
         api: &'static str,
     ) -> Poll<Option<Result<Q, Status>>> {
@@ -70,9 +74,12 @@ impl<'a> Channel<'a> {
         }
         let Some(message) = ready!(self.inbox.next()) else { return Poll::Ready(None) };
         let bytes = message.as_ref().map_or(0, Bytes::len);
-        let request = message.and_then(codec::decode);
-        match request {
-            Ok(_) => self.received.add(bytes),
+        let request = message.and_then(codec::decode::<Q>);
+        match &request {
+            Ok(request) => {
+                self.received.add(bytes);
+                self.meter.received(request, bytes);
+            }
             Err(_) => self.traffic.receive_failed(api),
         }
         Poll::Ready(Some(request))
@@ -84,7 +91,7 @@ impl<'a> Channel<'a> {
     }
 
     /// Encodes a response into the connection's buffer.
-    pub(super) fn send(&mut self, response: &impl Message) -> Result<(), Status> {
+    pub(super) fn send(&mut self, response: &(impl Message + 'static)) -> Result<(), Status> {
         let len = response.encoded_len();
         let prefix = codec::prefix(len)?;
         self.connection.send_with(self.stream, PREFIX_BYTES + len, |buffer| {
@@ -92,6 +99,7 @@ impl<'a> Channel<'a> {
             response.encode_raw(buffer);
         });
         self.sent.add(len);
+        self.meter.sent(response, len);
         Ok(())
     }
 

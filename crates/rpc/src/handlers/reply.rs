@@ -67,7 +67,7 @@ impl ResponseStream {
     }
 }
 
-impl<T: Message> Responses for Replies<T> {
+impl<T: Message + 'static> Responses for Replies<T> {
     fn poll(
         &mut self,
         channel: &mut Channel<'_>,

@@ -1,23 +1,22 @@
 //! Calls with a single request message: unary calls and response streams.
 
-use std::any::Any;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::Instant;
 
+use activity::StreamMeter;
 use bytes::Bytes;
 use prost::{Message, Name};
 use proto::error::Status;
 use proto::etcdserverpb::RangeRequest;
 use service::stream::Boxed;
-use service::{Caller, DynService, RangeReply, Replies};
+use service::{Caller, ChunkedRange, DynService, RangeReply, Replies};
 
 use super::channel::Channel;
 use super::reply::{Reply, ReplyFuture, Responses};
 use crate::methods::Method;
 use crate::metrics::stats::Stats;
 use crate::scope::Scope;
-use crate::wire::codec::{decode, encode};
+use crate::wire::codec::{PREFIX_BYTES, decode, encode};
 
 /// A method of the API.
 type Api<Q, R> = for<'a> fn(&'a dyn DynService, &'a Caller, Q) -> Boxed<'a, Result<R, Status>>;
@@ -35,33 +34,33 @@ impl Request {
         Q: Message + Name + Default + 'static,
         R: Message + 'static,
     {
-        let request = decode(self.message.clone())?;
+        let request: Q = decode(self.message.clone())?;
+        let mut stats = Stats::begin(self.scope, self.method, &request, self.message);
         Ok(Box::pin(async move {
-            let started_at = Instant::now();
-            let result = api(self.scope.service(), &self.scope.caller, request).await;
-            self.log::<Q>(started_at, result.as_ref().ok().map(|reply| reply as &dyn Any));
-            encode(result?).await.map(Reply::Message)
+            let reply = api(stats.scope.service(), &stats.scope.caller, request).await?;
+            stats.replied(&reply);
+            let framed = encode(reply).await?;
+            stats.succeed(framed.len() - PREFIX_BYTES);
+            Ok(Reply::Message(framed))
         }))
     }
 
     /// Like [`Self::unary`], but a large response is sent while it is read.
     pub(super) fn range(self) -> Result<ReplyFuture, Status> {
-        let request = decode(self.message.clone())?;
+        let request: RangeRequest = decode(self.message.clone())?;
+        let mut stats = Stats::begin(self.scope, self.method, &request, self.message);
         Ok(Box::pin(async move {
-            let started_at = Instant::now();
-            let result = self.scope.service().range_chunked(&self.scope.caller, request).await;
-            self.log::<RangeRequest>(
-                started_at,
-                match &result {
-                    Ok(RangeReply::Whole(whole)) => Some(whole),
-                    Ok(RangeReply::Chunked(chunked)) => Some(chunked),
-                    Err(_) => None,
-                },
-            );
-            match result? {
-                RangeReply::Whole(whole) => encode(whole).await.map(Reply::Message),
+            let reply = stats.scope.service().range_chunked(&stats.scope.caller, request).await?;
+            match reply {
+                RangeReply::Whole(whole) => {
+                    stats.replied(&whole);
+                    let framed = encode(whole).await?;
+                    stats.succeed(framed.len() - PREFIX_BYTES);
+                    Ok(Reply::Message(framed))
+                }
                 RangeReply::Chunked(range) => {
-                    Ok(Reply::pieces(Pieces { len: Some(range.bytes), pieces: range.chunks }))
+                    stats.replied(&range);
+                    Ok(Reply::pieces(Pieces { range, has_begun: false, stats: Some(stats) }))
                 }
             }
         }))
@@ -73,7 +72,9 @@ impl Request {
         R: Message + 'static,
     {
         let Self { method, scope, message } = self;
-        let request = decode(message)?;
+        let bytes = message.len();
+        let request: Q = decode(message)?;
+        StreamMeter::new(&scope.source).received(&request, bytes);
         Ok(Box::pin(async move {
             // A learner serves snapshots, and no other stream.
             if method != Method::Snapshot {
@@ -83,25 +84,15 @@ impl Request {
             Ok(Reply::stream(scope, replies))
         }))
     }
-
-    /// Logs a finished call if it is slow. The API has consumed the request, so it is decoded again.
-    fn log<Q>(&self, started_at: Instant, reply: Option<&dyn Any>)
-    where
-        Q: Message + Name + Default + 'static,
-    {
-        if let Some(stats) = Stats::if_logged(started_at, self.scope.shared.settings.slow_call)
-            && let Ok(request) = decode::<Q>(self.message.clone())
-        {
-            stats.log(self.method.path(), &self.scope.remote, &request, reply);
-        }
-    }
 }
 
 /// One encoded message that arrives in pieces.
 struct Pieces {
-    /// The message's length, until its prefix is sent.
-    len: Option<usize>,
-    pieces: Replies<Bytes>,
+    range: ChunkedRange,
+    /// The message's prefix has been sent.
+    has_begun: bool,
+    /// `None` after the last piece.
+    stats: Option<Stats>,
 }
 
 impl Responses for Pieces {
@@ -110,13 +101,18 @@ impl Responses for Pieces {
         channel: &mut Channel<'_>,
         context: &mut Context<'_>,
     ) -> Poll<Result<(), Status>> {
-        if let Some(len) = self.len.take() {
-            channel.send_prefix(len)?;
+        if !std::mem::replace(&mut self.has_begun, true) {
+            channel.send_prefix(self.range.bytes)?;
         }
         while channel.has_room() {
-            match ready!(self.pieces.poll_next(context)) {
+            match ready!(self.range.chunks.poll_next(context)) {
                 Some(piece) => channel.send_piece(piece?),
-                None => return Poll::Ready(Ok(())),
+                None => {
+                    if let Some(stats) = self.stats.take() {
+                        stats.succeed(self.range.bytes);
+                    }
+                    return Poll::Ready(Ok(()));
+                }
             }
         }
         Poll::Pending

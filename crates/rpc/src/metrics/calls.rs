@@ -43,7 +43,7 @@ const HANDLING_BOUNDS: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.
 enum Unused {
     /// Every series, with the value zero.
     Zeros,
-    /// No series: etcd registers these services after it has initialized its metrics.
+    /// No series: etcd lacks these services, or registers them after it has initialized its metrics.
     Nothing,
 }
 
@@ -77,10 +77,11 @@ impl Counts {
             methods::Kind::BidiStream => "bidi_stream",
         };
         let (name, service) = (method.name(), method.service());
-        let is_recipe = matches!(service, "v3lockpb.Lock" | "v3electionpb.Election");
+        let is_lazy =
+            matches!(service, "v3lockpb.Lock" | "v3electionpb.Election" | "oxetcd.v1.Inspect");
         Self {
             labels: [("grpc_method", name), ("grpc_service", service), ("grpc_type", kind)],
-            unused: if is_recipe { Unused::Nothing } else { Unused::Zeros },
+            unused: if is_lazy { Unused::Nothing } else { Unused::Zeros },
             started: Counter::new(),
             received: Counter::new(),
             sent: Counter::new(),

@@ -1,22 +1,45 @@
-//! Logs calls with their content and duration, and warns of slow ones.
+//! Times unary calls and counts them in the member's activity. Logs them with their content, and
+//! warns of slow ones, with their sender and where they waited.
 //!
 //! As in etcd, only KV messages are described; other calls are logged with just their method.
 
 use std::any::Any;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use bytes::Bytes;
 use go_format::GoDuration;
 use prost::Message;
 use proto::etcdserverpb as pb;
 use proto::raw;
 use proto::redacted::Redacted;
-use service::{ChunkedRange, Remote};
+use service::ChunkedRange;
 use telemetry::Timestamp;
 
-/// The duration of a finished call that is to be logged.
+use crate::methods::Method;
+use crate::scope::Scope;
+use crate::wire::codec::decode;
+
+/// A unary call in progress. It is counted and logged when it is dropped, so a call that its client
+/// gave up on is too.
 pub(crate) struct Stats {
-    took: Duration,
-    is_slow: bool,
+    pub(crate) scope: Arc<Scope>,
+    method: Method,
+    /// The API consumes the request, so the logger decodes it again.
+    message: Bytes,
+    call: activity::Call,
+    reply: LoggedReply,
+    /// `None` unless the call has succeeded.
+    reply_bytes: Option<usize>,
+}
+
+/// What is logged of a response, besides its size.
+#[derive(Clone, Copy, Default)]
+struct LoggedReply {
+    /// The keys in the range, or the keys deleted.
+    count: i64,
+    /// A transaction took its `success` branch.
+    succeeded: bool,
 }
 
 /// A request whose content is logged.
@@ -38,39 +61,77 @@ struct Numbers {
 }
 
 impl Stats {
-    /// `None` unless the call took longer than `slow`, or all calls are logged.
-    pub(crate) fn if_logged(started_at: Instant, slow: Duration) -> Option<Self> {
-        let took = started_at.elapsed();
-        let is_slow = took > slow;
-        (is_slow || tracing::enabled!(tracing::Level::DEBUG)).then_some(Self { took, is_slow })
+    #[inline(always)]
+    pub(crate) fn begin(
+        scope: Arc<Scope>,
+        method: Method,
+        request: &dyn Any,
+        message: Bytes,
+    ) -> Self {
+        let call = scope.source.begin(request, message.len());
+        Self { scope, method, message, call, reply: LoggedReply::default(), reply_bytes: None }
     }
 
-    /// Logs the call, with its response if it succeeded.
-    pub(crate) fn log(
-        self,
-        path: &str,
-        remote: &Remote,
-        request: &dyn Any,
-        reply: Option<&dyn Any>,
-    ) {
-        let (Self { took, is_slow }, request) = (self, LoggedRequest::of(request));
+    /// Takes note of the response, before it is encoded.
+    #[inline(always)]
+    pub(crate) fn replied(&mut self, reply: &dyn Any) {
+        if let Some(range) = reply.downcast_ref::<raw::RangeResponse>() {
+            self.reply.count = range.count;
+        } else if let Some(range) = reply.downcast_ref::<ChunkedRange>() {
+            self.reply.count = range.count;
+            self.scope.source.start_sending(&mut self.call);
+        } else if let Some(delete) = reply.downcast_ref::<raw::DeleteRangeResponse>() {
+            self.reply.count = delete.deleted;
+        } else if let Some(txn) = reply.downcast_ref::<raw::TxnResponse>() {
+            self.reply.succeeded = txn.succeeded;
+        }
+    }
+
+    /// Finishes a call whose response of `bytes` is ready for the connection.
+    #[inline]
+    pub(crate) fn succeed(mut self, bytes: usize) {
+        self.reply_bytes = Some(bytes);
+    }
+
+    #[cold]
+    fn log(&self, took: Duration, is_slow: bool) {
+        let (source, path) = (&self.scope.source, self.method.path());
+        let waits = source.waits(&self.call, took);
+        if is_slow {
+            let has_failed = self.reply_bytes.is_none();
+            source.record_slow(&self.call, self.method.name(), (took, waits), has_failed);
+        }
+        let request = LoggedRequest::decode(self.method, self.message.clone());
         let Numbers { request_count, request_bytes, reply_count, reply_bytes } =
-            numbers(&request, reply);
-        let (remote, content) = (remote.as_str(), request.redacted());
-        let start = start(took);
-        let took = GoDuration::from(took);
+            numbers(&request, self.reply_bytes.map(|bytes| (self.reply, bytes)));
+        let (remote, user, content) = (source.address(), source.user(), request.redacted());
+        let (start, took) = (start(took), GoDuration::from(took));
+        let wait = |nanos| GoDuration::from(Duration::from_nanos(nanos));
         macro_rules! log_stats {
             ($level:ident) => {
                 tracing::$level!(
                     "start time" = %start, "time spent" = %took, remote,
                     "response type" = %path, "request count" = request_count,
                     "request size" = request_bytes, "response count" = reply_count,
-                    "response size" = reply_bytes, "request content" = %content,
+                    "response size" = reply_bytes, "request content" = %content, user,
+                    queue = %wait(waits.queue_nanos), fsync = %wait(waits.fsync_nanos),
+                    peers = %wait(waits.peers_nanos), apply = %wait(waits.apply_nanos),
+                    send = %wait(waits.send_nanos),
                     "request stats"
                 )
             };
         }
         if is_slow { log_stats!(warn) } else { log_stats!(debug) }
+    }
+}
+
+impl Drop for Stats {
+    fn drop(&mut self) {
+        let took = self.scope.source.finish(&mut self.call, self.reply_bytes);
+        let is_slow = took > self.scope.shared.settings.slow_call;
+        if is_slow || tracing::enabled!(tracing::Level::DEBUG) {
+            self.log(took, is_slow);
+        }
     }
 }
 
@@ -82,18 +143,15 @@ fn start(took: Duration) -> Timestamp {
 }
 
 impl LoggedRequest {
-    fn of(request: &dyn Any) -> Self {
-        if let Some(range) = request.downcast_ref::<pb::RangeRequest>() {
-            Self::Range(range.clone())
-        } else if let Some(put) = request.downcast_ref::<pb::PutRequest>() {
-            Self::Put(put.clone())
-        } else if let Some(delete) = request.downcast_ref::<pb::DeleteRangeRequest>() {
-            Self::DeleteRange(delete.clone())
-        } else if let Some(txn) = request.downcast_ref::<pb::TxnRequest>() {
-            Self::Txn(txn.clone())
-        } else {
-            Self::Other
-        }
+    fn decode(method: Method, message: Bytes) -> Self {
+        let request = match method {
+            Method::Range => decode(message).map(Self::Range),
+            Method::Put => decode(message).map(Self::Put),
+            Method::DeleteRange => decode(message).map(Self::DeleteRange),
+            Method::Txn => decode(message).map(Self::Txn),
+            _ => Ok(Self::Other),
+        };
+        request.unwrap_or(Self::Other)
     }
 
     fn redacted(&self) -> String {
@@ -109,37 +167,18 @@ impl LoggedRequest {
 
 /// Counts as etcd does: a range's keys belong to the response, a put is one request, and a
 /// transaction has the operations of the branch taken.
-fn numbers(request: &LoggedRequest, reply: Option<&dyn Any>) -> Numbers {
-    let reply_as = |count: i64, bytes: usize| (count, bytes as i64);
-    let ((request_count, request_bytes), (reply_count, reply_bytes)) = match request {
-        LoggedRequest::Range(range) => {
-            let whole = reply.and_then(<dyn Any>::downcast_ref::<raw::RangeResponse>);
-            let chunked = reply.and_then(<dyn Any>::downcast_ref::<ChunkedRange>);
-            let counts = whole.map(|reply| reply_as(reply.count, reply.encoded_len()));
-            let counts = counts.or(chunked.map(|reply| reply_as(reply.count, reply.bytes)));
-            ((0, range.encoded_len() as i64), counts.unwrap_or_default())
+fn numbers(request: &LoggedRequest, reply: Option<(LoggedReply, usize)>) -> Numbers {
+    let of_reply = reply.map_or((0, 0), |(reply, bytes)| (reply.count, bytes as i64));
+    let ((request_count, request_bytes), (reply_count, reply_bytes)) = match (request, reply) {
+        (LoggedRequest::Range(range), _) => ((0, range.encoded_len() as i64), of_reply),
+        (LoggedRequest::Put(put), _) => ((1, put.encoded_len() as i64), of_reply),
+        (LoggedRequest::DeleteRange(delete), _) => ((0, delete.encoded_len() as i64), of_reply),
+        (LoggedRequest::Txn(_), None) => Default::default(),
+        (LoggedRequest::Txn(txn), Some((reply, _))) => {
+            let ops = if reply.succeeded { &txn.success } else { &txn.failure };
+            ((ops.len() as i64, ops.iter().map(|op| op.encoded_len() as i64).sum()), of_reply)
         }
-        LoggedRequest::Put(put) => {
-            let reply = reply.and_then(<dyn Any>::downcast_ref::<raw::PutResponse>);
-            let counts = reply.map(|reply| reply_as(0, reply.encoded_len()));
-            ((1, put.encoded_len() as i64), counts.unwrap_or_default())
-        }
-        LoggedRequest::DeleteRange(delete) => {
-            let reply = reply.and_then(<dyn Any>::downcast_ref::<raw::DeleteRangeResponse>);
-            let counts = reply.map(|reply| reply_as(reply.deleted, reply.encoded_len()));
-            ((0, delete.encoded_len() as i64), counts.unwrap_or_default())
-        }
-        LoggedRequest::Txn(txn) => {
-            match reply.and_then(<dyn Any>::downcast_ref::<raw::TxnResponse>) {
-                None => Default::default(),
-                Some(reply) => {
-                    let ops = if reply.succeeded { &txn.success } else { &txn.failure };
-                    let bytes = ops.iter().map(|op| op.encoded_len() as i64).sum();
-                    ((ops.len() as i64, bytes), reply_as(0, reply.encoded_len()))
-                }
-            }
-        }
-        LoggedRequest::Other => ((-1, -1), (-1, -1)),
+        (LoggedRequest::Other, _) => ((-1, -1), (-1, -1)),
     };
     Numbers { request_count, request_bytes, reply_count, reply_bytes }
 }
@@ -155,17 +194,18 @@ mod tests {
         let op = pb::RequestOp { request: Some(Request::RequestRange(range)) };
         let bytes = op.encoded_len() as i64;
         let success = vec![op.clone(), op];
-        let txn = LoggedRequest::of(&pb::TxnRequest { success, ..Default::default() });
-        let reply = |succeeded| raw::TxnResponse { succeeded, ..Default::default() };
-        let taken = numbers(&txn, Some(&reply(true)));
+        let txn = pb::TxnRequest { success, ..Default::default() };
+        let txn = LoggedRequest::decode(Method::Txn, txn.encode_to_vec().into());
+        let reply = |succeeded| Some((LoggedReply { count: 0, succeeded }, 30));
+        let taken = numbers(&txn, reply(true));
         assert_eq!((taken.request_count, taken.request_bytes), (2, 2 * bytes));
-        assert_eq!(numbers(&txn, Some(&reply(false))).request_count, 0);
+        assert_eq!(numbers(&txn, reply(false)).request_count, 0);
     }
 
     #[test]
     fn other_methods_have_no_numbers() {
-        let status = LoggedRequest::of(&pb::StatusRequest::default());
-        let counts = numbers(&status, Some(&pb::StatusResponse::default()));
+        let status = LoggedRequest::decode(Method::Status, Bytes::new());
+        let counts = numbers(&status, Some((LoggedReply::default(), 30)));
         let unknown =
             Numbers { request_count: -1, request_bytes: -1, reply_count: -1, reply_bytes: -1 };
         assert_eq!(counts, unknown);

@@ -221,6 +221,10 @@ impl Peers for Links {
         self.0.active_since(id)
     }
 
+    fn round_trip(&self, id: MemberId) -> Option<Duration> {
+        self.0.round_trip(id)
+    }
+
     fn set_advertised_version(&self, level: Version) {
         self.0.set_advertised_version(level);
     }

@@ -79,6 +79,13 @@ impl Histogram {
         self.inner.shards.iter().map(sum_of).sum()
     }
 
+    /// The upper bound and the count of each bucket, not cumulative. The last bound is infinite.
+    #[must_use]
+    pub fn buckets(&self) -> Vec<(f64, u64)> {
+        let bounds = self.inner.bounds.iter().copied().chain([f64::INFINITY]);
+        bounds.enumerate().map(|(bucket, bound)| (bound, self.bucket(bucket))).collect()
+    }
+
     fn bucket(&self, bucket: usize) -> u64 {
         let count_in = |shard: &Shard| shard.buckets[bucket].load(Ordering::Relaxed);
         self.inner.shards.iter().map(count_in).sum()
@@ -92,9 +99,8 @@ impl Sealed for Histogram {
         let comma = if labels.is_empty() { "" } else { "," };
         let bucket_name = format!("{name}_bucket");
         let mut below = 0;
-        let bounds = self.inner.bounds.iter().copied().chain([f64::INFINITY]);
-        for (bucket, bound) in bounds.enumerate() {
-            below += self.bucket(bucket);
+        for (bound, count) in self.buckets() {
+            below += count;
             let labels = format!("{labels}{comma}le=\"{}\"", go_float(bound));
             writer.sample(&bucket_name, &labels, below as f64);
         }

@@ -135,7 +135,8 @@ pub(crate) async fn put(
     server.check_quota(apply::put_cost(&request)).await?;
     check::put(&request)?;
     let request = InternalRaftRequest { put: Some(request), ..InternalRaftRequest::default() };
-    let ApplyResult { response, .. } = server.propose(principal, request).await?;
+    let ApplyResult { response, index, .. } = server.propose(principal, request).await?;
+    principal.note_applied(index);
     let Response::Put(mut response) = response else { unreachable!("{response:?}") };
     server.fill_header(&mut response.header);
     Ok(response)
@@ -149,7 +150,8 @@ pub(crate) async fn delete_range(
     check::delete_range(&request)?;
     let request =
         InternalRaftRequest { delete_range: Some(request), ..InternalRaftRequest::default() };
-    let ApplyResult { response, .. } = server.propose(principal, request).await?;
+    let ApplyResult { response, index, .. } = server.propose(principal, request).await?;
+    principal.note_applied(index);
     let Response::DeleteRange(mut response) = response else { unreachable!("{response:?}") };
     server.fill_header(&mut response.header);
     Ok(response)
@@ -167,8 +169,9 @@ pub(crate) async fn txn(
     } else {
         let refreshed = check_txn(server, principal, &request).await?;
         let request = InternalRaftRequest { txn: Some(request), ..InternalRaftRequest::default() };
-        let ApplyResult { response, .. } =
+        let ApplyResult { response, index, .. } =
             server.propose(refreshed.as_ref().unwrap_or(principal), request).await?;
+        principal.note_applied(index);
         let Response::Txn(response) = response else { unreachable!("{response:?}") };
         response
     };
@@ -251,10 +254,12 @@ pub(crate) async fn compact(
     let pb::CompactionRequest { revision, physical } = request;
     let request =
         InternalRaftRequest { compaction: Some(request), ..InternalRaftRequest::default() };
-    server.propose(principal, request).await?;
-    if physical {
+    let outcome = server.propose(principal, request).await.map(drop);
+    // As in Go, a repeated request waits too, so a client can wait for each member in turn.
+    if physical && (outcome.is_ok() || outcome == Err(EtcdError::Compacted.into())) {
         server.node.maintenance().compacted(revision).await?;
     }
+    outcome?;
     Ok(pb::CompactionResponse { header: server.header_now() })
 }
 

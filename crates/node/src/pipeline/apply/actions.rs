@@ -37,7 +37,11 @@ impl ApplyContext {
                 });
             }
             ApplyAction::Effects(index, effects) => self.perform_effects(index, effects),
-            ApplyAction::Applied(index) => self.state.set_applied(index),
+            ApplyAction::Applied(index) => {
+                let timeline = self.context.activity().timeline();
+                timeline.mark(activity::Stage::Applied, self.context.now(), index.get());
+                self.state.set_applied(index);
+            }
             ApplyAction::Respond(applied, cost) => {
                 self.record_applied(&applied, cost);
                 let apply::Applied { index, request_id, revision, outcome, .. } = applied;

@@ -260,6 +260,12 @@ impl<R> RaftCore<R> {
         (leads_alone && self.is_of_this_term(committed)).then_some(committed)
     }
 
+    /// When the read index round in flight began.
+    #[must_use]
+    pub fn read_round_began(&self) -> Option<Monotonic> {
+        self.reads.began()
+    }
+
     /// The index of the last applied entry.
     #[must_use]
     pub fn applied(&self) -> Index {

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use activity::{Role, Stage};
 use env::Monotonic;
 use go_format::GoDuration;
-use proto::raftpb::Message;
+use proto::raftpb::{Entry, Message};
 use types::Index;
 
 use super::backpressure::ApplyBackpressure;
@@ -93,9 +94,13 @@ impl RaftDriver {
     pub(crate) fn step(&mut self, wait: Duration) {
         let (wake_on, wait) = self.wake_on(wait);
         self.queues.raft().drain_for(wake_on, &mut self.events, Some(wait));
-        let is_stored = |event: &&_| matches!(event, RaftEvent::Appended(_));
-        self.appending -= self.events.iter().filter(is_stored).count();
         let now = self.context.now();
+        for event in &self.events {
+            if let RaftEvent::Appended(append) = event {
+                self.appending -= 1;
+                self.mark(Stage::Synced, now, &append.entries);
+            }
+        }
         if now >= self.next_tick {
             if now.since(self.next_tick) > self.tick {
                 self.late_tick(now.since(self.next_tick));
@@ -104,10 +109,18 @@ impl RaftDriver {
             self.next_tick = now + self.tick;
         }
         loop {
+            let reads_began = self.core.read_round_began().unwrap_or(now);
             let actions = self.core.round(now, self.events.drain(..));
+            self.mark_round(&actions, now, reads_began);
             // Before the actions: nothing that this round commits or sends may be visible earlier.
-            self.state.set_local_read_index(self.core.local_read_index());
-            let stepped_down = self.state.publish_raft_status(self.core.status(), now);
+            let (read_index, status) = (self.core.local_read_index(), self.core.status());
+            self.state.set_local_read_index(read_index);
+            self.context.activity().timeline().set_role(match read_index {
+                Some(_) => Role::SoleVoter,
+                None if status.is_leader => Role::Leader,
+                None => Role::Follower,
+            });
+            let stepped_down = self.state.publish_raft_status(status, now);
             if stepped_down {
                 self.deadlines.lock().demote();
             }
@@ -120,6 +133,25 @@ impl RaftDriver {
         }
         if !self.messages.is_empty() {
             self.peers.transport().send(coalesce(std::mem::take(&mut self.messages)));
+        }
+    }
+
+    /// Marks a round's batches on the timeline, which tells where slow requests waited.
+    fn mark_round(&self, actions: &[RaftAction<ReadWaiter>], now: Monotonic, began: Monotonic) {
+        let timeline = self.context.activity().timeline();
+        for action in actions {
+            match action {
+                RaftAction::Append(append) => self.mark(Stage::Appended, now, &append.entries),
+                RaftAction::Apply { entries, .. } => self.mark(Stage::Committed, now, entries),
+                RaftAction::Reads(..) => timeline.mark(Stage::Confirmed, now, began.0),
+                _ => {}
+            }
+        }
+    }
+
+    fn mark(&self, stage: Stage, now: Monotonic, entries: &[Entry]) {
+        if let Some(last) = entries.last() {
+            self.context.activity().timeline().mark(stage, now, last.index);
         }
     }
 

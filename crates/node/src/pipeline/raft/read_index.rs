@@ -70,6 +70,12 @@ impl<T> Reads<T> {
         self.round.is_some()
     }
 
+    /// When the latest attempt of the round in flight began.
+    #[must_use]
+    pub fn began(&self) -> Option<Monotonic> {
+        self.round.as_ref().map(|round| round.began)
+    }
+
     /// Whether the round in flight is due for a retry.
     #[must_use]
     pub fn is_late(&self, now: Monotonic) -> bool {

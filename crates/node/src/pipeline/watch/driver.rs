@@ -84,6 +84,7 @@ impl WatchDriver {
             self.streams.deliver(self.hub.catch_up()?);
         }
         self.update_gauges_if_due();
+        self.streams.report_lag(&self.hub);
         Ok(())
     }
 

@@ -1,8 +1,9 @@
 //! The watch thread: `driver` runs the hub of the `watch` crate, `feed` passes it the views, and
-//! `stream` is the client side, with an `outbox` for each stream.
+//! `stream` is the client side, with an `outbox` for each stream. `lag` reports the lagging watchers.
 
 mod driver;
 mod feed;
+mod lag;
 mod outbox;
 mod stream;
 mod timers;

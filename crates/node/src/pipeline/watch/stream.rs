@@ -5,12 +5,14 @@ use std::sync::{Arc, Mutex};
 use std::task::{self, Poll, Waker, ready};
 use std::time::Duration;
 
+use activity::Source;
 use mvcc::ReadView;
 use proto::raw::WatchResponse;
 use tokio::sync::Semaphore;
-use watch::{Action, Create, Event, StreamId};
+use watch::{Action, Create, Event, Hub, StreamId};
 
 use super::feed::ViewFeed;
+use super::lag::{LagReport, LagRequests};
 use super::outbox::Outbox;
 use crate::metrics::Sent;
 use crate::pipeline::Queues;
@@ -26,6 +28,7 @@ pub(crate) struct WatchStreams {
     queues: Arc<Queues>,
     feed: ViewFeed,
     table: Mutex<Table>,
+    lag_requests: LagRequests,
 }
 
 /// The open streams by ID.
@@ -40,6 +43,8 @@ struct Open {
     outbox: Arc<Outbox>,
     /// Limits the stream's requests in the hub's queue.
     permits: Arc<Semaphore>,
+    /// The client, for reports of lagging watchers.
+    source: Option<Arc<Source>>,
 }
 
 impl Drop for Open {
@@ -57,6 +62,7 @@ impl WatchStreams {
             queues: Arc::clone(queues),
             feed: ViewFeed::new(queues),
             table: Mutex::default(),
+            lag_requests: LagRequests::default(),
         }
     }
 
@@ -72,7 +78,8 @@ impl WatchStreams {
             let mut table = locked(&self.table);
             let id = StreamId(table.next);
             table.next += 1;
-            let open = Open { outbox: Arc::clone(&outbox), permits: Arc::clone(&permits) };
+            let open =
+                Open { outbox: Arc::clone(&outbox), permits: Arc::clone(&permits), source: None };
             table.open.insert(id, open);
             id
         };
@@ -88,6 +95,19 @@ impl WatchStreams {
             taken_events: 0,
         };
         (requests, stream)
+    }
+
+    /// The watch thread's report of the watchers; `None` if the thread has stopped.
+    pub(crate) async fn lag_report(&self) -> Option<LagReport> {
+        let report = self.lag_requests.register();
+        self.queues.watch().push(Event::Wake);
+        report.await.ok()
+    }
+
+    /// Responds to the callers of [`lag_report`](Self::lag_report).
+    pub(super) fn report_lag(&self, hub: &Hub<ReadView>) {
+        let source_of = |stream| locked(&self.table).open.get(&stream)?.source.clone();
+        self.lag_requests.respond(hub, source_of);
     }
 
     /// Closes all streams, so that their readers get `None`.
@@ -191,6 +211,13 @@ impl WatchRequests {
 }
 
 impl WatchStream {
+    /// Names the stream's client in reports of lagging watchers.
+    pub fn set_source(&self, source: Option<Arc<Source>>) {
+        if let Some(open) = locked(&self.streams.table).open.get_mut(&self.id) {
+            open.source = source;
+        }
+    }
+
     /// The next response, with only the revision set in its header; `None` once the member stops.
     pub async fn next(&mut self) -> Option<WatchResponse> {
         std::future::poll_fn(|context| self.poll_next(context)).await

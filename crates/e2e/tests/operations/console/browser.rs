@@ -1,0 +1,145 @@
+//! Drives the console in headless Chromium.
+
+use client::Client;
+use harness::{Cluster, ClusterOptions, Network};
+
+use super::webdriver::{Browser, ENTER, TAB, wait_until};
+use super::{PASSWORD, connect, enable_auth, member};
+
+/// Text that would run a script or add an element wherever it was not escaped. It has no `/`, so
+/// that it is one level of a key.
+const MARKUP: &str = r#""'><img src=x onerror=alert(1)><script>alert(2)"#;
+
+async fn go_to(browser: &Browser, tab: &str) {
+    browser.follow(&format!("nav a[href='/ui/{tab}']")).await;
+}
+
+async fn find(browser: &Browser, typed: &str) {
+    go_to(browser, "keys").await;
+    browser.evaluate("document.querySelector('#find').focus()").await;
+    browser.submit(typed).await;
+}
+
+async fn log_in(browser: &Browser, name: &str, password: &str) {
+    browser.wait_for("document.activeElement.id == 'name'").await;
+    browser.submit(&format!("{name}{TAB}{password}")).await;
+}
+
+#[tokio::test]
+#[ignore = "full tier: needs root and Chromium"]
+async fn every_page_shows_a_cluster_of_three_members() {
+    let browser = Browser::start().await;
+    let programs = vec![harness::oxetcd().unwrap().join("etcd"); 3];
+    let arguments =
+        ["--enable-ui", "--warning-unary-request-duration=1us"].map(str::to_owned).into();
+    let options = ClusterOptions { programs, arguments, network: Network::Loopback };
+    let mut cluster = Cluster::started(&options).unwrap();
+    let endpoint = cluster.endpoints().remove(0);
+    let client = Client::connect([endpoint.clone()]).await.unwrap();
+    let pod = b"k8s\0\x0a\x09\x0a\x02v1\x12\x03Pod\x12\x02\xff\xfe";
+    client.put("/registry/pods/default/web", pod).await.unwrap();
+    for replicas in [1, 2] {
+        let json = format!(r#"{{"apiVersion":"a.io/v2","kind":"Widget","replicas":{replicas}}}"#);
+        client.put("/registry/widgets/one", json).await.unwrap();
+    }
+    client.compact(2).await.unwrap();
+
+    browser.open(&format!("http://{endpoint}/ui/activity")).await;
+    assert!(browser.text("#prefixes").await.contains("/registry/"));
+    assert!(browser.text("#slow").await.contains("/registry/pods/default/web"));
+    browser.check_page("activity").await;
+    go_to(&browser, "events").await;
+    let kinds = browser.texts("#events .badge").await;
+    assert!(
+        ["Election", "Compaction"].iter().all(|it| kinds.contains(&(*it).to_owned())),
+        "{kinds:?}"
+    );
+    browser.check_page("events").await;
+
+    go_to(&browser, "keys").await;
+    browser.follow("#keys a").await;
+    browser.follow("#keys a").await;
+    assert_eq!(browser.texts("#keys a").await, ["pods/", "widgets/"]);
+    browser.check_page("keys").await;
+    for _ in 0..3 {
+        browser.follow("#keys a").await;
+    }
+    assert_eq!(browser.texts("main .badge").await, ["Pod", "v1", "Kubernetes protobuf"]);
+    browser.check_page("key-protobuf").await;
+    find(&browser, "/registry/widgets/o").await;
+    browser.follow("#keys a").await;
+    assert_eq!(browser.texts("main .badge").await, ["Widget", "a.io/v2", "Kubernetes JSON"]);
+    assert_eq!(browser.texts("#diff ins").await, ["+   \"replicas\": 2"]);
+    browser.check_page("key-json").await;
+    browser.follow("#history tr:last-child a").await;
+    assert!(browser.text("#value").await.contains("\"replicas\": 1"));
+
+    go_to(&browser, "").await;
+    assert_eq!(browser.texts("#members b").await, ["m1", "m2", "m3"]);
+    assert_eq!(browser.texts("#members .accent").await, ["Leader"]);
+    browser.follow("a[href$='refresh=on']").await;
+    let paths = "[...document.querySelectorAll('.chart path')].map(e => e.getAttribute('d'))";
+    browser.wait_for(&format!("{paths}.filter(Boolean).length == 8")).await;
+    browser.check_page("overview").await;
+    cluster.member(2).kill().unwrap();
+    let is_reported = async || browser.text(".finding code").await.contains("member-down");
+    wait_until("the page refreshes and reports the member", is_reported).await;
+    assert_ne!(browser.text("h1").await, "The cluster is healthy");
+    let background = "getComputedStyle(document.body).backgroundColor";
+    let light = browser.evaluate(background).await;
+    browser.prefer_dark().await;
+    assert_ne!(browser.evaluate(background).await, light);
+    browser.check_page("overview-dark").await;
+}
+
+#[tokio::test]
+#[ignore = "full tier: needs root and Chromium"]
+async fn a_limited_user_logs_in_by_keyboard_and_markup_stays_text() {
+    let browser = Browser::start().await;
+    let mut member = member("ui-browser", &["--warning-unary-request-duration=1us"]);
+    member.start();
+    let client = connect(&member).await;
+    let value = format!("\n</pre></main>{MARKUP}</script>");
+    for _ in 0..2 {
+        client.put(format!("/app/mine/{MARKUP}/{MARKUP}"), &value).await.unwrap();
+    }
+    client.put(b"/app/mine/\0\xff\x1b[2J", "binary key").await.unwrap();
+    enable_auth(&client, MARKUP).await;
+
+    browser.open(&format!("http://{}/ui/keys?prefix=/app/", member.endpoint())).await;
+    log_in(&browser, MARKUP, "wrong").await;
+    assert_eq!(browser.text(".error").await, "The user name or the password is wrong.");
+    assert_eq!(browser.evaluate("document.querySelector('#name').value").await, MARKUP);
+    browser.check_page("login").await;
+    browser.wait_for("document.activeElement.id == 'password'").await;
+    browser.submit(PASSWORD).await;
+    assert_eq!(browser.text("#user").await, MARKUP);
+    assert_eq!(browser.evaluate("document.cookie").await, "");
+    assert_eq!(browser.texts(".bar nav a").await, ["Keys"]);
+    assert_eq!(browser.texts("#keys a").await, ["mine/"]);
+
+    // The skip link leads to the search form. Its button, three breadcrumbs and the row follow.
+    browser.press(&format!("{TAB}{ENTER}{}", TAB.repeat(6))).await;
+    let outline = browser.evaluate("getComputedStyle(document.activeElement).outlineStyle").await;
+    assert_eq!((browser.text(":focus").await.as_str(), outline.as_str()), ("mine/", Some("solid")));
+    browser.submit("").await;
+    assert_eq!(browser.texts("#keys a").await, [r"\x00\xff\x1b[2J", &format!("{MARKUP}/"), "a"]);
+    browser.check_page("keys-markup").await;
+    browser.follow("#keys .prefix").await;
+    browser.follow("#keys a").await;
+    assert_eq!(browser.text("h1").await, format!("/app/mine/{MARKUP}/{MARKUP}"));
+    assert_eq!(browser.text("#value").await, value);
+    browser.check_page("key-markup").await;
+    find(&browser, r#""/app/mine/\x00\xff""#).await;
+    browser.follow("#keys a").await;
+    assert_eq!(browser.text("#value").await, "binary key");
+    browser.open(&format!("http://{}/ui/key?key=/vault/c", member.endpoint())).await;
+    assert_eq!(browser.text(".error").await, "etcdserver: permission denied");
+    browser.check_page("forbidden").await;
+
+    browser.follow("#logout").await;
+    log_in(&browser, "root", PASSWORD).await;
+    go_to(&browser, "activity").await;
+    assert!(browser.text("#slow").await.contains(MARKUP));
+    browser.check_page("activity-markup").await;
+}

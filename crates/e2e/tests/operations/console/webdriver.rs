@@ -1,0 +1,204 @@
+//! A small WebDriver client for headless Chromium.
+//!
+//! Uses the `chromedriver` on `PATH`, or unpacks Debian's with its browser under `target/tools`.
+
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use e2e::http_client::HttpClient;
+use harness::{Folder, Namespaces, Port, Tool};
+use http::Method;
+use rustix::process::{Pid, Signal, kill_process_group};
+use serde_json::{Value, json};
+
+/// WebDriver's codes for keys.
+pub const TAB: &str = "\u{e004}";
+pub const ENTER: &str = "\u{e007}";
+
+const WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// A browser with one window, 1,280 pixels wide. Killed on drop.
+pub struct Browser {
+    driver: Child,
+    client: HttpClient,
+    /// The path of the session's commands.
+    session: String,
+    _held: (Port, Folder, Namespaces),
+}
+
+impl Browser {
+    /// Moves the calling thread into a network namespace, where the browser's own lookups reach
+    /// nothing, and starts the browser there. Servers must be started afterwards.
+    pub async fn start() -> Self {
+        harness::oxetcd().unwrap();
+        let mut command = Tool::find("chromedriver", "chromium-driver").unwrap().command(None);
+        let network = Namespaces::new(0).unwrap();
+        network.enter().unwrap();
+        let (port, folder) = (Port::take().unwrap(), Folder::new("browser").unwrap());
+        let mut options = json!({ "args": arguments(folder.path()) });
+        if let Some(browser) = prepare_unpacked(&mut command, folder.path()) {
+            options["binary"] = json!(browser);
+        }
+        command.arg(format!("--port={}", port.number())).env("HOME", folder.path());
+        command.envs(
+            ["DBUS_SESSION_BUS_ADDRESS", "DBUS_SYSTEM_BUS_ADDRESS"].map(|it| (it, "disabled:")),
+        );
+        let driver = command.stdout(Stdio::null()).process_group(0).spawn().unwrap();
+        let client = HttpClient::new(([127, 0, 0, 1], port.number()).into(), None);
+        let session = "/session".to_owned();
+        let mut browser = Self { driver, client, session, _held: (port, folder, network) };
+        let listens = async || browser.client.send(Method::GET, "/status", "").await.is_ok();
+        wait_until("chromedriver listens", listens).await;
+        let wanted =
+            json!({ "goog:chromeOptions": options, "goog:loggingPrefs": { "browser": "ALL" } });
+        let session = browser.post("", json!({ "capabilities": { "alwaysMatch": wanted } })).await;
+        browser.session = format!("/session/{}", session["sessionId"].as_str().unwrap());
+        browser
+    }
+
+    async fn send(&self, method: Method, path: &str, body: &str) -> Value {
+        let url = format!("{}{path}", self.session);
+        let response = self.client.send(method, &url, body).await.unwrap();
+        let mut reply: Value = serde_json::from_slice(response.body()).unwrap();
+        assert!(response.status().is_success(), "{path} {body}: {}", reply["value"]["message"]);
+        reply["value"].take()
+    }
+
+    async fn post(&self, path: &str, body: Value) -> Value {
+        self.send(Method::POST, path, &body.to_string()).await
+    }
+
+    pub async fn open(&self, url: &str) {
+        self.post("/url", json!({ "url": url })).await;
+    }
+
+    /// Evaluates an expression. The page's Content-Security-Policy does not apply to it.
+    pub async fn evaluate(&self, expression: &str) -> Value {
+        self.post("/execute/sync", json!({ "script": format!("return {expression}"), "args": [] }))
+            .await
+    }
+
+    /// The visible text of each element that the CSS selector matches.
+    pub async fn texts(&self, selector: &str) -> Vec<String> {
+        let all =
+            format!("[...document.querySelectorAll({})].map(e => e.innerText)", json!(selector));
+        serde_json::from_value(self.evaluate(&all).await).unwrap()
+    }
+
+    pub async fn text(&self, selector: &str) -> String {
+        self.texts(selector).await.join("\n")
+    }
+
+    /// Clicks the first element that the selector matches, and waits for the next page.
+    pub async fn follow(&self, selector: &str) {
+        let found =
+            self.post("/element", json!({ "using": "css selector", "value": selector })).await;
+        let id = found.as_object().and_then(|found| found.values().next()?.as_str()).unwrap();
+        self.leave_page(self.post(&format!("/element/{id}/click"), json!({}))).await;
+    }
+
+    /// Sends keys to the focused element.
+    pub async fn press(&self, keys: &str) {
+        let stroke =
+            |key: char| ["keyDown", "keyUp"].map(|kind| json!({ "type": kind, "value": key }));
+        let actions: Vec<Value> = keys.chars().flat_map(stroke).collect();
+        let keyboard = json!({ "type": "key", "id": "keyboard", "actions": actions });
+        self.post("/actions", json!({ "actions": [keyboard] })).await;
+    }
+
+    /// Presses the keys and then Enter, and waits for the next page.
+    pub async fn submit(&self, keys: &str) {
+        self.leave_page(self.press(&format!("{keys}{ENTER}"))).await;
+    }
+
+    async fn leave_page(&self, action: impl Future) {
+        self.evaluate("window.isOld = true").await;
+        action.await;
+        let is_new = "!window.isOld && document.readyState == 'complete'";
+        self.wait_for(is_new).await;
+    }
+
+    pub async fn wait_for(&self, condition: &str) {
+        wait_until(condition, async || self.evaluate(condition).await == true).await;
+    }
+
+    pub async fn prefer_dark(&self) {
+        let features = json!({ "features": [{ "name": "prefers-color-scheme", "value": "dark" }] });
+        let command = json!({ "cmd": "Emulation.setEmulatedMedia", "params": features });
+        self.post("/goog/cdp/execute", command).await;
+    }
+
+    /// Checks that the page fits the window, has no script and broke no policy. Saves a screenshot
+    /// as `target/screenshots/<name>.png`.
+    pub async fn check_page(&self, name: &str) {
+        let image = self.send(Method::GET, "/screenshot", "").await;
+        let folder = harness::target_folder().join("screenshots");
+        std::fs::create_dir_all(&folder).unwrap();
+        let image = BASE64_STANDARD.decode(image.as_str().unwrap()).unwrap();
+        std::fs::write(folder.join(format!("{name}.png")), image).unwrap();
+
+        let too_wide = "[...document.querySelectorAll('html, .card')]\
+                        .filter(e => e.scrollWidth > e.clientWidth).map(e => e.innerText)";
+        assert_eq!(self.evaluate(too_wide).await, json!([]), "{name}");
+        let injected = self.texts("script, iframe, main img, [onerror], [style]").await;
+        assert!(injected.is_empty(), "{name}: {injected:?}");
+        let log = self.post("/se/log", json!({ "type": "browser" })).await;
+        let mut entries = log.as_array().unwrap().iter();
+        assert!(entries.all(|entry| entry["source"] != "security"), "{name}: {log}");
+    }
+}
+
+impl Drop for Browser {
+    fn drop(&mut self) {
+        let _ = kill_process_group(Pid::from_child(&self.driver), Signal::KILL);
+        let _ = self.driver.wait();
+    }
+}
+
+pub async fn wait_until(what: &str, condition: impl AsyncFn() -> bool) {
+    let start = Instant::now();
+    while !condition().await {
+        assert!(start.elapsed() < WAIT_MAX, "timed out: {what}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+fn arguments(folder: &Path) -> Vec<String> {
+    let flags = "--headless --disable-gpu --disable-quic --no-first-run --no-proxy-server \
+                 --disable-background-networking --disable-component-update --disable-sync \
+                 --disable-dev-shm-usage --remote-debugging-pipe --window-size=1280,1100";
+    let mut arguments: Vec<String> = flags.split(' ').map(str::to_owned).collect();
+    arguments.push("--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1".to_owned());
+    arguments.push(format!("--user-data-dir={}", folder.join("profile").display()));
+    // Chromium's sandbox refuses to run as root.
+    arguments.extend(rustix::process::geteuid().is_root().then(|| "--no-sandbox".to_owned()));
+    arguments
+}
+
+/// If the driver was unpacked, lets its browser find the unpacked libraries and fonts, and returns
+/// that browser.
+fn prepare_unpacked(driver: &mut Command, folder: &Path) -> Option<PathBuf> {
+    let (_, libraries) = driver.get_envs().find(|(name, _)| *name == "LD_LIBRARY_PATH")?;
+    let mut libraries: Vec<PathBuf> = std::env::split_paths(libraries?).collect();
+    let usr = Path::new(driver.get_program()).ancestors().nth(2)?.to_owned();
+    libraries.extend([libraries[0].join("pulseaudio"), usr.join("lib/chromium")]);
+    let (fonts, config) = (usr.join("share/fonts"), folder.join("fonts.conf"));
+    let families = [("sans-serif", "DejaVu Sans"), ("monospace", "DejaVu Sans Mono")].map(
+        |(generic, font)| {
+            format!(
+                "<alias><family>{generic}</family><prefer><family>{font}</family></prefer></alias>"
+            )
+        },
+    );
+    let (fonts, cache, families) = (fonts.display(), folder.display(), families.concat());
+    let text = format!(
+        "<fontconfig><dir>{fonts}</dir><cachedir>{cache}</cachedir>{families}</fontconfig>"
+    );
+    std::fs::write(&config, text).unwrap();
+    driver.env("LD_LIBRARY_PATH", std::env::join_paths(libraries).unwrap());
+    driver.env("FONTCONFIG_FILE", config);
+    Some(usr.join("lib/chromium/chromium"))
+}

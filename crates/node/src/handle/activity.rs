@@ -1,0 +1,37 @@
+//! What the member's clients do, as `etcdctl top` and the console show it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use activity::Activity;
+use proto::oxetcd::v1::ActivityResponse;
+
+use super::Node;
+
+/// How long a report waits for the watch thread before it leaves the watchers out.
+const WATCHERS_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl Node {
+    /// Where the transports count their requests.
+    #[must_use]
+    pub fn activity(&self) -> &Arc<Activity> {
+        self.0.context.activity()
+    }
+
+    /// The recent traffic, the slow requests and the lagging watchers, without a header. `limit` is
+    /// that of an `ActivityRequest`.
+    pub async fn activity_report(&self, limit: u32) -> ActivityResponse {
+        let watchers = self.0.context.timeout(WATCHERS_TIMEOUT, self.0.streams.lag_report()).await;
+        let mut watchers = watchers.ok().flatten().unwrap_or_default();
+        watchers.worst.truncate(activity::row_limit(limit));
+        // Adding up full sketches takes milliseconds.
+        let activity = Arc::clone(self.activity());
+        let traffic = self.blocking(move || activity.report(limit)).await;
+        ActivityResponse {
+            lagging_watchers: watchers.worst,
+            watcher_count: watchers.watchers as u64,
+            lagging_watcher_count: watchers.lagging as u64,
+            ..traffic.unwrap_or_default()
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! Counts and logs the calls of the JSON gateway like gRPC calls. In Go they are gRPC calls.
+
+use std::any::Any;
+use std::sync::Arc;
+
+use activity::StreamMeter;
+use bytes::Bytes;
+use proto::error::Code;
+
+use super::calls::Call;
+use super::stats::Stats;
+use crate::methods::{Kind, Method};
+use crate::scope::Scope;
+
+/// A call that arrived by another transport. It was canceled if it is dropped before it finishes.
+pub struct ForeignCall {
+    scope: Arc<Scope>,
+    method: Method,
+    call: Call,
+    /// Set while a unary call is served.
+    stats: Option<Stats>,
+}
+
+impl ForeignCall {
+    pub(crate) fn start(scope: Arc<Scope>, method: Method) -> Self {
+        Self { call: scope.shared.calls.start(method), scope, method, stats: None }
+    }
+
+    /// Counts a request message, whose protobuf encoding is `encoded`.
+    pub fn received(&mut self, request: &dyn Any, encoded: Bytes) {
+        self.call.received();
+        if self.method.kind() == Kind::Unary {
+            self.stats = Some(Stats::begin(Arc::clone(&self.scope), self.method, request, encoded));
+        } else {
+            StreamMeter::new(&self.scope.source).received(request, encoded.len());
+        }
+    }
+
+    /// Counts a response message that has `bytes` in protobuf.
+    pub fn sent(&mut self, response: &dyn Any, bytes: usize) {
+        self.call.sent();
+        match self.stats.take() {
+            Some(mut stats) => {
+                stats.replied(response);
+                stats.succeed(bytes);
+            }
+            None => StreamMeter::new(&self.scope.source).sent(response, bytes),
+        }
+    }
+
+    /// Sets the status that the call is counted with.
+    pub fn finish(&mut self, code: Code) {
+        self.call.finish(code);
+        self.stats = None;
+    }
+}

@@ -1,0 +1,51 @@
+//! Lists the watchers that lag most.
+
+use std::collections::BinaryHeap;
+
+use types::KeyRange;
+
+use super::Hub;
+use crate::event::StreamId;
+use crate::watcher::COMPACTED;
+
+/// A watcher that has not been sent all its events.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Lag {
+    /// The watcher's stream.
+    pub stream: StreamId,
+    /// The watcher's ID on that stream.
+    pub watch_id: i64,
+    /// The watched keys.
+    pub range: KeyRange,
+    /// The revisions that the watcher has still to pass, whether or not they have events for it.
+    pub revisions: u64,
+    /// The bytes that are queued for the stream.
+    pub queued_bytes: usize,
+}
+
+impl<H> Hub<H> {
+    /// The `limit` watchers that lag most, in that order. Visits every lagging watcher.
+    #[must_use]
+    pub fn lagging(&self, limit: usize) -> Vec<Lag> {
+        let mut earliest = BinaryHeap::new();
+        let ids = self.streams.values().flat_map(|stream| &stream.lagging);
+        let positions = ids.map(|id| (self.watchers[id].next, *id));
+        for position in positions.filter(|(next, _)| *next != COMPACTED) {
+            earliest.push(position);
+            if earliest.len() > limit {
+                earliest.pop();
+            }
+        }
+        let describe = |(next, id): (i64, u64)| {
+            let watcher = &self.watchers[&id];
+            Lag {
+                stream: watcher.stream,
+                watch_id: watcher.watch_id,
+                range: watcher.range.clone(),
+                revisions: u64::try_from(self.revision + 1 - next).unwrap_or(0),
+                queued_bytes: self.streams[&watcher.stream].queued,
+            }
+        };
+        earliest.into_sorted_vec().into_iter().map(describe).collect()
+    }
+}
