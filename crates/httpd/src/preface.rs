@@ -7,17 +7,54 @@ use std::task::{Context, Poll};
 use http2::PREFACE;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
-/// Reads until the input is HTTP/2's preface, differs from it, or ends. Returns what was read.
-pub(crate) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
-    let (mut bytes, mut filled) = (vec![0; PREFACE.len()], 0);
-    while filled < PREFACE.len() && PREFACE.starts_with(&bytes[..filled]) {
-        match stream.read(&mut bytes[filled..]).await? {
-            0 => break,
-            count => filled += count,
+/// A longer first line is left to the HTTP/1 parser.
+const LINE_BYTES_MAX: usize = 4096;
+
+/// The protocol of a connection.
+#[derive(PartialEq, Eq, Debug)]
+pub(crate) enum Protocol {
+    /// With the bytes that were read. The HTTP/1 parser may still reject them.
+    Http1(Vec<u8>),
+    /// Exactly the preface was read.
+    Http2,
+    /// A line of text that starts neither. It gets no response, as in Go etcd.
+    Unknown,
+}
+
+/// Reads until the protocol is known.
+pub(crate) async fn detect(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Protocol> {
+    let mut bytes = Vec::new();
+    while PREFACE.starts_with(&bytes) {
+        let missing = PREFACE.len() - bytes.len();
+        if missing == 0 {
+            return Ok(Protocol::Http2);
+        }
+        if !read_more(stream, &mut bytes, missing).await? {
+            break;
         }
     }
-    bytes.truncate(filled);
-    Ok(bytes)
+    loop {
+        let missing = LINE_BYTES_MAX - bytes.len();
+        match bytes.iter().position(u8::is_ascii_control) {
+            Some(end) => {
+                let is_line = end > 0 && matches!(bytes[end], b'\r' | b'\n');
+                let is_unknown = is_line && !bytes[..end - 1].ends_with(b" HTTP/1.");
+                return Ok(if is_unknown { Protocol::Unknown } else { Protocol::Http1(bytes) });
+            }
+            None if missing > 0 && read_more(stream, &mut bytes, missing).await? => {}
+            None => return Ok(Protocol::Http1(bytes)),
+        }
+    }
+}
+
+/// Appends at most `limit` bytes. Returns `false` at the end of the input.
+async fn read_more(
+    stream: &mut (impl AsyncRead + Unpin),
+    bytes: &mut Vec<u8>,
+    limit: usize,
+) -> io::Result<bool> {
+    bytes.reserve(limit);
+    Ok(stream.take(limit as u64).read_buf(bytes).await? > 0)
 }
 
 /// A stream that first yields the bytes that were already read from it.
@@ -68,5 +105,24 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Rewound<S> {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn first_line_selects_the_protocol() {
+        let mut input = &[PREFACE, b"frames"].concat()[..];
+        assert_eq!(detect(&mut input).await.unwrap(), Protocol::Http2);
+        assert_eq!(input, b"frames");
+        for text in ["GET /a/path/longer/than/the/preface HTTP/1.1\r\n", "\r\nGET", "\x16\x03", "P"] {
+            let detected = detect(&mut text.as_bytes()).await.unwrap();
+            assert_eq!(detected, Protocol::Http1(text.into()), "{text}");
+        }
+        for text in ["SSH-2.0-OpenSSH_9.2\r\n", "PRI * HTTP/2.0\r\n\r\nXX", "GET /\n"] {
+            assert_eq!(detect(&mut text.as_bytes()).await.unwrap(), Protocol::Unknown, "{text}");
+        }
     }
 }

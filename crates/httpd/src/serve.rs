@@ -25,7 +25,7 @@ use crate::limits;
 use crate::linger::Lingering;
 use crate::listener::{Listener, Stream};
 use crate::multiplex::{BoxError, Driver, HttpService, RequestBody};
-use crate::preface::{self, Rewound};
+use crate::preface::{self, Protocol, Rewound};
 
 /// The pause after an accept error, which could otherwise repeat immediately (no file descriptors
 /// left).
@@ -202,17 +202,21 @@ async fn connection<E: Exchange>(
     mut stop: watch::Receiver<bool>,
 ) -> io::Result<()> {
     let deadline = Instant::now() + limits::FIRST_BYTES_TIMEOUT;
-    let first = tokio::select! {
-        first = timeout_at(deadline, preface::read(&mut stream)) => first??,
+    let protocol = tokio::select! {
+        protocol = timeout_at(deadline, preface::detect(&mut stream)) => protocol??,
         () = stop_requested(&mut stop) => return Ok(()),
     };
-    if first != http2::PREFACE {
-        let served = Box::pin(serve_http1(Rewound { first, stream }, service, deadline, stop));
-        return served.await.map_err(io::Error::other);
+    match protocol {
+        Protocol::Http1(first) => {
+            let served = Box::pin(serve_http1(Rewound { first, stream }, service, deadline, stop));
+            served.await.map_err(io::Error::other)
+        }
+        Protocol::Http2 => {
+            let stop = Box::pin(async move { stop_requested(&mut stop).await });
+            Box::new(Driver::new(stream, config, (service, Box::new(open)), stop)).run().await
+        }
+        Protocol::Unknown => Err(io::Error::other("the client speaks neither HTTP/1 nor HTTP/2")),
     }
-    let stop = Box::pin(async move { stop_requested(&mut stop).await });
-    let driver = Box::new(Driver::new(stream, config, (service, Box::new(open)), stop));
-    driver.run().await
 }
 
 /// Serves HTTP/1. The head of the first request must arrive before `deadline`.

@@ -24,7 +24,11 @@ struct RawClient(SendRequest<Bytes>);
 impl RawClient {
     async fn connect(endpoint: &str) -> Self {
         let stream = tokio::net::TcpStream::connect(endpoint).await.unwrap();
-        let (sender, connection) = h2::client::handshake(stream).await.unwrap();
+        // grpc-go never lets unread responses block the connection. With its default window, h2
+        // would also close the connection after 100 small ones.
+        let mut builder = h2::client::Builder::new();
+        let handshake = builder.initial_connection_window_size(16 << 20).handshake(stream);
+        let (sender, connection) = handshake.await.unwrap();
         tokio::spawn(connection);
         let mut client = Self(sender);
         client.assert_put_succeeds().await;
