@@ -11,9 +11,25 @@ use watch::{Event, Hub, Limits};
 use super::stream::{WatchStreams, permits_of};
 use crate::pipeline::{Owners, Queues};
 use crate::state::Context;
+use crate::sync::WakeOn;
 
 /// The delay before the stream and watcher gauges are updated. Counting visits every stream.
 const GAUGES_INTERVAL: Duration = Duration::from_millis(200);
+
+/// How long new views wait after a step that sent `responses` to synced watchers.
+///
+/// A response costs much more than a further event in it. So while many watchers follow frequent
+/// writes, the writes of a few milliseconds share their responses. A write after a longer gap is
+/// sent at once.
+fn pause_after(responses: usize) -> Duration {
+    const RESPONSES_MIN: usize = 100;
+    const MICROS_PER_RESPONSE: u64 = 8;
+    const PAUSE_MAX: Duration = Duration::from_millis(10);
+    if responses < RESPONSES_MIN {
+        return Duration::ZERO;
+    }
+    Duration::from_micros(MICROS_PER_RESPONSE * responses as u64).min(PAUSE_MAX)
+}
 
 /// Connects the watch hub to its queue and the streams.
 pub(crate) struct WatchDriver {
@@ -23,6 +39,8 @@ pub(crate) struct WatchDriver {
     events: Vec<Event<ReadView>>,
     /// When the gauges are next updated; `None` while nothing has changed.
     gauges_due: Option<Monotonic>,
+    /// Until this time, new views and drained streams do not wake the thread. Client requests do.
+    paused_until: Monotonic,
     context: Arc<Context>,
     queues: Arc<Queues>,
     streams: Arc<WatchStreams>,
@@ -47,6 +65,7 @@ impl WatchDriver {
             hub: Hub::new(first, limits),
             events: Vec::new(),
             gauges_due: None,
+            paused_until: Monotonic::default(),
             context: Arc::clone(&owners.context),
             queues: Arc::clone(&owners.queues),
             streams: Arc::clone(&owners.streams),
@@ -68,17 +87,27 @@ impl WatchDriver {
     /// If the history cannot be read. The error is fatal.
     pub(crate) fn step(&mut self, wait: Option<Duration>) -> Result<(), mvcc::Error> {
         let was_lagging = self.hub.needs_catch_up();
-        self.queues.watch().drain(&mut self.events, wait);
+        let (wake_on, wait) = match self.paused_until.since(self.context.now()) {
+            Duration::ZERO => (WakeOn::Anything, wait),
+            pause => (WakeOn::Urgent, Some(wait.map_or(pause, |wait| wait.min(pause)))),
+        };
+        self.queues.watch().drain_for(wake_on, &mut self.events, wait);
         keep_needed_views(&mut self.events, &mut self.compacted);
         if (was_lagging || !self.events.is_empty()) && self.gauges_due.is_none() {
             self.gauges_due = Some(self.context.now() + GAUGES_INTERVAL);
         }
+        let mut responses = 0;
         for event in self.events.drain(..) {
-            let permits = permits_of(&event);
-            self.streams.deliver(self.hub.handle(event)?);
+            let (permits, is_view) = (permits_of(&event), matches!(event, Event::View(_)));
+            let actions = self.hub.handle(event)?;
+            responses += if is_view { actions.len() } else { 0 };
+            self.streams.deliver(actions);
             if let Some((stream, permits)) = permits {
                 self.streams.release_permits(stream, permits);
             }
+        }
+        if responses > 0 {
+            self.paused_until = self.context.now() + pause_after(responses);
         }
         if self.hub.needs_catch_up() {
             self.streams.deliver(self.hub.catch_up()?);
@@ -125,4 +154,15 @@ fn keep_needed_views(events: &mut Vec<Event<ReadView>>, compacted: &mut i64) {
         *compacted = view.compact_revision();
         outdated.pop() == Some(false) || is_first
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_wide_fan_out_delays_the_next_views_and_only_briefly() {
+        let pauses = [0, 99, 1000, 1_000_000].map(|responses| pause_after(responses).as_millis());
+        assert_eq!(pauses, [0, 0, 8, 10]);
+    }
 }

@@ -254,7 +254,8 @@ impl WatchStream {
         };
         metrics.taken(std::mem::take(&mut self.taken_events));
         if self.taken_bytes >= report_bytes {
-            queues.watch().push(Event::Drained(self.id, std::mem::take(&mut self.taken_bytes)));
+            let bytes = std::mem::take(&mut self.taken_bytes);
+            queues.watch().push_response(Event::Drained(self.id, bytes));
         }
     }
 }
