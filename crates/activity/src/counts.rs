@@ -38,11 +38,7 @@ fn combine(left: &Counts, right: &Counts, operation: impl Fn(u64, u64) -> u64) -
 #[inline]
 pub(crate) fn weight(counts: &Counts) -> u64 {
     let kibibytes = counts.received_bytes.wrapping_add(counts.sent_bytes) >> 10;
-    counts
-        .requests
-        .wrapping_add(counts.events)
-        .wrapping_add(kibibytes)
-        .max(1)
+    counts.requests.wrapping_add(counts.events).wrapping_add(kibibytes).max(1)
 }
 
 /// All traffic of a member in some period.
@@ -55,10 +51,7 @@ pub struct Totals {
 
 impl Default for Totals {
     fn default() -> Self {
-        Self {
-            counts: Counts::default(),
-            latencies: [0; BUCKETS],
-        }
+        Self { counts: Counts::default(), latencies: [0; BUCKETS] }
     }
 }
 
@@ -71,10 +64,7 @@ impl Totals {
 
     pub(crate) fn add(&mut self, more: &Self) {
         add(&mut self.counts, &more.counts);
-        self.latencies
-            .iter_mut()
-            .zip(more.latencies)
-            .for_each(|(sum, more)| *sum += more);
+        self.latencies.iter_mut().zip(more.latencies).for_each(|(sum, more)| *sum += more);
     }
 
     /// The traffic between `earlier` totals and these.

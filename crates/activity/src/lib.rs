@@ -37,11 +37,7 @@ const KEY_BYTES_MAX: usize = 256;
 /// The number of rows for the `limit` of a request, where zero means the maximum.
 #[must_use]
 pub fn row_limit(limit: u32) -> usize {
-    if limit == 0 {
-        ROWS_MAX
-    } else {
-        ROWS_MAX.min(limit as usize)
-    }
+    if limit == 0 { ROWS_MAX } else { ROWS_MAX.min(limit as usize) }
 }
 
 /// The start of a key, for a report. It is a copy, so it does not keep a request's buffer alive.

@@ -27,11 +27,7 @@ pub(crate) enum Kind {
 #[inline(always)]
 pub(crate) fn of_request(request: &dyn Any) -> (Kind, Option<&Bytes>) {
     let read = |is_serializable| {
-        if is_serializable {
-            Kind::Other
-        } else {
-            Kind::Read
-        }
+        if is_serializable { Kind::Other } else { Kind::Read }
     };
     if let Some(put) = request.downcast_ref::<pb::PutRequest>() {
         (Kind::Write, Some(&put.key))
@@ -40,11 +36,7 @@ pub(crate) fn of_request(request: &dyn Any) -> (Kind, Option<&Bytes>) {
     } else if let Some(delete) = request.downcast_ref::<pb::DeleteRangeRequest>() {
         (Kind::Write, Some(&delete.key))
     } else if let Some(txn) = request.downcast_ref::<TxnRequest>() {
-        let kind = if has_write(txn) {
-            Kind::Write
-        } else {
-            read(access::is_serializable(txn))
-        };
+        let kind = if has_write(txn) { Kind::Write } else { read(access::is_serializable(txn)) };
         (kind, first_key(txn))
     } else if let Some(watch) = request.downcast_ref::<pb::WatchRequest>() {
         match &watch.request_union {
@@ -69,10 +61,7 @@ pub(crate) fn of_request(request: &dyn Any) -> (Kind, Option<&Bytes>) {
 }
 
 fn operations(txn: &TxnRequest) -> impl Iterator<Item = &Request> {
-    txn.success
-        .iter()
-        .chain(&txn.failure)
-        .filter_map(|op| op.request.as_ref())
+    txn.success.iter().chain(&txn.failure).filter_map(|op| op.request.as_ref())
 }
 
 /// Only a nested transaction needs the full traversal, which allocates.
@@ -100,19 +89,10 @@ fn first_key(txn: &TxnRequest) -> Option<&Bytes> {
 pub(crate) fn of_response(response: &dyn Any) -> (Option<(&[u8], &Bytes)>, usize) {
     if let Some(watch) = response.downcast_ref::<raw::WatchResponse>() {
         let first = watch.events.first();
-        (
-            first.and_then(|event| Some((event_key(event)?, event))),
-            watch.events.len(),
-        )
+        (first.and_then(|event| Some((event_key(event)?, event))), watch.events.len())
     } else if let Some(chunk) = response.downcast_ref::<raw::RangeStreamResponse>() {
-        let first = chunk
-            .range_response
-            .as_ref()
-            .and_then(|range| range.kvs.first());
-        (
-            first.and_then(|record| Some((leading_field(record, 1)?, record))),
-            0,
-        )
+        let first = chunk.range_response.as_ref().and_then(|range| range.kvs.first());
+        (first.and_then(|record| Some((leading_field(record, 1)?, record))), 0)
     } else {
         (None, 0)
     }

@@ -40,9 +40,7 @@ fn word_len(text: &[u8]) -> usize {
 /// The prefix with one segment less; `None` at level 0.
 pub(crate) fn parent(prefix: &[u8]) -> Option<&[u8]> {
     let (_, rest) = prefix.split_last()?;
-    memchr::memrchr(b'/', rest)
-        .filter(|slash| *slash > 0)
-        .map(|slash| &prefix[..=slash])
+    memchr::memrchr(b'/', rest).filter(|slash| *slash > 0).map(|slash| &prefix[..=slash])
 }
 
 #[cfg(test)]

@@ -30,26 +30,18 @@ impl Report {
         counts::add(&mut self.total, &tables.total);
         add_rows(&mut self.clients, &tables.clients);
         add_rows(&mut self.users, &tables.users);
-        tables
-            .prefixes
-            .iter()
-            .for_each(|sketch| add_rows(&mut self.prefixes, sketch));
+        tables.prefixes.iter().for_each(|sketch| add_rows(&mut self.prefixes, sketch));
     }
 
     pub(crate) fn finish(self, limit: usize) -> ActivityResponse {
         let tree = Tree::new(&self.prefixes);
         let mut prefixes = Rows::new();
         for (prefix, tally) in &self.prefixes {
-            prefixes
-                .entry(tree.listed(prefix).to_vec())
-                .or_default()
-                .add(tally.usage());
+            prefixes.entry(tree.listed(prefix).to_vec()).or_default().add(tally.usage());
         }
         ActivityResponse {
             total: Some(self.total),
-            clients: ranked(&self.clients, limit, |name, main| {
-                row(name, tree.listed(main))
-            }),
+            clients: ranked(&self.clients, limit, |name, main| row(name, tree.listed(main))),
             users: ranked(&self.users, limit, |name, main| ActivityRow {
                 user: String::from_utf8_lossy(name).into_owned(),
                 ..row(b"", tree.listed(main))
@@ -72,18 +64,12 @@ fn ranked(
     limit: usize,
     describe: impl Fn(&[u8], &[u8]) -> ActivityRow,
 ) -> Vec<ActivityRow> {
-    let mut rows: Vec<_> = rows
-        .iter()
-        .map(|(name, tally)| (name, tally.usage()))
-        .collect();
+    let mut rows: Vec<_> = rows.iter().map(|(name, tally)| (name, tally.usage())).collect();
     rows.sort_by_key(|(_, usage)| Reverse(usage.weight));
-    let described = rows
-        .into_iter()
-        .take(limit)
-        .map(|(name, usage)| ActivityRow {
-            counts: Some(*usage.counts),
-            ..describe(name, usage.partner.bytes)
-        });
+    let described = rows.into_iter().take(limit).map(|(name, usage)| ActivityRow {
+        counts: Some(*usage.counts),
+        ..describe(name, usage.partner.bytes)
+    });
     described.collect()
 }
 
@@ -92,12 +78,7 @@ fn row(client: &[u8], prefix: &[u8]) -> ActivityRow {
     let client = String::from_utf8_lossy(client);
     let (client, user) = client.split_once(' ').unwrap_or_default();
     let prefix = Bytes::copy_from_slice(prefix);
-    ActivityRow {
-        client: client.to_owned(),
-        user: user.to_owned(),
-        prefix,
-        counts: None,
-    }
+    ActivityRow { client: client.to_owned(), user: user.to_owned(), prefix, counts: None }
 }
 
 /// The weight of each prefix together with its descendants.

@@ -19,10 +19,7 @@ pub(crate) struct Name<'a> {
 
 impl<'a> Name<'a> {
     /// The name of the anonymous user, and of no partner.
-    pub(crate) const EMPTY: Self = Self {
-        bytes: &[],
-        hash: 0,
-    };
+    pub(crate) const EMPTY: Self = Self { bytes: &[], hash: 0 };
 
     #[inline]
     pub(crate) fn new(bytes: &'a [u8]) -> Self {
@@ -31,19 +28,10 @@ impl<'a> Name<'a> {
         };
         let last = match bytes.last_chunk() {
             Some(last) => u64::from_le_bytes(*last),
-            None => bytes
-                .iter()
-                .fold(0, |word, byte| (word << 8) | u64::from(*byte)),
+            None => bytes.iter().fold(0, |word, byte| (word << 8) | u64::from(*byte)),
         };
-        let words = bytes
-            .as_chunks()
-            .0
-            .iter()
-            .map(|word| u64::from_le_bytes(*word));
-        Self {
-            bytes,
-            hash: mix(words.fold(bytes.len() as u64, mix), last),
-        }
+        let words = bytes.as_chunks().0.iter().map(|word| u64::from_le_bytes(*word));
+        Self { bytes, hash: mix(words.fold(bytes.len() as u64, mix), last) }
     }
 }
 
@@ -56,18 +44,12 @@ pub(crate) struct Label {
 
 impl Label {
     pub(crate) fn new(bytes: Vec<u8>) -> Self {
-        Self {
-            hash: Name::new(&bytes).hash,
-            bytes,
-        }
+        Self { hash: Name::new(&bytes).hash, bytes }
     }
 
     #[inline]
     pub(crate) fn name(&self) -> Name<'_> {
-        Name {
-            bytes: &self.bytes,
-            hash: self.hash,
-        }
+        Name { bytes: &self.bytes, hash: self.hash }
     }
 
     fn set(&mut self, name: Name<'_>) {
@@ -114,12 +96,7 @@ impl Tally {
         let (counts, partner) = (&self.counts, self.partner.name());
         // A partner that is level with the others still speaks against having none.
         let votes = self.votes.max(u64::from(!partner.bytes.is_empty()));
-        Usage {
-            counts,
-            weight: counts::weight(counts),
-            partner,
-            votes,
-        }
+        Usage { counts, weight: counts::weight(counts), partner, votes }
     }
 
     fn clear(&mut self) {
@@ -188,7 +165,5 @@ fn lightest(set: &mut Vec<Row>) -> &mut Row {
     if set.len() < WAYS {
         set.push(Row::default());
     }
-    set.iter_mut()
-        .min_by_key(|row| row.weight)
-        .expect("the set has a row")
+    set.iter_mut().min_by_key(|row| row.weight).expect("the set has a row")
 }

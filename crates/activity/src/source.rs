@@ -81,11 +81,7 @@ impl Source {
             self.identity.get_or_init(|| {
                 let user = &user[..user.floor_char_boundary(USER_BYTES_MAX)];
                 let client_row = client_row(&self.address, user);
-                Identity {
-                    user: user.to_owned(),
-                    user_row: Label::new(user.into()),
-                    client_row,
-                }
+                Identity { user: user.to_owned(), user_row: Label::new(user.into()), client_row }
             });
         }
     }
@@ -103,14 +99,7 @@ impl Source {
     pub fn begin(&self, request: &dyn Any, bytes: usize) -> Call {
         let (kind, key) = message::of_request(request);
         let (key, start) = (key.cloned(), self.now());
-        Call {
-            kind,
-            key,
-            received_bytes: bytes,
-            start,
-            sending: None,
-            index: 0,
-        }
+        Call { kind, key, received_bytes: bytes, start, sending: None, index: 0 }
     }
 
     /// Records that the rest of a call's time is spent sending its response.
@@ -144,14 +133,8 @@ impl Source {
     #[must_use]
     pub fn waits(&self, call: &Call, took: Duration) -> RequestWaits {
         let end = call.start + took;
-        let span = Span {
-            start: call.start,
-            sending: call.sending.unwrap_or(end),
-            end,
-        };
-        self.activity
-            .timeline()
-            .waits(call.kind, span, Some(call.index).filter(|it| *it > 0))
+        let span = Span { start: call.start, sending: call.sending.unwrap_or(end), end };
+        self.activity.timeline().waits(call.kind, span, Some(call.index).filter(|it| *it > 0))
     }
 
     /// Adds a call that has just finished to the slow requests, unless it waits by design.
@@ -185,14 +168,8 @@ impl Source {
 
     pub(crate) fn count(&self, now: Monotonic, key: Option<&[u8]>, counts: &Counts) {
         let sender = match self.identity.get() {
-            Some(known) => Sender {
-                client: known.client_row.name(),
-                user: known.user_row.name(),
-            },
-            None => Sender {
-                client: self.anonymous.name(),
-                user: Name::EMPTY,
-            },
+            Some(known) => Sender { client: known.client_row.name(), user: known.user_row.name() },
+            None => Sender { client: self.anonymous.name(), user: Name::EMPTY },
         };
         self.activity.count(now, sender, key, counts);
     }
@@ -213,10 +190,6 @@ impl Eq for Source {}
 
 impl fmt::Debug for Source {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter
-            .debug_tuple("Source")
-            .field(&self.address)
-            .field(&self.user())
-            .finish()
+        formatter.debug_tuple("Source").field(&self.address).field(&self.user()).finish()
     }
 }

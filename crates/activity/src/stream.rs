@@ -19,11 +19,7 @@ impl<'a> StreamMeter<'a> {
     /// A meter for a stream of `source`.
     #[must_use]
     pub const fn new(source: &'a Source) -> Self {
-        Self {
-            source,
-            key: None,
-            pending: None,
-        }
+        Self { source, key: None, pending: None }
     }
 
     /// Counts a request that has `bytes` in protobuf.
@@ -56,8 +52,7 @@ impl<'a> StreamMeter<'a> {
     #[inline]
     fn flush(&mut self) {
         if let Some(counts) = self.pending.take() {
-            self.source
-                .count(self.source.now(), self.key.as_deref(), &counts);
+            self.source.count(self.source.now(), self.key.as_deref(), &counts);
         }
     }
 }

@@ -32,22 +32,10 @@ impl Tables {
     pub(crate) fn count(&mut self, sender: Sender<'_>, key: Option<&[u8]>, counts: &Counts) {
         counts::add(&mut self.total, counts);
         let weight = counts::weight(counts);
-        let mut usage = Usage {
-            counts,
-            weight,
-            partner: Name::EMPTY,
-            votes: 0,
-        };
+        let mut usage = Usage { counts, weight, partner: Name::EMPTY, votes: 0 };
         if let Some((prefix, level)) = key.map(prefix::of) {
-            usage = Usage {
-                partner: Name::new(prefix),
-                votes: weight,
-                ..usage
-            };
-            let of_prefix = Usage {
-                partner: sender.client,
-                ..usage
-            };
+            usage = Usage { partner: Name::new(prefix), votes: weight, ..usage };
+            let of_prefix = Usage { partner: sender.client, ..usage };
             add_prefix(&mut self.prefixes[..=level], usage.partner, of_prefix);
         }
         self.clients.add(sender.client, usage, |_, _| ());
@@ -56,28 +44,18 @@ impl Tables {
 
     pub(crate) fn merge(&mut self, other: &Self) {
         counts::add(&mut self.total, &other.total);
-        other
-            .clients
-            .rows()
-            .for_each(|(name, usage)| self.clients.add(name, usage, |_, _| ()));
-        other
-            .users
-            .rows()
-            .for_each(|(name, usage)| self.users.add(name, usage, |_, _| ()));
+        other.clients.rows().for_each(|(name, usage)| self.clients.add(name, usage, |_, _| ()));
+        other.users.rows().for_each(|(name, usage)| self.users.add(name, usage, |_, _| ()));
         for (level, sketch) in other.prefixes.iter().enumerate() {
             let levels = &mut self.prefixes[..=level];
-            sketch
-                .rows()
-                .for_each(|(name, usage)| add_prefix(levels, name, usage));
+            sketch.rows().for_each(|(name, usage)| add_prefix(levels, name, usage));
         }
     }
 
     /// Starts counting `second` from zero.
     pub(crate) fn reset(&mut self, second: u64) {
         (self.second, self.total) = (second, Counts::default());
-        let sketches = [&mut self.clients, &mut self.users]
-            .into_iter()
-            .chain(&mut self.prefixes);
+        let sketches = [&mut self.clients, &mut self.users].into_iter().chain(&mut self.prefixes);
         sketches.for_each(Sketch::clear);
     }
 }

@@ -88,29 +88,21 @@ impl Timeline {
     fn find(&self, stage: Stage, from: Monotonic, position: u64) -> Option<Mark> {
         let marks = locked(&self.stages[stage as usize]);
         let first = marks.partition_point(|mark| mark.time < from);
-        marks
-            .range(first..)
-            .find(|mark| mark.position >= position)
-            .copied()
+        marks.range(first..).find(|mark| mark.position >= position).copied()
     }
 
     /// Splits a request's time. A stage that it never passed gets all the remaining time.
     pub(crate) fn waits(&self, kind: Kind, span: Span, index: Option<u64>) -> RequestWaits {
         let mut reached = span.start;
         let mut until = |mark: Option<Mark>| {
-            let time = mark
-                .map_or(span.sending, |mark| mark.time)
-                .min(span.sending)
-                .max(reached);
+            let time = mark.map_or(span.sending, |mark| mark.time).min(span.sending).max(reached);
             time.0 - std::mem::replace(&mut reached, time).0
         };
         let mut waits = RequestWaits::default();
         let mut applied = None;
         if kind == Kind::Write {
             let appended = self.find(Stage::Appended, span.start, index.unwrap_or(0));
-            let entry = index
-                .or(appended.map(|mark| mark.position))
-                .unwrap_or(u64::MAX);
+            let entry = index.or(appended.map(|mark| mark.position)).unwrap_or(u64::MAX);
             let passed = |stage| self.find(stage, span.start, entry);
             match self.is(Role::Follower) {
                 true => waits.peers_nanos = until(appended),
@@ -146,84 +138,45 @@ mod tests {
             (Stage::Applied, [(195, 5), (560, 9)]),
             (Stage::Confirmed, [(120, 90), (400, 120)]),
         ] {
-            marks
-                .iter()
-                .for_each(|&(time, to)| timeline.mark(stage, Monotonic(time), to));
+            marks.iter().for_each(|&(time, to)| timeline.mark(stage, Monotonic(time), to));
         }
         timeline
     }
 
     /// Queue, fsync, peers, apply and send of a request that arrived at 100.
     fn waits(role: Role, kind: Kind, index: Option<u64>, [sending, end]: [u64; 2]) -> [u64; 5] {
-        let span = Span {
-            start: Monotonic(100),
-            sending: Monotonic(sending),
-            end: Monotonic(end),
-        };
+        let span = Span { start: Monotonic(100), sending: Monotonic(sending), end: Monotonic(end) };
         let it = timeline(role).waits(kind, span, index);
-        let waits = [
-            it.queue_nanos,
-            it.fsync_nanos,
-            it.peers_nanos,
-            it.apply_nanos,
-            it.send_nanos,
-        ];
+        let waits = [it.queue_nanos, it.fsync_nanos, it.peers_nanos, it.apply_nanos, it.send_nanos];
         assert_eq!(waits.iter().sum::<u64>(), end - 100);
         waits
     }
 
     #[test]
     fn write_is_followed_by_its_index() {
-        assert_eq!(
-            waits(Role::Leader, Kind::Write, Some(7), [600; 2]),
-            [100, 300, 40, 20, 40]
-        );
-        assert_eq!(
-            waits(Role::Follower, Kind::Write, Some(7), [600; 2]),
-            [0, 300, 140, 20, 40]
-        );
+        assert_eq!(waits(Role::Leader, Kind::Write, Some(7), [600; 2]), [100, 300, 40, 20, 40]);
+        assert_eq!(waits(Role::Follower, Kind::Write, Some(7), [600; 2]), [0, 300, 140, 20, 40]);
         // The quorum was faster than the local disk.
-        assert_eq!(
-            waits(Role::Leader, Kind::Write, Some(5), [600; 2]),
-            [10, 80, 0, 5, 405]
-        );
+        assert_eq!(waits(Role::Leader, Kind::Write, Some(5), [600; 2]), [10, 80, 0, 5, 405]);
     }
 
     #[test]
     fn canceled_write_was_waiting_at_the_stage_that_it_did_not_pass() {
-        assert_eq!(
-            waits(Role::Leader, Kind::Write, None, [170; 2]),
-            [10, 60, 0, 0, 0]
-        );
-        assert_eq!(
-            waits(Role::Follower, Kind::Write, None, [105; 2]),
-            [0, 0, 5, 0, 0]
-        );
+        assert_eq!(waits(Role::Leader, Kind::Write, None, [170; 2]), [10, 60, 0, 0, 0]);
+        assert_eq!(waits(Role::Follower, Kind::Write, None, [105; 2]), [0, 0, 5, 0, 0]);
     }
 
     #[test]
     fn read_waits_for_the_first_round_that_began_after_it() {
-        assert_eq!(
-            waits(Role::Leader, Kind::Read, None, [450, 900]),
-            [0, 0, 300, 50, 450]
-        );
-        assert_eq!(
-            waits(Role::SoleVoter, Kind::Read, None, [450; 2]),
-            [0, 0, 0, 350, 0]
-        );
-        assert_eq!(
-            waits(Role::Leader, Kind::Other, None, [450; 2]),
-            [0, 0, 0, 350, 0]
-        );
+        assert_eq!(waits(Role::Leader, Kind::Read, None, [450, 900]), [0, 0, 300, 50, 450]);
+        assert_eq!(waits(Role::SoleVoter, Kind::Read, None, [450; 2]), [0, 0, 0, 350, 0]);
+        assert_eq!(waits(Role::Leader, Kind::Other, None, [450; 2]), [0, 0, 0, 350, 0]);
     }
 
     #[test]
     fn marks_are_bounded() {
         let timeline = Timeline::default();
         (0..3 * MARKS_MAX as u64).for_each(|it| timeline.mark(Stage::Synced, Monotonic(it), it));
-        assert_eq!(
-            locked(&timeline.stages[Stage::Synced as usize]).capacity(),
-            MARKS_MAX
-        );
+        assert_eq!(locked(&timeline.stages[Stage::Synced as usize]).capacity(), MARKS_MAX);
     }
 }

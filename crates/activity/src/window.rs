@@ -100,9 +100,7 @@ impl Activity {
             }
         }
         ActivityResponse {
-            window_nanos: now
-                .0
-                .saturating_sub(self.started.0.max(first * SECOND_NANOS)),
+            window_nanos: now.0.saturating_sub(self.started.0.max(first * SECOND_NANOS)),
             slow_requests: locked(&self.slow).iter().take(limit).cloned().collect(),
             ..report.finish(limit)
         }

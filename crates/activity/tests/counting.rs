@@ -31,10 +31,7 @@ struct Member {
 impl Member {
     fn new() -> Self {
         let clock = Arc::<TestClock>::default();
-        Self {
-            activity: Arc::new(Activity::new(clock.clone())),
-            clock,
-        }
+        Self { activity: Arc::new(Activity::new(clock.clone())), clock }
     }
 
     fn client(&self, number: usize, user: &str) -> Source {
@@ -44,17 +41,12 @@ impl Member {
     }
 
     fn advance_millis(&self, millis: u64) {
-        self.clock
-            .0
-            .fetch_add(millis * 1_000_000, Ordering::Relaxed);
+        self.clock.0.fetch_add(millis * 1_000_000, Ordering::Relaxed);
     }
 }
 
 fn put_request(key: &str) -> PutRequest {
-    PutRequest {
-        key: key.to_owned().into(),
-        ..PutRequest::default()
-    }
+    PutRequest { key: key.to_owned().into(), ..PutRequest::default() }
 }
 
 fn put(source: &Source, key: &str) {
@@ -63,10 +55,7 @@ fn put(source: &Source, key: &str) {
 
 /// The client, user, prefix and requests of a row.
 fn summary(row: &ActivityRow) -> String {
-    let (prefix, counts) = (
-        String::from_utf8_lossy(&row.prefix),
-        row.counts.unwrap_or_default(),
-    );
+    let (prefix, counts) = (String::from_utf8_lossy(&row.prefix), row.counts.unwrap_or_default());
     format!("{}|{}|{prefix}|{}", row.client, row.user, counts.requests)
 }
 
@@ -79,30 +68,18 @@ fn heavy_client_is_named_with_its_prefix_across_threads_and_seconds() {
             scope
                 .spawn(|| (0..500).for_each(|n| put(&heavy, &format!("/app/jobs/{second}-{n}/x"))));
             for light in 100..150 {
-                put(
-                    &member.client(light, "web"),
-                    &format!("/app/web-{light}/state"),
-                );
+                put(&member.client(light, "web"), &format!("/app/web-{light}/state"));
             }
         });
         member.advance_millis(1000);
     }
     let report = member.activity.report(0);
-    assert_eq!(
-        summary(&report.clients[0]),
-        "127.0.0.1:1|batch job|/app/jobs/|2000"
-    );
-    assert_eq!(
-        summary(&report.prefixes[0]),
-        "127.0.0.1:1|batch job|/app/jobs/|2000"
-    );
+    assert_eq!(summary(&report.clients[0]), "127.0.0.1:1|batch job|/app/jobs/|2000");
+    assert_eq!(summary(&report.prefixes[0]), "127.0.0.1:1|batch job|/app/jobs/|2000");
     let users: Vec<_> = report.users.iter().map(summary).collect();
     assert_eq!(users, ["|batch job|/app/jobs/|2000", "|web|/app/|200"]);
     assert_eq!((report.clients.len(), report.prefixes.len()), (51, 2));
-    assert_eq!(
-        (report.total.unwrap().requests, report.window_nanos),
-        (2200, 4_000_000_000)
-    );
+    assert_eq!((report.total.unwrap().requests, report.window_nanos), (2200, 4_000_000_000));
     assert_eq!(member.activity.report(3).clients.len(), 3);
 }
 
@@ -113,11 +90,7 @@ fn memory_is_bounded_and_heavy_hitters_survive_countless_names() {
     let flood = |numbers: std::ops::Range<usize>| {
         for n in numbers {
             let light = member.client(n, &format!("{n}{padding}"));
-            let segments = [
-                format!("/{n:090}/"),
-                format!("/{n:085}/a/"),
-                format!("/{n:085}/a/b/"),
-            ];
+            let segments = [format!("/{n:090}/"), format!("/{n:085}/a/"), format!("/{n:085}/a/b/")];
             put(&light, &format!("{}{padding}", segments[n % 3]));
             if n % 50 == 0 {
                 put(&heavy, "/hot/key");
@@ -131,10 +104,7 @@ fn memory_is_bounded_and_heavy_hitters_survive_countless_names() {
     assert!(second.bytes_current < 1 << 20, "{second:?}");
     let report = member.activity.report(0);
     for rows in [&report.clients, &report.users, &report.prefixes] {
-        assert_eq!(
-            (&rows[0].user[..], &rows[0].prefix[..]),
-            ("heavy", &b"/hot/"[..])
-        );
+        assert_eq!((&rows[0].user[..], &rows[0].prefix[..]), ("heavy", &b"/hot/"[..]));
         assert_eq!(rows.len(), 100);
     }
     assert!(report.encoded_len() < 128 << 10);
@@ -162,10 +132,7 @@ fn old_traffic_leaves_the_window_but_not_the_totals() {
     std::thread::scope(|scope| _ = scope.spawn(|| put(&member.client(2, ""), "/new/key")));
     assert_eq!(member.activity.totals().counts.requests, 2);
     let report = member.activity.report(0);
-    assert_eq!(
-        report.clients.iter().map(summary).collect::<Vec<_>>(),
-        ["127.0.0.1:2||/new/|1"]
-    );
+    assert_eq!(report.clients.iter().map(summary).collect::<Vec<_>>(), ["127.0.0.1:2||/new/|1"]);
     assert_eq!(report.window_nanos, 10_500_000_000);
     member.advance_millis(60_000);
     assert_eq!(member.activity.report(0).total.unwrap().requests, 0);
@@ -177,15 +144,9 @@ fn one_huge_response_outranks_small_requests() {
     let member = Member::new();
     let (lister, writer) = (member.client(1, ""), member.client(2, ""));
     (0..100).for_each(|_| put(&writer, "/small/key"));
-    let range = RangeRequest {
-        key: "/large/".into(),
-        ..RangeRequest::default()
-    };
+    let range = RangeRequest { key: "/large/".into(), ..RangeRequest::default() };
     lister.finish(&mut lister.begin(&range, 20), Some(50 << 20));
-    assert_eq!(
-        summary(&member.activity.report(0).clients[0]),
-        "127.0.0.1:1||/large/|1"
-    );
+    assert_eq!(summary(&member.activity.report(0).clients[0]), "127.0.0.1:1||/large/|1");
 }
 
 #[test]
@@ -199,36 +160,15 @@ fn slow_requests_are_bounded_and_locks_have_no_latency() {
         source.record_slow(&call, method, (took, source.waits(&call, took)), true);
     };
     (0..300).for_each(|_| slow(&put_request(&"k".repeat(10_000)), "Put", 1));
-    let op = RequestOp {
-        request: Some(request_op::Request::RequestPut(put_request("/t/1"))),
-    };
-    slow(
-        &TxnRequest {
-            failure: vec![op],
-            ..TxnRequest::default()
-        },
-        "Txn",
-        400,
-    );
+    let op = RequestOp { request: Some(request_op::Request::RequestPut(put_request("/t/1"))) };
+    slow(&TxnRequest { failure: vec![op], ..TxnRequest::default() }, "Txn", 400);
     slow(&v3lockpb::LockRequest::default(), "Lock", 5000);
     let report = member.activity.report(0);
     let (total, slow) = (report.total.unwrap(), &report.slow_requests);
-    assert_eq!(
-        (total.requests, total.writes, total.timed, total.failed),
-        (302, 301, 301, 302)
-    );
-    assert_eq!(
-        (total.latency_nanos, total.latency_max_nanos),
-        (700_000_000, 400_000_000)
-    );
-    assert_eq!(
-        (slow.len(), &slow[0].key[..], slow[1].key.len()),
-        (100, &b"/t/1"[..], 256)
-    );
-    assert_eq!(
-        (&slow[0].method[..], slow[0].start_unix_nanos),
-        ("Txn", 300_000_000)
-    );
+    assert_eq!((total.requests, total.writes, total.timed, total.failed), (302, 301, 301, 302));
+    assert_eq!((total.latency_nanos, total.latency_max_nanos), (700_000_000, 400_000_000));
+    assert_eq!((slow.len(), &slow[0].key[..], slow[1].key.len()), (100, &b"/t/1"[..], 256));
+    assert_eq!((&slow[0].method[..], slow[0].start_unix_nanos), ("Txn", 300_000_000));
 }
 
 #[test]
@@ -237,34 +177,15 @@ fn watch_events_are_counted_under_their_keys() {
     let source = member.client(1, "");
     let mut meter = StreamMeter::new(&source);
     for (key, kind, events) in [("/a/1", 0, 2), ("/a/1", 0, 1), ("/b/1", 1, 1), ("", 0, 0)] {
-        let kv = Some(mvccpb::KeyValue {
-            key: key.into(),
-            ..Default::default()
-        });
-        let event = mvccpb::Event {
-            r#type: kind,
-            kv,
-            prev_kv: None,
-        }
-        .encode_to_vec();
+        let kv = Some(mvccpb::KeyValue { key: key.into(), ..Default::default() });
+        let event = mvccpb::Event { r#type: kind, kv, prev_kv: None }.encode_to_vec();
         let events = vec![event.into(); events];
-        meter.sent(
-            &raw::WatchResponse {
-                events,
-                ..Default::default()
-            },
-            50,
-        );
+        meter.sent(&raw::WatchResponse { events, ..Default::default() }, 50);
     }
     drop(meter);
     let report = member.activity.report(0);
-    let counts = report
-        .prefixes
-        .iter()
-        .map(|row| (&row.prefix[..], row.counts.unwrap()));
-    let counts: Vec<_> = counts
-        .map(|(prefix, it)| (prefix, it.events, it.sent_bytes))
-        .collect();
+    let counts = report.prefixes.iter().map(|row| (&row.prefix[..], row.counts.unwrap()));
+    let counts: Vec<_> = counts.map(|(prefix, it)| (prefix, it.events, it.sent_bytes)).collect();
     assert_eq!(counts, [(&b"/a/"[..], 3, 100), (b"/b/", 1, 50)]);
     assert_eq!(report.total.unwrap().sent_bytes, 200);
 }

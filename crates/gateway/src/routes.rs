@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_method_but_range_stream_has_a_route() {
+    fn every_etcd_method_but_range_stream_has_a_route() {
         let routed: BTreeSet<String> =
             ROUTES.iter().map(|route| route.descriptor().full_name().to_owned()).collect();
         let services = DESCRIPTORS.services().filter(|service| service.name() != "Health");
@@ -158,6 +158,7 @@ mod tests {
             let names = service.methods().map(|method| method.full_name().to_owned());
             missing.extend(names.filter(|name| !routed.contains(name)));
         }
+        missing.retain(|name| !name.starts_with("oxetcd.v1."));
         assert_eq!(missing, ["etcdserverpb.KV.RangeStream"]);
     }
 

@@ -117,7 +117,8 @@ mod tests {
         let mut input = &[PREFACE, b"frames"].concat()[..];
         assert_eq!(detect(&mut input).await.unwrap(), Protocol::Http2);
         assert_eq!(input, b"frames");
-        for text in ["GET /a/path/longer/than/the/preface HTTP/1.1\r\n", "\r\nGET", "\x16\x03", "P"] {
+        for text in ["GET /a/path/longer/than/the/preface HTTP/1.1\r\n", "\r\nGET", "\x16\x03", "P"]
+        {
             let detected = detect(&mut text.as_bytes()).await.unwrap();
             assert_eq!(detected, Protocol::Http1(text.into()), "{text}");
         }

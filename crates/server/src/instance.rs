@@ -83,7 +83,8 @@ impl Instance {
         };
         let node = member.node().clone();
         let api = api::Server::new(node.clone(), member::api_settings(config));
-        let api = Arc::new(api.with_deployment(Deployment::new(&clients, &peers, &metrics, &security)));
+        let api =
+            Arc::new(api.with_deployment(Deployment::new(&clients, &peers, &metrics, &security)));
         let routes = routes(config, environment, Arc::clone(&api), &security, &registry);
         let v2 = member::v2_api(config, &node, &api, &transport, &registry);
         let routes = routes.with_tracer(tracer.clone()).with_v2(v2);

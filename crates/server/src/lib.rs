@@ -17,8 +17,8 @@
 //! through `tracing`), catches no signals and never exits.
 
 mod access;
-mod deployment;
 mod console_source;
+mod deployment;
 mod environment;
 mod error;
 mod gateway_metrics;

@@ -19,10 +19,18 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// Member 1 of a cluster of `voters`, with no known leader.
 fn member(voters: &[u64]) -> RaftCore<Read> {
+    member_in_term(voters, 0)
+}
+
+/// Like [`member`], with a stored term. Its last entry has term 1.
+fn member_in_term(voters: &[u64], term: u64) -> RaftCore<Read> {
     let conf_state = ConfState { voters: voters.to_vec(), ..ConfState::default() };
     let metadata = SnapshotMetadata { conf_state, index: 10, term: 1 };
     let mut storage = MemoryStorage::new();
     storage.apply_snapshot(Snapshot { metadata, ..Snapshot::default() }).unwrap();
+    if term > 0 {
+        storage.set_hard_state(proto::raftpb::HardState { term, vote: 0, commit: 10 });
+    }
     let mut config = Config::new(MemberId(1), Box::new(SeededRng::new(1)));
     config.applied = Index(10);
     config.storage_writes = StorageWrites::Asynchronous;
@@ -62,7 +70,7 @@ fn a_vote_request_is_not_sent_before_its_term_is_stored() {
 
 #[test]
 fn only_a_sole_voter_that_committed_in_its_term_has_a_local_read_index() {
-    let (mut alone, now) = (member(&[1]), Monotonic(0));
+    let (mut alone, now) = (member_in_term(&[1], 1), Monotonic(0));
     let mut events = Vec::new();
     while alone.status().committed == Index(10) {
         assert_eq!(alone.local_read_index(), None);
