@@ -26,7 +26,6 @@ mod signal;
 mod snapshot;
 mod space;
 mod top;
-mod top;
 mod txn;
 mod user;
 mod version;
@@ -78,7 +77,6 @@ pub fn root() -> Spec {
             role::spec(),
             Spec { abbreviations: &["s"], ..snapshot::spec() },
             space::spec(),
-            top::spec(),
             top::spec(),
             Spec { abbreviations: &["t"], ..txn::spec() },
             user::spec(),
@@ -154,7 +152,6 @@ async fn dispatch(
         ["snapshot", "save"] => snapshot::run(context).await,
         ["space"] => Box::pin(space::run(context)).await,
         ["space", "reclaim"] => Box::pin(space::reclaim::run(context)).await,
-        ["top"] => Box::pin(top::run(context)).await,
         ["top"] => Box::pin(top::run(context)).await,
         ["txn"] => txn::run(context).await,
         ["user", which] => user::run(context, which).await,
