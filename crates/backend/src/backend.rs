@@ -88,7 +88,7 @@ impl Backend {
         let last_record = committed.last_record()?;
         let sizes = options.sizes.clone();
         sizes.set_buffered(0);
-        sizes.set_committed(committed.size(), committed.size_in_use());
+        sizes.set_committed(committed.size(), committed.size_in_use(), committed.size_held());
         let bounds = Bounds {
             operations_due: options.batch_operations,
             operations_max: options.batch_operations.saturating_mul(2).max(1),
@@ -309,7 +309,7 @@ impl Backend {
         // In this order, no reader counts the committed bytes twice and concludes that the database
         // is full.
         self.sizes.set_buffered(self.buffered_bytes());
-        self.sizes.set_committed(state.size(), state.size_in_use());
+        self.sizes.set_committed(state.size(), state.size_in_use(), state.size_held());
         self.committed = state;
         requests
             .into_iter()

@@ -105,6 +105,11 @@ impl Committed {
         self.view.size_in_use()
     }
 
+    /// The part of [`size_in_use`](Self::size_in_use) that only older states reference.
+    pub(crate) fn size_held(&self) -> u64 {
+        self.view.size_held()
+    }
+
     /// Reads a row.
     ///
     /// # Errors

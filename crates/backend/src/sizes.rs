@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// A handle to the sizes, which the originating [`Backend`](crate::Backend) keeps up to date.
 ///
-/// The three values are separate atomics, so a reader may see one of them a write ahead of another.
+/// The values are separate atomics, so a reader may see one of them a write ahead of another.
 #[derive(Clone, Default, Debug)]
 pub struct Sizes {
     numbers: Arc<Numbers>,
@@ -15,6 +15,7 @@ pub struct Sizes {
 struct Numbers {
     committed: AtomicU64,
     in_use: AtomicU64,
+    referenced: AtomicU64,
     buffered: AtomicU64,
 }
 
@@ -38,11 +39,19 @@ impl Sizes {
         self.numbers.in_use.load(Ordering::Relaxed)
     }
 
+    /// The pages of the last commit, which are about what a defragmentation leaves. Unlike
+    /// [`in_use`](Self::in_use), it falls without further commits after a compaction.
+    #[must_use]
+    pub fn referenced(&self) -> u64 {
+        self.numbers.referenced.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn set_buffered(&self, bytes: usize) {
         self.numbers.buffered.store(bytes as u64, Ordering::Relaxed);
     }
 
-    pub(crate) fn set_committed(&self, size: u64, in_use: u64) {
+    pub(crate) fn set_committed(&self, size: u64, in_use: u64, held: u64) {
+        self.numbers.referenced.store(in_use.saturating_sub(held), Ordering::Relaxed);
         self.numbers.committed.store(size, Ordering::Relaxed);
         self.numbers.in_use.store(in_use, Ordering::Relaxed);
     }

@@ -208,11 +208,12 @@ fn size_does_not_grow_while_writes_fit_in_free_pages() {
     let compacted =
         committer.compact(&step, |_, _| Ok(backend::Retention::Delete)).expect("compact");
     backend.committed(compacted.done);
+    let sizes = backend.sizes();
+    assert!(sizes.in_use() - sizes.referenced() > 100_000, "{sizes:?}");
     // Pages become free once no state references them.
     for index in 5..8 {
         commit(&mut backend, &mut committer, index);
     }
-    let sizes = backend.sizes();
     let (size, free) = (sizes.size(), (sizes.size() - sizes.in_use()) as usize);
     assert!(free > 100_000, "{free} bytes are free");
     backend.put(Bucket::Lease, &b"a"[..], vec![0; free / 2]);

@@ -148,7 +148,7 @@ fn publish(writer: &mut Writer, state: NewState) -> Result<View> {
         freed.map_err(|page| free_pages::freed_twice(&writer.view, page))?;
         free_pages::forget_released(&file, freelist);
         freelist.allocated(txid, state.allocated);
-        view.set_free_pages(freelist.free_pages());
+        view.set_unused_pages(freelist.free_pages(), freelist.held_pages());
     }
     writer.view = view.clone();
     writer.changes.clear();

@@ -40,7 +40,7 @@ pub(crate) fn find(writer: &mut Writer) -> Result<()> {
     for gap in used.gaps(2) {
         free.add(gap).map_err(|page| freed_twice(&writer.view, page))?;
     }
-    writer.view.set_free_pages(free.pages());
+    writer.view.set_unused_pages(free.pages(), 0);
     if let Some(sums) = writer.file.sums() {
         sums.set_free_pages(free.iter());
     }

@@ -159,7 +159,6 @@ impl Freelist {
     }
 
     /// Pages freed but still seen by a view.
-    #[cfg(test)]
     pub(crate) const fn held_pages(&self) -> u64 {
         self.held_pages
     }

@@ -38,7 +38,8 @@ struct Snapshot {
     file: Arc<PageFile>,
     meta: Meta,
     buckets: Buckets,
-    free_pages: OnceLock<u64>,
+    /// The numbers of free pages, and of pages that only older states reference.
+    unused_pages: OnceLock<(u64, u64)>,
 }
 
 impl Drop for Snapshot {
@@ -51,8 +52,8 @@ impl View {
     /// Creates the view of a state whose buckets are already known.
     pub(crate) fn new(file: Arc<PageFile>, meta: Meta, buckets: Buckets) -> Self {
         file.live().insert(meta.txid);
-        let free_pages = OnceLock::new();
-        Self { state: Arc::new(Snapshot { file, meta, buckets, free_pages }) }
+        let unused_pages = OnceLock::new();
+        Self { state: Arc::new(Snapshot { file, meta, buckets, unused_pages }) }
     }
 
     /// Creates the view of the state that a meta page describes, by reading the root tree.
@@ -124,14 +125,21 @@ impl View {
     /// [`Writer::find_free_pages`](crate::Writer::find_free_pages) has run.
     #[must_use]
     pub fn size_in_use(&self) -> u64 {
-        let free = self.state.free_pages.get().copied().unwrap_or(0);
+        let (free, _) = self.state.unused_pages.get().copied().unwrap_or_default();
         self.size_bytes().saturating_sub(free * self.page_size() as u64)
     }
 
-    /// Records the number of free pages, unless it is already set.
-    pub(crate) fn set_free_pages(&self, pages: u64) {
+    /// The part of [`size_in_use`](Self::size_in_use) that only older states reference. A later
+    /// commit frees it.
+    #[must_use]
+    pub fn size_held(&self) -> u64 {
+        self.state.unused_pages.get().map_or(0, |(_, held)| held * self.page_size() as u64)
+    }
+
+    /// Records the numbers of free and held pages, unless they are already set.
+    pub(crate) fn set_unused_pages(&self, free: u64, held: u64) {
         // The first value wins, so that the size of a state never changes.
-        let _ = self.state.free_pages.set(pages);
+        let _ = self.state.unused_pages.set((free, held));
     }
 
     /// The names of the buckets, ascending.

@@ -73,7 +73,7 @@ pub(crate) async fn space(
     Ok(v1::SpaceResponse {
         header: server.header_now(),
         db_size: sizes.committed(),
-        free_bytes: sizes.committed().saturating_sub(sizes.in_use()),
+        free_bytes: sizes.committed().saturating_sub(sizes.referenced()),
         quota_bytes: maintenance::quota_bytes(server),
         compact_revision: server.node.view().read.compact_revision(),
         total: Some(total),

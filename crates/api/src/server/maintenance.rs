@@ -50,7 +50,7 @@ pub(crate) async fn status(
         raft_term: raft.term.get(),
         raft_applied_index: view.index.get(),
         errors: no_leader.into_iter().chain(alarms.iter().map(alarm_text)).collect(),
-        db_size_in_use: sizes.in_use() as i64,
+        db_size_in_use: sizes.referenced() as i64,
         is_learner: server.node.is_learner(),
         storage_version: schema_version(server).map_or_else(String::new, |v| v.to_string()),
         db_size_quota: quota_bytes(server),

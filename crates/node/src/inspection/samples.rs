@@ -97,7 +97,7 @@ impl InspectionService {
             let sample = Sample {
                 time_unix_ms: self.context.clock().wall().unix_millis() as i64,
                 db_size: self.state.sizes().committed(),
-                db_size_in_use: self.state.sizes().in_use(),
+                db_size_in_use: self.state.sizes().referenced(),
                 ..Sample::default()
             };
             let reading = Reading::take(&self.context);

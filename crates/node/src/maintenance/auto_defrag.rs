@@ -53,7 +53,7 @@ impl MaintenanceService {
         loop {
             self.context.sleep(CHECK_INTERVAL).await;
             let (now, size) = (self.context.now(), self.sizes().size());
-            let in_use = self.sizes().in_use();
+            let in_use = self.sizes().referenced();
             let free = size.saturating_sub(in_use);
             // A running compaction frees more, and would make the copy stale.
             let is_compacting = free > std::mem::replace(&mut free_before, free);

@@ -66,7 +66,7 @@ fn sizes(registry: &Registry, state: &Arc<PublishedState>) {
         state,
         "etcd_mvcc_db_total_size_in_use_in_bytes",
         "Bytes of the database file that are in use.",
-        |state| state.sizes().in_use() as f64,
+        |state| state.sizes().referenced() as f64,
     );
     number(
         registry,
