@@ -220,6 +220,14 @@ fn ping_min_time(settings: Settings<'_>) -> Duration {
     if given.is_zero() { Duration::from_mins(5) } else { given }
 }
 
+fn slow_call_duration(settings: Settings<'_>) -> Duration {
+    settings.duration_or("warning-unary-request-duration", WARNING_UNARY_DEFAULT)
+}
+
+fn progress_interval(settings: Settings<'_>) -> Duration {
+    settings.duration_or("watch-progress-notify-interval", Duration::from_mins(10))
+}
+
 /// The keep-alive pings of an HTTP/2 connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Pings {
@@ -309,8 +317,7 @@ impl Config {
             sockets: SocketOptions::from_settings(settings),
             memory_mlock: settings.bool("memory-mlock"),
             auto_compaction,
-            watch_progress_notify_interval: settings
-                .duration_or("watch-progress-notify-interval", Duration::from_secs(600)),
+            watch_progress_notify_interval: progress_interval(settings),
             client_tls: Tls::for_clients(settings),
             peer_tls: Tls::for_peers(settings),
             self_signed_cert_validity_years: settings.uint("self-signed-cert-validity"),
@@ -322,8 +329,7 @@ impl Config {
             auth_token_ttl: Duration::from_secs(settings.uint("auth-token-ttl")),
             bcrypt_cost: bcrypt_cost(settings.uint("bcrypt-cost")).unwrap_or(BCRYPT_COST_DEFAULT),
             warning_apply_duration: settings.duration_or_zero("warning-apply-duration"),
-            warning_unary_request_duration: settings
-                .duration_or("warning-unary-request-duration", WARNING_UNARY_DEFAULT),
+            warning_unary_request_duration: slow_call_duration(settings),
             extensive_metrics: settings.text("metrics") == "extensive",
             logging,
             diagnostics: crate::logging::diagnostics(settings),

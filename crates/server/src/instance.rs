@@ -82,23 +82,21 @@ impl Instance {
             never = peers.refuse_connections(), if is_first_start => match never {},
         };
         let node = member.node().clone();
+        let deployment = Deployment::new(&clients, &peers, &metrics, &security);
         let api = api::Server::new(node.clone(), member::api_settings(config));
-        let api =
-            Arc::new(api.with_deployment(Deployment::new(&clients, &peers, &metrics, &security)));
+        let api = Arc::new(api.with_deployment(deployment));
         let routes = routes(config, environment, Arc::clone(&api), &security, &registry);
         let v2 = member::v2_api(config, &node, &api, &transport, &registry);
-        let routes = routes.with_tracer(tracer.clone()).with_v2(v2);
-        let routes = routes.with_console(crate::console_source::console(config, &node, &api));
+        let console = crate::console_source::console(config, &node, &api);
+        let routes = routes.with_optional(tracer.clone(), v2, console);
         let (close_others, others_closed) = watch::channel(false);
         let limits = listeners::limits(config);
 
         // Serve peers.
         let mut other_tasks = JoinSet::new();
         let service = PeerService::new(node.clone(), transport);
-        other_tasks.spawn_on(
-            peers.serve_peers(service, limits.clone(), others_closed.clone()),
-            peer_runtime,
-        );
+        let serve_peers = peers.serve_peers(service, limits.clone(), others_closed.clone());
+        other_tasks.spawn_on(serve_peers, peer_runtime);
 
         // Serve clients, once the member has published itself to its cluster.
         let mut client_tasks = JoinSet::new();

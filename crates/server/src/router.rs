@@ -115,21 +115,16 @@ impl Routes {
         }))
     }
 
-    /// Traces gRPC calls. Must be called before the routes are cloned.
-    pub fn with_tracer(mut self, tracer: Option<Tracer>) -> Self {
-        Arc::get_mut(&mut self.0).expect("the routes are not shared yet").tracer = tracer;
-        self
-    }
-
-    /// Serves the v2 API. Must be called before the routes are cloned.
-    pub fn with_v2(mut self, v2: Option<V2Api<api::Server>>) -> Self {
-        Arc::get_mut(&mut self.0).expect("the routes are not shared yet").v2 = v2.map(Arc::new);
-        self
-    }
-
-    /// Serves the console. Must be called before the routes are cloned.
-    pub fn with_console(mut self, console: Option<Console<ConsoleSource>>) -> Self {
+    /// Adds the handlers that flags enable. Must be called before the routes are cloned.
+    pub fn with_optional(
+        mut self,
+        tracer: Option<Tracer>,
+        v2: Option<V2Api<api::Server>>,
+        console: Option<Console<ConsoleSource>>,
+    ) -> Self {
         let handlers = Arc::get_mut(&mut self.0).expect("the routes are not shared yet");
+        handlers.tracer = tracer;
+        handlers.v2 = v2.map(Arc::new);
         handlers.console = console.map(Arc::new);
         self
     }
