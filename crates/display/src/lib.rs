@@ -2,12 +2,15 @@
 //!
 //! Invariants: no result has a control, bidirectional or invisible character, except the line
 //! breaks and tabs of a [`block`]; the length of a result is bounded, except for [`json_string`].
-//! Results are plain text, so HTML still needs its own escaping.
+//! [`indented_json`] only prepares the input of the others. Results are plain text, so HTML
+//! still needs its own escaping.
 
 mod diff;
+mod json;
 mod quantity;
 mod text;
 
 pub use diff::{Change, Diff, DiffLine, diff};
+pub use json::indented_json;
 pub use quantity::{count, duration, human_size, size};
 pub use text::{Excerpt, NAME_CHARS, as_text, block, hex_dump, json_string, line, name};

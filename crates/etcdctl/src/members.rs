@@ -5,7 +5,7 @@ use cli::failure::{BAD_CONNECTION, Failure};
 use client::grpc::etcdserverpb::cluster_client::ClusterClient;
 use client::{Client, Safety};
 use futures_util::StreamExt;
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
 use futures_util::stream::FuturesUnordered;
 use proto::etcdserverpb::{self as pb, MemberListRequest, MemberListResponse, StatusResponse};
 use std::error::Error;
@@ -14,6 +14,17 @@ use crate::context::{Context, Dialer};
 
 /// The length at which an error text is cut, in characters.
 const ERROR_CHARS_MAX: usize = 300;
+
+/// The reason for a refusal to a caller that is not root.
+pub const NEEDS_ROOT: &str = "this needs the root role";
+
+/// Why a member has no [`Link`].
+enum LinkError {
+    /// A printable reason.
+    Unreachable(String),
+    /// It responds only after a login.
+    NotLoggedIn,
+}
 
 /// An entry of the member list.
 #[derive(Debug)]
@@ -58,7 +69,7 @@ impl Link {
 /// Lists the members, ordered by name, and queries them all at once.
 ///
 /// # Errors
-/// If none of `--endpoints` returns the member list.
+/// If none of `--endpoints` returns the member list, or a member needs a login.
 pub async fn discover(context: &Context) -> Result<Vec<Member>, Failure> {
     discover_with(context, &context.dialer(context.globals.endpoints.clone())?).await
 }
@@ -71,12 +82,23 @@ pub async fn discover_with(context: &Context, dialer: &Dialer) -> Result<Vec<Mem
     let (client, list) = first_member_list(context, dialer).await.map_err(|error| {
         Failure::new(BAD_CONNECTION, format!("failed to list the members: {}", describe(&error)))
     })?;
+    // A gRPC proxy lists proxies, which have no ID.
+    if list.members.iter().any(|member| member.id == 0) {
+        let message = "the endpoint is a gRPC proxy; name a member in --endpoints";
+        return Err(Failure::new(BAD_CONNECTION, message));
+    }
     let (client, cluster_id) = (&client, list.header.unwrap_or_default().cluster_id);
     let members = list.members.into_iter().map(|info| async move {
-        let link = link(client, dialer, cluster_id, &info).await;
-        Member { info, link }
+        let link = match link(client, dialer, cluster_id, &info).await {
+            Ok(link) => Ok(link),
+            Err(LinkError::Unreachable(reason)) => Err(reason),
+            Err(LinkError::NotLoggedIn) => {
+                return Err(Failure::new(BAD_CONNECTION, "authentication is enabled; pass --user"));
+            }
+        };
+        Ok(Member { info, link })
     });
-    let mut members = join_all(members).await;
+    let mut members = try_join_all(members).await?;
     members.sort_by_key(Member::label);
     Ok(members)
 }
@@ -114,30 +136,31 @@ async fn link(
     dialer: &Dialer,
     cluster_id: u64,
     member: &pb::Member,
-) -> Result<Link, String> {
+) -> Result<Link, LinkError> {
     let attempt = async |endpoint: &String| {
         let shown = display::name(endpoint);
+        let failed = |reason: &str| LinkError::Unreachable(format!("{shown}: {reason}"));
         if dialer.would_expose_credentials(endpoint) {
-            return Err(format!(
-                "{shown}: not tried, because it would get credentials without TLS"
-            ));
+            return Err(failed("not tried, because it would get credentials without TLS"));
         }
-        let status = client.status(endpoint).await;
-        let status = status.map_err(|error| format!("{shown}: {}", describe(&error)))?;
+        let status = client.status(endpoint).await.map_err(|error| match error.known() {
+            Some(client::EtcdError::UserEmpty) => LinkError::NotLoggedIn,
+            _ => failed(&describe(&error)),
+        })?;
         let header = status.header.unwrap_or_default();
         if (header.cluster_id, header.member_id) != (cluster_id, member.id) {
-            return Err(format!("{shown}: another member responds, {:x}", header.member_id));
+            return Err(failed(&format!("another member responds, {:x}", header.member_id)));
         }
         Ok(Link { endpoint: endpoint.clone(), client: client.clone(), status })
     };
     if member.client_urls.is_empty() {
-        return Err("added, but never started".to_owned());
+        return Err(LinkError::Unreachable("added, but never started".to_owned()));
     }
     let mut reasons = Vec::new();
     for result in join_all(member.client_urls.iter().map(&attempt)).await {
         match result {
-            Ok(link) => return Ok(link),
-            Err(reason) => reasons.push(reason),
+            Err(LinkError::Unreachable(reason)) => reasons.push(reason),
+            result => return result,
         }
     }
     let was_tried = |endpoint: &str| {
@@ -145,7 +168,8 @@ async fn link(
         member.client_urls.iter().any(same)
     };
     let others = dialer.config.endpoints.iter().filter(|endpoint| !was_tried(endpoint));
-    join_all(others.map(&attempt)).await.into_iter().flatten().next().ok_or(reasons.join("; "))
+    let link = join_all(others.map(&attempt)).await.into_iter().flatten().next();
+    link.ok_or(LinkError::Unreachable(reasons.join("; ")))
 }
 
 /// An error as one printable line. For a failed dial, this is the root cause.
@@ -163,7 +187,9 @@ pub fn describe(error: &client::Error) -> String {
 /// Why a member refused a method of oxetcd's own service.
 pub fn describe_refusal(error: &client::Error) -> String {
     match error.known() {
-        Some(client::EtcdError::PermissionDenied) => "this needs the root role".to_owned(),
+        Some(client::EtcdError::PermissionDenied | client::EtcdError::UserEmpty) => {
+            NEEDS_ROOT.to_owned()
+        }
         _ if error.is_unimplemented() => "Go etcd does not report this".to_owned(),
         _ => describe(error),
     }

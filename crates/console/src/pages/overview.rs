@@ -98,7 +98,7 @@ fn members(report: &ReportResponse, status: &StatusResponse) -> Markup {
             table #members {
                 thead {
                     tr {
-                        th.wide { "Name" } th { "Role" } th { "Connection" } th { "Version" }
+                        th.wide { "Name" } th { "Role" } th { "Connection" } th { "Advertised version" }
                         th.number { "Round trip" }
                         @if knows_lag(report) { th.number { "Entries behind" } }
                     }
@@ -117,7 +117,9 @@ fn knows_lag(report: &ReportResponse) -> bool {
 fn member_row(member: &Member, report: &ReportResponse, status: &StatusResponse) -> Markup {
     let is_local = report.header.is_some_and(|header| header.member_id == member.id);
     let peer = report.peers.iter().find(|peer| peer.id == member.id);
-    let version = if is_local { &status.version[..] } else { peer.map_or("", |it| &it.version) };
+    // Peers know only the advertised version, which oxetcd lowers beside older members.
+    let own = &report.advertised_version[..];
+    let version = if is_local { own } else { peer.map_or("", |it| &it.version) };
     let lag = peer.and_then(|peer| Some(status.raft_index.saturating_sub(peer.match_index?)));
     let or_dash = |text: Option<String>| text.unwrap_or_else(|| "–".to_owned());
     html! {

@@ -3,17 +3,14 @@
 
 use std::time::{Duration, Instant};
 
-use display::Change;
+use display::{Change, indented_json};
 use maud::{Markup, html};
 
 use super::kubernetes::{self, Object};
 use super::name;
 
 const TEXT_BYTES_MAX: usize = 64 * 1024;
-const INDENTED_BYTES_MAX: usize = 4 * TEXT_BYTES_MAX;
 const BINARY_BYTES_MAX: usize = 4 * 1024;
-/// Deeper JSON is not indented further.
-const INDENTS_MAX: usize = 16;
 /// After this time a diff becomes coarser.
 const DIFF_TIME: Duration = Duration::from_millis(50);
 
@@ -40,8 +37,8 @@ pub(crate) fn value(value: &[u8]) -> Markup {
         return super::empty("The value is empty.");
     }
     let (class, excerpt) = match display::as_text(value) {
-        Some(text) => match indented(text) {
-            Some(json) => ("json", display::block(&json, INDENTED_BYTES_MAX)),
+        Some(text) => match indented_json(text) {
+            Some(json) => ("json", display::block(&json, 4 * TEXT_BYTES_MAX)),
             None => ("text", display::block(text, TEXT_BYTES_MAX)),
         },
         None => ("hex", display::hex_dump(value, BINARY_BYTES_MAX)),
@@ -62,7 +59,7 @@ pub(crate) fn value(value: &[u8]) -> Markup {
 /// `None` unless both values are text.
 pub(crate) fn diff(old: &[u8], new: &[u8]) -> Option<Markup> {
     let (old, new) = (display::as_text(old)?, display::as_text(new)?);
-    let json = indented(old).zip(indented(new));
+    let json = indented_json(old).zip(indented_json(new));
     let (old, new) = json.as_ref().map_or((old, new), |(old, new)| (old, new));
     if old == new {
         return Some(super::empty("The value did not change."));
@@ -83,48 +80,9 @@ pub(crate) fn diff(old: &[u8], new: &[u8]) -> Option<Markup> {
     })
 }
 
-/// Indents a short JSON object or array that is on one line. Unlike parsing and printing it, this
-/// keeps the order of fields and the spelling of numbers.
-fn indented(text: &str) -> Option<String> {
-    let text = text.trim_end();
-    if text.len() > TEXT_BYTES_MAX || !text.starts_with(['{', '[']) || text.contains('\n') {
-        return None;
-    }
-    serde_json::from_str::<serde::de::IgnoredAny>(text).ok()?;
-    let (mut out, mut depth, mut previous) = (String::new(), 0, ' ');
-    let (mut in_string, mut is_escaped) = (false, false);
-    for next in text.chars() {
-        if in_string {
-            in_string = is_escaped || next != '"';
-            is_escaped = !is_escaped && next == '\\';
-        } else if next.is_whitespace() {
-            continue;
-        } else {
-            let (opened, closes) = (matches!(previous, '{' | '['), matches!(next, '}' | ']'));
-            depth = depth + usize::from(opened) - usize::from(closes);
-            if opened != closes || previous == ',' {
-                out.push('\n');
-                out.extend(std::iter::repeat_n("  ", depth.min(INDENTS_MAX)));
-            } else if previous == ':' {
-                out.push(' ');
-            }
-            (in_string, previous) = (next == '"', next);
-        }
-        out.push(next);
-    }
-    (out.len() <= INDENTED_BYTES_MAX).then_some(out)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn json_is_indented_without_changing_its_tokens() {
-        let expected = "{\n  \"b\": [\n    1.50,\n    {}\n  ],\n  \"a\": \"x\\\", [\\\\\"\n}";
-        assert_eq!(indented(r#"{"b":[1.50, {}],"a" : "x\", [\\"}"#).unwrap(), expected);
-        assert_eq!(indented("{not json"), None);
-    }
 
     #[test]
     fn the_markup_of_a_large_value_is_bounded() {

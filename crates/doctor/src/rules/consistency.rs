@@ -98,8 +98,10 @@ pub fn version_skew(facts: &Facts) -> Finding {
     if versions.windows(2).all(|pair| pair[0].1 == pair[1].1) {
         versions.clear();
     }
-    let evidence =
-        versions.iter().map(|(it, version)| format!("{}: {}", it.label(), display::name(version)));
+    let verb = if by_peers { "advertises " } else { "" };
+    let evidence = versions
+        .iter()
+        .map(|(it, version)| format!("{}: {verb}{}", it.label(), display::name(version)));
     Finding {
         name: "version-skew",
         severity: Severity::Warning,

@@ -156,7 +156,8 @@ fn expiring_certificate_is_found_through_tls_and_auth() {
     }
     let (code, report) = diagnose(&url, &format!("{tls} --user=root:r"), &["certificate-expiring"]);
     assert!(code == 10 && report.to_string().contains("server.crt expires in "), "{report}");
-    let (_, report) = diagnose(&url, &format!("{tls} --user=u:u"), &[]);
+    let (code, report) = diagnose(&url, &format!("{tls} --user=u:u"), &[]);
+    assert_eq!((code, report["status"].as_str()), (12, Some("incomplete")));
     assert_eq!(report["unchecked"][0]["reason"], "this needs the root role");
     assert_eq!(etcdctl(&url, &format!("{tls} --user=root:wrong doctor")).code, 2);
     succeed(&url, &format!("{tls} --user=root:r put k v"));

@@ -129,3 +129,23 @@ fn space_reads_the_keys_of_a_go_cluster() {
     assert_eq!(etcdctl(endpoint, "space reclaim --keep=-1").code, 1);
     assert!(succeed(endpoint, "s --help").contains("etcdctl snapshot [command]"));
 }
+
+/// Go 3.5 serves a compaction to any caller, but no defragmentation.
+#[test]
+fn reclaim_without_root_keeps_the_history() {
+    let cluster = started(vec![go(), oxetcd()], &[]);
+    let endpoint = &cluster.endpoints()[0];
+    let users = ["user add root:r", "user grant-role root root", "user add u:u", "auth enable"];
+    for line in ["put a 1", "put a 2"].iter().chain(&users) {
+        succeed(endpoint, line);
+    }
+    // The linearizable read shows that the second member has enabled auth too.
+    succeed(&cluster.endpoints()[1], "--user=root:r get a");
+    for line in ["doctor", "space reclaim"] {
+        let refused = etcdctl(endpoint, line);
+        assert!(refused.code == 2 && refused.err().contains("pass --user"), "{}", refused.err());
+    }
+    let refused = etcdctl(endpoint, "--user=u:u space reclaim");
+    assert!(refused.err().contains("root role"), "{}", refused.err());
+    assert_eq!(succeed(endpoint, "--user=root:r get a --rev=2"), "a\n1\n");
+}

@@ -13,6 +13,7 @@ use crate::print::json::{Object, array, string};
 /// The exit codes for findings. They differ from those of every failure.
 const WARNINGS: u8 = 10;
 const CRITICAL: u8 = 11;
+const INCOMPLETE: u8 = 12;
 
 /// The width at which advice is wrapped, in characters.
 const ADVICE_WIDTH: usize = 88;
@@ -31,6 +32,7 @@ Exit codes:
   0   no finding
   10  warnings only
   11  a critical finding
+  12  no finding, but checks that need the root role were refused
   2   no member could be reached, or logging in failed",
         ..Spec::default()
     }
@@ -51,10 +53,15 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     };
     write_out(if is_json { json(&report) } else { text(&report, members) }.as_bytes())?;
     match report.worst() {
+        None if lacked_rights(&report) => Err(Failure::silent(INCOMPLETE)),
         None => Ok(()),
         Some(Severity::Warning) => Err(Failure::silent(WARNINGS)),
         Some(Severity::Critical) => Err(Failure::silent(CRITICAL)),
     }
+}
+
+fn lacked_rights(report: &Report) -> bool {
+    report.unchecked.iter().any(|unchecked| unchecked.reason.contains(members::NEEDS_ROOT))
 }
 
 fn text(report: &Report, members: usize) -> String {
@@ -73,6 +80,7 @@ fn text(report: &Report, members: usize) -> String {
     let count = |severity| report.findings.iter().filter(|it| it.severity == severity).count();
     let plural = |count| if count == 1 { "" } else { "s" };
     lines.push(match (count(Severity::Critical), count(Severity::Warning)) {
+        (0, 0) if lacked_rights(report) => "No findings, but some checks need root.".to_owned(),
         (0, 0) => format!("No findings in a cluster of {members} member{}.", plural(members)),
         (critical, warnings) => {
             format!("Findings: {critical} critical, {warnings} warning{}.", plural(warnings))
@@ -101,8 +109,9 @@ fn json(report: &Report) -> String {
     };
     let unchecked =
         |it: &Unchecked| Object::new().text("what", &it.what).text("reason", &it.reason).finish();
+    let without_findings = if lacked_rights(report) { "incomplete" } else { "healthy" };
     let object = Object::new()
-        .always("status", string(report.worst().map_or("healthy", Severity::name)))
+        .always("status", string(report.worst().map_or(without_findings, Severity::name)))
         .always("findings", array(report.findings.iter().map(finding)))
         .always("unchecked", array(report.unchecked.iter().map(unchecked)));
     object.finish() + "\n"

@@ -130,6 +130,9 @@ fn excerpt(excerpt: &Excerpt) -> Vec<String> {
 }
 
 fn diff(old: &str, new: &str) -> Vec<String> {
+    let json = display::indented_json(old).zip(display::indented_json(new));
+    let json = json.filter(|(old, new)| old != new);
+    let (old, new) = json.as_ref().map_or((old, new), |(old, new)| (old, new));
     let diff = display::diff(old, new, Instant::now() + DIFF_TIME_MAX);
     let lines = diff.lines.iter().map(|line| match line.change {
         Change::Same => format!("| {}", line.text),
@@ -149,4 +152,18 @@ fn json(kind: EventType, kv: &KeyValue) -> String {
     }
     let object = object.always("create_revision", kv.create_revision).always("version", kv.version);
     object.number("lease", kv.lease).always("value", base64(&kv.value)).finish()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn diff_of_one_line_json_shows_changes_that_are_far_apart() {
+        let value =
+            |number| format!(r#"{{"a":{number},"pad":"{}","z":{number}}}"#, "x".repeat(400));
+        let mut lines = diff(&value(1), &value(2));
+        lines.retain(|line| line.starts_with('+'));
+        assert_eq!(lines, [r#"+   "a": 2,"#, r#"+   "z": 2"#]);
+    }
 }

@@ -103,6 +103,9 @@ impl<'a> Reclaim<'a> {
             return Err(Failure::new(ERROR, "no reachable voter has a leader; run etcdctl doctor"));
         };
         let client = self.client_of(main).await?;
+        // Go 3.5 lets any caller compact. Without root, the history would be gone for nothing.
+        let is_root = client.with_timeout(self.context.globals.command_timeout).user_list().await;
+        is_root.map_err(|error| failed("check for the root role", &error))?;
         self.compact(&client, main.revision()).await?;
         for (member, link) in reachable {
             self.defragment(member, link).await?;
