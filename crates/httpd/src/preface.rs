@@ -1,11 +1,11 @@
 //! Tells HTTP/2 from HTTP/1 by a connection's first bytes.
 
-use std::io;
-use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::io::{self, Cursor};
 
 use http2::PREFACE;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
+use tokio::io::{
+    AsyncRead, AsyncReadExt, AsyncWrite, Chain, Join, ReadHalf, WriteHalf, join, split,
+};
 
 /// A longer first line is left to the HTTP/1 parser.
 const LINE_BYTES_MAX: usize = 4096;
@@ -57,56 +57,14 @@ async fn read_more(
     Ok(stream.take(limit as u64).read_buf(bytes).await? > 0)
 }
 
-/// A stream that first yields the bytes that were already read from it.
-pub(crate) struct Rewound<S> {
-    pub(crate) first: Vec<u8>,
-    pub(crate) stream: S,
+/// A stream that yields `first`, which was already read from `stream`, and then the rest.
+pub(crate) fn rewind<S: AsyncRead + AsyncWrite>(first: Vec<u8>, stream: S) -> Rewound<S> {
+    let (reader, writer) = split(stream);
+    join(Cursor::new(first).chain(reader), writer)
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Rewound<S> {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        if self.first.is_empty() {
-            return Pin::new(&mut self.stream).poll_read(context, buffer);
-        }
-        let count = self.first.len().min(buffer.remaining());
-        buffer.put_slice(self.first.drain(..count).as_slice());
-        Poll::Ready(Ok(()))
-    }
-}
-
-impl<S: AsyncWrite + Unpin> AsyncWrite for Rewound<S> {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(context, bytes)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffers: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(context, buffers)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
-    }
-}
+/// The result of [`rewind`].
+pub(crate) type Rewound<S> = Join<Chain<Cursor<Vec<u8>>, ReadHalf<S>>, WriteHalf<S>>;
 
 #[cfg(test)]
 mod tests {

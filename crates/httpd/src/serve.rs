@@ -208,7 +208,8 @@ async fn connection<E: Exchange>(
     };
     match protocol {
         Protocol::Http1(first) => {
-            let served = Box::pin(serve_http1(Rewound { first, stream }, service, deadline, stop));
+            let stream = preface::rewind(first, stream);
+            let served = Box::pin(serve_http1(stream, service, deadline, stop));
             served.await.map_err(io::Error::other)
         }
         Protocol::Http2 => {
