@@ -70,16 +70,7 @@ fn compare(script: &str, at_least: usize) {
 fn run(sequence: &Sequence, server: &Path, etcdctl: &Path) -> Vec<Outcome> {
     let (client, peer) = (Port::take().unwrap(), Port::take().unwrap());
     let outcomes = sequence.run(server, etcdctl, &client, &peer).unwrap();
-    let ports = [(client.number(), ":<client port>"), (peer.number(), ":<peer port>")];
-    let without_ports = |text: String| {
-        ports.iter().fold(text, |text, (port, name)| text.replace(&format!(":{port}"), name))
-    };
-    let outcomes = outcomes.into_iter().map(|outcome| {
-        let stdout = without_ports(outcome.stdout);
-        let stderr = without_ports(outcome.stderr);
-        comparable(Outcome { stdout, stderr, ..outcome })
-    });
-    outcomes.collect()
+    outcomes.into_iter().map(comparable).collect()
 }
 
 /// Normalizes an outcome. Standard error keeps its messages, but not Go's log lines or the help and

@@ -83,7 +83,13 @@ impl Sequence {
         let temporary = folder.path().join("files");
         std::fs::create_dir(&temporary).context("make a folder")?;
         let mut server = Some(Server::start(&options, client, peer)?);
-        let mut runner = Runner::new(etcdctl, client, &temporary, Masks::default());
+        // Masked before lines are sorted, so that their order does not depend on the port numbers.
+        let mut masks = Masks::default();
+        for (port, name) in [(client, "client"), (peer, "peer")] {
+            let address = format!("127.0.0.1:{}", port.number());
+            masks.replace(&address, &format!("127.0.0.1:<{name} port>"));
+        }
+        let mut runner = Runner::new(etcdctl, client, &temporary, masks);
         let mut outcomes = Vec::new();
         for line in &self.lines {
             let done = match &line.action {

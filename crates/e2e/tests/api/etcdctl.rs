@@ -63,14 +63,10 @@ fn run_on_both(sequence: &str) -> Vec<Compared> {
         std::fs::write(file, expected.iter().map(show).collect::<String>()).unwrap();
     }
     assert_eq!(expected.len(), found.len());
-    let response = |outcome: &Outcome| {
-        let text = outcome.response().replace(&format!(":{}", client.number()), ":<client port>");
-        text.replace(&format!(":{}", peer.number()), ":<peer port>")
-    };
     let compared = |(expected, found): (&Outcome, &Outcome)| Compared {
         case: expected.text.clone(),
-        expected: response(expected),
-        found: response(found),
+        expected: expected.response(),
+        found: found.response(),
     };
     expected.iter().zip(&found).map(compared).collect()
 }
