@@ -11,6 +11,9 @@ pub(crate) const OUTPUT_DATA_BYTES_MAX: usize = 256 << 10;
 pub(crate) const OUTPUT_BYTES_MAX: usize = 1 << 20;
 /// Smaller pieces of shared data are copied, which is cheaper than another slice to write.
 pub(crate) const SHARED_BYTES_MIN: usize = 2 << 10;
+/// The longest that the acknowledgement of a ping waits for a response to be written with. It is
+/// the time for which Linux delays a TCP acknowledgement.
+pub(crate) const PING_ACK_DELAY_MAX: Duration = Duration::from_millis(40);
 /// How long a graceful shutdown waits for the acknowledgement of its ping.
 pub(crate) const SHUTDOWN_PING_TIMEOUT: Duration = Duration::from_secs(1);
 

@@ -143,6 +143,12 @@ impl Streams {
         self.slots.get_mut(stream.slot()).filter(|state| state.id == stream.id)
     }
 
+    /// Whether the newest stream has its whole request, and nothing queued: a response is to come.
+    pub(crate) fn is_response_due(&self) -> bool {
+        let newest = self.by_id.last().and_then(|stream| self.get(*stream));
+        newest.is_some_and(|state| state.has_request_ended && state.backlog.is_none())
+    }
+
     /// The open stream with this ID.
     pub(crate) fn find(&mut self, id: u32) -> Option<(Stream, &mut State)> {
         let stream = match self.by_id.last() {

@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use super::receive::Handled;
 use super::{Connection, Event, SHUTDOWN_PING};
+use crate::config::PING_ACK_DELAY_MAX;
 use crate::error::{Closed, ErrorCode};
 use crate::frame::{
     ACK, BAD_LENGTH, ENABLE_PUSH, GOAWAY, HEADER_TABLE_SIZE, Header, INITIAL_WINDOW_SIZE,
@@ -69,12 +70,14 @@ impl<M: Meaning> Connection<M> {
             }
             return Ok(());
         }
+        let follows_response = std::mem::take(&mut self.output.has_responded);
+        let may_wait = follows_response && self.output.len() == 0;
+        self.ack_deadline = may_wait.then(|| now + PING_ACK_DELAY_MAX);
         self.output.frame(PING, ACK, 0, payload);
         let Some(min_time) = self.config.ping_min_time else {
             return Ok(());
         };
         let min_time = (self.streams.len() > 0).then_some(min_time);
-        let follows_response = std::mem::take(&mut self.output.has_responded);
         let is_allowed = self.strikes.allow(now, min_time, follows_response);
         if is_allowed { Ok(()) } else { Err(Closed::TooManyPings) }
     }

@@ -98,6 +98,10 @@ pub struct Connection<M> {
     queued: usize,
     /// The streams for which `Event::Writable` is pending.
     writable: VecDeque<Stream>,
+    /// Set while the output starts with a ping's acknowledgement that may wait for a response.
+    /// gRPC clients ping after each response to estimate the bandwidth, so acknowledging at once
+    /// would double the writes.
+    ack_deadline: Option<Instant>,
     strikes: Strikes,
     keepalive: Option<KeepaliveTimer>,
 }
@@ -128,6 +132,7 @@ impl<M: Meaning> Connection<M> {
             scheduled: VecDeque::new(),
             queued: 0,
             writable: VecDeque::new(),
+            ack_deadline: None,
             strikes: Strikes::default(),
             keepalive: config.keepalive.map(|timing| KeepaliveTimer::new(timing, now)),
             config,
@@ -151,19 +156,19 @@ impl<M: Meaning> Connection<M> {
         }
     }
 
-    /// When to call [`on_timer`](Self::on_timer). Only that method and
-    /// [`shut_down`](Self::shut_down) can make it earlier.
+    /// When to call [`on_timer`](Self::on_timer). That method, [`shut_down`](Self::shut_down) and
+    /// input can make it earlier.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         let keepalive = self.keepalive.as_ref().and_then(|timer| timer.deadline);
-        match self.phase {
-            Phase::Announced(end) => Some(keepalive.map_or(end, |other| other.min(end))),
-            _ => keepalive.filter(|_| self.closed().is_none()),
-        }
+        let shutdown = if let Phase::Announced(end) = self.phase { Some(end) } else { None };
+        let earliest = [keepalive, shutdown, self.ack_deadline].into_iter().flatten().min();
+        earliest.filter(|_| self.closed().is_none())
     }
 
     /// Does what is due at `now`. An early call is harmless.
     pub fn on_timer(&mut self, now: Instant) {
+        self.ack_deadline.take_if(|deadline| *deadline <= now);
         if matches!(self.phase, Phase::Announced(deadline) if deadline <= now) {
             self.stop_accepting();
         }

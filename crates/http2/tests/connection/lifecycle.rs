@@ -70,6 +70,44 @@ fn wait(peer: &mut Peer) -> (u64, Vec<u8>) {
     ((peer.now - start).as_secs(), peer.read())
 }
 
+/// A connection whose first call has finished, so that a gRPC client would now ping.
+fn after_a_response() -> Peer {
+    let mut peer = Peer::new();
+    let stream = peer.start(&request(1, POST));
+    peer.server.send_headers(stream, GRPC_HEADERS, true);
+    peer.read();
+    peer
+}
+
+#[test]
+fn ping_after_a_response_is_acknowledged_with_the_next_response() {
+    let mut peer = after_a_response();
+    peer.send(&ping());
+    let stream = peer.start(&request(3, POST));
+    assert!(!peer.server.has_output());
+    peer.server.send_headers(stream, GRPC_HEADERS, true);
+    let kinds: Vec<u8> = parse(&peer.read()).iter().map(|frame| frame.kind).collect();
+    assert_eq!((kinds, peer.server.deadline()), (vec![PING, HEADERS], None));
+}
+
+#[test]
+fn ping_acknowledgement_waits_at_most_40_ms_and_only_for_a_due_response() {
+    let ack = frame(PING, ACK, 0, b"12345678");
+    let mut peer = after_a_response();
+    peer.send(&[ping(), request(3, POST)].concat());
+    let start = peer.now;
+    assert_eq!(wait(&mut peer).1, ack);
+    assert_eq!(peer.now - start, Duration::from_millis(40));
+    // No response has been sent since the last ping, so this one is a keepalive.
+    peer.send(&ping());
+    assert_eq!(peer.read(), ack);
+    for (input, acks) in [(vec![], 1), (post(3), 1), ([request(3, POST), ping()].concat(), 2)] {
+        let mut peer = after_a_response();
+        peer.send(&[ping(), input].concat());
+        assert_eq!(peer.read(), ack.repeat(acks));
+    }
+}
+
 #[test]
 fn a_silent_client_is_pinged_and_then_dropped() {
     for (interval, timeout) in [(60, 20), (7, 20)] {

@@ -1,5 +1,6 @@
 //! The loop of a connection's task.
 
+use std::cell::RefCell;
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
@@ -27,6 +28,12 @@ const WRITE_BYTES_MAX: usize = 1 << 20;
 const SLICES_MAX: usize = 64;
 /// The key that the timer and the stop signal wake.
 const CONTROL: usize = usize::MAX;
+
+thread_local! {
+    /// The input buffer of a thread's connections. On the stack, each turn would touch all its pages.
+    static INPUT: RefCell<Box<[MaybeUninit<u8>]>> =
+        RefCell::new(Box::new_uninit_slice(READ_BYTES_MAX));
+}
 
 /// Returns the exchange of a request that does not go to the HTTP service.
 type Open<E> = Box<dyn FnMut(Head<'_, <E as Exchange>::Meaning>) -> Option<E> + Send>;
@@ -108,7 +115,8 @@ impl<E: Exchange> Driver<E> {
     /// Runs one turn. Returns `true` if more work is ready, and `false` if the connection is over.
     fn poll_turn(&mut self, context: &mut Context<'_>) -> Poll<io::Result<bool>> {
         let now = Instant::now();
-        let is_input_drained = self.read(context, now)?;
+        let is_input_drained =
+            INPUT.with_borrow_mut(|input| self.read(context, ReadBuf::uninit(input), now))?;
         self.collect_woken();
         if self.connection.closed().is_none() {
             self.scheduler.run(&mut self.connection);
@@ -133,9 +141,12 @@ impl<E: Exchange> Driver<E> {
     /// Reads and dispatches input. Returns `true` if there is no more for now.
     ///
     /// After a short read tokio knows that the socket is empty, so the last poll is no system call.
-    fn read(&mut self, context: &mut Context<'_>, now: Instant) -> io::Result<bool> {
-        let mut storage = [const { MaybeUninit::uninit() }; READ_BYTES_MAX];
-        let mut buffer = ReadBuf::uninit(&mut storage);
+    fn read(
+        &mut self,
+        context: &mut Context<'_>,
+        mut buffer: ReadBuf<'_>,
+        now: Instant,
+    ) -> io::Result<bool> {
         while buffer.remaining() > 0 && self.connection.wants_input() {
             let start = buffer.filled().len();
             if Pin::new(&mut self.socket).poll_read(context, &mut buffer)?.is_pending() {
