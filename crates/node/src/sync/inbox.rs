@@ -65,8 +65,6 @@ pub enum Urgency {
 pub enum WakeOn {
     /// Wake for any item.
     Anything,
-    /// Wake for anything but new work.
-    Responses,
     /// Wake only for urgent items.
     Urgent,
     /// Wake only for completions and control messages, and leave work queued however much there is.
@@ -78,7 +76,6 @@ impl<T> State<T> {
         let (work, items) = (self.work.len(), self.items.len());
         match wanted {
             WakeOn::Anything => work + items > 0,
-            WakeOn::Responses => items > 0 || work >= BATCH_MAX,
             WakeOn::Urgent => items > self.responses || work + self.responses >= BATCH_MAX,
             WakeOn::NonWork => items > 0,
         }
@@ -319,7 +316,7 @@ mod tests {
         inbox.try_push_peer(5, 0, Urgency::Work).unwrap();
         inbox.try_push_peer(6, 0, Urgency::Response).unwrap();
         assert!(!inbox.lock().has(WakeOn::Urgent));
-        inbox.drain_for(WakeOn::Responses, &mut items, None);
+        inbox.drain_for(WakeOn::Anything, &mut items, None);
         assert_eq!(items, [6, 5]);
     }
 

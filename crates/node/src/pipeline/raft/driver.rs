@@ -19,8 +19,10 @@ use crate::pipeline::{Intervals, Owners, PendingRequests, ProposalOutcome, Queue
 use crate::state::{Context, KnownPeers, LeaseDeadlines, PublishedState};
 use crate::sync::WakeOn;
 
-/// The longest that proposals are held back while the previous append is being replicated.
-const BATCH_DELAY_MAX: Duration = Duration::from_millis(1);
+/// How long proposals may wait for the previous append to be committed: for each of its entries,
+/// and at most. So only a busy leader holds them for long, and never for a distant quorum's delay.
+const BATCH_DELAY_PER_ENTRY: Duration = Duration::from_micros(250);
+const BATCH_DELAY_MAX: Duration = Duration::from_millis(5);
 
 /// Connects the raft core to the queues, the transport and the published state.
 pub(crate) struct RaftDriver {
@@ -80,19 +82,32 @@ impl RaftDriver {
     }
 
     /// When the next step is due if no event arrives.
-    pub(crate) const fn due(&self) -> Monotonic {
-        self.next_tick
+    pub(crate) fn due(&self) -> Monotonic {
+        self.batching_until().map_or(self.next_tick, |end| end.min(self.next_tick))
     }
 
     /// Whether the queue has events that a step would take.
     pub(crate) fn has_work(&self) -> bool {
-        let is_held = self.backpressure.is_active(self.context.now(), self.core.is_apply_lagging());
+        let is_held = self.backpressure.is_active(self.context.now(), self.core.is_apply_lagging())
+            || self.batching_until().is_some();
         self.queues.raft().has(if is_held { WakeOn::NonWork } else { WakeOn::Anything })
     }
 
     /// Runs one step, blocking for at most `wait` if there are no events.
     pub(crate) fn step(&mut self, wait: Duration) {
-        let (wake_on, wait) = self.wake_on(wait);
+        let wake_on = self.wake_on();
+        self.run(wake_on, wait);
+        // Proposals that waited for a commit leave in the same messages as its index.
+        if wake_on == WakeOn::NonWork && self.wake_on() == WakeOn::Anything && self.has_work() {
+            self.run(WakeOn::Anything, Duration::ZERO);
+        }
+        if !self.messages.is_empty() {
+            self.peers.transport().send(coalesce(std::mem::take(&mut self.messages)));
+        }
+    }
+
+    /// Passes the queued events to the core and performs its actions, except for sending.
+    fn run(&mut self, wake_on: WakeOn, wait: Duration) {
         self.queues.raft().drain_for(wake_on, &mut self.events, Some(wait));
         let now = self.context.now();
         for event in &self.events {
@@ -130,9 +145,6 @@ impl RaftDriver {
             if self.events.is_empty() {
                 break;
             }
-        }
-        if !self.messages.is_empty() {
-            self.peers.transport().send(coalesce(std::mem::take(&mut self.messages)));
         }
     }
 
@@ -200,24 +212,27 @@ impl RaftDriver {
     /// Chooses which events wake the raft thread. While a WAL append is in flight, proposals do
     /// not, so they batch into the next append. Followers could start on them slightly sooner, but
     /// each append costs every member a round (etcd also takes the next `Ready` only after
-    /// persisting the last). Proposals also wait for the followers to acknowledge the previous
-    /// append, but only briefly, since the followers may be far away.
-    fn wake_on(&mut self, wait: Duration) -> (WakeOn, Duration) {
+    /// persisting the last). On a leader they also wait briefly for its commit.
+    fn wake_on(&mut self) -> WakeOn {
         let (is_lagging, applied) = (self.core.is_apply_lagging(), self.core.applied());
-        if self.backpressure.update(self.context.now(), is_lagging, applied) {
-            return (WakeOn::NonWork, wait);
+        if self.backpressure.update(self.context.now(), is_lagging, applied)
+            || self.batching_until().is_some()
+        {
+            WakeOn::NonWork
+        } else if self.appending > 0 {
+            WakeOn::Urgent
+        } else {
+            WakeOn::Anything
         }
-        if self.appending > 0 {
-            return (WakeOn::Urgent, wait);
-        }
+    }
+
+    /// The time until which proposals stay queued, while other members replicate the last append.
+    fn batching_until(&self) -> Option<Monotonic> {
         let status = self.core.status();
-        if status.is_leader && status.committed < self.last {
-            let left = self.next_append.since(self.context.now());
-            if !left.is_zero() {
-                return (WakeOn::Responses, wait.min(left));
-            }
-        }
-        (WakeOn::Anything, wait)
+        let is_replicating = status.is_leader
+            && status.committed < self.last
+            && self.core.local_read_index().is_none();
+        (is_replicating && self.context.now() < self.next_append).then_some(self.next_append)
     }
 
     /// Sends an append to the WAL thread. One that only advances the commit index completes
@@ -238,7 +253,8 @@ impl RaftDriver {
         } else {
             if let Some(last) = append.entries.last() {
                 self.last = Index(last.index);
-                self.next_append = self.context.now() + BATCH_DELAY_MAX;
+                let delay = BATCH_DELAY_PER_ENTRY.saturating_mul(append.entries.len() as u32);
+                self.next_append = self.context.now() + delay.min(BATCH_DELAY_MAX);
             }
             self.appending += 1;
             self.queues.wal().push(WalTask::Append(append));
