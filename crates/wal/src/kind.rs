@@ -11,7 +11,7 @@ use proto::raftpb::{Entry, EntryType, HardState};
 use proto::walpb;
 
 /// The maximum size of an encoded hard state: three tags, each with a ten-byte varint.
-const STATE_BYTES_MAX: usize = 33;
+pub(crate) const STATE_BYTES_MAX: usize = 33;
 
 /// The place of a record in its segment (docs/formats/wal.md).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

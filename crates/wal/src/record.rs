@@ -7,6 +7,7 @@
 //! returned only if its stored CRC equals the running CRC; no allocation is larger than the file
 //! being read.
 
+use std::ops::RangeBounds;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -16,7 +17,7 @@ use proto::walpb;
 
 use crate::error::{Context, Error, Result};
 use crate::frame;
-use crate::kind::{Kind, Place};
+use crate::kind::{Kind, Place, STATE_BYTES_MAX};
 
 /// The size of the read buffer.
 const READ_BYTES: usize = 256 * 1024;
@@ -164,6 +165,33 @@ impl Records {
             self.buffer.clear();
         }
         Ok(None)
+    }
+
+    /// Verifies and passes the next record without allocating, if it is an entry with one of these
+    /// indexes, and returns that index. A restart passes most of the WAL this way.
+    ///
+    /// Only a valid record that is buffered and in the usual layout is passed. Anything else is left
+    /// to [`next`](Self::next), which also reports all errors.
+    pub(crate) fn skip_entry(&mut self, indexes: impl RangeBounds<u64>) -> Option<u64> {
+        let start = usize::try_from(self.offset.checked_sub(self.buffer_at)?).ok()?;
+        let (field, rest) = self.buffer.get(start..)?.split_first_chunk()?;
+        let (record_len, padding) = frame::decode(*field)?;
+        let body = rest.get(..usize::try_from(record_len.checked_add(padding)?).ok()?)?;
+        let record = &body[..record_len as usize];
+        let head = Head::parse(record)?;
+        let data = &record[head.len as usize..];
+        let is_entry = frame::encode(record.len()) == *field
+            && head.kind == Kind::Entry as u64
+            && head.data_len == Some(data.len() as u64)
+            && data.len() > STATE_BYTES_MAX
+            && self.place() == Place::Later;
+        let index = normal_entry_index(data).filter(|index| is_entry && indexes.contains(index))?;
+        if crc32c::crc32c_append(self.crc, data) != head.crc {
+            return None;
+        }
+        (self.crc, self.record_at) = (head.crc, self.offset);
+        self.offset += FRAME_LEN + body.len() as u64;
+        Some(index)
     }
 
     /// The length field at `offset`; `None` at the end of the segment.
@@ -368,6 +396,7 @@ struct Head {
 
 impl Head {
     /// Returns `None` if the bytes do not start like a record of a known type.
+    #[inline]
     fn parse(bytes: &[u8]) -> Option<Self> {
         let mut rest = bytes;
         let kind = take_varint_field(&mut rest, 0x08)?;
@@ -380,7 +409,16 @@ impl Head {
     }
 }
 
+/// The index of an encoded normal entry with data, if its fields are in the order that etcd writes.
+fn normal_entry_index(entry: &[u8]) -> Option<u64> {
+    let mut rest = entry.strip_prefix(&[0x08, 0])?;
+    take_varint_field(&mut rest, 0x10)?;
+    let index = take_varint_field(&mut rest, 0x18)?;
+    (take_varint_field(&mut rest, 0x22)? == rest.len() as u64).then_some(index)
+}
+
 /// Consumes the tag `key` and a varint from the start of `bytes`, and returns the varint.
+#[inline(always)]
 fn take_varint_field(bytes: &mut &[u8], key: u8) -> Option<u64> {
     let mut rest = bytes.strip_prefix(&[key])?;
     let number = proto::varint::take(&mut rest).ok()?;

@@ -123,11 +123,17 @@ impl Scan {
     }
 
     fn read(&mut self, records: &mut Records, durable_offsets: &mut OffsetCheck) -> Result<()> {
-        while let Some(record) = records.next()? {
-            self.step(records, record)?;
+        loop {
+            // The entries that the snapshot covers are not kept.
+            if let Some(index) = records.skip_entry(..=self.at.index.get()) {
+                self.reach(Index(index));
+            } else if let Some(record) = records.next()? {
+                self.step(records, record)?;
+            } else {
+                return Ok(());
+            }
             durable_offsets.pass(records);
         }
-        Ok(())
     }
 
     /// Fails if the WAL ends before `needed` or its own commit index, or if its entries up to there
@@ -229,17 +235,22 @@ impl Scan {
             expected,
             found: index,
         })?;
+        self.reach(index);
+        if index > self.at.index {
+            let (position, crc_before) = (record.position, record.crc_before);
+            self.positions.push(SeekPoint { index, position, crc_before });
+        }
+        Ok(())
+    }
+
+    /// Makes the entry at `index` the last one.
+    fn reach(&mut self, index: Index) {
         if index <= self.last_index {
             // Entries that an installed snapshot covers are committed and never rewritten, so
             // snapshots at or after this index were not installed.
             self.later_snapshots.retain(|(id, ..)| id.index < index);
         }
         self.last_index = index;
-        if index > self.at.index {
-            let (position, crc_before) = (record.position, record.crc_before);
-            self.positions.push(SeekPoint { index, position, crc_before });
-        }
-        Ok(())
     }
 
     fn on_snapshot(&mut self, records: &Records, record: Record) -> Result<()> {

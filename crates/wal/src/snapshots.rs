@@ -8,6 +8,7 @@
 //! This module does not read snapshot files.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::path::Path;
 
 use env::Disk;
@@ -61,6 +62,9 @@ pub fn snapshot_entries(disk: &dyn Disk, dir: &Path) -> Result<Vec<(Snapshot, St
     let mut standings = BTreeMap::new();
     let mut commit = 0;
     loop {
+        // An entry after all snapshots so far changes no standing.
+        let highest = standings.last_key_value().map_or(0, |(&(index, _), _)| index);
+        while records.skip_entry((Bound::Excluded(highest), Bound::Unbounded)).is_some() {}
         let record = match records.next() {
             Ok(Some(record)) => record,
             Ok(None) | Err(Error::Torn { .. }) => break,
