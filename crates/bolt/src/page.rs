@@ -204,8 +204,10 @@ impl Page {
     }
 
     /// Position relative to the element, key length and value length.
+    #[inline]
     fn sizes(&self, element: usize) -> (u64, u64, u64) {
-        let word = |at: usize| u64::from(u32_at(&self.bytes, element + at));
+        let element = &self.bytes[element..][..ELEMENT_BYTES];
+        let word = |at: usize| u64::from(u32_at(element, at));
         match self.header.kind {
             Kind::Leaf => (word(4), word(8), word(12)),
             _ => (word(0), word(4), 0),

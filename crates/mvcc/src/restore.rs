@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use backend::schema::compact_revision::{FINISHED, SCHEDULED, decode};
 use backend::{Bucket, Committed};
 use bytes::Bytes;
-use types::{LeaseId, RecordKey};
+use types::{LeaseId, RecordKey, Revision};
 
 use crate::compaction::Origin;
 use crate::error::corrupted;
-use crate::index::{Entry, Loader};
+use crate::index::{Entry, IndexBatch, IndexBuilder, RecordBuffer};
 use crate::record::Record;
 use crate::store::{NEVER_COMPACTED, NEVER_WRITTEN};
 use crate::{ScheduledCompaction, Store};
@@ -33,22 +33,57 @@ impl Store {
     /// # Errors
     /// If the backend cannot be read, or holds a malformed record.
     pub fn restore(state: &Committed) -> backend::Result<Restored> {
+        let mut builder = IndexBuilder::default();
+        Ok(Self::scan(state, |batch| builder.add(&batch))?.into_store(builder))
+    }
+
+    /// The reading half of [`restore`](Self::restore), for a caller that builds the index on another
+    /// thread. Each batch must go to one [`IndexBuilder`], in order.
+    ///
+    /// # Errors
+    /// As [`restore`](Self::restore).
+    pub fn scan(state: &Committed, mut emit: impl FnMut(IndexBatch)) -> backend::Result<Scanned> {
         let finished = read_marker(state, FINISHED)?;
         let scheduled = read_marker(state, SCHEDULED)?;
         let mut scan = Scan::default();
-        state.scan_records(|key, value| scan.record(state, key, value))?;
+        state.scan_records(|key, value| {
+            scan.record(state, key, value)?;
+            if scan.records.is_full() {
+                emit(scan.records.take_batch());
+            }
+            Ok(())
+        })?;
+        emit(scan.records.take_batch());
+        let newest = scan.last.map_or(NEVER_WRITTEN, |last| last.main.max(NEVER_WRITTEN));
+        Ok(Scanned { finished, scheduled, newest, leases: scan.leases })
+    }
+}
 
+/// What [`Store::scan`] has read besides the index.
+pub struct Scanned {
+    /// The compact revisions of the last finished and the last scheduled compaction.
+    finished: Option<i64>,
+    scheduled: Option<i64>,
+    /// The newest record's main revision.
+    newest: i64,
+    leases: BTreeMap<Bytes, LeaseId>,
+}
+
+impl Scanned {
+    /// Completes the store with the builder that has taken all batches.
+    #[must_use]
+    pub fn into_store(self, builder: IndexBuilder) -> Restored {
+        let Self { finished, scheduled, newest, leases } = self;
         let compact_revision = finished.unwrap_or(NEVER_COMPACTED);
         // A compaction may have removed every record up to its revision, including the newest.
         let compacted = compact_revision.max(scheduled.unwrap_or(NEVER_COMPACTED));
-        let revision = scan.revision.max(compacted);
-        env::planted!("restored-revision-too-low", revision = scan.revision);
-        let mut store = Self { revision, compact_revision, index: scan.loader.finish() };
+        let revision = newest.max(compacted);
+        env::planted!("restored-revision-too-low", revision = newest);
+        let mut store = Store { revision, compact_revision, index: builder.index };
         let unfinished = scheduled.filter(|scheduled| *scheduled > compact_revision);
         let compaction =
             unfinished.map(|revision| store.schedule_compaction(revision, Origin::Restart));
-        let leases = scan.leases.into_iter().collect();
-        Ok(Restored { store, leases, compaction })
+        Restored { store, leases: leases.into_iter().collect(), compaction }
     }
 }
 
@@ -59,16 +94,11 @@ fn read_marker(state: &Committed, key: &'static [u8]) -> backend::Result<Option<
 }
 
 /// The state accumulated by a scan of the records.
+#[derive(Default)]
 struct Scan {
-    revision: i64,
-    loader: Loader,
+    last: Option<Revision>,
+    records: RecordBuffer,
     leases: BTreeMap<Bytes, LeaseId>,
-}
-
-impl Default for Scan {
-    fn default() -> Self {
-        Self { revision: NEVER_WRITTEN, loader: Loader::default(), leases: BTreeMap::new() }
-    }
 }
 
 impl Scan {
@@ -79,13 +109,12 @@ impl Scan {
         if revision.main < 0 || revision.sub < 0 {
             return Err(bad("a non-negative revision"));
         }
-        if self.loader.last().is_some_and(|last| last >= revision) {
+        if self.last.replace(revision).is_some_and(|last| last >= revision) {
             return Err(bad("a revision above the previous record's"));
         }
-        self.revision = self.revision.max(revision.main);
         if tombstone {
             self.leases.remove(record.key);
-            self.loader.tombstone(record.key, revision);
+            self.records.push(record.key, Entry::tombstone(revision));
             return Ok(());
         }
         if !(0..=revision.main).contains(&record.create_revision) || record.version < 0 {
@@ -101,7 +130,7 @@ impl Scan {
             version: record.version,
             ..Entry::created(revision)
         };
-        self.loader.put(record.key, entry);
+        self.records.push(record.key, entry);
         Ok(())
     }
 }

@@ -14,6 +14,7 @@ use types::{MemberId, Term};
 use crate::environment::Env;
 use crate::error::Error;
 use crate::options::Options;
+use crate::store_loader::StoreLoader;
 
 /// How long to wait for the database's lock before logging that, and how often to retry.
 const LOCK_WARNING: Duration = Duration::from_secs(10);
@@ -83,12 +84,12 @@ pub(crate) fn backend_options(options: &Options) -> backend::Options {
 pub(crate) fn load(
     options: &Options,
     member: MemberId,
-    mut backend: Backend,
+    (mut backend, store_loader): (Backend, StoreLoader),
     (members, v2): (Members, V2),
     (term, conf_state): (Term, ConfState),
 ) -> Result<Loaded, apply::Error> {
     let mut leases = lease::Leases::open(&backend, lease_ttl_min(options))?;
-    let restored = mvcc::Store::restore(backend.last_committed())?;
+    let restored = store_loader.finish(&backend)?;
     for (key, id) in &restored.leases {
         if leases.attach(*id, key).is_err() {
             tracing::warn!("lease-id" = %id, "a key is attached to a missing lease");

@@ -27,6 +27,7 @@ mod options;
 mod database;
 mod metrics;
 mod snapshot;
+mod store_loader;
 
 // The shared state.
 mod state;

@@ -43,6 +43,7 @@ impl Key<'_> {
     }
 }
 
-fn common_len(left: &[u8], right: &[u8]) -> usize {
+/// The length of the common prefix of two byte strings.
+pub(super) fn common_len(left: &[u8], right: &[u8]) -> usize {
     left.iter().zip(right).take_while(|(left, right)| left == right).count()
 }

@@ -73,6 +73,12 @@ impl Leaf {
         u32::from_le_bytes(bytes) as usize
     }
 
+    /// The offsets of the rows in `slots`.
+    pub(super) fn offsets(&self, slots: &std::ops::Range<usize>) -> impl Iterator<Item = u32> {
+        let (offsets, _) = self.block[self.offset(self.len())..].as_chunks::<OFFSET_BYTES>();
+        offsets[slots.clone()].iter().map(|bytes| u32::from_le_bytes(*bytes))
+    }
+
     /// A slot's key suffix, and the rest of the block after it.
     pub(super) fn split_row(&self, slot: usize) -> (&[u8], &[u8]) {
         let mut row = &self.block[self.offset(slot)..];

@@ -74,7 +74,7 @@ pub(super) fn build(items: Vec<Item<'_>>) -> Siblings<Leaf> {
         return Siblings { first: leaf_of(&items, prefix_len), others: Vec::new() };
     }
     env::cover!("index: a leaf is split");
-    let rows = single_rows(items);
+    let rows = single_rows(items, keys);
     let mut pieces = pieces(&rows, prefix_len).into_iter();
     let leaf = |rows: &[Item<'_>]| leaf_of(rows, self::prefix_len(rows));
     let first = leaf(&rows[pieces.next().expect("there are rows")]);
@@ -106,8 +106,8 @@ fn prefix_len(items: &[Item<'_>]) -> usize {
 }
 
 /// Splits the items into one item per row.
-fn single_rows(items: Vec<Item<'_>>) -> Vec<Item<'_>> {
-    let mut rows = Vec::new();
+fn single_rows(items: Vec<Item<'_>>, keys: usize) -> Vec<Item<'_>> {
+    let mut rows = Vec::with_capacity(keys);
     for item in items {
         match item {
             Item::Rows(leaf, slots) => {
@@ -202,8 +202,9 @@ impl Builder {
         self.push_histories(leaf, slots);
         let (start, end) = (leaf.offset(slots.start), leaf.offset(slots.end));
         let to = self.block.len();
-        let moved = slots.clone().map(|slot| offset_of(leaf.offset(slot) - start + to));
-        self.offsets.extend(moved);
+        // No offset in the range is above this one, so the sums below are exact.
+        let shift = offset_of(to + end - start).wrapping_sub(end as u32);
+        self.offsets.extend(leaf.offsets(slots).map(|offset| offset.wrapping_add(shift)));
         self.block.extend_from_slice(&leaf.block[start..end]);
     }
 
@@ -223,9 +224,7 @@ impl Builder {
 
     fn finish(self) -> Leaf {
         let Self { prefix_len, mut block, offsets, histories } = self;
-        for offset in &offsets {
-            block.extend_from_slice(&offset.to_le_bytes());
-        }
+        block.extend(offsets.iter().flat_map(|offset| offset.to_le_bytes()));
         Leaf {
             block: block.into(),
             count: offsets.len() as u32,

@@ -39,7 +39,8 @@ use types::{KeyRange, Revision};
 use branch::{Bounds, Branch, Child, Others, Siblings};
 pub(crate) use entry::Entry;
 pub(crate) use key::Key;
-pub(crate) use load::Loader;
+pub(crate) use load::RecordBuffer;
+pub use load::{IndexBatch, IndexBuilder};
 use node::{Change, Effect, Node};
 use summary::Summary;
 

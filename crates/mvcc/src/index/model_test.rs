@@ -7,7 +7,7 @@ use bytes::Bytes;
 use env::{Rng, SeededRng};
 use types::{KeyRange, Revision};
 
-use super::{Direction, Entry, Index, Loader};
+use super::{Direction, Entry, Index, IndexBuilder, RecordBuffer};
 
 /// A naive index: every key's entries, oldest first.
 #[derive(Clone, Default)]
@@ -259,14 +259,14 @@ fn load(model: &Model) -> Index {
         records.extend(entries.iter().map(|entry| (key, *entry)));
     }
     records.sort_by_key(|(_, entry)| entry.revision);
-    let mut loader = Loader::default();
-    for (key, entry) in records {
-        match entry.is_live() {
-            true => loader.put(key, entry),
-            false => loader.tombstone(key, entry.revision),
-        }
-    }
-    loader.finish()
+    index_of(records)
+}
+
+fn index_of<K: AsRef<[u8]>>(records: impl IntoIterator<Item = (K, Entry)>) -> Index {
+    let (mut buffer, mut builder) = (RecordBuffer::default(), IndexBuilder::default());
+    records.into_iter().for_each(|(key, entry)| buffer.push(key.as_ref(), entry));
+    builder.add(&buffer.take_batch());
+    builder.index
 }
 
 /// The multiplier for the number of runs, for long manual runs.
@@ -352,13 +352,13 @@ fn version_and_create_revision_reset_after_a_delete() {
 
 #[test]
 fn loaded_key_takes_create_revision_and_version_from_its_first_record() {
-    let mut loader = Loader::default();
     let first = Entry { create: 3, version: 7, ..Entry::created(Revision::new(9, 0)) };
-    loader.put(b"key", first);
-    loader.put(b"key", Entry::created(Revision::new(12, 2)));
-    loader.tombstone(b"gone", Revision::new(13, 0));
-    loader.tombstone(b"gone", Revision::new(14, 0));
-    let index = loader.finish();
+    let index = index_of([
+        ("key", first),
+        ("key", Entry::created(Revision::new(12, 2))),
+        ("gone", Entry::tombstone(Revision::new(13, 0))),
+        ("gone", Entry::tombstone(Revision::new(14, 0))),
+    ]);
     let entry = index.get(b"key", 12).unwrap();
     assert_eq!((entry.create, entry.version), (3, 8));
     assert_eq!(index.get(b"key", 9), Some(first));

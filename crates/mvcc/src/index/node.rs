@@ -185,11 +185,14 @@ fn merge<'a>(leaf: &'a Leaf, changes: &[Change<'a>], effect: &mut Effect) -> Vec
     let mut slot = 0;
     for of_key in changes.chunk_by(|a, b| a.key == b.key) {
         let key = of_key[0].key;
-        let (old, place, next) = match leaf.search(key) {
+        let position = if slot < leaf.len() { leaf.search(key) } else { Err(slot) };
+        let (old, place, next) = match position {
             Ok(found) => (Some(leaf.row(found)), found, found + 1),
             Err(place) => (None, place, place),
         };
-        items.push(Item::Rows(leaf, slot..place));
+        if slot < place {
+            items.push(Item::Rows(leaf, slot..place));
+        }
         slot = next;
         let (head, history) = change(old, of_key, effect);
         items.push(Item::Row { key: Key { prefix: b"", suffix: key }, head, history });

@@ -17,6 +17,7 @@ use super::new_cluster::bootstrap_new_cluster;
 use super::{BootContext, Booted, encode_metadata};
 use crate::error::Error;
 use crate::options::{ClusterState, Settings};
+use crate::store_loader::StoreLoader;
 
 /// The `--initial-*` flags of a first start.
 pub(super) struct InitialFlags<'a> {
@@ -71,6 +72,7 @@ impl BootContext<'_> {
             is_lowered: false,
             backend,
             committer,
+            store_loader: StoreLoader::default(),
             members,
             v2: V2::default(),
             conf_state: ConfState::default(),

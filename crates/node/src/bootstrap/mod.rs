@@ -46,6 +46,7 @@ use crate::database;
 use crate::environment::Env;
 use crate::error::Error;
 use crate::options::{ClusterState, Options};
+use crate::store_loader::StoreLoader;
 
 /// The opened storage and recovered state of a member that is ready to run.
 pub(crate) struct Booted {
@@ -63,6 +64,7 @@ pub(crate) struct Booted {
     pub(crate) is_lowered: bool,
     pub(crate) backend: Backend,
     pub(crate) committer: Committer,
+    pub(crate) store_loader: StoreLoader,
     pub(crate) members: Members,
     /// The v2 store as of `applied`.
     pub(crate) v2: V2,

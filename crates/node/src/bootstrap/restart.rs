@@ -22,6 +22,7 @@ use super::replay::{self, Replayed};
 use super::{BootContext, Booted, decode_metadata};
 use crate::error::Error;
 use crate::options::ClusterState;
+use crate::store_loader::StoreLoader;
 use crate::{database, snapshot};
 
 impl BootContext<'_> {
@@ -29,37 +30,36 @@ impl BootContext<'_> {
     /// this start opened it.
     pub(super) async fn restart(
         &self,
-        backend: Backend,
-        committer: Committer,
+        mut backend: Backend,
+        mut committer: Committer,
         has_database: bool,
     ) -> Result<Booted, Error> {
         check_schema(&backend)?;
+        let mut store_loader = StoreLoader::start(&backend);
         let applied = backend.last_committed().position().index;
         let base = self.base_snapshot(snapshot::data::is_authority(&backend)?, applied)?;
-        let (backend, committer) = self.database_at_snapshot(backend, committer, &base).await?;
+        let index = Index(base.metadata.index);
+        if applied < index {
+            drop((store_loader, backend, committer));
+            (backend, committer) = self.database_at_snapshot(applied, index).await?;
+            check_schema(&backend)?;
+            store_loader = StoreLoader::start(&backend);
+        }
         if !has_database && base.metadata.index == 0 {
             tracing::warn!("the database is missing; rebuilding it from the WAL");
         }
-        check_schema(&backend)?;
-        self.recover(backend, committer, &base)
+        self.recover(backend, committer, store_loader, &base)
     }
 
-    /// Replaces a database that is older than the base snapshot with the one received for that
-    /// snapshot.
+    /// Replaces the closed database, which ends at `applied`, with the one received for the base
+    /// snapshot at `index`.
     async fn database_at_snapshot(
         &self,
-        backend: Backend,
-        committer: Committer,
-        base: &BaseSnapshot,
+        applied: Index,
+        index: Index,
     ) -> Result<(Backend, Committer), Error> {
-        let index = Index(base.metadata.index);
-        let applied = backend.last_committed().position().index;
-        if applied >= index {
-            return Ok((backend, committer));
-        }
         let database = self.options.paths.database();
         tracing::info!("Recovering from snapshot backend");
-        drop((backend, committer));
         if self.snapshots.database(index).is_err() {
             return Err(Error::DatabaseMissing { database, applied, snapshot: index });
         }
@@ -82,6 +82,7 @@ impl BootContext<'_> {
         &self,
         mut backend: Backend,
         committer: Committer,
+        store_loader: StoreLoader,
         base: &BaseSnapshot,
     ) -> Result<Booted, Error> {
         let at = walpb::Snapshot {
@@ -134,6 +135,7 @@ impl BootContext<'_> {
             is_lowered,
             backend,
             committer,
+            store_loader,
             members,
             v2,
             conf_state,

@@ -68,7 +68,7 @@ async fn assemble_once(
     let Loaded { applier, compaction } = database::load(
         options,
         member_id,
-        booted.backend,
+        (booted.backend, booted.store_loader),
         (booted.members, booted.v2.clone()),
         at,
     )?;

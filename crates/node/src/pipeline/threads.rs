@@ -95,6 +95,8 @@ impl Runner {
     }
 
     fn run_raft(&self, mut raft: RaftDriver) {
+        // A sole voter campaigns in its first step, which need not wait for a tick.
+        raft.step(Duration::ZERO);
         while !self.queues.raft().is_closed() {
             let wait = raft.due().since(self.context.now());
             raft.step(wait);

@@ -15,6 +15,7 @@ use super::data;
 use crate::database::{self, Loaded};
 use crate::error::Error;
 use crate::options::Options;
+use crate::store_loader::StoreLoader;
 
 /// Replaces the database with the one received for the snapshot at `index`.
 ///
@@ -81,6 +82,7 @@ impl Installer {
         let released = self.snapshots.release_databases(index);
         released.map_err(|error| wrong(format!("remove databases of before: {error}")))?;
         env::fail_point!("applyAfterOpenSnapshot");
+        let store_loader = StoreLoader::start(&backend);
         let mut members = Members::open(&backend)?;
         if data::is_authority(&backend)? {
             let cluster = data::cluster(&snapshot.data, members.cluster());
@@ -89,7 +91,8 @@ impl Installer {
         }
         let at = (Term(snapshot.metadata.term), snapshot.metadata.conf_state.clone());
         let v2 = data::v2(&snapshot.data, members.cluster());
-        let loaded = database::load(&self.options, self.member, backend, (members, v2), at)?;
+        let store = (backend, store_loader);
+        let loaded = database::load(&self.options, self.member, store, (members, v2), at)?;
         tracing::info!(index = index.get(), "installed the database of a snapshot");
         Ok((loaded, committer))
     }
