@@ -61,3 +61,42 @@ fn restore(state: &Committed) -> backend::Result<Restored> {
 fn join<T>(thread: JoinHandle<T>) -> T {
     thread.join().unwrap_or_else(|panic| resume_unwind(panic))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::sync::Arc;
+
+    use backend::{Options, Position};
+    use proto::etcdserverpb::{PutRequest, RangeRequest};
+    use simenv::SimDisk;
+
+    use super::*;
+
+    #[test]
+    fn large_store_loads_in_the_background_with_its_history() {
+        let disk = SimDisk::new();
+        disk.put_dir(Path::new("/data"));
+        let (mut backend, mut committer) =
+            backend::open(Arc::new(disk), Options::new("/data/db")).unwrap();
+        let mut store = StoreLoader::start(&backend).finish(&backend).unwrap().store;
+        // Long keys fill several batches, and later batches overwrite keys of earlier ones.
+        for number in 0..1500 {
+            let key = format!("{:04}", number * 7 % 1000).repeat(3000).into();
+            let request = PutRequest { key, ..PutRequest::default() };
+            store.put(&mut backend, &request, &|_| false).unwrap();
+        }
+        committer.prepare(backend.freeze(Position::default())).unwrap();
+        backend.committed(committer.finish().unwrap());
+        let loader = StoreLoader::start(&backend);
+        assert!(loader.thread.is_some());
+        let loaded = loader.finish(&backend).unwrap().store;
+        for revision in [700, 1200, 1501] {
+            let (key, range_end) = ("0".into(), ":".into());
+            let request = RangeRequest { key, range_end, revision, ..RangeRequest::default() };
+            let read = |store: &Store| store.view(&backend).range(&request).unwrap();
+            assert_eq!(read(&loaded).count, (revision - 1).min(1000));
+            assert!(read(&loaded) == read(&store), "revision {revision}");
+        }
+    }
+}

@@ -435,3 +435,52 @@ fn has_empty_sector(bytes: &[u8], offset: u64) -> bool {
         .chain(rest.chunks(SECTOR_BYTES as usize))
         .any(|part| !part.is_empty() && part.iter().all(|byte| *byte == 0))
 }
+
+#[cfg(test)]
+mod tests {
+    use env::{Disk, OpenMode};
+    use proto::raftpb::{Entry, HardState};
+    use simenv::SimDisk;
+
+    use super::*;
+    use crate::batch::Batch;
+
+    /// The end and CRC of each record, the final outcome, and the number of skipped entries.
+    fn read(segment: &[u8], may_skip: bool) -> (Vec<(u64, u32)>, String, usize) {
+        let (disk, path) = (SimDisk::new(), PathBuf::from("/segment"));
+        disk.put_file(&path, segment);
+        let file = disk.open(&path, OpenMode::Read).unwrap();
+        let source = Source { path, sequence: 0, file, len: segment.len() as u64 };
+        let mut records = Records::new(vec![source], TailState::MayBeTorn);
+        let (mut ends, mut skipped) = (Vec::new(), 0);
+        loop {
+            if may_skip && records.skip_entry(..=3).is_some() {
+                skipped += 1;
+            } else if let outcome @ (Ok(None) | Err(_)) = records.next() {
+                return (ends, format!("{outcome:?}"), skipped);
+            }
+            ends.push((records.offset(), records.crc()));
+        }
+    }
+
+    #[test]
+    fn skipping_entries_detects_every_flipped_bit_as_reading_does() {
+        let mut batch = Batch::new(0);
+        batch.push_crc();
+        batch.push_metadata(b"meta");
+        for index in 1..=4 {
+            let data = vec![7; 40 + index as usize].into();
+            batch.push_entry(&Entry { term: 1, index, data, ..Entry::default() });
+            batch.push_state(&HardState { term: 1, vote: 1, commit: index });
+        }
+        let mut segment: Vec<u8> = batch.slices().iter().flat_map(|part| part.to_vec()).collect();
+        let (ends, outcome, skipped) = read(&segment, true);
+        assert_eq!((ends.len(), outcome.as_str(), skipped), (10, "Ok(None)", 3));
+        for bit in 0..8 * segment.len() {
+            segment[bit / 8] ^= 1 << (bit % 8);
+            let (skipping, reading) = (read(&segment, true), read(&segment, false));
+            assert_eq!((skipping.0, skipping.1), (reading.0, reading.1), "bit {bit}");
+            segment[bit / 8] ^= 1 << (bit % 8);
+        }
+    }
+}
