@@ -2,7 +2,8 @@
 //!
 //! Invariants: the client gets no credit for a whole message until it is taken, so unread messages
 //! are bounded by the stream's window; it gets credit for an incomplete message that is waited for,
-//! which may be larger than the window; an empty inbox holds no memory.
+//! which may be larger than the window; memory grows with the bytes that have arrived, never with
+//! an announced length; an empty inbox holds none.
 
 use std::io::Read;
 use std::task::Poll;
@@ -74,10 +75,7 @@ impl Inbox {
         }
         let mut message = match (PREFIX_BYTES + len).checked_sub(self.unread.len()) {
             Some(0) => std::mem::take(&mut self.unread),
-            Some(missing) => {
-                self.unread.reserve(missing);
-                return Ok(None);
-            }
+            Some(_) => return Ok(None),
             None => self.unread.split_to(PREFIX_BYTES + len),
         };
         message.advance(PREFIX_BYTES);
@@ -162,6 +160,14 @@ mod tests {
             credits.push(inbox.take_credit());
         }
         assert_eq!(credits, [0, 7, 7, 6]);
+    }
+
+    #[test]
+    fn announced_length_reserves_no_memory() {
+        let mut inbox = Inbox::new(2 << 20, false);
+        inbox.push(&framed(0, &[0; 2 << 20])[..6], false);
+        assert_eq!(inbox.next(), Poll::Pending);
+        assert!(inbox.unread.capacity() < 64);
     }
 
     #[test]
