@@ -7,6 +7,7 @@ mod auth;
 mod authorize;
 mod browse;
 mod cluster;
+mod connection_limit;
 mod downgrade;
 mod header;
 mod inspect;
@@ -32,6 +33,7 @@ use proto::raw;
 use proto::{v3electionpb, v3lockpb};
 
 use crate::server::authorize::Rule;
+use crate::server::connection_limit::ConnectionLimit;
 use service::{Caller, Error, Health, RangeReply, Read, Replies, Requests, Service, Versions};
 
 /// The flags that configure the API.
@@ -58,6 +60,9 @@ pub struct Server {
     login_queue: Arc<tokio::sync::Semaphore>,
     /// Limits the reads that are too large for the network threads.
     large_reads: Arc<tokio::sync::Semaphore>,
+    /// Each connection's share of the large reads, and of the large responses that are not sent yet.
+    connection_reads: Arc<ConnectionLimit>,
+    connection_responses: Arc<ConnectionLimit>,
     /// The bytes that large range responses may still hold in memory.
     response_budget: Arc<tokio::sync::Semaphore>,
     /// Turns true when a graceful shutdown begins.
@@ -93,6 +98,8 @@ impl Server {
             logins,
             login_queue,
             large_reads,
+            connection_reads: Arc::new(ConnectionLimit::new(read::CONNECTION_READS_MAX)),
+            connection_responses: Arc::new(ConnectionLimit::new(read::CONNECTION_RESPONSES_MAX)),
             response_budget,
             is_draining,
             deployment: None,

@@ -12,7 +12,7 @@ use proto::access::{Access, Kind, Op, accesses};
 use proto::error::{Code, Error as EtcdError};
 use proto::etcdserverpb::RangeRequest;
 use proto::etcdserverpb::range_request::SortTarget;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use types::KeyRange;
 
 use crate::server::Server;
@@ -21,6 +21,11 @@ use service::Error;
 
 /// The most large reads that run concurrently. Each may hold a large response in memory.
 pub(crate) const LARGE_READS_MAX: usize = 16;
+/// The most of them for one connection, so that its queue does not delay other connections.
+pub(crate) const CONNECTION_READS_MAX: usize = LARGE_READS_MAX / 2;
+/// The most large range responses that one connection has in progress. Each holds a few MiB until
+/// the client has read it.
+pub(crate) const CONNECTION_RESPONSES_MAX: usize = 64;
 /// The most keys that a read may visit on a network thread.
 const KEYS_INLINE_MAX: i64 = 1000;
 /// The most bytes of records that a read may load on a network thread, unless it reads a single
@@ -28,16 +33,23 @@ const KEYS_INLINE_MAX: i64 = 1000;
 const BYTES_INLINE_MAX: usize = 512 << 10;
 
 /// Executes a request on a view. Returns the response and the store's operation counts. A large
-/// read, which runs off the network threads, also gets the server's budget for responses.
-pub(crate) type Run<R, T> = fn(&ReadView, &R, Option<&Arc<Semaphore>>) -> mvcc::Result<(T, Counts)>;
+/// read, which runs off the network threads, also gets its allowance.
+pub(crate) type Run<R, T> = fn(&ReadView, &R, Option<Allowance>) -> mvcc::Result<(T, Counts)>;
+
+/// What a large response may hold until it is sent.
+pub(crate) struct Allowance {
+    /// The server's budget, in bytes.
+    pub(crate) budget: Arc<Semaphore>,
+    /// One of its connection's [`CONNECTION_RESPONSES_MAX`] places.
+    pub(crate) place: Option<OwnedSemaphorePermit>,
+}
 
 /// Where a read runs.
-#[derive(Clone, Copy)]
 enum Place {
     /// On a network thread, with an optional limit on the bytes of records.
     Inline(Option<usize>),
     /// On a blocking thread.
-    Blocking,
+    Blocking(Allowance),
 }
 
 impl Server {
@@ -56,17 +68,37 @@ impl Server {
     {
         let result = match read_inline(self, &principal.identity, kind, &**request, run) {
             Some(result) => result,
-            None => {
-                let (server, identity) = (self.clone(), principal.identity.clone());
-                let request = Arc::clone(request);
-                let read =
-                    move || read_now(&server, &identity, kind, &*request, run, Place::Blocking);
-                let result = self.spawn_large_read(read).await?;
-                result.unwrap_or_else(|| Err(EtcdError::RequestTooLarge.into()))
-            }
+            // Boxed, because most reads are small and would otherwise carry this state in their
+            // future.
+            None => Box::pin(self.read_large(principal, kind, Arc::clone(request), run)).await,
         };
         self.check_unchanged(principal)?;
         result
+    }
+
+    /// Reads on a blocking thread, once it is the turn of the request and of its connection.
+    async fn read_large<R, T>(
+        &self,
+        principal: &Principal,
+        kind: ReadKind,
+        request: Arc<R>,
+        run: Run<R, T>,
+    ) -> Result<T, Error>
+    where
+        R: Send + Sync + 'static,
+        T: Send + 'static,
+        for<'a> Op<'a>: From<&'a R>,
+    {
+        let place = self.connection_responses.acquire(&principal.caller).await;
+        let allowance = Allowance { budget: Arc::clone(&self.response_budget), place };
+        let turn = self.connection_reads.acquire(&principal.caller).await;
+        let (server, identity) = (self.clone(), principal.identity.clone());
+        let reading = self.spawn_large_read(move || {
+            // Held until the read is done, even if the call is canceled.
+            let _turn = turn;
+            read_now(&server, &identity, kind, &*request, run, Place::Blocking(allowance))
+        });
+        reading.await?.unwrap_or_else(|| Err(EtcdError::RequestTooLarge.into()))
     }
 
     /// Runs a read of the store and records its metrics.
@@ -163,13 +195,13 @@ where
     if let Err(refusal) = view.auth.check_op(identity, op, |lease| view.leases.keys(lease)) {
         return Some(Err(EtcdError::from(refusal).into()));
     }
-    let (bytes_max, budget) = match place {
+    let (bytes_max, allowance) = match place {
         Place::Inline(bytes_max) => (bytes_max, None),
-        Place::Blocking => (None, Some(&server.response_budget)),
+        Place::Blocking(allowance) => (None, Some(allowance)),
     };
     let limited = bytes_max.map(|bytes| view.read.with_read_limit(bytes));
     let read = limited.as_ref().unwrap_or(&view.read);
-    match server.timed(kind, || run(read, request, budget)) {
+    match server.timed(kind, || run(read, request, allowance)) {
         Err(mvcc::Error::TooMuch) => None,
         result => Some(result.map_err(|error| read_error(&server.node, error))),
     }

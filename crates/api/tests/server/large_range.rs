@@ -1,7 +1,11 @@
 //! Tests of large range responses and their memory budget.
 
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Waker};
+
 use prost::Message;
-use service::{ChunkedRange, RangeReply, Service};
+use service::{Caller, ChunkedRange, RangeReply, Service};
 
 use crate::fixture::{TestMember, anonymous, range};
 
@@ -46,6 +50,30 @@ async fn clients_that_do_not_read_neither_block_others_nor_lose_their_response()
     assert!(message == expected && first < 1 << 19);
     let (_, first) = receive(list(&server).await).await;
     assert!(first < 1 << 19, "the budget is not returned");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connection_with_64_unread_responses_waits_and_others_do_not() {
+    let member = TestMember::start("unread-ranges").await;
+    for key in ["k1", "k2"] {
+        member.set(key, &"v".repeat(300_000)).await;
+    }
+    let connect = || {
+        let activity = Arc::new(activity::Activity::new(Arc::new(env::RealClock::new())));
+        Caller { source: Some(Arc::new(activity::Source::new(&activity, "client"))), ..anonymous() }
+    };
+    let (stalled, other) = (connect(), connect());
+    let mut unread = Vec::new();
+    for _ in 0..64 {
+        unread.push(member.range_chunked(&stalled, range("k", "l")).await.unwrap());
+    }
+    let mut waiting = pin!(member.range_chunked(&stalled, range("k", "l")));
+    for _ in 0..20 {
+        assert!(waiting.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        member.range_chunked(&other, range("k", "l")).await.unwrap();
+    }
+    unread.pop();
+    assert!(matches!(waiting.await, Ok(RangeReply::Chunked(_))));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,7 +1,8 @@
 //! Large range responses, under a budget for the whole server.
 //!
 //! A response that fits in the budget stays in memory until it is sent. Any other is read from the
-//! store a second time, as the client receives it. So no request waits for a slow client.
+//! store a second time, as the client receives it. So no request waits for another
+//! connection's slow client.
 //!
 //! Invariant: beyond the budget, a response holds a few chunks and some bytes for each key.
 
@@ -12,11 +13,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use mvcc::{LargeRange, ReadView};
 use proto::etcdserverpb::RangeRequest;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::{Instant, timeout_at};
 
 use crate::server::Server;
-use crate::server::read::read_error;
+use crate::server::read::{Allowance, read_error};
 use service::stream::{self, ReplySource};
 use service::{ChunkedRange, Error, Replies};
 
@@ -37,6 +38,8 @@ pub(super) struct LargeResponse {
     view: Option<ReadView>,
     /// The share of the budget that the records take.
     _permit: Option<OwnedSemaphorePermit>,
+    /// Its place among the connection's responses.
+    _place: Option<OwnedSemaphorePermit>,
 }
 
 impl LargeResponse {
@@ -44,7 +47,7 @@ impl LargeResponse {
     pub(super) fn read(
         view: &ReadView,
         request: &RangeRequest,
-        budget: &Arc<Semaphore>,
+        Allowance { budget, place }: Allowance,
     ) -> mvcc::Result<Self> {
         let mut permit: Option<OwnedSemaphorePermit> = None;
         let mut total = 0;
@@ -54,14 +57,14 @@ impl LargeResponse {
                 return true;
             }
             let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-            match (Arc::clone(budget).try_acquire_many_owned(bytes), &mut permit) {
+            match (Arc::clone(&budget).try_acquire_many_owned(bytes), &mut permit) {
                 (Ok(more), Some(permit)) => permit.merge(more),
                 (more, permit) => *permit = more.ok(),
             }
             permit.is_some()
         })?;
         let view = (!range.is_held()).then(|| view.clone());
-        Ok(Self { range, view, _permit: permit })
+        Ok(Self { range, view, _permit: permit, _place: place })
     }
 
     /// Starts sending. The header must be complete.

@@ -20,12 +20,11 @@ use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{self as pb, AlarmType, InternalRaftRequest};
 use proto::raw;
 use proto::redacted::Redacted;
-use tokio::sync::Semaphore;
 
 use self::large_range::LargeResponse;
 use crate::server::Server;
 use crate::server::authorize::{Principal, Rule};
-use crate::server::read::{Run, read_error};
+use crate::server::read::{Allowance, Run, read_error};
 use service::{Error, RangeReply, Read, check};
 
 /// The result of a range request.
@@ -113,15 +112,15 @@ async fn read_range(
     server.read(refreshed.as_ref().unwrap_or(principal), ReadKind::Range, request, run).await
 }
 
-/// Reads a range, under the budget if there is one. Also returns the operation counts for the
+/// Reads a range, within the allowance if there is one. Also returns the operation counts for the
 /// metrics.
 fn read_one(
     view: &ReadView,
     request: &pb::RangeRequest,
-    budget: Option<&Arc<Semaphore>>,
+    allowance: Option<Allowance>,
 ) -> mvcc::Result<(Ranged, Counts)> {
-    let ranged = match budget.filter(|_| LargeRange::supports(request)) {
-        Some(budget) => Ranged::Large(Box::new(LargeResponse::read(view, request, budget)?)),
+    let ranged = match allowance.filter(|_| LargeRange::supports(request)) {
+        Some(allowance) => Ranged::Large(Box::new(LargeResponse::read(view, request, allowance)?)),
         None => Ranged::Whole(view.range(request)?),
     };
     Ok((ranged, Counts { ranges: 1, ..Counts::default() }))
