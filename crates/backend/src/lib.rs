@@ -48,4 +48,4 @@ pub use open::{
 pub use position::{Generation, Position};
 pub use schema::Bucket;
 pub use sizes::Sizes;
-pub use view::{Fetch, Records, View};
+pub use view::{Fetch, RecordReader, Records, View};

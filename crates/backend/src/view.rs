@@ -93,7 +93,13 @@ impl View {
     #[must_use]
     pub fn fetch<'a>(&'a self, revisions: &'a [Revision]) -> Fetch<'a> {
         debug_assert!(revisions.is_sorted(), "revisions to fetch do not ascend");
-        Fetch { view: self, revisions: revisions.iter(), cursor: None }
+        Fetch { reader: self.reader(), revisions: revisions.iter() }
+    }
+
+    /// Like [`fetch`](Self::fetch), but the values are borrowed, which saves counting references.
+    #[must_use]
+    pub const fn reader(&self) -> RecordReader<'_> {
+        RecordReader { view: self, cursor: None }
     }
 
     /// The buffer that covers a revision; `None` if the file does.
@@ -184,24 +190,52 @@ impl Iterator for Records<'_> {
 
 /// An iterator over the values at given revisions; see [`View::fetch`].
 pub struct Fetch<'a> {
-    view: &'a View,
+    reader: RecordReader<'a>,
     revisions: std::slice::Iter<'a, Revision>,
+}
+
+/// Reads the values at ascending revisions with one cursor; see [`View::reader`].
+pub struct RecordReader<'a> {
+    view: &'a View,
     cursor: Option<bolt::Cursor>,
 }
 
-impl Fetch<'_> {
-    fn read(&mut self, revision: Revision) -> Result<Option<Bytes>> {
+/// Where a value was found.
+enum Found<'a> {
+    Buffer(&'a Bytes),
+    File(bolt::Entry<'a>),
+}
+
+impl RecordReader<'_> {
+    /// The value that was put at a revision.
+    ///
+    /// # Errors
+    /// If the file cannot be read.
+    pub fn get(&mut self, revision: Revision) -> Result<Option<&[u8]>> {
+        Ok(self.find(revision)?.map(|found| match found {
+            Found::Buffer(value) => &value[..],
+            Found::File(row) => row.value(),
+        }))
+    }
+
+    fn get_shared(&mut self, revision: Revision) -> Result<Option<Bytes>> {
+        Ok(self.find(revision)?.map(|found| match found {
+            Found::Buffer(value) => value.clone(),
+            Found::File(row) => row.shared_value(),
+        }))
+    }
+
+    fn find(&mut self, revision: Revision) -> Result<Option<Found<'_>>> {
         let key = RecordKey { revision, tombstone: false };
         if let Some(buffer) = self.view.buffer_of(revision) {
-            return Ok(buffer.get(key).cloned());
+            return Ok(buffer.get(key).map(Found::Buffer));
         }
         let cursor = match &mut self.cursor {
             Some(cursor) => cursor,
             none => none.insert(self.view.committed.record_cursor()?),
         };
-        let row = cursor.seek(&RecordKey::revision_bytes(revision));
-        let found = self.view.committed.read_record(row)?;
-        Ok(found.filter(|(found, _)| *found == key).map(|(_, value)| value))
+        let Some(row) = cursor.seek(&RecordKey::revision_bytes(revision))? else { return Ok(None) };
+        Ok((self.view.committed.record_key(row.key())? == key).then_some(Found::File(row)))
     }
 }
 
@@ -210,7 +244,7 @@ impl Iterator for Fetch<'_> {
 
     fn next(&mut self) -> Option<Self::Item> {
         let revision = *self.revisions.next()?;
-        Some(self.read(revision))
+        Some(self.reader.get_shared(revision))
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {

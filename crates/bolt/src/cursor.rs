@@ -6,6 +6,7 @@
 //! Invariants: the frames are a path from the root; all but the last are branches; the last one, if
 //! any, is a leaf and its index is below its count.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -186,12 +187,7 @@ impl Cursor {
     }
 
     fn go_to(&mut self, key: &[u8]) -> Result<()> {
-        // Seeks in ascending order often ask for the very next key, which needs no search.
-        if let Some(leaf) = self.frames.last_mut()
-            && leaf.index + 1 < leaf.page.count()
-            && leaf.page.key(leaf.index + 1) == key
-        {
-            leaf.index += 1;
+        if self.frames.last_mut().is_some_and(|leaf| seek_ahead_in_leaf(leaf, key)) {
             return Ok(());
         }
         let Some(root) = self.root.clone() else { return Ok(()) };
@@ -270,6 +266,21 @@ impl Cursor {
         };
         self.frames.push(Frame { page, index });
     }
+}
+
+/// Moves to the first key at or after `key`, if that is known to be later in the same leaf. Seeks
+/// in ascending order mostly are, and often for the very next key.
+fn seek_ahead_in_leaf(leaf: &mut Frame<Arc<Page>>, key: &[u8]) -> bool {
+    let (page, next) = (&leaf.page, leaf.index + 1);
+    if next == page.count() {
+        return false;
+    }
+    leaf.index = match page.key(next).cmp(key) {
+        Ordering::Equal => next,
+        Ordering::Less if page.last_key() >= Some(key) => page.search(key).unwrap_or_else(|at| at),
+        Ordering::Less | Ordering::Greater => return false,
+    };
+    true
 }
 
 /// Moves to the adjacent element of the same page; returns `false` if there is none.

@@ -23,8 +23,6 @@ use crate::{Error, ReadView, Result};
 const KVS_TAG: u8 = 2 << 3 | 2;
 /// The size of a block of kept records, unless one record is larger.
 const BLOCK_BYTES: usize = 256 << 10;
-/// The number of records that one cursor reads.
-const CURSOR_RECORDS: usize = 1024;
 
 /// A key of the response.
 #[derive(Clone, Copy)]
@@ -116,23 +114,24 @@ impl ReadView {
         at: i64,
         mut visit: impl FnMut(&mut Row, &[u8]) -> Result<()>,
     ) -> Result<()> {
-        let mut order: Vec<usize> = (0..rows.len()).collect();
-        order.sort_unstable_by_key(|row| rows[*row].revision);
-        for part in order.chunks(CURSOR_RECORDS) {
-            let revisions: Vec<Revision> = part.iter().map(|row| rows[*row].revision).collect();
-            for (row, record) in part.iter().zip(self.records.fetch(&revisions)) {
-                let row = &mut rows[*row];
-                let key = RecordKey { revision: row.revision, tombstone: false };
-                let record = match record? {
-                    Some(record) => record,
-                    None if at < self.compact_revision => return Err(Error::Compacted),
-                    None => {
-                        return Err(self.corrupted(key, "a record for the indexed revision", b""));
-                    }
-                };
-                self.parse(key, &record)?;
-                visit(row, &record)?;
-            }
+        // Main revision and position in one number, which sorts fastest. Then by sub-revision.
+        let rank = |(at, row): (usize, &Row)| (row.revision.main as u128) << 64 | at as u128;
+        let mut order: Vec<u128> = rows.iter().enumerate().map(rank).collect();
+        order.sort_unstable();
+        for of_txn in order.chunk_by_mut(|a, b| a >> 64 == b >> 64) {
+            of_txn.sort_unstable_by_key(|ranked| rows[*ranked as u64 as usize].revision.sub);
+        }
+        let mut reader = self.records.reader();
+        for ranked in order {
+            let row = &mut rows[ranked as u64 as usize];
+            let key = RecordKey { revision: row.revision, tombstone: false };
+            let record = match reader.get(row.revision)? {
+                Some(record) => record,
+                None if at < self.compact_revision => return Err(Error::Compacted),
+                None => return Err(self.corrupted(key, "a record for the indexed revision", b"")),
+            };
+            self.parse(key, record)?;
+            visit(row, record)?;
         }
         Ok(())
     }
