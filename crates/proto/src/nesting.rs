@@ -109,9 +109,11 @@ struct Level {
 /// Scans the bytes as a message of this row, rejecting excessive nesting and truncation.
 fn check(bytes: &[u8], row: usize) -> Result<(), DecodeError> {
     let mut scan = Scan { bytes, at: 0 };
-    let mut levels = vec![Level { row: Some(row), end: bytes.len() }];
-    while let Some(level) = levels.last() {
-        let (row, end) = (level.row, level.end);
+    // The outermost message is not among the levels, so a flat one needs no allocation.
+    let outermost = Level { row: Some(row), end: bytes.len() };
+    let mut levels = Vec::new();
+    while scan.at < bytes.len() || !levels.is_empty() {
+        let Level { row, end } = *levels.last().unwrap_or(&outermost);
         if scan.at == end {
             if row.is_none() {
                 return Err(scan.malformed("unterminated group"));
@@ -129,7 +131,7 @@ fn check(bytes: &[u8], row: usize) -> Result<(), DecodeError> {
             Field::GroupEnd if row.is_none() => _ = levels.pop(),
             Field::GroupEnd => return Err(scan.malformed("unexpected end of group")),
         }
-        if levels.len() > NESTING_MAX as usize {
+        if levels.len() >= NESTING_MAX as usize {
             return Err(DecodeError::TooDeep { limit: NESTING_MAX });
         }
     }
@@ -232,6 +234,7 @@ impl Scan<'_> {
         Ok(Field::Plain)
     }
 
+    #[inline(always)]
     fn varint(&mut self, end: usize) -> Result<u64, DecodeError> {
         let mut rest = &self.bytes[self.at..end];
         let value = varint::take(&mut rest);
@@ -247,6 +250,7 @@ impl Scan<'_> {
         Ok(())
     }
 
+    #[cold]
     fn malformed(&self, reason: &'static str) -> DecodeError {
         DecodeError::Malformed { offset: self.at, reason }
     }

@@ -36,6 +36,14 @@ impl<'a> Item<'a> {
         }
     }
 
+    /// The number of rows that have a history.
+    fn histories(&self) -> usize {
+        match self {
+            Self::Rows(leaf, slots) => leaf.histories_of(slots).len(),
+            Self::Row { history, .. } => usize::from(history.is_some()),
+        }
+    }
+
     /// The approximate size of the rows in a leaf with a prefix of `prefix_len` bytes.
     fn bytes(&self, prefix_len: usize) -> usize {
         match self {
@@ -154,9 +162,10 @@ fn leaf_of(items: &[Item<'_>], prefix_len: usize) -> Leaf {
     let bytes: usize = items.iter().map(|item| item.bytes(prefix_len)).sum();
     let mut builder = Builder {
         prefix_len,
-        block: Vec::with_capacity(prefix_len + bytes + keys * OFFSET_BYTES),
+        // The sizes of new rows are estimates.
+        block: Vec::with_capacity(prefix_len + bytes + ROW_BYTES),
         offsets: Vec::with_capacity(keys),
-        histories: Vec::new(),
+        histories: Vec::with_capacity(items.iter().map(Item::histories).sum()),
     };
     first.first_key().write_range(0..prefix_len, &mut builder.block);
     for item in items {

@@ -288,6 +288,8 @@ impl<T> ApplyCore<T> {
         actions.extend(has_changes.then(|| ApplyAction::Applied(self.applier.index())));
         actions.extend((!done.is_empty()).then_some(ApplyAction::AckToRaft(done)));
         let respond = |(result, cost)| ApplyAction::Respond(result, cost);
+        // With room for the commit that may follow, so that the responses are not moved again.
+        actions.reserve(applied.len() + 2);
         actions.extend(applied.into_iter().map(respond));
         if let Some(snapshot) = install {
             self.installing = true;
@@ -323,6 +325,7 @@ impl<T> ApplyCore<T> {
             // Raft must learn of a configuration change before the client does, or it would drop
             // the client's next one. So a batch with such a change is never split.
             let mut has_change = false;
+            applied.reserve(entries.len());
             while let Some(entry) = entries.pop_front() {
                 let is_full = self.applier.is_full();
                 if !has_change && (is_full || before.since(began) >= ROUND_MAX) {
