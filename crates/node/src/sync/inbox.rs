@@ -37,6 +37,8 @@ struct State<T> {
     items: Vec<T>,
     /// How many of `items` are of [`Urgency::Response`].
     responses: usize,
+    /// How many of the responses are progress reports.
+    reports: usize,
     /// The number of local requests in `work`, and (`urgent`) in `items`.
     requests: usize,
     urgent: usize,
@@ -65,6 +67,8 @@ pub enum Urgency {
 pub enum WakeOn {
     /// Wake for any item.
     Anything,
+    /// Wake for anything but [progress reports](Inbox::push_report).
+    NonReports,
     /// Wake only for urgent items.
     Urgent,
     /// Wake only for completions and control messages, and leave work queued however much there is.
@@ -76,6 +80,7 @@ impl<T> State<T> {
         let (work, items) = (self.work.len(), self.items.len());
         match wanted {
             WakeOn::Anything => work + items > 0,
+            WakeOn::NonReports => work + items > self.reports,
             WakeOn::Urgent => items > self.responses || work + self.responses >= BATCH_MAX,
             WakeOn::NonWork => items > 0,
         }
@@ -99,6 +104,7 @@ impl<T> Inbox<T> {
             work: Vec::new(),
             items: Vec::new(),
             responses: 0,
+            reports: 0,
             requests: 0,
             urgent: 0,
             work_bytes: 0,
@@ -184,12 +190,14 @@ impl<T> Inbox<T> {
         }
     }
 
-    /// Like [`push`](Self::push), for an item of [`Urgency::Response`].
-    pub fn push_response(&self, item: T) {
+    /// Like [`push`](Self::push), for a progress report: an [`Urgency::Response`] that an idle
+    /// consumer may not need before its next item.
+    pub fn push_report(&self, item: T) {
         let mut state = self.lock();
         if !state.closed {
             state.items.push(item);
             state.responses += 1;
+            state.reports += 1;
             self.wake(state);
         }
     }
@@ -226,6 +234,7 @@ impl<T> Inbox<T> {
         }
         std::mem::swap(&mut state.items, into);
         state.responses = 0;
+        state.reports = 0;
         state.urgent = 0;
         state.peer_bytes = 0;
         if wanted != WakeOn::NonWork || state.closed {
@@ -318,6 +327,20 @@ mod tests {
         assert!(!inbox.lock().has(WakeOn::Urgent));
         inbox.drain_for(WakeOn::Anything, &mut items, None);
         assert_eq!(items, [6, 5]);
+    }
+
+    #[test]
+    fn progress_report_waits_for_the_next_item_unless_it_is_wanted() {
+        let inbox = Inbox::new(1);
+        inbox.push_report(1);
+        assert!(!inbox.has(WakeOn::NonReports) && !inbox.has(WakeOn::Urgent));
+        assert!(inbox.has(WakeOn::Anything) && inbox.has(WakeOn::NonWork));
+        inbox.try_push(2).unwrap();
+        let mut items = Vec::new();
+        inbox.drain_for(WakeOn::NonReports, &mut items, None);
+        assert_eq!(items, [1, 2]);
+        inbox.push(3);
+        assert!(inbox.has(WakeOn::NonReports));
     }
 
     #[test]

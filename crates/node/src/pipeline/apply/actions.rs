@@ -19,7 +19,7 @@ type Completion = (oneshot::Sender<ProposalOutcome>, ProposalOutcome);
 impl ApplyContext {
     /// Performs the actions of one round, then delivers its results to the proposers.
     pub(super) fn perform_all(&self, actions: Vec<ApplyAction<SnapshotWaiter>>) {
-        let mut completions = Vec::new();
+        let mut completions = Vec::with_capacity(actions.len());
         for action in actions {
             self.perform(action, &mut completions);
         }
@@ -51,7 +51,7 @@ impl ApplyContext {
                 }
             }
             ApplyAction::AckToRaft(responses) => {
-                self.queues.raft().push_response(RaftEvent::Applied(responses));
+                self.queues.raft().push_report(RaftEvent::Applied(responses));
             }
             ApplyAction::Commit(job) => self.queues.commit().push(CommitTask::Commit(job)),
             ApplyAction::Compact(compaction, delay, file) => {

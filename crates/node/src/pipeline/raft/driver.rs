@@ -7,7 +7,7 @@ use activity::{Role, Stage};
 use env::Monotonic;
 use go_format::GoDuration;
 use proto::raftpb::{Entry, Message};
-use types::Index;
+use types::{Index, MemberId};
 
 use super::backpressure::ApplyBackpressure;
 use super::coalesce::coalesce;
@@ -20,9 +20,11 @@ use crate::state::{Context, KnownPeers, LeaseDeadlines, PublishedState};
 use crate::sync::WakeOn;
 
 /// How long proposals may wait for the previous append to be committed: for each of its entries,
-/// and at most. So only a busy leader holds them for long, and never for a distant quorum's delay.
+/// and at most, since the quorum may be far away.
 const BATCH_DELAY_PER_ENTRY: Duration = Duration::from_micros(250);
 const BATCH_DELAY_MAX: Duration = Duration::from_millis(5);
+/// After a smaller append the leader is not busy, and proposals do not wait.
+const BATCH_ENTRIES_MIN: u32 = 4;
 
 /// Connects the raft core to the queues, the transport and the published state.
 pub(crate) struct RaftDriver {
@@ -36,7 +38,9 @@ pub(crate) struct RaftDriver {
     last_vote: Option<(u64, u64)>,
     /// The last entry sent to the WAL thread.
     last: Index,
-    /// Until this time, proposals may wait for the followers to acknowledge the previous append.
+    /// The last entry sent to the apply thread.
+    applying: Index,
+    /// Until this time, proposals may wait for the previous append to be committed.
     next_append: Monotonic,
     /// Holds back new work while apply is lagging.
     backpressure: ApplyBackpressure,
@@ -68,6 +72,7 @@ impl RaftDriver {
             appending: 0,
             last_vote: None,
             last: Index(0),
+            applying: Index(0),
             next_append: now,
             backpressure: ApplyBackpressure::new(intervals.tick),
             messages: Vec::new(),
@@ -90,7 +95,7 @@ impl RaftDriver {
     pub(crate) fn has_work(&self) -> bool {
         let is_held = self.backpressure.is_active(self.context.now(), self.core.is_apply_lagging())
             || self.batching_until().is_some();
-        self.queues.raft().has(if is_held { WakeOn::NonWork } else { WakeOn::Anything })
+        self.queues.raft().has(if is_held { WakeOn::NonWork } else { self.idle_wake_on() })
     }
 
     /// Runs one step, blocking for at most `wait` if there are no events.
@@ -98,7 +103,7 @@ impl RaftDriver {
         let wake_on = self.wake_on();
         self.run(wake_on, wait);
         // Proposals that waited for a commit leave in the same messages as its index.
-        if wake_on == WakeOn::NonWork && self.wake_on() == WakeOn::Anything && self.has_work() {
+        if wake_on == WakeOn::NonWork && self.wake_on() == self.idle_wake_on() && self.has_work() {
             self.run(WakeOn::Anything, Duration::ZERO);
         }
         if !self.messages.is_empty() {
@@ -172,6 +177,7 @@ impl RaftDriver {
             RaftAction::Append(append) => self.append(append),
             RaftAction::Send(messages) => self.messages.extend(messages),
             RaftAction::Apply { entries, responses } => {
+                self.applying = entries.last().map_or(self.applying, |last| Index(last.index));
                 self.queues.apply().push(ApplyEvent::Entries { entries, responses });
             }
             RaftAction::Install(snapshot) => {
@@ -222,8 +228,16 @@ impl RaftDriver {
         } else if self.appending > 0 {
             WakeOn::Urgent
         } else {
-            WakeOn::Anything
+            self.idle_wake_on()
         }
+    }
+
+    /// Apply's progress wakes raft only if an election or further committed entries may wait for
+    /// it. Otherwise raft learns of it with the next event, which saves a wake-up per batch.
+    fn idle_wake_on(&self) -> WakeOn {
+        let status = self.core.status();
+        let is_waiting = status.leader == MemberId(0) || self.applying < status.committed;
+        if is_waiting { WakeOn::Anything } else { WakeOn::NonReports }
     }
 
     /// The time until which proposals stay queued, while other members replicate the last append.
@@ -253,8 +267,7 @@ impl RaftDriver {
         } else {
             if let Some(last) = append.entries.last() {
                 self.last = Index(last.index);
-                let delay = BATCH_DELAY_PER_ENTRY.saturating_mul(append.entries.len() as u32);
-                self.next_append = self.context.now() + delay.min(BATCH_DELAY_MAX);
+                self.next_append = self.context.now() + batch_delay(append.entries.len());
             }
             self.appending += 1;
             self.queues.wal().push(WalTask::Append(append));
@@ -273,5 +286,13 @@ impl RaftDriver {
                  likely from slow disk"
             );
         }
+    }
+}
+
+/// The longest that proposals wait for the commit of an append of this many entries.
+fn batch_delay(entries: usize) -> Duration {
+    match u32::try_from(entries).unwrap_or(u32::MAX) {
+        ..BATCH_ENTRIES_MIN => Duration::ZERO,
+        entries => BATCH_DELAY_PER_ENTRY.saturating_mul(entries).min(BATCH_DELAY_MAX),
     }
 }

@@ -44,7 +44,7 @@ impl ViewFeed {
             state.held = Some(view);
         } else {
             state.held = None;
-            self.queues.watch().push_response(Event::View(view));
+            self.queues.watch().push_report(Event::View(view));
         }
     }
 

@@ -255,7 +255,7 @@ impl WatchStream {
         metrics.taken(std::mem::take(&mut self.taken_events));
         if self.taken_bytes >= report_bytes {
             let bytes = std::mem::take(&mut self.taken_bytes);
-            queues.watch().push_response(Event::Drained(self.id, bytes));
+            queues.watch().push_report(Event::Drained(self.id, bytes));
         }
     }
 }
