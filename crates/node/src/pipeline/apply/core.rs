@@ -288,8 +288,6 @@ impl<T> ApplyCore<T> {
         actions.extend(has_changes.then(|| ApplyAction::Applied(self.applier.index())));
         actions.extend((!done.is_empty()).then_some(ApplyAction::AckToRaft(done)));
         let respond = |(result, cost)| ApplyAction::Respond(result, cost);
-        // With room for the commit that may follow, so that the responses are not moved again.
-        actions.reserve(applied.len() + 2);
         actions.extend(applied.into_iter().map(respond));
         if let Some(snapshot) = install {
             self.installing = true;
