@@ -66,39 +66,27 @@ impl Server {
         T: Send + 'static,
         for<'a> Op<'a>: From<&'a R>,
     {
+        let read_large = || async move {
+            let place = self.connection_responses.acquire(&principal.caller).await;
+            let allowance = Allowance { budget: Arc::clone(&self.response_budget), place };
+            let turn = self.connection_reads.acquire(&principal.caller).await;
+            let (server, identity) = (self.clone(), principal.identity.clone());
+            let request = Arc::clone(request);
+            let reading = self.spawn_large_read(move || {
+                // Held until the read is done, even if the call is canceled.
+                let _turn = turn;
+                read_now(&server, &identity, kind, &*request, run, Place::Blocking(allowance))
+            });
+            reading.await?.unwrap_or_else(|| Err(EtcdError::RequestTooLarge.into()))
+        };
         let result = match read_inline(self, &principal.identity, kind, &**request, run) {
             Some(result) => result,
             // Boxed, because most reads are small and would otherwise carry this state in their
             // future.
-            None => Box::pin(self.read_large(principal, kind, Arc::clone(request), run)).await,
+            None => Box::pin(read_large()).await,
         };
         self.check_unchanged(principal)?;
         result
-    }
-
-    /// Reads on a blocking thread, once it is the turn of the request and of its connection.
-    async fn read_large<R, T>(
-        &self,
-        principal: &Principal,
-        kind: ReadKind,
-        request: Arc<R>,
-        run: Run<R, T>,
-    ) -> Result<T, Error>
-    where
-        R: Send + Sync + 'static,
-        T: Send + 'static,
-        for<'a> Op<'a>: From<&'a R>,
-    {
-        let place = self.connection_responses.acquire(&principal.caller).await;
-        let allowance = Allowance { budget: Arc::clone(&self.response_budget), place };
-        let turn = self.connection_reads.acquire(&principal.caller).await;
-        let (server, identity) = (self.clone(), principal.identity.clone());
-        let reading = self.spawn_large_read(move || {
-            // Held until the read is done, even if the call is canceled.
-            let _turn = turn;
-            read_now(&server, &identity, kind, &*request, run, Place::Blocking(allowance))
-        });
-        reading.await?.unwrap_or_else(|| Err(EtcdError::RequestTooLarge.into()))
     }
 
     /// Runs a read of the store and records its metrics.
