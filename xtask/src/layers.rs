@@ -15,7 +15,7 @@ const LAYERS: [&[&str]; 10] = [
         "http2",
         "concurrency",
         "cli",
-        "srv",
+        "dns-srv",
         "doctor",
         "activity",
     ],
@@ -23,14 +23,24 @@ const LAYERS: [&[&str]; 10] = [
     &["mvcc", "lease", "auth", "membership"],
     &["apply", "watch", "peer"],
     &["node"],
-    &["api", "diagnostics", "rpc", "httpd", "gateway", "client", "config", "v2http", "v2proxy"],
+    &[
+        "api",
+        "diagnostics",
+        "rpc",
+        "httpd",
+        "json-gateway",
+        "client",
+        "config",
+        "v2http",
+        "v2proxy",
+    ],
     &["discovery", "grpc-proxy", "tcp-proxy", "console"],
     &["server"],
     &["etcd", "etcdctl", "etcdutl", "benchmark"],
 ];
 
 /// Crates that must build without the storage engine, and the engine's lowest crates.
-const WITHOUT_STORAGE: [&str; 6] = ["etcdctl", "client", "service", "rpc", "httpd", "gateway"];
+const WITHOUT_STORAGE: [&str; 6] = ["etcdctl", "client", "service", "rpc", "httpd", "json-gateway"];
 const STORAGE: [&str; 2] = ["bolt", "wal"];
 
 /// Crates that may depend on any crate and are used only by tests.

@@ -4,9 +4,9 @@
 //! which their real names replace once they have started.
 
 use config::{Config, Discovery};
+use dns_srv::{Dns, Peer};
 use go_format::quote;
 use membership::InitialCluster;
-use srv::{Dns, Peer};
 
 use crate::Error;
 
@@ -32,16 +32,16 @@ pub async fn find(
     let own_urls: Vec<String> = own_urls.map(ToString::to_string).collect();
     let (mut sets, mut errors) = ([Vec::new(), Vec::new()], Vec::new());
     for (scheme, set) in ["https", "http"].into_iter().zip(&mut sets) {
-        let found = srv::get_cluster(dns, scheme, domain, service_name, &own_urls).await;
+        let found = dns_srv::get_cluster(dns, scheme, domain, service_name, &own_urls).await;
         let error = found.as_ref().err().map(ToString::to_string);
         *set = found.unwrap_or_default();
         tracing::info!(
             "service-scheme" = scheme,
-            "service-name" = srv::service("etcd-server", scheme, service_name),
+            "service-name" = dns_srv::service("etcd-server", scheme, service_name),
             "discovery-srv" = domain,
             error,
             "get cluster for {} SRV",
-            srv::service("etcd-server", scheme, "")
+            dns_srv::service("etcd-server", scheme, "")
         );
         errors.extend(error);
     }

@@ -85,7 +85,7 @@ async fn find(config: &Config, role: Role<'_>) -> Result<InitialCluster, Error> 
         None => config.initial_cluster.parse().map_err(Error::setup),
         Some(Discovery::Srv { domain, service_name }) => {
             let member = matches!(role, Role::Member).then_some(config);
-            dns::find(&srv::SystemDns, domain, service_name, member).await
+            dns::find(&dns_srv::SystemDns, domain, service_name, member).await
         }
         Some(Discovery::V2 { url, proxy, .. }) => Ok(v2::find(url, proxy, own).await?),
         Some(Discovery::V3(settings)) => Ok(Box::pin(v3::find(settings, own)).await?),

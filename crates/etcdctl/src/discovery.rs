@@ -19,7 +19,7 @@ pub async fn apply(globals: &mut Globals, arguments: &Arguments) -> Result<(), F
         return Ok(());
     }
     let service_name = arguments.text("discovery-srv-name");
-    let found = srv::get_client(&srv::SystemDns, &domain, &service_name).await;
+    let found = dns_srv::get_client(&dns_srv::SystemDns, &domain, &service_name).await;
     let found = found.map_err(|error| Failure::new(ERROR, error))?;
     let is_insecure = arguments.is_set("insecure-discovery");
     let (endpoints, ignored): (Vec<_>, Vec<_>) = found

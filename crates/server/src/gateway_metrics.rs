@@ -5,7 +5,7 @@ use std::any::Any;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use gateway::{CallMetrics, Route};
+use json_gateway::{CallMetrics, Route};
 use proto::error::Code;
 use rpc::{ForeignCall, Grpc};
 use service::{Caller, Remote};
@@ -15,7 +15,7 @@ pub struct GatewayMetrics(pub Grpc);
 
 struct GatewayCall(Mutex<ForeignCall>);
 
-impl gateway::Metrics for GatewayMetrics {
+impl json_gateway::Metrics for GatewayMetrics {
     fn start(&self, route: &Route, remote: Remote, caller: &mut Caller) -> Box<dyn CallMetrics> {
         let call = self.0.start_call((route.service, route.method), remote, caller);
         Box::new(GatewayCall(Mutex::new(call.expect("every route is a gRPC method"))))

@@ -1,7 +1,7 @@
 //! Picks the endpoint for a connection, by the priorities and weights of RFC 2782.
 
+use dns_srv::Record;
 use env::Rng;
-use srv::Record;
 
 /// Beside weighted endpoints, those of weight 0 together get one connection in this many.
 const UNWEIGHTED_ODDS: u64 = 100;

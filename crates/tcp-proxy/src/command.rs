@@ -34,7 +34,7 @@ fn run(words: Vec<OsString>, on_ready: impl FnOnce()) -> Result<(), Failure> {
     let options = options(&parsed.arguments);
     tokio::runtime::Runtime::new()?.block_on(async {
         let (listener, endpoints) =
-            startup::start(&srv::SystemDns, &options).await.map_err(report)?;
+            startup::start(&dns_srv::SystemDns, &options).await.map_err(report)?;
         on_ready();
         match forward::serve(listener, endpoints, options.retry_delay).await {}
     })

@@ -5,13 +5,13 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use dns_srv::{Dns, Record, SystemDns};
 use env::RealRng;
 use go_format::{GoDuration, go_error_text};
 use httpd::limits::PROBE_INTERVAL;
 use httpd::{Listener, Stream};
 use rustix::io::Errno;
 use socket2::{SockRef, TcpKeepalive};
-use srv::{Dns, Record, SystemDns};
 use tokio::net::TcpStream;
 
 use crate::balancer::Balancer;

@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use dns_srv::{Dns, Record};
 use go_format::{go_error_text, quote};
 use httpd::{Address, Listener};
-use srv::{Dns, Record};
 
 /// The flags of `etcd gateway start`.
 #[derive(PartialEq, Eq, Debug)]
@@ -44,7 +44,8 @@ pub async fn start(dns: &impl Dns, options: &Options) -> Result<(Listener, Vec<R
 async fn endpoints(dns: &impl Dns, options: &Options) -> Result<Vec<Record>, Error> {
     let Options { srv_domain, srv_name, insecure_discovery, .. } = options;
     if !srv_domain.is_empty() {
-        let found = srv::discover_endpoints(dns, srv_domain, srv_name, *insecure_discovery).await;
+        let found =
+            dns_srv::discover_endpoints(dns, srv_domain, srv_name, *insecure_discovery).await;
         let found = found.map_err(|error| Error::Network(error.to_string()))?;
         if !found.is_empty() {
             return Ok(found.into_iter().map(|endpoint| endpoint.record).collect());

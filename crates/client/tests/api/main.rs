@@ -26,6 +26,7 @@ mod auth;
 mod balancing;
 mod keys;
 mod namespaces;
+mod resume;
 mod retries;
 mod streams;
 mod support;

@@ -4,9 +4,12 @@
 #![allow(clippy::unwrap_used)]
 
 mod check;
+mod command_lines;
 mod completion;
+mod differential;
 mod fixture;
 mod large_get;
+mod limits;
 mod make_mirror;
 mod offline;
 mod surface;

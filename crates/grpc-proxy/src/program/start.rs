@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use client::{Relay, RelayConfig};
 use diagnostics::Profiles;
+use dns_srv::{Dns, SystemDns};
 use go_format::{go_error_text, quote};
 use httpd::{Address, Listener, Security};
-use srv::{Dns, SystemDns};
 use telemetry::{Level, Registry};
 use tls::{Acceptor, Context, ListenerKind};
 
@@ -67,8 +67,12 @@ pub async fn serve(options: Options, command_line: &[String], host: Host) -> Res
 /// The endpoints from DNS, or else those of `--endpoints`.
 async fn endpoints(options: &Options) -> Result<Vec<String>, String> {
     if let Some(srv) = &options.srv {
-        let found =
-            srv::discover_endpoints(&SystemDns, &srv.domain, &srv.service_name, srv.is_insecure);
+        let found = dns_srv::discover_endpoints(
+            &SystemDns,
+            &srv.domain,
+            &srv.service_name,
+            srv.is_insecure,
+        );
         let found = found.await.map_err(|error| error.to_string())?;
         if !found.is_empty() {
             return Ok(found.into_iter().map(|endpoint| endpoint.url).collect());

@@ -1,0 +1,10 @@
+//! The file format against a model, recorded databases, crashes and corruption.
+#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
+
+mod checksums;
+mod corruption;
+mod crash;
+mod format;
+mod golden;
+mod model;
+mod support;

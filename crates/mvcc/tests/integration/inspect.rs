@@ -1,0 +1,121 @@
+//! Space by prefix, the tree of keys, and the revisions of a key.
+
+use crate::support::Fixture;
+use bytes::Bytes;
+use mvcc::UsageScan;
+use proto::etcdserverpb::PutRequest;
+use proto::inspection::Children;
+use proto::oxetcd::v1::PrefixUsage;
+use types::KeyRange;
+
+const ALL: [KeyRange; 1] = [KeyRange::From(Bytes::from_static(b"\0"))];
+
+fn put(fixture: &mut Fixture, key: &str, value_bytes: usize) {
+    let (key, value) = (key.to_owned().into(), vec![b'v'; value_bytes].into());
+    let put = PutRequest { key, value, ..PutRequest::default() };
+    fixture.store.put(&mut fixture.backend, &put, &|_| true).unwrap();
+}
+
+fn delete(fixture: &mut Fixture, key: &'static str) {
+    let _ = fixture.store.delete_keys(&mut fixture.backend, &[key.into()]);
+}
+
+/// The total and the largest prefixes, each as `prefix keys+history`.
+fn usage(fixture: &Fixture, mut scan: UsageScan) -> Vec<String> {
+    while scan.step(&fixture.view()).unwrap() {}
+    let (total, largest) = scan.finish();
+    let text = |it: &PrefixUsage| {
+        format!("{} {}+{}", it.prefix.escape_ascii(), it.keys, it.history_revisions)
+    };
+    [&total].into_iter().chain(&largest).map(text).collect()
+}
+
+/// Each child as `path keys bytes`.
+fn listed(page: &Children) -> Vec<String> {
+    let children = page.children.iter();
+    children.map(|it| format!("{} {} {}", it.path.escape_ascii(), it.keys, it.bytes)).collect()
+}
+
+#[test]
+fn prefixes_include_those_below_them_and_their_history() {
+    let mut fixture = Fixture::new();
+    for (key, bytes) in [("/r/a", 10), ("/r/ev/x/1", 4000), ("/r/ev/x/1", 4000), ("/r/p/1", 900)] {
+        put(&mut fixture, key, bytes);
+    }
+    put(&mut fixture, "flat", 2000);
+    put(&mut fixture, "gone/1", 3000);
+    delete(&mut fixture, "gone/1");
+    let all = [" 4+3", "/r/ 3+1", "/r/ev/x/ 1+1", "gone/ 0+2", "flat 1+0", "/r/p/ 1+0"];
+    assert_eq!(usage(&fixture, UsageScan::new(Bytes::new(), 3, 20)), all);
+    let below = ["/r/ 3+1", "/r/ev/ 1+1"];
+    assert_eq!(usage(&fixture, UsageScan::new("/r/".into(), 1, 1)), below);
+    assert_eq!(usage(&fixture, UsageScan::new("none".into(), 1, 1)), ["none 0+0"]);
+}
+
+#[test]
+fn scans_and_pages_are_exact_across_steps() {
+    let mut fixture = Fixture::new();
+    for number in 0..10_000 {
+        put(&mut fixture, &format!("jobs/{number:04}/spec"), if number == 7777 { 99 } else { 1 });
+        put(&mut fixture, "hot/key", 1);
+    }
+    let expected = [" 10001+9999", "jobs/ 10000+0", "hot/ 1+9999", "jobs/7777/ 1+0"];
+    assert_eq!(usage(&fixture, UsageScan::new(Bytes::new(), 2, 3)), expected);
+
+    let view = fixture.view();
+    let page = view.children(&ALL, &"jobs/".into(), &"jobs/7777/".into(), 2).unwrap();
+    assert_eq!(listed(&page), ["jobs/7777/ 1 113", "jobs/7778/ 1 15"]);
+    assert_eq!((page.keys, page.next), (10_000, Some("jobs/7779/".into())));
+
+    put(&mut fixture, "other", 1);
+    let page = fixture.view().children(&ALL, &Bytes::new(), &Bytes::new(), 9).unwrap();
+    assert_eq!(listed(&page), ["hot/ 1 8", "jobs/ 10000 150000", "other 1 6"]);
+    assert!(page.children[1].is_estimate && !page.children[0].is_estimate);
+
+    // The scan stops inside the history of `hot/key`, which a compaction then removes.
+    let mut scan = UsageScan::new("hot/".into(), 1, 0);
+    assert!(scan.step(&fixture.view()).unwrap());
+    fixture.compact(fixture.view().revision()).unwrap();
+    fixture.finish_compactions();
+    assert_eq!(usage(&fixture, scan), ["hot/ 1+4095"]);
+}
+
+#[test]
+fn children_cover_only_visible_keys() {
+    let mut fixture = Fixture::new();
+    for key in ["a", "a/", "a/1", "a/2", "a/3", "b/1", "c"] {
+        put(&mut fixture, key, 10);
+    }
+    let (view, empty) = (fixture.view(), Bytes::new());
+    let list = |visible: &[KeyRange], prefix: &'static str| {
+        let page = view.children(visible, &prefix.into(), &empty, 9).unwrap();
+        (listed(&page).join(", "), page.keys)
+    };
+    assert_eq!(list(&ALL, ""), ("a 1 11, a/ 4 51, b/ 1 13, c 1 11".to_owned(), 7));
+    assert_eq!(list(&ALL, "a/"), ("a/ 1 12, a/1 1 13, a/2 1 13, a/3 1 13".to_owned(), 4));
+    let some = [KeyRange::Range("a/1".into(), "a/3".into()), KeyRange::From("c".into())];
+    assert_eq!(list(&some, ""), ("a/ 2 26, c 1 11".to_owned(), 3));
+    assert_eq!(list(&some, "b/"), (String::new(), 0));
+    assert_eq!(list(&[], ""), (String::new(), 0));
+}
+
+#[test]
+fn history_has_deletions_and_ends_at_the_compaction() {
+    let mut fixture = Fixture::new();
+    put(&mut fixture, "k", 1);
+    put(&mut fixture, "k", 2);
+    put(&mut fixture, "other", 1);
+    delete(&mut fixture, "k");
+    put(&mut fixture, "k", 3);
+    let page = |fixture: &Fixture, at_most, limit| {
+        let page = fixture.view().key_history(b"k", at_most, limit).unwrap();
+        let changes = page.revisions.iter().map(|it| (it.revision, it.is_deletion, it.value_bytes));
+        (changes.collect::<Vec<_>>(), page.next)
+    };
+    assert_eq!(page(&fixture, 0, 2), (vec![(6, false, 3), (5, true, 0)], Some(3)));
+    assert_eq!(page(&fixture, 3, 2), (vec![(3, false, 2), (2, false, 1)], None));
+    // The index keeps its entries until a later slice of the compaction.
+    let _ = fixture.store.compact(&mut fixture.backend, 4).unwrap();
+    assert_eq!(page(&fixture, 4, 9), (vec![(3, false, 2)], None));
+    assert_eq!(page(&fixture, 2, 9), (vec![], None));
+}

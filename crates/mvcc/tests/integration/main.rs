@@ -1,0 +1,11 @@
+//! The store against a model and recorded databases.
+#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
+
+mod compaction;
+mod golden;
+mod inspect;
+mod model;
+mod restore;
+mod stream;
+mod support;
+mod txn;

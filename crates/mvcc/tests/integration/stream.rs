@@ -1,0 +1,50 @@
+//! Range streams with a sort target but no sort order, which etcd's own client sends.
+
+use crate::support::Fixture;
+use mvcc::RangeStream;
+use proto::etcdserverpb::range_request::SortTarget;
+use proto::etcdserverpb::{PutRequest, RangeRequest};
+
+/// `k00`, `k01`, ... with values that fall as the keys rise.
+fn fixture(keys: usize) -> Fixture {
+    let mut fixture = Fixture::new();
+    for number in 0..keys {
+        let key = format!("k{number:02}").into();
+        let value = format!("{:02}", keys - number).into();
+        let put = PutRequest { key, value, ..PutRequest::default() };
+        fixture.store.put(&mut fixture.backend, &put, &|_| true).unwrap();
+    }
+    fixture
+}
+
+/// The key numbers in each chunk of a stream with sort target VALUE and no sort order.
+fn chunks(fixture: &Fixture) -> Vec<Vec<usize>> {
+    let request = RangeRequest {
+        key: "k".into(),
+        range_end: "l".into(),
+        sort_target: SortTarget::Value.into(),
+        ..RangeRequest::default()
+    };
+    let mut stream = RangeStream::new(request, usize::MAX);
+    let mut chunks = Vec::new();
+    while let Some(chunk) = stream.next(&fixture.view()).unwrap() {
+        let kvs = chunk.kvs.into_iter().map(|kv| proto::decode(kv).unwrap());
+        let key = |kv: proto::mvccpb::KeyValue| String::from_utf8(kv.key.to_vec()).unwrap();
+        chunks.push(kvs.map(|kv| key(kv)[1..].parse().unwrap()).collect());
+    }
+    chunks
+}
+
+#[test]
+fn a_target_without_an_order_sorts_the_chunk_as_go_does() {
+    assert_eq!(chunks(&fixture(6)), [[5, 4, 3, 2, 1, 0]]);
+}
+
+#[test]
+fn sorted_chunks_return_every_key_exactly_once() {
+    let chunks = chunks(&fixture(35));
+    assert_eq!(chunks[0], (0..10).rev().collect::<Vec<_>>());
+    assert_eq!(chunks[1], (10..30).rev().collect::<Vec<_>>());
+    assert_eq!(chunks[2], (30..35).rev().collect::<Vec<_>>());
+    assert_eq!(chunks.len(), 3);
+}

@@ -1,0 +1,103 @@
+//! A new member serves and votes as soon as etcd's would: on slow networks, and while peers are
+//! down.
+
+use std::time::Duration;
+
+use crate::support::cluster::{Cluster, url};
+use crate::support::wire::Latency;
+use crate::support::{get, put, soon, until, until_ok};
+use membership::Change;
+use node::ClusterState;
+
+/// Members that have never run, with an election timeout of ten heartbeats.
+fn unstarted(name: &str, size: usize, heartbeat: Duration) -> Cluster {
+    let mut cluster = Cluster::bootstrap(name, size);
+    cluster.stop_all_and_wipe();
+    for options in &mut cluster.options {
+        options.tick = heartbeat;
+        options.settings.tick = heartbeat;
+        options.settings.election = 10 * heartbeat;
+        options.settings.request_timeout = Duration::from_secs(5) + 20 * heartbeat;
+    }
+    cluster
+}
+
+async fn put_eventually(cluster: &Cluster, number: usize, value: &str) {
+    until_ok("a put", async || put(cluster.node(number), "k", value).await).await;
+}
+
+async fn all_serve(mut cluster: Cluster, latency: Latency) {
+    cluster.wire.set_latency(latency);
+    (1..=3).for_each(|number| cluster.start(number).unwrap());
+    put_eventually(&cluster, 1, "v").await;
+    for node in cluster.running() {
+        soon("a ready member", node.ready()).await;
+        assert_eq!(soon("a read", get(node, "k")).await.as_deref(), Some("v"));
+    }
+    cluster.stop_all();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cluster_forms_when_each_connection_takes_over_a_second() {
+    let cluster = unstarted("slow-connect", 3, Duration::from_millis(100));
+    all_serve(cluster, Latency { connect: Duration::from_millis(1200), ..Latency::default() })
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cluster_forms_and_serves_reads_with_a_600_ms_round_trip() {
+    let round_trip = Duration::from_millis(600);
+    let cluster = unstarted("slow-link", 3, round_trip);
+    all_serve(cluster, Latency { connect: round_trip, one_way: round_trip / 2 }).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replacement_member_votes_while_a_second_old_member_is_down() {
+    let mut cluster = Cluster::bootstrap_with("replace", 3, |options| {
+        options.settings.strict_reconfig_check = false;
+    });
+    put_eventually(&cluster, 1, "v").await;
+    for node in cluster.running() {
+        soon("a ready member", node.ready()).await;
+    }
+    let removed = cluster.node(3).ids().1;
+    cluster.stop(3);
+    put_eventually(&cluster, 1, "v").await;
+    cluster.node(1).cluster().change_members(Change::Remove(removed)).await.unwrap();
+    // Raft drops a configuration change until the leader has applied the previous one.
+    put_eventually(&cluster, cluster.leader().await, "v").await;
+    let replacement = cluster.add(false).await;
+    cluster.options[replacement - 1].initial_cluster =
+        [1, 2, replacement].map(|number| format!("m{number}={}", url(number))).join(",");
+    cluster.stop(2);
+    until("the quorum is lost", || !cluster.node(1).has_leader()).await;
+    cluster.start(replacement).unwrap();
+    soon("a leader", put_eventually(&cluster, replacement, "w")).await;
+    cluster.stop_all();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn late_initial_member_votes_while_another_is_down() {
+    let mut cluster = unstarted("late", 3, Duration::from_millis(50));
+    (1..=2).for_each(|number| cluster.start(number).unwrap());
+    put_eventually(&cluster, 1, "v").await;
+    cluster.stop(2);
+    until("the quorum is lost", || !cluster.node(1).has_leader()).await;
+    cluster.start(3).unwrap();
+    soon("a leader", put_eventually(&cluster, 3, "w")).await;
+    cluster.stop_all();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn initial_member_that_never_ran_may_join_as_existing() {
+    let mut cluster = unstarted("late-existing", 3, Duration::from_millis(50));
+    (1..=2).for_each(|number| cluster.start(number).unwrap());
+    until("a cluster version", || {
+        cluster.running().all(|node| node.view().cluster.version().is_some())
+    })
+    .await;
+    cluster.options[2].cluster_state = ClusterState::Existing;
+    cluster.start(3).unwrap();
+    soon("a ready member", cluster.node(3).ready()).await;
+    cluster.stop_all();
+}

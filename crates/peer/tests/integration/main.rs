@@ -1,0 +1,8 @@
+//! The transport on loopback sockets, and against recorded traffic.
+#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
+
+mod endpoints;
+mod golden;
+mod snapshot;
+mod support;
+mod transport;

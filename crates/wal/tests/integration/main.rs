@@ -1,0 +1,11 @@
+//! The WAL against recorded files, crashes and corruption.
+#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
+
+mod clean_shutdown;
+mod corruption;
+mod crash;
+mod golden;
+mod in_place;
+mod mutation;
+mod support;
+mod writing;

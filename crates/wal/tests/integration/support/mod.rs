@@ -1,0 +1,4 @@
+//! Fixtures that several test modules share.
+
+pub mod golden;
+pub mod test_dir;

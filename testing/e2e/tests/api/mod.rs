@@ -1,0 +1,12 @@
+//! The client API of a real server: gRPC, the JSON gateway and the HTTP endpoints.
+
+mod bad_endpoints;
+mod bad_input;
+mod bad_streams;
+mod errors;
+mod etcdctl;
+mod everyday;
+mod gateway;
+mod http2_debug;
+mod sequences;
+mod v2;

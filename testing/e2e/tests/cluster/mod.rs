@@ -1,0 +1,14 @@
+//! Clusters of real servers, also mixed with Go etcd and under network faults.
+
+mod basic;
+mod catchup;
+mod discovery;
+mod downgrade;
+mod faults;
+mod golden;
+mod harness;
+mod load;
+mod manual;
+mod mixed;
+mod peer_wire;
+mod swap;

@@ -1,0 +1,5 @@
+//! TLS, authorization and access to the repair routes.
+
+mod authorization;
+mod repair;
+mod tls;

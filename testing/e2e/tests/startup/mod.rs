@@ -1,0 +1,11 @@
+//! Startup of a real server: flags, configuration files, bootstrap and resource limits.
+
+mod bootstrap;
+mod config_files;
+mod diagnostics;
+mod flags;
+mod process_limits;
+mod proxies;
+mod reference;
+mod startup_log;
+mod system_flags;

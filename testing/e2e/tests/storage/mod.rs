@@ -1,0 +1,8 @@
+//! Data directories under a real server: layouts, versions, corruption, disk failures, SIGKILL.
+
+mod corruption;
+mod disk_faults;
+mod foreign_directories;
+mod golden;
+mod kill_rounds;
+mod operator_directories;
