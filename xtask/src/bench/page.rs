@@ -19,6 +19,8 @@ const PAGE: &str = "docs/performance.md";
 const FOLDER: &str = "docs/performance";
 const RESULTS: &str = "results.tsv";
 const END_MARKER: &str = "<!-- /bench -->";
+/// The table that the manual leaves out, because it describes neither server.
+const REPORT_ONLY: &str = "generator";
 
 /// Files and their contents.
 type Files = Vec<(PathBuf, String)>;
@@ -64,7 +66,7 @@ fn data_files(folder: &Path, medians: &Medians, version: &str) -> Files {
 
 /// Puts each table, and a link to its plot, between its markers.
 fn with_tables(mut page: String, medians: &Medians) -> Result<String> {
-    for section in layout::sections(medians) {
+    for section in layout::sections(medians).into_iter().filter(|it| it.name != REPORT_ONLY) {
         let marker = format!("<!-- bench: {} -->\n", section.name);
         let start = page.find(&marker).with_context(|| format!("no line {}", marker.trim_end()))?;
         let start = start + marker.len();
@@ -79,7 +81,7 @@ fn with_tables(mut page: String, medians: &Medians) -> Result<String> {
             );
         }
         if !section.lines.is_empty() {
-            text += &format!("\n{}\n", table::markdown(&section, REFERENCE_VERSION));
+            text += &format!("\n{}\n", table::figures_only(section, REFERENCE_VERSION));
         }
         page.replace_range(start..start + length, &text);
     }

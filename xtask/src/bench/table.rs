@@ -13,8 +13,16 @@ pub fn report(medians: &Medians, version: &str) -> String {
     format!("{tables}{held} of {} floors hold.\n", floors.count())
 }
 
+/// A table for the manual, which shows no floors or aims.
+pub fn figures_only(mut section: Section, version: &str) -> String {
+    for line in &mut section.lines {
+        (line.floor, line.aim) = (None, None);
+    }
+    markdown(&section, version)
+}
+
 /// A table with its title. Columns that would be empty are left out.
-pub fn markdown(section: &Section, version: &str) -> String {
+fn markdown(section: &Section, version: &str) -> String {
     let reference = format!("Go {version}");
     let headings = ["load", "row", &reference, "oxetcd", "ratio", "floor", "met", "aim"];
     let lines: Vec<[String; 8]> = section.lines.iter().map(cells).collect();
