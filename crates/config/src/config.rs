@@ -1,6 +1,8 @@
-//! The typed configuration of a member.
+//! The typed configuration of a member, and the flags that are its fields. New flags go here.
 
+use crate::declare::{FlagType, declare_config};
 use crate::discovery::{self, Discovery};
+use crate::flag::Kind;
 use crate::gates::FeatureGates;
 use crate::logging::Logging;
 use crate::pacing::{Batching, CheckIntervals};
@@ -24,145 +26,189 @@ const WARNING_UNARY_DEFAULT: Duration = Duration::from_millis(300);
 /// The default quota: 2 GiB.
 pub const QUOTA_DEFAULT_BYTES: u64 = 2 * 1024 * 1024 * 1024;
 
-/// The configuration of a member.
-///
-/// Invariants after [`parse`](crate::parse): `0 < heartbeat`, `5 * heartbeat <= election <= 50 s`;
-/// no list of URLs is empty; listeners have IP addresses or `localhost`.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Config {
-    /// The human-readable name, which also identifies the member in
-    /// [`initial_cluster`](Self::initial_cluster).
-    pub name: String,
-    /// The directory that contains `member/`.
-    pub data_dir: PathBuf,
-    /// The WAL directory, if it is outside the data directory.
-    pub wal_dir: Option<PathBuf>,
+declare_config! {
+    /// The configuration of a member.
+    ///
+    /// Invariants after [`parse`](crate::parse): `0 < heartbeat`,
+    /// `5 * heartbeat <= election <= 50 s`; no list of URLs is empty; listeners have IP addresses
+    /// or `localhost`.
+    pub struct Config;
 
-    /// The URLs to listen on for peers.
-    pub listen_peer_urls: Vec<Url>,
-    /// The URLs to listen on for clients.
-    pub listen_client_urls: Vec<Url>,
-    /// The URLs to listen on for clients' plain HTTP, if that is separate from gRPC.
-    pub listen_client_http_urls: Vec<Url>,
-    /// Additional URLs that serve metrics and health.
-    pub listen_metrics_urls: Vec<Url>,
-    /// The URLs at which peers reach this member.
-    pub advertise_peer_urls: Vec<Url>,
-    /// The URLs at which clients reach this member.
-    pub advertise_client_urls: Vec<Url>,
+    // field: type = flag(heading in the help, name, default, help text)
+    flags {
+        /// The human-readable name, which also identifies the member in
+        /// [`initial_cluster`](Self::initial_cluster).
+        name: String = flag(Member, "name", "default",
+            "Member name"),
+        /// The directory that contains `member/`.
+        data_dir: PathBuf = flag(Member, "data-dir", "",
+            "Data directory (empty = <name>.etcd)"),
+        /// The WAL directory, if it is outside the data directory.
+        wal_dir: Option<PathBuf> = flag(Member, "wal-dir", "",
+            "Dedicated WAL directory"),
+        /// The URLs to listen on for peers.
+        listen_peer_urls: Vec<Url> = flag(Member, "listen-peer-urls", "http://localhost:2380",
+            "Peer listeners"),
+        /// The URLs to listen on for clients.
+        listen_client_urls: Vec<Url> = flag(Member, "listen-client-urls", "http://localhost:2379",
+            "Client listeners (gRPC and HTTP)"),
+        /// The URLs to listen on for clients' plain HTTP, if that is separate from gRPC.
+        listen_client_http_urls: Vec<Url> = flag(Member, "listen-client-http-urls", "",
+            "HTTP-only client listeners, separate from gRPC"),
+        /// Skips most ticks of the first election timeout.
+        initial_election_tick_advance: bool = flag(Member, "initial-election-tick-advance", "true",
+            "Skip most election ticks on boot"),
+        /// Applied entries between raft snapshots.
+        snapshot_count: u64 = flag(Member, "snapshot-count", "10000",
+            "Applied entries between raft snapshots"),
+        /// Entries kept for slow followers after a snapshot.
+        snapshot_catchup_entries: u64 = flag(Member, "snapshot-catchup-entries", "5000",
+            "Raft entries kept after compaction for slow followers"),
+        /// The limit on the database's size.
+        quota: Quota = flag(Member, "quota-backend-bytes", "0",
+            "Database size quota in bytes (0 = 2GiB, negative = off)"),
+        /// The most operations in one list of a transaction.
+        max_txn_ops: u64 = flag(Member, "max-txn-ops", "128",
+            "Maximum operations in one list of a transaction"),
+        /// The maximum size of a request, in bytes.
+        max_request_bytes: u64 = flag(Member, "max-request-bytes", "1572864",
+            "Maximum size of a client request in bytes"),
+        /// The most concurrent streams on one client connection.
+        max_concurrent_streams: u32 = flag(Member, "max-concurrent-streams", "4294967295",
+            "HTTP/2 streams allowed per client connection"),
+        /// Locks the process's memory. The `etcd` program applies this; an embedded server does
+        /// not.
+        memory_mlock: bool = flag(Member, "memory-mlock", "false",
+            "Keep the process's memory out of swap; needs CAP_IPC_LOCK or an unlimited RLIMIT_MEMLOCK"),
+        /// Client listeners serve the JSON gateway.
+        enable_grpc_gateway: bool = flag(Member, "enable-grpc-gateway", "true",
+            "Serve JSON gateway under /v3/"),
 
-    /// `name=url` pairs, given or derived from the defaults. Used only at the member's first start.
-    pub initial_cluster: String,
-    /// If set, it provides the initial cluster, and `initial_cluster` is empty.
-    pub discovery: Option<Discovery>,
-    /// The settings for running as a v2 proxy instead of a member.
-    pub proxy: Proxy,
-    /// Whether the member bootstraps a new cluster or joins an existing one.
-    pub cluster_state: ClusterState,
-    /// Seeds the cluster ID and the member IDs.
-    pub initial_cluster_token: String,
-    /// Skips most ticks of the first election timeout.
-    pub initial_election_tick_advance: bool,
-    /// Rejects membership changes that would lose the quorum.
-    pub strict_reconfig_check: bool,
-    /// The most learners that the cluster may have.
-    pub max_learners: usize,
-    /// Enables raft's pre-vote phase.
-    pub pre_vote: bool,
-    /// The highest cluster version that this member agrees to.
-    pub max_cluster_version: MaxClusterVersion,
-    /// Serve the v2 API, which holds the cluster version at 3.5.
-    pub enable_v2: bool,
+        /// The URLs at which peers reach this member.
+        advertise_peer_urls: Vec<Url> =
+            flag(Clustering, "initial-advertise-peer-urls", "http://localhost:2380",
+            "Peer URLs advertised to the cluster"),
+        /// The URLs at which clients reach this member.
+        advertise_client_urls: Vec<Url> =
+            flag(Clustering, "advertise-client-urls", "http://localhost:2379",
+            "Client URLs published to other members and clients"),
+        /// Whether the member bootstraps a new cluster or joins an existing one.
+        cluster_state: ClusterState = flag(Clustering, "initial-cluster-state", "new",
+            "Bootstrap a cluster (new) or join one (existing)"),
+        /// Seeds the cluster ID and the member IDs.
+        initial_cluster_token: String = flag(Clustering, "initial-cluster-token", "etcd-cluster",
+            "Token that seeds the cluster and member IDs"),
+        /// Rejects membership changes that would lose the quorum.
+        strict_reconfig_check: bool = flag(Clustering, "strict-reconfig-check", "true",
+            "Refuse membership changes that would lose quorum"),
+        /// Enables raft's pre-vote phase.
+        pre_vote: bool = flag(Clustering, "pre-vote", "true",
+            "Enable the raft pre-vote phase"),
+        /// The highest cluster version that this member agrees to.
+        max_cluster_version: MaxClusterVersion = flag(Clustering, "max-cluster-version", "auto",
+            "Highest cluster version this member agrees to; auto keeps a 3.5 cluster at 3.5 (oxetcd only)"),
+        /// Defragments online whenever much of the database file is free.
+        auto_defrag: bool = flag(Clustering, "auto-defrag", "false",
+            "Defragment online whenever much of the database file is free; never compacts"),
 
-    /// The heartbeat interval, which is one raft tick.
-    pub heartbeat: Duration,
-    /// The election timeout: how long a follower waits for its leader before it campaigns.
-    pub election: Duration,
+        /// How long a certificate generated by auto-TLS is valid.
+        self_signed_cert_validity_years: u64 = flag(Security, "self-signed-cert-validity", "1",
+            "Validity of self-signed certificates in years"),
+        /// The token type with its options. If it is empty, no user can log in.
+        auth_token: String = flag(Security, "auth-token", "simple",
+            "Auth token type and options (simple or jwt,...)"),
 
-    /// Rewrites the membership to contain only this member.
-    pub force_new_cluster: bool,
-    /// The intervals of the periodic checks.
-    pub check_intervals: CheckIntervals,
-    /// The read timeout of a stream from a peer.
-    pub raft_read_timeout: Duration,
-    /// The write timeout of a stream to a peer.
-    pub raft_write_timeout: Duration,
+        /// Additional URLs that serve metrics and health.
+        listen_metrics_urls: Vec<Url> = flag(Observing, "listen-metrics-urls", "",
+            "Extra listeners for metrics and health"),
+        /// Client listeners serve the console.
+        enable_ui: bool = flag(Observing, "enable-ui", "false",
+            "Serve a read-only web console at /ui/ on client URLs"),
+        /// An apply or read that takes longer than this logs a warning.
+        warning_apply_duration: Duration = flag(Observing, "warning-apply-duration", "100ms",
+            "Log applies slower than this"),
 
-    /// Applied entries between raft snapshots.
-    pub snapshot_count: u64,
-    /// Entries kept for slow followers after a snapshot.
-    pub snapshot_catchup_entries: u64,
-    /// WAL files kept; `None` keeps all.
-    pub max_wals: Option<u64>,
-    /// Snapshot files kept; `None` keeps all.
-    pub max_snapshots: Option<u64>,
+        /// Rewrites the membership to contain only this member.
+        force_new_cluster: bool = flag(Tuning, "force-new-cluster", "false",
+            "Force a new cluster with this member as its only member"),
+        /// Skips every fsync, so a crash can lose data.
+        unsafe_no_fsync: bool = flag(Tuning, "unsafe-no-fsync", "false",
+            "Skip fsync calls"),
 
-    /// The limit on the database's size.
-    pub quota: Quota,
-    /// The batch sizes and intervals of database commits and compaction.
-    pub batching: Batching,
-    /// The database is defragmented at startup if that frees at least this many bytes; `None`
-    /// disables this.
-    pub bootstrap_defrag: Option<u64>,
-    /// Defragments online whenever much of the database file is free.
-    pub auto_defrag: bool,
-    /// Skips every fsync, so a crash can lose data.
-    pub unsafe_no_fsync: bool,
+        /// Serve the v2 API, which holds the cluster version at 3.5.
+        enable_v2: bool = flag(Legacy, "enable-v2", "false",
+            "Serve the v2 client API; holds the cluster version at 3.5"),
+    }
 
-    /// The most operations in one list of a transaction.
-    pub max_txn_ops: u64,
-    /// The maximum size of a request, in bytes.
-    pub max_request_bytes: u64,
-    /// The most concurrent streams on one client connection.
-    pub max_concurrent_streams: u32,
-    /// The keep-alive pings on client connections.
-    pub client_pings: Pings,
-    /// The shortest interval between a client's pings.
-    pub ping_min_time: Duration,
-    /// The options of TCP listeners.
-    pub sockets: SocketOptions,
-    /// Locks the process's memory. The `etcd` program applies this; an embedded server does not.
-    pub memory_mlock: bool,
-
-    /// The automatic compaction policy; `None` disables it.
-    pub auto_compaction: Option<AutoCompaction>,
-    /// The interval between progress notifications, for watches that request them.
-    pub watch_progress_notify_interval: Duration,
-
-    /// TLS for the client and metrics listeners.
-    pub client_tls: Tls,
-    /// TLS for the peer listeners and for dialling peers.
-    pub peer_tls: Tls,
-    /// How long a certificate generated by auto-TLS is valid.
-    pub self_signed_cert_validity_years: u64,
-    /// Client listeners serve the JSON gateway.
-    pub enable_grpc_gateway: bool,
-    /// Client listeners serve the console.
-    pub enable_ui: bool,
-    /// The origins allowed for cross-origin requests; `*` allows all.
-    pub cors: Vec<String>,
-    /// The `Host` headers allowed on plain-text HTTP; `*` allows all.
-    pub host_whitelist: Vec<String>,
-
-    /// The token type with its options. If it is empty, no user can log in.
-    pub auth_token: String,
-    /// How long a simple token stays valid.
-    pub auth_token_ttl: Duration,
-    /// bcrypt's cost, 4 to 31.
-    pub bcrypt_cost: u32,
-
-    /// An apply or read that takes longer than this logs a warning.
-    pub warning_apply_duration: Duration,
-    /// A unary call that takes longer than this logs a warning.
-    pub warning_unary_request_duration: Duration,
-    /// Enables per-method latency histograms.
-    pub extensive_metrics: bool,
-    /// The log level, format and outputs.
-    pub logging: Logging,
-    /// Profiling and tracing.
-    pub diagnostics: telemetry::Diagnostics,
-    /// The state of the feature gates.
-    pub feature_gates: FeatureGates,
+    // Computed from the flags in `table/`.
+    derived(
+        settings,
+        logging: Logging,
+        feature_gates: FeatureGates,
+        auto_compaction: Option<AutoCompaction>
+    ) {
+        /// `name=url` pairs, given or derived from the defaults. Used only at the member's first
+        /// start.
+        initial_cluster: String = discovery::initial_cluster(settings),
+        /// If set, it provides the initial cluster, and `initial_cluster` is empty.
+        discovery: Option<Discovery> = Discovery::from_settings(settings),
+        /// The settings for running as a v2 proxy instead of a member.
+        proxy: Proxy = Proxy::from_settings(settings),
+        /// The most learners that the cluster may have.
+        max_learners: usize = usize::try_from(settings.int("max-learners")).unwrap_or(0),
+        /// The heartbeat interval, which is one raft tick.
+        heartbeat: Duration = settings.millis("heartbeat-interval"),
+        /// The election timeout: how long a follower waits for its leader before it campaigns.
+        election: Duration = settings.millis("election-timeout"),
+        /// The intervals of the periodic checks.
+        check_intervals: CheckIntervals = CheckIntervals::from_settings(settings),
+        /// The read timeout of a stream from a peer.
+        raft_read_timeout: Duration = settings.at_least("raft-read-timeout", RAFT_TIMEOUT_MIN),
+        /// The write timeout of a stream to a peer.
+        raft_write_timeout: Duration = settings.at_least("raft-write-timeout", RAFT_TIMEOUT_MIN),
+        /// WAL files kept; `None` keeps all.
+        max_wals: Option<u64> = unless_zero(settings.uint("max-wals")),
+        /// Snapshot files kept; `None` keeps all.
+        max_snapshots: Option<u64> = unless_zero(settings.uint("max-snapshots")),
+        /// The batch sizes and intervals of database commits and compaction.
+        batching: Batching = Batching::from_settings(settings),
+        /// The database is defragmented at startup if that frees at least this many bytes; `None`
+        /// disables this.
+        bootstrap_defrag: Option<u64> =
+            megabytes(settings.uint("bootstrap-defrag-threshold-megabytes")),
+        /// The keep-alive pings on client connections.
+        client_pings: Pings = Pings::from_settings(settings),
+        /// The shortest interval between a client's pings.
+        ping_min_time: Duration = ping_min_time(settings),
+        /// The options of TCP listeners.
+        sockets: SocketOptions = SocketOptions::from_settings(settings),
+        /// The automatic compaction policy; `None` disables it.
+        auto_compaction: Option<AutoCompaction> = auto_compaction,
+        /// The interval between progress notifications, for watches that request them.
+        watch_progress_notify_interval: Duration = progress_interval(settings),
+        /// TLS for the client and metrics listeners.
+        client_tls: Tls = Tls::for_clients(settings),
+        /// TLS for the peer listeners and for dialling peers.
+        peer_tls: Tls = Tls::for_peers(settings),
+        /// The origins allowed for cross-origin requests; `*` allows all.
+        cors: Vec<String> = settings.texts("cors"),
+        /// The `Host` headers allowed on plain-text HTTP; `*` allows all.
+        host_whitelist: Vec<String> = settings.texts("host-whitelist"),
+        /// How long a simple token stays valid.
+        auth_token_ttl: Duration = Duration::from_secs(settings.uint("auth-token-ttl")),
+        /// bcrypt's cost, 4 to 31.
+        bcrypt_cost: u32 = bcrypt_cost(settings.uint("bcrypt-cost")).unwrap_or(BCRYPT_COST_DEFAULT),
+        /// A unary call that takes longer than this logs a warning.
+        warning_unary_request_duration: Duration = slow_call_duration(settings),
+        /// Enables per-method latency histograms.
+        extensive_metrics: bool = settings.text("metrics") == "extensive",
+        /// The log level, format and outputs.
+        logging: Logging = logging,
+        /// Profiling and tracing.
+        diagnostics: telemetry::Diagnostics = crate::logging::diagnostics(settings),
+        /// The state of the feature gates.
+        feature_gates: FeatureGates = feature_gates,
+    }
 }
 
 /// Whether the member bootstraps a new cluster or joins an existing one.
@@ -172,6 +218,14 @@ pub enum ClusterState {
     New,
     /// The member joins a cluster to which it was already added.
     Existing,
+}
+
+impl FlagType for ClusterState {
+    const KIND: Kind = Kind::Choice(&["new", "existing"]);
+
+    fn read(settings: Settings<'_>, name: &str) -> Self {
+        if settings.text(name) == "existing" { Self::Existing } else { Self::New }
+    }
 }
 
 /// The highest cluster version that a member agrees to.
@@ -187,6 +241,19 @@ pub enum MaxClusterVersion {
     V3_7,
 }
 
+impl FlagType for MaxClusterVersion {
+    const KIND: Kind = Kind::Choice(&["auto", "3.5", "3.6", "3.7"]);
+
+    fn read(settings: Settings<'_>, name: &str) -> Self {
+        match settings.text(name).as_str() {
+            "3.5" => Self::V3_5,
+            "3.6" => Self::V3_6,
+            "3.7" => Self::V3_7,
+            _ => Self::Auto,
+        }
+    }
+}
+
 /// The limit on the database's size.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Quota {
@@ -194,6 +261,18 @@ pub enum Quota {
     Bytes(u64),
     /// No limit.
     Unlimited,
+}
+
+impl FlagType for Quota {
+    const KIND: Kind = Kind::Int;
+
+    fn read(settings: Settings<'_>, name: &str) -> Self {
+        match u64::try_from(settings.int(name)) {
+            Ok(0) => Self::Bytes(QUOTA_DEFAULT_BYTES),
+            Ok(bytes) => Self::Bytes(bytes),
+            Err(_) => Self::Unlimited,
+        }
+    }
 }
 
 /// The options of TCP listeners.
@@ -266,77 +345,6 @@ pub enum AutoCompaction {
 }
 
 impl Config {
-    /// Builds the configuration from flags that [`crate::validate`] has accepted.
-    pub(crate) fn from_settings(
-        settings: Settings<'_>,
-        logging: Logging,
-        feature_gates: FeatureGates,
-        auto_compaction: Option<AutoCompaction>,
-    ) -> Self {
-        Self {
-            name: settings.text("name"),
-            data_dir: PathBuf::from(settings.text("data-dir")),
-            wal_dir: settings.path("wal-dir"),
-            listen_peer_urls: settings.urls("listen-peer-urls"),
-            listen_client_urls: settings.urls("listen-client-urls"),
-            listen_client_http_urls: settings.urls("listen-client-http-urls"),
-            listen_metrics_urls: settings.urls("listen-metrics-urls"),
-            advertise_peer_urls: settings.urls("initial-advertise-peer-urls"),
-            advertise_client_urls: settings.urls("advertise-client-urls"),
-            initial_cluster: discovery::initial_cluster(settings),
-            discovery: Discovery::from_settings(settings),
-            proxy: Proxy::from_settings(settings),
-            cluster_state: cluster_state(&settings.text("initial-cluster-state")),
-            initial_cluster_token: settings.text("initial-cluster-token"),
-            initial_election_tick_advance: settings.bool("initial-election-tick-advance"),
-            strict_reconfig_check: settings.bool("strict-reconfig-check"),
-            max_learners: usize::try_from(settings.int("max-learners")).unwrap_or(0),
-            pre_vote: settings.bool("pre-vote"),
-            max_cluster_version: max_cluster_version(&settings.text("max-cluster-version")),
-            enable_v2: settings.bool("enable-v2"),
-            force_new_cluster: settings.bool("force-new-cluster"),
-            check_intervals: CheckIntervals::from_settings(settings),
-            raft_read_timeout: settings.at_least("raft-read-timeout", RAFT_TIMEOUT_MIN),
-            raft_write_timeout: settings.at_least("raft-write-timeout", RAFT_TIMEOUT_MIN),
-            heartbeat: settings.millis("heartbeat-interval"),
-            election: settings.millis("election-timeout"),
-            snapshot_count: settings.uint("snapshot-count"),
-            snapshot_catchup_entries: settings.uint("snapshot-catchup-entries"),
-            max_wals: unless_zero(settings.uint("max-wals")),
-            max_snapshots: unless_zero(settings.uint("max-snapshots")),
-            quota: quota(settings.int("quota-backend-bytes")),
-            batching: Batching::from_settings(settings),
-            bootstrap_defrag: megabytes(settings.uint("bootstrap-defrag-threshold-megabytes")),
-            auto_defrag: settings.bool("auto-defrag"),
-            unsafe_no_fsync: settings.bool("unsafe-no-fsync"),
-            max_txn_ops: settings.uint("max-txn-ops"),
-            max_request_bytes: settings.uint("max-request-bytes"),
-            max_concurrent_streams: settings.uint32("max-concurrent-streams"),
-            client_pings: Pings::from_settings(settings),
-            ping_min_time: ping_min_time(settings),
-            sockets: SocketOptions::from_settings(settings),
-            memory_mlock: settings.bool("memory-mlock"),
-            auto_compaction,
-            watch_progress_notify_interval: progress_interval(settings),
-            client_tls: Tls::for_clients(settings),
-            peer_tls: Tls::for_peers(settings),
-            self_signed_cert_validity_years: settings.uint("self-signed-cert-validity"),
-            enable_grpc_gateway: settings.bool("enable-grpc-gateway"),
-            enable_ui: settings.bool("enable-ui"),
-            cors: settings.texts("cors"),
-            host_whitelist: settings.texts("host-whitelist"),
-            auth_token: settings.text("auth-token"),
-            auth_token_ttl: Duration::from_secs(settings.uint("auth-token-ttl")),
-            bcrypt_cost: bcrypt_cost(settings.uint("bcrypt-cost")).unwrap_or(BCRYPT_COST_DEFAULT),
-            warning_apply_duration: settings.duration_or_zero("warning-apply-duration"),
-            warning_unary_request_duration: slow_call_duration(settings),
-            extensive_metrics: settings.text("metrics") == "extensive",
-            logging,
-            diagnostics: crate::logging::diagnostics(settings),
-            feature_gates,
-        }
-    }
-
     /// Ticks in an election timeout.
     #[must_use]
     pub fn election_ticks(&self) -> u64 {
@@ -380,27 +388,6 @@ const BCRYPT_COST_DEFAULT: u32 = 10;
 /// The cost, if it is in bcrypt's range.
 pub fn bcrypt_cost(cost: u64) -> Option<u32> {
     u32::try_from(cost).ok().filter(|cost| (4..=31).contains(cost))
-}
-
-fn cluster_state(text: &str) -> ClusterState {
-    if text == "existing" { ClusterState::Existing } else { ClusterState::New }
-}
-
-fn max_cluster_version(text: &str) -> MaxClusterVersion {
-    match text {
-        "3.5" => MaxClusterVersion::V3_5,
-        "3.6" => MaxClusterVersion::V3_6,
-        "3.7" => MaxClusterVersion::V3_7,
-        _ => MaxClusterVersion::Auto,
-    }
-}
-
-fn quota(bytes: i64) -> Quota {
-    match u64::try_from(bytes) {
-        Ok(0) => Quota::Bytes(QUOTA_DEFAULT_BYTES),
-        Ok(bytes) => Quota::Bytes(bytes),
-        Err(_) => Quota::Unlimited,
-    }
 }
 
 /// Converts mebibytes to bytes; `None` for zero.

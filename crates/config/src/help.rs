@@ -2,7 +2,7 @@
 
 use crate::flag::Kind;
 use crate::gates::{FeatureGates, Gate};
-use crate::table::{FLAGS, Flag, Status};
+use crate::table::{self, Flag, Status};
 use std::fmt::Write as _;
 
 /// The etcd version that oxetcd implements.
@@ -63,9 +63,9 @@ const NO_EFFECT: &str = " Has no effect in oxetcd.";
 /// All flags, for `--help`.
 pub fn help_text() -> String {
     let mut out = String::new();
-    for group in FLAGS {
-        write!(out, "\n{}:\n", group.title).expect("writing to a string cannot fail");
-        for flag in group.flags {
+    for (title, flags) in table::groups() {
+        write!(out, "\n{title}:\n").expect("writing to a string cannot fail");
+        for flag in flags {
             write_flag(&mut out, flag);
         }
     }
@@ -83,8 +83,7 @@ pub fn help_text() -> String {
 }
 
 fn is_go_only(name: &str) -> bool {
-    let mut flags = FLAGS.iter().flat_map(|group| group.flags);
-    flags.any(|flag| flag.name == name && flag.status == Status::GoOnly)
+    table::all().any(|flag| flag.name == name && flag.status == Status::GoOnly)
 }
 
 fn write_flag(out: &mut String, flag: &Flag) {
@@ -93,6 +92,12 @@ fn write_flag(out: &mut String, flag: &Flag) {
         (_, "data-dir") => " '${name}.etcd'".to_owned(),
         _ => format!(" '{}'", flag.default),
     };
+    writeln!(out, "  --{}{default}\n    {}", flag.name, describe(flag))
+        .expect("writing to a string cannot fail");
+}
+
+/// The flag's help text, followed by its replacement or by the remark that it has no effect.
+pub fn describe(flag: &Flag) -> String {
     let remark = match flag.status {
         Status::Supported | Status::Ignored => String::new(),
         Status::Alias(of) if is_go_only(of) => NO_EFFECT.to_owned(),
@@ -103,6 +108,5 @@ fn write_flag(out: &mut String, flag: &Flag) {
         Status::Gate(gate) => format!(" Use --feature-gates={gate}=true."),
         Status::GoOnly => NO_EFFECT.to_owned(),
     };
-    writeln!(out, "  --{}{default}\n    {}.{remark}", flag.name, flag.help)
-        .expect("writing to a string cannot fail");
+    format!("{}.{remark}", flag.help)
 }

@@ -2,8 +2,8 @@
 //! and their validation.
 //!
 //! [`parse`] turns arguments and environment into a [`Config`], or into the output and exit code of
-//! the program. One table (module `table`) lists all flags with etcd's defaults; flags that are not
-//! implemented yet are accepted with a [`Notice`].
+//! the program. One table (module `table`) lists all flags with etcd's defaults. A flag that is one
+//! field of [`Config`] is declared with that field.
 //!
 //! Does not know: the disk (the caller passes a file reader), the network (the caller passes the
 //! machine's default host), the process (nothing here exits or reads variables).
@@ -13,6 +13,7 @@
 //! flag and its variable is an error.
 
 mod config;
+mod declare;
 mod discovery;
 mod environment;
 mod file;

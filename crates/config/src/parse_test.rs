@@ -530,7 +530,7 @@ fn sample(flag: &crate::table::Flag) -> &'static str {
 
 #[test]
 fn every_flag_is_set_by_both_forms_and_by_its_variable() {
-    let flags: Vec<_> = crate::table::FLAGS.iter().flat_map(|group| group.flags).collect();
+    let flags: Vec<_> = crate::table::all().collect();
     for flag in flags {
         let value = sample(flag);
         let expected = flag.kind.parse(value, &flag.kind.default_value(flag.default)).unwrap();
@@ -553,7 +553,7 @@ fn every_flag_is_set_by_both_forms_and_by_its_variable() {
 
 #[test]
 fn only_flags_with_an_effect_can_prevent_a_start() {
-    for flag in crate::table::FLAGS.iter().flat_map(|group| group.flags) {
+    for flag in crate::table::all() {
         let argument = format!("--{}={}", flag.name, sample(flag));
         match run(&[&argument], &[]) {
             Outcome::Start { .. } => {}

@@ -2,7 +2,7 @@
 
 use super::value::Value;
 use crate::refusal::explain;
-use crate::table::{FLAGS, Flag};
+use crate::table::{self, Flag};
 use go_format::quote;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,7 +29,7 @@ impl FlagSet {
     pub fn new() -> Self {
         let entry =
             |flag: &'static Flag| (flag.name, (flag, flag.kind.default_value(flag.default)));
-        let values = FLAGS.iter().flat_map(|group| group.flags).map(entry).collect();
+        let values = table::all().map(entry).collect();
         Self { values, set: BTreeSet::new() }
     }
 

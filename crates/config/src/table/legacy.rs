@@ -16,7 +16,6 @@ pub const FLAGS: &[Flag] = &[
     flag("debug", Kind::Bool, "false", Status::Supported, "Deprecated form of --log-level=debug, which overrides that flag"),
     flag("discovery", Kind::Text, "", Status::Supported, "V2 discovery URL"),
     flag("discovery-proxy", Kind::Text, "", Status::Supported, "HTTP proxy for v2 discovery"),
-    flag("enable-v2", Kind::Bool, "false", Status::Supported, "Serve the v2 client API; holds the cluster version at 3.5"),
     flag("experimental-backend-bbolt-freelist-type", Kind::Text, "", Status::Alias("backend-bbolt-freelist-type"), "Deprecated alias: database freelist layout: array or map (empty = map)"),
     flag("experimental-bootstrap-defrag-threshold-megabytes", Kind::Uint, "0", Status::Alias("bootstrap-defrag-threshold-megabytes"), "Deprecated alias: defrag at boot when this many MB could be freed"),
     flag("experimental-compact-hash-check-enabled", Kind::Bool, "false", Status::Gate("CompactHashCheck"), "Deprecated form of feature gate CompactHashCheck"),

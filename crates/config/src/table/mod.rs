@@ -1,5 +1,8 @@
 //! Every flag of etcd 3.4 to 3.7 and oxetcd's own, with type, default, support status and help
 //! text.
+//!
+//! A flag that is one field of `Config` is declared with it, in `config.rs`. The files here list
+//! the others: flags that are combined or converted first, aliases, and flags without effect.
 
 mod clustering;
 mod legacy;
@@ -8,6 +11,7 @@ mod observing;
 mod security;
 mod tuning;
 
+use crate::config::FIELD_FLAGS;
 pub use crate::flag::Kind;
 
 /// A row of the flag table.
@@ -40,23 +44,42 @@ pub enum Status {
     Ignored,
 }
 
-/// Flags under a heading of the help text.
-pub struct Group {
-    /// The heading.
-    pub title: &'static str,
-    /// Sorted by name.
-    pub flags: &'static [Flag],
+/// A heading of the help text.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Group {
+    Member,
+    Clustering,
+    Security,
+    Observing,
+    Tuning,
+    Legacy,
 }
 
-/// All flags.
-pub const FLAGS: &[Group] = &[
-    Group { title: "Member", flags: member::FLAGS },
-    Group { title: "Clustering", flags: clustering::FLAGS },
-    Group { title: "Security and auth", flags: security::FLAGS },
-    Group { title: "Logging, profiling and monitoring", flags: observing::FLAGS },
-    Group { title: "Checks, limits and unsafe flags", flags: tuning::FLAGS },
-    Group { title: "Deprecated aliases and flags of earlier versions", flags: legacy::FLAGS },
+/// Each group with its title and the rows of its file, in the order of the help text.
+const GROUPS: [(Group, &str, &[Flag]); 6] = [
+    (Group::Member, "Member", member::FLAGS),
+    (Group::Clustering, "Clustering", clustering::FLAGS),
+    (Group::Security, "Security and auth", security::FLAGS),
+    (Group::Observing, "Logging, profiling and monitoring", observing::FLAGS),
+    (Group::Tuning, "Checks, limits and unsafe flags", tuning::FLAGS),
+    (Group::Legacy, "Deprecated aliases and flags of earlier versions", legacy::FLAGS),
 ];
+
+/// The title of each group, and its flags sorted by name.
+pub fn groups() -> impl Iterator<Item = (&'static str, Vec<&'static Flag>)> {
+    GROUPS.into_iter().map(|(group, title, rows)| {
+        let fields = FIELD_FLAGS.iter().filter(|(of, _)| *of == group).map(|(_, flag)| flag);
+        let mut flags: Vec<_> = fields.chain(rows).collect();
+        flags.sort_by_key(|flag| flag.name);
+        (title, flags)
+    })
+}
+
+/// All flags, in no particular order.
+pub fn all() -> impl Iterator<Item = &'static Flag> {
+    let rows = GROUPS.into_iter().flat_map(|(_, _, rows)| rows);
+    rows.chain(FIELD_FLAGS.iter().map(|(_, flag)| flag))
+}
 
 impl Flag {
     /// The name of the environment variable that sets the flag.
@@ -75,5 +98,7 @@ const fn flag(
     Flag { name, kind, default, status, help }
 }
 
+#[cfg(test)]
+mod reference_test;
 #[cfg(test)]
 mod surface_test;

@@ -5,7 +5,6 @@ use super::{Flag, Kind, Status, flag};
 /// Sorted by name.
 #[rustfmt::skip]
 pub const FLAGS: &[Flag] = &[
-    flag("auth-token", Kind::Text, "simple", Status::Supported, "Auth token type and options (simple or jwt,...)"),
     flag("auth-token-ttl", Kind::Uint, "300", Status::Supported, "Seconds a simple token stays valid"),
     flag("auto-tls", Kind::Bool, "false", Status::Supported, "Serve clients with self-signed certificates"),
     flag("bcrypt-cost", Kind::Uint, "10", Status::Supported, "Password hashing cost, 4 to 31"),
@@ -30,7 +29,6 @@ pub const FLAGS: &[Flag] = &[
     flag("peer-key-file", Kind::Text, "", Status::Supported, "Peer listener key"),
     flag("peer-skip-client-san-verification", Kind::Bool, "false", Status::Supported, "Skip SAN check of connecting peers"),
     flag("peer-trusted-ca-file", Kind::Text, "", Status::Supported, "CA for peer certificates"),
-    flag("self-signed-cert-validity", Kind::Uint, "1", Status::Supported, "Validity of self-signed certificates in years"),
     flag("tls-max-version", Kind::Text, "", Status::Supported, "Highest TLS version: TLS1.2 or TLS1.3"),
     flag("tls-min-version", Kind::Text, "TLS1.2", Status::Supported, "Lowest TLS version: TLS1.2 or TLS1.3"),
     flag("trusted-ca-file", Kind::Text, "", Status::Supported, "CA for client certificates"),

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{FLAGS, Flag, Kind, Status};
+use super::{Flag, GROUPS, Kind, Status, all};
 use crate::flag::FlagSet;
 use crate::gates::FeatureGates;
 use crate::help::help_text;
@@ -22,7 +22,7 @@ fn listed() -> Vec<(Vec<&'static str>, &'static Flag)> {
 }
 
 fn flags() -> BTreeMap<&'static str, &'static Flag> {
-    FLAGS.iter().flat_map(|group| group.flags).map(|flag| (flag.name, flag)).collect()
+    all().map(|flag| (flag.name, flag)).collect()
 }
 
 #[test]
@@ -112,10 +112,9 @@ fn the_help_and_the_manual_name_what_has_no_meaning_outside_go() {
 #[test]
 fn names_are_unique_and_aliases_resolve() {
     let flags = flags();
-    let count: usize = FLAGS.iter().map(|group| group.flags.len()).sum();
-    assert_eq!(flags.len(), count);
-    for group in FLAGS {
-        assert!(group.flags.is_sorted_by_key(|flag| flag.name), "{}", group.title);
+    assert_eq!(flags.len(), all().count());
+    for (_, title, rows) in GROUPS {
+        assert!(rows.is_sorted_by_key(|flag| flag.name), "{title}");
     }
     for flag in flags.values() {
         match flag.status {

@@ -1,4 +1,4 @@
-//! Flags for periodic checks, feature gates and unsafe options.
+//! Flags for periodic checks, compaction and feature gates.
 
 use super::{Flag, Kind, Status, flag};
 
@@ -13,8 +13,6 @@ pub const FLAGS: &[Flag] = &[
     flag("corrupt-check-time", Kind::Duration, "0s", Status::Supported, "Interval between cluster-wide hash checks; 0 disables them"),
     flag("downgrade-check-time", Kind::Duration, "5s", Status::Supported, "Interval between downgrade status checks"),
     flag("feature-gates", Kind::Gates, "", Status::Supported, "Feature gates, as Name=bool pairs"),
-    flag("force-new-cluster", Kind::Bool, "false", Status::Supported, "Force a new cluster with this member as its only member"),
-    flag("unsafe-no-fsync", Kind::Bool, "false", Status::Supported, "Skip fsync calls"),
     flag("version", Kind::Bool, "false", Status::Supported, "Print the version and exit"),
     flag("watch-progress-notify-interval", Kind::Duration, "0s", Status::Supported, "Interval between watch progress notifications (0 = 10m)"),
 ];
