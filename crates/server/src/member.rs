@@ -134,6 +134,7 @@ pub fn v2_api(
     })
 }
 
+/// Names every field, so that a new option does not compile until its flag is connected.
 fn options(config: &Config) -> Options {
     let files =
         |count: Option<u64>| count.map(|count| usize::try_from(count).unwrap_or(usize::MAX));
@@ -211,5 +212,16 @@ fn settings(config: &Config) -> Settings {
             priority_request: config.feature_gates.is_on(config::Gate::PriorityRequest),
             stop_grpc_on_defrag: config.feature_gates.is_on(config::Gate::StopGRPCServiceOnDefrag),
         },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn default_options_match_default_flags() {
+        let config = config::from_flags(Vec::<String>::new()).unwrap();
+        assert_eq!(options(&config), Options::default());
     }
 }

@@ -4,10 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use env::{Rng as _, SeededRng};
-use node::Keep;
 use node::Retention;
 use node::data_dir::Paths;
-use node::{Checks, ClusterState, Limits, MaxClusterVersion, Options, Settings, WatchLimits};
+use node::{Checks, Limits, Options, Settings, WatchLimits};
 
 use crate::clients::ClientMix;
 use crate::faults::{FaultEvent, Faults};
@@ -24,7 +23,7 @@ pub const ELECTION: Duration = Duration::from_secs(1);
 const KEYS: u64 = 20;
 const MANY_KEYS: u64 = 990;
 /// A `--quota-backend-bytes` that no run reaches.
-const QUOTA: u64 = 2 << 30;
+pub(crate) const QUOTA: u64 = 2 << 30;
 /// A quota that a run's history reaches but its live keys do not: a base, plus an amount per writer
 /// key.
 const SMALL_QUOTA: u64 = 112 << 10;
@@ -208,46 +207,33 @@ fn options(number: usize, initial: &str, flags: &Flags) -> Options {
         paths: Paths::new(&data, None),
         initial_cluster: initial.to_owned(),
         peer_urls: url(number).parse().into_iter().collect(),
-        initial_cluster_token: "etcd-cluster".to_owned(),
-        cluster_state: ClusterState::New,
         client_urls: vec![format!("http://10.0.0.{}:2379", number + 1)],
         tick: TICK,
         election_ticks: ELECTION_TICKS,
         pre_vote: flags.pre_vote,
         snapshot_count: flags.snapshot_count,
         catchup_entries: flags.catchup_entries,
-        keep: Keep { wals: Some(5), snapshots: Some(5) },
         batch_interval: flags.batch_interval,
         batch_limit: flags.batch_limit,
         segment_bytes: flags.segment_bytes,
-        unsafe_no_fsync: false,
         retention: flags.retention,
         compaction_batch: flags.compaction_batch,
         compaction_sleep: flags.compaction_sleep,
         watch_progress_interval: flags.progress_interval,
-        auth_token: "simple".to_owned(),
         auth_token_ttl: flags.auth_token_ttl,
         lease_checkpoints: flags.lease_checkpoints,
         persist_checkpoints: flags.lease_checkpoints,
         checks: flags.checks,
         limits: flags.limits,
         scrub_interval: Duration::from_secs(10),
-        auto_defrag: false,
-        downgrade_check: Some(Duration::from_secs(5)),
-        force_new_cluster: false,
-        skip_first_ticks: true,
         settings: Settings {
             request_timeout: Duration::from_secs(5) + 2 * ELECTION,
             tick: TICK,
             election: ELECTION,
-            request_bytes_max: 1_572_864,
             quota: apply::Quota::Bytes(flags.quota),
-            strict_reconfig_check: true,
-            learners_max: 1,
-            max_cluster_version: MaxClusterVersion::Auto,
-            enable_v2: false,
             warning_apply: TICK,
-            gates: node::Gates::default(),
+            ..Settings::default()
         },
+        ..Options::default()
     }
 }

@@ -4,6 +4,7 @@ mod limits;
 
 pub use self::limits::{Limits, WatchLimits};
 
+use std::path::Path;
 use std::time::Duration;
 
 use membership::Url;
@@ -12,7 +13,7 @@ use proto::version::{self, Version};
 use crate::data_dir::Paths;
 
 /// The configuration of a member.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Options {
     /// `--name`.
     pub name: String,
@@ -82,8 +83,49 @@ pub struct Options {
     pub settings: Settings,
 }
 
+impl Default for Options {
+    /// The options of `etcd` without flags. A test in `server` compares the two.
+    fn default() -> Self {
+        Self {
+            name: "default".to_owned(),
+            paths: Paths::new(Path::new("default.etcd"), None),
+            initial_cluster: "default=http://localhost:2380".to_owned(),
+            peer_urls: vec!["http://localhost:2380".parse().expect("a valid URL")],
+            initial_cluster_token: "etcd-cluster".to_owned(),
+            cluster_state: ClusterState::New,
+            client_urls: vec!["http://localhost:2379".to_owned()],
+            tick: Duration::from_millis(100),
+            election_ticks: 10,
+            pre_vote: true,
+            snapshot_count: 10_000,
+            catchup_entries: 5000,
+            keep: Keep { wals: Some(5), snapshots: Some(5) },
+            batch_interval: Duration::from_millis(100),
+            batch_limit: 10_000,
+            segment_bytes: wal::SEGMENT_BYTES,
+            unsafe_no_fsync: false,
+            retention: Retention::Off,
+            auto_defrag: false,
+            compaction_batch: 1000,
+            compaction_sleep: Duration::from_millis(10),
+            watch_progress_interval: Duration::from_secs(600),
+            auth_token: "simple".to_owned(),
+            auth_token_ttl: Duration::from_secs(300),
+            lease_checkpoints: false,
+            persist_checkpoints: false,
+            checks: Checks::default(),
+            scrub_interval: SCRUB_INTERVAL,
+            downgrade_check: Some(Duration::from_secs(5)),
+            force_new_cluster: false,
+            skip_first_ticks: true,
+            limits: Limits::default(),
+            settings: Settings::default(),
+        }
+    }
+}
+
 /// The options that a member consults while it runs.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Settings {
     /// The request timeout: 5 s plus two election timeouts.
     pub request_timeout: Duration,
@@ -109,8 +151,26 @@ pub struct Settings {
     pub gates: Gates,
 }
 
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            request_timeout: Duration::from_secs(7),
+            tick: Duration::from_millis(100),
+            election: Duration::from_secs(1),
+            request_bytes_max: 1_572_864,
+            quota: apply::Quota::Bytes(2 << 30),
+            strict_reconfig_check: true,
+            learners_max: 1,
+            max_cluster_version: MaxClusterVersion::Auto,
+            enable_v2: false,
+            warning_apply: Duration::from_millis(100),
+            gates: Gates::default(),
+        }
+    }
+}
+
 /// The feature gates that a member consults while it runs.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Gates {
     /// `PriorityRequest`: lease revocations are accepted under twice the usual apply lag.
     pub priority_request: bool,
