@@ -23,7 +23,9 @@ mod kv;
 mod lease;
 mod permission;
 mod quota;
+mod replay;
 mod request;
+pub mod snapshot_data;
 mod v2;
 mod view;
 
@@ -32,5 +34,6 @@ pub use applied::{Applied, Effect, Response};
 pub use applier::{Applier, Error, Parts, Settings, Waiter};
 pub use content::{V2Entry, check};
 pub use quota::{DEFAULT_BYTES, NestedCost, Quota, SUGGESTED_BYTES_MAX, put_cost, txn_cost};
+pub use replay::{BadEntry, Replayed};
 pub use v2::V2;
 pub use view::View;

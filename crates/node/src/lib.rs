@@ -53,7 +53,6 @@ mod handle;
 mod member;
 pub mod stepped;
 
-pub use bootstrap::replay_v2_store;
 pub use cluster::ClusterService;
 pub use environment::Env;
 pub use error::{Error, Stage, WalWriterError};
@@ -68,6 +67,7 @@ pub use options::{
     SCRUB_INTERVAL, Settings, WatchLimits,
 };
 pub use pipeline::ApplyResult;
+pub use pipeline::THREAD_STACK_BYTES;
 pub use pipeline::watch::{WatchRequests, WatchStream};
 pub use state::{Leadership, RaftStatus};
 pub use tokens::TokenService;

@@ -1,5 +1,6 @@
 //! Reads a member's newest raft snapshot and the entries after it, without changing any file.
 
+use apply::{Replayed, snapshot_data};
 use env::{Clock as _, RealClock, RealDisk};
 use membership::LegacyRequest;
 use proto::etcdserverpb::InternalRaftRequest;
@@ -43,8 +44,11 @@ impl RaftLog {
         let count = self.wal.entries.partition_point(|entry| entry.index <= index.get());
         let entries: Vec<Entry> = self.wal.entries.drain(..count).collect();
         let Some(last) = entries.last() else { return Ok(()) };
-        let snapshot = Snapshot { data: self.store.save().into(), metadata: self.base.clone() };
-        self.store = node::replay_v2_store(snapshot, &entries, RealClock::new().wall())?;
+        let (data, now) = (self.store.save().into_bytes(), RealClock::new().wall());
+        let cluster = snapshot_data::decode(&data)?;
+        let mut state = Replayed::at(&data, cluster, self.base.conf_state.clone(), now);
+        entries.iter().try_for_each(|entry| state.entry(entry, membership::LEARNERS_MAX))?;
+        self.store = std::mem::take(&mut *state.v2.lock());
         (self.base.index, self.base.term) = (last.index, last.term);
         Ok(())
     }

@@ -3,6 +3,7 @@
 //! Entries not known to be committed are discarded. The other members are removed by new log
 //! entries, which are applied like any other configuration change.
 
+use apply::Replayed;
 use membership::{Change, Cluster, Member, Url};
 use proto::raftpb::{ConfState, Entry, HardState};
 use raft::confchange::ConfChangeEntry;
@@ -10,7 +11,7 @@ use types::{Index, MemberId, Term};
 use wal::{Contents, Wal};
 
 use super::BootContext;
-use super::replay::Replayed;
+use super::replay;
 use crate::error::Error;
 
 impl BootContext<'_> {
@@ -26,7 +27,7 @@ impl BootContext<'_> {
         let commit = contents.hard_state.commit.max(applied.get());
         let (after, learners_max) = (applied.next(), self.options.settings.learners_max);
         let range = after..Index(commit).next();
-        state.entries(wal, range, learners_max)?;
+        replay::entries(&mut state, wal, range, learners_max)?;
         let Replayed { cluster, conf_state, .. } = state;
         if cluster.is_removed(me) {
             return Err(Error::Removed { member: me });

@@ -22,7 +22,6 @@ mod resolve;
 mod restart;
 
 pub(crate) use self::checks::{check_cluster, lost_marker};
-pub use self::replay::replay_v2_store;
 pub(crate) use self::restart::BaseSnapshot;
 
 use std::path::PathBuf;

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use apply::V2;
+use apply::{Replayed, V2, snapshot_data};
 use backend::schema::migration::plan;
 use backend::{Backend, Committer};
 use bytes::Bytes;
@@ -18,7 +18,7 @@ use raft::{MemoryStorage, Storage as _};
 use types::{Index, MemberId, Term};
 use wal::{Contents, Standing, Wal};
 
-use super::replay::{self, Replayed};
+use super::replay;
 use super::{BootContext, Booted, decode_metadata};
 use crate::error::Error;
 use crate::options::ClusterState;
@@ -37,7 +37,7 @@ impl BootContext<'_> {
         check_schema(&backend)?;
         let mut store_loader = StoreLoader::start(&backend);
         let applied = backend.last_committed().position().index;
-        let base = self.base_snapshot(snapshot::data::is_authority(&backend)?, applied)?;
+        let base = self.base_snapshot(snapshot_data::is_authority(&backend)?, applied)?;
         let index = Index(base.metadata.index);
         if applied < index {
             drop((store_loader, backend, committer));
@@ -158,19 +158,20 @@ impl BootContext<'_> {
         let mut members = Members::open(backend)?;
         let after = Index(base.metadata.index).next()..applied.next();
         let (learners_max, now) = (self.options.settings.learners_max, self.env.clock.wall());
-        if snapshot::data::is_authority(backend)? {
-            let cluster = snapshot::data::cluster(&base.data, members.cluster())?;
-            let mut state = Replayed::at(base, cluster, now);
-            state.entries(wal, after, learners_max)?;
+        if snapshot_data::is_authority(backend)? {
+            let cluster = snapshot_data::cluster(&base.data, members.cluster())?;
+            let mut state =
+                Replayed::at(&base.data, cluster, base.metadata.conf_state.clone(), now);
+            replay::entries(&mut state, wal, after, learners_max)?;
             members.reset(backend, state.cluster);
             return Ok((members, state.conf_state, state.v2));
         }
         let conf_state = self.conf_state(backend, members.cluster(), base, wal)?;
-        let cluster = snapshot::data::decode(&base.data).unwrap_or_default();
-        let mut state = Replayed::at(base, cluster, now);
+        let cluster = snapshot_data::decode(&base.data).unwrap_or_default();
+        let mut state = Replayed::at(&base.data, cluster, base.metadata.conf_state.clone(), now);
         // Without the file of a snapshot, the state that the entries start from is unknown.
         if base.metadata.index == 0 || !base.data.is_empty() {
-            state.v2_entries(wal, after, learners_max)?;
+            replay::v2_entries(&mut state, wal, after, learners_max)?;
         }
         Ok((members, conf_state, state.v2))
     }
@@ -270,7 +271,7 @@ impl BootContext<'_> {
             file.as_ref().is_none_or(|found| {
                 // A record alone would lose the v2 data.
                 found.metadata.index < record.metadata.index
-                    && !snapshot::data::has_v2_data(&found.data)
+                    && !snapshot_data::has_v2_data(&found.data)
             })
         };
         Ok(record.filter(newer).or(file).unwrap_or_default())

@@ -29,7 +29,7 @@ impl CorruptFile {
             Error::DatabaseMissing { .. } | Error::Snap(snap::Error::Corrupted { .. }) => {
                 return Some((Self::Database, Certainty::Definite));
             }
-            Error::Metadata(_) | Error::Entry { .. } => {
+            Error::Metadata(_) | Error::Entry(_) => {
                 return Some((Self::Wal, Certainty::Definite));
             }
             Error::Wal(log) if log.is_damage() => return Some((Self::Wal, Certainty::Definite)),

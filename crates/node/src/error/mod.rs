@@ -97,8 +97,8 @@ pub enum Error {
     ForeignSnapshot { folder: PathBuf },
     #[error("the WAL's metadata is corrupt: {0}")]
     Metadata(String),
-    #[error("entry {index} cannot be read: {reason}")]
-    Entry { index: u64, reason: String },
+    #[error(transparent)]
+    Entry(#[from] apply::BadEntry),
     #[error("raft: {0}")]
     Raft(String),
     #[error("{0}")]

@@ -22,6 +22,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use apply::snapshot_data;
 use bytes::Bytes;
 use env::{Disk, Monotonic};
 use membership::{InitialCluster, Store as Members};
@@ -426,7 +427,7 @@ async fn known_peer_urls(boot: &BootContext<'_>) -> BTreeSet<String> {
     let me =
         metadata.and_then(|metadata| decode_metadata(&metadata).ok()).map(|(_, member)| member);
     let newest = boot.snapshots.load_newest().ok().and_then(|found| found.snapshot);
-    let of_snapshot = newest.and_then(|found| snapshot::data::decode(&found.data).ok());
+    let of_snapshot = newest.and_then(|found| snapshot_data::decode(&found.data).ok());
     // The member rows may be intact even if other pages are corrupt.
     let database = database::open(boot.env, options).await;
     let of_database = database.ok().and_then(|(backend, _)| Members::open(&backend).ok());

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use apply::snapshot_data;
 use backend::{Committer, Generation, Sizes};
 use env::Disk;
 use membership::Store as Members;
@@ -11,7 +12,6 @@ use proto::raftpb::Snapshot;
 use snap::Snapshots;
 use types::{Index, MemberId, Term};
 
-use super::data;
 use crate::database::{self, Loaded};
 use crate::error::Error;
 use crate::options::Options;
@@ -84,13 +84,13 @@ impl Installer {
         env::fail_point!("applyAfterOpenSnapshot");
         let store_loader = StoreLoader::start(&backend);
         let mut members = Members::open(&backend)?;
-        if data::is_authority(&backend)? {
-            let cluster = data::cluster(&snapshot.data, members.cluster());
+        if snapshot_data::is_authority(&backend)? {
+            let cluster = snapshot_data::cluster(&snapshot.data, members.cluster());
             let cluster = cluster.map_err(|error| wrong(format!("the members: {error}")))?;
             members.reset(&mut backend, cluster);
         }
         let at = (Term(snapshot.metadata.term), snapshot.metadata.conf_state.clone());
-        let v2 = data::v2(&snapshot.data, members.cluster());
+        let v2 = snapshot_data::v2(&snapshot.data, members.cluster());
         let store = (backend, store_loader);
         let loaded = database::load(&self.options, self.member, store, (members, v2), at)?;
         tracing::info!(index = index.get(), "installed the database of a snapshot");

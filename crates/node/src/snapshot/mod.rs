@@ -1,6 +1,5 @@
-//! Raft snapshots: their data, and the installation of a received database.
+//! Raft snapshots: building one, and installing a received database.
 
-pub(crate) mod data;
 pub(crate) mod install;
 
 pub(crate) use self::install::{InstallJob, Installer};

@@ -4,12 +4,13 @@
 //! Before 3.6, etcd also wrote members to the database, but neither kept those rows up to date nor
 //! read them. Promotions, names and URLs are only in the snapshot data.
 
-use apply::V2;
 use backend::schema::{cluster as rows, storage_version};
 use backend::{Backend, Bucket};
 use membership::{Attributes, Cluster, Contents, Member};
 use proto::version::{self, Version};
 use snap::v2store;
+
+use crate::v2::V2;
 
 /// Decodes the membership from snapshot data.
 ///
