@@ -35,9 +35,9 @@ impl ApplyBackpressure {
         is_lagging && self.held_since.is_none_or(|(since, _)| now.since(since) < self.hold_max)
     }
 
-    /// Like [`is_active`](Self::is_active), and starts a new wait if the last one has expired and
-    /// apply has progressed since it began.
-    pub(crate) fn update(&mut self, now: Monotonic, is_lagging: bool, applied: Index) -> bool {
+    /// Starts a wait when apply begins to lag, and another if the last one has expired and apply
+    /// has progressed since it began.
+    pub(crate) fn update(&mut self, now: Monotonic, is_lagging: bool, applied: Index) {
         let is_active = self.is_active(now, is_lagging);
         let is_moving = self.held_since.is_none_or(|(_, before)| applied > before);
         if !is_lagging {
@@ -45,7 +45,6 @@ impl ApplyBackpressure {
         } else if self.held_since.is_none() || !is_active && is_moving {
             self.held_since = Some((now, applied));
         }
-        is_active
     }
 }
 
@@ -55,6 +54,15 @@ mod tests {
 
     const TICK: Duration = Duration::from_millis(20);
 
+    impl ApplyBackpressure {
+        /// Whether work is held in one step of the driver.
+        fn step(&mut self, now: Monotonic, is_lagging: bool, applied: Index) -> bool {
+            let is_active = self.is_active(now, is_lagging);
+            self.update(now, is_lagging, applied);
+            is_active
+        }
+    }
+
     fn at(millis: u64) -> Monotonic {
         Monotonic::default() + Duration::from_millis(millis)
     }
@@ -62,24 +70,24 @@ mod tests {
     #[test]
     fn work_is_held_until_apply_catches_up() {
         let mut backpressure = ApplyBackpressure::new(TICK);
-        assert!(!backpressure.update(at(0), false, Index(1)));
-        assert!(backpressure.update(at(10), true, Index(1)));
-        assert!(backpressure.update(at(50), true, Index(2)));
-        assert!(!backpressure.update(at(60), false, Index(3)));
-        assert!(backpressure.update(at(120), true, Index(3)), "it waits anew");
+        assert!(!backpressure.step(at(0), false, Index(1)));
+        assert!(backpressure.step(at(10), true, Index(1)));
+        assert!(backpressure.step(at(50), true, Index(2)));
+        assert!(!backpressure.step(at(60), false, Index(3)));
+        assert!(backpressure.step(at(120), true, Index(3)), "it waits anew");
     }
 
     #[test]
     fn work_is_admitted_periodically_while_apply_is_slow() {
         let mut backpressure = ApplyBackpressure::new(TICK);
-        let taken = |millis: &u64| !backpressure.update(at(*millis), true, Index(*millis));
+        let taken = |millis: &u64| !backpressure.step(at(*millis), true, Index(*millis));
         assert_eq!((0..350).filter(taken).collect::<Vec<_>>(), [100, 200, 300]);
     }
 
     #[test]
     fn work_is_not_held_for_a_hung_database() {
         let mut backpressure = ApplyBackpressure::new(TICK);
-        let mut waits = |millis, applied| backpressure.update(at(millis), true, Index(applied));
+        let mut waits = |millis, applied| backpressure.step(at(millis), true, Index(applied));
         assert!(waits(0, 7) && waits(99, 7));
         assert!(!waits(100, 7) && !waits(101, 7) && !waits(5_000, 7));
         assert!(!waits(5_001, 8) && waits(5_002, 8), "it moves again");

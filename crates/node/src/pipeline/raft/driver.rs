@@ -10,6 +10,7 @@ use proto::raftpb::{Entry, Message};
 use types::{Index, MemberId};
 
 use super::backpressure::ApplyBackpressure;
+use super::batching::ProposalBatching;
 use super::coalesce::coalesce;
 use super::core::{RaftAction, RaftCore, RaftEvent};
 use super::data_loss::{DataLossGuard, LostMarker};
@@ -18,13 +19,6 @@ use crate::pipeline::wal::{Append, WalTask};
 use crate::pipeline::{Intervals, Owners, PendingRequests, ProposalOutcome, Queues, ReadWaiter};
 use crate::state::{Context, KnownPeers, LeaseDeadlines, PublishedState};
 use crate::sync::WakeOn;
-
-/// How long proposals may wait for the previous append to be committed: for each of its entries,
-/// and at most, since the quorum may be far away.
-const BATCH_DELAY_PER_ENTRY: Duration = Duration::from_micros(250);
-const BATCH_DELAY_MAX: Duration = Duration::from_millis(5);
-/// After a smaller append the leader is not busy, and proposals do not wait.
-const BATCH_ENTRIES_MIN: u32 = 4;
 
 /// Connects the raft core to the queues, the transport and the published state.
 pub(crate) struct RaftDriver {
@@ -36,12 +30,10 @@ pub(crate) struct RaftDriver {
     appending: usize,
     /// The last term and vote sent to the WAL thread.
     last_vote: Option<(u64, u64)>,
-    /// The last entry sent to the WAL thread.
-    last: Index,
     /// The last entry sent to the apply thread.
     applying: Index,
-    /// Until this time, proposals may wait for the previous append to be committed.
-    next_append: Monotonic,
+    /// Holds back proposals while the previous append is being replicated.
+    batching: ProposalBatching,
     /// Holds back new work while apply is lagging.
     backpressure: ApplyBackpressure,
     /// The messages to send at the end of this step.
@@ -71,9 +63,8 @@ impl RaftDriver {
             events: Vec::new(),
             appending: 0,
             last_vote: None,
-            last: Index(0),
             applying: Index(0),
-            next_append: now,
+            batching: ProposalBatching::default(),
             backpressure: ApplyBackpressure::new(intervals.tick),
             messages: Vec::new(),
             data_loss: DataLossGuard::new(lost, owners),
@@ -88,13 +79,13 @@ impl RaftDriver {
 
     /// When the next step is due if no event arrives.
     pub(crate) fn due(&self) -> Monotonic {
-        self.batching_until().map_or(self.next_tick, |end| end.min(self.next_tick))
+        self.batching_until(self.context.now())
+            .map_or(self.next_tick, |end| end.min(self.next_tick))
     }
 
     /// Whether the queue has events that a step would take.
     pub(crate) fn has_work(&self) -> bool {
-        let is_held = self.backpressure.is_active(self.context.now(), self.core.is_apply_lagging())
-            || self.batching_until().is_some();
+        let is_held = self.is_work_held(self.context.now());
         self.queues.raft().has(if is_held { WakeOn::NonWork } else { self.idle_wake_on() })
     }
 
@@ -220,10 +211,11 @@ impl RaftDriver {
     /// each append costs every member a round (etcd also takes the next `Ready` only after
     /// persisting the last). On a leader they also wait briefly for its commit.
     fn wake_on(&mut self) -> WakeOn {
-        let (is_lagging, applied) = (self.core.is_apply_lagging(), self.core.applied());
-        if self.backpressure.update(self.context.now(), is_lagging, applied)
-            || self.batching_until().is_some()
-        {
+        let now = self.context.now();
+        // Before the update, which may start the next wait: work is admitted between two waits.
+        let is_held = self.is_work_held(now);
+        self.backpressure.update(now, self.core.is_apply_lagging(), self.core.applied());
+        if is_held {
             WakeOn::NonWork
         } else if self.appending > 0 {
             WakeOn::Urgent
@@ -240,13 +232,17 @@ impl RaftDriver {
         if is_waiting { WakeOn::Anything } else { WakeOn::NonReports }
     }
 
+    /// Whether new work stays queued, for backpressure or for batching.
+    fn is_work_held(&self, now: Monotonic) -> bool {
+        self.backpressure.is_active(now, self.core.is_apply_lagging())
+            || self.batching_until(now).is_some()
+    }
+
     /// The time until which proposals stay queued, while other members replicate the last append.
-    fn batching_until(&self) -> Option<Monotonic> {
+    fn batching_until(&self, now: Monotonic) -> Option<Monotonic> {
         let status = self.core.status();
-        let is_replicating = status.is_leader
-            && status.committed < self.last
-            && self.core.local_read_index().is_none();
-        (is_replicating && self.context.now() < self.next_append).then_some(self.next_append)
+        let leads_others = status.is_leader && self.core.local_read_index().is_none();
+        self.batching.held_until(now, leads_others, status.committed)
     }
 
     /// Sends an append to the WAL thread. One that only advances the commit index completes
@@ -266,8 +262,8 @@ impl RaftDriver {
             self.events.push(RaftEvent::Appended(append));
         } else {
             if let Some(last) = append.entries.last() {
-                self.last = Index(last.index);
-                self.next_append = self.context.now() + batch_delay(append.entries.len());
+                let count = append.entries.len();
+                self.batching.on_append(self.context.now(), Index(last.index), count);
             }
             self.appending += 1;
             self.queues.wal().push(WalTask::Append(append));
@@ -286,13 +282,5 @@ impl RaftDriver {
                  likely from slow disk"
             );
         }
-    }
-}
-
-/// The longest that proposals wait for the commit of an append of this many entries.
-fn batch_delay(entries: usize) -> Duration {
-    match u32::try_from(entries).unwrap_or(u32::MAX) {
-        ..BATCH_ENTRIES_MIN => Duration::ZERO,
-        entries => BATCH_DELAY_PER_ENTRY.saturating_mul(entries).min(BATCH_DELAY_MAX),
     }
 }

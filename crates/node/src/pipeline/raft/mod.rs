@@ -1,6 +1,7 @@
 //! The raft thread: `core` is the state machine, and `driver` connects it to the member.
 
 mod backpressure;
+mod batching;
 mod coalesce;
 mod core;
 mod data_loss;
