@@ -113,3 +113,15 @@ fn lease_ttl_min(options: &Options) -> i64 {
     let timeout = options.tick * (3 * options.election_ticks) / 2;
     timeout.as_millis().div_ceil(1000) as i64
 }
+
+#[cfg(test)]
+pub(crate) mod testing {
+    use super::*;
+
+    /// A new database on a simulated disk.
+    pub(crate) fn empty_backend() -> (Backend, Committer) {
+        let disk = simenv::SimDisk::new();
+        disk.put_dir("/data".as_ref());
+        backend::open(Arc::new(disk), backend::Options::new("/data/db")).expect("open")
+    }
+}

@@ -64,21 +64,16 @@ fn join<T>(thread: JoinHandle<T>) -> T {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-    use std::sync::Arc;
 
-    use backend::{Options, Position};
+    use backend::Position;
     use proto::etcdserverpb::{PutRequest, RangeRequest};
-    use simenv::SimDisk;
 
     use super::*;
+    use crate::database::testing::empty_backend;
 
     #[test]
     fn large_store_loads_in_the_background_with_its_history() {
-        let disk = SimDisk::new();
-        disk.put_dir(Path::new("/data"));
-        let (mut backend, mut committer) =
-            backend::open(Arc::new(disk), Options::new("/data/db")).unwrap();
+        let (mut backend, mut committer) = empty_backend();
         let mut store = StoreLoader::start(&backend).finish(&backend).unwrap().store;
         // Long keys fill several batches, and later batches overwrite keys of earlier ones.
         for number in 0..1500 {

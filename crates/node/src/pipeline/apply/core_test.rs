@@ -1,8 +1,5 @@
 //! Tests the order and timing of the apply core's actions.
 
-use std::path::Path;
-use std::sync::Arc;
-
 use apply::{Parts, Quota, Settings};
 use backend::Committer;
 use env::{Monotonic, WallTime};
@@ -11,10 +8,11 @@ use prost::Message as _;
 use proto::membershippb::ClusterVersionSetRequest;
 use proto::raftpb::ConfState;
 use proto::version;
-use simenv::{SimClock, SimDisk};
+use simenv::SimClock;
 use types::{MemberId, Term};
 
 use super::*;
+use crate::database::testing::empty_backend;
 
 /// The apply core of a new member.
 fn new_core() -> ApplyCore<()> {
@@ -22,10 +20,7 @@ fn new_core() -> ApplyCore<()> {
 }
 
 fn with_committer() -> (ApplyCore<()>, Committer) {
-    let disk = SimDisk::new();
-    disk.put_dir(Path::new("/data"));
-    let (mut backend, committer) =
-        backend::open(Arc::new(disk), backend::Options::new("/data/db")).unwrap();
+    let (mut backend, committer) = empty_backend();
     let leases = lease::Leases::open(&backend, 2).unwrap();
     let restored = mvcc::Store::restore(backend.last_committed()).unwrap();
     let auth = auth::Store::open(&mut backend).unwrap();

@@ -164,21 +164,17 @@ impl CommitCore {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
     use std::sync::Arc;
     use std::sync::atomic::{AtomicBool, Ordering};
 
-    use backend::{Bucket, Options, Position};
-    use simenv::SimDisk;
+    use backend::{Bucket, Position};
 
     use super::*;
+    use crate::database::testing::empty_backend;
 
     #[test]
     fn no_task_runs_after_an_abandoned_commit() {
-        let disk = SimDisk::new();
-        disk.put_dir(Path::new("/data"));
-        let options = Options::new("/data/db");
-        let (mut backend, committer) = backend::open(Arc::new(disk), options).expect("open");
+        let (mut backend, committer) = empty_backend();
         backend.put(Bucket::Alarm, &b"a"[..], &b""[..]);
         let mut commits = CommitCore::new(committer);
         let job = backend.freeze(Position { index: Index(9), ..Position::default() });
