@@ -5,7 +5,7 @@
 //! until the directory is synced; after a failed sync, the state of earlier writes is unknown.
 
 use std::io::{self, IoSlice};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// How to open a file.
@@ -125,6 +125,14 @@ pub trait Disk: Send + Sync + 'static {
     /// Any OS error.
     fn available(&self, _path: &Path) -> io::Result<u64> {
         Ok(u64::MAX)
+    }
+
+    /// The target of a symbolic link, which need not exist. The default is a disk without links.
+    ///
+    /// # Errors
+    /// Any OS error; `InvalidInput` if the path is not a link.
+    fn read_link(&self, _path: &Path) -> io::Result<PathBuf> {
+        Err(io::ErrorKind::InvalidInput.into())
     }
 
     /// Whether the path exists.

@@ -222,6 +222,10 @@ impl Disk for FaultyDisk {
         RealDisk.sync_dir(path)
     }
 
+    fn read_link(&self, path: &Path) -> io::Result<PathBuf> {
+        RealDisk.read_link(path)
+    }
+
     fn available(&self, path: &Path) -> io::Result<u64> {
         RealDisk.available(path)
     }
