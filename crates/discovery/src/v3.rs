@@ -128,15 +128,7 @@ impl Registry for Token {
 
 /// The key prefix of a token, normalized as a path like Go's, so that both use the same keys.
 fn prefix(token: &str) -> String {
-    let mut segments = vec!["_etcd", "registry"];
-    for segment in token.split('/') {
-        match segment {
-            "" | "." => {}
-            ".." => drop(segments.pop()),
-            _ => segments.push(segment),
-        }
-    }
-    segments.iter().flat_map(|segment| ["/", segment]).collect()
+    go_format::path::clean(&format!("/_etcd/registry/{token}")).trim_end_matches('/').to_owned()
 }
 
 /// The error with the causes of failed TLS dials, which otherwise appear only as a timeout.

@@ -5,6 +5,7 @@ mod duration;
 pub mod json;
 mod os_error;
 mod parse_duration;
+pub mod path;
 mod quote;
 
 pub use duration::GoDuration;

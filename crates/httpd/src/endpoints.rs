@@ -191,9 +191,7 @@ enum Endpoint<'a> {
 
 impl<'a> Endpoint<'a> {
     fn of(path: &'a str, scope: Scope) -> Option<Self> {
-        let is_match =
-            |route: &&str| path == *route || (route.ends_with('/') && path.starts_with(route));
-        let route = ROUTES.iter().copied().find(is_match)?;
+        let route = go_format::path::find_route(ROUTES, path)?;
         let check = route.ends_with('/').then(|| &path[route.len()..]);
         match route {
             "/version" if scope == Scope::Clients => Some(Self::Version),

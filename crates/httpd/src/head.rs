@@ -23,7 +23,7 @@ pub fn path(request: &Parts) -> Result<String, Box<Reply>> {
     }
     let path = request.uri.path();
     if request.method != Method::CONNECT
-        && let Some(clean) = clean_path(path)
+        && let Some(clean) = go_format::path::redirect(path)
     {
         return Err(Box::new(moved(request, &clean)));
     }
@@ -88,22 +88,6 @@ fn has_valid_escapes(path: &str) -> bool {
         let digits = rest.as_bytes().get(..2);
         digits.is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit))
     })
-}
-
-/// The path without empty, `.` and `..` segments; `None` if it has none of those.
-fn clean_path(path: &str) -> Option<String> {
-    let mut clean: Vec<&str> = Vec::new();
-    let segments = path.split('/').skip(1);
-    for segment in segments.clone() {
-        match segment {
-            "" | "." => {}
-            ".." => drop(clean.pop()),
-            segment => clean.push(segment),
-        }
-    }
-    let has_trailing_slash = path.ends_with('/') && !clean.is_empty();
-    let clean = format!("/{}{}", clean.join("/"), if has_trailing_slash { "/" } else { "" });
-    (clean != path && !path.is_empty()).then_some(clean)
 }
 
 /// Redirects the client to another path.

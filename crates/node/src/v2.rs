@@ -68,7 +68,7 @@ impl V2Service {
         }
         v2store::check_path(&request.path)?;
         let is_cluster = |path: &str| path.starts_with(CLUSTER_PREFIX);
-        if is_cluster(&request.path) || is_cluster(&v2store::clean(&request.path)) {
+        if is_cluster(&request.path) || is_cluster(&go_format::path::clean(&request.path)) {
             return Err(Error::new(Code::RootReadOnly, "/", self.index()));
         }
         Ok(())

@@ -38,9 +38,7 @@ where
 {
     let (head, body) = request.into_parts();
     let path = head.uri.path();
-    let is_match =
-        |route: &&str| path == *route || (route.ends_with('/') && path.starts_with(route));
-    match ROUTES.iter().copied().find(is_match) {
+    match go_format::path::find_route(ROUTES, path) {
         Some(MESSAGE) => message(shared, members, &head, body).await,
         Some(SNAPSHOT) => snapshot(shared, members, &head, body).await,
         Some(PROBING) => probing(shared),

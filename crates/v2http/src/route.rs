@@ -44,11 +44,7 @@ impl Route {
     #[must_use]
     pub fn parse(encoded: &str) -> Self {
         let path = v2store::lossy(&percent_decode_str(encoded).collect::<Vec<_>>());
-        let mut clean = v2store::clean(&path);
-        if path.ends_with('/') && clean != "/" {
-            clean.push('/');
-        }
-        if clean != path {
+        if let Some(clean) = go_format::path::redirect(&path) {
             return Self::Moved(clean);
         }
         let below = |prefix| {

@@ -26,7 +26,7 @@ mod watch;
 pub use cluster::{Member, Membership};
 pub use error::{Code, Error, Malformed};
 pub use event::{Action, Event, Node};
-pub use path::{CLUSTER_PREFIX, DEPTH_MAX, KEYS_PREFIX, check_path, clean};
+pub use path::{CLUSTER_PREFIX, DEPTH_MAX, KEYS_PREFIX, check_path};
 pub use request::{Method, Request, lossy};
 pub use stats::Stats;
 pub use store::Store;

@@ -14,20 +14,6 @@ pub const DEPTH_MAX: usize = 1000;
 /// The limit on a path's length times its depth. A snapshot repeats the full path of each ancestor.
 const EXPANDED_BYTES_MAX: usize = 4 << 20;
 
-/// Makes a path absolute and clean, like Go's `path.Join("/", path)`.
-#[must_use]
-pub fn clean(path: &str) -> String {
-    let mut kept = Vec::new();
-    for name in components(path) {
-        match name {
-            "." => {}
-            ".." => drop(kept.pop()),
-            name => kept.push(name),
-        }
-    }
-    format!("/{}", kept.join("/"))
-}
-
 /// Checks a client's path before it is proposed. Entries in the raft log are applied unchecked, as
 /// on Go members.
 ///

@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
+use go_format::path;
+
 use crate::error::{Code, Error};
 use crate::event::{Action, Event, Node};
 use crate::history::History;
-use crate::path::{self, CLUSTER_PREFIX, KEYS_PREFIX};
+use crate::path::{CLUSTER_PREFIX, KEYS_PREFIX};
 use crate::request::{Method, Request};
 use crate::stats::Stats;
 use crate::tree::{Entry, Visit};

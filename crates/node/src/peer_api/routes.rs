@@ -36,9 +36,7 @@ pub const ROUTES: &[&str] = &[
 
 /// The entry of [`ROUTES`] that matches a path.
 pub(super) fn route(path: &str) -> Option<&'static str> {
-    let is_match =
-        |route: &&str| path == *route || (route.ends_with('/') && path.starts_with(route));
-    ROUTES.iter().copied().find(is_match)
+    go_format::path::find_route(ROUTES, path)
 }
 
 /// The method that a path accepts; `None` if there is no such route.

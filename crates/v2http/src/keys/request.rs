@@ -100,7 +100,7 @@ fn expiration(form: &Form, now: i64) -> Result<Option<i64>, Error> {
 }
 
 fn store_path(method: Method, key: &str) -> Result<String, Error> {
-    let path = format!("{KEYS_PREFIX}{}", v2store::clean(key).trim_end_matches('/'));
+    let path = format!("{KEYS_PREFIX}{}", go_format::path::clean(key).trim_end_matches('/'));
     v2store::check_path(&path)?;
     if method == Method::Put && resembles_member_attributes(&path) {
         return refuse(Code::InvalidField, "the key is reserved for member attributes");

@@ -72,7 +72,7 @@ fn execute(store: &mut Store, key: &str, parsed: &KeyRequest) -> Result<usize, v
     let request = &parsed.request;
     // Permissions are checked against `key`, so the store must get exactly that.
     assert_eq!(request.path, format!("{KEYS_PREFIX}{}", key.trim_end_matches('/')));
-    assert_eq!(request.path, v2store::clean(&request.path));
+    assert_eq!(request.path, go_format::path::clean(&request.path));
     assert!(request.path.matches('/').count() <= DEPTH_MAX);
     if let Some(wait) = parsed.wait {
         return store.watch(&request.path, request.recursive, wait.stream, wait.since).map(|_| 0);
