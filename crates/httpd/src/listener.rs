@@ -3,6 +3,7 @@
 use std::fmt;
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -41,7 +42,7 @@ pub enum Listener {
 }
 
 impl Listener {
-    /// Binds the address. Replaces a stale unix socket file.
+    /// Binds the address. Replaces a stale unix socket file, and fails on any other kind of file.
     ///
     /// # Errors
     /// The operating system's error.
@@ -137,6 +138,10 @@ fn unmap_ipv4(address: SocketAddr) -> SocketAddr {
 /// Removes a unix socket file whose server is gone. A socket that accepts connections is kept, and
 /// binding then fails with "address in use".
 async fn remove_stale(path: &Path) -> io::Result<()> {
+    // A connection to any other kind of file is refused too.
+    if path.symlink_metadata().is_ok_and(|found| !found.file_type().is_socket()) {
+        return Err(io::Error::new(io::ErrorKind::AlreadyExists, "the file is not a socket"));
+    }
     match UnixStream::connect(path).await {
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
             std::fs::remove_file(path)
@@ -235,6 +240,22 @@ mod tests {
             panic!("not a TCP address")
         };
         address.port()
+    }
+
+    #[tokio::test]
+    async fn only_a_stale_socket_is_replaced() {
+        let path = std::env::temp_dir().join(format!("httpd-stale-{}", std::process::id()));
+        let address = Address::Unix(path.clone());
+        std::fs::write(&path, "data").expect("write");
+        let refused = Listener::bind(&address).await.expect_err("a regular file");
+        assert_eq!(refused.to_string(), "the file is not a socket");
+        assert_eq!(std::fs::read(&path).expect("the file is kept"), b"data");
+        std::fs::remove_file(&path).expect("remove");
+
+        drop(UnixListener::bind(&path).expect("bind"));
+        let _listener = Listener::bind(&address).await.expect("a stale socket");
+        let refused = Listener::bind(&address).await.expect_err("a live socket");
+        assert_eq!(refused.kind(), io::ErrorKind::AddrInUse);
     }
 
     #[tokio::test]

@@ -3,7 +3,6 @@
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
-use std::os::unix::fs::FileTypeExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -223,12 +222,6 @@ fn is_same_socket(one: &Url, other: &Url) -> bool {
 async fn bind(url: &Url, options: SocketOptions) -> Result<Listener, Error> {
     let address = address(url).await?;
     let network = if url.is_unix() { "unix" } else { "tcp" };
-    // Binding replaces a stale socket, and must not take any other file for one.
-    if let Address::Unix(path) = &address
-        && path.symlink_metadata().is_ok_and(|found| !found.file_type().is_socket())
-    {
-        return Err(Error::Start(format!("listen unix {address}: bind: the file is not a socket")));
-    }
     Listener::bind_with(&address, options.reuse_port).await.map_err(|error| {
         Error::Start(format!("listen {network} {address}: bind: {}", go_error_text(&error)))
     })

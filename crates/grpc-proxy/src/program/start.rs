@@ -135,11 +135,6 @@ async fn bind_metrics(
 }
 
 async fn bind_unix(path: &str) -> Result<Listener, String> {
-    use std::os::unix::fs::FileTypeExt;
-    // Binding replaces a stale socket, and must not take any other file for one.
-    if std::fs::symlink_metadata(path).is_ok_and(|found| !found.file_type().is_socket()) {
-        return Err(format!("listen unix {path}: bind: the file is not a socket"));
-    }
     let listener = Listener::bind(&Address::Unix(path.into())).await;
     listener.map_err(|error| format!("listen unix {path}: bind: {}", go_error_text(&error)))
 }
