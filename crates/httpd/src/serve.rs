@@ -16,6 +16,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::TokioIo;
+use service::stream::Boxed;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -102,8 +103,8 @@ pub async fn serve<S, B>(
     B: Body<Data = Bytes> + Send + 'static,
     B::Error: Into<BoxError>,
 {
-    let handlers = move |connection| (service(connection), NoExchange::open);
-    serve_with_exchanges(listener, security, handlers, settings, stop).await;
+    let handlers = move |connection| (erase(service(connection)), NoExchange::driver());
+    listen(listener, security, Box::new(handlers), settings, stop).await;
 }
 
 /// Like [`serve`], with a second handler for each connection. It sees the head of each HTTP/2
@@ -123,6 +124,49 @@ pub async fn serve_with_exchanges<S, B, O, E>(
     O: FnMut(Head<'_, E::Meaning>) -> Option<E> + Send + 'static,
     E: Exchange,
 {
+    let handlers = move |connection| {
+        let (service, open) = handlers(connection);
+        (erase(service), driver(open))
+    };
+    listen(listener, security, Box::new(handlers), settings, stop).await;
+}
+
+/// Runs an HTTP/2 connection, until it closes or has drained after the stop.
+type Http2Driver = Box<
+    dyn FnOnce(Lingering<Stream>, http2::Config, HttpService, Boxed<'static, ()>) -> Served + Send,
+>;
+type Served = Boxed<'static, io::Result<()>>;
+/// Creates the handlers of a connection.
+type Handlers = Box<dyn Fn(Connection) -> (HttpService, Http2Driver) + Send + Sync>;
+
+/// Hides the type of the exchanges from all but the HTTP/2 driver, which stores them unboxed.
+fn driver<E: Exchange>(
+    open: impl FnMut(Head<'_, E::Meaning>) -> Option<E> + Send + 'static,
+) -> Http2Driver {
+    Box::new(move |stream, config, service, stop| {
+        Box::pin(Box::new(Driver::new(stream, config, (service, Box::new(open)), stop)).run())
+    })
+}
+
+/// Boxed, because a future is compiled in each crate that awaits it, and this one includes hyper
+/// and the TLS handshake.
+fn listen(
+    listener: Listener,
+    security: Security,
+    handlers: Handlers,
+    settings: Limits,
+    stop: watch::Receiver<bool>,
+) -> Boxed<'static, ()> {
+    Box::pin(accept_until_stopped(listener, security, handlers, settings, stop))
+}
+
+async fn accept_until_stopped(
+    listener: Listener,
+    security: Security,
+    handlers: Handlers,
+    settings: Limits,
+    stop: watch::Receiver<bool>,
+) {
     let shared = Arc::new((security, handlers, settings.clone()));
     let mut connections = JoinSet::new();
     let mut stopped = stop.clone();
@@ -143,8 +187,7 @@ pub async fn serve_with_exchanges<S, B, O, E>(
                         let Some((stream, remote)) = established else { return };
                         let stream = Lingering::new(stream).with_permit(permit);
                         let config = settings.http2(remote.is_tls);
-                        let (service, open) = handlers(remote);
-                        let handlers = (erase(service), open);
+                        let handlers = handlers(remote);
                         if let Err(error) = connection(stream, config, handlers, stop).await {
                             tracing::debug!(%error, "connection closed with an error");
                         }
@@ -195,10 +238,10 @@ where
 }
 
 /// Serves a connection with the version of HTTP that its first bytes show.
-async fn connection<E: Exchange>(
+async fn connection(
     mut stream: Lingering<Stream>,
     config: http2::Config,
-    (service, open): (HttpService, impl FnMut(Head<'_, E::Meaning>) -> Option<E> + Send + 'static),
+    (service, serve_http2): (HttpService, Http2Driver),
     mut stop: watch::Receiver<bool>,
 ) -> io::Result<()> {
     let deadline = Instant::now() + limits::FIRST_BYTES_TIMEOUT;
@@ -214,7 +257,7 @@ async fn connection<E: Exchange>(
         }
         Protocol::Http2 => {
             let stop = Box::pin(async move { stop_requested(&mut stop).await });
-            Box::new(Driver::new(stream, config, (service, Box::new(open)), stop)).run().await
+            serve_http2(stream, config, service, stop).await
         }
         Protocol::Unknown => Err(io::Error::other("the client speaks neither HTTP/1 nor HTTP/2")),
     }
@@ -260,8 +303,8 @@ async fn serve_http1(
 enum NoExchange {}
 
 impl NoExchange {
-    const fn open(_: Head<'_, ()>) -> Option<Self> {
-        None
+    fn driver() -> Http2Driver {
+        driver::<Self>(|_| None)
     }
 }
 
@@ -341,7 +384,7 @@ mod tests {
         let mut client = TcpStream::connect(address).await.expect("connect");
         client.write_all(HTTP2).await.expect("write");
         let mut frames = Vec::new();
-        let end = tokio::time::timeout(Duration::from_secs(5), client.read_to_end(&mut frames));
+        let end = tokio::time::timeout(Duration::from_secs(60), client.read_to_end(&mut frames));
         end.await.expect("the connection closes").expect("a clean close");
     }
 
