@@ -7,7 +7,7 @@ use std::any::Any;
 
 use proto::etcdserverpb as pb;
 use proto::redacted::Redacted;
-use service::Error;
+use service::{Error, Method};
 
 #[derive(Clone, Copy)]
 pub struct CallLog {
@@ -15,13 +15,12 @@ pub struct CallLog {
 }
 
 impl CallLog {
-    /// Logs a request to the method at `path`.
-    pub fn request(self, path: &str, request: &dyn Any) {
+    /// Logs a request with its redacted content.
+    pub fn request(self, method: Method, request: &dyn Any) {
         if self.is_enabled {
-            let (service, method) = names(path);
             tracing::info!(
-                grpc.service = service,
-                grpc.method = method,
+                grpc.service = method.service(),
+                grpc.method = method.name(),
                 grpc.request.content = content(request),
                 "received payload logged as grpc.request.content field"
             );
@@ -29,21 +28,16 @@ impl CallLog {
     }
 
     /// Logs a response, which is an error if `error` is given.
-    pub fn response(self, path: &str, error: Option<&Error>) {
+    pub fn response(self, method: Method, error: Option<&Error>) {
         if self.is_enabled {
-            let (service, method) = names(path);
             tracing::info!(
-                grpc.service = service,
-                grpc.method = method,
+                grpc.service = method.service(),
+                grpc.method = method.name(),
                 grpc.response.content = error.map_or_else(|| "OK".to_owned(), Error::to_string),
                 "returned response payload logged as grpc.response.content field"
             );
         }
     }
-}
-
-fn names(path: &str) -> (&str, &str) {
-    path.trim_start_matches('/').split_once('/').unwrap_or_default()
 }
 
 fn content(request: &dyn Any) -> String {

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
-use service::{Caller, Error};
+use service::{Caller, Error, Method};
 use tokio::sync::oneshot;
 
 use crate::lock;
-use crate::upstream::{KEEP_ALIVE, Upstream};
+use crate::upstream::Upstream;
 
 /// The pause between two renewals of a lease, during which requests gather.
 const RENEWAL_GAP: Duration = Duration::from_millis(20);
@@ -58,7 +58,7 @@ impl KeepAlives {
     async fn run(self: Arc<Self>, key: Key, caller: Caller) {
         while let Some(batch) = self.take_batch(&key) {
             let request = LeaseKeepAliveRequest { id: key.lease };
-            let renewal = self.upstream.call(KEEP_ALIVE, &caller, &request);
+            let renewal = self.upstream.call(Method::LeaseKeepAlive, &caller, &request);
             let renewed = tokio::time::timeout(RENEWAL_TIMEOUT, renewal).await;
             let renewed: Renewed = renewed.unwrap_or_else(|_| Err(EtcdError::Timeout.into()));
             for sender in batch {

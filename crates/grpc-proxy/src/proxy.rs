@@ -1,4 +1,7 @@
-//! The proxy as a [`Service`]: the table of RPCs, and those that need only a line or two.
+//! The proxy as a [`Service`], with a function for each RPC that [`service::table`] marks
+//! `intercept`.
+//!
+//! As on a member, locks and elections are made of KV requests. So they stay in the namespace.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,10 +9,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use client::{Namespace, Relay};
 use proto::error::Error as EtcdError;
-use proto::etcdserverpb as pb;
-use proto::oxetcd::v1;
-use proto::{raw, v3electionpb as election, v3lockpb as lock};
-use service::{Caller, Error, Health, Read, Replies, Requests, Service, Versions, recipes};
+use service::recipes::{campaign, leader, lock, observe, proclaim, resign, unlock};
+use service::stream::Boxed;
+use service::table::types::*;
+use service::{Caller, Error, Health, Method, Read, Service, Versions, WatchStream};
 use telemetry::Registry;
 
 use crate::call_log::CallLog;
@@ -18,7 +21,7 @@ use crate::keep_alive::KeepAlives;
 use crate::kv::op::{Op, response_as};
 use crate::kv::{Kv, Leasing, Store};
 use crate::metrics::Metrics;
-use crate::upstream::{self, ANONYMOUS, Method, Upstream};
+use crate::upstream::{self, ANONYMOUS, Upstream};
 use crate::watches::{self, Watches};
 
 /// The key that health checks read and watch, as in Go.
@@ -79,197 +82,58 @@ impl Proxy {
     }
 }
 
-/// Defines RPCs whose result is an expression of the proxy, the caller, the request and its path.
-macro_rules! handle {
-    ($( $name:ident($type:ty) -> $reply:ty: $path:literal,
-        |$proxy:ident, $caller:ident, $request:ident $(, $own_path:ident)?| $body:expr; )*) => {
-        $(
-            async fn $name(&self, $caller: &Caller, $request: $type) -> Result<$reply, Error> {
-                let $proxy = self;
-                $( let $own_path = $path; )?
-                self.log.request($path, &$request);
-                let result: Result<$reply, Error> = $body;
-                self.log.response($path, result.as_ref().err());
-                result
-            }
-        )*
+/// The future of an RPC, by the proxy column and the kind of its row.
+macro_rules! handler {
+    (intercept $kind:ident, $method:expr, $name:ident $arguments:tt) => {
+        $name $arguments
+    };
+    (forward Unary, $method:expr, $name:ident($proxy:expr, $caller:expr, $request:expr)) => {
+        $proxy.upstream.call($method, $caller, &$request)
+    };
+    (forward ServerStream, $method:expr, $name:ident($proxy:expr, $caller:expr, $request:expr)) => {
+        $proxy.upstream.stream($method, $caller, &$request, |response| response)
     };
 }
 
-/// Defines RPCs that are passed to a member unchanged. A `read` is retried if that member fails.
-macro_rules! forward {
-    ($( $name:ident($type:ty) -> $reply:ty: $safety:ident $path:literal; )*) => {
-        handle! {
-            $( $name($type) -> $reply: $path, |proxy, caller, request| {
-                proxy.upstream.call(Method::$safety($path), caller, &request).await
-            }; )*
-        }
+macro_rules! serve {
+    ($($service:literal { $(
+        $method:ident($grpc_name:literal, $kind:ident, $($columns:tt)*)
+        $(=> $name:ident($request:ty) -> $reply:ty, $handler:path, $proxy:ident)?;
+    )* })*) => {
+        $($($(
+            fn $name<'a>(&'a self, caller: &'a Caller, request: $request)
+                -> Boxed<'a, Result<$reply, Error>>
+            {
+                Box::pin(async move {
+                    let method = Method::$method;
+                    self.log.request(method, &request);
+                    let result = handler!($proxy $kind, method, $name(self, caller, request)).await;
+                    self.log.response(method, result.as_ref().err());
+                    result
+                })
+            }
+        )?)*)*
     };
 }
 
 impl Service for Proxy {
-    forward! {
-        lease_leases(pb::LeaseLeasesRequest) -> pb::LeaseLeasesResponse:
-            read "/etcdserverpb.Lease/LeaseLeases";
-        lease_grant(pb::LeaseGrantRequest) -> pb::LeaseGrantResponse:
-            write "/etcdserverpb.Lease/LeaseGrant";
-        member_add(pb::MemberAddRequest) -> pb::MemberAddResponse:
-            write "/etcdserverpb.Cluster/MemberAdd";
-        member_remove(pb::MemberRemoveRequest) -> pb::MemberRemoveResponse:
-            write "/etcdserverpb.Cluster/MemberRemove";
-        member_update(pb::MemberUpdateRequest) -> pb::MemberUpdateResponse:
-            write "/etcdserverpb.Cluster/MemberUpdate";
-        member_promote(pb::MemberPromoteRequest) -> pb::MemberPromoteResponse:
-            write "/etcdserverpb.Cluster/MemberPromote";
-        alarm(pb::AlarmRequest) -> pb::AlarmResponse: write "/etcdserverpb.Maintenance/Alarm";
-        status(pb::StatusRequest) -> pb::StatusResponse: read "/etcdserverpb.Maintenance/Status";
-        defragment(pb::DefragmentRequest) -> pb::DefragmentResponse:
-            write "/etcdserverpb.Maintenance/Defragment";
-        hash(pb::HashRequest) -> pb::HashResponse: read "/etcdserverpb.Maintenance/Hash";
-        hash_kv(pb::HashKvRequest) -> pb::HashKvResponse: read "/etcdserverpb.Maintenance/HashKV";
-        move_leader(pb::MoveLeaderRequest) -> pb::MoveLeaderResponse:
-            write "/etcdserverpb.Maintenance/MoveLeader";
-        downgrade(pb::DowngradeRequest) -> pb::DowngradeResponse:
-            write "/etcdserverpb.Maintenance/Downgrade";
-        auth_disable(pb::AuthDisableRequest) -> pb::AuthDisableResponse:
-            write "/etcdserverpb.Auth/AuthDisable";
-        auth_status(pb::AuthStatusRequest) -> pb::AuthStatusResponse:
-            read "/etcdserverpb.Auth/AuthStatus";
-        authenticate(pb::AuthenticateRequest) -> pb::AuthenticateResponse:
-            read "/etcdserverpb.Auth/Authenticate";
-        user_add(pb::AuthUserAddRequest) -> pb::AuthUserAddResponse:
-            write "/etcdserverpb.Auth/UserAdd";
-        user_get(pb::AuthUserGetRequest) -> pb::AuthUserGetResponse:
-            read "/etcdserverpb.Auth/UserGet";
-        user_list(pb::AuthUserListRequest) -> pb::AuthUserListResponse:
-            read "/etcdserverpb.Auth/UserList";
-        user_delete(pb::AuthUserDeleteRequest) -> pb::AuthUserDeleteResponse:
-            write "/etcdserverpb.Auth/UserDelete";
-        user_change_password(pb::AuthUserChangePasswordRequest)
-            -> pb::AuthUserChangePasswordResponse:
-            write "/etcdserverpb.Auth/UserChangePassword";
-        user_grant_role(pb::AuthUserGrantRoleRequest) -> pb::AuthUserGrantRoleResponse:
-            write "/etcdserverpb.Auth/UserGrantRole";
-        user_revoke_role(pb::AuthUserRevokeRoleRequest) -> pb::AuthUserRevokeRoleResponse:
-            write "/etcdserverpb.Auth/UserRevokeRole";
-        role_add(pb::AuthRoleAddRequest) -> pb::AuthRoleAddResponse:
-            write "/etcdserverpb.Auth/RoleAdd";
-        role_get(pb::AuthRoleGetRequest) -> pb::AuthRoleGetResponse:
-            read "/etcdserverpb.Auth/RoleGet";
-        role_list(pb::AuthRoleListRequest) -> pb::AuthRoleListResponse:
-            read "/etcdserverpb.Auth/RoleList";
-        role_delete(pb::AuthRoleDeleteRequest) -> pb::AuthRoleDeleteResponse:
-            write "/etcdserverpb.Auth/RoleDelete";
-        role_grant_permission(pb::AuthRoleGrantPermissionRequest)
-            -> pb::AuthRoleGrantPermissionResponse:
-            write "/etcdserverpb.Auth/RoleGrantPermission";
-        role_revoke_permission(pb::AuthRoleRevokePermissionRequest)
-            -> pb::AuthRoleRevokePermissionResponse:
-            write "/etcdserverpb.Auth/RoleRevokePermission";
-        report(v1::ReportRequest) -> v1::ReportResponse: read "/oxetcd.v1.Inspect/Report";
-        activity(v1::ActivityRequest) -> v1::ActivityResponse: read "/oxetcd.v1.Inspect/Activity";
+    service::with_rpc_table!(serve);
+
+    fn lease_keep_alive<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: pb::LeaseKeepAliveRequest,
+    ) -> Boxed<'a, Result<pb::LeaseKeepAliveResponse, Error>> {
+        Box::pin(async move {
+            self.log.request(Method::LeaseKeepAlive, &request);
+            let result = self.keep_alives.renew(caller, request.id).await;
+            self.log.response(Method::LeaseKeepAlive, result.as_ref().err());
+            result
+        })
     }
 
-    handle! {
-        range(pb::RangeRequest) -> raw::RangeResponse: "/etcdserverpb.KV/Range",
-            |proxy, caller, request| proxy.kv.range(caller, request).await;
-        range_stream(pb::RangeRequest) -> Replies<raw::RangeStreamResponse>:
-            "/etcdserverpb.KV/RangeStream",
-            |proxy, caller, request| proxy.kv.store.range_stream(caller, request).await;
-        put(pb::PutRequest) -> raw::PutResponse: "/etcdserverpb.KV/Put", |proxy, caller, request| {
-            let response = proxy.kv.execute(caller, Op::RequestPut(request)).await;
-            response_as!(ResponsePut, response).map(|response| (&response).into())
-        };
-        delete_range(pb::DeleteRangeRequest) -> raw::DeleteRangeResponse:
-            "/etcdserverpb.KV/DeleteRange", |proxy, caller, request| {
-            let response = proxy.kv.execute(caller, Op::RequestDeleteRange(request)).await;
-            response_as!(ResponseDeleteRange, response).map(|response| (&response).into())
-        };
-        txn(pb::TxnRequest) -> raw::TxnResponse: "/etcdserverpb.KV/Txn", |proxy, caller, request| {
-            let response = proxy.kv.execute(caller, Op::RequestTxn(request)).await;
-            response_as!(ResponseTxn, response).map(|response| (&response).into())
-        };
-        compact(pb::CompactionRequest) -> pb::CompactionResponse: "/etcdserverpb.KV/Compact",
-            |proxy, caller, request, path| {
-            let _invalidation = proxy.kv.invalidate_all_on_drop();
-            proxy.upstream.call(Method::write(path), caller, &request).await
-        };
-
-        lease_revoke(pb::LeaseRevokeRequest) -> pb::LeaseRevokeResponse:
-            "/etcdserverpb.Lease/LeaseRevoke", |proxy, caller, request| {
-            let _invalidation = proxy.kv.invalidate_all_on_drop();
-            proxy.upstream.call(upstream::LEASE_REVOKE, caller, &request).await
-        };
-        lease_keep_alive(pb::LeaseKeepAliveRequest) -> pb::LeaseKeepAliveResponse:
-            "/etcdserverpb.Lease/LeaseKeepAlive",
-            |proxy, caller, request| proxy.keep_alives.renew(caller, request.id).await;
-        lease_time_to_live(pb::LeaseTimeToLiveRequest) -> pb::LeaseTimeToLiveResponse:
-            "/etcdserverpb.Lease/LeaseTimeToLive", |proxy, caller, request, path| {
-            let response = proxy.upstream.call(Method::read(path), caller, &request).await;
-            response.map(|mut response: pb::LeaseTimeToLiveResponse| {
-                response.keys.retain_mut(|key| proxy.kv.store.namespace.strip_key(key));
-                response
-            })
-        };
-
-        member_list(pb::MemberListRequest) -> pb::MemberListResponse:
-            "/etcdserverpb.Cluster/MemberList", |proxy, caller, request| {
-            match &proxy.registration {
-                Some(registration) => Ok(registration.member_list().await),
-                None => proxy.upstream.call(upstream::MEMBER_LIST, caller, &request).await,
-            }
-        };
-        snapshot(pb::SnapshotRequest) -> Replies<pb::SnapshotResponse>:
-            "/etcdserverpb.Maintenance/Snapshot", |proxy, caller, request, path| {
-            proxy.upstream.stream(Method::read(path), caller, &request, |chunk| chunk).await
-        };
-        space(v1::SpaceRequest) -> v1::SpaceResponse: "/oxetcd.v1.Inspect/Space",
-            |proxy, caller, request, path| {
-            let namespace = &proxy.kv.store.namespace;
-            let prefix = request.prefix.clone();
-            let request = v1::SpaceRequest { prefix: namespace.join(&prefix), ..request };
-            let response = proxy.upstream.call(Method::read(path), caller, &request).await;
-            response.map(|mut response: v1::SpaceResponse| {
-                response.total.get_or_insert_default().prefix = prefix;
-                response.prefixes.retain_mut(|usage| namespace.strip_key(&mut usage.prefix));
-                response
-            })
-        };
-        // Callers without a token lose their permissions.
-        auth_enable(pb::AuthEnableRequest) -> pb::AuthEnableResponse:
-            "/etcdserverpb.Auth/AuthEnable", |proxy, caller, request, path| {
-            let _invalidation = proxy.kv.invalidate_all_on_drop();
-            let response = proxy.upstream.call(Method::write(path), caller, &request).await;
-            response.inspect(|_| proxy.kv.leasing.iter().for_each(|leasing| leasing.reset()))
-        };
-
-        // As on a member, these are made of KV requests. They thus stay inside the namespace.
-        lock(lock::LockRequest) -> lock::LockResponse: "/v3lockpb.Lock/Lock",
-            |proxy, caller, request| recipes::lock(proxy, caller, request).await;
-        unlock(lock::UnlockRequest) -> lock::UnlockResponse: "/v3lockpb.Lock/Unlock",
-            |proxy, caller, request| recipes::unlock(proxy, caller, request).await;
-        campaign(election::CampaignRequest) -> election::CampaignResponse:
-            "/v3electionpb.Election/Campaign",
-            |proxy, caller, request| recipes::campaign(proxy, caller, request).await;
-        proclaim(election::ProclaimRequest) -> election::ProclaimResponse:
-            "/v3electionpb.Election/Proclaim",
-            |proxy, caller, request| recipes::proclaim(proxy, caller, request).await;
-        leader(election::LeaderRequest) -> election::LeaderResponse:
-            "/v3electionpb.Election/Leader",
-            |proxy, caller, request| recipes::leader(proxy, caller, request).await;
-        observe(election::LeaderRequest) -> Replies<election::LeaderResponse>:
-            "/v3electionpb.Election/Observe",
-            |proxy, caller, request| recipes::observe(proxy, caller, request).await;
-        resign(election::ResignRequest) -> election::ResignResponse:
-            "/v3electionpb.Election/Resign",
-            |proxy, caller, request| recipes::resign(proxy, caller, request).await;
-    }
-
-    async fn watch(
-        &self,
-        caller: &Caller,
-    ) -> Result<(Requests<pb::WatchRequest>, Replies<raw::WatchResponse>), Error> {
-        Ok(watches::open(&self.watches, caller, self.log))
+    fn watch<'a>(&'a self, caller: &'a Caller) -> Boxed<'a, Result<WatchStream, Error>> {
+        Box::pin(async move { Ok(watches::open(&self.watches, caller, self.log)) })
     }
 
     fn check_stream(&self, caller: &Caller) -> Result<(), Error> {
@@ -279,12 +143,14 @@ impl Service for Proxy {
         Ok(())
     }
 
-    async fn stream_aborted(&self, caller: &Caller) -> Error {
-        if !caller.requires_leader {
-            return std::future::pending().await;
-        }
-        self.leader.lost().await;
-        EtcdError::NoLeader.into()
+    fn stream_aborted<'a>(&'a self, caller: &'a Caller) -> Boxed<'a, Error> {
+        Box::pin(async move {
+            if !caller.requires_leader {
+                return std::future::pending().await;
+            }
+            self.leader.lost().await;
+            EtcdError::NoLeader.into()
+        })
     }
 
     fn health(&self) -> Health {
@@ -292,14 +158,16 @@ impl Service for Proxy {
     }
 
     /// The proxy has no permissions of its own, so a member that refuses the read counts as well.
-    async fn try_read(&self, read: Read) -> Result<(), Error> {
-        let serializable = read == Read::Serializable;
-        let caller = Caller { requires_leader: !serializable, ..ANONYMOUS.clone() };
-        let request = pb::RangeRequest { key: HEALTH_KEY, serializable, ..Default::default() };
-        match self.kv.store.authorize(&caller, request).await {
-            Err(error) if !upstream::is_auth_refusal(&error) => Err(error),
-            _ => Ok(()),
-        }
+    fn try_read(&self, read: Read) -> Boxed<'_, Result<(), Error>> {
+        Box::pin(async move {
+            let serializable = read == Read::Serializable;
+            let caller = Caller { requires_leader: !serializable, ..ANONYMOUS.clone() };
+            let request = pb::RangeRequest { key: HEALTH_KEY, serializable, ..Default::default() };
+            match self.kv.store.authorize(&caller, request).await {
+                Err(error) if !upstream::is_auth_refusal(&error) => Err(error),
+                _ => Ok(()),
+            }
+        })
     }
 
     /// A proxy has no cluster version and no storage.
@@ -308,7 +176,116 @@ impl Service for Proxy {
         Versions { server, cluster: "not_decided".to_owned(), storage: "unknown".to_owned() }
     }
 
-    async fn raft_json(&self) -> Option<String> {
-        None
+    fn raft_json(&self) -> Boxed<'_, Option<String>> {
+        Box::pin(async move { None })
     }
+}
+
+async fn range(
+    proxy: &Proxy,
+    caller: &Caller,
+    request: pb::RangeRequest,
+) -> Result<raw::RangeResponse, Error> {
+    proxy.kv.range(caller, request).await
+}
+
+async fn range_stream(
+    proxy: &Proxy,
+    caller: &Caller,
+    request: pb::RangeRequest,
+) -> Result<Replies<raw::RangeStreamResponse>, Error> {
+    proxy.kv.store.range_stream(caller, request).await
+}
+
+async fn put(
+    proxy: &Proxy,
+    caller: &Caller,
+    request: pb::PutRequest,
+) -> Result<raw::PutResponse, Error> {
+    let response = proxy.kv.execute(caller, Op::RequestPut(request)).await;
+    response_as!(ResponsePut, response).map(|response| (&response).into())
+}
+
+async fn delete_range(
+    proxy: &Proxy,
+    caller: &Caller,
+    request: pb::DeleteRangeRequest,
+) -> Result<raw::DeleteRangeResponse, Error> {
+    let response = proxy.kv.execute(caller, Op::RequestDeleteRange(request)).await;
+    response_as!(ResponseDeleteRange, response).map(|response| (&response).into())
+}
+
+async fn txn(
+    proxy: &Proxy,
+    caller: &Caller,
+    request: pb::TxnRequest,
+) -> Result<raw::TxnResponse, Error> {
+    let response = proxy.kv.execute(caller, Op::RequestTxn(request)).await;
+    response_as!(ResponseTxn, response).map(|response| (&response).into())
+}
+
+async fn compact(
+    proxy: &Proxy,
+    caller: &Caller,
+    request: pb::CompactionRequest,
+) -> Result<pb::CompactionResponse, Error> {
+    let _invalidation = proxy.kv.invalidate_all_on_drop();
+    proxy.upstream.call(Method::Compact, caller, &request).await
+}
+
+async fn lease_revoke(
+    proxy: &Proxy,
+    caller: &Caller,
+    request: pb::LeaseRevokeRequest,
+) -> Result<pb::LeaseRevokeResponse, Error> {
+    let _invalidation = proxy.kv.invalidate_all_on_drop();
+    proxy.upstream.call(Method::LeaseRevoke, caller, &request).await
+}
+
+async fn lease_time_to_live(
+    proxy: &Proxy,
+    caller: &Caller,
+    request: pb::LeaseTimeToLiveRequest,
+) -> Result<pb::LeaseTimeToLiveResponse, Error> {
+    let mut response: pb::LeaseTimeToLiveResponse =
+        proxy.upstream.call(Method::LeaseTimeToLive, caller, &request).await?;
+    response.keys.retain_mut(|key| proxy.kv.store.namespace.strip_key(key));
+    Ok(response)
+}
+
+async fn member_list(
+    proxy: &Proxy,
+    caller: &Caller,
+    request: pb::MemberListRequest,
+) -> Result<pb::MemberListResponse, Error> {
+    match &proxy.registration {
+        Some(registration) => Ok(registration.member_list().await),
+        None => proxy.upstream.call(Method::MemberList, caller, &request).await,
+    }
+}
+
+async fn space(
+    proxy: &Proxy,
+    caller: &Caller,
+    request: v1::SpaceRequest,
+) -> Result<v1::SpaceResponse, Error> {
+    let namespace = &proxy.kv.store.namespace;
+    let prefix = request.prefix.clone();
+    let request = v1::SpaceRequest { prefix: namespace.join(&prefix), ..request };
+    let mut response: v1::SpaceResponse =
+        proxy.upstream.call(Method::Space, caller, &request).await?;
+    response.total.get_or_insert_default().prefix = prefix;
+    response.prefixes.retain_mut(|usage| namespace.strip_key(&mut usage.prefix));
+    Ok(response)
+}
+
+/// Callers without a token lose their permissions.
+async fn auth_enable(
+    proxy: &Proxy,
+    caller: &Caller,
+    request: pb::AuthEnableRequest,
+) -> Result<pb::AuthEnableResponse, Error> {
+    let _invalidation = proxy.kv.invalidate_all_on_drop();
+    let response = proxy.upstream.call(Method::AuthEnable, caller, &request).await;
+    response.inspect(|_| proxy.kv.leasing.iter().for_each(|leasing| leasing.reset()))
 }

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb as pb;
-use service::Error;
+use service::{Error, Method};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::upstream::{ANONYMOUS, KEEP_ALIVE, LEASE_GRANT, LEASE_REVOKE, Upstream};
+use crate::upstream::{ANONYMOUS, Upstream};
 
 /// The pause before one of the proxy's own requests is repeated.
 pub const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -32,7 +32,7 @@ impl Session {
     pub async fn grant(upstream: &Arc<Upstream>, ttl: i64) -> Result<Self, Error> {
         let (sent_at, request) = (Instant::now(), pb::LeaseGrantRequest { ttl, id: 0 });
         let granted: pb::LeaseGrantResponse =
-            bounded(upstream.call(LEASE_GRANT, ANONYMOUS, &request)).await?;
+            bounded(upstream.call(Method::LeaseGrant, ANONYMOUS, &request)).await?;
         let ttl = Duration::from_secs(granted.ttl.unsigned_abs());
         Ok(Self { upstream: Arc::clone(upstream), lease: granted.id, ttl, deadline: sent_at + ttl })
     }
@@ -43,7 +43,7 @@ impl Session {
         let request = pb::LeaseKeepAliveRequest { id: self.lease };
         loop {
             let sent_at = Instant::now();
-            match bounded(self.upstream.call(KEEP_ALIVE, ANONYMOUS, &request)).await {
+            match bounded(self.upstream.call(Method::LeaseKeepAlive, ANONYMOUS, &request)).await {
                 Ok(pb::LeaseKeepAliveResponse { ttl: 1.., .. }) => {
                     self.deadline = sent_at + self.ttl;
                     return Ok(());
@@ -59,6 +59,6 @@ impl Session {
     pub async fn close(self) {
         let request = pb::LeaseRevokeRequest { id: self.lease };
         let _: Result<pb::LeaseRevokeResponse, _> =
-            bounded(self.upstream.call(LEASE_REVOKE, ANONYMOUS, &request)).await;
+            bounded(self.upstream.call(Method::LeaseRevoke, ANONYMOUS, &request)).await;
     }
 }

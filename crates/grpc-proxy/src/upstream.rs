@@ -4,43 +4,20 @@ use bytes::Bytes;
 use client::{Relay, RelayCall, RelayStream, Safety};
 use prost::{Message, Name};
 use proto::error::Code;
-use service::{Caller, Error, Replies};
+use service::stream::Boxed;
+use service::{Caller, Error, Method, Replies, Retry};
 
 /// The responses of a forwarded stream that wait for the caller. One can be a few megabytes.
 const RESPONSES_MAX: usize = 4;
 
 /// A caller without credentials, which is how the proxy makes its own requests.
-pub const ANONYMOUS: &Caller =
-    &Caller { token: None, requires_leader: false, common_name: None, source: None };
-
-/// A gRPC method.
-#[derive(Clone, Copy)]
-pub struct Method {
-    path: &'static str,
-    safety: Safety,
-}
-
-impl Method {
-    /// A method that may be repeated.
-    pub const fn read(path: &'static str) -> Self {
-        Self { path, safety: Safety::Read }
-    }
-
-    /// A method that is never repeated.
-    pub const fn write(path: &'static str) -> Self {
-        Self { path, safety: Safety::Write }
-    }
-
-    fn by(self, caller: &Caller) -> RelayCall<'_> {
-        let (token, requires_leader) = (caller.token.as_deref(), caller.requires_leader);
-        RelayCall { path: self.path, safety: self.safety, token, requires_leader }
-    }
-}
-
-pub const KEEP_ALIVE: Method = Method::read("/etcdserverpb.Lease/LeaseKeepAlive");
-pub const LEASE_GRANT: Method = Method::write("/etcdserverpb.Lease/LeaseGrant");
-pub const LEASE_REVOKE: Method = Method::write("/etcdserverpb.Lease/LeaseRevoke");
-pub const MEMBER_LIST: Method = Method::read("/etcdserverpb.Cluster/MemberList");
+pub const ANONYMOUS: &Caller = &Caller {
+    token: None,
+    requires_leader: false,
+    common_name: None,
+    connection: None,
+    source: None,
+};
 
 /// The members behind the proxy.
 pub struct Upstream {
@@ -55,7 +32,19 @@ impl Upstream {
         caller: &Caller,
         request: &impl Message,
     ) -> Result<R, Error> {
-        decode(self.relay.unary(method.by(caller), encode(request)).await.map_err(to_error)?)
+        decode(self.call_encoded(method, caller, encode(request)).await?)
+    }
+
+    /// Boxed, so that the relay's large future is not part of the future of every RPC.
+    fn call_encoded<'a>(
+        &'a self,
+        method: Method,
+        caller: &'a Caller,
+        request: Bytes,
+    ) -> Boxed<'a, Result<Bytes, Error>> {
+        Box::pin(async move {
+            self.relay.unary(relay_call(method, caller), request).await.map_err(to_error)
+        })
     }
 
     /// Opens a stream on which more requests may follow.
@@ -65,7 +54,7 @@ impl Upstream {
         caller: &Caller,
         first: &impl Message,
     ) -> Result<RelayStream, Error> {
-        self.relay.stream(method.by(caller), encode(first), true).await.map_err(to_error)
+        self.relay.stream(relay_call(method, caller), encode(first), true).await.map_err(to_error)
     }
 
     /// Sends one request and forwards its responses through `convert`, at the caller's speed.
@@ -76,7 +65,7 @@ impl Upstream {
         request: &impl Message,
         convert: impl Fn(R) -> T + Send + 'static,
     ) -> Result<Replies<T>, Error> {
-        let stream = self.relay.stream(method.by(caller), encode(request), false).await;
+        let stream = self.relay.stream(relay_call(method, caller), encode(request), false).await;
         let mut stream = stream.map_err(to_error)?;
         let (sender, replies) = service::stream::replies_of(RESPONSES_MAX);
         tokio::spawn(async move {
@@ -94,6 +83,15 @@ impl Upstream {
         });
         Ok(replies)
     }
+}
+
+fn relay_call(method: Method, caller: &Caller) -> RelayCall<'_> {
+    let safety = match method.retry() {
+        Retry::Repeatable => Safety::Read,
+        Retry::Once => Safety::Write,
+    };
+    let (token, requires_leader) = (caller.token.as_deref(), caller.requires_leader);
+    RelayCall { path: method.path(), safety, token, requires_leader }
 }
 
 /// The next response of a stream; `None` at its end. Cancel safe.

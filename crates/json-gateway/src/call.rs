@@ -12,17 +12,17 @@ use std::task::{Poll, ready};
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt};
-use prost::{Message, Name};
 use prost_reflect::MessageDescriptor;
 use proto::error::Code;
-use service::{Caller, Error, Replies, Service};
+use service::dispatch::{AnyRequest, Encode};
+use service::{Caller, Error, Method, Replies, Service};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::input::{Chunks, Input, Transport};
 use crate::metadata::Metadata;
 use crate::metrics::CallMetrics;
-use crate::{Gateway, Route, json, routes};
+use crate::{Gateway, Route, json};
 
 /// Lease renewals of one stream that run concurrently, so that they share a round to the leader.
 const RENEWALS_MAX: usize = 128;
@@ -36,9 +36,9 @@ pub(crate) enum Output {
 }
 
 /// What the handler of a route works with.
-pub(crate) struct Call<S> {
-    pub(crate) service: Arc<S>,
-    pub(crate) caller: Caller,
+struct Call {
+    service: Arc<dyn Service>,
+    caller: Caller,
     /// Taken by the handler.
     input: Option<Input>,
     response: MessageDescriptor,
@@ -47,8 +47,8 @@ pub(crate) struct Call<S> {
 }
 
 /// Runs the route's RPC until its response is ready or its stream is open.
-pub(crate) async fn run<S: Service>(
-    gateway: Gateway<S>,
+pub(crate) async fn run(
+    gateway: Gateway,
     route: &Route,
     mut metadata: Metadata,
     transport: Transport,
@@ -68,44 +68,45 @@ pub(crate) async fn run<S: Service>(
     let output = tokio::select! {
         biased;
         error = expired(deadline) => Err(error),
-        output = routes::dispatch(route, &mut call) => output,
+        output = call.dispatch(route.method) => output,
     };
     output.inspect_err(|error| call.metrics.finish(error.code))
 }
 
-impl<S: Service> Call<S> {
-    pub(crate) async fn single_request<M>(&mut self) -> Result<M, Error>
-    where
-        M: Message + Name + Default + 'static,
-    {
-        let request: M = self.take_input().single().await?;
-        self.metrics.received(&request, request.encode_to_vec().into());
-        Ok(request)
+impl Call {
+    async fn dispatch(&mut self, method: Method) -> Result<Output, Error> {
+        match method {
+            Method::Watch => self.watch().await,
+            Method::LeaseKeepAlive => self.keep_alive(),
+            _ => self.single(method).await,
+        }
     }
 
-    pub(crate) fn respond(&self, response: &(impl Message + 'static)) -> Result<Output, Error> {
-        let encoded = response.encode_to_vec();
-        let body = render(&self.response, &encoded, "", "")?;
-        self.metrics.sent(response, encoded.len());
-        self.metrics.finish(Code::Ok);
-        Ok(Output::Unary(body))
-    }
-
-    pub(crate) async fn snapshot(&mut self) -> Result<Output, Error> {
-        let request = self.single_request().await?;
-        let responses = self.service.snapshot(&self.caller, request).await?;
-        Ok(self.stream(into_stream(responses), std::future::pending()))
-    }
-
-    pub(crate) async fn observe(&mut self) -> Result<Output, Error> {
-        let request = self.single_request().await?;
-        self.service.check_stream(&self.caller)?;
-        let responses = self.service.observe(&self.caller, request).await?;
-        Ok(self.stream(into_stream(responses), std::future::pending()))
+    /// Serves a method that takes one request.
+    async fn single(&mut self, method: Method) -> Result<Output, Error> {
+        let request = self.take_input().single(method).await?;
+        self.metrics.received(request.message().as_any(), encode(request.message()).into());
+        match request {
+            AnyRequest::Unary(request) => {
+                let response = request.call(&*self.service, &self.caller).await?;
+                let encoded = encode(&response);
+                let body = render(&self.response, &encoded, "", "")?;
+                self.metrics.sent(response.as_any(), encoded.len());
+                self.metrics.finish(Code::Ok);
+                Ok(Output::Unary(body))
+            }
+            AnyRequest::ServerStream(request) => {
+                if !method.rule().allows_learner() {
+                    self.service.check_stream(&self.caller)?;
+                }
+                let responses = request.call(&*self.service, &self.caller).await?;
+                Ok(self.stream(into_stream(responses), std::future::pending()))
+            }
+        }
     }
 
     /// The watches continue after the last request, until the client disconnects.
-    pub(crate) async fn watch(&mut self) -> Result<Output, Error> {
+    async fn watch(&mut self) -> Result<Output, Error> {
         self.service.check_stream(&self.caller)?;
         let (sender, responses) = self.service.watch(&self.caller).await?;
         let requests = self.take_input().into_stream(Arc::clone(&self.metrics));
@@ -124,7 +125,7 @@ impl<S: Service> Call<S> {
     }
 
     /// The stream finishes once the last request has its response.
-    pub(crate) async fn keep_alive(&mut self) -> Result<Output, Error> {
+    fn keep_alive(&mut self) -> Result<Output, Error> {
         self.service.check_stream(&self.caller)?;
         let requests = self.take_input().into_stream(Arc::clone(&self.metrics));
         let (service, caller) = (Arc::clone(&self.service), self.caller.clone());
@@ -147,7 +148,7 @@ impl<S: Service> Call<S> {
 
     /// Renders the responses until they end or fail, `failure` resolves, the deadline passes or the
     /// server aborts the stream.
-    fn stream<M: Message + 'static>(
+    fn stream<M: Encode>(
         &self,
         responses: impl Stream<Item = Result<M, Error>> + Send + 'static,
         failure: impl Future<Output = Error> + Send + 'static,
@@ -165,12 +166,12 @@ impl<S: Service> Call<S> {
         .boxed();
         let (message, metrics) = (self.response.clone(), Arc::clone(&self.metrics));
         let counter = Arc::clone(&metrics);
-        let encode = move |response: M| {
-            let encoded = response.encode_to_vec();
-            counter.sent(&response, encoded.len());
+        let encode_and_count = move |response: M| {
+            let encoded = encode(&response);
+            counter.sent(response.as_any(), encoded.len());
             encoded
         };
-        let mut responses = responses.map_ok(encode).boxed();
+        let mut responses = responses.map_ok(encode_and_count).boxed();
         let (mut aborted, mut is_finished) = (None, false);
         let lines = stream::poll_fn(move |context| {
             if is_finished {
@@ -198,6 +199,12 @@ impl<S: Service> Call<S> {
         });
         Output::Stream(lines.boxed())
     }
+}
+
+fn encode(message: &dyn Encode) -> Vec<u8> {
+    let mut encoded = Vec::with_capacity(message.size());
+    message.append_to(&mut encoded);
+    encoded
 }
 
 fn into_stream<M>(mut responses: Replies<M>) -> impl Stream<Item = Result<M, Error>> {

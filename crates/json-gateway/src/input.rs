@@ -9,7 +9,8 @@ use prost::{Message, Name};
 use prost_reflect::MessageDescriptor;
 use proto::error::{Code, Error as EtcdError};
 use proto::etcdserverpb::TxnRequest;
-use service::Error;
+use service::dispatch::AnyRequest;
+use service::{Error, Method};
 
 use crate::json::{self, Splitter};
 use crate::metrics::CallMetrics;
@@ -61,12 +62,15 @@ impl Input {
 
     /// The request of a method that takes one. As in Go, an empty body is an empty message and
     /// whatever follows the first JSON value is ignored.
-    pub(crate) async fn single<M: Message + Name + Default>(mut self) -> Result<M, Error> {
+    pub(crate) async fn single(mut self, method: Method) -> Result<AnyRequest, Error> {
         let encoded = self.next_encoded().await;
         if self.transport == Transport::Http {
             self.discard_rest().await?;
         }
-        self.decode(encoded?.unwrap_or_default())
+        let encoded = encoded?.unwrap_or_default();
+        let request = AnyRequest::decode(method, encoded.into()).map_err(undecodable)?;
+        self.check_size(request.message().size())?;
+        Ok(request)
     }
 
     /// The requests of a client stream. An error is the last item.
@@ -105,15 +109,18 @@ impl Input {
     }
 
     fn decode<M: Message + Name + Default>(&self, encoded: Vec<u8>) -> Result<M, Error> {
-        let message: M = proto::decode(encoded)
-            .map_err(|error| Error::new(Code::InvalidArgument, error.to_string()))?;
-        // The transcoder's output is not canonical, so its length is not what gRPC would carry.
-        match message.encoded_len() {
-            size if size > self.message_bytes_max => {
-                Err(Error::message_too_large(size, self.message_bytes_max))
-            }
-            _ => Ok(message),
+        let message: M = proto::decode(encoded).map_err(undecodable)?;
+        self.check_size(message.encoded_len())?;
+        Ok(message)
+    }
+
+    /// Checks the size of a decoded message. The transcoder's output is not canonical, so its
+    /// length is not what gRPC would carry.
+    fn check_size(&self, size: usize) -> Result<(), Error> {
+        if size > self.message_bytes_max {
+            return Err(Error::message_too_large(size, self.message_bytes_max));
         }
+        Ok(())
     }
 
     async fn discard_rest(&mut self) -> Result<(), Error> {
@@ -135,4 +142,8 @@ impl Input {
             _ => Error::new(Code::InvalidArgument, error.to_string()),
         }
     }
+}
+
+fn undecodable(error: proto::DecodeError) -> Error {
+    Error::new(Code::InvalidArgument, error.to_string())
 }

@@ -1,13 +1,9 @@
-//! The route table: which path calls which RPC.
+//! Which path calls which RPC, derived from [`service::table`].
 
 use std::sync::LazyLock;
 
-use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
 use prost_reflect::{DescriptorPool, MethodDescriptor};
-use service::Service;
-
-use crate::call::{Call, Output};
+use service::Method;
 
 static DESCRIPTORS: LazyLock<DescriptorPool> = LazyLock::new(|| {
     DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).expect("the build compiled the descriptors")
@@ -18,10 +14,8 @@ static DESCRIPTORS: LazyLock<DescriptorPool> = LazyLock::new(|| {
 pub struct Route {
     /// For example `/v3/kv/range`.
     pub path: &'static str,
-    /// The full name of the gRPC service, for example `etcdserverpb.KV`.
-    pub service: &'static str,
-    /// The gRPC method, for example `Range`.
-    pub method: &'static str,
+    /// The RPC that the path calls.
+    pub method: Method,
 }
 
 impl Route {
@@ -32,113 +26,24 @@ impl Route {
     /// The method's descriptor, which gives its message types and whether it streams.
     #[must_use]
     pub fn descriptor(&self) -> MethodDescriptor {
-        let service = DESCRIPTORS.get_service_by_name(self.service);
+        let service = DESCRIPTORS.get_service_by_name(self.method.service());
         service
-            .and_then(|service| service.methods().find(|method| method.name() == self.method))
+            .and_then(|service| service.methods().find(|rpc| rpc.name() == self.method.name()))
             .expect("every route names a method of the .proto files")
     }
 }
 
-/// The body of a handler, by the shape of the RPC.
-macro_rules! handler {
-    ($call:ident, unary $name:ident) => {{
-        let request = $call.single_request().await?;
-        let response = $call.service.$name(&$call.caller, request).await?;
-        $call.respond(&response)
-    }};
-    ($call:ident, stream $name:ident) => {
-        $call.$name().await
-    };
-}
-
-/// Declares [`ROUTES`] and [`dispatch`] from one table.
 macro_rules! routes {
-    ($($service:literal { $($method:literal $shape:ident $name:ident: $($path:literal),+;)* })*) => {
+    ($($service:literal { $(
+        $method:ident($grpc_name:literal, $kind:tt, $rule:tt, $retry:tt, [$($path:literal),*])
+        $(=> $name:ident($request:ty) -> $reply:ty, $handler:path, $proxy:ident)?;
+    )* })*) => {
         /// Every route of the gateway. Three lease methods have a second, older path.
-        pub const ROUTES: &[Route] = &[
-            $($($(Route { path: $path, service: $service, method: $method },)+)*)*
-        ];
-
-        /// Runs the route's RPC.
-        pub(crate) fn dispatch<'a, S: Service>(
-            route: &Route,
-            call: &'a mut Call<S>,
-        ) -> BoxFuture<'a, Result<Output, service::Error>> {
-            match route.path {
-                $($($($path)|+ => async move { handler!(call, $shape $name) }.boxed(),)*)*
-                path => unreachable!("{path} is not in the route table"),
-            }
-        }
+        pub const ROUTES: &[Route] = &[$($($(Route { path: $path, method: Method::$method },)*)*)*];
     };
 }
 
-routes! {
-    "etcdserverpb.KV" {
-        "Range" unary range: "/v3/kv/range";
-        "Put" unary put: "/v3/kv/put";
-        "DeleteRange" unary delete_range: "/v3/kv/deleterange";
-        "Txn" unary txn: "/v3/kv/txn";
-        "Compact" unary compact: "/v3/kv/compaction";
-    }
-    "etcdserverpb.Watch" {
-        "Watch" stream watch: "/v3/watch";
-    }
-    "etcdserverpb.Lease" {
-        "LeaseGrant" unary lease_grant: "/v3/lease/grant";
-        "LeaseRevoke" unary lease_revoke: "/v3/lease/revoke", "/v3/kv/lease/revoke";
-        "LeaseKeepAlive" stream keep_alive: "/v3/lease/keepalive";
-        "LeaseTimeToLive" unary lease_time_to_live:
-            "/v3/lease/timetolive", "/v3/kv/lease/timetolive";
-        "LeaseLeases" unary lease_leases: "/v3/lease/leases", "/v3/kv/lease/leases";
-    }
-    "etcdserverpb.Cluster" {
-        "MemberAdd" unary member_add: "/v3/cluster/member/add";
-        "MemberRemove" unary member_remove: "/v3/cluster/member/remove";
-        "MemberUpdate" unary member_update: "/v3/cluster/member/update";
-        "MemberList" unary member_list: "/v3/cluster/member/list";
-        "MemberPromote" unary member_promote: "/v3/cluster/member/promote";
-    }
-    "etcdserverpb.Maintenance" {
-        "Alarm" unary alarm: "/v3/maintenance/alarm";
-        "Status" unary status: "/v3/maintenance/status";
-        "Defragment" unary defragment: "/v3/maintenance/defragment";
-        "Hash" unary hash: "/v3/maintenance/hash";
-        "HashKV" unary hash_kv: "/v3/maintenance/hashkv";
-        "Snapshot" stream snapshot: "/v3/maintenance/snapshot";
-        "MoveLeader" unary move_leader: "/v3/maintenance/transfer-leadership";
-        "Downgrade" unary downgrade: "/v3/maintenance/downgrade";
-    }
-    "etcdserverpb.Auth" {
-        "AuthEnable" unary auth_enable: "/v3/auth/enable";
-        "AuthDisable" unary auth_disable: "/v3/auth/disable";
-        "AuthStatus" unary auth_status: "/v3/auth/status";
-        "Authenticate" unary authenticate: "/v3/auth/authenticate";
-        "UserAdd" unary user_add: "/v3/auth/user/add";
-        "UserGet" unary user_get: "/v3/auth/user/get";
-        "UserList" unary user_list: "/v3/auth/user/list";
-        "UserDelete" unary user_delete: "/v3/auth/user/delete";
-        "UserChangePassword" unary user_change_password: "/v3/auth/user/changepw";
-        "UserGrantRole" unary user_grant_role: "/v3/auth/user/grant";
-        "UserRevokeRole" unary user_revoke_role: "/v3/auth/user/revoke";
-        "RoleAdd" unary role_add: "/v3/auth/role/add";
-        "RoleGet" unary role_get: "/v3/auth/role/get";
-        "RoleList" unary role_list: "/v3/auth/role/list";
-        "RoleDelete" unary role_delete: "/v3/auth/role/delete";
-        "RoleGrantPermission" unary role_grant_permission: "/v3/auth/role/grant";
-        "RoleRevokePermission" unary role_revoke_permission: "/v3/auth/role/revoke";
-    }
-    "v3lockpb.Lock" {
-        "Lock" unary lock: "/v3/lock/lock";
-        "Unlock" unary unlock: "/v3/lock/unlock";
-    }
-    "v3electionpb.Election" {
-        "Campaign" unary campaign: "/v3/election/campaign";
-        "Proclaim" unary proclaim: "/v3/election/proclaim";
-        "Leader" unary leader: "/v3/election/leader";
-        "Observe" stream observe: "/v3/election/observe";
-        "Resign" unary resign: "/v3/election/resign";
-    }
-}
+service::with_rpc_table!(routes);
 
 #[cfg(test)]
 mod tests {
@@ -147,6 +52,34 @@ mod tests {
     use prost_reflect::Kind;
 
     use super::*;
+
+    #[test]
+    fn rpc_table_matches_the_proto_files() {
+        let declared = DESCRIPTORS.services().map(|service| service.methods().len());
+        assert_eq!(Method::ALL.len(), declared.sum::<usize>());
+        let paths: BTreeSet<_> = Method::ALL.iter().map(|method| method.path()).collect();
+        assert_eq!(paths.len(), Method::ALL.len());
+        for &method in Method::ALL {
+            let rpc = Route { path: "", method }.descriptor();
+            let streams = match method.kind() {
+                service::Kind::Unary => (false, false),
+                service::Kind::ServerStream => (false, true),
+                service::Kind::BidiStream => (true, true),
+            };
+            assert_eq!(
+                (rpc.is_client_streaming(), rpc.is_server_streaming()),
+                streams,
+                "{method:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn no_path_has_two_routes() {
+        for route in ROUTES {
+            assert_eq!(Route::find(route.path), Some(route));
+        }
+    }
 
     #[test]
     fn every_etcd_method_but_range_stream_has_a_route() {

@@ -18,24 +18,22 @@ use crate::{Metrics, Route, call, websocket};
 const OVERHEAD_BYTES: usize = 512 << 10;
 
 /// The JSON gateway of a member. Cheap to clone.
-pub struct Gateway<S> {
-    pub(crate) service: Arc<S>,
+#[derive(Clone)]
+pub struct Gateway {
+    pub(crate) service: Arc<dyn Service>,
     pub(crate) metrics: Arc<dyn Metrics>,
     /// The limit on a request message in its protobuf encoding.
     pub(crate) message_bytes_max: usize,
 }
 
-impl<S> Clone for Gateway<S> {
-    fn clone(&self) -> Self {
-        let (service, metrics) = (Arc::clone(&self.service), Arc::clone(&self.metrics));
-        Self { service, metrics, message_bytes_max: self.message_bytes_max }
-    }
-}
-
-impl<S: Service> Gateway<S> {
+impl Gateway {
     /// A gateway to `service`. `request_bytes_max` is `--max-request-bytes`.
     #[must_use]
-    pub fn new(service: Arc<S>, request_bytes_max: usize, metrics: Arc<dyn Metrics>) -> Self {
+    pub fn new(
+        service: Arc<impl Service>,
+        request_bytes_max: usize,
+        metrics: Arc<dyn Metrics>,
+    ) -> Self {
         let message_bytes_max = request_bytes_max.saturating_add(OVERHEAD_BYTES);
         Self { service, metrics, message_bytes_max }
     }

@@ -18,7 +18,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Status
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
 use proto::error::Code;
-use service::{Caller, Error, Service};
+use service::{Caller, Error};
 use tokio::sync::mpsc;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
@@ -43,8 +43,8 @@ pub(crate) fn is_upgrade(headers: &HeaderMap) -> bool {
 }
 
 /// Responds to the opening handshake and serves the socket in a task of its own.
-pub(crate) fn accept<S: Service, B>(
-    gateway: Gateway<S>,
+pub(crate) fn accept<B>(
+    gateway: Gateway,
     route: &'static Route,
     remote: service::Remote,
     mut request: Request<B>,
@@ -76,12 +76,7 @@ pub(crate) fn accept<S: Service, B>(
     Ok(response.body(Body::empty()).expect("the headers are valid"))
 }
 
-async fn serve<S: Service>(
-    gateway: Gateway<S>,
-    route: &'static Route,
-    metadata: Metadata,
-    upgrade: OnUpgrade,
-) {
+async fn serve(gateway: Gateway, route: &'static Route, metadata: Metadata, upgrade: OnUpgrade) {
     let Ok(connection) = upgrade.await else { return };
     let bytes_max = Some(input::json_bytes_max(gateway.message_bytes_max));
     let config = WebSocketConfig::default()

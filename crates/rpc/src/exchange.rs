@@ -10,9 +10,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use http2::{Connection, Exchange, Stream, block};
 use proto::error::{Code, Error as EtcdError, Status};
+use service::{Kind, Method};
 
 use crate::handlers::{self, Channel, Reply, ReplyFuture, ResponseStream};
-use crate::methods::{Kind, Method};
 use crate::metrics::calls::Call;
 use crate::scope::Scope;
 use crate::wire::codec::PREFIX_BYTES;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use activity::{Activity, Source};
-use service::{Caller, DynService, Remote};
+use service::{Caller, Remote, Service};
 
 use crate::metrics::calls::Calls;
 use crate::metrics::traffic::Traffic;
@@ -22,7 +22,7 @@ pub struct Settings {
 
 /// What all connections share.
 pub(crate) struct Shared {
-    pub(crate) service: Arc<dyn DynService>,
+    pub(crate) service: Arc<dyn Service>,
     pub(crate) settings: Settings,
     pub(crate) calls: Calls,
     pub(crate) traffic: Traffic,
@@ -46,7 +46,7 @@ impl Scope {
         Arc::new(Self { shared: Arc::clone(shared), remote, caller, source })
     }
 
-    pub(crate) fn service(&self) -> &dyn DynService {
+    pub(crate) fn service(&self) -> &dyn Service {
         &*self.shared.service
     }
 }

@@ -8,11 +8,11 @@ use activity::Activity;
 use env::RealClock;
 use http2::Head;
 use proto::error::{Error as EtcdError, Status};
-use service::{Caller, DynService, Remote};
+use service::{Caller, ConnectionId, Kind, Method, Remote, Service};
 use telemetry::Registry;
 
 use crate::exchange::GrpcExchange;
-use crate::methods::{Kind, Method, names};
+use crate::methods::{named, names};
 use crate::metrics::calls::Calls;
 use crate::metrics::foreign::ForeignCall;
 use crate::metrics::traffic::{Traffic, VersionCounters};
@@ -28,44 +28,35 @@ const OVERHEAD_BYTES: usize = 512 << 10;
 pub struct Grpc(Arc<Shared>);
 
 impl Grpc {
-    /// Creates the services on top of an API, and registers their metrics.
+    /// Creates the services on top of an API, and registers their metrics. A member passes its
+    /// `activity`, which counts the calls and whose timeline shows where a slow one waited.
     #[must_use]
-    pub fn new(service: Arc<impl DynService>, settings: Settings, registry: &Registry) -> Self {
+    pub fn new(
+        service: Arc<impl Service>,
+        settings: Settings,
+        activity: Option<Arc<Activity>>,
+        registry: &Registry,
+    ) -> Self {
         let traffic = Traffic::new(registry);
         let calls = Calls::new(registry, settings.handling_times);
-        let activity = Arc::new(Activity::new(Arc::new(RealClock::new())));
+        let activity =
+            activity.unwrap_or_else(|| Arc::new(Activity::new(Arc::new(RealClock::new()))));
         Self(Arc::new(Shared { service, settings, calls, traffic, activity }))
     }
 
-    /// Counts the calls in a member's activity, whose timeline tells where a slow one waited.
-    ///
-    /// # Panics
-    /// If the services have been cloned.
-    #[must_use]
-    pub fn with_activity(mut self, activity: Arc<Activity>) -> Self {
-        Arc::get_mut(&mut self.0).expect("the services are not shared yet").activity = activity;
-        self
-    }
-
     /// Counts the start of a call that arrives by another transport, and sets the caller's source.
-    /// `None` for an unknown method.
     #[must_use]
-    pub fn start_call(
-        &self,
-        (service, method): (&str, &str),
-        remote: Remote,
-        caller: &mut Caller,
-    ) -> Option<ForeignCall> {
-        let method = Method::named(service, method).ok()?;
+    pub fn start_call(&self, method: Method, remote: Remote, caller: &mut Caller) -> ForeignCall {
         let scope = Scope::new(&self.0, remote, Caller::default());
         caller.source = Some(Arc::clone(&scope.source));
-        Some(ForeignCall::start(scope, method))
+        ForeignCall::start(scope, method)
     }
 
     /// The services for one connection.
     #[must_use]
     pub fn session(&self, remote: Remote) -> Session {
-        let scope = Scope::new(&self.0, remote, Caller::default());
+        let caller = Caller { connection: Some(ConnectionId::unique()), ..Caller::default() };
+        let scope = Scope::new(&self.0, remote, caller);
         Session { scope, versions: VersionCounters::default() }
     }
 }
@@ -103,7 +94,7 @@ impl Session {
             None => {
                 let path = String::from_utf8_lossy(path);
                 let (service, name) = names(&path)?;
-                Method::named(service, name)
+                named(service, name)
             }
         };
         let kind = method.as_ref().map_or(Kind::Unary, |method| method.kind());
@@ -116,14 +107,46 @@ impl Session {
 
     fn scope_of(&mut self, head: &CallHead<'_>) -> Arc<Scope> {
         let Scope { shared, remote, caller, .. } = &*self.scope;
-        let common_name = remote.common_name().filter(|_| !head.is_from_gateway);
-        let (token, requires_leader) = (head.token(), head.requires_leader());
-        let latest = (caller.token.as_deref(), caller.requires_leader, caller.common_name.as_ref());
-        if latest != (token, requires_leader, common_name) {
-            let (token, common_name) = (token.map(str::to_owned), common_name.cloned());
-            let caller = Caller { token, requires_leader, common_name, source: None };
+        if let Some(caller) = changed_caller(caller, remote, head) {
             self.scope = Scope::new(shared, remote.clone(), caller);
         }
         Arc::clone(&self.scope)
+    }
+}
+
+/// The caller of a call, unless it is the same as the connection's `latest`.
+fn changed_caller(latest: &Caller, remote: &Remote, head: &CallHead<'_>) -> Option<Caller> {
+    let common_name = remote.common_name().filter(|_| !head.is_from_gateway);
+    let (token, requires_leader) = (head.token(), head.requires_leader());
+    let known = (latest.token.as_deref(), latest.requires_leader, latest.common_name.as_ref());
+    (known != (token, requires_leader, common_name)).then(|| Caller {
+        token: token.map(str::to_owned),
+        requires_leader,
+        common_name: common_name.cloned(),
+        connection: latest.connection,
+        source: None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use http2::Meaning;
+
+    use super::*;
+
+    #[test]
+    fn connection_id_survives_changes_of_metadata() {
+        let (remote, connection) = (Remote::new("@"), Some(ConnectionId::unique()));
+        let mut caller = Caller { connection, ..Caller::default() };
+        for (name, value) in [("token", "a"), ("token", "b"), ("hasleader", "true")] {
+            let headers = [
+                Metadata::parse(b"content-type", b"application/grpc"),
+                Metadata::parse(name.as_bytes(), value.as_bytes()),
+            ];
+            let head = CallHead::new(headers.iter()).unwrap();
+            caller = changed_caller(&caller, &remote, &head).unwrap();
+            assert_eq!(caller.connection, connection);
+            assert_eq!(changed_caller(&caller, &remote, &head), None);
+        }
     }
 }

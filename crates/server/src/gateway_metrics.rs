@@ -17,8 +17,8 @@ struct GatewayCall(Mutex<ForeignCall>);
 
 impl json_gateway::Metrics for GatewayMetrics {
     fn start(&self, route: &Route, remote: Remote, caller: &mut Caller) -> Box<dyn CallMetrics> {
-        let call = self.0.start_call((route.service, route.method), remote, caller);
-        Box::new(GatewayCall(Mutex::new(call.expect("every route is a gRPC method"))))
+        let call = self.0.start_call(route.method, remote, caller);
+        Box::new(GatewayCall(Mutex::new(call)))
     }
 }
 

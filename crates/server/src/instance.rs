@@ -6,16 +6,15 @@ use std::sync::Arc;
 use config::Config;
 use diagnostics::Tracer;
 use env::Disk;
-use httpd::{Endpoints, Limits};
+use httpd::Limits;
 use node::{Member, Node};
-use telemetry::Registry;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::deployment::Deployment;
 use crate::listeners::{self, ClientListeners, Listeners};
 use crate::peers::PeerService;
-use crate::router::Routes;
+use crate::router::{OptionalHandlers, Routes};
 use crate::runtimes::within;
 use crate::transport_security::TransportSecurity;
 use crate::{Environment, Error, go_error_text, member, metrics};
@@ -85,10 +84,11 @@ impl Instance {
         let deployment = Deployment::new(&clients, &peers, &metrics, &security);
         let api = api::Server::new(node.clone(), member::api_settings(config));
         let api = Arc::new(api.with_deployment(deployment));
-        let routes = routes(config, environment, Arc::clone(&api), &security, &registry);
         let v2 = member::v2_api(config, &node, &api, &transport, &registry);
         let console = crate::console_source::console(config, &node, &api);
-        let routes = routes.with_optional(tracer.clone(), v2, console);
+        let optional = OptionalHandlers { v2, console, tracer: tracer.clone() };
+        let cert_auth = security.common_names_are_users();
+        let routes = Routes::new(config, environment, api.clone(), optional, cert_auth, &registry);
         let (close_others, others_closed) = watch::channel(false);
         let limits = listeners::limits(config);
 
@@ -175,7 +175,7 @@ impl Instance {
         }
     }
 
-    /// Aborts all connections and joins the threads of a member that has failed.
+    /// Aborts all connections and joins the threads of the member.
     pub async fn abort(mut self) {
         self.client_tasks.shutdown().await;
         self.other_tasks.shutdown().await;
@@ -188,7 +188,7 @@ impl Instance {
 /// which is what an unmounted disk looks like.
 fn check_data_dir(config: &Config, disk: &dyn Disk) -> Result<(), Error> {
     for dir in [&config.data_dir].into_iter().chain(&config.wal_dir) {
-        if let (Ok(target), Ok(false)) = (dir.read_link(), dir.try_exists()) {
+        if let (Ok(target), Ok(false)) = (disk.read_link(dir), disk.exists(dir)) {
             let (dir, target) = (dir.display(), target.display());
             let reason = format!("{dir} is a symbolic link to {target}, which does not exist");
             return Err(Error::Start(reason));
@@ -202,20 +202,6 @@ fn check_data_dir(config: &Config, disk: &dyn Disk) -> Result<(), Error> {
         ))),
         _ => Ok(()),
     }
-}
-
-/// Builds the handlers of the client and metrics listeners.
-fn routes(
-    config: &Config,
-    environment: &Environment,
-    api: Arc<api::Server>,
-    security: &TransportSecurity,
-    registry: &Registry,
-) -> Routes {
-    let command_line = environment.command_line.clone();
-    let variables = move || metrics::debug_variables(&command_line);
-    let endpoints = Endpoints::new(Arc::clone(&api), registry.clone(), variables);
-    Routes::new(config, environment, api, endpoints, security.common_names_are_users(), registry)
 }
 
 /// Runs `serve` once the member is ready, unless the client listeners are closed first.

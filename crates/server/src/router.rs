@@ -25,7 +25,7 @@ use v2http::V2Api;
 use crate::access::{self, AccessControl};
 use crate::console_source::ConsoleSource;
 use crate::gateway_metrics::GatewayMetrics;
-use crate::{Environment, http2_debug};
+use crate::{Environment, http2_debug, metrics};
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 type ResponseBody = UnsyncBoxBody<Bytes, BoxError>;
@@ -63,7 +63,7 @@ struct Handlers {
     api: Arc<api::Server>,
     grpc: Grpc,
     /// `None` with `--enable-grpc-gateway=false`.
-    gateway: Option<Gateway<api::Server>>,
+    gateway: Option<Gateway>,
     /// `None` without `--enable-v2`.
     v2: Option<Arc<V2Api<api::Server>>>,
     /// `None` without `--enable-ui`.
@@ -80,21 +80,31 @@ struct Handlers {
     tracer: Option<Tracer>,
 }
 
+/// The handlers that flags enable and that need more of the member than its API.
+pub struct OptionalHandlers {
+    pub v2: Option<V2Api<api::Server>>,
+    pub console: Option<Console<ConsoleSource>>,
+    pub tracer: Option<Tracer>,
+}
+
 impl Routes {
     pub fn new(
         config: &Config,
         environment: &Environment,
         api: Arc<api::Server>,
-        endpoints: Endpoints<api::Server>,
+        optional: OptionalHandlers,
         common_names_are_users: bool,
         registry: &Registry,
     ) -> Self {
+        let command_line = environment.command_line.clone();
+        let variables = move || metrics::debug_variables(&command_line);
+        let endpoints = Endpoints::new(Arc::clone(&api), registry.clone(), variables);
         let settings = rpc::Settings {
             request_bytes_max: usize::try_from(config.max_request_bytes).unwrap_or(usize::MAX),
             slow_call: config.warning_unary_request_duration,
             handling_times: config.extensive_metrics,
         };
-        let grpc = Grpc::new(Arc::clone(&api), settings, registry).with_activity(api.counters());
+        let grpc = Grpc::new(Arc::clone(&api), settings, Some(api.counters()), registry);
         let gateway = config.enable_grpc_gateway.then(|| {
             let metrics = Arc::new(GatewayMetrics(grpc.clone()));
             Gateway::new(Arc::clone(&api), settings.request_bytes_max, metrics)
@@ -103,30 +113,16 @@ impl Routes {
             api,
             grpc,
             gateway,
-            v2: None,
-            console: None,
+            v2: optional.v2.map(Arc::new),
+            console: optional.console.map(Arc::new),
             access: AccessControl::new(config),
             metrics_endpoints: endpoints.for_metrics(),
             client_endpoints: endpoints,
             common_names_are_users,
             http2_debug: environment.http2_debug,
             profiles: config.diagnostics.pprof.then(|| Profiles::new(&environment.command_line)),
-            tracer: None,
+            tracer: optional.tracer,
         }))
-    }
-
-    /// Adds the handlers that flags enable. Must be called before the routes are cloned.
-    pub fn with_optional(
-        mut self,
-        tracer: Option<Tracer>,
-        v2: Option<V2Api<api::Server>>,
-        console: Option<Console<ConsoleSource>>,
-    ) -> Self {
-        let handlers = Arc::get_mut(&mut self.0).expect("the routes are not shared yet");
-        handlers.tracer = tracer;
-        handlers.v2 = v2.map(Arc::new);
-        handlers.console = console.map(Arc::new);
-        self
     }
 
     /// The handlers of one connection: its HTTP service, and the function that opens its gRPC calls.
@@ -182,7 +178,7 @@ pub struct Router {
 
 /// The handler of a request that is not gRPC, and what it needs besides the head.
 enum Call {
-    Gateway { gateway: Gateway<api::Server>, path: String, body: RequestBody },
+    Gateway { gateway: Gateway, path: String, body: RequestBody },
     V2 { v2: Arc<V2Api<api::Server>>, body: RequestBody },
     Console { console: Arc<Console<ConsoleSource>>, body: RequestBody },
     Endpoint,

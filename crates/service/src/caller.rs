@@ -1,6 +1,20 @@
 //! The caller of a request, as the transport identified it.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// Identifies a client connection. Its address does not: the clients of a unix socket share one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct ConnectionId(u64);
+
+impl ConnectionId {
+    /// An ID that this process has not used before.
+    #[must_use]
+    pub fn unique() -> Self {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        Self(NEXT.fetch_add(1, Ordering::Relaxed))
+    }
+}
 
 /// The remote end of a connection. A transport attaches it to each request.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -47,6 +61,8 @@ pub struct Caller {
     /// The common name of the client's verified certificate, which is the user if there is no
     /// token. Never set for the JSON gateway.
     pub common_name: Option<Arc<str>>,
+    /// The gRPC connection, whose calls share limits whatever their metadata.
+    pub connection: Option<ConnectionId>,
     /// Where the transport counts the caller's requests. The API adds what only it knows.
     pub source: Option<Arc<activity::Source>>,
 }
@@ -58,6 +74,7 @@ impl std::fmt::Debug for Caller {
             .field("token", &self.token.as_ref().map(|_| "<redacted>"))
             .field("requires_leader", &self.requires_leader)
             .field("common_name", &self.common_name)
+            .field("connection", &self.connection)
             .field("source", &self.source)
             .finish()
     }

@@ -2,23 +2,28 @@
 //!
 //! `rpc`, `json-gateway` and `httpd` serve a [`Service`]; `api` implements it for a member, and
 //! `grpc-proxy` for a proxy. This crate also has what implementations share: the [`check`]s of
-//! requests, and the Lock and Election services as [`recipes`].
+//! requests, and the Lock and Election services as [`recipes`]. Each RPC is declared once, in the
+//! [`table`].
 //!
 //! Invariant: streams buffer at most [`stream::STREAM_MESSAGES_MAX`] messages.
 
 mod caller;
 pub mod check;
 mod chunked;
+pub mod dispatch;
 mod health;
+mod method;
 mod overlap;
 pub mod recipes;
 mod service;
 pub mod stream;
+pub mod table;
 
-pub use crate::service::{DynService, Service};
-pub use caller::{Caller, Remote};
+pub use crate::service::{Service, WatchStream};
+pub use caller::{Caller, ConnectionId, Remote};
 pub use chunked::{ChunkedRange, RangeReply};
 pub use health::{Health, Read, Versions};
+pub use method::{Kind, Method, Retry, Rule};
 pub use proto::error::Status as Error;
 pub use proto::inspection::{Child, Children, KeyHistory, KeyRevision, Sample, User};
 pub use stream::{Replies, Requests, replies, requests};

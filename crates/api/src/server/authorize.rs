@@ -12,30 +12,7 @@ use apply::View;
 use proto::error::Error as EtcdError;
 
 use crate::server::Server;
-use service::{Caller, Error};
-
-/// What an RPC requires of its caller.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Rule {
-    /// No requirement: the RPC is the login.
-    Open,
-    /// No token is required, but a token that is sent must be valid.
-    Guest,
-    /// Read or write permission on the request's keys, which is checked where the keys are known.
-    Keys,
-    /// Each API call that the recipe makes is authorized separately, with the same token.
-    Recipe,
-    /// Like `Keys` or `User`, and also served by a learner.
-    LearnerToo,
-    /// Any authenticated user.
-    User,
-    /// A user with the root role.
-    Root,
-    /// Like `Root`, and also served by a learner.
-    LearnerRoot,
-    /// Each message of the stream is authorized separately.
-    Stream,
-}
+use service::{Caller, Error, Rule};
 
 /// A caller that has met the RPC's rule.
 #[derive(Clone, Debug)]
@@ -143,8 +120,7 @@ impl Server {
     /// Checks whether this member serves the call at all: learner status and the leader
     /// requirement.
     pub(crate) fn check_member(&self, caller: &Caller, rule: Rule) -> Result<(), Error> {
-        let on_learner = matches!(rule, Rule::LearnerToo | Rule::LearnerRoot);
-        if !on_learner && self.node.is_learner() {
+        if !rule.allows_learner() && self.node.is_learner() {
             return Err(EtcdError::NotSupportedForLearner.into());
         }
         if caller.requires_leader && !self.node.has_leader() {

@@ -8,11 +8,10 @@ use ::auth::Access;
 use bytes::Bytes;
 use mvcc::ReadView;
 use proto::error::Error as EtcdError;
-use service::{Caller, Children, Error, KeyHistory, Sample, User};
+use service::{Caller, Children, Error, KeyHistory, Rule, Sample, User};
 use types::KeyRange;
 
 use crate::server::Server;
-use crate::server::authorize::Rule;
 use crate::server::read::read_error;
 
 /// The most entries of a page.

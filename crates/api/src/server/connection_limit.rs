@@ -4,14 +4,14 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-use service::Caller;
+use service::{Caller, ConnectionId};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Gives each connection the same number of permits.
 pub(crate) struct ConnectionLimit {
     permits: usize,
-    /// By the address of the connection's source. A semaphore lives while it has users.
-    semaphores: Mutex<BTreeMap<usize, Weak<Semaphore>>>,
+    /// A semaphore lives while it has users.
+    semaphores: Mutex<BTreeMap<ConnectionId, Weak<Semaphore>>>,
 }
 
 impl ConnectionLimit {
@@ -21,11 +21,10 @@ impl ConnectionLimit {
 
     /// Waits for a permit. A caller without a connection needs none.
     pub(crate) async fn acquire(&self, caller: &Caller) -> Option<OwnedSemaphorePermit> {
-        let connection = Arc::as_ptr(caller.source.as_ref()?).addr();
-        self.semaphore(connection).acquire_owned().await.ok()
+        self.semaphore(caller.connection?).acquire_owned().await.ok()
     }
 
-    fn semaphore(&self, connection: usize) -> Arc<Semaphore> {
+    fn semaphore(&self, connection: ConnectionId) -> Arc<Semaphore> {
         let mut semaphores = self.semaphores.lock().unwrap_or_else(PoisonError::into_inner);
         semaphores.get(&connection).and_then(Weak::upgrade).unwrap_or_else(|| {
             let semaphore = Arc::new(Semaphore::new(self.permits));

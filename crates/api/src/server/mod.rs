@@ -1,7 +1,7 @@
 //! The API implemented on top of a member.
 //!
-//! One table implements [`Service`]. Each row has an RPC, the rule that its caller must meet first,
-//! and its handler. A method without a row does not compile, so no RPC is served without a rule.
+//! [`Service`] is implemented from [`service::table`]: each method checks the rule of its row and
+//! then calls the row's handler, so no RPC is served without a rule.
 
 mod auth;
 mod authorize;
@@ -27,14 +27,13 @@ use std::time::Duration;
 
 use ::auth::password::Cost;
 use node::Node;
-use proto::etcdserverpb as pb;
-use proto::oxetcd::v1;
-use proto::raw;
-use proto::{v3electionpb, v3lockpb};
+use service::stream::Boxed;
+use service::table::types::*;
+use service::{
+    Caller, Error, Health, Method, RangeReply, Read, Rule, Service, Versions, WatchStream,
+};
 
-use crate::server::authorize::Rule;
 use crate::server::connection_limit::ConnectionLimit;
-use service::{Caller, Error, Health, RangeReply, Read, Replies, Requests, Service, Versions};
 
 /// The flags that configure the API.
 #[derive(Clone, Copy, Debug)]
@@ -136,142 +135,94 @@ impl Server {
 }
 
 macro_rules! serve {
-    ($( $name:ident($request:ty) -> $reply:ty: $rule:ident, $function:path; )*) => {
-        impl Service for Server {
-            $(
-                async fn $name(&self, caller: &Caller, request: $request) -> Result<$reply, Error> {
-                    let principal = self.authorize(caller, Rule::$rule).await?;
-                    $function(self, &principal, request).await
-                }
-            )*
-
-            async fn range_chunked(
-                &self,
-                caller: &Caller,
-                request: pb::RangeRequest,
-            ) -> Result<RangeReply, Error> {
-                let principal = self.authorize(caller, Rule::LearnerToo).await?;
-                kv::range_chunked(self, &principal, request).await
+    ($($service:literal { $(
+        $method:ident $columns:tt
+        $(=> $name:ident($request:ty) -> $reply:ty, $handler:path, $proxy:ident)?;
+    )* })*) => {
+        $($($(
+            fn $name<'a>(&'a self, caller: &'a Caller, request: $request)
+                -> Boxed<'a, Result<$reply, Error>>
+            {
+                Box::pin(async move {
+                    let principal = self.authorize(caller, Method::$method.rule()).await?;
+                    $handler(self, &principal, request).await
+                })
             }
-
-            async fn lease_keep_alives(
-                &self,
-                caller: &Caller,
-                requests: Vec<pb::LeaseKeepAliveRequest>,
-            ) -> Vec<Result<pb::LeaseKeepAliveResponse, Error>> {
-                match self.authorize(caller, Rule::User).await {
-                    Ok(principal) => lease::keep_alives(self, &principal, requests).await,
-                    Err(error) => vec![Err(error)],
-                }
-            }
-
-            async fn watch(
-                &self,
-                caller: &Caller,
-            ) -> Result<(Requests<pb::WatchRequest>, Replies<raw::WatchResponse>), Error> {
-                watch::open(self, caller)
-            }
-
-            fn check_stream(&self, caller: &Caller) -> Result<(), Error> {
-                self.check_member(caller, Rule::Stream)
-            }
-
-            async fn stream_aborted(&self, caller: &Caller) -> Error {
-                self.wait_for_abort(caller).await
-            }
-
-            fn health(&self) -> Health {
-                maintenance::health(self)
-            }
-
-            async fn wait_for_defragmenting(&self, is_defragmenting: bool) {
-                let mut reported = self.node.maintenance().reported_defrag();
-                // The node owns the sender.
-                let _ = reported.wait_for(|now| *now == is_defragmenting).await;
-            }
-
-            async fn try_read(&self, read: Read) -> Result<(), Error> {
-                kv::try_read(self, read).await
-            }
-
-            fn versions(&self) -> Versions {
-                maintenance::versions(self)
-            }
-
-            async fn raft_json(&self) -> Option<String> {
-                self.node.raft_json().await
-            }
-        }
+        )?)*)*
     };
 }
 
-serve! {
-    range(pb::RangeRequest) -> raw::RangeResponse: LearnerToo, kv::range;
-    range_stream(pb::RangeRequest) -> Replies<raw::RangeStreamResponse>: Keys, kv::range_stream;
-    put(pb::PutRequest) -> raw::PutResponse: Keys, kv::put;
-    delete_range(pb::DeleteRangeRequest) -> raw::DeleteRangeResponse: Keys, kv::delete_range;
-    txn(pb::TxnRequest) -> raw::TxnResponse: Keys, kv::txn;
-    compact(pb::CompactionRequest) -> pb::CompactionResponse: Root, kv::compact;
+impl Service for Server {
+    service::with_rpc_table!(serve);
 
-    lease_grant(pb::LeaseGrantRequest) -> pb::LeaseGrantResponse: User, lease::grant;
-    lease_revoke(pb::LeaseRevokeRequest) -> pb::LeaseRevokeResponse: User, lease::revoke;
-    lease_keep_alive(pb::LeaseKeepAliveRequest) -> pb::LeaseKeepAliveResponse:
-        User, lease::keep_alive;
-    lease_time_to_live(pb::LeaseTimeToLiveRequest) -> pb::LeaseTimeToLiveResponse:
-        User, lease::time_to_live;
-    lease_leases(pb::LeaseLeasesRequest) -> pb::LeaseLeasesResponse: User, lease::leases;
+    fn range_chunked<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: pb::RangeRequest,
+    ) -> Boxed<'a, Result<RangeReply, Error>> {
+        Box::pin(async move {
+            let principal = self.authorize(caller, Method::Range.rule()).await?;
+            kv::range_chunked(self, &principal, request).await
+        })
+    }
 
-    member_list(pb::MemberListRequest) -> pb::MemberListResponse: User, cluster::list;
-    member_add(pb::MemberAddRequest) -> pb::MemberAddResponse: Root, cluster::add;
-    member_remove(pb::MemberRemoveRequest) -> pb::MemberRemoveResponse: Root, cluster::remove;
-    member_update(pb::MemberUpdateRequest) -> pb::MemberUpdateResponse: Root, cluster::update;
-    member_promote(pb::MemberPromoteRequest) -> pb::MemberPromoteResponse: Root, cluster::promote;
+    fn lease_keep_alive<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: pb::LeaseKeepAliveRequest,
+    ) -> Boxed<'a, Result<pb::LeaseKeepAliveResponse, Error>> {
+        Box::pin(async move {
+            let principal = self.authorize(caller, Method::LeaseKeepAlive.rule()).await?;
+            lease::keep_alive(self, &principal, request).await
+        })
+    }
 
-    alarm(pb::AlarmRequest) -> pb::AlarmResponse: User, maintenance::alarm;
-    status(pb::StatusRequest) -> pb::StatusResponse: LearnerToo, maintenance::status;
-    defragment(pb::DefragmentRequest) -> pb::DefragmentResponse: Root, maintenance::defragment;
-    hash(pb::HashRequest) -> pb::HashResponse: Root, maintenance::hash;
-    hash_kv(pb::HashKvRequest) -> pb::HashKvResponse: Root, maintenance::hash_kv;
-    snapshot(pb::SnapshotRequest) -> Replies<pb::SnapshotResponse>:
-        LearnerRoot, snapshot::open;
-    move_leader(pb::MoveLeaderRequest) -> pb::MoveLeaderResponse: Root, maintenance::move_leader;
-    downgrade(pb::DowngradeRequest) -> pb::DowngradeResponse: Root, downgrade::downgrade;
+    fn lease_keep_alives<'a>(
+        &'a self,
+        caller: &'a Caller,
+        requests: Vec<pb::LeaseKeepAliveRequest>,
+    ) -> Boxed<'a, Vec<Result<pb::LeaseKeepAliveResponse, Error>>> {
+        Box::pin(async move {
+            match self.authorize(caller, Method::LeaseKeepAlive.rule()).await {
+                Ok(principal) => lease::keep_alives(self, &principal, requests).await,
+                Err(error) => vec![Err(error)],
+            }
+        })
+    }
 
-    auth_enable(pb::AuthEnableRequest) -> pb::AuthEnableResponse: Root, auth::enable;
-    auth_disable(pb::AuthDisableRequest) -> pb::AuthDisableResponse: Root, auth::disable;
-    auth_status(pb::AuthStatusRequest) -> pb::AuthStatusResponse: Guest, auth::status;
-    authenticate(pb::AuthenticateRequest) -> pb::AuthenticateResponse: Open, auth::authenticate;
-    user_add(pb::AuthUserAddRequest) -> pb::AuthUserAddResponse: Root, auth::user_add;
-    user_get(pb::AuthUserGetRequest) -> pb::AuthUserGetResponse: User, auth::user_get;
-    user_list(pb::AuthUserListRequest) -> pb::AuthUserListResponse: Root, auth::user_list;
-    user_delete(pb::AuthUserDeleteRequest) -> pb::AuthUserDeleteResponse: Root, auth::user_delete;
-    user_change_password(pb::AuthUserChangePasswordRequest) -> pb::AuthUserChangePasswordResponse:
-        Root, auth::user_change_password;
-    user_grant_role(pb::AuthUserGrantRoleRequest) -> pb::AuthUserGrantRoleResponse:
-        Root, auth::user_grant_role;
-    user_revoke_role(pb::AuthUserRevokeRoleRequest) -> pb::AuthUserRevokeRoleResponse:
-        Root, auth::user_revoke_role;
-    role_add(pb::AuthRoleAddRequest) -> pb::AuthRoleAddResponse: Root, auth::role_add;
-    role_get(pb::AuthRoleGetRequest) -> pb::AuthRoleGetResponse: User, auth::role_get;
-    role_list(pb::AuthRoleListRequest) -> pb::AuthRoleListResponse: Root, auth::role_list;
-    role_delete(pb::AuthRoleDeleteRequest) -> pb::AuthRoleDeleteResponse: Root, auth::role_delete;
-    role_grant_permission(pb::AuthRoleGrantPermissionRequest)
-        -> pb::AuthRoleGrantPermissionResponse: Root, auth::role_grant_permission;
-    role_revoke_permission(pb::AuthRoleRevokePermissionRequest)
-        -> pb::AuthRoleRevokePermissionResponse: Root, auth::role_revoke_permission;
+    fn watch<'a>(&'a self, caller: &'a Caller) -> Boxed<'a, Result<WatchStream, Error>> {
+        Box::pin(async move { watch::open(self, caller) })
+    }
 
-    lock(v3lockpb::LockRequest) -> v3lockpb::LockResponse: Recipe, recipes::lock;
-    unlock(v3lockpb::UnlockRequest) -> v3lockpb::UnlockResponse: Recipe, recipes::unlock;
-    campaign(v3electionpb::CampaignRequest) -> v3electionpb::CampaignResponse:
-        Recipe, recipes::campaign;
-    proclaim(v3electionpb::ProclaimRequest) -> v3electionpb::ProclaimResponse:
-        Recipe, recipes::proclaim;
-    leader(v3electionpb::LeaderRequest) -> v3electionpb::LeaderResponse: Recipe, recipes::leader;
-    observe(v3electionpb::LeaderRequest) -> Replies<v3electionpb::LeaderResponse>:
-        Recipe, recipes::observe;
-    resign(v3electionpb::ResignRequest) -> v3electionpb::ResignResponse: Recipe, recipes::resign;
+    fn check_stream(&self, caller: &Caller) -> Result<(), Error> {
+        self.check_member(caller, Rule::Stream)
+    }
 
-    report(v1::ReportRequest) -> v1::ReportResponse: LearnerRoot, inspect::report;
-    space(v1::SpaceRequest) -> v1::SpaceResponse: LearnerRoot, inspect::space;
-    activity(v1::ActivityRequest) -> v1::ActivityResponse: LearnerRoot, inspect::activity;
+    fn stream_aborted<'a>(&'a self, caller: &'a Caller) -> Boxed<'a, Error> {
+        Box::pin(self.wait_for_abort(caller))
+    }
+
+    fn health(&self) -> Health {
+        maintenance::health(self)
+    }
+
+    fn wait_for_defragmenting(&self, is_defragmenting: bool) -> Boxed<'_, ()> {
+        Box::pin(async move {
+            let mut reported = self.node.maintenance().reported_defrag();
+            // The node owns the sender.
+            let _ = reported.wait_for(|now| *now == is_defragmenting).await;
+        })
+    }
+
+    fn try_read(&self, read: Read) -> Boxed<'_, Result<(), Error>> {
+        Box::pin(kv::try_read(self, read))
+    }
+
+    fn versions(&self) -> Versions {
+        maintenance::versions(self)
+    }
+
+    fn raft_json(&self) -> Boxed<'_, Option<String>> {
+        Box::pin(self.node.raft_json())
+    }
 }

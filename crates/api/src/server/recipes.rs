@@ -16,8 +16,7 @@ macro_rules! recipe {
                 principal: &Principal,
                 request: $request,
             ) -> Result<$reply, Error> {
-                // The recipe calls the API again, which would make this future contain itself.
-                Box::pin(recipes::$name(server, &principal.caller, request)).await
+                recipes::$name(server, &principal.caller, request).await
             }
         )*
     };

@@ -20,9 +20,8 @@ use types::KeyRange;
 use watch::{Create, Filter};
 
 use crate::server::Server;
-use crate::server::authorize::Rule;
 use service::stream::{Boxed, ReplySource, RequestSink};
-use service::{Caller, Error, Replies, Requests};
+use service::{Caller, Error, Method, Replies, Requests};
 
 /// The most create requests without a response. At this limit no more requests are read.
 const CREATES_MAX: usize = 1024;
@@ -31,7 +30,7 @@ pub(crate) fn open(
     server: &Server,
     caller: &Caller,
 ) -> Result<(Requests<WatchRequest>, Replies<WatchResponse>), Error> {
-    server.check_member(caller, Rule::Stream)?;
+    server.check_member(caller, Method::Watch.rule())?;
     let (hub, responses) = server.node.open_watch();
     responses.set_source(caller.source.clone());
     let session = Arc::new(Session {

@@ -1,11 +1,9 @@
 //! Tests of large range responses and their memory budget.
 
-use std::pin::pin;
-use std::sync::Arc;
 use std::task::{Context, Waker};
 
 use prost::Message;
-use service::{Caller, ChunkedRange, RangeReply, Service};
+use service::{Caller, ChunkedRange, ConnectionId, RangeReply, Service};
 
 use crate::fixture::{TestMember, anonymous, range};
 
@@ -58,16 +56,15 @@ async fn connection_with_64_unread_responses_waits_and_others_do_not() {
     for key in ["k1", "k2"] {
         member.set(key, &"v".repeat(300_000)).await;
     }
-    let connect = || {
-        let activity = Arc::new(activity::Activity::new(Arc::new(env::RealClock::new())));
-        Caller { source: Some(Arc::new(activity::Source::new(&activity, "client"))), ..anonymous() }
-    };
+    let connect = || Caller { connection: Some(ConnectionId::unique()), ..anonymous() };
     let (stalled, other) = (connect(), connect());
     let mut unread = Vec::new();
     for _ in 0..64 {
         unread.push(member.range_chunked(&stalled, range("k", "l")).await.unwrap());
     }
-    let mut waiting = pin!(member.range_chunked(&stalled, range("k", "l")));
+    // Other metadata does not make it another connection.
+    let stalled = Caller { token: Some("new".to_owned()), requires_leader: true, ..stalled };
+    let mut waiting = member.range_chunked(&stalled, range("k", "l"));
     for _ in 0..20 {
         assert!(waiting.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
         member.range_chunked(&other, range("k", "l")).await.unwrap();

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::etcdserverpb::{MemberListRequest, MemberListResponse};
+use service::Method;
 
 use crate::session::bounded;
-use crate::upstream::{ANONYMOUS, MEMBER_LIST, Upstream, requiring_leader};
+use crate::upstream::{ANONYMOUS, Upstream, requiring_leader};
 
 /// Synchronizes the endpoints after every `interval`. They stay as they are if that fails.
 pub async fn auto_sync(upstream: Arc<Upstream>, interval: Duration) {
@@ -20,7 +21,7 @@ pub async fn auto_sync(upstream: Arc<Upstream>, interval: Duration) {
 
 async fn sync(upstream: &Upstream) -> Result<(), String> {
     let (caller, request) = (requiring_leader(ANONYMOUS), MemberListRequest { linearizable: true });
-    let list = bounded(upstream.call(MEMBER_LIST, &caller, &request)).await;
+    let list = bounded(upstream.call(Method::MemberList, &caller, &request)).await;
     let list: MemberListResponse = list.map_err(|error| error.to_string())?;
     // A member without a name has not started yet.
     let voters = list.members.into_iter().filter(|it| !it.name.is_empty() && !it.is_learner);

@@ -5,10 +5,11 @@ use std::time::{Duration, Instant};
 
 use proto::error::Code;
 use proto::etcdserverpb::{MemberListRequest, MemberListResponse};
+use service::Method;
 use tokio::sync::watch;
 
 use crate::session::bounded;
-use crate::upstream::{ANONYMOUS, MEMBER_LIST, Upstream, requiring_leader};
+use crate::upstream::{ANONYMOUS, Upstream, requiring_leader};
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long probes must keep failing to mean that there is no leader. An election takes less time.
@@ -46,7 +47,7 @@ async fn probe(upstream: Arc<Upstream>, has_leader: watch::Sender<bool>) {
             continue;
         }
         let result: Result<MemberListResponse, _> =
-            bounded(upstream.call(MEMBER_LIST, &caller, &request)).await;
+            bounded(upstream.call(Method::MemberList, &caller, &request)).await;
         // A member checks for a leader before it checks permissions.
         let has_failed = result.is_err_and(|error| error.code == Code::Unavailable);
         failing_since = has_failed.then(|| failing_since.unwrap_or_else(Instant::now));

@@ -8,16 +8,10 @@ use client::Namespace;
 use proto::error::Code;
 use proto::etcdserverpb as pb;
 use proto::raw;
-use service::{Caller, Error, Replies};
+use service::{Caller, Error, Method, Replies};
 
 use super::op::{self, Op, OpResponse, response_as};
-use crate::upstream::{Method, Upstream};
-
-const RANGE: Method = Method::read("/etcdserverpb.KV/Range");
-const RANGE_STREAM: Method = Method::read("/etcdserverpb.KV/RangeStream");
-const PUT: Method = Method::write("/etcdserverpb.KV/Put");
-const DELETE_RANGE: Method = Method::write("/etcdserverpb.KV/DeleteRange");
-const TXN: Method = Method::write("/etcdserverpb.KV/Txn");
+use crate::upstream::Upstream;
 
 /// clientv3's `ErrNoGreaterRev`.
 const NO_GREATER_REVISION: &str =
@@ -65,7 +59,8 @@ impl Store {
     ) -> Result<pb::ResponseHeader, Error> {
         let mut request = pb::RangeRequest { count_only: true, ..read };
         self.namespace.prefix_range(&mut request.key, &mut request.range_end);
-        let response: pb::RangeResponse = self.upstream.call(RANGE, caller, &request).await?;
+        let response: pb::RangeResponse =
+            self.upstream.call(Method::Range, caller, &request).await?;
         Ok(response.header.unwrap_or_default())
     }
 
@@ -82,7 +77,7 @@ impl Store {
             namespace.strip(response.range_response.iter_mut().flat_map(|range| &mut range.kvs));
             raw::RangeStreamResponse::from(&response)
         };
-        self.upstream.stream(RANGE_STREAM, caller, &request, convert).await
+        self.upstream.stream(Method::RangeStream, caller, &request, convert).await
     }
 
     pub async fn execute(&self, caller: &Caller, mut op: Op) -> Result<OpResponse, Error> {
@@ -118,13 +113,17 @@ impl Store {
         let Self { upstream, namespace, .. } = self;
         let mut response = match op {
             Op::RequestRange(it) => {
-                OpResponse::ResponseRange(upstream.call(RANGE, caller, it).await?)
+                OpResponse::ResponseRange(upstream.call(Method::Range, caller, it).await?)
             }
-            Op::RequestPut(it) => OpResponse::ResponsePut(upstream.call(PUT, caller, it).await?),
-            Op::RequestDeleteRange(it) => {
-                OpResponse::ResponseDeleteRange(upstream.call(DELETE_RANGE, caller, it).await?)
+            Op::RequestPut(it) => {
+                OpResponse::ResponsePut(upstream.call(Method::Put, caller, it).await?)
             }
-            Op::RequestTxn(it) => OpResponse::ResponseTxn(upstream.call(TXN, caller, it).await?),
+            Op::RequestDeleteRange(it) => OpResponse::ResponseDeleteRange(
+                upstream.call(Method::DeleteRange, caller, it).await?,
+            ),
+            Op::RequestTxn(it) => {
+                OpResponse::ResponseTxn(upstream.call(Method::Txn, caller, it).await?)
+            }
         };
         match &mut response {
             OpResponse::ResponseRange(it) => namespace.strip(&mut it.kvs),

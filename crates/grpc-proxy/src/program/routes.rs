@@ -57,7 +57,7 @@ impl Routes {
             slow_call: Duration::MAX,
             handling_times: false,
         };
-        let grpc = Grpc::new(Arc::clone(&proxy), settings, registry);
+        let grpc = Grpc::new(Arc::clone(&proxy), settings, None, registry);
         let endpoints = Endpoints::new(Arc::clone(&proxy), registry.clone(), String::new);
         Arc::new(Self { proxy, grpc, endpoints, profiles })
     }

@@ -13,16 +13,16 @@ use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
     ResponseHeader, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
 };
-use service::{Caller, Error};
+use service::{Caller, Error, Method};
 use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 use tokio::time::sleep;
 
+use super::NO_WATCH_ID;
 use super::history::{AGE_MAX, Closed, History};
-use super::{NO_WATCH_ID, WATCH_PATH};
 use crate::kv::Store;
 use crate::metrics::Metrics;
-use crate::upstream::{self, Method, encode, is_auth_refusal};
+use crate::upstream::{self, encode, is_auth_refusal};
 
 /// The pause before a broken watch is opened again.
 const RESUME_DELAY: Duration = Duration::from_millis(200);
@@ -167,7 +167,7 @@ impl Shared {
         let create =
             WatchCreateRequest { start_revision, progress_notify: true, ..request.clone() };
         let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-        let mut stream = store.upstream.duplex(Method::read(WATCH_PATH), caller, &create).await?;
+        let mut stream = store.upstream.duplex(Method::Watch, caller, &create).await?;
         let mut wanted = self.wanted.subscribe();
         loop {
             let next = self.next_revision();

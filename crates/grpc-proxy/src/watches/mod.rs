@@ -17,7 +17,5 @@ mod stream;
 pub use cursor::{Cursor, Watches};
 pub use stream::open;
 
-pub const WATCH_PATH: &str = "/etcdserverpb.Watch/Watch";
-
 /// The watch ID of responses that are for no single watcher.
 const NO_WATCH_ID: i64 = -1;

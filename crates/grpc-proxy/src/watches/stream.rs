@@ -16,12 +16,12 @@ use proto::error::{Code, Error as EtcdError};
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{RangeRequest, ResponseHeader, WatchCreateRequest, WatchRequest};
 use proto::raw::WatchResponse;
-use service::{Caller, Error, Replies, Requests};
+use service::{Caller, Error, Method, Replies, Requests};
 use tokio::sync::mpsc;
 
+use super::NO_WATCH_ID;
 use super::cursor::{Cursor, Item, Watches};
 use super::history::Closed;
-use super::{NO_WATCH_ID, WATCH_PATH};
 use crate::call_log::CallLog;
 use crate::session::bounded;
 use crate::upstream::{is_auth_refusal, requiring_leader};
@@ -55,7 +55,7 @@ pub fn open(
             () = sender.closed() => return,
         };
         drop(stream);
-        log.response(WATCH_PATH, Some(&error));
+        log.response(Method::Watch, Some(&error));
         // The caller may have disconnected.
         let _ = sender.send(Err(error)).await;
     });
@@ -109,7 +109,7 @@ impl Stream {
     }
 
     async fn handle(&mut self, request: WatchRequest) -> Result<(), Error> {
-        self.log.request(WATCH_PATH, &request);
+        self.log.request(Method::Watch, &request);
         match request.request_union {
             Some(RequestUnion::CreateRequest(create)) => self.create(create).await,
             Some(RequestUnion::CancelRequest(cancel)) => {
@@ -256,7 +256,7 @@ impl Stream {
     }
 
     async fn send(&mut self, response: WatchResponse) -> Result<(), Error> {
-        self.log.response(WATCH_PATH, None);
+        self.log.response(Method::Watch, None);
         self.sender.send(Ok(response)).await.map_err(|_| EtcdError::WatchCanceled.into())
     }
 }

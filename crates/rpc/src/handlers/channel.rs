@@ -10,6 +10,7 @@ use bytes::Bytes;
 use http2::{Connection, Stream};
 use prost::{Message, Name};
 use proto::error::Status;
+use service::dispatch::Encode;
 
 use crate::metrics::traffic::Traffic;
 use crate::scope::Scope;
@@ -91,15 +92,15 @@ impl<'a> Channel<'a> {
     }
 
     /// Encodes a response into the connection's buffer.
-    pub(super) fn send(&mut self, response: &(impl Message + 'static)) -> Result<(), Status> {
-        let len = response.encoded_len();
+    pub(super) fn send(&mut self, response: &impl Encode) -> Result<(), Status> {
+        let len = response.size();
         let prefix = codec::prefix(len)?;
         self.connection.send_with(self.stream, PREFIX_BYTES + len, |buffer| {
             buffer.extend_from_slice(&prefix);
-            response.encode_raw(buffer);
+            response.append_to(buffer);
         });
         self.sent.add(len);
-        self.meter.sent(response, len);
+        self.meter.sent(response.as_any(), len);
         Ok(())
     }
 

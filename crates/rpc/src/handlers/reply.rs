@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use prost::Message;
 use proto::error::Status;
 use service::Replies;
+use service::dispatch::Encode;
 use service::stream::Boxed;
 
 use super::channel::Channel;
@@ -67,7 +67,7 @@ impl ResponseStream {
     }
 }
 
-impl<T: Message + 'static> Responses for Replies<T> {
+impl<T: Encode> Responses for Replies<T> {
     fn poll(
         &mut self,
         channel: &mut Channel<'_>,

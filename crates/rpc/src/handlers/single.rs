@@ -8,18 +8,14 @@ use bytes::Bytes;
 use prost::{Message, Name};
 use proto::error::Status;
 use proto::etcdserverpb::RangeRequest;
-use service::stream::Boxed;
-use service::{Caller, ChunkedRange, DynService, RangeReply, Replies};
+use service::dispatch::{AnyRequest, Api, Encode};
+use service::{ChunkedRange, Method, RangeReply};
 
 use super::channel::Channel;
 use super::reply::{Reply, ReplyFuture, Responses};
-use crate::methods::Method;
 use crate::metrics::stats::Stats;
 use crate::scope::Scope;
-use crate::wire::codec::{PREFIX_BYTES, decode, encode};
-
-/// A method of the API.
-type Api<Q, R> = for<'a> fn(&'a dyn DynService, &'a Caller, Q) -> Boxed<'a, Result<R, Status>>;
+use crate::wire::codec::{PREFIX_BYTES, decode, encode, unreadable};
 
 /// A request that is not decoded yet.
 pub(super) struct Request {
@@ -29,6 +25,7 @@ pub(super) struct Request {
 }
 
 impl Request {
+    /// Serves a unary call without the allocations of [`Self::dispatch`].
     pub(super) fn unary<Q, R>(self, api: Api<Q, R>) -> Result<ReplyFuture, Status>
     where
         Q: Message + Name + Default + 'static,
@@ -66,23 +63,31 @@ impl Request {
         }))
     }
 
-    pub(super) fn server_stream<Q, R>(self, api: Api<Q, Replies<R>>) -> Result<ReplyFuture, Status>
-    where
-        Q: Message + Name + Default + 'static,
-        R: Message + 'static,
-    {
+    /// Serves any unary call or response stream, with its message types erased.
+    pub(super) fn dispatch(self) -> Result<ReplyFuture, Status> {
         let Self { method, scope, message } = self;
-        let bytes = message.len();
-        let request: Q = decode(message)?;
-        StreamMeter::new(&scope.source).received(&request, bytes);
-        Ok(Box::pin(async move {
-            // A learner serves snapshots, and no other stream.
-            if method != Method::Snapshot {
-                scope.service().check_stream(&scope.caller)?;
+        match AnyRequest::decode(method, message.clone()).map_err(unreadable)? {
+            AnyRequest::Unary(request) => {
+                let mut stats = Stats::begin(scope, method, request.message().as_any(), message);
+                Ok(Box::pin(async move {
+                    let reply = request.call(stats.scope.service(), &stats.scope.caller).await?;
+                    stats.replied(reply.as_any());
+                    let framed = encode(reply).await?;
+                    stats.succeed(framed.len() - PREFIX_BYTES);
+                    Ok(Reply::Message(framed))
+                }))
             }
-            let replies = api(scope.service(), &scope.caller, request).await?;
-            Ok(Reply::stream(scope, replies))
-        }))
+            AnyRequest::ServerStream(request) => {
+                StreamMeter::new(&scope.source).received(request.message().as_any(), message.len());
+                Ok(Box::pin(async move {
+                    if !method.rule().allows_learner() {
+                        scope.service().check_stream(&scope.caller)?;
+                    }
+                    let replies = request.call(scope.service(), &scope.caller).await?;
+                    Ok(Reply::stream(scope, replies))
+                }))
+            }
+        }
     }
 }
 

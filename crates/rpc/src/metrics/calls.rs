@@ -10,9 +10,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use proto::error::Code;
+use service::Method;
 use telemetry::{Counter, Histogram, Kind, Labelled, Registry, Samples};
-
-use crate::methods::{self, Method};
 
 /// The names of the status codes as Go prints them, indexed by number.
 const CODES: [&str; 17] = [
@@ -72,13 +71,13 @@ struct Times {
 impl Counts {
     fn new(method: Method) -> Self {
         let kind = match method.kind() {
-            methods::Kind::Unary => "unary",
-            methods::Kind::ServerStream => "server_stream",
-            methods::Kind::BidiStream => "bidi_stream",
+            service::Kind::Unary => "unary",
+            service::Kind::ServerStream => "server_stream",
+            service::Kind::BidiStream => "bidi_stream",
         };
         let (name, service) = (method.name(), method.service());
-        let is_lazy =
-            matches!(service, "v3lockpb.Lock" | "v3electionpb.Election" | "oxetcd.v1.Inspect");
+        let is_lazy = matches!(service, "v3lockpb.Lock" | "v3electionpb.Election")
+            || service.starts_with("oxetcd.");
         Self {
             labels: [("grpc_method", name), ("grpc_service", service), ("grpc_type", kind)],
             unused: if is_lazy { Unused::Nothing } else { Unused::Zeros },

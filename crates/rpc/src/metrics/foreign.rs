@@ -6,10 +6,10 @@ use std::sync::Arc;
 use activity::StreamMeter;
 use bytes::Bytes;
 use proto::error::Code;
+use service::{Kind, Method};
 
 use super::calls::Call;
 use super::stats::Stats;
-use crate::methods::{Kind, Method};
 use crate::scope::Scope;
 
 /// A call that arrived by another transport. It was canceled if it is dropped before it finishes.

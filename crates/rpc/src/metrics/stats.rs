@@ -13,10 +13,9 @@ use prost::Message;
 use proto::etcdserverpb as pb;
 use proto::raw;
 use proto::redacted::Redacted;
-use service::ChunkedRange;
+use service::{ChunkedRange, Method};
 use telemetry::Timestamp;
 
-use crate::methods::Method;
 use crate::scope::Scope;
 use crate::wire::codec::decode;
 

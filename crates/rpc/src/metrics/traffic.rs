@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
+use service::Kind;
 use telemetry::{Counter, Labelled, Registry};
-
-use crate::methods::Kind;
 
 /// The label for a client that sends no version.
 const UNKNOWN: &str = "unknown";

@@ -5,6 +5,7 @@ use prost::{Message, Name};
 use proto::DecodeError;
 use proto::error::{Code, Error as EtcdError, Status};
 use proto::etcdserverpb::TxnRequest;
+use service::dispatch::Encode;
 
 /// The size of a message's prefix: the compression flag and the length.
 pub(crate) const PREFIX_BYTES: usize = 5;
@@ -24,18 +25,20 @@ pub(crate) fn prefix(len: usize) -> Result<[u8; PREFIX_BYTES], Status> {
 }
 
 /// Encodes a response message with its prefix.
-pub(crate) async fn encode(reply: impl Message + 'static) -> Result<Bytes, Status> {
-    let len = reply.encoded_len();
+pub(crate) async fn encode(reply: impl Encode) -> Result<Bytes, Status> {
+    let len = reply.size();
     let prefix = prefix(len)?;
     let encode = move || {
         let mut framed = Vec::with_capacity(PREFIX_BYTES + len);
         framed.extend_from_slice(&prefix);
-        reply.encode_raw(&mut framed);
+        reply.append_to(&mut framed);
         Bytes::from(framed)
     };
     if len < LARGE_BYTES {
         return Ok(encode());
     }
+    // Boxed, so that tokio's task code is not compiled for each type of message.
+    let encode: Box<dyn FnOnce() -> Bytes + Send> = Box::new(encode);
     // The task fails only if the runtime is shutting down.
     tokio::task::spawn_blocking(encode).await.map_err(|_| EtcdError::Stopped.into())
 }
@@ -53,13 +56,16 @@ fn refusal<U: Name>(error: DecodeError) -> Status {
     match error {
         // Go decodes such a transaction and then rejects it for having too many levels.
         DecodeError::TooDeep { .. } if U::NAME == TxnRequest::NAME => EtcdError::TooManyOps.into(),
-        // The texts of grpc-go and Go's protobuf.
-        error if error.is_of_text() => unreadable("string field contains invalid UTF-8"),
-        _ => unreadable("proto: cannot parse invalid wire-format data"),
+        error => unreadable(error),
     }
 }
 
-fn unreadable(reason: &str) -> Status {
+/// The status for a malformed message, with the texts of grpc-go and Go's protobuf.
+pub(crate) fn unreadable(error: DecodeError) -> Status {
+    let reason = match error.is_of_text() {
+        true => "string field contains invalid UTF-8",
+        false => "proto: cannot parse invalid wire-format data",
+    };
     Status::new(Code::Internal, format!("grpc: error unmarshalling request: {reason}"))
 }
 

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use http2::Meaning;
 use proto::error::{Error as EtcdError, Status};
+use service::Method;
 
 use super::go_compat;
-use crate::methods::Method;
+use crate::methods;
 
 /// The parsed form of one request header.
 #[derive(Clone, Debug)]
@@ -49,7 +50,7 @@ fn parse(name: &[u8], value: &[u8]) -> Result<Parsed, Status> {
     // its place.
     let token = || String::from_utf8_lossy(value).into();
     Ok(match name {
-        b":path" => Method::at_path(value).map_or(Parsed::Other, Parsed::Path),
+        b":path" => methods::at_path(value).map_or(Parsed::Other, Parsed::Path),
         b"content-type" => {
             let encoding = value.strip_prefix(b"application/grpc");
             Parsed::ContentType { is_grpc: matches!(encoding, Some([] | [b'+' | b';', ..])) }

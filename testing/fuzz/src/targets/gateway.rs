@@ -94,7 +94,7 @@ fn round_trip<M>(method: &str, value: &Value) -> Result<usize, json::Error>
 where
     M: Message + Name + Default,
 {
-    let route = ROUTES.iter().find(|route| route.method == method).expect("a route");
+    let route = ROUTES.iter().find(|route| route.method.name() == method).expect("a route");
     let descriptor = route.descriptor().input();
     let canonical = |encoded: Vec<u8>| proto::decode::<M>(encoded).expect("valid").encode_to_vec();
     let encoded = canonical(json::to_protobuf(&descriptor, value)?);

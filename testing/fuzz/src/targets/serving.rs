@@ -114,7 +114,7 @@ impl Fixture {
         let server = Arc::new(Server::new(member.node().clone(), settings()));
         let slow_call = Duration::from_secs(10);
         let calls = rpc::Settings { request_bytes_max: 1 << 20, slow_call, handling_times: false };
-        let grpc = Grpc::new(Arc::clone(&server), calls, &registry);
+        let grpc = Grpc::new(Arc::clone(&server), calls, None, &registry);
         let endpoints = Endpoints::new(server, registry.clone(), || "\"cmdline\": []".to_owned());
         let (transport, inbound) = Transport::start(transport(&folder, registry));
         let socket = folder.join("socket");
@@ -176,53 +176,26 @@ fn transport(folder: &std::path::Path, registry: telemetry::Registry) -> peer::O
 }
 
 fn options(data: PathBuf) -> Options {
-    let tick = Duration::from_millis(100);
     Options {
         name: "m1".to_owned(),
         paths: node::data_dir::Paths::new(&data, None),
         initial_cluster: "m1=http://127.0.0.1:2380".to_owned(),
         peer_urls: vec!["http://127.0.0.1:2380".parse().expect("a URL")],
-        initial_cluster_token: "etcd-cluster".to_owned(),
-        cluster_state: node::ClusterState::New,
         client_urls: vec!["http://127.0.0.1:2379".to_owned()],
-        tick,
-        election_ticks: 10,
-        pre_vote: true,
         snapshot_count: 1000,
         catchup_entries: 100,
         keep: node::Keep { wals: Some(2), snapshots: Some(2) },
-        batch_interval: Duration::from_millis(100),
-        batch_limit: 10_000,
         segment_bytes: 1 << 20,
-        limits: node::Limits::default(),
         unsafe_no_fsync: true,
-        retention: node::Retention::Off,
-        compaction_batch: 1000,
         compaction_sleep: Duration::ZERO,
-        watch_progress_interval: Duration::from_secs(600),
-        auth_token: "simple".to_owned(),
-        auth_token_ttl: Duration::from_secs(300),
-        lease_checkpoints: false,
-        persist_checkpoints: false,
-        checks: node::Checks::default(),
-        scrub_interval: node::SCRUB_INTERVAL,
-        auto_defrag: false,
         downgrade_check: None,
-        force_new_cluster: false,
-        skip_first_ticks: true,
         settings: node::Settings {
-            request_timeout: Duration::from_secs(7),
-            tick,
-            election: 10 * tick,
             request_bytes_max: 1 << 20,
             quota: apply::Quota::Unlimited,
-            strict_reconfig_check: true,
-            learners_max: 1,
-            max_cluster_version: node::MaxClusterVersion::Auto,
-            enable_v2: false,
             warning_apply: Duration::from_secs(10),
-            gates: node::Gates::default(),
+            ..node::Settings::default()
         },
+        ..Options::default()
     }
 }
 

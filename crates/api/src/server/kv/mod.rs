@@ -23,9 +23,9 @@ use proto::redacted::Redacted;
 
 use self::large_range::LargeResponse;
 use crate::server::Server;
-use crate::server::authorize::{Principal, Rule};
+use crate::server::authorize::Principal;
 use crate::server::read::{Allowance, Run, read_error};
-use service::{Error, RangeReply, Read, check};
+use service::{Error, RangeReply, Read, Rule, check};
 
 /// The result of a range request.
 enum Ranged {
