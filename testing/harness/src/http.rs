@@ -1,11 +1,10 @@
 //! A minimal HTTP client for health checks and metrics.
 
+use crate::poll::DEADLINE;
 use anyhow::{Context, Result};
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::time::Duration;
-
-const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An HTTP response.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -19,7 +18,7 @@ pub struct HttpReply {
 /// Sends a GET request to a port on 127.0.0.1.
 ///
 /// # Errors
-/// If the request fails or times out after 5 s.
+/// If the request fails or times out after [`DEADLINE`].
 pub fn http_get(port: u16, path: &str) -> Result<HttpReply> {
     http_get_at(SocketAddr::from((Ipv4Addr::LOCALHOST, port)), path)
 }
@@ -27,10 +26,14 @@ pub fn http_get(port: u16, path: &str) -> Result<HttpReply> {
 /// Sends a GET request to any address.
 ///
 /// # Errors
-/// If the request fails or times out after 5 s.
+/// If the request fails or times out after [`DEADLINE`].
 pub fn http_get_at(address: SocketAddr, path: &str) -> Result<HttpReply> {
-    let mut stream = TcpStream::connect_timeout(&address, TIMEOUT).context("connect")?;
-    stream.set_read_timeout(Some(TIMEOUT)).context("set a timeout")?;
+    http_get_within(address, path, DEADLINE)
+}
+
+pub fn http_get_within(address: SocketAddr, path: &str, timeout: Duration) -> Result<HttpReply> {
+    let mut stream = TcpStream::connect_timeout(&address, timeout).context("connect")?;
+    stream.set_read_timeout(Some(timeout)).context("set a timeout")?;
     let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).context("send the request")?;
     let mut reply = Vec::new();

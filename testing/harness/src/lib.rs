@@ -5,7 +5,7 @@
 //! [`Cluster`] runs several, on loopback or in [`Namespaces`] with partitions and delays between
 //! them. [`run`] runs a command to completion. [`Masks`] makes the output of two servers
 //! comparable, and [`Sequence`] is a script of `etcdctl` commands to compare them with. [`Pins`]
-//! lists the cases in which they differ, with oxetcd's responses.
+//! lists the cases in which they differ, with oxetcd's responses. [`poll`] waits for a condition.
 //!
 //! For tests only. Without a reference, tests fail rather than skip their checks.
 //!
@@ -22,16 +22,19 @@ mod network;
 mod oxetcd;
 mod pins;
 pub mod pki;
+pub mod poll;
 mod port;
 mod process;
 mod protobuf;
 mod reference;
 mod sequence;
 mod server;
+mod this_test;
 
 pub use cluster::{Cluster, ClusterOptions, Member, Network};
 pub use folder::{Folder, target_folder, workspace_folder};
 pub use http::{HttpReply, http_get, http_get_at};
+pub use install::conda_package;
 pub use log_line::{LogLine, read_log};
 pub use mask::{Mask, Masks};
 pub use network::{Cuts, LinkDelay, Namespaces, Proxies, Proxy, Route, Tool};
@@ -42,3 +45,4 @@ pub use process::{Finished, Run, run};
 pub use reference::{Reference, older_reference, reference};
 pub use sequence::{Command, Outcome, Sequence};
 pub use server::{Address, Exit, Server, ServerOptions};
+pub use this_test::{ran_in_child, this_test, thread_cpu_time};

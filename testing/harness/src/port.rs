@@ -2,12 +2,17 @@
 
 use crate::folder::target_folder;
 use anyhow::{Context, Result, bail};
+use rustix::net::{AddressFamily, SocketFlags, SocketType};
 use std::fs::File;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::atomic::{AtomicU32, Ordering};
 
 /// The range is below the kernel's ephemeral ports.
 const FIRST: u16 = 21_000;
 const LAST: u16 = 31_999;
+
+/// The number of ports that this process has tried.
+static TRIED: AtomicU32 = AtomicU32::new(0);
 
 /// A port on 127.0.0.1, reserved until this value is dropped. Nothing listens on it yet.
 #[derive(Debug)]
@@ -26,12 +31,14 @@ impl Port {
         let folder = target_folder().join("tmp").join("ports");
         std::fs::create_dir_all(&folder).context("make the folder of port locks")?;
         let count = LAST - FIRST + 1;
-        // Each process starts at a different offset, to reduce contention.
-        let start = (std::process::id() % u32::from(count)) as u16;
-        for step in 0..count {
-            let number = FIRST + (start + step) % count;
+        // Processes start far apart and move on, so that a released port is not reused while the
+        // clients of its last server still dial it.
+        let start = std::process::id().wrapping_mul(997);
+        for _ in 0..count {
+            let offset = start.wrapping_add(TRIED.fetch_add(1, Ordering::Relaxed));
+            let number = FIRST + (offset % u32::from(count)) as u16;
             let lock = File::create(folder.join(number.to_string())).context("make a port lock")?;
-            if lock.try_lock().is_ok() && TcpListener::bind((Ipv4Addr::LOCALHOST, number)).is_ok() {
+            if lock.try_lock().is_ok() && probe(number).is_ok() {
                 return Ok(Self { number, _lock: lock });
             }
         }
@@ -49,6 +56,19 @@ impl Port {
     pub fn url(&self) -> String {
         format!("http://127.0.0.1:{}", self.number)
     }
+}
+
+/// Fails if the port is in use. Does not listen: a child that another thread is spawning holds a
+/// copy of the socket until its `exec`, and a listening copy would keep the port occupied.
+fn probe(port: u16) -> rustix::io::Result<()> {
+    let socket = rustix::net::socket_with(
+        AddressFamily::INET,
+        SocketType::STREAM,
+        SocketFlags::CLOEXEC,
+        None,
+    )?;
+    rustix::net::sockopt::set_socket_reuseaddr(&socket, true)?;
+    rustix::net::bind(&socket, &SocketAddr::from((Ipv4Addr::LOCALHOST, port)))
 }
 
 #[cfg(test)]

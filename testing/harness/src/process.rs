@@ -1,10 +1,11 @@
 //! Runs a command to completion, with a deadline.
 
+use crate::poll;
 use anyhow::{Context, Result, bail};
 use std::io::{Read, Write};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// A command to run.
 #[derive(Debug)]
@@ -79,18 +80,8 @@ pub fn run(run: Run) -> Result<Finished> {
 /// # Errors
 /// If the process's status cannot be read.
 pub fn wait(child: &mut Child, deadline: Duration) -> Result<Option<ExitStatus>> {
-    let start = Instant::now();
-    let mut pause = Duration::from_micros(500);
-    loop {
-        if let Some(status) = child.try_wait().context("wait for a program")? {
-            return Ok(Some(status));
-        }
-        if start.elapsed() >= deadline {
-            return Ok(None);
-        }
-        std::thread::sleep(pause);
-        pause = (pause * 2).min(Duration::from_millis(10));
-    }
+    let exited = poll::within(deadline, "the exit", || child.try_wait().transpose());
+    exited.ok().transpose().context("wait for a program")
 }
 
 /// The exit code as a shell reports it.
@@ -120,11 +111,14 @@ mod tests {
 
     #[test]
     fn output_and_exit_code_are_captured() {
-        let long = Duration::from_secs(10);
+        let long = poll::DEADLINE;
         let done = shell("cat; echo err >&2; exit 3", b"in", long).unwrap();
         assert_eq!((done.out().as_str(), done.err().as_str(), done.code), ("in", "err\n", 3));
         assert_eq!(shell("kill -TERM $$", b"", long).unwrap().code, 143);
-        let error = shell("echo begun; exec sleep 100", b"", Duration::from_millis(200));
-        assert!(error.unwrap_err().to_string().contains("begun"));
+        // A slow shell is killed before it prints.
+        poll::until("the error has the output", || {
+            let error = shell("echo begun; exec sleep 100", b"", Duration::from_millis(200));
+            error.unwrap_err().to_string().contains("output: begun")
+        });
     }
 }

@@ -1,21 +1,19 @@
 //! A server process: starts it, probes its readiness, and signals it by process id.
 
-use crate::http::http_get_at;
+use crate::http::http_get_within;
+use crate::poll::{self, DEADLINE};
 use crate::port::Port;
 use crate::process;
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::File;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-/// How long a server may take to become ready.
-const READY_MAX: Duration = Duration::from_secs(30);
-
-/// How long a server may take to exit after SIGTERM.
-const EXIT_MAX: Duration = Duration::from_secs(30);
+/// A server that is not ready may accept a probe without responding.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The configuration of a server process.
 #[derive(Clone, Debug)]
@@ -70,7 +68,7 @@ impl Server {
     /// Starts a single-member server on two ports and waits until it is ready.
     ///
     /// # Errors
-    /// If it fails to start, exits, or is not ready within 30 s; includes the tail of its log.
+    /// If it fails to start, exits, or is not ready in time; includes the tail of its log.
     pub fn start(options: &ServerOptions, client: &Port, peer: &Port) -> Result<Self> {
         let mut server = Self::spawn(options, client, peer)?;
         server.wait_ready()?;
@@ -131,16 +129,15 @@ impl Server {
     /// Waits until `/readyz` returns 200, or `/health` on versions without `/readyz`.
     ///
     /// # Errors
-    /// If the server exits or is not ready within 30 s; includes the tail of its log.
+    /// If the server exits or is not ready in time; includes the tail of its log.
     pub fn wait_ready(&mut self) -> Result<()> {
-        let start = Instant::now();
-        while !self.is_ready()? {
-            if start.elapsed() > READY_MAX {
-                bail!("the server is not ready after {READY_MAX:?}; {}", self.log_tail());
-            }
-            std::thread::sleep(Duration::from_millis(10));
-        }
-        Ok(())
+        self.wait_ready_within(DEADLINE)
+    }
+
+    pub(crate) fn wait_ready_within(&mut self, limit: Duration) -> Result<()> {
+        let ready_or_exited = || self.is_ready().map(|ready| ready.then_some(())).transpose();
+        poll::within(limit, "the server is ready", ready_or_exited)
+            .map_err(|error| anyhow!("{error}; {}", self.log_tail()))?
     }
 
     /// Probes readiness once.
@@ -151,7 +148,8 @@ impl Server {
         if let Some(status) = self.child.try_wait().context("wait for a server")? {
             bail!("the server exited with {}; {}", process::code(status), self.log_tail());
         }
-        let good = |path| http_get_at(self.probe, path).is_ok_and(|r| r.status == 200);
+        let good =
+            |path| http_get_within(self.probe, path, PROBE_TIMEOUT).is_ok_and(|r| r.status == 200);
         Ok(good("/readyz") || good("/health"))
     }
 
@@ -178,13 +176,13 @@ impl Server {
     /// Sends SIGTERM and waits for the process to exit.
     ///
     /// # Errors
-    /// If it has not exited within 30 s.
+    /// If it has not exited in time.
     pub fn terminate(mut self) -> Result<Exit> {
         self.signal(Signal::TERM)?;
-        match process::wait(&mut self.child, EXIT_MAX)? {
+        match process::wait(&mut self.child, DEADLINE)? {
             Some(status) => Ok(Exit { code: process::code(status) }),
             None => {
-                bail!("the server is still running {EXIT_MAX:?} after SIGTERM; {}", self.log_tail())
+                bail!("the server is still running {DEADLINE:?} after SIGTERM; {}", self.log_tail())
             }
         }
     }

@@ -5,7 +5,7 @@ use crate::port::Port;
 use crate::server::{Address, Exit, Server, ServerOptions};
 use anyhow::{Context, Result, ensure};
 use rustix::process::Signal;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// A member. Its server is killed on drop.
 #[derive(Debug)]
@@ -48,10 +48,9 @@ impl Member {
     /// Waits until the server is ready.
     ///
     /// # Errors
-    /// If it exits or is not ready within 30 s; includes the tail of its log.
+    /// If it exits or is not ready in time; includes the tail of its log.
     pub fn wait_ready(&mut self) -> Result<()> {
-        let name = self.options.name.clone();
-        self.server_mut()?.wait_ready().with_context(|| name)
+        self.wait_ready_within(crate::poll::DEADLINE)
     }
 
     /// Waits up to `limit` for the server to become ready.
@@ -59,18 +58,14 @@ impl Member {
     /// # Errors
     /// If it exits or is not ready in time.
     pub fn wait_ready_within(&mut self, limit: Duration) -> Result<()> {
-        let (name, start) = (self.options.name.clone(), Instant::now());
-        while !self.server_mut()?.is_ready().with_context(|| name.clone())? {
-            ensure!(start.elapsed() < limit, "{name} is not ready after {limit:?}");
-            std::thread::sleep(Duration::from_millis(20));
-        }
-        Ok(())
+        let name = self.options.name.clone();
+        self.server_mut()?.wait_ready_within(limit).with_context(|| name)
     }
 
     /// Sends SIGTERM and waits for the process to exit.
     ///
     /// # Errors
-    /// If the server is not running or has not exited within 30 s.
+    /// If the server is not running or has not exited in time.
     pub fn terminate(&mut self) -> Result<Exit> {
         self.take()?.terminate()
     }

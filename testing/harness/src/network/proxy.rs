@@ -259,8 +259,9 @@ mod tests {
             assert!(round_trip_time(&mut stream) >= Duration::from_millis(150));
         }
         link_delay.clear();
-        let fastest = (0..20).map(|_| round_trip_time(&mut stream)).min().unwrap();
-        assert!(fastest < Duration::from_millis(100), "{fastest:?} without delay");
+        crate::poll::until("a round trip without the delay", || {
+            round_trip_time(&mut stream) < Duration::from_millis(100)
+        });
     }
 
     #[test]

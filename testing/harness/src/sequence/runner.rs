@@ -3,6 +3,7 @@
 use super::line::Command;
 use crate::http::http_get;
 use crate::mask::{Mask, Masks};
+use crate::poll::{self, DEADLINE};
 use crate::port::Port;
 use crate::process::{Run, run};
 use crate::protobuf;
@@ -17,11 +18,9 @@ use std::process::{Child, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
-/// How long one command may take.
-const COMMAND_MAX: Duration = Duration::from_secs(60);
-
-/// How long to wait for output from a command that does not exit on its own.
-const LINES_MAX: Duration = Duration::from_secs(15);
+/// A watcher that is still counted this long after its command has exited is taken as leaked. If it
+/// was not, the next watch command only waits longer.
+const LEAKED_AFTER: Duration = Duration::from_secs(2);
 
 /// The capacity of the queue of unread output lines.
 const LINE_QUEUE_MAX: usize = 10_000;
@@ -96,7 +95,7 @@ impl Runner {
     fn run_to_completion(&mut self, number: usize, command: &Command) -> Result<Outcome> {
         let stdin = self.expand(&command.stdin)?;
         let process = self.process(command)?;
-        let done = run(Run { command: process, stdin, deadline: COMMAND_MAX })?;
+        let done = run(Run { command: process, stdin, deadline: DEADLINE })?;
         if let Some(name) = &command.save {
             self.save(name, &done.out());
         }
@@ -125,15 +124,21 @@ impl Runner {
         if watched {
             // The previous command's watchers may still be counted, some forever: etcd 3.5 keeps
             // counting a watcher whose creation was denied.
-            let idle = self.idle_watchers;
-            self.idle_watchers = self.wait_for_watchers(|count| count <= idle);
+            let idle = || self.watchers().filter(|count| *count <= self.idle_watchers);
+            let count = poll::within(LEAKED_AFTER, "no watchers", idle).ok();
+            self.idle_watchers = count.or_else(|| self.watchers()).unwrap_or_default();
         }
         let stdin = self.expand(&command.stdin)?;
-        let running = Running::start(self.process(command)?, &stdin)?;
+        let mut running = Running::start(self.process(command)?, &stdin)?;
         let mut seen = running.lines(command.after)?;
         if watched {
-            let idle = self.idle_watchers;
-            self.wait_for_watchers(|count| count > idle);
+            // A command does not report when its watches are established. One that is never
+            // established shows in the outcome.
+            let typed = stdin.split(|byte| *byte == b'\n').filter(|it| it.starts_with(b"watch "));
+            let expected = self.idle_watchers + typed.count().max(1) as f64;
+            let _ = poll::within(DEADLINE, "the watches", || {
+                running.has_exited() || self.watchers() >= Some(expected)
+            });
         }
         let mut concurrent = Vec::new();
         for other in &command.concurrent {
@@ -215,19 +220,6 @@ impl Runner {
             .find_map(|line| line.strip_prefix("etcd_debugging_mvcc_watcher_total "));
         line?.trim().parse().ok()
     }
-
-    /// Waits up to two seconds for the watcher count to satisfy `enough`, because a command does
-    /// not report when its watch is established. Returns the count.
-    fn wait_for_watchers(&self, enough: impl Fn(f64) -> bool) -> f64 {
-        let start = Instant::now();
-        loop {
-            let count = self.watchers();
-            if count.is_some_and(&enough) || start.elapsed() > Duration::from_secs(2) {
-                return count.unwrap_or_default();
-            }
-            std::thread::sleep(Duration::from_millis(10));
-        }
-    }
 }
 
 /// The output as text, with protobuf formatted field by field.
@@ -262,7 +254,8 @@ impl Running {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().context("start a command")?;
         let mut stdin = child.stdin.take().context("standard input is piped")?;
-        stdin.write_all(input).context("write to a command")?;
+        // A command that exits without reading closes the pipe.
+        let _ = stdin.write_all(input);
         let (sender, lines) = sync_channel(LINE_QUEUE_MAX);
         forward(child.stdout.take().context("standard output is piped")?, sender);
         // Standard error is not compared, but must be drained.
@@ -277,7 +270,7 @@ impl Running {
         let start = Instant::now();
         let mut lines = Vec::new();
         while lines.len() < count {
-            let left = LINES_MAX.saturating_sub(start.elapsed());
+            let left = DEADLINE.saturating_sub(start.elapsed());
             match self.lines.recv_timeout(left) {
                 Ok(line) => lines.push(line),
                 Err(RecvTimeoutError::Disconnected) => break,
@@ -290,12 +283,19 @@ impl Running {
         Ok(lines)
     }
 
+    fn has_exited(&mut self) -> bool {
+        matches!(self.child.try_wait(), Ok(Some(_)))
+    }
+
     fn interrupt(mut self) -> Result<()> {
+        if self.has_exited() {
+            return Ok(());
+        }
         let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw);
         let pid = pid.context("a process id is positive")?;
         // The process may have exited already.
         let _ = kill_process(pid, Signal::INT);
-        if crate::process::wait(&mut self.child, LINES_MAX)?.is_none() {
+        if crate::process::wait(&mut self.child, DEADLINE)?.is_none() {
             bail!("a command is still running after SIGINT");
         }
         Ok(())
