@@ -164,11 +164,15 @@ mod tests {
 
     #[test]
     fn hanging_program_is_killed_and_its_output_reported() {
-        let mut command = Command::new("sh");
-        command.args(["-c", "echo 'test a has been running'; sleep 600"]);
-        let outcome = Outcome::within(command, Duration::from_secs(3)).unwrap();
+        // A slow shell is killed before it prints.
+        let outcome = harness::poll::until("the shell prints in time", || {
+            let mut command = Command::new("sh");
+            command.args(["-c", "echo 'test a has been running'; sleep 600"]);
+            let outcome = Outcome::within(command, Duration::from_secs(1)).unwrap();
+            (!outcome.failures[0].is_empty()).then_some(outcome)
+        });
         assert_eq!(outcome.counts, Counts { failed: 1, ..Counts::default() });
-        assert_eq!(outcome.failures, ["test a has been running", "killed: not done after 3s"]);
+        assert_eq!(outcome.failures, ["test a has been running", "killed: not done after 1s"]);
     }
 
     #[test]

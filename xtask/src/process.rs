@@ -3,7 +3,7 @@
 //! The command stays in this process group, so that Ctrl-C also stops it and its servers.
 
 use crate::workspace;
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead, BufReader, PipeReader};
 use std::process::{Command, ExitStatus, Stdio};
@@ -20,6 +20,14 @@ const LINES_MAX: usize = 1024;
 /// If the command cannot be started.
 pub fn lines(command: Command, each: impl FnMut(&str)) -> Result<ExitStatus> {
     lines_within(command, Duration::MAX, each)?.context("a command without a limit was killed")
+}
+
+/// Runs a command. If it fails, its output is the error.
+pub fn succeed(command: Command) -> Result<()> {
+    let mut output = Vec::new();
+    let status = lines(command, |line| output.push(line.to_owned()))?;
+    ensure!(status.success(), "{}", output.join("\n"));
+    Ok(())
 }
 
 /// Like [`lines`], but kills the command and its descendants after `limit` and returns `None`.
@@ -95,18 +103,20 @@ mod tests {
 
     #[test]
     fn timeout_kills_descendants() {
-        let mut command = Command::new("sh");
-        command.args(["-c", "sh -c 'sleep 600 & echo $!; wait'; true"]);
-        let mut grandchild = String::new();
-        let status =
-            lines_within(command, Duration::from_secs(3), |line| grandchild.push_str(line));
-        assert_eq!(status.unwrap(), None);
+        // A slow shell is killed before it prints.
+        let grandchild = harness::poll::until("the shell prints in time", || {
+            let mut command = Command::new("sh");
+            command.args(["-c", "sh -c 'sleep 600 & echo $!; wait'; true"]);
+            let mut grandchild = String::new();
+            let status =
+                lines_within(command, Duration::from_secs(1), |line| grandchild.push_str(line));
+            assert_eq!(status.unwrap(), None);
+            grandchild.parse::<u32>()
+        });
         // The file is empty or missing once the process has exited.
-        let arguments = format!("/proc/{}/cmdline", grandchild.parse::<u32>().unwrap());
-        let start = Instant::now();
-        while std::fs::read(&arguments).is_ok_and(|arguments| !arguments.is_empty()) {
-            assert!(start.elapsed() < Duration::from_secs(20), "the grandchild is still running");
-            std::thread::yield_now();
-        }
+        let arguments = format!("/proc/{grandchild}/cmdline");
+        harness::poll::until("the grandchild exits", || {
+            std::fs::read(&arguments).unwrap_or_default().is_empty()
+        });
     }
 }

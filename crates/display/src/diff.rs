@@ -145,9 +145,10 @@ mod tests {
     fn large_values_without_common_order_stop_at_the_deadline() {
         let value = |step| (0..250_000_u64).map(|n| format!("{}\n", n * step % 99_991)).collect();
         let (old, new): (String, String) = (value(1), value(7919));
-        let start = Instant::now();
-        let diff = diff(&old, &new, start + Duration::from_millis(50));
+        let start = harness::thread_cpu_time();
+        let diff = diff(&old, &new, Instant::now() + Duration::from_millis(50));
         assert_eq!(diff.lines.len(), LINES_MAX);
-        assert!(diff.omitted_lines > 100_000 && start.elapsed() < Duration::from_secs(30));
+        assert!(diff.omitted_lines > 100_000);
+        assert!(harness::thread_cpu_time() - start < Duration::from_secs(30));
     }
 }

@@ -262,10 +262,8 @@ mod tests {
         let open = listener.local_addr().unwrap();
         let addresses = resolve("localhost", open.port()).await.unwrap();
         assert!(addresses.contains(&open), "{addresses:?}");
-        let closed = {
-            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            listener.local_addr().unwrap()
-        };
+        let reserved = harness::Port::take().unwrap();
+        let closed = SocketAddr::from(([127, 0, 0, 1], reserved.number()));
         let source = IpAddr::from([127, 0, 0, 2]);
         let stream = dial(vec![closed, open], Some(source)).await.unwrap();
         assert_eq!(stream.local_addr().unwrap().ip(), source);

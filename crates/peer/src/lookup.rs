@@ -107,6 +107,7 @@ impl Drop for Ongoing {
 mod tests {
     use std::time::Duration;
 
+    use harness::poll;
     use tokio::runtime::Builder;
     use tokio::time::timeout;
 
@@ -131,9 +132,8 @@ mod tests {
         drop(
             busy.block_on(async { timeout(Duration::ZERO, TEST_LOOKUPS.find("shared", 1)).await }),
         );
-        let found = runtime().block_on(async {
-            timeout(Duration::from_secs(10), TEST_LOOKUPS.find("shared", 1)).await
-        });
+        let found = runtime()
+            .block_on(async { timeout(poll::DEADLINE, TEST_LOOKUPS.find("shared", 1)).await });
         assert_eq!(found.unwrap().unwrap(), ["10.0.0.1:1".parse().unwrap()]);
     }
 
@@ -145,7 +145,7 @@ mod tests {
             for _ in 0..LOOKUPS_MAX + 4 {
                 timeout(Duration::ZERO, TEST_LOOKUPS.find("silent", 1)).await.unwrap_err();
             }
-            let found = timeout(Duration::from_secs(10), TEST_LOOKUPS.find("other", 2380)).await;
+            let found = timeout(poll::DEADLINE, TEST_LOOKUPS.find("other", 2380)).await;
             assert_eq!(found.unwrap().unwrap(), ["10.0.0.1:2380".parse().unwrap()]);
         });
         drop(silence);
@@ -154,6 +154,7 @@ mod tests {
             (error.kind(), error.to_string().as_str()),
             (io::ErrorKind::TimedOut, "no response")
         );
-        assert!(TEST_LOOKUPS.ongoing().is_empty());
+        // The other test shares the table.
+        poll::until("no lookup is left", || TEST_LOOKUPS.ongoing().is_empty());
     }
 }

@@ -5,6 +5,7 @@
 use client::grpc::etcdserverpb::kv_client::KvClient;
 use client::{Channel, Options, connect};
 use config::Config;
+use harness::poll::{DEADLINE, until_async};
 use harness::{Folder, Port};
 use proto::etcdserverpb::{PutRequest, RangeRequest};
 use server::{Error, Handle, Server};
@@ -49,7 +50,8 @@ impl Layout {
     }
 
     async fn kv(&self, index: usize) -> KvClient<Channel> {
-        KvClient::new(connect(&self.ports[index].0.url(), &Options::default()).await.unwrap())
+        let options = Options { dial_timeout: DEADLINE, ..Options::default() };
+        KvClient::new(connect(&self.ports[index].0.url(), &options).await.unwrap())
     }
 }
 
@@ -58,7 +60,7 @@ async fn three_members_stop_and_restart_in_one_process() {
     let layout = Layout::new(3);
     let servers = layout.start_all().await;
     let put = PutRequest { key: "key".into(), value: "value".into(), ..PutRequest::default() };
-    layout.kv(0).await.put(put).await.unwrap();
+    until_async("a put", async || layout.kv(0).await.put(put.clone()).await).await;
     for server in &servers {
         server.stop().await.unwrap();
         assert_eq!(server.errors().await, None);
@@ -66,7 +68,8 @@ async fn three_members_stop_and_restart_in_one_process() {
     // The old handles are alive, yet ports and file locks are free.
     let restarted = layout.start_all().await;
     let range = RangeRequest { key: "key".into(), ..RangeRequest::default() };
-    assert_eq!(layout.kv(2).await.range(range).await.unwrap().into_inner().kvs[0].value, "value");
+    let read = until_async("a read", async || layout.kv(2).await.range(range.clone()).await).await;
+    assert_eq!(read.into_inner().kvs[0].value, "value");
     for server in &restarted {
         server.stop().await.unwrap();
     }

@@ -9,11 +9,10 @@ use ::auth::password::Cost;
 use api::Server;
 use apply::Quota;
 use env::{RealClock, RealDisk};
-use node::Keep;
-use node::Retention;
+use harness::poll::until_async;
 use node::data_dir::Paths;
 use node::peer_api::{Alone, Network};
-use node::{ClusterState, MaxClusterVersion, Member, Options};
+use node::{Member, Options};
 use proto::error::{Error as EtcdError, Status};
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::watch_request::RequestUnion;
@@ -51,21 +50,19 @@ impl TestMember {
 
     /// Returns when the cluster has decided on its version.
     pub async fn version_decided(&self) {
-        while self.versions().cluster != "3.7.0" {
-            tokio::task::yield_now().await;
-        }
+        until_async("the cluster version", async || self.versions().cluster == "3.7.0").await;
     }
 
     /// Compacts after the watch hub has caught up with the current revision.
     pub async fn compact_at(&self, revision: i64) -> Result<pb::CompactionResponse, Status> {
         let now = self.status(&anonymous(), pb::StatusRequest {}).await?.header.unwrap().revision;
-        let mut watch_revision = 0;
-        while watch_revision < now {
-            let (requests, mut replies) = self.watch(&anonymous()).await?;
+        until_async("the watch hub catches up", async || {
+            let (requests, mut replies) = self.watch(&anonymous()).await.unwrap();
             let create = RequestUnion::CreateRequest(pb::WatchCreateRequest::default());
             requests.send(pb::WatchRequest { request_union: Some(create) }).await;
-            watch_revision = replies.next().await.unwrap()?.header.unwrap().revision;
-        }
+            replies.next().await.unwrap().unwrap().header.unwrap().revision >= now
+        })
+        .await;
         self.compact(&anonymous(), pb::CompactionRequest { revision, physical: true }).await
     }
 
@@ -124,47 +121,11 @@ pub fn options(paths: Paths, quota: Quota) -> Options {
         paths,
         initial_cluster: "m1=http://127.0.0.1:2380".to_owned(),
         peer_urls: vec!["http://127.0.0.1:2380".parse().unwrap()],
-        initial_cluster_token: "etcd-cluster".to_owned(),
-        cluster_state: ClusterState::New,
         client_urls: vec!["http://127.0.0.1:2379".to_owned()],
-        tick: Duration::from_millis(100),
-        election_ticks: 10,
-        pre_vote: true,
-        snapshot_count: 10_000,
-        catchup_entries: 5000,
-        keep: Keep { wals: Some(5), snapshots: Some(5) },
-        batch_interval: Duration::from_millis(100),
-        batch_limit: 10_000,
-        segment_bytes: node::SEGMENT_BYTES,
-        limits: node::Limits::default(),
         unsafe_no_fsync: true,
-        retention: Retention::Off,
-        auto_defrag: false,
-        compaction_batch: 1000,
         compaction_sleep: Duration::ZERO,
-        watch_progress_interval: Duration::from_secs(600),
-        auth_token: "simple".to_owned(),
-        auth_token_ttl: Duration::from_secs(300),
-        lease_checkpoints: false,
-        persist_checkpoints: false,
-        checks: node::Checks::default(),
-        scrub_interval: node::SCRUB_INTERVAL,
-        downgrade_check: Some(Duration::from_secs(5)),
-        force_new_cluster: false,
-        skip_first_ticks: true,
-        settings: node::Settings {
-            request_timeout: Duration::from_secs(7),
-            tick: Duration::from_millis(100),
-            election: Duration::from_secs(1),
-            request_bytes_max: 1 << 20,
-            quota,
-            strict_reconfig_check: true,
-            learners_max: 1,
-            max_cluster_version: MaxClusterVersion::Auto,
-            enable_v2: false,
-            warning_apply: Duration::from_millis(100),
-            gates: node::Gates::default(),
-        },
+        settings: node::Settings { request_bytes_max: 1 << 20, quota, ..node::Settings::default() },
+        ..Options::default()
     }
 }
 

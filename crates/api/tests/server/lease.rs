@@ -1,5 +1,6 @@
 //! Tests of leases, and of the locks built on them.
 
+use harness::poll::until_async;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb as pb;
 use proto::v3lockpb::{LockRequest, UnlockRequest};
@@ -19,11 +20,13 @@ async fn a_lease_lives_until_it_is_revoked() {
     member.put(&anonymous(), put).await.unwrap();
 
     let keep = pb::LeaseKeepAliveRequest { id: granted.id };
+    let renewed = std::time::Instant::now();
     let kept = member.lease_keep_alive(&anonymous(), keep).await.unwrap();
     assert_eq!((kept.id, kept.ttl, kept.header.unwrap().revision), (granted.id, 60, 2));
     let ttl_request = pb::LeaseTimeToLiveRequest { id: granted.id, keys: true };
     let remaining = member.lease_time_to_live(&anonymous(), ttl_request).await.unwrap();
-    assert!((50..=60).contains(&remaining.ttl) && remaining.granted_ttl == 60);
+    let least = 59 - renewed.elapsed().as_secs() as i64;
+    assert!((least..=60).contains(&remaining.ttl) && remaining.granted_ttl == 60);
     assert_eq!(remaining.keys, ["k"]);
     let all = member.lease_leases(&anonymous(), pb::LeaseLeasesRequest {}).await.unwrap();
     assert_eq!(all.leases, [pb::LeaseStatus { id: granted.id }]);
@@ -56,9 +59,7 @@ async fn lock_has_one_holder_at_a_time() {
         let request = lock(leases[1]);
         tokio::spawn(async move { server.lock(&anonymous(), request).await })
     };
-    while member.get("l/", "l0").await.len() < 2 {
-        tokio::task::yield_now().await;
-    }
+    until_async("the second caller queues", async || member.get("l/", "l0").await.len() == 2).await;
     assert!(!second.is_finished());
     member.unlock(&anonymous(), UnlockRequest { key: first.key }).await.unwrap();
     let second = second.await.unwrap().unwrap();

@@ -1,6 +1,7 @@
 //! Tests of status, hashes, snapshots and versions.
 
 use env::RealDisk;
+use harness::poll::until_async;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::downgrade_request::DowngradeAction;
@@ -27,9 +28,7 @@ async fn status_reports_the_member_state() {
     assert!(health.has_leader && !health.is_learner && health.alarms.is_empty());
     assert_eq!(member.versions().server, "3.7.1");
 
-    while member.versions().storage != "3.7.0" {
-        tokio::task::yield_now().await;
-    }
+    until_async("the storage version", async || member.versions().storage == "3.7.0").await;
     let status = member.status(&anonymous(), pb::StatusRequest {}).await.unwrap();
     assert_eq!(status.storage_version, "3.7.0");
 }
@@ -37,6 +36,8 @@ async fn status_reports_the_member_state() {
 #[tokio::test(flavor = "multi_thread")]
 async fn hashes_reflect_the_stored_data() {
     let member = TestMember::start("hashes").await;
+    // The versions are the last rows that a new member writes by itself.
+    until_async("the storage version", async || member.versions().storage == "3.7.0").await;
     for number in 0..5 {
         member.set("a", &number.to_string()).await;
     }

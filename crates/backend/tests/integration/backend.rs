@@ -1,16 +1,17 @@
 //! Opening, buffer limits, snapshot requests, sizes and schema versions.
 
-use crate::support;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::support::state::State;
 use backend::{Backend, Bucket, Committer, Error, Generation, Options, Position, schema};
 use bytes::Bytes;
 use proto::raftpb::ConfState;
 use proto::version::Version;
 use simenv::{Fault, Operation, SimDisk};
 use types::{Index, RecordKey, Revision, Term};
+
+use crate::support;
+use crate::support::state::State;
 
 const PATH: &str = "/data/member/snap/db";
 

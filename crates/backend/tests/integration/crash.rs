@@ -1,11 +1,9 @@
 //! A power loss or disk error at every disk operation of a workload.
 
-use crate::support;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::support::state::{Buffer, State, check_committed};
 use backend::{
     Backend, Bucket, CommitJob, Committer, CompactionStep, DefragProgress, Error, Options,
     Position, Result, Retention,
@@ -15,6 +13,9 @@ use env::{Rng, SeededRng};
 use proto::raftpb::ConfState;
 use simenv::{Fault, Operation, SimDisk};
 use types::{Index, RecordKey, Revision, Term};
+
+use crate::support;
+use crate::support::state::{Buffer, State, check_committed};
 
 const PATH: &str = "/data/member/snap/db";
 const CHECKSUMS: &str = "/data/member/db.sums";

@@ -1,19 +1,18 @@
-//! etcd's backend fail points are at the corresponding places. This is a single test because fail
-//! points are global to the process.
-#![cfg(feature = "failpoints")]
+//! etcd's backend fail points are at the corresponding places.
 
-use crate::support;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::support::state::State;
 use backend::{Backend, Committer, CompactionStep, Error, Options, Position, Result, Retention};
 use bytes::Bytes;
 use env::SeededRng;
 use env::fail::{disable, enable};
 use simenv::SimDisk;
 use types::{Index, RecordKey, Revision};
+
+use crate::support;
+use crate::support::state::State;
 
 const PATH: &str = "/data/member/snap/db";
 
@@ -77,6 +76,10 @@ fn panics_at(name: &'static str, node: &mut Node, work: impl FnOnce(&mut Node)) 
 
 #[test]
 fn each_fail_point_interrupts_the_expected_step() {
+    // Fail points are global to the process.
+    if harness::ran_in_child() {
+        return;
+    }
     for name in [
         "beforeWritebackBuf",
         "afterWritebackBuf",

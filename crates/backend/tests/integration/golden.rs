@@ -1,15 +1,16 @@
 //! Reads database files written by Go etcd.
 
-use crate::support;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::support::golden::{self, Archive};
 use backend::{Backend, Bucket, Committed, DefragProgress, Options, Position, schema};
 use bytes::Bytes;
 use env::{Rng, SeededRng};
 use simenv::SimDisk;
 use types::Revision;
+
+use crate::support;
+use crate::support::golden::{self, Archive};
 
 const PATH: &str = "/data/member/snap/db";
 

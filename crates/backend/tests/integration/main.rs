@@ -3,6 +3,7 @@
 
 mod backend;
 mod crash;
+#[cfg(feature = "failpoints")]
 mod failpoints;
 mod golden;
 mod model;

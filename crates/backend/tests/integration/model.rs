@@ -1,10 +1,8 @@
 //! Random histories checked against a simple model of the views, the file and a reopened file.
 
-use crate::support;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::support::state::{Buffer, MODELLED, Records, State, check_committed, rows_of};
 use backend::{
     Backend, CommitJob, Committed, Committer, CompactionStep, Defrag, DefragProgress, Done,
     Options, Position, Retention, SnapshotRequestId, View,
@@ -14,6 +12,9 @@ use env::{Rng, SeededRng};
 use proto::raftpb::ConfState;
 use simenv::SimDisk;
 use types::{Index, RecordKey, Revision, Term};
+
+use crate::support;
+use crate::support::state::{Buffer, MODELLED, Records, State, check_committed, rows_of};
 
 const PATH: &str = "/data/member/snap/db";
 

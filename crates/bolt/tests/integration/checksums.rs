@@ -1,14 +1,14 @@
 //! Page checksums detect corruption of well-formed pages, and give no false alarm after a power
 //! loss or writes by another program.
 
-use crate::support;
 use std::path::{Path, PathBuf};
 
-use crate::support::{fill, read_all, scale, scan_all};
 use bolt::{Checksums, Error, Options, View, Writer};
 use bytes::Bytes;
 use env::{Rng, SeededRng};
 use simenv::SimDisk;
+
+use crate::support::{self, fill, read_all, scale, scan_all};
 
 const PATH: &str = "/snap/db";
 const SUMS: &str = "/db.sums";

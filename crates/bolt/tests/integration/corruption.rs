@@ -1,13 +1,13 @@
 //! Corrupt files: for any bytes, every call returns data or an error, without a panic or hang.
 
 use std::path::Path;
-use std::time::Instant;
 
-use crate::support::{fill, read_all, scale, scan_all};
 use bolt::{Error, Options, View, Writer};
 use bytes::Bytes;
 use env::{Rng, SeededRng};
 use simenv::SimDisk;
+
+use crate::support::{fill, read_all, scale, scan_all};
 
 const PATH: &str = "/db";
 const PAGE: usize = 1024;
@@ -140,7 +140,7 @@ fn flipped_bytes_never_panic() {
     let pages = (valid.len() / PAGE) as u64;
     let mut detected = 0;
     let rounds = 200 * scale();
-    let started = Instant::now();
+    let started = harness::thread_cpu_time();
     for seed in 0..rounds {
         let mut rng = SeededRng::new(seed);
         let mut content = valid.clone();
@@ -159,7 +159,8 @@ fn flipped_bytes_never_panic() {
         detected += u64::from(use_all(content));
     }
     assert!(detected > rounds / 4, "{detected} of {rounds}");
-    assert!(started.elapsed().as_secs() < 60 * scale(), "corruption caused a reader to loop");
+    let used = harness::thread_cpu_time() - started;
+    assert!(used.as_secs() < 60 * scale(), "corruption caused a reader to loop");
 }
 
 #[test]

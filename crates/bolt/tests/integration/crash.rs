@@ -4,11 +4,12 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use crate::support::{Model, fill, read_all, scale, syncs, value_len};
 use bolt::{Error, Options, Writer};
 use bytes::Bytes;
 use env::{Disk, OpenMode, Rng, SeededRng};
 use simenv::SimDisk;
+
+use crate::support::{Model, fill, read_all, scale, syncs, value_len};
 
 const PATH: &str = "/db";
 

@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
-use crate::support::{Model, fill, read_all, scan_all, syncs, value_len};
 use bolt::{Compaction, Error, Fill, KEY_BYTES_MAX, Options, Progress, View, Writer};
 use bytes::Bytes;
 use env::{Disk, OpenMode, RealDisk, Rng, SeededRng};
 use simenv::SimDisk;
+
+use crate::support::{Model, fill, read_all, scan_all, syncs, value_len};
 
 const PATH: &str = "/db";
 
@@ -409,6 +410,10 @@ fn views_are_readable_from_many_threads_during_commits() {
 /// A list of more than 65,534 free pages has its length in the first entry.
 #[test]
 fn freelist_with_an_extended_count_is_read() {
+    // A child that another test is spawning would hold the file's lock until its `exec`.
+    if harness::ran_in_child() {
+        return;
+    }
     const PAGE: usize = 1024;
     const LIST_PAGES: u64 = 600;
     const HIGH_WATER: u64 = 71_000;

@@ -3,10 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::support::{golden, read_all, scan_all};
 use bolt::{Options, View};
 use bytes::Bytes;
 use simenv::SimDisk;
+
+use crate::support::{golden, read_all, scan_all};
 
 const PATH: &str = "/db";
 

@@ -4,11 +4,12 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use crate::support::{Model, fill, read_all, scale, scan_all, value_len};
 use bolt::{Fill, Options, View, Writer};
 use bytes::Bytes;
 use env::{Rng, SeededRng};
 use simenv::SimDisk;
+
+use crate::support::{Model, fill, read_all, scale, scan_all, value_len};
 
 const PATH: &str = "/db";
 const BUCKETS: [&[u8]; 4] = [b"alarm", b"key", b"lease", b"meta"];

@@ -6,10 +6,11 @@ use client::grpc::etcdserverpb::maintenance_client::MaintenanceClient;
 use client::messages::{AlarmMember, AlarmType};
 use client::{Error, EtcdError, Keys, Safety, StreamExt};
 use harness::Port;
+use harness::poll::until_async;
 use proto::etcdserverpb::AlarmRequest;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 
-use crate::support::{assert_fails, connect, start, until, write};
+use crate::support::{assert_fails, connect, options, start, write};
 
 on_both_servers!(members_and_learners, database, alarms_and_downgrades);
 
@@ -22,7 +23,7 @@ async fn members_and_learners(program: &Path) {
     cluster.member(position).spawn().unwrap();
     let endpoints = cluster.endpoints();
     let alone = connect(vec![endpoints[1].clone()]).await.unwrap();
-    until(async || alone.get("k").serializable().await.is_ok()).await;
+    until_async("the learner serves", async || alone.get("k").serializable().await.is_ok()).await;
     assert_fails(alone.put("k", "").await, EtcdError::NotSupportedForLearner);
 
     // Requests that the learner rejects go to the voter.
@@ -33,16 +34,13 @@ async fn members_and_learners(program: &Path) {
     }
     assert_eq!(client.get("k").await.unwrap().kvs[0].version, 10);
     // So do those of a client that uses one member at a time, as etcdctl does.
-    let config = client::Config {
-        endpoints: client.endpoints().to_vec(),
-        options: client::Options::default(),
-        user: None,
-    };
+    let config =
+        client::Config { endpoints: client.endpoints().to_vec(), options: options(), user: None };
     client::Client::new(config).await.unwrap().put("k", "").await.unwrap();
     assert_eq!(client.get("k").await.unwrap().kvs[0].version, 11);
 
-    until(async || client.member_promote(learner.id).await.is_ok()).await;
-    until(async || alone.get("k").await.is_ok()).await;
+    until_async("the promotion", async || client.member_promote(learner.id).await.is_ok()).await;
+    until_async("the new voter serves", async || alone.get("k").await.is_ok()).await;
     assert_fails(alone.move_leader(learner.id).await, EtcdError::NotLeader);
     client.move_leader(learner.id).await.unwrap();
     assert_eq!(client.status(&endpoints[0]).await.unwrap().leader, learner.id);
@@ -101,7 +99,8 @@ async fn alarms_and_downgrades(program: &Path) {
     let minor: u32 = status.version.split('.').nth(1).unwrap().parse().unwrap();
     let target = format!("3.{}", minor - 1);
     // The cluster's version is decided shortly after the first election.
-    until(async || client.downgrade_validate(&target).await.is_ok()).await;
+    until_async("a cluster version", async || client.downgrade_validate(&target).await.is_ok())
+        .await;
     assert_fails(client.downgrade_validate("3.0").await, EtcdError::InvalidDowngradeTargetVersion);
     if minor == 5 {
         // Go 3.5 never responds to a request that enables a downgrade.

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use client::{Client, Config, Error, Keys, Options};
 use harness::Port;
+use harness::poll::until_async;
 
-use crate::support::{connect, events, start, until, write};
+use crate::support::{connect, events, options, start, write};
 
 on_both_servers!(members_leave_and_rejoin_the_rotation, watches_resume_after_a_leader_failure);
 
@@ -22,19 +23,23 @@ async fn spread(client: &Client, reads: usize) -> Vec<usize> {
 }
 
 async fn leader(client: &Client) -> usize {
-    for (position, endpoint) in client.endpoints().iter().enumerate() {
-        let status = client.status(endpoint).await.unwrap();
-        if status.leader == status.header.unwrap().member_id {
-            return position;
+    until_async("a leader", async || {
+        for (position, endpoint) in client.endpoints().iter().enumerate() {
+            let status = client.status(endpoint).await.unwrap();
+            if status.leader == status.header.unwrap().member_id {
+                return Some(position);
+            }
         }
-    }
-    panic!("the cluster has no leader");
+        None
+    })
+    .await
 }
 
 async fn members_leave_and_rejoin_the_rotation(program: &Path) {
-    let (mut cluster, client) = start(program, 3, &[]).await;
-    until(async || spread(&client, 6).await == [2, 2, 2]).await;
-    let config = Config { endpoints: cluster.endpoints(), options: Options::default(), user: None };
+    // The writes below are not retried, so the leader must not change.
+    let (mut cluster, client) = start(program, 3, &["--election-timeout=5000"]).await;
+    until_async("three members serve", async || spread(&client, 6).await == [2, 2, 2]).await;
+    let config = Config { endpoints: cluster.endpoints(), options: options(), user: None };
     assert_eq!(spread(&Client::new(config).await.unwrap(), 6).await, [6]);
 
     let leader = leader(&client).await;
@@ -48,21 +53,24 @@ async fn members_leave_and_rejoin_the_rotation(program: &Path) {
     let late = connect(cluster.endpoints()).await.unwrap();
     cluster.member(follower).start().unwrap();
     for client in [&client, &late] {
-        until(async || spread(client, 6).await == [2, 2, 2]).await;
+        until_async("the member rejoins", async || spread(client, 6).await == [2, 2, 2]).await;
     }
 
     // A stalled member costs one timeout.
     cluster.member(follower).pause().unwrap();
     let impatient = client.with_timeout(Duration::from_secs(1));
-    until(async || matches!(impatient.get("k").serializable().await, Err(Error::Deadline))).await;
-    until(async || spread(&client, 6).await == [3, 3]).await;
+    until_async("a timeout", async || {
+        matches!(impatient.get("k").serializable().await, Err(Error::Deadline))
+    })
+    .await;
+    until_async("two members serve", async || spread(&client, 6).await == [3, 3]).await;
     cluster.member(follower).resume().unwrap();
-    until(async || spread(&client, 6).await == [2, 2, 2]).await;
+    until_async("the member rejoins", async || spread(&client, 6).await == [2, 2, 2]).await;
 }
 
 async fn watches_resume_after_a_leader_failure(program: &Path) {
     let (mut cluster, root) = start(program, 3, &[]).await;
-    until(async || spread(&root, 3).await == [1, 1, 1]).await;
+    until_async("three members serve", async || spread(&root, 3).await == [1, 1, 1]).await;
     let client = root.with_namespace("n/");
     // One watch on each member.
     let mut watches = Vec::new();
@@ -93,8 +101,12 @@ async fn connect_reports_why_it_failed() {
         matches!(invalid, Err(Error::Endpoint { endpoint, .. }) if endpoint == "not an address")
     );
 
-    let options = Options { dial_timeout: Duration::from_secs(1), ..Options::default() };
-    let error = Client::connect([closed.url()]).options(options).await.unwrap_err().to_string();
     let cause = format!("no member is reachable: connect to {}: Connection refused", closed.url());
-    assert!(error.contains(&cause), "{error}");
+    // On a busy machine, the timeout may expire before the first refusal.
+    until_async("the error names its cause", async || {
+        let options = Options { dial_timeout: Duration::from_secs(1), ..Options::default() };
+        let error = Client::connect([closed.url()]).options(options).await.unwrap_err().to_string();
+        error.contains(&cause).then_some(()).ok_or(error)
+    })
+    .await;
 }

@@ -1,15 +1,12 @@
 //! Watches and leases survive a kill and restart of a Go etcd server.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use client::grpc::etcdserverpb::kv_client::KvClient;
 use client::{Client, Config, Options, Safety, Session, Watch};
+use harness::poll::DEADLINE;
 use harness::{Folder, Port, Server, ServerOptions, reference};
 use proto::etcdserverpb::{PutRequest, RangeRequest, WatchCreateRequest};
-
-/// An operation that takes longer than this is considered hung.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 const ROUNDS: usize = 4;
 const PUTS_PER_ROUND: usize = 25;
@@ -85,7 +82,7 @@ async fn watch_has_no_gaps_or_duplicates_across_server_kills() {
                 .range(RangeRequest { key: "k".into(), ..Default::default() })
                 .await
         };
-        tokio::time::timeout(TIMEOUT, writer.call(Safety::Read, read)).await.unwrap().unwrap();
+        tokio::time::timeout(DEADLINE, writer.call(Safety::Read, read)).await.unwrap().unwrap();
     }
     while seen.len() < sent.len() {
         seen.extend(next(&mut watch).await);
@@ -94,7 +91,7 @@ async fn watch_has_no_gaps_or_duplicates_across_server_kills() {
 }
 
 async fn next(watch: &mut Watch) -> Vec<i64> {
-    let response = tokio::time::timeout(TIMEOUT, watch.next()).await.unwrap();
+    let response = tokio::time::timeout(DEADLINE, watch.next()).await.unwrap();
     let events = response.unwrap().expect("the watch is not canceled").events;
     events.into_iter().map(|event| event.kv.unwrap().mod_revision).collect()
 }
@@ -118,5 +115,5 @@ async fn session_survives_restart_and_is_lost_on_lease_revoke() {
     if client.call(Safety::Write, revoke).await.is_err() {
         client.call(Safety::Write, revoke).await.unwrap();
     }
-    tokio::time::timeout(TIMEOUT, session.lost()).await.unwrap();
+    tokio::time::timeout(DEADLINE, session.lost()).await.unwrap();
 }

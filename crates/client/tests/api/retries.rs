@@ -6,12 +6,13 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::Duration;
 
-use client::{Client, Config, Error, Options, Put};
+use client::{Client, Config, Error, Put};
+use harness::poll::until_async;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 
-use crate::support::{connect, pairs, read, start, until, write};
+use crate::support::{connect, options, pairs, read, start, write};
 
 on_both_servers!(only_reads_are_repeated, requests_wait_for_a_member);
 
@@ -85,9 +86,11 @@ async fn only_reads_are_repeated(program: &Path) {
     let (cluster, direct) = start(program, 1, &[]).await;
     let (relay, endpoint) = Relay::start(cluster.endpoints().remove(0)).await;
     let balanced = connect(vec![endpoint.clone()]).await.unwrap();
-    let config = Config { endpoints: vec![endpoint], options: Options::default(), user: None };
+    let config = Config { endpoints: vec![endpoint], options: options(), user: None };
     let sticky = Client::new(config).await.unwrap();
-    let becomes = async |pair: &str| until(async || read(direct.get("k")).await == pair).await;
+    let becomes = async |pair: &str| {
+        until_async("the write", async || read(direct.get("k")).await == pair).await
+    };
     let leases = async || direct.lease_list().await.unwrap().leases.len();
     let revision = async || direct.get("k").await.unwrap().header.unwrap().revision;
 
@@ -101,10 +104,10 @@ async fn only_reads_are_repeated(program: &Path) {
             write(&direct, "k=new").await;
         };
         relay.interrupt(client, client.delete("k"), recreate).await.unwrap_err();
-        let granted = until(async || leases().await > first_leases);
+        let granted = until_async("the grant", async || leases().await > first_leases);
         relay.interrupt(client, client.lease_grant(600), granted).await.unwrap_err();
 
-        let responded = until(async || relay.lost_bytes.load(SeqCst) > 0);
+        let responded = until_async("a lost response", async || relay.lost_bytes.load(SeqCst) > 0);
         let repeated = relay.interrupt(client, client.get("k"), responded).await.unwrap();
         assert_eq!(pairs(&repeated.kvs), "k=new");
         assert_eq!((revision().await, leases().await), (first_revision + 4, first_leases + 1));

@@ -76,11 +76,11 @@ async fn leases(program: &Path) {
     assert_fails(client.lease_keep_alive_once(lease).await, EtcdError::LeaseNotFound);
     assert_fails(client.lease_revoke(lease).await, EtcdError::LeaseNotFound);
 
-    let short = client.lease_grant(5).await.unwrap().id;
+    let short = client.lease_grant(15).await.unwrap().id;
     let mut renewals = client.lease_keep_alive(short);
     for _ in 0..2 {
         let renewal = renewals.next().await.unwrap().unwrap();
-        assert_eq!((renewal.id, renewal.ttl), (short, 5));
+        assert_eq!((renewal.id, renewal.ttl), (short, 15));
     }
     client.lease_revoke(short).await.unwrap();
     assert!(renewals.next().await.is_none());

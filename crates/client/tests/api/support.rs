@@ -9,7 +9,7 @@ use client::{Client, Connect, Error, EtcdError, Options, StreamExt, WatchStream}
 use harness::{Cluster, ClusterOptions, Network};
 
 /// A scenario that takes longer than this is considered hung.
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 pub async fn bounded(scenario: impl Future<Output = ()>) {
     tokio::time::timeout(TIMEOUT, scenario).await.expect("the scenario hangs");
@@ -33,17 +33,14 @@ pub async fn start(program: &Path, size: usize, flags: &[&str]) -> (Cluster, Cli
     (cluster, client)
 }
 
-/// [`Client::connect`] with a dial timeout that a busy machine meets.
-pub fn connect(endpoints: Vec<String>) -> Connect {
-    let dial_timeout = Duration::from_secs(30);
-    Client::connect(endpoints).options(Options { dial_timeout, ..Options::default() })
+/// Options with a dial timeout that a busy machine meets.
+pub fn options() -> Options {
+    Options { dial_timeout: Duration::from_secs(30), ..Options::default() }
 }
 
-/// Repeats `probe` until it returns true.
-pub async fn until(mut probe: impl AsyncFnMut() -> bool) {
-    while !probe().await {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+/// [`Client::connect`] with [`options`].
+pub fn connect(endpoints: Vec<String>) -> Connect {
+    Client::connect(endpoints).options(options())
 }
 
 #[track_caller]

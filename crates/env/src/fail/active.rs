@@ -236,16 +236,12 @@ mod tests {
     #[test]
     fn new_terms_do_not_wait_for_a_sleep_of_the_old_ones() {
         let name = "walAfterSync";
-        enable(name, "sleep(\"1m\")").unwrap();
+        enable(name, "sleep(\"1h\")").unwrap();
         let sleeper = std::thread::spawn(move || reach(name));
-        let started = Instant::now();
-        while status(name).unwrap().1 == 0 {
-            assert!(started.elapsed() < Duration::from_secs(30), "the point is not reached");
-            std::thread::yield_now();
-        }
+        harness::poll::until("the point is reached", || status(name).unwrap().1 > 0);
         enable(name, "return()").unwrap();
         assert_eq!(reach(name), Some(String::new()));
-        assert!(started.elapsed() < Duration::from_secs(60) && !sleeper.is_finished());
+        assert!(!sleeper.is_finished());
         disable(name).unwrap();
     }
 

@@ -1,16 +1,13 @@
 //! Tests of the fail points that only a multi-member cluster reaches.
 
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
 
+use harness::poll::{DEADLINE, until};
 use harness::{Cluster, ClusterOptions, Network, Port};
 
 use crate::CLUSTER_POINTS;
 use crate::control::Control;
 use crate::traffic::{Kind, Traffic};
-
-/// How long to wait for a fail point to be reached.
-const REACH_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The kinds of traffic that do not change the membership.
 const TRAFFIC: [Kind; 3] = [Kind::Keys, Kind::Leases, Kind::Compact];
@@ -89,16 +86,11 @@ fn every_cluster_fail_point_is_reached() {
     three.restart_lagging(2, &armed);
     three.cluster.start().unwrap();
     let _traffic: Vec<Traffic> = (0..3).map(|position| three.traffic(position)).collect();
-    let started = Instant::now();
-    loop {
+    until("every fail point is reached", || {
         let reached = |name: &str| three.controls.iter().any(|control| control.count(name) > 0);
         let missing: Vec<&str> = CLUSTER_POINTS.into_iter().filter(|name| !reached(name)).collect();
-        if missing.is_empty() {
-            break;
-        }
-        assert!(started.elapsed() < REACH_TIMEOUT, "not reached: {missing:?}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+        if missing.is_empty() { Ok(()) } else { Err(missing) }
+    });
 }
 
 #[test]
@@ -114,7 +106,7 @@ fn member_restarts_after_a_panic_at_any_cluster_fail_point() {
             }
             _ => {
                 three.restart_lagging(2, &format!("{name}=panic({name:?})"));
-                let exit = three.cluster.member(2).wait_exit(REACH_TIMEOUT);
+                let exit = three.cluster.member(2).wait_exit(DEADLINE);
                 (2, exit.unwrap_or_else(|error| panic!("{name}: {error:#}")).code)
             }
         };
@@ -134,20 +126,15 @@ impl ThreeMembers {
     fn crash_leader(&mut self, name: &str) -> (usize, i32) {
         let _traffic: Vec<Traffic> = (0..3).map(|position| self.traffic(position)).collect();
         for control in &self.controls {
-            assert_eq!(control.put(&format!("/{name}"), &format!("panic({name:?})")).0, 204);
+            control.arm_panic(name);
         }
-        let started = Instant::now();
-        let position = loop {
-            if let Some(gone) = self.controls.iter().position(|control| !control.is_listening()) {
-                break gone;
-            }
-            assert!(started.elapsed() < REACH_TIMEOUT, "{name}: the leader did not exit");
-            std::thread::sleep(Duration::from_millis(20));
-        };
+        let position = until(&format!("the leader exits at {name}"), || {
+            self.controls.iter().position(|control| !control.is_listening())
+        });
         for control in self.controls.iter().filter(|control| control.is_listening()) {
             assert_eq!(control.delete(&format!("/{name}")).0, 204);
         }
-        (position, self.cluster.member(position).wait_exit(REACH_TIMEOUT).unwrap().code)
+        (position, self.cluster.member(position).wait_exit(DEADLINE).unwrap().code)
     }
 }
 
@@ -157,13 +144,9 @@ fn member_recovers_after_dropping_heartbeats() {
     let _traffic = three.traffic(0);
     assert_eq!(three.controls[2].put("/raftDropHeartbeat", "return()").0, 204);
     let before = three.controls[2].count("raftDropHeartbeat");
-    let started = Instant::now();
-    while three.controls[2].count("raftDropHeartbeat") < before + 20 {
-        assert!(started.elapsed() < REACH_TIMEOUT, "nothing was dropped");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    until("20 dropped heartbeats", || three.controls[2].count("raftDropHeartbeat") >= before + 20);
     assert_eq!(three.controls[2].delete("/raftDropHeartbeat").0, 204);
-    three.cluster.member(2).wait_ready_within(REACH_TIMEOUT).unwrap();
+    three.cluster.member(2).wait_ready().unwrap();
 }
 
 /// The first leader and its only follower, which never campaigns. Each persists the bootstrap
@@ -190,8 +173,9 @@ impl ThreeMembers {
             self.variable(position).1.clear();
             self.cluster.member(position).spawn().unwrap();
         }
-        self.cluster.member(INITIAL_MEMBERS[0]).wait_ready_within(REACH_TIMEOUT).unwrap();
-        Traffic::quiet(&self.cluster.endpoints()[INITIAL_MEMBERS[0]]).put("k").unwrap();
+        self.cluster.member(INITIAL_MEMBERS[0]).wait_ready().unwrap();
+        let traffic = Traffic::quiet(&self.cluster.endpoints()[INITIAL_MEMBERS[0]]);
+        until("a put", || traffic.put("k"));
     }
 }
 
@@ -199,7 +183,7 @@ impl ThreeMembers {
 fn bootstrap_recovers_if_only_the_leader_persisted_its_first_entry() {
     let mut three = ThreeMembers::bootstrap(["", "raftBeforeSave=2*off->panic"]);
     let [leader, follower] = INITIAL_MEMBERS;
-    three.cluster.member(follower).wait_exit(REACH_TIMEOUT).unwrap();
+    three.cluster.member(follower).wait_exit(DEADLINE).unwrap();
     three.cluster.member(leader).kill().unwrap();
     three.restart_and_write();
 }
@@ -209,11 +193,10 @@ fn bootstrap_recovers_if_only_the_follower_persisted_the_first_entry() {
     let armed = ["raftBeforeSave=2*off->sleep(60000)", "raftBeforeSave=sleep(1)"];
     let mut three = ThreeMembers::bootstrap(armed);
     let [leader, follower] = INITIAL_MEMBERS;
-    let (control, started) = (&three.controls[follower], Instant::now());
-    while !control.is_listening() || control.count("raftBeforeSave") < 3 {
-        assert!(started.elapsed() < REACH_TIMEOUT, "the leader did not start its term");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    let control = &three.controls[follower];
+    until("the leader starts its term", || {
+        control.is_listening() && control.count("raftBeforeSave") >= 3
+    });
     three.cluster.member(leader).kill().unwrap();
     // A graceful stop persists the pending entries.
     three.cluster.member(follower).terminate().unwrap();
@@ -228,6 +211,7 @@ fn bootstrap_recovers_if_the_first_leader_steps_down_during_a_wal_stall() {
         "raftBeforeSave=2*off->1*sleep(4000)".clone_into(&mut three.variable(position).1);
         three.cluster.member(position).spawn().unwrap();
     }
-    three.cluster.member(INITIAL_MEMBERS[0]).wait_ready_within(REACH_TIMEOUT).unwrap();
-    Traffic::quiet(&three.cluster.endpoints()[INITIAL_MEMBERS[0]]).put("k").unwrap();
+    three.cluster.member(INITIAL_MEMBERS[0]).wait_ready().unwrap();
+    let traffic = Traffic::quiet(&three.cluster.endpoints()[INITIAL_MEMBERS[0]]);
+    until("a put", || traffic.put("k"));
 }

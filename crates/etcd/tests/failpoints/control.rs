@@ -19,17 +19,22 @@ impl Control {
 
     /// Sends a request. Returns the response's status and body.
     fn send(&self, method: &str, path: &str, body: &str) -> (u16, String) {
-        let mut stream = TcpStream::connect(("127.0.0.1", self.0.number())).unwrap();
+        self.try_send(method, path, body).expect("the server responds")
+    }
+
+    /// Like [`send`](Self::send); `None` if the server exits first.
+    fn try_send(&self, method: &str, path: &str, body: &str) -> Option<(u16, String)> {
+        let mut stream = TcpStream::connect(("127.0.0.1", self.0.number())).ok()?;
         let length = body.len();
         let request = format!(
             "{method} {path} HTTP/1.1\r\nHost: x\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{body}"
         );
-        stream.write_all(request.as_bytes()).unwrap();
+        stream.write_all(request.as_bytes()).ok()?;
         let mut response = String::new();
-        stream.read_to_string(&mut response).unwrap();
-        let (head, body) = response.split_once("\r\n\r\n").unwrap();
+        stream.read_to_string(&mut response).ok()?;
+        let (head, body) = response.split_once("\r\n\r\n")?;
         let status = head.split(' ').nth(1).unwrap().parse().unwrap();
-        (status, body.to_owned())
+        Some((status, body.to_owned()))
     }
 
     pub fn get(&self, path: &str) -> (u16, String) {
@@ -38,6 +43,12 @@ impl Control {
 
     pub fn put(&self, path: &str, terms: &str) -> (u16, String) {
         self.send("PUT", path, terms)
+    }
+
+    /// Makes a fail point panic with its name. The server may reach it before it responds.
+    pub fn arm_panic(&self, name: &str) {
+        let response = self.try_send("PUT", &format!("/{name}"), &format!("panic({name:?})"));
+        assert!(matches!(response, None | Some((204, _))), "{name}: {response:?}");
     }
 
     pub fn delete(&self, path: &str) -> (u16, String) {

@@ -13,11 +13,9 @@ use std::time::{Duration, Instant};
 
 use control::Control;
 use env::fail::POINTS;
+use harness::poll::{DEADLINE, until};
 use harness::{Folder, Port, Server, ServerOptions};
 use traffic::Traffic;
-
-/// How long to wait for a fail point to be reached.
-const REACH_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The fail points that only a multi-member cluster reaches.
 const CLUSTER_POINTS: [&str; 11] = [
@@ -97,16 +95,11 @@ fn every_fail_point_is_listed_and_reached() {
         .collect();
     assert_eq!(member.control.put("/failpoints", &armed.join(";")).0, 204);
     let _traffic = member.traffic();
-    let started = Instant::now();
-    loop {
+    until("every fail point is reached", || {
         let reached = |name: &str| member.control.count(name) > 0;
         let missing: Vec<&str> = single_member_points().filter(|name| !reached(name)).collect();
-        if missing.is_empty() {
-            break;
-        }
-        assert!(started.elapsed() < REACH_TIMEOUT, "not reached: {missing:?}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+        if missing.is_empty() { Ok(()) } else { Err(missing) }
+    });
     assert_eq!(member.server.unwrap().terminate().unwrap().code, 143);
 }
 
@@ -115,9 +108,8 @@ fn server_restarts_after_a_panic_at_any_fail_point() {
     let mut member = Member::start("panics", "");
     for name in single_member_points().filter(|name| *name != "beforePublishing") {
         let traffic = member.traffic();
-        let panic = format!("panic({name:?})");
-        assert_eq!(member.control.put(&format!("/{name}"), &panic).0, 204, "{name}");
-        let exit = member.server().wait(REACH_TIMEOUT).unwrap();
+        member.control.arm_panic(name);
+        let exit = member.server().wait(DEADLINE).unwrap();
         drop(traffic);
         let exit = exit.unwrap_or_else(|| panic!("{name}: the process did not exit"));
         assert_eq!(exit.code, 2, "{name}");
@@ -128,7 +120,7 @@ fn server_restarts_after_a_panic_at_any_fail_point() {
     member.options.variables[1].1 = "beforePublishing=panic".to_owned();
     assert_eq!(member.server.take().unwrap().terminate().unwrap().code, 143);
     let mut server = Server::spawn(&member.options, &member.client, &member.peer).unwrap();
-    assert_eq!(server.wait(REACH_TIMEOUT).unwrap().unwrap().code, 2);
+    assert_eq!(server.wait(DEADLINE).unwrap().unwrap().code, 2);
     assert!(server.log().contains("panic: failpoint panic: {}\n"));
 }
 
@@ -136,17 +128,13 @@ fn server_restarts_after_a_panic_at_any_fail_point() {
 fn sleep_action_delays_requests() {
     let mut member = Member::start("sleeps", "");
     let traffic = member.traffic();
-    let time = |traffic: &Traffic| {
-        let started = Instant::now();
-        traffic.put("sleeping").unwrap();
-        started.elapsed()
-    };
-    time(&traffic);
+    traffic.put("sleeping").unwrap();
+    // The put below sleeps itself, or waits for an earlier entry that does.
+    let started = Instant::now();
     member.control.put("/beforeApplyOneEntryNormal", r#"1*sleep("700ms")->off"#);
-    let mut held = Duration::ZERO;
-    while member.control.count("beforeApplyOneEntryNormal") < 2 {
-        held = held.max(time(&traffic));
-    }
+    traffic.put("sleeping").unwrap();
+    let held = started.elapsed();
+    until("the second term", || member.control.count("beforeApplyOneEntryNormal") >= 2);
     assert!(held >= Duration::from_millis(650), "{held:?}");
     assert_eq!(member.control.delete("/beforeApplyOneEntryNormal").0, 204);
 }
@@ -159,13 +147,11 @@ fn sleeping_call_does_not_block_other_calls() {
     // More sleeping calls than the server has client threads.
     let sleepers = 2 * std::thread::available_parallelism().unwrap().get();
     let _sleeping = Traffic::start(&endpoint, &vec![traffic::Kind::Leases; sleepers]);
-    let (traffic, started) = (Traffic::quiet(&endpoint), Instant::now());
+    let traffic = Traffic::quiet(&endpoint);
     // Wait until each client has put its key, which is its first step towards the fail point.
-    while traffic.version_of("leased").unwrap() < sleepers as i64
-        || member.control.count(point) == 0
-    {
-        assert!(started.elapsed() < REACH_TIMEOUT, "the point is not reached");
-    }
+    until("the point is reached", || {
+        traffic.version_of("leased").unwrap() >= sleepers as i64 && member.control.count(point) > 0
+    });
     (0..50).for_each(|_| traffic.put("awake").unwrap());
 }
 
@@ -175,11 +161,7 @@ fn return_action_sets_the_error_text() {
     let traffic = Traffic::quiet(&member.server().endpoint());
     for name in ["defragOpenFileError", "defragdbFail"] {
         member.control.put(&format!("/{name}"), r#"1*return("some random error")"#);
-        let error = loop {
-            if let Err(error) = traffic.defragment() {
-                break error;
-            }
-        };
+        let error = until("a failed defragmentation", || traffic.defragment().err());
         assert!(error.contains("some random error"), "{name}: {error}");
         member.control.delete(&format!("/{name}"));
         traffic.defragment().unwrap();

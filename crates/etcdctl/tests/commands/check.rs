@@ -4,7 +4,9 @@
 use std::io::Write;
 use std::path::Path;
 
-use crate::fixture::{Background, Member, command, etcdctl, go, outcome, run, wait_until};
+use harness::poll::until;
+
+use crate::fixture::{Background, Member, command, etcdctl, go, outcome, run};
 
 fn has_keys(member: &Member, prefix: &str) -> bool {
     !member.ok(&format!("get --prefix {prefix} --limit=1 --keys-only")).is_empty()
@@ -42,7 +44,7 @@ fn perf_on_a_terminal_shows_progress_and_cleans_up_after_ctrl_c() {
     let flags = format!("{} --auto-compact --auto-defrag", member.flags[0]);
     terminal.arg(format!("exec '{}' check perf {flags}", etcdctl().display()));
     let mut check = Background::start(terminal);
-    wait_until("keys are written", || has_keys(&member, "/etcdctl-check-perf/"));
+    until("keys are written", || has_keys(&member, "/etcdctl-check-perf/"));
     check.0.stdin.as_mut().unwrap().write_all(b"\x03").unwrap();
     let finished = check.finish();
     let output = finished.out();
@@ -58,7 +60,7 @@ fn perf_on_a_terminal_shows_progress_and_cleans_up_after_ctrl_c() {
 fn datascale_reads_metrics_over_tls_and_cleans_up_after_a_signal() {
     let member = Member::go_with_tls();
     let check = Background::start(member.command(&etcdctl(), "check datascale --prefix=p/"));
-    wait_until("keys are written", || has_keys(&member, "p/"));
+    until("keys are written", || has_keys(&member, "p/"));
     check.interrupt();
     let finished = check.finish();
     let start = "Start data scale check for work load [10000 key-value pairs, 1024 bytes per \

@@ -96,6 +96,10 @@ fn connection_closed_before_response_is_unavailable() {
 
 #[test]
 fn closed_output_pipe_exits_with_sigpipe_code() {
+    // A child that another test is spawning would hold the pipe's reader until its `exec`.
+    if harness::ran_in_child() {
+        return;
+    }
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
     let mut command = Command::new(env!("CARGO_BIN_EXE_etcdctl"));

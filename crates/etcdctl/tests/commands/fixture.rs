@@ -3,13 +3,16 @@
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use harness::pki::{Ca, Profile};
 use harness::{Finished, Folder, Port, Run, Server, ServerOptions, reference};
 use rustix::process::{Pid, Signal, kill_process};
 
 const DEADLINE: Duration = Duration::from_secs(120);
+
+/// Timeouts for `etcdctl` that suffice on a busy machine.
+pub const TIMEOUTS: [&str; 2] = ["--dial-timeout=30s", "--command-timeout=60s"];
 
 /// oxetcd's `etcdctl`.
 pub fn etcdctl() -> PathBuf {
@@ -41,15 +44,6 @@ pub fn outcome(finished: &Finished) -> (i32, String, String) {
     let stderr = finished.err();
     let messages: Vec<&str> = stderr.lines().filter(|line| !line.starts_with('{')).collect();
     (finished.code, finished.out(), messages.join("\n"))
-}
-
-/// Polls until `condition` holds.
-pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !condition() {
-        assert!(start.elapsed() < DEADLINE, "timed out waiting until {what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
 }
 
 /// A single-member cluster.
@@ -133,6 +127,9 @@ impl Member {
     pub fn command(&self, program: &Path, line: &str) -> Command {
         let mut command = command(program, line);
         command.args(&self.flags);
+        if !line.contains("-timeout") {
+            command.args(TIMEOUTS);
+        }
         command
     }
 

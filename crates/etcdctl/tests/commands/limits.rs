@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use harness::{Finished, Folder, Port, Run, Server, ServerOptions, reference};
 
+use crate::fixture::TIMEOUTS;
+
 fn etcdctl(server: &Server, arguments: &[&str], stdin: &[u8]) -> Finished {
     let mut command = Command::new(env!("CARGO_BIN_EXE_etcdctl"));
-    command.arg("--endpoints").arg(server.endpoint()).args(arguments);
+    command.arg("--endpoints").arg(server.endpoint()).args(TIMEOUTS).args(arguments);
     command.env_remove("ETCDCTL_ENDPOINTS");
     let deadline = Duration::from_secs(60);
     harness::run(Run { command, stdin: stdin.to_vec(), deadline }).unwrap()

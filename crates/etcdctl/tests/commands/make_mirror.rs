@@ -3,7 +3,9 @@
 use std::io::Write;
 use std::path::Path;
 
-use crate::fixture::{Background, Member, etcdctl, go, outcome, run, wait_until};
+use harness::poll::until;
+
+use crate::fixture::{Background, Member, etcdctl, go, outcome, run};
 
 fn mirror(program: &Path, source: &Member, destination: &Member, flags: &str) -> Background {
     let line = format!("make-mirror {} {flags}", destination.endpoint());
@@ -11,7 +13,7 @@ fn mirror(program: &Path, source: &Member, destination: &Member, flags: &str) ->
 }
 
 fn wait_for_key(member: &Member, key: &str) {
-    wait_until(&format!("{key} is mirrored"), || !member.ok(&format!("get {key}")).is_empty());
+    until(&format!("{key} is mirrored"), || !member.ok(&format!("get {key}")).is_empty());
 }
 
 /// All keys with their values, revisions and leases, without the header.
@@ -97,8 +99,12 @@ fn copy_adapts_to_the_response_limit_and_uses_the_destinations_credentials() {
     let (code, _, message) = outcome(&mirror(&etcdctl(), &source, &destination, &flags).finish());
     assert!(code == 2 && message.contains("authentication failed"), "{message}");
     let flags = "--dest-insecure-transport=false --dial-timeout=1s --command-timeout=1s";
-    let untrusted = mirror(&etcdctl(), &source, &destination, flags).finish();
-    let message = untrusted.err();
-    assert!(untrusted.code == 2 && message.contains("unknown authority"), "{message}");
+    // On a busy machine, the timeout may expire before the first handshake.
+    let (code, message) = until("the certificate is refused", || {
+        let untrusted = mirror(&etcdctl(), &source, &destination, flags).finish();
+        let failure = (untrusted.code, untrusted.err());
+        if failure.1.contains("unknown authority") { Ok(failure) } else { Err(failure) }
+    });
+    assert_eq!(code, 2, "{message}");
     assert!(!message.contains(&source.endpoint()), "{message}");
 }

@@ -3,9 +3,10 @@
 use std::path::Path;
 
 use client::{Client, Keys, Put};
+use harness::poll::until_async;
 
 use crate::process::Proxy;
-use crate::support::{read, start, until, write};
+use crate::support::{read, start, write};
 
 scenarios!(
     writes_through_the_proxy_invalidate_and_others_show_in_time,
@@ -17,13 +18,12 @@ go_scenarios!(leased_keys_are_revoked_by_writers_and_read_without_members);
 /// Repeats a serializable read until it comes from the cache, and returns the pairs.
 pub async fn cached(proxy: &Proxy, client: &Client, keys: impl Into<Keys> + Clone) -> String {
     let hits = proxy.metric("cache_hits");
-    loop {
+    until_async("a cache hit", async || {
         read(client.get(keys.clone()).serializable()).await;
         let pairs = read(client.get(keys.clone()).serializable()).await;
-        if proxy.metric("cache_hits") > hits {
-            return pairs;
-        }
-    }
+        (proxy.metric("cache_hits") > hits).then_some(pairs)
+    })
+    .await
 }
 
 async fn writes_through_the_proxy_invalidate_and_others_show_in_time(program: &Path) {
@@ -48,7 +48,10 @@ async fn writes_through_the_proxy_invalidate_and_others_show_in_time(program: &P
 
     write(&direct, "c=3").await;
     assert_eq!(read(client.get(Keys::all())).await, "c=3");
-    until(async || read(client.get(Keys::all()).serializable()).await == "c=3").await;
+    until_async("the cached range expires", async || {
+        read(client.get(Keys::all()).serializable()).await == "c=3"
+    })
+    .await;
 }
 
 /// Two separate clusters stand in for a member that is up to date and one that lags.
@@ -65,7 +68,7 @@ async fn ordering_never_returns_an_older_revision(program: &Path) {
         let response = client.get(keys.next().unwrap()).serializable().await;
         response.map(|response| response.header.unwrap().revision)
     };
-    until(async || revision().await.unwrap() == 2).await;
+    until_async("the current member responds", async || revision().await.unwrap() == 2).await;
     for _ in 0..10 {
         assert_eq!(revision().await.unwrap(), 2);
     }
@@ -81,7 +84,7 @@ async fn leased_keys_are_revoked_by_writers_and_read_without_members(program: &P
     let other = Proxy::start(&cluster.endpoints(), &flags).await;
     let (owner, writer) = (one.client().await, other.client().await);
     let acquire = async |key: &str| {
-        until(async || {
+        until_async("the key is owned", async || {
             owner.get(key).await.unwrap();
             direct.get(format!("ns/owners/{key}")).await.unwrap().count == 1
         })

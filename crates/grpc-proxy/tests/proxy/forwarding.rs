@@ -10,6 +10,7 @@ use client::grpc::v3lockpb::lock_client::LockClient;
 use client::messages::PermissionType;
 use client::{Compare, EtcdError, Get, Keys, Put, StreamExt};
 use futures_util::future::join_all;
+use harness::poll::until_async;
 use proto::etcdserverpb as pb;
 use proto::v3electionpb::{CampaignRequest, LeaderRequest, ProclaimRequest, ResignRequest};
 use proto::v3lockpb::{LockRequest, UnlockRequest};
@@ -115,6 +116,7 @@ async fn administration_is_forwarded(program: &Path) {
     assert!(client.role_list().await.unwrap().roles.is_empty());
     client.auth_disable().await.unwrap();
     assert!(!client.auth_status().await.unwrap().enabled);
+    until_async("the calls are logged", async || proxy.log().contains("UserAdd")).await;
     let log = proxy.log();
     assert!(log.contains(r#""grpc.method":"UserAdd""#) && !log.contains("hidden"), "{log}");
 }
@@ -147,10 +149,13 @@ async fn keep_alives_of_one_lease_share_renewals(program: &Path) {
         let responses = LeaseClient::new(channel.clone()).lease_keep_alive(request).await.unwrap();
         responses.into_inner().message().await.unwrap().unwrap().ttl
     };
+    let started = std::time::Instant::now();
     assert!(join_all((0..CLIENTS).map(|_| renew())).await.iter().all(|ttl| *ttl == 600));
+    // Renewals are 20 ms apart, so requests that trickle in share fewer of them.
+    let limit = (CLIENTS / 2).max(started.elapsed().as_millis() as u64 / 20 + 2);
     let received = r#"grpc_server_msg_received_total{grpc_method="LeaseKeepAlive""#;
     let renewals = member_metric(&cluster, received)[0];
-    assert!((1..CLIENTS / 2).contains(&renewals), "{renewals}");
+    assert!((1..limit).contains(&renewals), "{renewals}");
     direct.lease_revoke(id).await.unwrap();
     assert_eq!(renew().await, 0);
 }

@@ -5,11 +5,12 @@ use std::path::Path;
 use client::messages::PermissionType;
 use client::{Client, EtcdError, Options};
 use harness::Cluster;
+use harness::poll::until_async;
 use proto::etcdserverpb::{AuthenticateRequest, WatchCreateRequest};
 
 use crate::caching::cached;
 use crate::process::{Proxy, wait_for_watchers};
-use crate::support::{assert_fails, connect, events, start, write};
+use crate::support::{assert_fails, connect, events, options, start, write};
 use crate::watches::{RawStream, key};
 
 scenarios!(
@@ -32,8 +33,7 @@ async fn enable_auth(cluster: &Cluster, client: &Client) -> Client {
 }
 
 async fn with_token(proxy: &Proxy, token: &str) -> Client {
-    let dial_timeout = std::time::Duration::from_secs(30);
-    let options = Options { token: Some(token.to_owned()), dial_timeout, ..Options::default() };
+    let options = Options { token: Some(token.to_owned()), ..options() };
     Client::connect([proxy.endpoint()]).options(options).await.unwrap()
 }
 
@@ -74,7 +74,7 @@ async fn user_without_rights_gets_nothing_from_cache_or_watch(program: &Path) {
         assert_gets_nothing(&with_token(&proxy, &token).await, EtcdError::InvalidAuthToken).await;
     }
     wait_for_watchers(&cluster, 2).await;
-    assert_eq!(proxy.get("/proxy/health").status, 200);
+    until_async("a healthy proxy", async || proxy.get("/proxy/health").status == 200).await;
 
     // The proxy does not see this request.
     cached(&proxy, &ann, "k").await;

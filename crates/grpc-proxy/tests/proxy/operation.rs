@@ -6,10 +6,11 @@ use client::grpc::etcdserverpb::kv_client::KvClient;
 use client::{Client, Tls, TlsOptions};
 use harness::Port;
 use harness::pki::{Ca, Issued, Profile};
+use harness::poll::until_async;
 use proto::etcdserverpb::PutRequest;
 
 use crate::process::Proxy;
-use crate::support::{cluster, connect, events, read, start, until, write};
+use crate::support::{cluster, connect, events, read, start, write};
 use crate::watches::{RawStream, key};
 
 scenarios!(
@@ -28,7 +29,7 @@ async fn proxy_without_members_returns_errors_and_recovers(program: &Path) {
     assert!(health.status == 503 && health.body.contains("GET ERROR:"), "{health:?}");
     assert_eq!(proxy.get("/metrics").status, 500);
     cluster.start().unwrap();
-    until(async || client.put("k", "1").await.is_ok()).await;
+    until_async("a put", async || client.put("k", "1").await.is_ok()).await;
     let mut patient = RawStream::open(proxy.channel().await, false).await;
     let mut strict = RawStream::open(proxy.channel().await, true).await;
     patient.create(key("k")).await;
@@ -37,7 +38,7 @@ async fn proxy_without_members_returns_errors_and_recovers(program: &Path) {
     cluster.member(0).kill().unwrap();
     let mut kv = KvClient::new(proxy.channel().await);
     let put = PutRequest { key: "other".into(), ..PutRequest::default() };
-    until(async || {
+    until_async("no member is reachable", async || {
         let status = kv.put(put.clone()).await.unwrap_err();
         assert_eq!(status.code(), tonic::Code::Unavailable, "{status:?}");
         status.message().starts_with("no member is reachable")
@@ -45,7 +46,7 @@ async fn proxy_without_members_returns_errors_and_recovers(program: &Path) {
     .await;
     assert_eq!(strict.responses.message().await.unwrap_err().message(), "etcdserver: no leader");
     cluster.member(0).start().unwrap();
-    until(async || client.put("k", "2").await.is_ok()).await;
+    until_async("a put", async || client.put("k", "2").await.is_ok()).await;
     assert_eq!(patient.next().await.events[0].kv.as_ref().unwrap().value, "2");
     // This client's watches require a leader.
     assert_eq!(
@@ -141,9 +142,8 @@ async fn http_endpoints_are_served_on_both_listeners(program: &Path) {
             ("/proxy/metrics", 200, "process_resident_memory_bytes"),
             ("/version", 404, "404 page not found"),
         ] {
-            let get = || harness::http_get(port, path).unwrap();
-            until(async || get().status == status).await;
-            assert!(get().body.contains(content), "{path}");
+            let get = async || harness::http_get(port, path).ok().filter(|it| it.status == status);
+            assert!(until_async(path, get).await.body.contains(content), "{path}");
         }
     }
     assert!(proxy.get("/debug/pprof/cmdline").body.contains("grpc-proxy"));
@@ -151,8 +151,7 @@ async fn http_endpoints_are_served_on_both_listeners(program: &Path) {
 }
 
 async fn proxies_register_and_follow_the_member_list(program: &Path) {
-    let flags = ["--heartbeat-interval=50", "--election-timeout=500"];
-    let (mut cluster, direct) = start(program, 3, &flags).await;
+    let (mut cluster, direct) = start(program, 3, &[]).await;
     let flags = ["--resolver-prefix=p", "--resolver-ttl=2", "--endpoints-auto-sync-interval=100ms"];
     let proxy = Proxy::start(&cluster.endpoints()[..1], &flags).await;
     let other = Proxy::start(&cluster.endpoints(), &flags).await;
@@ -163,19 +162,20 @@ async fn proxies_register_and_follow_the_member_list(program: &Path) {
     };
     let mut both = [proxy.endpoint(), other.endpoint()];
     both.sort();
-    until(async || listed(&client).await == both).await;
+    until_async("both proxies are listed", async || listed(&client).await == both).await;
     drop(other);
-    until(async || listed(&client).await == [proxy.endpoint()]).await;
+    until_async("one proxy is listed", async || listed(&client).await == [proxy.endpoint()]).await;
 
     // A lost registration is renewed.
     let record = async || direct.get(format!("p/{}", proxy.endpoint())).await.unwrap().kvs.pop();
-    let mut lease = 0;
-    until(async || record().await.map(|kv| lease = kv.lease).is_some()).await;
+    let lease = until_async("a registration", &record).await.lease;
     let _ = direct.lease_revoke(lease).await;
-    until(async || record().await.is_some_and(|kv| kv.lease != lease)).await;
+    until_async("a new registration", async || record().await.is_some_and(|kv| kv.lease != lease))
+        .await;
 
-    until(async || proxy.log().contains(&cluster.endpoints()[2])).await;
+    until_async("the endpoints are synced", async || proxy.log().contains(&cluster.endpoints()[2]))
+        .await;
     cluster.member(0).kill().unwrap();
     let client = client.with_timeout(std::time::Duration::from_secs(2));
-    until(async || client.put("k", "1").await.is_ok()).await;
+    until_async("a put", async || client.put("k", "1").await.is_ok()).await;
 }

@@ -5,9 +5,10 @@ use std::path::PathBuf;
 use std::process::{Child, Command};
 
 use client::{Channel, Client};
+use harness::poll::until_async;
 use harness::{Cluster, Folder, HttpReply, Port};
 
-use crate::support::{connect, until};
+use crate::support::connect;
 
 pub fn etcd() -> PathBuf {
     harness::oxetcd().unwrap().join("etcd")
@@ -37,7 +38,7 @@ impl Proxy {
 
     pub async fn start(endpoints: &[String], flags: &[&str]) -> Self {
         let mut proxy = Self::spawn(endpoints, flags);
-        until(async || {
+        until_async("the proxy starts", async || {
             assert!(proxy.child.try_wait().unwrap().is_none(), "{}", proxy.log());
             proxy.log().contains("started gRPC proxy")
         })
@@ -47,8 +48,7 @@ impl Proxy {
 
     /// Waits for the process to exit, and returns its exit code.
     pub async fn exit_code(&mut self) -> Option<i32> {
-        until(async || self.child.try_wait().unwrap().is_some()).await;
-        self.child.wait().unwrap().code()
+        until_async("the proxy exits", async || self.child.try_wait().unwrap()).await.code()
     }
 
     pub fn endpoint(&self) -> String {
@@ -95,14 +95,11 @@ pub fn member_metric(cluster: &Cluster, prefix: &str) -> Vec<u64> {
 
 /// Waits until the members' gauges, which lag, show `total` watchers. Returns each member's count.
 pub async fn wait_for_watchers(cluster: &Cluster, total: u64) -> Vec<u64> {
-    loop {
+    until_async("the number of watchers", async || {
         let counts = member_metric(cluster, "etcd_debugging_mvcc_watcher_total ");
-        if counts.iter().sum::<u64>() == total {
-            return counts;
-        }
-        // A scrape is expensive in a debug build.
-        tokio::time::sleep(std::time::Duration::from_millis(250)).await;
-    }
+        if counts.iter().sum::<u64>() == total { Ok(counts) } else { Err(counts) }
+    })
+    .await
 }
 
 fn sum(page: &str, prefix: &str) -> u64 {

@@ -6,13 +6,14 @@ use std::time::Duration;
 use client::grpc::etcdserverpb::watch_client::WatchClient;
 use client::{Channel, EtcdError, StreamExt};
 use futures_util::future::join_all;
+use harness::poll::until_async;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{self as pb, WatchCreateRequest, WatchRequest, WatchResponse};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::process::{Proxy, wait_for_watchers};
-use crate::support::{assert_fails, events, start, until, write};
+use crate::support::{assert_fails, events, start, write};
 
 scenarios!(
     thousand_watchers_share_one_watch_and_survive_a_killed_member,
@@ -81,7 +82,7 @@ async fn thousand_watchers_share_one_watch_and_survive_a_killed_member(program: 
     assert_eq!(proxy.metric("watchers_coalescing"), 999);
 
     // Only these writes change the revision, so the events are 2, 3, ... without a gap.
-    let (client, mut last) = (proxy.client().await, 0);
+    let client = proxy.client().await;
     let writer = client.with_timeout(Duration::from_secs(2));
     for round in 0..10 {
         if round == 5 {
@@ -89,9 +90,9 @@ async fn thousand_watchers_share_one_watch_and_survive_a_killed_member(program: 
             let serving = counts.iter().position(|count| *count == 1).unwrap();
             cluster.member(serving).kill().unwrap();
         }
-        until(async || writer.put("k", "").await.is_ok()).await;
+        until_async("a put", async || writer.put("k", "").await.is_ok()).await;
     }
-    until(async || direct.get("k").await.map(|it| last = it.kvs[0].mod_revision).is_ok()).await;
+    let last = until_async("a read", async || direct.get("k").await).await.kvs[0].mod_revision;
     for stream in &mut streams {
         let mut next = [2; WATCHERS_PER_STREAM];
         while next.iter().any(|next| *next <= last) {
@@ -107,7 +108,7 @@ async fn thousand_watchers_share_one_watch_and_survive_a_killed_member(program: 
     assert!(proxy.metric("events_coalescing") >= 999);
     drop(streams);
     wait_for_watchers(&cluster, 0).await;
-    assert_eq!(proxy.metric("watchers_coalescing"), 0);
+    until_async("no coalesced watchers", async || proxy.metric("watchers_coalescing") == 0).await;
 }
 
 async fn stream_follows_the_watch_protocol(program: &Path) {
@@ -157,7 +158,7 @@ async fn periodic_progress_reaches_only_watchers_that_want_it(program: &Path) {
     stream.create(key("k")).await;
     let notified = stream.create(WatchCreateRequest { progress_notify: true, ..key("k") }).await;
     write(&direct, "other=2").await;
-    until(async || {
+    until_async("progress at revision 2", async || {
         let response = stream.next().await;
         assert_eq!((response.watch_id, response.events.len()), (notified.watch_id, 0));
         response.header.unwrap().revision == 2

@@ -1,9 +1,10 @@
 //! Compaction: rejected revisions, removed and remaining records, and compaction hashes.
 
-use crate::support::Fixture;
 use mvcc::Error;
 use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
 use types::Revision;
+
+use crate::support::Fixture;
 
 fn put(fixture: &mut Fixture, key: &'static str) {
     let request = PutRequest { key: key.into(), ..PutRequest::default() };

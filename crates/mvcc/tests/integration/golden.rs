@@ -1,7 +1,5 @@
 //! Tests against databases and responses recorded from Go etcd.
 
-use crate::support::Fixture;
-use crate::support::golden::{self, Archive};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -15,6 +13,9 @@ use proto::etcdserverpb::{
 use proto::mvccpb::KeyValue;
 use serde_json::Value;
 use types::{LeaseId, RecordKey, Revision};
+
+use crate::support::Fixture;
+use crate::support::golden::{self, Archive};
 
 /// The single-member archives.
 const SINGLE: [&str; 10] = [

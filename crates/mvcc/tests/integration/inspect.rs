@@ -1,12 +1,13 @@
 //! Space by prefix, the tree of keys, and the revisions of a key.
 
-use crate::support::Fixture;
 use bytes::Bytes;
 use mvcc::UsageScan;
 use proto::etcdserverpb::PutRequest;
 use proto::inspection::Children;
 use proto::oxetcd::v1::PrefixUsage;
 use types::KeyRange;
+
+use crate::support::Fixture;
 
 const ALL: [KeyRange; 1] = [KeyRange::From(Bytes::from_static(b"\0"))];
 

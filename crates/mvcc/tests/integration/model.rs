@@ -1,7 +1,5 @@
 //! Random requests, commits, compactions and restarts, checked against a naive model.
 
-use crate::support::Fixture;
-use crate::support::model::{Model, Refusal, is_lease};
 use bytes::Bytes;
 use env::{Rng, SeededRng};
 use mvcc::{EventKind, LargeRange, RangeStream, Ranges, ReadView};
@@ -12,6 +10,9 @@ use proto::etcdserverpb::*;
 use proto::mvccpb::KeyValue;
 use proto::{access, raw};
 use types::LeaseId;
+
+use crate::support::Fixture;
+use crate::support::model::{Model, Refusal, is_lease};
 
 struct Run {
     seed: u64,

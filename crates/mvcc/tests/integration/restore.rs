@@ -1,7 +1,5 @@
 //! Restoring a store from its database: compaction markers, leases and corruption.
 
-use crate::support;
-use crate::support::Fixture;
 use backend::Bucket;
 use backend::schema::compact_revision::{FINISHED, SCHEDULED, encode};
 use bytes::Bytes;
@@ -10,6 +8,9 @@ use prost::Message;
 use proto::etcdserverpb::{PutRequest, RangeRequest};
 use proto::mvccpb::KeyValue;
 use types::{RecordKey, Revision};
+
+use crate::support;
+use crate::support::Fixture;
 
 fn kv(key: &'static str, create_revision: i64, mod_revision: i64, version: i64) -> Bytes {
     let kv = KeyValue {

@@ -1,9 +1,10 @@
 //! Range streams with a sort target but no sort order, which etcd's own client sends.
 
-use crate::support::Fixture;
 use mvcc::RangeStream;
 use proto::etcdserverpb::range_request::SortTarget;
 use proto::etcdserverpb::{PutRequest, RangeRequest};
+
+use crate::support::Fixture;
 
 /// `k00`, `k01`, ... with values that fall as the keys rise.
 fn fixture(keys: usize) -> Fixture {

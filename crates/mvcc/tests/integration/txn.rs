@@ -1,6 +1,5 @@
 //! Transactions: errors and their order, responses, and nesting depth.
 
-use crate::support::Fixture;
 use bytes::Bytes;
 use mvcc::{Counts, Error, Ranges};
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -10,6 +9,8 @@ use proto::etcdserverpb::{
 };
 use proto::raw::{Response, TxnResponse};
 use types::LeaseId;
+
+use crate::support::Fixture;
 
 fn put(key: &'static str) -> PutRequest {
     PutRequest { key: key.into(), value: "value".into(), ..PutRequest::default() }

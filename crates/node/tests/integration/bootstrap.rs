@@ -3,11 +3,13 @@
 
 use std::time::Duration;
 
-use crate::support::cluster::{Cluster, url};
-use crate::support::wire::Latency;
-use crate::support::{get, put, soon, until, until_ok};
+use harness::poll::until_async;
 use membership::Change;
 use node::ClusterState;
+
+use crate::support::cluster::{Cluster, url};
+use crate::support::wire::Latency;
+use crate::support::{get, soon};
 
 /// Members that have never run, with an election timeout of ten heartbeats.
 fn unstarted(name: &str, size: usize, heartbeat: Duration) -> Cluster {
@@ -15,6 +17,7 @@ fn unstarted(name: &str, size: usize, heartbeat: Duration) -> Cluster {
     cluster.stop_all_and_wipe();
     for options in &mut cluster.options {
         options.tick = heartbeat;
+        options.election_ticks = 10;
         options.settings.tick = heartbeat;
         options.settings.election = 10 * heartbeat;
         options.settings.request_timeout = Duration::from_secs(5) + 20 * heartbeat;
@@ -22,17 +25,13 @@ fn unstarted(name: &str, size: usize, heartbeat: Duration) -> Cluster {
     cluster
 }
 
-async fn put_eventually(cluster: &Cluster, number: usize, value: &str) {
-    until_ok("a put", async || put(cluster.node(number), "k", value).await).await;
-}
-
 async fn all_serve(mut cluster: Cluster, latency: Latency) {
     cluster.wire.set_latency(latency);
     (1..=3).for_each(|number| cluster.start(number).unwrap());
-    put_eventually(&cluster, 1, "v").await;
+    cluster.put(1, "k", "v").await;
     for node in cluster.running() {
         soon("a ready member", node.ready()).await;
-        assert_eq!(soon("a read", get(node, "k")).await.as_deref(), Some("v"));
+        assert_eq!(get(node, "k").await.as_deref(), Some("v"));
     }
     cluster.stop_all();
 }
@@ -56,23 +55,23 @@ async fn replacement_member_votes_while_a_second_old_member_is_down() {
     let mut cluster = Cluster::bootstrap_with("replace", 3, |options| {
         options.settings.strict_reconfig_check = false;
     });
-    put_eventually(&cluster, 1, "v").await;
+    cluster.put(1, "k", "v").await;
     for node in cluster.running() {
         soon("a ready member", node.ready()).await;
     }
     let removed = cluster.node(3).ids().1;
     cluster.stop(3);
-    put_eventually(&cluster, 1, "v").await;
+    cluster.put(1, "k", "v").await;
     cluster.node(1).cluster().change_members(Change::Remove(removed)).await.unwrap();
     // Raft drops a configuration change until the leader has applied the previous one.
-    put_eventually(&cluster, cluster.leader().await, "v").await;
+    cluster.put(cluster.leader().await, "k", "v").await;
     let replacement = cluster.add(false).await;
     cluster.options[replacement - 1].initial_cluster =
         [1, 2, replacement].map(|number| format!("m{number}={}", url(number))).join(",");
     cluster.stop(2);
-    until("the quorum is lost", || !cluster.node(1).has_leader()).await;
+    until_async("the quorum is lost", async || !cluster.node(1).has_leader()).await;
     cluster.start(replacement).unwrap();
-    soon("a leader", put_eventually(&cluster, replacement, "w")).await;
+    cluster.put(replacement, "k", "w").await;
     cluster.stop_all();
 }
 
@@ -80,11 +79,11 @@ async fn replacement_member_votes_while_a_second_old_member_is_down() {
 async fn late_initial_member_votes_while_another_is_down() {
     let mut cluster = unstarted("late", 3, Duration::from_millis(50));
     (1..=2).for_each(|number| cluster.start(number).unwrap());
-    put_eventually(&cluster, 1, "v").await;
+    cluster.put(1, "k", "v").await;
     cluster.stop(2);
-    until("the quorum is lost", || !cluster.node(1).has_leader()).await;
+    until_async("the quorum is lost", async || !cluster.node(1).has_leader()).await;
     cluster.start(3).unwrap();
-    soon("a leader", put_eventually(&cluster, 3, "w")).await;
+    cluster.put(3, "k", "w").await;
     cluster.stop_all();
 }
 
@@ -92,7 +91,7 @@ async fn late_initial_member_votes_while_another_is_down() {
 async fn initial_member_that_never_ran_may_join_as_existing() {
     let mut cluster = unstarted("late-existing", 3, Duration::from_millis(50));
     (1..=2).for_each(|number| cluster.start(number).unwrap());
-    until("a cluster version", || {
+    until_async("a cluster version", async || {
         cluster.running().all(|node| node.view().cluster.version().is_some())
     })
     .await;

@@ -6,11 +6,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::support::cluster::{Cluster, url};
-use crate::support::wire::Wire;
-use crate::support::{Folder, get, get_here, options, put, soon, start, until, until_ok};
 use auth::Identity;
 use env::RealDisk;
+use harness::poll::{DEADLINE, until_async};
 use membership::Change;
 use node::peer_api::{Method, PeerRequest};
 use node::{ClusterState, Node, Options};
@@ -23,13 +21,17 @@ use proto::raftpb::{ConfChange, Entry, EntryType};
 use tokio::task::JoinSet;
 use types::{LeaseId, MemberId};
 
+use crate::support::cluster::{Cluster, url};
+use crate::support::wire::{Latency, Wire};
+use crate::support::{Folder, get, get_here, options, put, soon, start};
+
 #[tokio::test(flavor = "multi_thread")]
 async fn three_members_elect_replicate_and_survive_leader_loss() {
     let mut cluster = Cluster::bootstrap("three", 3);
     let leader = cluster.leader().await;
     for number in 1..=3 {
         // Followers forward proposals.
-        put(cluster.node(number), &format!("by{number}"), "1").await.unwrap();
+        cluster.put(number, &format!("by{number}"), "1").await;
     }
     for number in 1..=3 {
         for key in ["by1", "by2", "by3"] {
@@ -41,10 +43,13 @@ async fn three_members_elect_replicate_and_survive_leader_loss() {
     let next = cluster.leader().await;
     assert_ne!(next, leader);
     for number in 0..30 {
-        put(cluster.node(next), &format!("k{number}"), "2").await.unwrap();
+        cluster.put(next, &format!("k{number}"), "2").await;
     }
     cluster.start(leader).unwrap();
-    until("it catches up", || get_here(cluster.node(leader), "k29").is_some()).await;
+    until_async("all catch up", async || {
+        cluster.running().all(|node| get_here(node, "k29").is_some())
+    })
+    .await;
     let hashes: Vec<u32> =
         cluster.running().map(|node| node.view().read.hash(0).unwrap().hash).collect();
     assert!(hashes.iter().all(|hash| *hash == hashes[0]), "{hashes:?}");
@@ -53,7 +58,7 @@ async fn three_members_elect_replicate_and_survive_leader_loss() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lagging_member_gets_a_snapshot_during_writes() {
-    let mut cluster = Cluster::bootstrap("snapshot", 3);
+    let mut cluster = Cluster::with_fixed_leader("snapshot", 3, |_| {}).await;
     let leader = cluster.leader().await;
     let late = (leader % 3) + 1;
     cluster.stop(late);
@@ -65,7 +70,7 @@ async fn lagging_member_gets_a_snapshot_during_writes() {
     for number in 100..200 {
         put(cluster.node(leader), &format!("k{number}"), "v").await.unwrap();
     }
-    until("it catches up", || get_here(cluster.node(late), "k199").is_some()).await;
+    until_async("it catches up", async || get_here(cluster.node(late), "k199").is_some()).await;
     assert!(cluster.wire.snapshots() > 0);
     assert_eq!(get(cluster.node(late), "k0").await.as_deref(), Some("v"));
     // The installed state survives a restart.
@@ -87,7 +92,7 @@ async fn next_keys(stream: &mut node::WatchStream) -> Vec<(i64, String)> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn watch_has_no_gap_across_an_installed_snapshot() {
-    let cluster = Cluster::bootstrap("watch", 3);
+    let cluster = Cluster::with_fixed_leader("watch", 3, |_| {}).await;
     let lagging = cluster.follower().await;
     let (requests, mut stream) = cluster.node(lagging).open_watch();
     requests
@@ -105,10 +110,7 @@ async fn watch_has_no_gap_across_an_installed_snapshot() {
     put(cluster.node(lagging), "k0", "v").await.unwrap();
     let mut seen = next_keys(&mut stream).await;
     cluster.wire.isolate(&url(lagging));
-    let others = (1..=3).filter(|number| *number != lagging);
-    let leads = |number: &usize| cluster.node(*number).raft().is_leader;
-    until("the others have a leader", || others.clone().any(|number| leads(&number))).await;
-    let leader = others.clone().find(leads).unwrap();
+    let leader = cluster.successor(lagging).await;
     for number in 1..=200 {
         put(cluster.node(leader), &format!("k{number}"), "v").await.unwrap();
     }
@@ -125,7 +127,7 @@ async fn watch_has_no_gap_across_an_installed_snapshot() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_learner_joins_becomes_a_voter_and_leaves() {
-    let mut cluster = Cluster::bootstrap("learner", 3);
+    let mut cluster = Cluster::with_fixed_leader("learner", 3, |_| {}).await;
     put(cluster.node(1), "k", "v").await.unwrap();
     for number in 1..=3 {
         soon("a ready member", cluster.node(number).ready()).await;
@@ -134,15 +136,16 @@ async fn a_learner_joins_becomes_a_voter_and_leaves() {
     let id = cluster.node(learner).ids().1;
     soon("a ready member", cluster.node(learner).ready()).await;
     assert!(cluster.node(learner).is_learner());
-    until("it has what there is", || get_here(cluster.node(learner), "k").is_some()).await;
+    until_async("it has what there is", async || get_here(cluster.node(learner), "k").is_some())
+        .await;
     // A follower forwards to the leader, which knows whether the learner is ready.
     let follower = cluster.follower().await;
     let promoted = async || cluster.node(follower).cluster().promote_member(id, None).await;
-    until_ok("the promotion", &promoted).await;
+    until_async("the promotion", &promoted).await;
     assert_eq!(promoted().await, Err(EtcdError::MemberNotLearner.into()));
     let unknown = cluster.node(follower).cluster().promote_member(MemberId(1), None).await;
     assert_eq!(unknown, Err(EtcdError::MemberNotFound.into()));
-    until("it knows", || !cluster.node(learner).is_learner()).await;
+    until_async("it knows", async || !cluster.node(learner).is_learner()).await;
     let leader = cluster.leader().await;
     let left = cluster.node(leader).cluster().change_members(Change::Remove(id)).await.unwrap();
     assert_eq!(left.len(), 3);
@@ -171,16 +174,16 @@ fn last_change(wal: &Path) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn update_through_a_lagging_member_does_not_undo_a_promotion() {
-    let mut cluster = Cluster::bootstrap("promoted", 3);
+    let mut cluster = Cluster::with_fixed_leader("promoted", 3, |_| {}).await;
     let learner = cluster.add_learner().await;
     let id = cluster.node(learner).ids().1;
     soon("a ready member", cluster.node(learner).ready()).await;
     let lagging = (1..=3).find(|number| !cluster.node(*number).raft().is_leader).unwrap();
-    let knows = || cluster.node(lagging).view().cluster.member(id).is_some();
-    until("it knows the learner", knows).await;
+    let knows = async || cluster.node(lagging).view().cluster.member(id).is_some();
+    until_async("it knows the learner", knows).await;
     cluster.wire.starve(&url(lagging));
     let leader = cluster.leader().await;
-    until_ok("the promotion", async || {
+    until_async("the promotion", async || {
         cluster.node(leader).cluster().promote_member(id, None).await
     })
     .await;
@@ -196,8 +199,14 @@ async fn update_through_a_lagging_member_does_not_undo_a_promotion() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leadership_is_transferred_before_a_leader_stops() {
-    let cluster = Cluster::bootstrap("hand-over", 3);
+    let cluster =
+        Cluster::with_fixed_leader("hand-over", 3, |options| options.settings.election = DEADLINE)
+            .await;
     let leader = cluster.leader().await;
+    // A member ignores a transfer while it has configuration changes to apply.
+    for node in cluster.running() {
+        soon("a ready member", node.ready()).await;
+    }
     let term = cluster.node(leader).term();
     cluster.node(leader).cluster().transfer_leadership().await;
     assert!(!cluster.node(leader).raft().is_leader);
@@ -217,7 +226,7 @@ async fn leadership_is_transferred_before_a_leader_stops() {
 async fn force_new_cluster_leaves_one_of_three_members() {
     let mut cluster = Cluster::bootstrap("forced", 3);
     let leader = cluster.leader().await;
-    put(cluster.node(leader), "k", "v").await.unwrap();
+    cluster.put(leader, "k", "v").await;
     // This follower may not have been part of the quorum, so read through it first.
     let alone = (leader % 3) + 1;
     assert_eq!(get(cluster.node(alone), "k").await.as_deref(), Some("v"));
@@ -227,7 +236,7 @@ async fn force_new_cluster_leaves_one_of_three_members() {
     cluster.options[alone - 1].force_new_cluster = true;
     cluster.start(alone).unwrap();
     assert_eq!(get(cluster.node(alone), "k").await.as_deref(), Some("v"));
-    put(cluster.node(alone), "k", "w").await.unwrap();
+    cluster.put(alone, "k", "w").await;
     assert_eq!(cluster.node(alone).view().cluster.members().count(), 1);
     assert_eq!(cluster.node(alone).view().cluster.contents().removed.len(), 2);
     // The flag is needed only once, and is harmless a second time.
@@ -248,51 +257,29 @@ async fn leases_renew_through_any_member_and_expire_under_any_leader() {
     grant(cluster.node(follower), 7, 60).await;
     let check = |_: &apply::View| Ok(());
     for number in 1..=3 {
-        // A spontaneous election may happen meanwhile.
-        let renewed = async {
-            loop {
-                match cluster.node(number).leases().renew(LeaseId(7), &check).await {
-                    Ok(ttl) => break ttl,
-                    Err(error) => assert_ne!(error, EtcdError::LeaseNotFound.into()),
-                }
-            }
-        };
-        assert_eq!(soon("the lease is renewed", Box::pin(renewed)).await, 60);
-        let lookup = async {
-            loop {
-                let request = LeaseTimeToLiveRequest { id: 7, keys: true };
-                if let Ok(response) =
-                    cluster.node(number).leases().time_to_live(request, &check).await
-                {
-                    break response.unwrap();
-                }
-            }
-        };
-        let response = soon("the time to live", Box::pin(lookup)).await;
+        assert_eq!(renew(cluster.node(number), 7).await, Some(60));
+        let request = LeaseTimeToLiveRequest { id: 7, keys: true };
+        let lookup = async || cluster.node(number).leases().time_to_live(request, &check).await;
+        let response = until_async("the time to live", lookup).await.unwrap();
         assert_eq!((response.granted_ttl, response.keys.len()), (60, 0));
     }
-    let refused = async {
-        loop {
-            match cluster.node(follower).leases().renew(LeaseId(8), &check).await {
-                Err(error) if error == EtcdError::LeaseNotFound.into() => break,
-                outcome => assert!(outcome.is_err(), "there is no such lease: {outcome:?}"),
-            }
-        }
-    };
-    soon("the refusal", Box::pin(refused)).await;
+    assert_eq!(renew(cluster.node(follower), 8).await, None);
     grant(cluster.node(follower), 9, 3).await;
     cluster.node(cluster.leader().await).cluster().transfer_leadership().await;
-    let gone = || cluster.running().all(|node| node.view().leases.lookup(LeaseId(9)).is_none());
-    until("the lease expires", gone).await;
+    let gone =
+        async || cluster.running().all(|node| node.view().leases.lookup(LeaseId(9)).is_none());
+    until_async("the lease expires", gone).await;
     assert!(cluster.running().all(|node| node.view().leases.lookup(LeaseId(7)).is_some()));
     cluster.stop_all();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn forwarded_renewals_are_concurrent_but_bounded() {
-    let cluster = Cluster::bootstrap("many-renewals", 3);
+    let cluster = Cluster::with_fixed_leader("many-renewals", 3, |_| {}).await;
     let follower = cluster.follower().await;
     grant(cluster.node(follower), 7, 60).await;
+    // Requests overlap even if the leader is faster than the tasks that send them.
+    cluster.wire.set_latency(Latency { connect: Duration::from_millis(100), ..Latency::default() });
     let mut renewals = JoinSet::new();
     for _ in 0..1000 {
         let node = cluster.node(follower).clone();
@@ -309,7 +296,6 @@ async fn forwarded_renewals_are_concurrent_but_bounded() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_leader_misses_no_lease_whose_grant_is_only_in_its_log() {
     let mut cluster = Cluster::bootstrap("leases-again", 3);
-    let check = |_: &apply::View| Ok(());
     for id in 1..=3 {
         let leader = cluster.leader().await;
         grant(cluster.node(leader), id, 60).await;
@@ -320,18 +306,19 @@ async fn a_new_leader_misses_no_lease_whose_grant_is_only_in_its_log() {
             cluster.start(number).unwrap();
         }
         for number in 1..=3 {
-            let renewed = async {
-                loop {
-                    match cluster.node(number).leases().renew(LeaseId(id), &check).await {
-                        Ok(ttl) => break ttl,
-                        Err(error) => assert_ne!(error, EtcdError::LeaseNotFound.into()),
-                    }
-                }
-            };
-            assert_eq!(soon("the lease is renewed", Box::pin(renewed)).await, 60);
+            assert_eq!(renew(cluster.node(number), id).await, Some(60));
         }
     }
     cluster.stop_all();
+}
+
+/// Renews a lease, retrying through elections. Returns its TTL, or `None` if it is not found.
+async fn renew(node: &Node, id: i64) -> Option<i64> {
+    let attempt = async || match node.leases().renew(LeaseId(id), &|_| Ok(())).await {
+        Err(error) if error == EtcdError::LeaseNotFound.into() => Ok(None),
+        renewed => renewed.map(Some),
+    };
+    until_async("a renewal", attempt).await
 }
 
 async fn grant(node: &node::Node, id: i64, ttl: i64) {
@@ -346,26 +333,26 @@ async fn grant(node: &node::Node, id: i64, ttl: i64) {
 async fn leader_with_a_hung_disk_is_replaced_and_revokes_no_lease() {
     let cluster = Cluster::bootstrap("stall", 3);
     let stalled = cluster.leader().await;
+    let begin = std::time::Instant::now();
     grant(cluster.node(stalled), 7, 3).await;
     cluster.switches[stalled - 1].set(true);
-    let begin = std::time::Instant::now();
+
     // The leader commits on its followers' acknowledgements until it steps down.
     let stalled_node = cluster.node(stalled).clone();
     let last = tokio::spawn(async move { put(&stalled_node, "k", "v").await });
-    until("it steps down", || !cluster.node(stalled).raft().is_leader).await;
-    let others = (1..=3).filter(|number| *number != stalled);
-    let leads = |number: &usize| cluster.node(*number).raft().is_leader;
-    until("another leads", || others.clone().any(|number| leads(&number))).await;
-    let next = others.clone().find(leads).unwrap();
-    put(cluster.node(next), "after", "v").await.unwrap();
+    until_async("it steps down", async || !cluster.node(stalled).raft().is_leader).await;
+    let next = cluster.successor(stalled).await;
+    cluster.put(next, "after", "v").await;
     let lease = |number: usize| cluster.node(number).view().leases.lookup(LeaseId(7)).is_some();
-    while begin.elapsed() < Duration::from_secs(3) {
-        assert!(lease(next), "it was promised three seconds");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    until_async("the TTL passes", async || {
+        let (is_alive, is_due) = (lease(next), begin.elapsed() >= Duration::from_secs(3));
+        assert!(is_alive || is_due, "it was promised three seconds");
+        is_due
+    })
+    .await;
     cluster.switches[stalled - 1].set(false);
-    until("it follows", || get_here(cluster.node(stalled), "after").is_some()).await;
-    until("the lease expires in its time", || !lease(next)).await;
+    until_async("it follows", async || get_here(cluster.node(stalled), "after").is_some()).await;
+    until_async("the lease expires in its time", async || !lease(next)).await;
     // The new leader decides the fate of the last put. If it was acknowledged, it must not be lost.
     if soon("a response", last).await.unwrap().is_ok() {
         assert_eq!(get(cluster.node(next), "k").await.as_deref(), Some("v"));
@@ -375,7 +362,9 @@ async fn leader_with_a_hung_disk_is_replaced_and_revokes_no_lease() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn deposed_leader_renews_no_lease() {
-    let cluster = Cluster::bootstrap("lease-cut-off", 3);
+    let cluster = Cluster::bootstrap_with("lease-cut-off", 3, |options| {
+        options.settings.request_timeout = DEADLINE / 2;
+    });
     let leader = cluster.leader().await;
     grant(cluster.node(leader), 7, 60).await;
     cluster.wire.isolate(&url(leader));
@@ -384,10 +373,8 @@ async fn deposed_leader_renews_no_lease() {
     let own = tokio::spawn(async move { stale.leases().renew(LeaseId(7), &|_| Ok(())).await });
     let stale = cluster.node(leader).clone();
     let foreign = tokio::spawn(async move { stale.serve_peer(renewal(7)).await });
-    let others = (1..=3).filter(|number| *number != leader);
-    let leads = |number: &usize| cluster.node(*number).raft().is_leader;
-    until("the others elect", || others.clone().any(|number| leads(&number))).await;
-    until("it steps down", || !cluster.node(leader).raft().is_leader).await;
+    cluster.successor(leader).await;
+    until_async("it steps down", async || !cluster.node(leader).raft().is_leader).await;
     let refusal = soon("a response to the member", foreign).await.unwrap();
     assert_eq!((refusal.status, &refusal.body[..]), (400, &b"not a primary lessor\n"[..]));
     assert!(!own.is_finished(), "no current leader has renewed the lease");
@@ -415,7 +402,10 @@ fn renewal(id: i64) -> PeerRequest {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn single_member_waits_for_its_disk() {
-    let cluster = Cluster::bootstrap("stall-alone", 1);
+    let cluster = Cluster::bootstrap_with("stall-alone", 1, |options| {
+        options.election_ticks = 10;
+        options.settings.request_timeout = DEADLINE;
+    });
     cluster.leader().await;
     cluster.switches[0].set(true);
     let node = cluster.node(1).clone();
@@ -444,7 +434,7 @@ fn put_large_values(node: &Node, clients: u64, each: u64) -> JoinSet<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_serves_while_the_leaders_database_hangs() {
-    let cluster = Cluster::bootstrap("hanging-database", 3);
+    let cluster = Cluster::with_fixed_leader("hanging-database", 3, |_| {}).await;
     let leader = cluster.leader().await;
     let (hanging, other) = (cluster.node(leader), cluster.node(leader % 3 + 1));
     put(hanging, "k", "v").await.unwrap();
@@ -454,18 +444,22 @@ async fn cluster_serves_while_the_leaders_database_hangs() {
     assert!(lagging > 80, "its database did not hang: {lagging} entries wait to be applied");
     cluster.databases[leader - 1].set(false);
     let reached = hanging.raft().committed;
-    until("the leader's database", || hanging.view().index >= reached).await;
+    until_async("the leader's database", async || hanging.view().index >= reached).await;
     cluster.stop_all();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_database_applies_backpressure_on_the_leader() {
     const LOOK: Duration = Duration::from_millis(5);
-    let cluster = Cluster::bootstrap("slow-database", 3);
+    // A database that makes no progress for five ticks counts as hung, not as slow.
+    let long_ticks = |options: &mut Options| options.tick = Duration::from_secs(2);
+    let cluster = Cluster::with_fixed_leader("slow-database", 3, long_ticks).await;
     let leader = cluster.leader().await;
     let (slow, other) = (cluster.node(leader), cluster.node(leader % 3 + 1));
     put(slow, "k", "v").await.unwrap();
     cluster.databases[leader - 1].slow(Duration::from_millis(30));
+    // The lag builds up even if the clients are slower than the database.
+    cluster.databases[leader - 1].set(true);
     let mut puts = put_large_values(other, 16, 25);
     let mut most = 0;
     while !puts.is_empty() {
@@ -475,6 +469,9 @@ async fn slow_database_applies_backpressure_on_the_leader() {
         // The applied index is read second, and may have passed the commit index that was read
         // first.
         most = most.max(slow.raft().committed.get().saturating_sub(slow.view().index.get()));
+        if most >= 32 {
+            cluster.databases[leader - 1].set(false);
+        }
     }
     assert!((32..128).contains(&most), "{most} entries waited to be applied");
     cluster.stop_all();
@@ -482,19 +479,16 @@ async fn slow_database_applies_backpressure_on_the_leader() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn partitioned_leader_serves_no_stale_read() {
-    let cluster = Cluster::bootstrap("cut-off", 3);
+    let cluster = Cluster::bootstrap_with("cut-off", 3, |options| {
+        options.settings.request_timeout = DEADLINE / 2;
+    });
     let leader = cluster.leader().await;
-    put(cluster.node(leader), "k", "old").await.unwrap();
+    cluster.put(leader, "k", "old").await;
     cluster.wire.isolate(&url(leader));
     let stale = cluster.node(leader).clone();
     let reading = tokio::spawn(async move { stale.linearize().await.map(|()| stale) });
-    let next = {
-        let others = (1..=3).filter(|number| *number != leader);
-        let leads = |number: &usize| cluster.node(*number).raft().is_leader;
-        until("the others elect", || others.clone().any(|number| leads(&number))).await;
-        others.clone().find(leads).unwrap()
-    };
-    put(cluster.node(next), "k", "new").await.unwrap();
+    let next = cluster.successor(leader).await;
+    cluster.put(next, "k", "new").await;
     cluster.wire.restore();
     // The read started during the partition and finishes after it. It must not return the old value
     // once the new one is acknowledged.

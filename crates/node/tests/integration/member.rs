@@ -1,20 +1,16 @@
 //! Tests of a single member on real files: acknowledged writes survive every kind of exit.
 
-use crate::support;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use crate::support::stall::{StallingDisk, Switch};
-use crate::support::wire::Wire;
-use crate::support::{Folder, options, until};
 use auth::Identity;
 use backend::{Backend, Bucket, Position, schema};
 use env::RealDisk;
+use harness::poll::{DEADLINE, until_async};
 use membership::Change;
-use node::data_dir::Paths;
 use node::peer_api::Network;
 use node::{MaxClusterVersion, Member, Options};
 use proto::error::Error as EtcdError;
@@ -25,6 +21,17 @@ use proto::etcdserverpb::{
 use proto::version::{self, Version};
 use simenv::{Fault, Operation, SimDisk};
 use types::{MemberId, Term};
+
+use crate::support::stall::{StallingDisk, Switch};
+use crate::support::wire::Wire;
+use crate::support::{self, Folder};
+
+/// The options of a member whose requests outlast a busy disk.
+fn options(data: &Path) -> Options {
+    let mut options = support::options(data);
+    options.settings.request_timeout = DEADLINE;
+    options
+}
 
 fn start(data: &Path) -> Member {
     let wire: Arc<Wire> = Arc::default();
@@ -61,11 +68,11 @@ async fn puts_survive_a_restart() {
     }
     assert_eq!(put(&member, "k0", "again").await, 52);
     // A snapshot is taken every 20 entries, unless a commit takes longer than 20 puts.
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while snapshots(&folder.0).len() < 2 {
-        assert!(Instant::now() < deadline, "a snapshot for every 20 entries");
+    until_async("a snapshot for every 20 entries", async || {
         put(&member, "k0", "again").await;
-    }
+        snapshots(&folder.0).len() >= 2
+    })
+    .await;
     tokio::task::block_in_place(|| member.stop());
 }
 
@@ -74,11 +81,7 @@ async fn storage_version_is_written_by_the_first_commits() {
     let folder = Folder::new("storage-version");
     let member = start(&folder.0);
     let node = member.node();
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while node.view().cluster.version().is_none() {
-        assert!(Instant::now() < deadline, "no cluster version");
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
+    until_async("a cluster version", async || node.view().cluster.version().is_some()).await;
     // One commit makes the version detectable and one stores it. The migration request may arrive
     // after the first.
     let mut stored = None;
@@ -182,7 +185,7 @@ async fn defrag_continues_when_its_caller_leaves() {
         put(&member, "k", "v").await;
         let database = options(&folder.0).paths.database();
         let file = || std::fs::metadata(&database).unwrap().ino();
-        let is_copying = || {
+        let is_copying = async || {
             let names = std::fs::read_dir(database.parent().unwrap()).unwrap();
             let mut names = names.map(|entry| entry.unwrap().file_name());
             names.any(|name| name.to_string_lossy().starts_with("db.tmp"))
@@ -191,7 +194,7 @@ async fn defrag_continues_when_its_caller_leaves() {
         copy.set(true);
         tokio::select! {
             done = node.maintenance().defragment() => panic!("its copy cannot be synced: {done:?}"),
-            () = until("a copy", is_copying) => {}
+            () = until_async("a copy", is_copying) => {}
         }
         if is_called_again {
             let (again, ()) =
@@ -199,7 +202,7 @@ async fn defrag_continues_when_its_caller_leaves() {
             assert_eq!(again, Ok(()));
         } else {
             copy.set(false);
-            until("the copy takes the file's place", || file() != before).await;
+            until_async("the copy takes the file's place", async || file() != before).await;
         }
         assert_eq!(get(&member, "k").await.as_deref(), Some("v"));
         support::stop(member);
@@ -216,7 +219,7 @@ async fn defrag_catches_up_without_blocking_commits() {
     put(&member, "k", "v").await;
     copy.set(true);
     let writing = async {
-        until("a copy", || copy.holds()).await;
+        until_async("a copy", async || copy.holds()).await;
         let value = "v".repeat(900 << 10);
         // Five transactions of the copy, with two syncs each.
         for number in 0..45 {
@@ -243,7 +246,7 @@ async fn defrag_queued_after_a_failed_commit_returns_an_error() {
     member.node().ready().await;
     database.set(true);
     put(&member, "k", "v").await;
-    until("a commit", || database.holds()).await;
+    until_async("a commit", async || database.holds()).await;
     let failing = async {
         // By then the defragmentation is queued after the stalled commit.
         for number in 0..10 {
@@ -252,7 +255,7 @@ async fn defrag_queued_after_a_failed_commit_returns_an_error() {
         database.break_off();
     };
     let (done, ()) = tokio::join!(
-        tokio::time::timeout(Duration::from_secs(20), member.node().maintenance().defragment()),
+        tokio::time::timeout(DEADLINE, member.node().maintenance().defragment()),
         failing
     );
     assert_eq!(done.expect("it ends"), Err(EtcdError::Stopped.into()));
@@ -365,15 +368,9 @@ fn edit(data: &Path, change: impl FnOnce(&mut backend::Backend)) {
 
 fn edit_with_position(data: &Path, change: impl FnOnce(&mut Backend, &mut Position)) {
     let path = data.join("member/snap/db");
-    let start = Instant::now();
-    let open = || backend::open(Arc::new(env::RealDisk), backend::Options::new(&path));
+    let open = || backend::open(Arc::new(RealDisk), backend::Options::new(&path));
     // A task of the stopped member may still hold a view.
-    let opened = std::iter::repeat_with(open).find(|opened| {
-        let is_locked = matches!(opened, Err(backend::Error::Locked(_)));
-        assert!(start.elapsed() < Duration::from_secs(10), "the database stays locked");
-        !is_locked
-    });
-    let (mut backend, mut committer) = opened.unwrap().unwrap();
+    let (mut backend, mut committer) = harness::poll::until("the database is unlocked", open);
     let mut position = backend.last_committed().position().clone();
     change(&mut backend, &mut position);
     committer.prepare(backend.freeze(position)).unwrap();
@@ -394,8 +391,8 @@ async fn start_at(data: &Path, version: Version) -> Member {
     options.settings.max_cluster_version = MaxClusterVersion::At(version);
     let wire: Arc<Wire> = Arc::default();
     let member = support::start(&options, &wire.endpoint("http://127.0.0.1:2380")).unwrap();
-    let has_version = || member.node().view().cluster.version() == Some(version);
-    until("the cluster version", has_version).await;
+    let has_version = async || member.node().view().cluster.version() == Some(version);
+    until_async("the cluster version", has_version).await;
     member
 }
 
@@ -413,7 +410,7 @@ async fn snapshot_uses_the_logs_term_if_the_database_has_none() {
         position.term = Term(0);
     });
     let member = start_idle(&folder.0, 20);
-    until("a snapshot", || !snapshots(&folder.0).is_empty()).await;
+    until_async("a snapshot", async || !snapshots(&folder.0).is_empty()).await;
     support::stop(member);
     for name in snapshots(&folder.0) {
         assert!(!name.starts_with("0000000000000000-"), "{name}");
@@ -444,7 +441,7 @@ async fn missing_downgrade_snapshot_is_taken_at_restart() {
     let key = schema::cluster::VERSION;
     edit(&folder.0, |backend| backend.put(Bucket::Cluster, key, "3.6.0"));
     let member = start_idle(&folder.0, 100_000);
-    until("a snapshot", || !snapshots(&folder.0).is_empty()).await;
+    until_async("a snapshot", async || !snapshots(&folder.0).is_empty()).await;
     support::stop(member);
 }
 
@@ -543,15 +540,19 @@ async fn a_log_of_another_member_is_refused() {
 async fn voters_come_from_raft_not_from_member_rows() {
     let folder = Folder::new("left-over-row");
     let member = start(&folder.0);
-    let has_storage_version =
-        || member.node().view().cluster.version().is_some_and(|version| version >= version::V3_6);
-    until("a storage version, with which rows count", has_storage_version).await;
+    let has_storage_version = async || {
+        member.node().view().cluster.version().is_some_and(|version| version >= version::V3_6)
+    };
+    until_async("a storage version, with which rows count", has_storage_version).await;
     put(&member, "k", "v").await;
     tokio::task::block_in_place(|| member.stop());
     add_row(&folder.0);
     for count in [30, 1] {
         let member = start(&folder.0);
-        until("a leader without the member of the row", || member.node().raft().is_leader).await;
+        until_async("a leader without the member of the row", async || {
+            member.node().raft().is_leader
+        })
+        .await;
         assert_eq!(member.node().view().cluster.members().count(), 2);
         // Enough entries for the next start to begin from a snapshot.
         for number in 0..count {
@@ -563,23 +564,20 @@ async fn voters_come_from_raft_not_from_member_rows() {
 
 /// Adds a stale row for a member that is not in the cluster.
 fn add_row(data: &Path) {
-    let options = backend::Options::new(Paths::new(data, None).database());
-    let (mut backend, mut committer) = backend::open(Arc::new(RealDisk), options).unwrap();
-    let position = backend.last_committed().position().clone();
-    let mut members = membership::Store::open(&backend).unwrap();
-    let peer_urls = vec!["http://10.0.0.9:2380".to_owned()];
-    let left = membership::Member { id: MemberId(9), peer_urls, ..Default::default() };
-    members.apply(&mut backend, &Change::Add(left));
-    committer.prepare(backend.freeze(position)).unwrap();
-    backend.committed(committer.finish().unwrap());
+    edit(data, |backend| {
+        let mut members = membership::Store::open(backend).unwrap();
+        let peer_urls = vec!["http://10.0.0.9:2380".to_owned()];
+        let left = membership::Member { id: MemberId(9), peer_urls, ..Default::default() };
+        members.apply(backend, &Change::Add(left));
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn start_fails_with_more_learners_than_the_flag_allows() {
     let folder = Folder::new("learners");
     let member = start(&folder.0);
-    let has_version = || member.node().view().cluster.version().is_some();
-    until("a version, below which the flag does not count", has_version).await;
+    let has_version = async || member.node().view().cluster.version().is_some();
+    until_async("a version, below which the flag does not count", has_version).await;
     let peer_urls = vec!["http://10.0.0.9:2380".to_owned()];
     let learner =
         membership::Member { id: MemberId(9), peer_urls, is_learner: true, ..Default::default() };
@@ -621,7 +619,7 @@ async fn a_second_process_leaves_the_unfinished_files_of_the_first_alone() {
         let network: Arc<dyn node::peer_api::Network> = Arc::new(node::peer_api::Alone);
         node::start(disk, its_clock, &network, &telemetry::Registry::new(), &options)
     });
-    until("it waits", || clock.1.load(Ordering::Relaxed) > 10).await;
+    until_async("it waits", async || clock.1.load(Ordering::Relaxed) > 10).await;
     let was_left = unfinished.exists();
     support::stop(first);
     support::stop(second.await.unwrap().unwrap());

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use crate::support::stepped::{COMMITTING, SteppedMember};
 use node::stepped::Worker;
 use proto::etcdserverpb::{InternalRaftRequest, LeaseGrantRequest, PutRequest};
 use types::LeaseId;
+
+use crate::support::stepped::{COMMITTING, SteppedMember};
 
 const LEASE: LeaseId = LeaseId(7);
 const TTL: i64 = 5;

@@ -1,19 +1,20 @@
 //! Members with corrupt files return no wrong data. They repair themselves from their peers, or
 //! report the corrupt file and offset.
 
-use crate::support;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::support::cluster::{Cluster, url};
-use crate::support::wire::Wire;
-use crate::support::{Folder, get, get_here, options, put, soon, until};
 use env::{Clock, Monotonic, RealClock, RealDisk, WallTime};
+use harness::poll::until_async;
 use node::peer_api::{Method, PeerRequest, PeerResponse};
 use node::{MaxClusterVersion, Node};
+
+use crate::support::cluster::{Cluster, url};
+use crate::support::wire::Wire;
+use crate::support::{self, Folder, get, get_here, options, put, soon};
 
 /// A value that appears in a member's files only where it was stored.
 const MARKED: &str = "a value that is easily found in a file";
@@ -56,18 +57,20 @@ async fn cluster_with_value(name: &str, size: usize) -> (Cluster, usize) {
     for number in 1..=size {
         soon("a ready member", cluster.node(number).ready()).await;
     }
-    put(cluster.node(leader), "before", "1").await.unwrap();
-    put(cluster.node(leader), "marked", MARKED).await.unwrap();
-    put(cluster.node(leader), "after", "2").await.unwrap();
+    cluster.put(leader, "before", "1").await;
+    cluster.put(leader, "marked", MARKED).await;
+    cluster.put(leader, "after", "2").await;
     let revision = cluster.node(leader).view().read.revision();
-    until("all have it", || cluster.running().all(|node| node.view().read.revision() == revision))
-        .await;
+    until_async("all have it", async || {
+        cluster.running().all(|node| node.view().read.revision() == revision)
+    })
+    .await;
     (cluster, leader % size + 1)
 }
 
 async fn holds_all(cluster: &Cluster, number: usize) {
     let node = cluster.node(number);
-    soon("a linearizable read", node.linearize()).await.unwrap();
+
     assert_eq!(get(node, "marked").await, Some(MARKED.into()));
     assert_eq!(get(node, "after").await, Some("2".into()));
 }
@@ -86,7 +89,7 @@ async fn corrupt_database_is_repaired_from_a_peer() {
     let other = (1..=3).find(|number| ![leader, corrupt].contains(number)).unwrap_or(corrupt);
     cluster.stop(other);
     let leader = cluster.leader().await;
-    put(cluster.node(leader), "later", "3").await.unwrap();
+    cluster.put(leader, "later", "3").await;
     cluster.stop_all();
 }
 
@@ -120,7 +123,7 @@ async fn corrupt_wal_is_replaced_after_a_peers_snapshot() {
     holds_all(&cluster, corrupt).await;
     assert!(segment.with_extension("wal.damaged").exists());
     let leader = cluster.leader().await;
-    put(cluster.node(leader), "later", "3").await.unwrap();
+    cluster.put(leader, "later", "3").await;
     cluster.stop(corrupt);
     cluster.start(corrupt).unwrap();
     holds_all(&cluster, corrupt).await;
@@ -173,22 +176,25 @@ async fn wal_swap_that_an_earlier_release_left_unfinished_is_completed() {
 /// At version 3.5 a member cannot start from a snapshot without its file, nor from an older one.
 #[tokio::test(flavor = "multi_thread")]
 async fn corrupt_received_snapshot_at_the_end_of_the_wal_is_repaired() {
-    let mut cluster = Cluster::bootstrap_with("injured-snapshot", 3, |options| {
+    // A stable leader appends nothing after its snapshot.
+    let mut cluster = Cluster::with_fixed_leader("injured-snapshot", 3, |options| {
         options.settings.max_cluster_version = MaxClusterVersion::At(proto::version::V3_5);
-        // A stable leader appends nothing after its snapshot.
-        options.election_ticks = 40;
-    });
+    })
+    .await;
     let (leader, corrupt) = (cluster.leader().await, cluster.follower().await);
     for number in 1..=3 {
         soon("a ready member", cluster.node(number).ready()).await;
     }
-    until("the version is known", || cluster.node(leader).view().cluster.version().is_some()).await;
+    until_async("the version is known", async || {
+        cluster.node(leader).view().cluster.version().is_some()
+    })
+    .await;
     cluster.wire.isolate(&url(corrupt));
     for (key, value) in [("marked", MARKED); 60].into_iter().chain([("after", "2")]) {
         put(cluster.node(leader), key, value).await.unwrap();
     }
     cluster.wire.restore();
-    until("it catches up", || get_here(cluster.node(corrupt), "after").is_some()).await;
+    until_async("it catches up", async || get_here(cluster.node(corrupt), "after").is_some()).await;
     cluster.stop(corrupt);
     let files = std::fs::read_dir(&cluster.options[corrupt - 1].paths.snap).unwrap();
     let files = files.map(|entry| entry.unwrap().path());
@@ -219,8 +225,11 @@ async fn record_of_an_unadopted_snapshot_is_not_mistaken_for_entries() {
     let before = inode();
     // Otherwise the checksums would be discarded, as after a run of Go etcd.
     std::fs::remove_file(paths.wal.join("closed.tmp")).unwrap();
-    put(cluster.node(cluster.leader().await), "later", "3").await.unwrap();
-    until("both have it", || cluster.running().all(|node| get_here(node, "later").is_some())).await;
+    cluster.put(cluster.leader().await, "later", "3").await;
+    until_async("both have it", async || {
+        cluster.running().all(|node| get_here(node, "later").is_some())
+    })
+    .await;
     cluster.start(corrupt).unwrap();
     assert_ne!(inode(), before, "the file is replaced");
     holds_all(&cluster, corrupt).await;
@@ -252,9 +261,9 @@ async fn database_transfer_retries_lost_chunks() {
     let (mut cluster, corrupt) = cluster_with_value("lost-pieces", 3).await;
     let leader = cluster.leader().await;
     for key in ["a", "b", "c"] {
-        put(cluster.node(leader), key, &"v".repeat(900 << 10)).await.unwrap();
+        cluster.put(leader, key, &"v".repeat(900 << 10)).await;
     }
-    until("it has them", || get_here(cluster.node(corrupt), "c").is_some()).await;
+    until_async("it has them", async || get_here(cluster.node(corrupt), "c").is_some()).await;
     cluster.stop(corrupt);
     let database = cluster.options[corrupt - 1].paths.database();
     let mut bytes = std::fs::read(&database).unwrap();

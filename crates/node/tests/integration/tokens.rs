@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use crate::support::stepped::{COMMITTING, SteppedMember};
 use node::stepped::Worker;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::InternalRaftRequest;
+
+use crate::support::stepped::{COMMITTING, SteppedMember};
 
 /// The requests that create a root user and enable authentication.
 fn enabling() -> [InternalRaftRequest; 4] {

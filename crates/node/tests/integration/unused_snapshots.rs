@@ -2,15 +2,17 @@
 
 use std::sync::Arc;
 
-use crate::support::cluster::Cluster;
-use crate::support::{get, put, until};
 use env::{RealClock, RealDisk};
+use harness::poll::until_async;
 use node::{MaxClusterVersion, Options};
 use proto::raftpb::{ConfState, Entry, HardState, Snapshot, SnapshotMetadata};
 use proto::{version, walpb};
 use snap::Snapshots;
 use types::Index;
 use wal::Wal;
+
+use crate::support::cluster::Cluster;
+use crate::support::{get, put};
 
 fn snapshots(options: &Options) -> Snapshots {
     Snapshots::new(Arc::new(RealDisk), Arc::new(RealClock::new()), &options.paths.snap)
@@ -98,7 +100,7 @@ async fn stale_received_database_is_not_reused_for_the_same_index() {
 #[tokio::test(flavor = "multi_thread")]
 async fn restart_needs_no_database_for_an_overtaken_snapshot() {
     let mut cluster = Cluster::bootstrap("overtaken", 1);
-    until("a version", || cluster.node(1).view().cluster.version().is_some()).await;
+    until_async("a version", async || cluster.node(1).view().cluster.version().is_some()).await;
     put(cluster.node(1), "k", "v").await.unwrap();
     let voters = vec![cluster.node(1).ids().1.get()];
     cluster.stop(1);

@@ -4,8 +4,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::support::wire::Wire;
-use crate::support::{options, put, soon};
 use bytes::Bytes;
 use env::RealClock;
 use node::stepped::{SteppedNode, Worker};
@@ -15,6 +13,9 @@ use proto::raw::WatchResponse;
 use simenv::SimDisk;
 use types::KeyRange;
 use watch::Create;
+
+use crate::support::wire::Wire;
+use crate::support::{options, put, soon};
 
 /// A member whose workers run only when the test steps them.
 struct SteppedMember {

@@ -4,24 +4,26 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::support::cluster::{Cluster, url};
-use crate::support::{get, put, soon, until, until_ok};
 use env::{RealClock, RealDisk};
+use harness::poll::{DEADLINE, until_async, within_async};
 use node::ClusterState;
 use prost::Message as _;
 use proto::raftpb::Entry;
 use raft::confchange::ConfChangeEntry;
 use types::MemberId;
 
+use crate::support::cluster::{Cluster, url};
+use crate::support::{get, put, soon};
+
 /// A cluster of three with one follower stopped and wiped, and that follower's number.
 async fn with_wiped_follower(name: &str) -> (Cluster, usize) {
-    let mut cluster = Cluster::bootstrap_with(name, 3, |options| options.election_ticks = 40);
+    let mut cluster = Cluster::with_fixed_leader(name, 3, |_| {}).await;
     let knows_all = |node: &node::Node| {
         let view = node.view();
         view.cluster.members().filter(|member| !member.attributes.client_urls.is_empty()).count()
             == 3
     };
-    until("all have published", || cluster.running().all(knows_all)).await;
+    until_async("all have published", async || cluster.running().all(knows_all)).await;
     let wiped = cluster.follower().await;
     cluster.stop(wiped);
     wipe(&cluster, wiped);
@@ -72,17 +74,12 @@ fn wipe(cluster: &Cluster, number: usize) {
     std::fs::remove_dir_all(&cluster.options[number - 1].paths.data).unwrap();
 }
 
-/// Puts as soon as there is a leader.
-async fn until_put(cluster: &Cluster, number: usize, value: &str) {
-    until_ok("a put", async || put(cluster.node(number), "k", value).await).await;
-}
-
 /// Waits until every running member sees `count` members with published client URLs.
 async fn all_have_started(cluster: &Cluster, count: usize) {
     let know_all = |node: &node::Node| {
         node.view().cluster.members().filter(|member| member.is_started()).count() == count
     };
-    until("all have started", || cluster.running().all(know_all)).await;
+    until_async("all have started", async || cluster.running().all(know_all)).await;
 }
 
 /// Simulates a first start that exited after creating an empty WAL.
@@ -105,10 +102,7 @@ async fn wiped_initial_member_with_an_empty_wal_is_refused() {
     let wiped = (leader % 3) + 1;
     soon("a ready member", cluster.node(wiped).ready()).await;
     let (of, me) = cluster.node(wiped).ids();
-    until("another knows it", || {
-        !cluster.node(leader).view().cluster.member(me).unwrap().attributes.client_urls.is_empty()
-    })
-    .await;
+    all_have_started(&cluster, 3).await;
     cluster.stop(wiped);
     wipe(&cluster, wiped);
     leave_an_empty_log(&cluster, wiped, (of.get(), me.get()));
@@ -147,10 +141,10 @@ async fn initial_members_bootstrap_again_after_a_torn_first_write() {
         log.flush(wal::Sync::Required).unwrap();
     }
     (1..=3).for_each(|number| cluster.start(number).unwrap());
-    soon("a leader", until_put(&cluster, 1, "v")).await;
+    cluster.put(1, "k", "v").await;
     cluster.stop(1);
     cluster.start(1).unwrap();
-    assert_eq!(soon("a response", get(cluster.node(1), "k")).await.as_deref(), Some("v"));
+    assert_eq!(get(cluster.node(1), "k").await.as_deref(), Some("v"));
     cluster.stop_all();
 }
 
@@ -174,7 +168,7 @@ async fn member_that_joins_an_idle_cluster_by_snapshot_serves_and_votes() {
     assert!(cluster.wire.snapshots() > 0);
     let leader = cluster.leader().await;
     cluster.stop(leader);
-    soon("a leader", until_put(&cluster, third, "v")).await;
+    cluster.put(third, "k", "v").await;
     cluster.stop_all();
 }
 
@@ -187,7 +181,7 @@ async fn two_member_cluster_elects_right_after_a_join() {
     cluster.stop(1);
     cluster.start(1).unwrap();
     cluster.start(second).unwrap();
-    let value = soon("a response", get(cluster.node(second), "k")).await;
+    let value = get(cluster.node(second), "k").await;
     assert_eq!(value.as_deref(), Some("v"));
     cluster.stop_all();
 }
@@ -202,11 +196,12 @@ async fn wiped_first_member_votes_for_no_later_member() {
     cluster.start(holder).unwrap();
     all_have_started(&cluster, 3).await;
     cluster.stop(unknowing);
-    until_put(&cluster, first, "acknowledged").await;
+    cluster.put(first, "k", "acknowledged").await;
     cluster.stop(first);
     cluster.stop(holder);
     wipe(&cluster, first);
     // Six election timeouts.
+    cluster.options[unknowing - 1].election_ticks = 10;
     cluster.options[unknowing - 1].settings.request_timeout = Duration::from_secs(3);
     cluster.start(unknowing).unwrap();
     cluster.start(first).unwrap();
@@ -215,7 +210,7 @@ async fn wiped_first_member_votes_for_no_later_member() {
     cluster.start(holder).unwrap();
     let reason: String = soon("the failure", cluster.node(first).failed()).await;
     assert!(reason.contains("unknown member"), "{reason}");
-    let value = soon("a response", get(cluster.node(unknowing), "k")).await;
+    let value = get(cluster.node(unknowing), "k").await;
     assert_eq!(value.as_deref(), Some("acknowledged"));
     // The next start is refused, instead of serving until a leader reveals the loss again.
     cluster.stop(first);
@@ -234,7 +229,9 @@ async fn wiped_first_member_serves_nothing_before_it_detects_the_leader() {
     }
     cluster.stop(1);
     wipe(&cluster, 1);
-    until_put(&cluster, 2, "v").await;
+    cluster.put(2, "k", "v").await;
+    // The member listens for three ticks, which must outlast any delay of the heartbeat.
+    cluster.options[0].tick = DEADLINE;
     cluster.start(1).unwrap();
     let served = put(cluster.node(1), "k", "lost").await;
     assert!(served.is_err(), "{served:?}");
@@ -247,7 +244,7 @@ async fn wiped_first_member_serves_nothing_before_it_detects_the_leader() {
 /// No leader can be elected without its vote.
 async fn votes_after_an_early_kill(name: &str, commit: u64, has_flags: bool) {
     let mut cluster = Cluster::bootstrap(name, 1);
-    until_put(&cluster, 1, "v").await;
+    cluster.put(1, "k", "v").await;
     let second = cluster.add(false).await;
     let (of, first) = cluster.node(1).ids();
     let members = cluster.node(1).view().cluster.clone();
@@ -266,7 +263,7 @@ async fn votes_after_an_early_kill(name: &str, commit: u64, has_flags: bool) {
     cluster.stop(1);
     cluster.start(1).unwrap();
     cluster.start(second).unwrap();
-    let value = soon("a response", get(cluster.node(second), "k")).await;
+    let value = get(cluster.node(second), "k").await;
     assert_eq!(value.as_deref(), Some("v"));
     cluster.stop_all();
 }
@@ -295,11 +292,11 @@ async fn late_initial_members_of_five_vote_while_a_peer_is_down() {
     let mut cluster = Cluster::bootstrap("late-founders", 5);
     cluster.stop_all_and_wipe();
     (1..=3).for_each(|number| cluster.start(number).unwrap());
-    until_put(&cluster, 1, "v").await;
+    cluster.put(1, "k", "v").await;
     cluster.stop(3);
     (4..=5).for_each(|number| cluster.start(number).unwrap());
-    soon("a leader", until_put(&cluster, 1, "w")).await;
-    let value = soon("a response", get(cluster.node(5), "k")).await;
+    cluster.put(1, "k", "w").await;
+    let value = get(cluster.node(5), "k").await;
     assert_eq!(value.as_deref(), Some("w"));
     cluster.stop_all();
 }
@@ -308,12 +305,12 @@ async fn late_initial_members_of_five_vote_while_a_peer_is_down() {
 #[tokio::test(flavor = "multi_thread")]
 async fn fourth_member_votes_while_a_peer_is_down() {
     let mut cluster = Cluster::bootstrap("fourth", 3);
-    until_put(&cluster, 1, "v").await;
+    cluster.put(1, "k", "v").await;
     all_have_started(&cluster, 3).await;
     let fourth = cluster.add(false).await;
     cluster.stop(3);
     cluster.start(fourth).unwrap();
-    soon("a leader", until_put(&cluster, 1, "w")).await;
+    cluster.put(1, "k", "w").await;
     cluster.stop_all();
 }
 
@@ -321,7 +318,7 @@ async fn fourth_member_votes_while_a_peer_is_down() {
 #[tokio::test(flavor = "multi_thread")]
 async fn fourth_member_votes_although_a_peer_missed_its_addition() {
     let mut cluster = Cluster::bootstrap("missed", 3);
-    until_put(&cluster, 1, "v").await;
+    cluster.put(1, "k", "v").await;
     all_have_started(&cluster, 3).await;
     let leader = cluster.leader().await;
     let (knowing, lagging) = (leader % 3 + 1, (leader + 1) % 3 + 1);
@@ -334,7 +331,7 @@ async fn fourth_member_votes_although_a_peer_missed_its_addition() {
     cluster.start(fourth).unwrap();
     cluster.wire.restore();
     cluster.start(lagging).unwrap();
-    soon("a leader", until_put(&cluster, knowing, "w")).await;
+    cluster.put(knowing, "k", "w").await;
     cluster.stop_all();
 }
 
@@ -342,14 +339,15 @@ async fn fourth_member_votes_although_a_peer_missed_its_addition() {
 #[tokio::test(flavor = "multi_thread")]
 async fn joined_member_does_not_publish_before_it_stores_an_entry() {
     let mut cluster = Cluster::bootstrap("not-known", 1);
-    until_put(&cluster, 1, "v").await;
+    cluster.put(1, "k", "v").await;
     let learner = cluster.add(true).await;
     cluster.wire.starve(&url(learner));
     cluster.start(learner).unwrap();
-    until("it knows the leader", || cluster.node(learner).raft().leader != MemberId(0)).await;
+    until_async("it knows the leader", async || cluster.node(learner).raft().leader != MemberId(0))
+        .await;
     let me = cluster.node(learner).ids().1;
     let is_known = || cluster.node(1).view().cluster.member(me).unwrap().is_started();
-    let known = tokio::time::timeout(Duration::from_secs(1), until("it is known", is_known));
+    let known = within_async(Duration::from_secs(1), "it is known", async || is_known());
     assert!(known.await.is_err(), "others know it, and its log is empty");
     cluster.stop(learner);
     cluster.wire.restore();
@@ -362,15 +360,15 @@ async fn joined_member_does_not_publish_before_it_stores_an_entry() {
 #[tokio::test(flavor = "multi_thread")]
 async fn directories_with_a_legacy_marker_file_open() {
     let mut cluster = Cluster::bootstrap("marks", 3);
-    until_put(&cluster, 1, "v").await;
+    cluster.put(1, "k", "v").await;
     for (number, content) in [(1, ""), (2, ""), (3, "passed")] {
         cluster.stop(number);
         let file = cluster.options[number - 1].paths.data.join("member/probation");
         std::fs::write(file, content).unwrap();
     }
     (1..=2).for_each(|number| cluster.start(number).unwrap());
-    soon("a leader", until_put(&cluster, 1, "w")).await;
+    cluster.put(1, "k", "w").await;
     cluster.start(3).unwrap();
-    assert_eq!(soon("a read", get(cluster.node(3), "k")).await.as_deref(), Some("w"));
+    assert_eq!(get(cluster.node(3), "k").await.as_deref(), Some("w"));
     cluster.stop_all();
 }

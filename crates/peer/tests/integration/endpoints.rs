@@ -1,10 +1,9 @@
 //! Tests of the transport's HTTP responses, and of the client for the other endpoints.
 
-use crate::support;
 use std::time::Duration;
 
-use crate::support::{Member, TIMEOUT, headers, message, send_request, set};
 use bytes::Bytes;
+use harness::poll::{DEADLINE, until_async};
 use http::{HeaderMap, Method, StatusCode};
 use peer::client::{Client, Error, Request};
 use peer::{Event, PeerUrl};
@@ -13,6 +12,8 @@ use proto::version::Version;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use types::MemberId;
+
+use crate::support::{Member, headers, message, send_request, set};
 
 /// Sends a request; returns the status and body of the response.
 async fn reply(member: &Member, method: Method, path: &str, headers: HeaderMap) -> (u16, String) {
@@ -152,7 +153,7 @@ async fn oversized_content_length_is_rejected_immediately() {
         X-Min-Cluster-Version: 3.0.0\r\nX-Etcd-Cluster-ID: c1\r\nContent-Length: 536870913\r\n\r\n";
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut response = vec![0; 4096];
-    let size = tokio::time::timeout(TIMEOUT, stream.read(&mut response)).await.unwrap().unwrap();
+    let size = tokio::time::timeout(DEADLINE, stream.read(&mut response)).await.unwrap().unwrap();
     let response = String::from_utf8_lossy(&response[..size]);
     assert!(response.starts_with("HTTP/1.1 400"), "{response}");
 }
@@ -183,7 +184,7 @@ async fn number_of_remotes_is_limited() {
         .collect();
     one.transport.send(messages);
     let count = || one.registry.render().matches("peer_sent_failures_total{To=").count();
-    support::eventually(|| count() == peer::limits::REMOTES_MAX).await;
+    until_async("a failure for each remote", async || count() == peer::limits::REMOTES_MAX).await;
 }
 
 /// Responds to one request with these bytes; the task returns the request.
@@ -212,7 +213,7 @@ fn hash_request(url: &PeerUrl) -> Request<'_> {
         path: "/members/hashkv",
         headers,
         body: Bytes::from_static(b"{\"revision\":7}"),
-        timeout: TIMEOUT,
+        timeout: DEADLINE,
         response_bytes_max: 20,
     }
 }
@@ -246,7 +247,8 @@ async fn client_enforces_size_limit_and_timeout() {
     let outcome = Client::default().send(Request { timeout: short, ..hash_request(&url) }).await;
     assert!(matches!(outcome, Err(Error::Timeout { .. })), "{outcome:?}");
 
-    drop(silent);
+    let closed = harness::Port::take().unwrap();
+    let url: PeerUrl = closed.url().parse().unwrap();
     let outcome = Client::default().send(hash_request(&url)).await;
     assert!(matches!(outcome, Err(Error::Connect { .. })), "{outcome:?}");
 

@@ -6,12 +6,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::support::{Member, connect, eventually, headers, message, send_request};
 use bytes::Bytes;
 use env::{Rng, SeededRng};
+use harness::poll::until_async;
 use http::Method;
 use peer::{Event, SnapshotOutcome};
 use proto::raftpb::{ConfState, Message, MessageType, Snapshot, SnapshotMetadata};
+
+use crate::support::{Member, connect, headers, message, send_request};
 
 /// A fake database of repeating random bytes, whose reads can fail from an offset on.
 struct Database {
@@ -81,10 +83,13 @@ fn status(to: &Member, outcome: SnapshotOutcome) -> Event {
     Event::SnapshotStatus { to: to.id, outcome }
 }
 
-/// All checks are in one test, because memory is measured per process.
 #[tokio::test(flavor = "multi_thread")]
 async fn large_snapshot_is_transferred_in_bounded_memory() {
     const SIZE: u64 = 200 << 20;
+    // Memory is measured per process.
+    if harness::ran_in_child() {
+        return;
+    }
     let (mut one, mut two) = (Member::start(1).await, Member::start(2).await);
     connect(&[&one, &two]).await;
     let sent = snapshot(&one, &two);
@@ -94,7 +99,7 @@ async fn large_snapshot_is_transferred_in_bounded_memory() {
     two.wait_for(&Event::Snapshot(sent)).await;
     assert!(memory_peak() - before < 32 << 20, "{} bytes more", memory_peak() - before);
     one.wait_for(&status(&two, SnapshotOutcome::Finished)).await;
-    eventually(|| is_dropped.load(Ordering::Relaxed)).await;
+    until_async("the database is dropped", async || is_dropped.load(Ordering::Relaxed)).await;
 
     let path = two.folder.path().join(format!("{INDEX:016x}.snap.db"));
     let mut file = std::fs::File::open(&path).unwrap();
@@ -106,11 +111,15 @@ async fn large_snapshot_is_transferred_in_bounded_memory() {
         expected.read_exact(&mut sent_bytes).unwrap();
         assert!(sent_bytes == stored_bytes);
     }
-    assert_eq!(one.metric("etcd_network_snapshot_send_success{To=\"2\"}"), Some(1.0));
-    assert_eq!(one.metric("etcd_network_snapshot_send_inflights_total{To=\"2\"}"), Some(0.0));
-    assert_eq!(two.metric("etcd_network_snapshot_receive_success{From=\"1\"}"), Some(1.0));
-    let seconds = "etcd_network_snapshot_receive_total_duration_seconds_count{From=\"1\"}";
-    assert_eq!(two.metric(seconds), Some(1.0));
+    for (member, name, value) in [
+        (&one, "send_success{To=\"2\"}", 1.0),
+        (&one, "send_inflights_total{To=\"2\"}", 0.0),
+        (&two, "receive_success{From=\"1\"}", 1.0),
+        (&two, "receive_total_duration_seconds_count{From=\"1\"}", 1.0),
+    ] {
+        let name = format!("etcd_network_snapshot_{name}");
+        until_async(&name, async || member.metric(&name) == Some(value)).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -124,11 +133,13 @@ async fn interrupted_snapshot_leaves_no_file() {
     for (database, size) in [(failing, 10 << 20), (short, 4 << 20), (long, 4 << 20)] {
         one.transport.send_snapshot(snapshot(&one, &two), size, Box::new(database));
         one.wait_for(&status(&two, SnapshotOutcome::Failed)).await;
-        eventually(|| files(&two).is_empty()).await;
+        until_async("no file is left", async || files(&two).is_empty()).await;
     }
     assert_eq!(one.metric("etcd_network_snapshot_send_failures{To=\"2\"}"), Some(3.0));
-    eventually(|| two.metric("etcd_network_snapshot_receive_success{From=\"1\"}") == Some(0.0))
-        .await;
+    until_async("no snapshot counts as received", async || {
+        two.metric("etcd_network_snapshot_receive_success{From=\"1\"}") == Some(0.0)
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -139,7 +150,7 @@ async fn snapshot_to_an_unreachable_peer_fails() {
     let (database, is_dropped) = Database::new(1 << 20);
     one.transport.send_snapshot(snapshot(&one, &two), 1 << 20, Box::new(database));
     one.wait_for(&status(&two, SnapshotOutcome::Failed)).await;
-    eventually(|| is_dropped.load(Ordering::Relaxed)).await;
+    until_async("the database is dropped", async || is_dropped.load(Ordering::Relaxed)).await;
     // A snapshot also fails if its peer is removed meanwhile, and one to an unknown member is
     // dropped.
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -149,7 +160,7 @@ async fn snapshot_to_an_unreachable_peer_fails() {
     one.transport.send_snapshot(snapshot(&one, &two), 100 << 20, Box::new(database));
     one.transport.remove_peer(two.id);
     one.wait_for(&status(&two, SnapshotOutcome::Failed)).await;
-    eventually(|| is_dropped.load(Ordering::Relaxed)).await;
+    until_async("the database is dropped", async || is_dropped.load(Ordering::Relaxed)).await;
     let (database, is_dropped) = Database::new(1);
     one.transport.send_snapshot(snapshot(&one, &two), 1, Box::new(database));
     assert!(is_dropped.load(Ordering::Relaxed));
@@ -169,7 +180,7 @@ async fn link_heartbeat_reactivates_a_peer_after_a_failed_snapshot() {
     one.transport.send_snapshot(snapshot(&one, &two), 1 << 10, Box::new(database));
     one.wait_for(&status(&two, SnapshotOutcome::Failed)).await;
     assert!(one.metric(disconnected) > before);
-    eventually(|| one.transport.active_since(two.id).is_some()).await;
+    until_async("an active peer", async || one.transport.active_since(two.id).is_some()).await;
 }
 
 #[tokio::test]

@@ -1,8 +1,10 @@
 //! Tests with two or three transports over loopback.
 
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 use std::time::Duration;
 
+use harness::poll::{DEADLINE, until_async};
 use peer::{Event, Transport};
 use proto::raftpb::MessageType;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -10,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::sync::mpsc;
 use types::MemberId;
 
-use crate::support::{CLUSTER, Member, TIMEOUT, append, connect, eventually, message, serve_unix};
+use crate::support::{CLUSTER, Member, append, connect, message, serve_unix};
 
 /// Sends one heartbeat and checks that it arrives.
 async fn exchange(from: &Transport, from_id: MemberId, to: &mut Member) {
@@ -48,7 +50,8 @@ async fn messages_of_all_kinds_arrive_in_order() {
     exchange(&one.transport, one.id, &mut two).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+/// On one thread, a stall delays the reader as much as the writer, and timers fire in order.
+#[tokio::test]
 async fn link_heartbeats_keep_idle_streams_alive() {
     let quick = |options: &mut peer::Options| options.read_timeout = Duration::from_secs(1);
     let one = Member::start_with(1, quick).await;
@@ -58,7 +61,7 @@ async fn link_heartbeats_keep_idle_streams_alive() {
     // Heartbeats of 26 and 1 bytes, three a second, until two timeouts have passed.
     let sent = "etcd_network_peer_sent_bytes_total{To=\"2\"}";
     let begin = one.metric(sent).unwrap();
-    eventually(|| one.metric(sent).unwrap() >= begin + 6.0 * 27.0).await;
+    until_async("six heartbeats", async || one.metric(sent).unwrap() >= begin + 6.0 * 27.0).await;
     let now = (one.transport.active_since(two.id), two.transport.active_since(one.id));
     assert_eq!(now, since);
     assert_eq!(one.metric("etcd_network_disconnected_peers_total{Local=\"1\",Remote=\"2\"}"), None);
@@ -70,7 +73,7 @@ async fn streams_reconnect_after_a_listener_restart() {
     connect(&[&one, &two]).await;
     two.stop_listening().await;
     let down = "etcd_network_disconnected_peers_total{Local=\"1\",Remote=\"2\"}";
-    eventually(|| one.metric(down).is_some_and(|count| count >= 1.0)).await;
+    until_async("a disconnect", async || one.metric(down).is_some_and(|count| count >= 1.0)).await;
     two.listen_again().await;
     connect(&[&one, &two]).await;
     exchange(&one.transport.clone(), one.id, &mut two).await;
@@ -80,12 +83,10 @@ async fn streams_reconnect_after_a_listener_restart() {
 #[tokio::test(flavor = "multi_thread")]
 async fn working_url_is_picked_from_several() {
     let (one, mut two) = (Member::start(1).await, Member::start(2).await);
-    let dead = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-    let dead_url = format!("http://{}", dead.local_addr().unwrap());
-    drop(dead);
-    one.transport.add_peer(two.id, &[dead_url, two.url(), "not a URL".to_owned()]);
+    let dead = harness::Port::take().unwrap();
+    one.transport.add_peer(two.id, &[dead.url(), two.url(), "not a URL".to_owned()]);
     two.transport.add_peer(one.id, &one.urls());
-    eventually(|| one.transport.active_since(two.id).is_some()).await;
+    until_async("an active peer", async || one.transport.active_since(two.id).is_some()).await;
     exchange(&one.transport, one.id, &mut two).await;
 }
 
@@ -95,7 +96,7 @@ async fn updated_peer_urls_are_used() {
     one.transport.add_peer(two.id, &["http://127.0.0.1:1".to_owned()]);
     one.transport.update_peer(two.id, &two.urls());
     two.transport.add_peer(one.id, &one.urls());
-    eventually(|| one.transport.active_since(two.id).is_some()).await;
+    until_async("an active peer", async || one.transport.active_since(two.id).is_some()).await;
     exchange(&one.transport, one.id, &mut two).await;
 }
 
@@ -118,7 +119,7 @@ async fn ipv6_and_unix_sockets_are_supported() {
     one.transport.update_peer(two.id, &[format!("http://[::1]:{port}")]);
     two.stop_listening().await;
     one.transport.add_peer(MemberId(3), &[format!("http://[::1]:{port}")]);
-    assert!(tokio::time::timeout(TIMEOUT, accepted).await.unwrap().unwrap());
+    assert!(tokio::time::timeout(DEADLINE, accepted).await.unwrap().unwrap());
 }
 
 /// Opens a stream as member `from`, and reads only the response head.
@@ -133,7 +134,7 @@ async fn open_stream(to: &Member, from: MemberId, kind: &str) -> TcpStream {
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
-        head.push(tokio::time::timeout(TIMEOUT, stream.read_u8()).await.unwrap().unwrap());
+        head.push(tokio::time::timeout(DEADLINE, stream.read_u8()).await.unwrap().unwrap());
     }
     let head = String::from_utf8(head).unwrap().to_lowercase();
     assert!(head.starts_with("http/1.1 200 ok"), "{head}");
@@ -144,7 +145,12 @@ async fn open_stream(to: &Member, from: MemberId, kind: &str) -> TcpStream {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_peer_that_does_not_read_delays_no_other_and_is_reported() {
-    let quick = |options: &mut peer::Options| options.write_timeout = Duration::from_millis(100);
+    // The write timeout expires only when the test advances this clock.
+    let clock = simenv::SimClock::new();
+    let quick = |options: &mut peer::Options| {
+        options.write_timeout = Duration::from_millis(100);
+        options.clock = Arc::new(clock.clone());
+    };
     let mut one = Member::start_with(1, quick).await;
     let mut two = Member::start(2).await;
     connect(&[&one, &two]).await;
@@ -167,11 +173,19 @@ async fn a_peer_that_does_not_read_delays_no_other_and_is_reported() {
     let while_full = one.metric(failures).unwrap();
     assert!(while_full > 0.0);
     // The stream is dropped, along with its queued messages.
-    eventually(|| one.metric(failures).unwrap() > while_full).await;
-    let (mut rest, mut size) = (vec![0; 1 << 20], 0);
-    while !rest[..size].ends_with(b"0\r\n\r\n") {
-        let read = stuck.read(&mut rest);
-        size = tokio::time::timeout(TIMEOUT, read).await.unwrap().unwrap();
+    until_async("the write timeout", async || {
+        clock.advance(Duration::from_millis(500));
+        // Both streams to member 2 make progress meanwhile.
+        one.transport.send(vec![append(one.id, two.id, 1, 10)]);
+        two.next_message().await;
+        exchange(&one.transport, one.id, &mut two).await;
+        one.metric(failures).unwrap() > while_full
+    })
+    .await;
+    let mut rest = Vec::new();
+    while !rest.ends_with(b"\r\n0\r\n\r\n") {
+        let read = tokio::time::timeout(DEADLINE, stuck.read_buf(&mut rest)).await;
+        assert_ne!(read.unwrap().unwrap(), 0, "the stream has no last chunk");
     }
     exchange(&one.transport, one.id, &mut two).await;
 }
@@ -186,10 +200,10 @@ async fn second_stream_replaces_the_first() {
     // The first stream terminates properly, with an empty HTTP chunk.
     let mut rest = Vec::new();
     while !rest.ends_with(b"0\r\n\r\n") {
-        rest.push(tokio::time::timeout(TIMEOUT, first.read_u8()).await.unwrap().unwrap());
+        rest.push(tokio::time::timeout(DEADLINE, first.read_u8()).await.unwrap().unwrap());
     }
     one.transport.send(vec![message(MessageType::Heartbeat, one.id, two)]);
-    let size = tokio::time::timeout(TIMEOUT, second.read_u8()).await.unwrap().unwrap();
+    let size = tokio::time::timeout(DEADLINE, second.read_u8()).await.unwrap().unwrap();
     assert!(size.is_ascii_hexdigit());
 }
 
@@ -234,7 +248,7 @@ async fn messages_queued_for_a_remote_arrive_after_it_becomes_a_peer() {
     // A member that requests a stream before it is a peer becomes a remote.
     two.transport.add_peer(one.id, &one.urls());
     let heartbeat = message(MessageType::Heartbeat, one.id, two.id);
-    eventually(|| {
+    until_async("a posted message", async || {
         one.transport.send(vec![heartbeat.clone()]);
         two.served("/raft") > 0
     })
@@ -277,7 +291,7 @@ async fn unknown_sender_is_reached_through_the_pipeline() {
     exchange(&one.transport, one.id, &mut two).await;
     // Once member 2 is a peer, streams take over.
     one.transport.add_peer(two.id, &two.urls());
-    eventually(|| one.transport.active_since(two.id).is_some()).await;
+    until_async("an active peer", async || one.transport.active_since(two.id).is_some()).await;
     exchange(&one.transport, one.id, &mut two).await;
 }
 
@@ -312,12 +326,12 @@ async fn respond_with_silence(listener: TcpListener, streams: mpsc::Sender<TcpSt
         let (mut stream, _) = listener.accept().await.unwrap();
         let mut request = Vec::new();
         while !request.ends_with(b"\r\n\r\n") {
-            request.push(stream.read_u8().await.unwrap());
+            let Ok(byte) = stream.read_u8().await else { break };
+            request.push(byte);
         }
         if request.starts_with(b"GET /raft/stream/message/") {
             let _ = streams.send(stream).await;
-        } else {
-            stream.write_all(STREAM_HEAD).await.unwrap();
+        } else if stream.write_all(STREAM_HEAD).await.is_ok() {
             others.push(stream);
         }
     }
@@ -325,14 +339,15 @@ async fn respond_with_silence(listener: TcpListener, streams: mpsc::Sender<TcpSt
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_silent_stream_is_replaced_before_it_counts_as_broken() {
-    let quick = |options: &mut peer::Options| options.read_timeout = Duration::from_secs(2);
-    let mut one = Member::start_with(1, quick).await;
+    // The test has half of this timeout to accept the replacement.
+    let mut one =
+        Member::start_with(1, |options| options.read_timeout = Duration::from_secs(20)).await;
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let (sender, mut streams) = mpsc::channel(10);
     let peer = tokio::spawn(respond_with_silence(listener, sender));
     one.transport.add_peer(MemberId(2), &[url]);
-    let mut next = async || tokio::time::timeout(TIMEOUT, streams.recv()).await.unwrap().unwrap();
+    let mut next = async || tokio::time::timeout(DEADLINE, streams.recv()).await.unwrap().unwrap();
     let mut first = next().await;
     first.write_all(STREAM_HEAD).await.unwrap();
     let mut second = next().await;
@@ -349,11 +364,8 @@ async fn a_silent_stream_is_replaced_before_it_counts_as_broken() {
     second.write_all(&chunk).await.unwrap();
     assert_eq!(one.next_message().await, sent);
     // The first stream is closed once the second is open.
-    let closed = async {
-        first.readable().await.unwrap();
-        first.try_read(&mut byte).unwrap()
-    };
-    assert_eq!(tokio::time::timeout(TIMEOUT, closed).await.unwrap(), 0);
+    let closed = async { first.read(&mut byte).await.unwrap() };
+    assert_eq!(tokio::time::timeout(DEADLINE, closed).await.unwrap(), 0);
     peer.abort();
 }
 
@@ -375,7 +387,10 @@ async fn corrupt_stream_does_not_affect_other_peers() {
         one.transport.add_peer(bad, &[url]);
         let down = format!("etcd_network_disconnected_peers_total{{Local=\"1\",Remote=\"{bad}\"}}");
         // The stream is redialed, and breaks again.
-        eventually(|| one.metric(&down).is_some_and(|count| count >= 2.0)).await;
+        until_async("two disconnects", async || {
+            one.metric(&down).is_some_and(|count| count >= 2.0)
+        })
+        .await;
     }
     exchange(&one.transport.clone(), one.id, &mut two).await;
     exchange(&two.transport.clone(), two.id, &mut one).await;
@@ -386,9 +401,9 @@ async fn stop_closes_the_inbound_queue_and_all_connections() {
     let (mut one, two) = (Member::start(1).await, Member::start(2).await);
     connect(&[&one, &two]).await;
     one.transport.stop();
-    while tokio::time::timeout(TIMEOUT, one.inbound.next()).await.unwrap().is_some() {}
+    while tokio::time::timeout(DEADLINE, one.inbound.next()).await.unwrap().is_some() {}
     assert_eq!(one.transport.active_since(two.id), None);
-    eventually(|| two.transport.active_since(one.id).is_none()).await;
+    until_async("an inactive peer", async || two.transport.active_since(one.id).is_none()).await;
     one.transport.add_peer(MemberId(5), &two.urls());
     one.transport.send(vec![message(MessageType::Vote, one.id, two.id)]);
 }

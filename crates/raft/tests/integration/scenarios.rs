@@ -5,11 +5,11 @@
 //! `--include-ignored`. oxetcd's own scripts are in `testdata`; with `UPDATE_EXPECT=1` their
 //! expected output is rewritten instead of compared.
 
-use crate::scenario;
-
 use std::path::{Path, PathBuf};
 
 use scenario::{Outcome, Rewrite, run_folder};
+
+use crate::scenario;
 
 /// The folder of etcd-raft's scenarios. Panics if it is not configured or does not exist.
 fn etcd_raft_scenarios() -> PathBuf {

@@ -3,9 +3,9 @@
 //! `OXETCD_RAFT_SEEDS` sets the number of seeds (default 400); odd seeds use asynchronous storage.
 //! `OXETCD_RAFT_SEED` runs a single seed. A failure prints its seed.
 
-use crate::cluster;
-
 use cluster::{Counts, run_seed};
+
+use crate::cluster;
 
 const SEEDS_DEFAULT: u64 = 400;
 

@@ -1,7 +1,5 @@
 //! Corrupt and torn WALs on a real disk: which are repaired and which are rejected.
 
-use crate::support::test_dir;
-
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -13,6 +11,8 @@ use proto::walpb::Snapshot;
 use test_dir::{SEGMENT_BYTES, TestDir, entry, options, put, records};
 use types::Index;
 use wal::{Error, Options, Wal};
+
+use crate::support::test_dir;
 
 const SECTOR_BYTES: u64 = 512;
 /// The size of a segment's CRC record, including its frame.

@@ -1,16 +1,17 @@
 //! WALs written by Go etcd: every record is read, and each WAL is opened and rewritten.
 
-use crate::support::golden;
-
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use env::{RealClock, RealDisk};
 use proto::raftpb::{Entry, HardState};
 use proto::walpb::Snapshot;
 use wal::{Error, Kind, Options, Sync, Wal};
+
+use crate::support::golden;
+use crate::support::test_dir::exclude_other_wals;
 
 fn options() -> Options {
     Options::new(Arc::new(RealClock::new()))
@@ -32,7 +33,7 @@ struct Log {
 }
 
 fn logs(folder: &str) -> Vec<Log> {
-    let _held = LOCKS.lock().unwrap_or_else(PoisonError::into_inner);
+    let _held = exclude_other_wals();
     let mut logs = Vec::new();
     for archive in golden::archives(folder) {
         let unpacked = golden::unpack(folder, &archive);
@@ -165,13 +166,9 @@ fn check_contents(log: &Log, lines: &[Line<'_>]) {
     }
 }
 
-/// Held while a WAL is open or a child process is spawned, because a child holds its parent's file
-/// locks until it calls `exec`.
-static LOCKS: Mutex<()> = Mutex::new(());
-
 /// Checks that a copy of the WAL can be opened, appended to and reopened.
 fn check_writing(log: &Log, scratch: &Path) {
-    let _held = LOCKS.lock().unwrap_or_else(PoisonError::into_inner);
+    let _held = exclude_other_wals();
     let dir = scratch.join("copy");
     let _ = fs::remove_dir_all(&dir);
     let mut copy = Command::new("cp");

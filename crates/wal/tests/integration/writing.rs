@@ -1,7 +1,5 @@
 //! The WAL on a real disk: sync rules, segments, locks, release and purge, and reading back.
 
-use crate::support::test_dir;
-
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,6 +11,8 @@ use proto::walpb::Snapshot;
 use test_dir::{SEGMENT_BYTES, TestDir, entry, options, put, records};
 use types::{Index, Term};
 use wal::{Contents, Durability, Error, Fill, Options, Sync, Wal};
+
+use crate::support::test_dir;
 
 fn state(term: u64, vote: u64, commit: u64) -> HardState {
     HardState { term, vote, commit }

@@ -1,10 +1,11 @@
 //! Long histories with many concurrent clients: correct ones pass, and a single wrong response is
 //! detected. `CHECKER_CALLS` sets their length.
 
-use crate::support::{Recorder, all_keys};
 use checker::{Call, Kind, Member, Outcome, Reply, Time};
 use proto::etcdserverpb::PutResponse;
 use std::time::{Duration, Instant};
+
+use crate::support::{Recorder, all_keys};
 
 /// A deterministic random number generator.
 struct Random(u64);

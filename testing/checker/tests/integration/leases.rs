@@ -1,9 +1,10 @@
 //! Lease checks: each kind of violation is detected, with no false positives.
 
-use crate::support::{Recorder, all_keys};
 use checker::{Call, Kind, Outcome, Refusal, Reply};
 use std::time::Duration;
 use types::LeaseId;
+
+use crate::support::{Recorder, all_keys};
 
 const TTL: i64 = 5;
 

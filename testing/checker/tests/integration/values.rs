@@ -1,6 +1,5 @@
 //! Key-value checks: each kind of violation is detected, with no false positives.
 
-use crate::support::{Recorder, all_keys, sample};
 use checker::{Call, Final, Hash, Header, Kind, Member, Outcome, Refusal, Reply, Time};
 use proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
@@ -8,6 +7,8 @@ use proto::etcdserverpb::response_op::Response;
 use proto::etcdserverpb::{
     Compare, PutRequest, PutResponse, RequestOp, ResponseOp, TxnRequest, TxnResponse,
 };
+
+use crate::support::{Recorder, all_keys, sample};
 
 #[test]
 fn correct_history_is_clean() {

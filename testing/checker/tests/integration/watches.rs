@@ -1,9 +1,10 @@
 //! Watch checks: each kind of violation is detected, with no false positives.
 
-use crate::support::{Recorder, all_keys, sample};
 use checker::{Kind, RecordedResponse};
 use proto::etcdserverpb::WatchCreateRequest;
 use proto::etcdserverpb::watch_create_request::FilterType;
+
+use crate::support::{Recorder, all_keys, sample};
 
 /// [`sample`] with a watch on all keys whose responses `alter` modifies.
 fn with_altered_watch(alter: impl FnOnce(&mut Vec<RecordedResponse>)) -> Recorder {

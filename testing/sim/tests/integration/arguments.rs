@@ -10,8 +10,7 @@ fn invalid_number_fails_the_test_and_names_the_variable() {
         println!("parsed as {number}");
         return;
     }
-    let mut child = Command::new(std::env::current_exe().expect("the test is a program"));
-    let output = child.env("OXETCD_ASKED", "15O").output().expect("the child runs");
+    let output = harness::this_test().env("OXETCD_ASKED", "15O").output().expect("the child runs");
     let printed = String::from_utf8_lossy(&output.stdout).into_owned();
     let printed = printed + &String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success() && printed.contains("OXETCD_ASKED=\"15O\""), "{printed}");

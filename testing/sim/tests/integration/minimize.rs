@@ -76,6 +76,9 @@ mod planted {
     #[test]
     #[ignore = "full tier: long run"]
     fn minimized_failure_reproduces_from_its_printed_arguments() {
+        if harness::ran_in_child() {
+            return;
+        }
         env::planted::plant(Some(BUG));
         std::panic::set_hook(Box::new(|_| {}));
         let fails = |seed: &u64| !run(&Plan::of(*seed), Lines::Last(0)).violations.is_empty();

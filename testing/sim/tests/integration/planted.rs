@@ -1,6 +1,7 @@
 //! The simulator finds a quick subset of the planted bugs, each within a few runs.
+//!
+//! A planted bug is global to the process, so each test runs in its own.
 
-use std::sync::Mutex;
 use std::time::Duration;
 
 use sim::{Lines, Scenario, run_with};
@@ -11,15 +12,16 @@ const QUICK: &str = "ack-before-sync,auth-off-after-restore,closed-stream-watche
     lease-needs-no-right,log-repair-missing,progress-before-events,range-decides-txn,\
     read-before-first-commit,slow-watch-loses,watch-hears-the-past,watch-id-zero-is-none,\
     watch-skips-compacted";
-/// The search time limit per bug.
-const TIME_MAX: Duration = Duration::from_secs(90);
-
-/// The planted bug is global, so the tests take turns.
-static PLANTED: Mutex<()> = Mutex::new(());
+/// The most seeds and image rounds that a bug may take to find.
+const TRIES_MAX: u64 = 1000;
+/// Stops the search for a bug that is not found.
+const TIME_MAX: Duration = Duration::from_mins(10);
 
 #[test]
 fn a_short_run_fails_only_with_a_planted_bug() {
-    let _guard = PLANTED.lock();
+    if harness::ran_in_child() {
+        return;
+    }
     let (plan, faults) = Scenario { time: Duration::from_secs(8), ..Scenario::all(9) }.plan();
     let violations = |bug| {
         env::planted::plant(bug);
@@ -33,7 +35,9 @@ fn a_short_run_fails_only_with_a_planted_bug() {
 #[test]
 #[ignore = "full tier: long run"]
 fn planted_bugs_are_found() {
-    let _guard = PLANTED.lock();
+    if harness::ran_in_child() {
+        return;
+    }
     let wanted = std::env::var("OXETCD_BUGS").unwrap_or_else(|_| QUICK.to_owned());
     let is_wanted = |name: &str| wanted == "all" || wanted.split(',').any(|one| one == name);
     let jobs = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
@@ -47,7 +51,7 @@ fn planted_bugs_are_found() {
     for hunt in &hunts {
         let by = hunt.found.as_ref().map_or("NOT FOUND", |(by, _)| by);
         println!("{:<32} {:>5.1} s {by}", hunt.name, hunt.took.as_secs_f64());
-        missed.extend(hunt.found.is_none().then_some(hunt.name));
+        missed.extend((hunt.found.is_none() || hunt.tries > TRIES_MAX).then_some(hunt.name));
     }
     let found = hunts.len() - missed.len();
     sim::remark(&format!("{found} planted bugs found in {:.0} s", took.as_secs_f64()));

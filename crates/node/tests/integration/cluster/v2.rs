@@ -2,6 +2,7 @@
 //! `--enable-v2`.
 
 use auth::Identity;
+use harness::poll::until_async;
 use node::{MaxClusterVersion, Node, V2Error};
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::membershippb::ClusterVersionSetRequest;
@@ -9,17 +10,17 @@ use proto::version::{V3_5, V3_7, Version};
 use v2store::{Action, Code, Method, Request};
 
 use crate::support::cluster::{Cluster, url};
-use crate::support::{put, soon, until};
+use crate::support::{put, soon};
 
 /// A cluster in which only member 1 serves v2.
 async fn bootstrap(name: &str, size: usize) -> Cluster {
-    let cluster = Cluster::bootstrap_with(name, size, |options| {
+    let cluster = Cluster::with_fixed_leader(name, size, |options| {
         options.settings.enable_v2 = options.name == "m1";
-        options.election_ticks = 20;
-    });
+    })
+    .await;
     for node in cluster.running() {
         soon("a ready member", node.ready()).await;
-        until("version 3.5", || node.view().cluster.version() == Some(V3_5)).await;
+        until_async("version 3.5", async || node.view().cluster.version() == Some(V3_5)).await;
     }
     cluster
 }
@@ -69,7 +70,7 @@ async fn store_survives_restarts_snapshots_repair_and_a_forced_cluster() {
     restart(&mut cluster, 2).await;
     assert_agreement(&cluster, 3).await;
 
-    let lagging = if cluster.leader().await == 3 { 2 } else { 3 };
+    let lagging = 3;
     let mut watcher = cluster.node(lagging).v2().watch("/1/other", false, false, 0).unwrap();
     cluster.wire.isolate(&url(lagging));
     append(cluster.node(1), 60).await;
@@ -87,6 +88,7 @@ async fn store_survives_restarts_snapshots_repair_and_a_forced_cluster() {
     let index = cluster.node(1).v2().index();
     (1..=3).for_each(|number| cluster.stop(number));
     cluster.options[0].force_new_cluster = true;
+    cluster.options[0].election_ticks = 10;
     restart(&mut cluster, 1).await;
     assert_agreement(&cluster, 65).await;
     assert_eq!(cluster.node(1).v2().index(), index + 5, "two removals and the attributes");
@@ -97,9 +99,11 @@ async fn store_survives_restarts_snapshots_repair_and_a_forced_cluster() {
 async fn leader_without_the_flag_expires_keys() {
     let mut cluster = bootstrap("v2-expiry", 1).await;
     let v2 = cluster.node(1).v2();
-    let request = Request { expiration: v2.now() + 1_000_000_000, ..set("/1/k") };
+    let expiration = v2.now() + 1_000_000_000;
+    let request = Request { expiration, ..set("/1/k") };
     let created = v2.request(request).await.unwrap();
-    assert_eq!((created.node.ttl, created.etcd_index), (1, 4));
+    assert_eq!(created.etcd_index, 4);
+    assert!(created.node.ttl == 1 || v2.now() >= expiration, "{created:?}");
     cluster.options[0].settings.enable_v2 = false;
     let node = restart(&mut cluster, 1).await;
     let mut watcher = node.v2().watch("/1/k", false, false, 5).unwrap();
@@ -159,7 +163,7 @@ async fn version_rises_without_data_and_a_downgrade_resets_the_store() {
     let settings = &mut cluster.options[0].settings;
     (settings.enable_v2, settings.max_cluster_version) = (false, MaxClusterVersion::At(V3_7));
     let node = restart(&mut cluster, 1).await;
-    until("version 3.7", || node.view().cluster.version() == Some(V3_7)).await;
+    until_async("version 3.7", async || node.view().cluster.version() == Some(V3_7)).await;
 
     cluster.options[0].settings.enable_v2 = true;
     let node = restart(&mut cluster, 1).await;

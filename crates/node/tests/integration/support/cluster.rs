@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
+use harness::poll::{DEADLINE, until_async};
 use membership::Change;
+use node::peer_api::Incoming;
 use node::{ClusterState, Member, Options};
 use proto::error::Error as EtcdError;
-use types::MemberId;
+use proto::raftpb::{Message, MessageType};
 
 use super::stall::{StallingDisk, Switch};
 use super::wire::Wire;
-use super::{Folder, options, start_on, stop, until, until_ok};
+use super::{Folder, options, put, start_on, stop};
 
 /// A cluster, with each member's options for restarts.
 pub struct Cluster {
@@ -32,7 +34,39 @@ impl Cluster {
         Self::bootstrap_with(name, size, |_| {})
     }
 
-    pub fn bootstrap_with(name: &str, size: usize, change: fn(&mut Options)) -> Self {
+    /// Starts a cluster that member 1 leads however busy the machine is: elections and requests do
+    /// not time out. For tests that need no further election.
+    pub async fn with_fixed_leader(name: &str, size: usize, change: fn(&mut Options)) -> Self {
+        let cluster = Self::bootstrap_with(name, size, |options| {
+            // 40 s, the most that allows a lease of 60 s.
+            options.election_ticks = 800;
+            options.skip_first_ticks = false;
+            options.settings.request_timeout = DEADLINE;
+            change(options);
+        });
+        let (from, to) = (cluster.node(size).ids().1.get(), cluster.node(1).ids().1.get());
+        // Raft ignores this until the initial members are applied, and after term 1.
+        let campaign = Message {
+            message_type: MessageType::TimeoutNow,
+            from,
+            to,
+            term: 1,
+            ..Message::default()
+        };
+        let knows_all = |node: &node::Node| node.view().cluster.members().count() == size;
+        until_async("the initial members", async || cluster.running().all(knows_all)).await;
+        until_async("member 1 leads", async || {
+            // A sole voter campaigns by itself.
+            if size > 1 {
+                cluster.node(1).receive(Incoming::Message(Box::new(campaign.clone())));
+            }
+            cluster.node(1).raft().is_leader
+        })
+        .await;
+        cluster
+    }
+
+    pub fn bootstrap_with(name: &str, size: usize, change: impl Fn(&mut Options)) -> Self {
         let initial: Vec<String> =
             (1..=size).map(|number| format!("m{number}={}", url(number))).collect();
         let folder = Folder::new(name);
@@ -65,6 +99,7 @@ impl Cluster {
             initial_cluster: initial.to_owned(),
             peer_urls: vec![url(number).parse().unwrap()],
             client_urls: vec![format!("http://10.0.0.{number}:2379")],
+            election_ticks: 20,
             ..options(&data)
         }
     }
@@ -95,17 +130,24 @@ impl Cluster {
 
     /// The number of the leader that all running members agree on.
     pub async fn leader(&self) -> usize {
-        let agreed = || {
-            let mut leaders = self.running().map(|node| node.raft().leader);
-            let first = leaders.next().unwrap();
-            first != MemberId(0) && leaders.all(|leader| leader == first)
+        let is_agreed = |leader: &node::Node| {
+            leader.raft().is_leader
+                && self.running().all(|node| node.raft().leader == leader.ids().1)
         };
-        until("a leader that all agree on", agreed).await;
-        let is_leader = |member: &Option<Member>| {
-            member.as_ref().is_some_and(|member| member.node().raft().is_leader)
-        };
-        until("the leader knows it", || self.members.iter().any(is_leader)).await;
-        self.members.iter().position(is_leader).unwrap() + 1
+        let leads =
+            |member: &Option<Member>| member.as_ref().map(Member::node).is_some_and(is_agreed);
+        until_async("an agreed leader", async || self.members.iter().position(leads)).await + 1
+    }
+
+    /// Waits until a member other than `old` leads, and returns its number.
+    pub async fn successor(&self, old: usize) -> usize {
+        let leads = |number: &usize| *number != old && self.node(*number).raft().is_leader;
+        until_async("another leader", async || (1..=self.members.len()).find(leads)).await
+    }
+
+    /// Puts a key through a member, and retries if an election loses the proposal.
+    pub async fn put(&self, number: usize, key: &str, value: &str) {
+        until_async("a put", async || put(self.node(number), key, value).await).await;
     }
 
     /// The number of a running follower.
@@ -134,8 +176,8 @@ impl Cluster {
             ..membership::Member::default()
         };
         let leader = self.leader().await;
-        let has_version = || self.node(leader).view().cluster.version().is_some();
-        until("a version, without which nobody can join", has_version).await;
+        let has_version = async || self.node(leader).view().cluster.version().is_some();
+        until_async("a version, without which nobody can join", has_version).await;
         // The strict reconfiguration check requires connections that are five seconds old.
         let add = async || match self
             .node(leader)
@@ -146,13 +188,13 @@ impl Cluster {
             Err(error) if error == EtcdError::Unhealthy.into() => Err(error),
             all => Ok(all.unwrap()),
         };
-        let members = until_ok("adding a member", add).await;
+        let members = until_async("adding a member", add).await;
         assert!(members.iter().any(|member| member.id == added.id));
         // A joining member trusts the first peer that responds.
         for other in (1..number).filter(|other| !self.wire.is_starved(&url(*other))) {
             let Some(member) = &self.members[other - 1] else { continue };
-            let knows = || member.node().view().cluster.member(added.id).is_some();
-            until("the others know of it", knows).await;
+            let knows = async || member.node().view().cluster.member(added.id).is_some();
+            until_async("the others know of it", knows).await;
         }
         let initial: Vec<String> =
             (1..=number).map(|number| format!("m{number}={}", url(number))).collect();

@@ -7,21 +7,16 @@ pub mod wire;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use apply::Quota;
 use auth::Identity;
 use env::{Disk, RealClock, RealDisk};
-use node::Keep;
-use node::Retention;
+use harness::poll::{DEADLINE, until_async};
 use node::data_dir::Paths;
 use node::peer_api::Network;
-use node::{ClusterState, MaxClusterVersion, Member, Node, Options, Settings};
+use node::{Member, Node, Options, Settings};
 use proto::error::Status;
 use proto::etcdserverpb::{InternalRaftRequest, PutRequest, RangeRequest};
-
-/// How long a test waits for a condition.
-const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A temporary directory, removed on drop.
 pub struct Folder(pub PathBuf);
@@ -48,47 +43,20 @@ pub fn options(data: &Path) -> Options {
         paths: Paths::new(data, None),
         initial_cluster: "m1=http://127.0.0.1:2380".to_owned(),
         peer_urls: vec!["http://127.0.0.1:2380".parse().unwrap()],
-        initial_cluster_token: "etcd-cluster".to_owned(),
-        cluster_state: ClusterState::New,
         client_urls: vec!["http://127.0.0.1:2379".to_owned()],
         tick,
-        election_ticks: 10,
-        pre_vote: true,
         snapshot_count: 20,
         catchup_entries: 5,
-        keep: Keep { wals: Some(5), snapshots: Some(5) },
-        batch_interval: Duration::from_millis(100),
-        batch_limit: 10_000,
-        segment_bytes: node::SEGMENT_BYTES,
         limits: node::Limits { buffer_bytes: 4 << 20, ..node::Limits::default() },
-        unsafe_no_fsync: false,
-        retention: Retention::Off,
-        auto_defrag: false,
         compaction_batch: 10,
         compaction_sleep: Duration::ZERO,
-        watch_progress_interval: Duration::from_secs(600),
-        auth_token: "simple".to_owned(),
-        auth_token_ttl: Duration::from_secs(300),
-        lease_checkpoints: false,
-        persist_checkpoints: false,
-        checks: node::Checks::default(),
-        scrub_interval: node::SCRUB_INTERVAL,
-        downgrade_check: Some(Duration::from_secs(5)),
-        force_new_cluster: false,
-        skip_first_ticks: true,
         settings: Settings {
-            request_timeout: Duration::from_secs(7),
             tick,
             election: 10 * tick,
             request_bytes_max: 1 << 20,
-            quota: Quota::Bytes(2 << 30),
-            strict_reconfig_check: true,
-            learners_max: 1,
-            max_cluster_version: MaxClusterVersion::Auto,
-            enable_v2: false,
-            warning_apply: Duration::from_millis(100),
-            gates: node::Gates::default(),
+            ..Settings::default()
         },
+        ..Options::default()
     }
 }
 
@@ -126,7 +94,7 @@ pub async fn put(node: &Node, key: &str, value: &str) -> Result<i64, Status> {
 
 /// Reads a key, linearizably.
 pub async fn get(node: &Node, key: &str) -> Option<String> {
-    node.linearize().await.unwrap();
+    until_async("a read index", async || node.linearize().await).await;
     get_here(node, key)
 }
 
@@ -140,31 +108,6 @@ pub fn get_here(node: &Node, key: &str) -> Option<String> {
 
 /// Awaits a future, and panics on timeout.
 pub async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    let result = tokio::time::timeout(TIMEOUT, future).await;
+    let result = tokio::time::timeout(DEADLINE, future).await;
     result.unwrap_or_else(|_| panic!("{what} timed out"))
-}
-
-/// Retries until `attempt` succeeds. The timeout is longer, since one attempt may take a whole
-/// request timeout.
-pub async fn until_ok<T, E: std::fmt::Debug>(
-    what: &str,
-    attempt: impl AsyncFn() -> Result<T, E>,
-) -> T {
-    let start = Instant::now();
-    loop {
-        match attempt().await {
-            Ok(done) => return done,
-            Err(error) => assert!(start.elapsed() < 3 * TIMEOUT, "{what} fails: {error:?}"),
-        }
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-}
-
-/// Polls until `condition` holds, and panics on timeout.
-pub async fn until(what: &str, condition: impl Fn() -> bool) {
-    let start = Instant::now();
-    while !condition() {
-        assert!(start.elapsed() < TIMEOUT, "{what} did not become true");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
 }

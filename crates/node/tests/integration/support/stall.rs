@@ -1,4 +1,7 @@
 //! A disk on which syncs of the WAL or the database can be made to hang, slow down or fail.
+//!
+//! Syncs do not reach the device: these tests cut no power, and a busy device would add stalls of
+//! its own, after which a leader steps down.
 
 use std::io::{self, IoSlice};
 use std::ops::Range;
@@ -104,7 +107,7 @@ impl Disk for StallingDisk {
             let switch = if is_copy { &self.copy } else { &self.database };
             return Ok(Arc::new(SwitchedFile { file, number, switch: Arc::clone(switch) }));
         }
-        Ok(file)
+        Ok(Arc::new(SwitchedFile { file, number, switch: Arc::default() }))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -131,8 +134,8 @@ impl Disk for StallingDisk {
         RealDisk.metadata(path)
     }
 
-    fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        RealDisk.sync_dir(path)
+    fn sync_dir(&self, _: &Path) -> io::Result<()> {
+        Ok(())
     }
 }
 
@@ -151,11 +154,11 @@ impl File for SwitchedFile {
         if self.switch.broken.load(Ordering::Relaxed) {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        self.file.sync_data()
+        Ok(())
     }
 
     fn sync_all(&self) -> io::Result<()> {
-        self.file.sync_all()
+        Ok(())
     }
 
     fn len(&self) -> io::Result<u64> {

@@ -99,11 +99,6 @@ impl Wire {
         self.lock().starved.insert(url.to_owned());
     }
 
-    /// Undoes [`starve`](Self::starve).
-    pub fn feed(&self, url: &str) {
-        self.lock().starved.remove(url);
-    }
-
     /// Drops every other database chunk, starting with the next.
     pub fn lose_chunks(&self) {
         self.lock().chunks = Some(0);
@@ -305,8 +300,8 @@ impl Peers for Links {
             }
             assert_eq!(received, database.size);
             writer.finish().unwrap();
-            node.receive(Incoming::Snapshot(Box::new(message)));
             wire.lock().snapshots += 1;
+            node.receive(Incoming::Snapshot(Box::new(message)));
             let links = Links { wire, me, url, known: Mutex::default() };
             links.report(Incoming::SnapshotSent { to, arrived: true });
         });

@@ -3,11 +3,11 @@
 use std::convert::Infallible;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use bytes::Bytes;
 use env::{RealClock, RealDisk};
-use harness::Folder;
+use harness::poll::{DEADLINE, until_async};
+use harness::{Folder, Port};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
@@ -19,9 +19,6 @@ use telemetry::Registry;
 use tokio::net::{TcpListener, UnixListener};
 use tokio::task::{JoinHandle, JoinSet};
 use types::{ClusterId, MemberId};
-
-/// The timeout of every wait in these tests.
-pub const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub const CLUSTER: ClusterId = ClusterId(0xc1);
 
@@ -38,6 +35,8 @@ pub struct Member {
     /// The paths that got a successful response, in order.
     pub served: Served,
     listener: Option<JoinHandle<()>>,
+    /// Keeps the address reserved while the listener is closed.
+    _port: Port,
 }
 
 impl Member {
@@ -52,15 +51,18 @@ impl Member {
         let registry = Registry::new();
         let id = MemberId(id);
         let mut options = Options::new(id, CLUSTER, snapshots, clock, registry.clone());
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        let port = Port::take().unwrap();
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port.number())).await.unwrap();
         let address = listener.local_addr().unwrap();
         options.advertised = vec![format!("http://{address}")];
+        // The timeouts of requests scale with this one.
+        options.dial_timeout = DEADLINE;
         change(&mut options);
         let (transport, inbound) = Transport::start(options);
         let served = Served::default();
         let task = tokio::spawn(serve_tcp(listener, transport.clone(), Arc::clone(&served)));
         let listener = Some(task);
-        Self { id, transport, inbound, registry, folder, address, served, listener }
+        Self { id, transport, inbound, registry, folder, address, served, listener, _port: port }
     }
 
     pub fn url(&self) -> String {
@@ -94,7 +96,7 @@ impl Member {
 
     /// Waits for the next event.
     pub async fn next(&mut self) -> Event {
-        let event = tokio::time::timeout(TIMEOUT, self.inbound.next()).await;
+        let event = tokio::time::timeout(DEADLINE, self.inbound.next()).await;
         event.expect("an event in time").expect("the transport is not stopped")
     }
 
@@ -141,8 +143,11 @@ pub async fn connect(members: &[&Member]) {
     for one in members {
         for other in members {
             if one.id != other.id {
-                eventually(|| has_streams(one, other.id)).await;
-                eventually(|| one.transport.active_since(other.id).is_some()).await;
+                until_async("both streams", async || has_streams(one, other.id)).await;
+                until_async("an active peer", async || {
+                    one.transport.active_since(other.id).is_some()
+                })
+                .await;
             }
         }
     }
@@ -152,16 +157,6 @@ pub async fn connect(members: &[&Member]) {
 pub fn has_streams(member: &Member, peer: MemberId) -> bool {
     let kinds = ["msgapp", "message"];
     kinds.iter().all(|kind| member.served(&format!("/raft/stream/{kind}/{peer}")) > 0)
-}
-
-/// Waits until the condition holds.
-pub async fn eventually(condition: impl Fn() -> bool) {
-    let waiting = async {
-        while !condition() {
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, waiting).await.expect("the condition holds in time");
 }
 
 async fn serve_tcp(listener: TcpListener, transport: Transport, served: Served) {
@@ -238,7 +233,7 @@ pub async fn send_request(
     body: impl Into<Bytes>,
 ) -> Response {
     let url: PeerUrl = member.url().parse().unwrap();
-    let (body, timeout, response_bytes_max) = (body.into(), TIMEOUT, 1 << 20);
+    let (body, timeout, response_bytes_max) = (body.into(), DEADLINE, 1 << 20);
     let request = Request { method, url: &url, path, headers, body, timeout, response_bytes_max };
     Client::default().send(request).await.unwrap()
 }

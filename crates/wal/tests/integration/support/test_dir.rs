@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use env::{RealClock, RealDisk};
@@ -11,6 +11,20 @@ use proto::walpb::Snapshot;
 use wal::{Contents, Error, Options, Sync, Wal};
 
 pub const SEGMENT_BYTES: u64 = 8192;
+
+/// The number of live [`TestDir`]s. Not an `RwLock`, because a test may hold several.
+static LIVE: Mutex<usize> = Mutex::new(0);
+static DROPPED: Condvar = Condvar::new();
+
+fn live() -> MutexGuard<'static, usize> {
+    LIVE.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Waits until no [`TestDir`] exists, and blocks new ones. Hold the guard to spawn a process: a
+/// child holds its parent's file locks until it calls `exec`, so reopening a WAL would fail.
+pub fn exclude_other_wals() -> MutexGuard<'static, usize> {
+    DROPPED.wait_while(live(), |count| *count > 0).unwrap_or_else(PoisonError::into_inner)
+}
 
 /// A directory private to one test, removed on drop.
 pub struct TestDir(PathBuf);
@@ -21,6 +35,7 @@ impl TestDir {
         let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
         let _ = fs::remove_dir_all(&dir);
         fs::create_dir_all(&dir).expect("make a folder");
+        *live() += 1;
         Self(dir)
     }
 
@@ -48,6 +63,8 @@ impl TestDir {
 impl Drop for TestDir {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.0);
+        *live() -= 1;
+        DROPPED.notify_all();
     }
 }
 
