@@ -37,6 +37,8 @@ mod persisted;
 mod plan;
 mod print;
 mod record;
+#[cfg(test)]
+mod recovery_test;
 mod remark;
 mod run;
 mod scenario;
