@@ -7,17 +7,14 @@ use client::grpc::etcdserverpb::lease_client::LeaseClient;
 use client::grpc::etcdserverpb::maintenance_client::MaintenanceClient;
 use client::grpc::etcdserverpb::watch_client::WatchClient;
 use client::{Channel, Options, connect};
+use harness::poll::DEADLINE;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
     HashKvRequest, HashKvResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
     WatchCreateRequest, WatchRequest,
 };
 use proto::mvccpb::Event;
-use std::time::Duration;
 use tonic::{Request, Status};
-
-/// How long one response may take.
-const RESPONSE_MAX: Duration = Duration::from_secs(30);
 
 /// A client for each service of a server.
 #[derive(Clone, Debug)]
@@ -39,7 +36,7 @@ pub struct Api {
 impl Api {
     /// Connects to `host:port`, with an optional auth token.
     pub async fn connect(endpoint: &str, token: Option<String>) -> Self {
-        let options = Options { token, dial_timeout: RESPONSE_MAX, ..Options::default() };
+        let options = Options { token, dial_timeout: DEADLINE, ..Options::default() };
         let channel = connect(endpoint, &options).await.unwrap();
         let max = usize::MAX;
         Self {
@@ -100,7 +97,7 @@ impl Api {
             self.watch.clone().watch(Request::new(receiver)).await.unwrap().into_inner();
         let mut events: Vec<Event> = Vec::new();
         loop {
-            let response = tokio::time::timeout(RESPONSE_MAX, responses.message()).await;
+            let response = tokio::time::timeout(DEADLINE, responses.message()).await;
             let response = response.unwrap_or_else(|_| {
                 panic!("a watch from {first} to {last} is silent after {} events", events.len())
             });

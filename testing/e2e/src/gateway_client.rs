@@ -3,29 +3,17 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use harness::poll::{self, DEADLINE};
 use serde_json::Value;
 
-use crate::Member;
-
-/// The longest that a test waits for a response or a condition.
-pub const TIMEOUT: Duration = Duration::from_secs(90);
+use crate::{Member, allow_closed};
 
 /// Starts a single oxetcd member.
 pub fn start(name: &str, flags: &[&str]) -> Member {
     Member::started(name, harness::oxetcd().unwrap().join("etcd"), flags)
-}
-
-/// Polls until `condition` holds.
-pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !condition() {
-        assert!(Instant::now() < deadline, "timed out waiting until {what}");
-        std::thread::sleep(Duration::from_millis(200));
-    }
 }
 
 /// One request on its own connection.
@@ -69,11 +57,11 @@ impl Server for String {
     }
 }
 
-/// Opens a connection whose reads and writes time out after [`TIMEOUT`].
+/// Opens a connection whose reads and writes time out after [`DEADLINE`].
 pub fn connect(member: &impl Server) -> TcpStream {
     let stream = TcpStream::connect(member.endpoint()).unwrap();
-    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-    stream.set_write_timeout(Some(TIMEOUT)).unwrap();
+    stream.set_read_timeout(Some(DEADLINE)).unwrap();
+    stream.set_write_timeout(Some(DEADLINE)).unwrap();
     stream.set_nodelay(true).unwrap();
     stream
 }
@@ -107,9 +95,9 @@ impl Exchange {
         Self::open(member, &format!("POST {path}"), &["Transfer-Encoding: chunked"])
     }
 
-    /// Sends bytes without any framing.
+    /// Sends bytes without any framing. The server may already have responded and closed.
     pub fn write(&mut self, bytes: &[u8]) {
-        self.stream.get_mut().write_all(bytes).unwrap();
+        allow_closed(self.stream.get_mut().write_all(bytes));
     }
 
     /// Sends one chunk of the body. An empty chunk ends the body.
@@ -119,7 +107,7 @@ impl Exchange {
 
     /// Half-closes the connection.
     pub fn close_write(&mut self) {
-        self.stream.get_ref().shutdown(std::net::Shutdown::Write).unwrap();
+        allow_closed(self.stream.get_ref().shutdown(std::net::Shutdown::Write));
     }
 
     /// Reads the status and headers. Must be called before the body is read.
@@ -197,6 +185,15 @@ pub fn enable_auth(member: &impl Server, password: &str) {
 pub fn root_token(member: &impl Server, password: &str) -> String {
     let request = serde_json::json!({ "name": "root", "password": password });
     call(member, "/v3/auth/authenticate", &request)["token"].as_str().unwrap().to_owned()
+}
+
+/// Waits until a [`metric`] has this value. A server may count a call after it has responded.
+#[track_caller]
+pub fn wait_for_metric(member: &impl Server, prefix: &str, expected: f64) {
+    poll::until(&format!("{prefix} is {expected}"), || {
+        let found = metric(member, prefix);
+        (found == expected).then_some(()).ok_or(found)
+    });
 }
 
 /// The value of the metric whose line starts with `prefix`.

@@ -2,13 +2,11 @@
 
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use harness::pki::{Ca, Issued, KeyType, Profile};
+use harness::poll::{self, DEADLINE};
 use harness::{Cluster, ClusterOptions, Finished, Network, Port, Run, reference, run};
 use serde_json::Value;
-
-const DEADLINE: Duration = Duration::from_secs(60);
 
 /// A cluster that is configured but not started.
 pub struct Etcd {
@@ -88,7 +86,7 @@ impl Etcd {
 
     /// Repeats an `etcdctl` command until it succeeds; returns its output.
     pub fn etcdctl_eventually(&self, index: usize, arguments: &[&str]) -> String {
-        eventually(&arguments[..1].join(" "), || {
+        poll::until(arguments[0], || {
             Some(self.etcdctl(index, arguments)).filter(|result| result.code == 0)
         })
         .out()
@@ -101,18 +99,6 @@ impl Etcd {
             let status = &serde_json::from_str::<Value>(&output).unwrap()[0]["Status"];
             status["leader"] == status["header"]["member_id"]
         };
-        eventually("a leader", || (0..3).find(is_leader))
-    }
-}
-
-/// Polls until `probe` returns a value.
-pub fn eventually<T>(description: &str, mut probe: impl FnMut() -> Option<T>) -> T {
-    let start = Instant::now();
-    loop {
-        if let Some(value) = probe() {
-            return value;
-        }
-        assert!(start.elapsed() < DEADLINE, "timed out waiting for {description}");
-        std::thread::sleep(Duration::from_millis(20));
+        poll::until("a leader", || (0..3).find(is_leader))
     }
 }

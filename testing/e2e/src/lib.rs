@@ -4,18 +4,23 @@
 //! [`Member`] that can be stopped and restarted, and gRPC clients ([`Api`]). Each public module
 //! serves one subject. Processes, ports and networks come from [`harness`].
 //!
-//! | program in `tests/` | subject |
+//! | module in `tests/` | subject |
 //! |---|---|
 //! | `api` | gRPC, the gateway and the HTTP endpoints, compared with Go etcd |
 //! | `startup` | flags, configuration files, bootstrap, resource limits |
 //! | `storage` | data directories, corruption, disk failures, SIGKILL |
 //! | `cluster` | several members, also mixed with Go etcd and under network faults |
 //! | `security` | TLS, authorization, access to the repair routes |
+//! | `operations` | `doctor`, `space`, `history`, `top` and the console |
 //! | `third_party` | unmodified programs that use etcd |
 //!
-//! `cargo xtask test` starts one process per top-level module of a program, as in
-//! `cargo test -p e2e --test storage golden::`. Tests that need root or third-party programs are
+//! `cargo xtask test` starts one process per second-level module, as in
+//! `cargo test -p e2e storage::golden::`. Tests that need root or third-party programs are
 //! marked `#[ignore]`; the full tier runs them with `--include-ignored`.
+//!
+//! Tests must pass on a busy machine. They wait for conditions with [`harness::poll`], run a load
+//! until it reaches a count, and raise the timeouts that must not fire ([`STABLE_LEADER`],
+//! [`ETCDCTL_TIMEOUTS`]). Bounds on time belong in the simulator or the benchmark.
 //!
 //! Invariants: every process is killed when the value that owns it is dropped, also on a panic; a
 //! test that cannot run fails; tests may share a process, so none changes its environment or
@@ -43,7 +48,9 @@ mod parallel;
 mod script;
 pub mod sequences;
 mod small_disk;
+mod socket;
 pub mod third_party;
+mod timeouts;
 mod under_test;
 
 pub use api::{Api, runtime};
@@ -52,6 +59,8 @@ pub use member::{Member, Start};
 pub use parallel::in_parallel;
 pub use script::{script, without_capabilities};
 pub use small_disk::SmallDisk;
+pub use socket::allow_closed;
+pub use timeouts::{ETCDCTL_TIMEOUTS, STABLE_LEADER, connect, dial_options};
 pub use under_test::{
     assert_matches_go, count, reference_is_under_test, require_oxetcd, server_under_test, testdata,
 };

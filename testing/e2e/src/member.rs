@@ -1,12 +1,9 @@
 //! A single member with its own directory and ports, which can be stopped and restarted.
 
 use super::api::Api;
-use harness::{Folder, Port, Server, ServerOptions};
+use harness::{Folder, Port, Server, ServerOptions, poll};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
-
-/// How long each poll waits for the server to exit.
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
+use std::time::Duration;
 
 /// The result of a start that may fail.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -82,17 +79,15 @@ impl Member {
     pub fn start_within(&mut self, deadline: Duration) -> Start {
         assert!(self.server.is_none(), "the server is already running");
         let mut server = Server::spawn(&self.options, &self.client, &self.peer).unwrap();
-        let start = Instant::now();
-        while start.elapsed() < deadline {
-            if let Some(exited) = server.wait(POLL_INTERVAL).unwrap() {
-                return Start::Exited(exited.code);
+        let outcome = poll::within(deadline, "the server is ready or exits", || {
+            match server.wait(Duration::ZERO).unwrap() {
+                Some(exit) => Some(Start::Exited(exit.code)),
+                None => server.is_ready().ok()?.then_some(Start::Ready),
             }
-            if server.is_ready().is_ok_and(|ready| ready) {
-                self.server = Some(server);
-                return Start::Ready;
-            }
-        }
-        Start::TimedOut
+        });
+        let outcome = outcome.unwrap_or(Start::TimedOut);
+        self.server = (outcome == Start::Ready).then_some(server);
+        outcome
     }
 
     /// Waits for the server to exit on its own, and returns its exit code.

@@ -1,8 +1,8 @@
 //! Wrapper scripts that start a program.
 
+use harness::poll::DEADLINE;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 /// Writes a shell script that is immediately executable, and returns its path.
 pub fn script(path: &Path, text: &str) -> PathBuf {
@@ -10,7 +10,7 @@ pub fn script(path: &Path, text: &str) -> PathBuf {
     // any child that this process has forked but not yet exec'd would hold it open.
     let mut command = Command::new("sh");
     command.args(["-c", "cat > \"$0\" && chmod +x \"$0\""]).arg(path);
-    let (stdin, deadline) = (text.as_bytes().to_vec(), Duration::from_secs(10));
+    let (stdin, deadline) = (text.as_bytes().to_vec(), DEADLINE);
     let done = harness::run(harness::Run { command, stdin, deadline });
     assert_eq!(done.unwrap().code, 0);
     path.to_owned()

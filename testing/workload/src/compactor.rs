@@ -77,7 +77,8 @@ async fn collect_hashes(session: &mut Session, compacted: i64) {
     let members = session.shared.members();
     let mut hashes = Vec::new();
     for (member, endpoint) in &members {
-        if let Some(hash) = hash(*member, endpoint, revision, compacted).await {
+        let Ok(api) = Api::connect(endpoint, DIAL_TIMEOUT).await else { continue };
+        if let Some(hash) = hash(*member, &api, revision, compacted, COMPACT_TIMEOUT).await {
             hashes.push(hash);
         }
     }
@@ -87,12 +88,17 @@ async fn collect_hashes(session: &mut Session, compacted: i64) {
     });
 }
 
-/// A member's hash at `revision`, once it has compacted up to `compacted`.
-pub async fn hash(member: Member, endpoint: &str, revision: i64, compacted: i64) -> Option<Hash> {
+/// A member's hash at `revision`, once it has compacted up to `compacted`. `None` after `timeout`.
+pub async fn hash(
+    member: Member,
+    api: &Api,
+    revision: i64,
+    compacted: i64,
+    timeout: Duration,
+) -> Option<Hash> {
     let start = Instant::now();
-    let api = Api::connect(endpoint, DIAL_TIMEOUT).await.ok()?;
-    while start.elapsed() < COMPACT_TIMEOUT {
-        let response = tokio::time::timeout(COMPACT_TIMEOUT, api.hash_kv(revision)).await.ok()?;
+    while start.elapsed() < timeout {
+        let response = tokio::time::timeout(timeout, api.hash_kv(revision)).await.ok()?;
         if let Ok(response) = response
             && response.compact_revision >= compacted
         {

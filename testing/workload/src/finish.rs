@@ -14,13 +14,14 @@ use std::time::{Duration, Instant};
 /// How long members may take to converge.
 const CONVERGE_TIMEOUT: Duration = Duration::from_secs(60);
 
-const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeout of a dial or a read. All members are up, so it only catches a hang.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long a lease that is not renewed may outlive its TTL. Elections extend leases.
 const LEASE_GRACE: Duration = Duration::from_secs(60);
 
 /// How long short leases may take to expire once faults have stopped.
-const EXPIRY_TIMEOUT: Duration = Duration::from_secs(30);
+const EXPIRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Implements [`Load::finish`].
 pub async fn finish(mut load: Load) -> Result<Recording> {
@@ -65,7 +66,7 @@ async fn last_write(shared: &Shared, seed: u64) -> Result<i64> {
     let start = Instant::now();
     for number in 0_u32.. {
         for (member, endpoint) in shared.members() {
-            let Ok(api) = Api::connect(&endpoint, DIAL_TIMEOUT).await else { continue };
+            let Ok(api) = Api::connect(&endpoint, REQUEST_TIMEOUT).await else { continue };
             let value = format!("end of {seed}, {number}");
             let put =
                 PutRequest { key: "end".into(), value: value.into(), ..PutRequest::default() };
@@ -141,9 +142,9 @@ async fn wait_for_convergence(shared: &Shared, at_least: i64) -> Result<Vec<Fina
 }
 
 async fn state(member: Member, endpoint: &str) -> Result<Final> {
-    let api = Api::connect(endpoint, DIAL_TIMEOUT).await?;
+    let api = Api::connect(endpoint, REQUEST_TIMEOUT).await?;
     let range =
-        tokio::time::timeout(DIAL_TIMEOUT, api.all()).await.context("the range timed out")??;
+        tokio::time::timeout(REQUEST_TIMEOUT, api.all()).await.context("the range timed out")??;
     let revision = range.header.context("response without a header")?.revision;
     Ok(Final { member, revision, kvs: range.kvs })
 }
@@ -151,7 +152,8 @@ async fn state(member: Member, endpoint: &str) -> Result<Final> {
 async fn final_hashes(shared: &Shared, revision: i64) -> Result<Vec<Hash>> {
     let mut hashes = Vec::new();
     for (member, endpoint) in shared.members() {
-        let hash = crate::compactor::hash(member, &endpoint, revision, 0).await;
+        let api = Api::connect(&endpoint, REQUEST_TIMEOUT).await?;
+        let hash = crate::compactor::hash(member, &api, revision, 0, REQUEST_TIMEOUT).await;
         hashes.push(hash.with_context(|| format!("{member} returned no hash at {revision}"))?);
     }
     Ok(hashes)

@@ -1,12 +1,13 @@
 //! Sends raw bytes to an HTTP/1 listener and parses the responses.
 
+use harness::poll::DEADLINE;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
 use super::cases::Case;
 
-/// After this much silence the server is assumed to have nothing more to send.
+/// After this much silence the server has nothing more to send, if it responds to a later request.
 const SILENCE: Duration = Duration::from_secs(5);
 
 /// How much of a body is compared.
@@ -41,13 +42,8 @@ pub struct Reply {
 
 /// Sends a GET request.
 pub fn get(port: u16, path: &str) -> Reply {
-    get_within(port, path, Duration::from_secs(20))
-}
-
-/// Like [`get`], with the given timeout for each read.
-pub fn get_within(port: u16, path: &str, timeout: Duration) -> Reply {
     let head = format!("GET {path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n");
-    let bytes = exchange(port, head.as_bytes(), false, timeout, |bytes| is_complete(bytes, false));
+    let bytes = exchange(port, head.as_bytes(), false, DEADLINE, |bytes| is_complete(bytes, false));
     replies(&bytes, false).pop().unwrap_or_default()
 }
 
@@ -76,11 +72,17 @@ fn exchange(
         let _ = stream.shutdown(Shutdown::Write);
     }
     let (mut received, mut part) = (Vec::new(), vec![0; 64 << 10]);
+    let mut may_be_busy = timeout == SILENCE;
     loop {
         match stream.read(&mut part) {
             Ok(0) => break,
             Ok(count) => received.extend_from_slice(&part[..count]),
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            Err(error) if error.kind() == ErrorKind::WouldBlock && may_be_busy => {
+                get(port, "/version");
+                stream.set_read_timeout(Some(SILENCE / 10)).unwrap();
+                may_be_busy = false;
+            }
             Err(_) => break,
         }
         if is_done(&received) {

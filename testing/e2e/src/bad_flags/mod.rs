@@ -6,6 +6,7 @@ pub mod starts;
 pub mod values;
 
 use harness::{Compared, Folder, Pins, reference};
+pub use program::go_message;
 use program::{Outcome, Program};
 
 use crate::{assert_matches_go, in_parallel, server_under_test, testdata};

@@ -3,14 +3,11 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
+use harness::poll::DEADLINE;
 use harness::{LogLine, Run, run};
 
 use super::Line;
-
-/// How long a process may run. No line gets as far as serving.
-const DEADLINE: Duration = Duration::from_secs(20);
 
 /// Log messages that are unrelated to the flag under test, or that only one server logs.
 const IGNORED_MESSAGES: &[&str] = &[
@@ -113,8 +110,8 @@ pub fn messages(text: &str) -> Vec<String> {
     messages
 }
 
-/// oxetcd appends what it read and what it expected to Go's message.
-fn go_message(refusal: &str) -> &str {
+/// Go's part of a refusal, to which oxetcd appends what it read and what it expected.
+pub fn go_message(refusal: &str) -> &str {
     refusal.split("; got \"").next().unwrap_or_default()
 }
 

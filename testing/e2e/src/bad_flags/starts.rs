@@ -1,15 +1,12 @@
 //! Command lines that are rejected only during member startup, or not at all.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use harness::{Compared, Folder, Port, Server, ServerOptions, reference};
+use harness::{Compared, Folder, Port, Server, ServerOptions, poll, reference};
 
 use super::program::messages;
 use super::{Outcome, WIDTH, pins};
 use crate::{assert_matches_go, in_parallel, server_under_test};
-
-/// How long a server may take to become ready or to exit.
-const DEADLINE: Duration = Duration::from_secs(30);
 
 /// How long to keep watching a ready server. If Go etcd cannot bind all its listeners, it may serve
 /// briefly before it exits.
@@ -148,21 +145,12 @@ impl Ports {
             variables: Vec::new(),
         };
         let mut server = Server::spawn(&options, &self.client, &self.peer).unwrap();
-        let begin = Instant::now();
-        let code = loop {
-            let serves = server.log().contains("\"ready to serve client requests\"");
-            let timeout = if serves { SETTLE } else { Duration::from_millis(5) };
-            if let Some(exit) = server.wait(timeout).unwrap() {
-                break exit.code;
-            }
-            if serves {
-                return "serves".to_owned();
-            }
-            assert!(
-                begin.elapsed() < DEADLINE,
-                "{line}: neither ready nor exited\n{}",
-                server.log()
-            );
+        poll::until(&format!("{line}: the server is ready or exits"), || {
+            server.log().contains("\"ready to serve client requests\"")
+                || server.wait(Duration::ZERO).unwrap().is_some()
+        });
+        let Some(harness::Exit { code }) = server.wait(SETTLE).unwrap() else {
+            return "serves".to_owned();
         };
         let last = messages(&server.log()).pop().unwrap_or_default();
         Outcome { code, messages: vec![self.mask(&last, path)] }.response()

@@ -1,11 +1,8 @@
 //! Raw gRPC calls with arbitrary paths, headers and bodies.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
+use harness::poll::DEADLINE;
 use http::{HeaderMap, HeaderValue, Request};
-use std::time::Duration;
-
-/// How long a server may take to respond to a malformed request.
-const RESPONSE_MAX: Duration = Duration::from_secs(20);
 
 /// A request in wire form.
 #[derive(Clone, Debug)]
@@ -47,7 +44,7 @@ pub fn frame(compressed: u8, message: &[u8]) -> Bytes {
 /// Returns the gRPC `status: message`, `http <status>` for a non-gRPC response, `broken` if the
 /// connection or stream closed without a response, or `silent` on a timeout.
 pub async fn send(endpoint: &str, raw: &Raw) -> String {
-    match tokio::time::timeout(RESPONSE_MAX, exchange(endpoint, raw)).await {
+    match tokio::time::timeout(DEADLINE, exchange(endpoint, raw)).await {
         Ok(Ok(response)) => response,
         Ok(Err(_)) => "broken".to_owned(),
         Err(_) => "silent".to_owned(),

@@ -1,7 +1,7 @@
 //! Finds the leader of a cluster.
 
-use harness::Cluster;
-use std::time::{Duration, Instant};
+use harness::{Cluster, poll};
+use std::time::Duration;
 use workload::Api;
 
 const STATUS_MAX: Duration = Duration::from_secs(1);
@@ -30,12 +30,5 @@ pub async fn leader(cluster: &Cluster) -> Option<usize> {
 
 /// Waits for a leader.
 pub async fn wait_for_leader(cluster: &Cluster) -> usize {
-    let start = Instant::now();
-    loop {
-        if let Some(position) = leader(cluster).await {
-            return position;
-        }
-        assert!(start.elapsed() < Duration::from_secs(30), "no leader was elected");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    poll::until_async("a leader is elected", async || leader(cluster).await).await
 }

@@ -2,20 +2,13 @@
 
 use client::Channel;
 use client::grpc::etcdserverpb::cluster_client::ClusterClient;
+use harness::poll::{self, DEADLINE};
 use proto::etcdserverpb::{
     MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberRemoveRequest,
     MemberUpdateRequest, MoveLeaderRequest,
 };
-use std::time::{Duration, Instant};
 use tonic::{Response, Status};
 use workload::Api;
-
-const DIAL_MAX: Duration = Duration::from_secs(2);
-
-/// A change is rejected while peer connections are new, or while a learner lags.
-const READY_MAX: Duration = Duration::from_secs(60);
-
-const TRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// Sends membership and status requests to one endpoint.
 pub struct Membership {
@@ -41,20 +34,12 @@ impl Membership {
         Self { endpoint: endpoint.to_owned() }
     }
 
-    /// Retries `call` until it succeeds.
+    /// Retries `call` until it succeeds. A change is rejected while peer connections are new, or
+    /// while a learner lags.
     async fn retry<T>(&self, what: &str, call: impl AsyncFn(Api) -> Result<T, Status>) -> T {
-        let start = Instant::now();
-        loop {
-            let last = match Api::connect(&self.endpoint, DIAL_MAX).await {
-                Ok(api) => match call(api).await {
-                    Ok(done) => return done,
-                    Err(status) => status.message().to_owned(),
-                },
-                Err(error) => format!("{error:#}"),
-            };
-            assert!(start.elapsed() < READY_MAX, "{what} through {}: {last}", self.endpoint);
-            tokio::time::sleep(TRY_PAUSE).await;
-        }
+        let attempt =
+            async || anyhow::Ok(call(Api::connect(&self.endpoint, DEADLINE).await?).await?);
+        poll::until_async(&format!("{what} through {}", self.endpoint), attempt).await
     }
 
     /// The member's own id.
@@ -85,7 +70,7 @@ impl Membership {
 
     /// Transfers leadership, without retrying. The endpoint must be the leader's.
     pub async fn move_leader(&self, target_id: u64) -> Result<(), Status> {
-        let api = Api::connect(&self.endpoint, DIAL_MAX).await;
+        let api = Api::connect(&self.endpoint, DEADLINE).await;
         let api = api.map_err(|error| Status::unavailable(error.to_string()))?;
         api.maintenance.clone().move_leader(MoveLeaderRequest { target_id }).await.map(drop)
     }

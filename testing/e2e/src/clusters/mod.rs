@@ -2,13 +2,17 @@
 //! and the outages that excuse client errors.
 
 mod leader;
+mod loopback;
 mod membership;
 mod outages;
 mod scenario;
 mod versions;
 
 pub use leader::{leader, wait_for_leader};
+pub use loopback::{started, stopped};
 pub use membership::{Listed, Membership};
 pub use outages::{Outages, kinds};
-pub use scenario::{RunResult, Scenario, StopMode, Stopped};
-pub use versions::{enable_downgrade, wait_for_downgrade_to_finish, wait_for_version};
+pub use scenario::{RunResult, Scenario, StopMode, Stopped, wait_for_calls};
+pub use versions::{
+    enable_downgrade, wait_for_any_version, wait_for_downgrade_to_finish, wait_for_version,
+};

@@ -4,13 +4,11 @@ use super::leader::wait_for_leader;
 use super::membership::Membership;
 use super::outages::{Outages, kinds};
 use checker::{Member, Report};
+use harness::poll::{self, DEADLINE};
 use harness::{Cluster, ClusterOptions, LogLine};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use workload::{Failure, Load, Plan};
-
-/// How long a member may take to become ready.
-const START_MAX: Duration = Duration::from_secs(60);
 
 /// How a member is stopped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -123,7 +121,7 @@ impl Scenario {
         self.load.restarted(self.numbers[stopped.position]);
         let member = self.cluster.member(stopped.position);
         member.spawn().unwrap();
-        tokio::task::block_in_place(|| member.wait_ready_within(START_MAX)).unwrap();
+        tokio::task::block_in_place(|| member.wait_ready_within(DEADLINE)).unwrap();
         self.slowest = self.slowest.max(stopped.since.elapsed());
         self.outages.up(self.numbers[stopped.position], stopped.from, self.load.now());
         // Let clients reconnect before the next step.
@@ -139,7 +137,7 @@ impl Scenario {
         }
         for one in stopped {
             let member = self.cluster.member(one.position);
-            tokio::task::block_in_place(|| member.wait_ready_within(START_MAX)).unwrap();
+            tokio::task::block_in_place(|| member.wait_ready_within(DEADLINE)).unwrap();
         }
         for one in stopped {
             self.outages.up(self.numbers[one.position], one.from, self.load.now());
@@ -165,19 +163,18 @@ impl Scenario {
 
     /// Transfers leadership to the member at position `to`.
     pub async fn move_leader(&mut self, to: usize) {
-        let start = Instant::now();
-        loop {
+        poll::until_async(&format!("{to} is the leader"), async || {
             let leader = self.leader().await;
             if leader == to {
-                return;
+                return true;
             }
             self.outages.election(self.load.now());
             let target = self.membership(to).id().await;
             // The transfer fails while the target lags.
             let _ = self.membership(leader).move_leader(target).await;
-            assert!(start.elapsed() < START_MAX, "{to} does not become leader");
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
+            false
+        })
+        .await;
     }
 
     /// Adds a learner through the member `through`, starts it, and returns its position.
@@ -196,7 +193,7 @@ impl Scenario {
         let id = self.membership(position).id().await;
         self.membership(through).promote(id).await;
         let member = self.cluster.member(position);
-        tokio::task::block_in_place(|| member.wait_ready_within(START_MAX)).unwrap();
+        tokio::task::block_in_place(|| member.wait_ready_within(DEADLINE)).unwrap();
         let endpoint = member.endpoint();
         self.numbers[position] = self.load.add_member(endpoint);
     }
@@ -212,7 +209,7 @@ impl Scenario {
         self.outages.down(number, self.load.now(), checker::Time::NEVER);
         self.membership(through).remove(id).await;
         let member = self.cluster.member(position);
-        tokio::task::block_in_place(|| member.wait_exit(START_MAX)).unwrap();
+        tokio::task::block_in_place(|| member.wait_exit(DEADLINE)).unwrap();
         let logged = member.log();
         self.cluster.remove(position).unwrap();
         logged
@@ -220,21 +217,14 @@ impl Scenario {
 
     /// Waits until the revision has advanced by `count`.
     pub async fn wait_for_revisions(&self, count: i64) {
-        let (until, start) = (self.load.revision() + count, Instant::now());
-        while self.load.revision() < until {
-            assert!(start.elapsed() < Duration::from_secs(120), "nothing is written");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        let target = self.load.revision() + count;
+        wait_for_count("the revision advances", target, || self.load.revision()).await;
     }
 
     /// Waits until all members' hashes were compared after `count` compactions. A member that
     /// restarts at the wrong moment misses a comparison.
     pub async fn wait_for_comparisons(&self, count: u64) {
-        let start = Instant::now();
-        while self.load.compared() < count {
-            assert!(start.elapsed() < Duration::from_secs(120), "hashes are not compared");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        wait_for_count("hashes are compared", count, || self.load.compared()).await;
     }
 
     /// Stops the load and checks the recorded history.
@@ -264,6 +254,20 @@ impl Scenario {
             spontaneous_elections: outages.spontaneous_elections,
             slowest,
         }
+    }
+}
+
+/// Waits until the load has completed `count` calls since its start, at whatever rate.
+pub async fn wait_for_calls(load: &Load, count: u64) {
+    wait_for_count("calls succeed", count, || load.completed()).await;
+}
+
+/// Waits until a counter reaches `target`. Fails only if the counter stops growing.
+async fn wait_for_count<T: Ord>(what: &str, target: T, counter: impl Fn() -> T) {
+    while let before = counter()
+        && before < target
+    {
+        poll::until_async(what, async || counter() > before).await;
     }
 }
 

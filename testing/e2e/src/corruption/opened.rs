@@ -2,15 +2,10 @@
 
 use crate::golden::contents::Contents;
 use crate::{Member, Start, runtime, script};
+use harness::poll::DEADLINE;
 use harness::read_log;
 use proto::etcdserverpb::AuthStatusRequest;
 use std::time::Duration;
-
-/// How long a server may take to become ready or to exit.
-const START_MAX: Duration = Duration::from_secs(30);
-
-/// Go etcd may do neither, so it gets a shorter limit.
-const GO_START_MAX: Duration = Duration::from_secs(6);
 
 /// The address space limit in KiB, which is ample for such small directories.
 const ADDRESSES_MAX: u64 = 4 << 20;
@@ -43,7 +38,7 @@ impl Opened {
 /// Opens a directory with the server under test.
 pub fn open(member: &mut Member, expected: &Contents) -> Opened {
     limit_addresses(member);
-    match member.start_within(START_MAX) {
+    match member.start_within(DEADLINE) {
         Start::Ready => {}
         Start::Exited(code) => return classify_exit(member, code),
         Start::TimedOut => return Opened::Failed("neither ready nor exited".to_owned()),
@@ -67,15 +62,15 @@ pub fn open(member: &mut Member, expected: &Contents) -> Opened {
             compared(found, expected)
         }
         None => {
-            let code = member.wait(START_MAX);
+            let code = member.wait(DEADLINE);
             classify_exit(member, code)
         }
     }
 }
 
-/// Opens a directory with Go etcd.
-pub fn open_with_go(member: &mut Member, expected: &Contents) -> Opened {
-    match member.start_within(GO_START_MAX) {
+/// Opens a directory with Go etcd, which has `timeout` to become ready or to exit.
+pub fn open_with_go(member: &mut Member, expected: &Contents, timeout: Duration) -> Opened {
+    match member.start_within(timeout) {
         Start::TimedOut => Opened::Failed("neither ready nor exited".to_owned()),
         Start::Ready => {
             let found = runtime().block_on(async {

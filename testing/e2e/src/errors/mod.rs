@@ -7,7 +7,7 @@ mod recipes;
 
 use client::grpc::v3electionpb::election_client::ElectionClient;
 use client::grpc::v3lockpb::lock_client::LockClient;
-use client::{Channel, Options, connect};
+use client::{Channel, connect};
 use proto::error::{Code, Error as EtcdError};
 use proto::etcdserverpb::StatusRequest;
 use tonic::{Response, Status};
@@ -122,7 +122,7 @@ fn code_of(status: &Status) -> Code {
 
 /// Triggers every error that a fresh single-member server can return.
 pub async fn trigger_all(endpoint: &str) -> Vec<CallResult> {
-    let channel = connect(endpoint, &Options::default()).await.unwrap();
+    let channel = connect(endpoint, &crate::dial_options()).await.unwrap();
     let api = Api::connect(endpoint, None).await;
     let status = api.maintenance.clone().status(StatusRequest {}).await.unwrap().into_inner();
     let mut calls = Calls {

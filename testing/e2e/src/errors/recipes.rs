@@ -1,5 +1,6 @@
 //! Errors of locks and elections, which carry no codes.
 
+use harness::poll;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
 use proto::v3electionpb::{
@@ -41,8 +42,7 @@ pub async fn locks(calls: &mut Calls) {
 /// Waits until `count` keys have the prefix.
 async fn wait_for_keys(calls: &Calls, prefix: &str, count: i64) {
     let end = prefix.replace('/', "0");
-    let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(30);
-    loop {
+    poll::until_async(&format!("{count} keys begin with {prefix}"), async || {
         let range = proto::etcdserverpb::RangeRequest {
             key: prefix.to_owned().into(),
             range_end: end.clone().into(),
@@ -50,12 +50,9 @@ async fn wait_for_keys(calls: &Calls, prefix: &str, count: i64) {
             ..Default::default()
         };
         let found = calls.api.kv.clone().range(range).await.unwrap().into_inner().count;
-        if found == count {
-            return;
-        }
-        assert!(tokio::time::Instant::now() < deadline, "{found} keys begin with {prefix}");
-        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-    }
+        (found == count).then_some(()).ok_or(found)
+    })
+    .await;
 }
 
 pub async fn elections(calls: &mut Calls) {

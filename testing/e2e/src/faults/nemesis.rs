@@ -3,6 +3,7 @@
 use super::fault::{Fault, Injection};
 use crate::clusters::{Scenario, wait_for_leader};
 use checker::{Call, Outcome};
+use harness::poll::{self, DEADLINE};
 use harness::{ClusterOptions, Namespaces, Network, Proxies};
 use proto::etcdserverpb::PutRequest;
 use std::io::{Read, Write};
@@ -12,18 +13,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use workload::Plan;
 
-/// How long recovery from a fault may take before the test fails.
-const SERVICE_MAX: Duration = Duration::from_secs(60);
-
 /// The timeout of one probe. It is short, because a blocked probe would distort the recovery time.
 const TRY_MAX: Duration = Duration::from_millis(500);
 
-const TRY_PAUSE: Duration = Duration::from_millis(20);
-
 const FAIL_POINT_PORT: u16 = 22_381;
-
-/// How long a fail point request may take.
-const FAIL_POINT_MAX: Duration = Duration::from_secs(10);
 
 /// Injects faults into a cluster that runs in a private network.
 pub struct Nemesis {
@@ -184,9 +177,9 @@ impl Nemesis {
     fn fail_point(&self, member: usize, method: &str, suffix: &str, term: &str) -> String {
         let address = self.scenario.cluster.members()[member].address.client;
         let address = SocketAddr::new(address.ip(), FAIL_POINT_PORT);
-        let stream = TcpStream::connect_timeout(&address, FAIL_POINT_MAX);
+        let stream = TcpStream::connect_timeout(&address, DEADLINE);
         let mut stream = stream.expect("the program has fail points");
-        stream.set_read_timeout(Some(FAIL_POINT_MAX)).unwrap();
+        stream.set_read_timeout(Some(DEADLINE)).unwrap();
         let length = term.len();
         let request = format!(
             "{method} /walBeforeSync{suffix} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\
@@ -212,18 +205,16 @@ impl Nemesis {
 
     async fn wait_for_member(&self, member: usize, start: Instant) -> Duration {
         let number = self.scenario.number(member);
-        for attempt in 0_u32.. {
+        let mut attempt = 0;
+        poll::until_async(&format!("member {member} serves"), async || {
+            attempt += 1;
             let value = format!("probe {} of {member}, {attempt}", self.probes);
             let key = format!("probe/{member}").into();
             let put = PutRequest { key, value: value.into(), ..PutRequest::default() };
             let outcome = self.scenario.load.call(number, Call::Put(put), TRY_MAX).await;
-            if matches!(outcome, Some(Outcome::Done { .. })) {
-                return start.elapsed();
-            }
-            assert!(start.elapsed() < SERVICE_MAX, "member {member} does not serve: {outcome:?}");
-            tokio::time::sleep(TRY_PAUSE).await;
-        }
-        unreachable!("the attempts are unbounded")
+            matches!(outcome, Some(Outcome::Done { .. })).then(|| start.elapsed()).ok_or(outcome)
+        })
+        .await
     }
 }
 

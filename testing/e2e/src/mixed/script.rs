@@ -3,10 +3,10 @@
 use crate::clusters::{Scenario, StopMode, kinds};
 use checker::{Call, Outcome, Reply};
 use env::{Rng as _, SeededRng};
-use harness::{ClusterOptions, LogLine, Network, http_get_at, older_reference, reference};
+use harness::{ClusterOptions, LogLine, Network, http_get_at, older_reference, poll, reference};
 use proto::etcdserverpb::{LeaseGrantRequest, PutRequest, RangeRequest};
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use types::LeaseId;
 use workload::{CompactionPoint, Plan};
 
@@ -127,6 +127,7 @@ impl Script<'_> {
         }
         self.expire_lease_under_leader(Side::Tested).await;
         self.scenario.wait_for_revisions(100).await;
+        self.scenario.wait_for_comparisons(3).await;
     }
 
     fn note_if_early_notifier(&mut self, position: usize) {
@@ -165,17 +166,15 @@ impl Script<'_> {
 
     /// Retries a call on members of `side` until it succeeds.
     async fn call_until_done(&mut self, side: Side, call: Call) -> Reply {
-        let start = Instant::now();
-        loop {
+        poll::until_async(&format!("{call:?}"), async || {
             let member = self.pick(side, None);
             let number = self.scenario.number(member);
-            let outcome = self.scenario.load.call(number, call.clone(), CALL_MAX).await;
-            if let Some(Outcome::Done { reply, .. }) = outcome {
-                return reply;
+            match self.scenario.load.call(number, call.clone(), CALL_MAX).await {
+                Some(Outcome::Done { reply, .. }) => Ok(reply),
+                outcome => Err(outcome),
             }
-            assert!(start.elapsed() < CALL_MAX * 4, "{call:?}: {outcome:?}");
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+        })
+        .await
     }
 
     /// Runs [`lease_across`](Self::lease_across), again if leadership moved before the lease
@@ -195,31 +194,28 @@ impl Script<'_> {
     /// expire it.
     async fn lease_across(&mut self, side: Side) {
         self.leases += 1;
-        let (id, ttl) = (1_000 + self.leases, 3);
+        let (id, ttl) = (1_000 + self.leases, 10);
         let key = format!("across/{id}");
         self.call_until_done(side, Call::Grant(LeaseGrantRequest { ttl, id })).await;
         let value = format!("across {id}").into();
         let put = PutRequest { key: key.clone().into(), value, lease: id, ..Default::default() };
         self.call_until_done(side.other(), Call::Put(put)).await;
-        for _ in 0..4 {
+        // The renewals outlast the TTL.
+        for _ in 0..=ttl {
             tokio::time::sleep(Duration::from_secs(1)).await;
             let renewed = self.call_until_done(side.other(), Call::KeepAlive(LeaseId(id))).await;
             assert_eq!(renewed, Reply::KeepAlive { ttl });
         }
         let get = Call::Range(RangeRequest { key: key.into(), ..RangeRequest::default() });
-        let start = Instant::now();
-        loop {
+        poll::until_async(&format!("lease {id} expires"), async || {
             let mut there = false;
             for side in [side, side.other()] {
                 let reply = self.call_until_done(side, get.clone()).await;
                 there |= matches!(reply, Reply::Range(range) if range.count > 0);
             }
-            if !there {
-                return;
-            }
-            assert!(start.elapsed() < Duration::from_secs(30), "lease {id} does not expire");
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
+            !there
+        })
+        .await;
     }
 
     /// Adds a learner of `side` through the other side, promotes it, changes its URL and changes it
@@ -258,19 +254,12 @@ impl Script<'_> {
     }
 
     async fn wait_until_all_list(&self, id: u64, urls: &[String]) {
-        let start = Instant::now();
         for position in 0..self.sides.len() {
-            while !self
-                .scenario
-                .membership(position)
-                .list()
-                .await
-                .iter()
-                .any(|member| member.id == id && !member.is_learner && member.peer_urls == urls)
-            {
-                assert!(start.elapsed() < Duration::from_secs(20), "{urls:?} is not listed");
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
+            poll::until_async(&format!("{urls:?} is listed"), async || {
+                let members = self.scenario.membership(position).list().await;
+                members.iter().any(|it| it.id == id && !it.is_learner && it.peer_urls == urls)
+            })
+            .await;
         }
     }
 
@@ -286,11 +275,12 @@ impl Script<'_> {
         self.lead_by(side.other()).await;
         self.scenario.start_stopped(&stopped).await;
         let address = self.scenario.cluster.members()[position].address.client;
-        let metrics = http_get_at(address, "/metrics").unwrap().body;
-        let received = metrics.lines().any(|line| {
-            line.starts_with("etcd_network_snapshot_receive_success") && !line.ends_with(" 0")
+        poll::until(&format!("{side:?} gets a snapshot"), || {
+            let metrics = http_get_at(address, "/metrics").unwrap().body;
+            metrics.lines().any(|line| {
+                line.starts_with("etcd_network_snapshot_receive_success") && !line.ends_with(" 0")
+            })
         });
-        assert!(received, "{side:?} got no snapshot");
         self.lead().await;
     }
 

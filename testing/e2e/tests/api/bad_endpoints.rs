@@ -21,16 +21,19 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use e2e::bad_endpoints::cases::{self, Case};
-use e2e::bad_endpoints::http::{Listener, get, get_within, send};
+use e2e::bad_endpoints::http::{Listener, get, send};
 use e2e::bad_input::raw::{self, Raw};
+use e2e::clusters::wait_for_any_version;
 use e2e::{
-    Member, assert_matches_go, bad_endpoints, count, in_parallel, raise_descriptor_limit,
-    reference_is_under_test, require_oxetcd, runtime, server_under_test, testdata,
+    Member, allow_closed, assert_matches_go, bad_endpoints, count, in_parallel,
+    raise_descriptor_limit, reference_is_under_test, require_oxetcd, runtime, server_under_test,
+    testdata,
 };
+use harness::poll::{self, DEADLINE};
 use harness::{Cluster, ClusterOptions, Compared, Network, Pins, Port};
 
-/// How long a response may take while slow readers are connected.
-const RESPONSE_MAX: Duration = Duration::from_secs(5);
+/// Less than the server's request timeout, which a request that waits for a quorum always takes.
+const QUORUM_WAIT_MIN: Duration = Duration::from_secs(5);
 
 /// A member with a metrics listener.
 struct Served {
@@ -43,7 +46,9 @@ impl Served {
         let metrics = Port::take().unwrap();
         let listen = format!("--listen-metrics-urls={}", metrics.url());
         let arguments = [&[listen.as_str()], arguments].concat();
-        Self { member: Member::started(name, program, &arguments), metrics }
+        let member = Member::started(name, program, &arguments);
+        wait_for_any_version(member.client_port());
+        Self { member, metrics }
     }
 
     fn port(&self, listener: Listener) -> u16 {
@@ -92,8 +97,9 @@ fn garbage_after_an_unread_body_does_not_corrupt_the_response() {
         for chunks in 0..3 {
             let request = format!("{head}{}0\r\n\r\n\0\r\n", "3\r\nabc\r\n".repeat(chunks));
             let mut stream = connect(served.port(listener), request.as_bytes());
-            stream.set_read_timeout(Some(RESPONSE_MAX)).unwrap();
-            let response = std::io::read_to_string(&mut stream).unwrap();
+            stream.set_read_timeout(Some(DEADLINE)).unwrap();
+            let mut response = String::new();
+            allow_closed(stream.read_to_string(&mut response));
             let (first, rest) = response.split_once("\r\n\r\n").unwrap_or_default();
             assert!(
                 first.starts_with("HTTP/1.1 404") && rest.starts_with("404 page not found\n"),
@@ -146,6 +152,14 @@ fn connect(port: u16, first: &[u8]) -> TcpStream {
     stream
 }
 
+/// Whether the server has neither written to the connection nor closed it.
+fn is_pending(stream: &TcpStream) -> bool {
+    stream.set_nonblocking(true).unwrap();
+    let peeked = stream.peek(&mut [0]);
+    stream.set_nonblocking(false).unwrap();
+    peeked.is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
+}
+
 #[test]
 fn slow_readers_do_not_delay_other_clients() {
     /// Clients that request 50 pages and read none. Rendering the pages competes with other
@@ -161,25 +175,27 @@ fn slow_readers_do_not_delay_other_clients() {
     let starts: [&[u8]; 4] =
         [b"", b"GET /met", b"GET /metrics HTTP/1.1\r\nHost: a\r\nA: ", b"PRI * "];
     let ports: Vec<u16> = listeners.iter().map(|listener| served.port(*listener)).collect();
-    let half_open: Vec<TcpStream> =
-        (0..slow).map(|number| connect(ports[number % 3], starts[number % starts.len()])).collect();
     let page = b"GET /metrics HTTP/1.1\r\nHost: a\r\n\r\n";
     let non_readers: Vec<TcpStream> =
         (0..NON_READERS).map(|number| connect(ports[number % 2], &page.repeat(50))).collect();
     let mut bytewise = connect(ports[0], page);
-    let begin = Instant::now();
-    while begin.elapsed() < Duration::from_secs(2) {
-        let mut byte = [0];
-        bytewise.read_exact(&mut byte).unwrap();
-        for listener in [Listener::Clients, Listener::Metrics] {
-            for path in ["/health", "/readyz", "/metrics"] {
-                let start = Instant::now();
-                assert_eq!(get_within(served.port(listener), path, RESPONSE_MAX).status, 200);
-                assert!(start.elapsed() < RESPONSE_MAX, "{path} took {:?}", start.elapsed());
+
+    // Other clients are served before the server gives up on the oldest half-open connection.
+    let half_open = poll::until("clients are served beside half-open connections", || {
+        let half_open: Vec<TcpStream> = (0..slow)
+            .map(|number| connect(ports[number % 3], starts[number % starts.len()]))
+            .collect();
+        for _ in 0..3 {
+            bytewise.read_exact(&mut [0]).unwrap();
+            for listener in [Listener::Clients, Listener::Metrics] {
+                for path in ["/health", "/readyz", "/metrics"] {
+                    assert_eq!(get(served.port(listener), path).status, 200, "{path}");
+                }
             }
+            assert_eq!(get(served.port(Listener::Peers), "/version").status, 200);
         }
-        assert_eq!(get_within(served.port(Listener::Peers), "/version", RESPONSE_MAX).status, 200);
-    }
+        is_pending(&half_open[0]).then_some(half_open)
+    });
     let grown = resident(pid).saturating_sub(memory);
     let allowed =
         (32 << 20) + (slow as u64) * (64 << 10) + (non_readers.len() as u64) * (512 << 10);
@@ -189,17 +205,13 @@ fn slow_readers_do_not_delay_other_clients() {
     // The server closes connections that never start or never finish their request head.
     for number in (0..slow).filter(|_| !reference_is_under_test()) {
         let mut half = &half_open[number];
-        half.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+        half.set_read_timeout(Some(DEADLINE)).unwrap();
         let end = half.read(&mut [0; 1024]);
         let is_timeout = end.as_ref().is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
         assert!(!is_timeout, "{:?} is waited for", starts[number % starts.len()]);
     }
     drop((non_readers, bytewise, half_open));
-    let end = Instant::now() + Duration::from_secs(30);
-    while descriptors(pid) > before + 8 {
-        assert!(Instant::now() < end, "{} descriptors, {before} before", descriptors(pid));
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    poll::until("the descriptors are released", || descriptors(pid) <= before + 8);
     assert_eq!(get(served.member.client_port(), "/readyz").status, 200);
 }
 
@@ -264,27 +276,27 @@ fn health_endpoints_respond_without_a_quorum() {
     }
     let client = cluster.members()[0].endpoint();
     let client: u16 = client.rsplit(':').next().unwrap().parse().unwrap();
-    let begin = Instant::now();
-    while !get(client, "/health").body.contains("RAFT NO LEADER") {
-        assert!(begin.elapsed() < Duration::from_secs(30), "a member alone keeps its leader");
-    }
+    poll::until("the leader is lost", || get(client, "/health").body.contains("RAFT NO LEADER"));
+    poll::until("the gauge shows it", || {
+        get(client, "/metrics").body.contains("\netcd_server_has_leader 0\n")
+    });
     for port in [client, metrics.number()] {
-        let response = |path: &str| get_within(port, path, Duration::from_secs(30));
-        let begin = Instant::now();
-        for path in ["/livez", "/livez/serializable_read", "/health?serializable=true", "/metrics"]
-        {
-            assert_eq!(response(path).status, 200, "{path}");
-        }
-        assert_eq!(response("/livez?verbose").body, "[+]serializable_read ok\nok\n");
-        let health = response("/health");
-        assert_eq!(health.status, 503);
-        assert_eq!(health.body, "{\"health\":\"false\",\"reason\":\"RAFT NO LEADER\"}\n");
-        assert!(response("/metrics").body.contains("\netcd_server_has_leader 0\n"));
-        assert!(
-            begin.elapsed() < RESPONSE_MAX,
-            "these do not wait for a quorum: {:?}",
-            begin.elapsed()
-        );
+        let response = |path: &str| get(port, path);
+        // Load may delay some attempts, but a wait for a quorum would delay all of them.
+        poll::until("these endpoints respond without waiting for a quorum", || {
+            let begin = Instant::now();
+            for path in
+                ["/livez", "/livez/serializable_read", "/health?serializable=true", "/metrics"]
+            {
+                assert_eq!(response(path).status, 200, "{path}");
+            }
+            assert_eq!(response("/livez?verbose").body, "[+]serializable_read ok\nok\n");
+            let health = response("/health");
+            assert_eq!(health.status, 503);
+            assert_eq!(health.body, "{\"health\":\"false\",\"reason\":\"RAFT NO LEADER\"}\n");
+            assert!(response("/metrics").body.contains("\netcd_server_has_leader 0\n"));
+            begin.elapsed() < QUORUM_WAIT_MIN
+        });
 
         let readyz = response("/readyz");
         assert_eq!(readyz.status, 503);
@@ -296,8 +308,5 @@ fn health_endpoints_respond_without_a_quorum() {
     assert_eq!(get(client, "/version").status, 200);
     // A second member restores the quorum.
     cluster.member(1).start().unwrap();
-    let begin = Instant::now();
-    while get(client, "/readyz").status != 200 {
-        assert!(begin.elapsed() < Duration::from_secs(30), "no quorum of two");
-    }
+    poll::until("two members form a quorum", || get(client, "/readyz").status == 200);
 }

@@ -7,6 +7,7 @@ use e2e::bad_input::streams::{
     Watches, cancel, create, describe, on_key, progress, renewals, watch_cases,
 };
 use e2e::{Api, Member, count, runtime, server_under_test};
+use harness::poll::{self, DEADLINE};
 use proto::etcdserverpb::{
     AuthEnableRequest, AuthUserAddRequest, AuthUserGrantRoleRequest, AuthenticateRequest,
     LeaseGrantRequest, LeaseKeepAliveRequest, SnapshotRequest, WatchCreateRequest,
@@ -14,9 +15,6 @@ use proto::etcdserverpb::{
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-
-/// A well-behaved client gets its response within this time, whatever other clients do.
-const RESPONSE_MAX: Duration = Duration::from_secs(30);
 
 /// The memory that a server may retain after a flood, in KiB.
 const MEMORY_MAX: u64 = 192 << 10;
@@ -54,7 +52,12 @@ fn unusual_watch_ids_ranges_and_revisions_behave_like_go_etcd() {
         }
         // All watches are still active, and each gets only its own events.
         api.put(b"id", b"v").await.unwrap();
-        let events = watches.responses_to(cancel(999)).await;
+        // Five watches cover the key. Their events may follow the response to a later request.
+        let mut events = Vec::new();
+        for _ in 0..5 {
+            events.push(timeout(DEADLINE, watches.next()).await.unwrap().unwrap());
+        }
+        events.extend(watches.responses_to(cancel(999)).await);
         let mut events: Vec<String> = events.iter().map(describe).collect();
         // Watches on the same key are notified in any order.
         events.sort_unstable();
@@ -92,7 +95,7 @@ fn half_closed_streams_behave_like_go_etcd() {
         results.push(describe(&watches.next().await.unwrap()));
         let mut responses = watches.half_close();
         api.put(b"key", b"v").await.unwrap();
-        let event = timeout(RESPONSE_MAX, responses.message()).await.unwrap().unwrap().unwrap();
+        let event = timeout(DEADLINE, responses.message()).await.unwrap().unwrap().unwrap();
         results.push(describe(&event));
         let granted = LeaseGrantRequest { ttl: 1000, id: 77 };
         api.lease.clone().lease_grant(granted).await.unwrap();
@@ -124,7 +127,7 @@ impl Flooded {
             let kvs = api.all_at(0).await.unwrap().kvs;
             assert!(kvs.iter().any(|kv| kv.key == "behaves" && kv.value == "well"));
         };
-        timeout(RESPONSE_MAX, serve).await.expect("others are served");
+        timeout(DEADLINE, serve).await.expect("others are served");
     }
 
     /// Asserts that the server still serves and that its memory growth is bounded.
@@ -285,18 +288,18 @@ fn a_flood_of_logins_does_not_block_authenticated_clients() {
                 authenticated.put(format!("key {number}").as_bytes(), b"v").await.unwrap();
             }
         };
-        timeout(RESPONSE_MAX, serve).await.expect("a client with a token is served");
+        timeout(DEADLINE, serve).await.expect("a client with a token is served");
         let mut refused = 0;
         while refused < 900 {
-            let status = timeout(RESPONSE_MAX, logins.join_next()).await.unwrap().unwrap().unwrap();
+            let status = timeout(DEADLINE, logins.join_next()).await.unwrap().unwrap().unwrap();
             let wrong = "etcdserver: authentication failed, invalid user ID or password";
             let texts = [wrong, "etcdserver: too many requests"];
             assert!(texts.contains(&status.message()), "{status:?}");
             refused += 1;
         }
         logins.shutdown().await;
-        let again = timeout(RESPONSE_MAX, auth.authenticate(login("right"))).await;
-        assert!(again.unwrap().is_ok(), "a login is possible again");
+        let again = async || timeout(DEADLINE, auth.authenticate(login("right"))).await.unwrap();
+        poll::until_async("a login is possible again", again).await;
         let after = memory(flooded.member.server().pid());
         assert!(after < flooded.before + MEMORY_MAX);
     });

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
 
 use e2e::errors::{self, CallResult, Since};
 use e2e::{Member, reference_is_under_test, runtime, server_under_test};
+use harness::poll;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{LeaseGrantRequest, MemberAddRequest, StatusRequest};
 use tonic::Code;
@@ -56,6 +56,9 @@ fn every_error_has_its_code_and_text() {
         let tested = Member::started("errors", server_under_test(), &arguments);
         let program = harness::reference().unwrap().program("etcd");
         let go = Member::started("errors-real", program, &arguments);
+        for member in [&tested, &go] {
+            e2e::clusters::wait_for_any_version(member.client_port());
+        }
         let (endpoint, go_endpoint) = (tested.endpoint(), go.endpoint());
         let (found, expected) =
             tokio::join!(errors::trigger_all(&endpoint), errors::trigger_all(&go_endpoint));
@@ -87,12 +90,8 @@ async fn without_a_leader(program: PathBuf) -> [(Code, String); 2] {
         ..MemberAddRequest::default()
     };
     api.cluster.clone().member_add(nowhere).await.unwrap();
-    let start = Instant::now();
     let status = async || api.maintenance.clone().status(StatusRequest {}).await.unwrap();
-    while status().await.into_inner().leader != 0 {
-        assert!(start.elapsed() < Duration::from_secs(30), "the leader stays without a majority");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    poll::until_async("the leader steps down", async || status().await.get_ref().leader == 0).await;
     let put = async { api.put(b"a", b"b").await.map(drop) };
     let grant = LeaseGrantRequest { ttl: 60, ..LeaseGrantRequest::default() };
     let grant = async { api.lease.clone().lease_grant(grant).await.map(drop) };

@@ -18,6 +18,7 @@ fn logged_fields(program: PathBuf) -> Vec<String> {
     let endpoint = format!("--endpoints=http://localhost:{}", member.client_port());
     for value in ["1", "2"] {
         let mut etcdctl = Command::new(reference().unwrap().program("etcdctl"));
+        etcdctl.args(e2e::ETCDCTL_TIMEOUTS);
         assert!(etcdctl.args([&endpoint, "put", "key", value]).status().unwrap().success());
     }
     let port = member.client_port().to_string();

@@ -1,14 +1,11 @@
 //! Routine operations on oxetcd clusters and on mixed clusters with Go etcd.
 
-use e2e::{Api, runtime};
-use harness::{Cluster, ClusterOptions, Network, Port, oxetcd, reference};
+use e2e::{Api, ETCDCTL_TIMEOUTS, runtime};
+use harness::poll::{self, DEADLINE};
+use harness::{Cluster, Port, oxetcd, reference};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::{Duration, Instant};
-
-/// How long to retry during an election or while peer connections are new.
-const RETRY_MAX: Duration = Duration::from_secs(30);
 
 fn oxetcd_server() -> PathBuf {
     oxetcd().unwrap().join("etcd")
@@ -21,18 +18,13 @@ fn go_etcd() -> PathBuf {
 /// Starts a cluster that takes snapshots early and keeps few catch-up entries.
 fn started(programs: &[PathBuf]) -> Cluster {
     let arguments = ["--snapshot-count=50", "--experimental-snapshot-catchup-entries=10"];
-    let options = ClusterOptions {
-        programs: programs.to_vec(),
-        arguments: arguments.map(str::to_owned).to_vec(),
-        network: Network::Loopback,
-    };
-    Cluster::started(&options).unwrap()
+    e2e::clusters::started(programs.to_vec(), &arguments)
 }
 
 /// Runs `etcdctl` once, and returns its standard output or its error.
 fn try_etcdctl(endpoints: &str, arguments: &[&str]) -> Result<String, String> {
     let mut command = Command::new(reference().unwrap().program("etcdctl"));
-    command.arg(format!("--endpoints={endpoints}")).args(arguments);
+    command.arg(format!("--endpoints={endpoints}")).args(ETCDCTL_TIMEOUTS).args(arguments);
     let output = command.output().unwrap();
     match output.status.success() {
         true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
@@ -42,21 +34,7 @@ fn try_etcdctl(endpoints: &str, arguments: &[&str]) -> Result<String, String> {
 
 /// Retries `etcdctl` until it succeeds, and returns its output.
 fn etcdctl(endpoints: &str, arguments: &[&str]) -> String {
-    let start = Instant::now();
-    loop {
-        match try_etcdctl(endpoints, arguments) {
-            Ok(output) => return output,
-            Err(error) => assert!(start.elapsed() < RETRY_MAX, "{arguments:?}: {error}"),
-        }
-    }
-}
-
-fn until(what: &str, condition: impl Fn() -> bool) {
-    let start = Instant::now();
-    while !condition() {
-        assert!(start.elapsed() < RETRY_MAX, "timed out waiting until {what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    poll::until(&arguments.join(" "), || try_etcdctl(endpoints, arguments))
 }
 
 /// A field of the members' status, in the order of the endpoints.
@@ -71,11 +49,13 @@ fn status(endpoints: &[String], field: &str) -> Vec<String> {
     endpoints.iter().map(of).collect()
 }
 
-/// The position of the leader.
+/// Waits until these members agree on one of them as the leader, and returns its position.
 fn leader(endpoints: &[String]) -> usize {
     let ids = status(endpoints, "/Status/header/member_id");
-    let leaders = status(endpoints, "/Status/leader");
-    ids.iter().position(|id| *id == leaders[0]).unwrap()
+    poll::until("the members agree on a leader", || {
+        let leaders = status(endpoints, "/Status/leader");
+        ids.iter().position(|id| leaders.iter().all(|leader| leader == id))
+    })
 }
 
 /// Asserts that all members have the same history and the same member list.
@@ -84,7 +64,7 @@ fn assert_members_agree(endpoints: &[String]) {
         let all = status(endpoints, field);
         all.iter().all(|one| *one == all[0])
     };
-    until("all have applied the same", || same("/Status/raftAppliedIndex"));
+    poll::until("all have applied the same", || same("/Status/raftAppliedIndex"));
     let text = etcdctl(&endpoints.join(","), &["endpoint", "hashkv", "-w=json"]);
     let json: serde_json::Value = serde_json::from_str(&text).unwrap();
     let hashes: Vec<&serde_json::Value> =
@@ -145,7 +125,7 @@ fn add_and_remove_member(cluster: &mut Cluster, program: PathBuf) {
     assert_members_agree(&cluster.endpoints());
     etcdctl(&endpoints[0], &["member", "remove", &id]);
     // The member learns of its removal and exits.
-    let exit = cluster.member(joining).wait_exit(RETRY_MAX).unwrap();
+    let exit = cluster.member(joining).wait_exit(DEADLINE).unwrap();
     assert_eq!(exit.code, 0);
     cluster.remove(joining).unwrap();
 }
@@ -188,9 +168,15 @@ fn lease_through_all(endpoints: &[String]) {
     }
     etcdctl(&endpoints[2], &["lease", "revoke", &lease]);
     assert_eq!(etcdctl(&endpoints[0], &["get", "leased"]), "");
-    let short = grant(&endpoints[1], "2");
-    etcdctl(&endpoints[2], &["put", "short", "1", &format!("--lease={short}")]);
-    until("the lease expires", || etcdctl(&endpoints[0], &["get", "short"]).is_empty());
+    poll::until("a key is attached before its lease expires", || {
+        let short = grant(&endpoints[1], "2");
+        try_etcdctl(&endpoints[2], &["put", "short", "1", &format!("--lease={short}")])
+    });
+    runtime().block_on(async {
+        let client = e2e::connect(endpoints[..1].to_vec()).await;
+        let is_gone = async || client.get("short").await.unwrap().kvs.is_empty();
+        poll::until_async("the lease expires", is_gone).await;
+    });
 }
 
 #[test]
@@ -202,6 +188,8 @@ fn three_oxetcd_members_fail_over_catch_up_and_reconfigure() {
     let first = leader(&endpoints);
     cluster.member(first).kill().unwrap();
     let rest = [(first + 1) % 3, (first + 2) % 3].map(|at| endpoints[at].clone());
+    runtime().block_on(e2e::clusters::wait_for_leader(&cluster));
+    leader(&rest);
     put_many(&rest[0], "b", 10);
     cluster.start().unwrap();
     assert_members_agree(&endpoints);

@@ -7,9 +7,9 @@
 //! With `OXETCD_UNDER_TEST=reference`, memory is printed but not checked.
 
 use e2e::catchup::{MemorySampler, MemoryUsage, Writers, fill};
-use e2e::clusters::{Membership, wait_for_leader};
+use e2e::clusters::{Membership, started, wait_for_leader};
 use e2e::{Api, count, reference_is_under_test, runtime, server_under_test};
-use harness::{Cluster, ClusterOptions, Network};
+use harness::{Cluster, poll};
 use std::time::{Duration, Instant};
 
 /// How far peak memory may exceed the baseline, in MiB.
@@ -26,15 +26,6 @@ async fn baseline(pid: u32) -> MemoryUsage {
     let sampler = MemorySampler::new(pid);
     tokio::time::sleep(BASELINE_TIME).await;
     sampler.finish()
-}
-
-fn started(arguments: &[&str]) -> Cluster {
-    let options = ClusterOptions {
-        programs: vec![server_under_test(); 3],
-        arguments: arguments.iter().map(|argument| (*argument).to_owned()).collect(),
-        network: Network::Loopback,
-    };
-    Cluster::started(&options).unwrap()
 }
 
 /// The process id of a member.
@@ -55,10 +46,8 @@ async fn catch_up(cluster: &mut Cluster, leader: usize, lagging: usize, writers:
     let target = Membership::through(&leader_endpoint).applied().await;
     cluster.member(lagging).wait_ready_within(CATCH_UP_MAX).unwrap();
     let member = Membership::through(&cluster.members()[lagging].endpoint());
-    while member.applied().await < target {
-        assert!(start.elapsed() < CATCH_UP_MAX, "the member does not catch up");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let has_caught_up = async || member.applied().await >= target;
+    poll::within_async(CATCH_UP_MAX, "the member catches up", has_caught_up).await.unwrap();
     let took = start.elapsed();
     let (sender, receiver) = (sender.finish(), receiver.finish());
     let meanwhile = writers.written() - written;
@@ -99,7 +88,8 @@ async fn assert_hashes_agree(cluster: &Cluster) {
 fn a_follower_catches_up_after_a_long_outage() {
     let entries = count("OXETCD_CATCHUP_ENTRIES", 20_000);
     runtime().block_on(async {
-        let mut cluster = started(&["--quota-backend-bytes=8589934592"]);
+        let mut cluster =
+            started(vec![server_under_test(); 3], &["--quota-backend-bytes=8589934592"]);
         let leader = wait_for_leader(&cluster).await;
         let lagging = (leader + 1) % 3;
         cluster.member(lagging).kill().unwrap();
@@ -120,7 +110,8 @@ fn an_empty_member_catches_up_with_a_large_database() {
     const VALUE: usize = 256 << 10;
     let mebibytes = count("OXETCD_CATCHUP_MIB", 64);
     runtime().block_on(async {
-        let mut cluster = started(&["--quota-backend-bytes=8589934592"]);
+        let mut cluster =
+            started(vec![server_under_test(); 3], &["--quota-backend-bytes=8589934592"]);
         let leader = wait_for_leader(&cluster).await;
         let endpoints = cluster.endpoints();
         fill(&endpoints, (mebibytes << 20) / VALUE as u64, VALUE).await;

@@ -7,15 +7,12 @@ use e2e::golden::archive::{Archive, Unpacked};
 use e2e::golden::contents::{Contents, connect};
 use e2e::golden::expected::{list, pair};
 use e2e::{Api, runtime, server_under_test};
+use harness::poll::DEADLINE;
 use harness::{Cluster, ClusterOptions, Folder, Namespaces, Network, reference};
 use proto::mvccpb::KeyValue;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::time::Duration;
 
 const MEMBERS: u16 = 3;
-
-/// How long a removed member may take to exit.
-const REMOVED_MAX: Duration = Duration::from_secs(30);
 
 /// The archives of one cluster.
 #[derive(Clone, Copy, Debug)]
@@ -86,6 +83,7 @@ impl Family {
         let options = ClusterOptions {
             programs: vec![program; usize::from(members)],
             arguments: vec![
+                e2e::STABLE_LEADER.to_owned(),
                 format!("--snapshot-count={}", self.snapshot_count),
                 format!("--initial-cluster-token={}", self.token),
             ],
@@ -194,7 +192,7 @@ fn traffic(family: Family) {
     // The removed member exits on its own and does not disturb the others.
     let removed = usize::from(MEMBERS);
     opened.cluster.member(removed).spawn().unwrap();
-    let exit = opened.cluster.member(removed).wait_exit(REMOVED_MAX).unwrap();
+    let exit = opened.cluster.member(removed).wait_exit(DEADLINE).unwrap();
     assert_eq!(exit.code, 0, "{:?}", opened.cluster.members()[removed].log().last());
     opened.cluster.remove(removed).unwrap();
     for member in 0..usize::from(MEMBERS) {

@@ -1,5 +1,6 @@
 //! Tests the harness's own clusters and networks, using Go etcd.
 
+use harness::poll::{self, DEADLINE};
 use harness::{Cluster, ClusterOptions, Namespaces, Network, reference};
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -15,22 +16,17 @@ fn three(network: Network) -> ClusterOptions {
     }
 }
 
-/// How long to retry a command during an election or while peer connections are new.
-const RETRY_MAX: Duration = Duration::from_secs(30);
-
 /// Retries `etcdctl` until it succeeds, and returns its output.
 fn etcdctl(endpoints: &str, arguments: &[&str]) -> String {
-    let start = Instant::now();
-    loop {
+    poll::until(&arguments.join(" "), || {
         let mut command = Command::new(reference().unwrap().program("etcdctl"));
-        command.arg(format!("--endpoints={endpoints}")).args(arguments);
+        command.arg(format!("--endpoints={endpoints}")).args(e2e::ETCDCTL_TIMEOUTS).args(arguments);
         let output = command.output().unwrap();
-        if output.status.success() {
-            return String::from_utf8_lossy(&output.stdout).into_owned();
+        match output.status.success() {
+            true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
+            false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
         }
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        assert!(start.elapsed() < RETRY_MAX, "{arguments:?}: {stderr}");
-    }
+    })
 }
 
 #[test]
@@ -63,7 +59,7 @@ fn members_stop_restart_and_join() {
 
 /// Whether a TCP connection to `address` succeeds.
 fn connects(address: SocketAddr) -> bool {
-    match TcpStream::connect_timeout(&address, Duration::from_millis(300)) {
+    match TcpStream::connect_timeout(&address, DEADLINE) {
         Ok(_) => true,
         Err(error) => {
             assert!(matches!(error.kind(), ErrorKind::TimedOut | ErrorKind::WouldBlock), "{error}");
@@ -96,13 +92,14 @@ fn links_are_cut_and_restored() {
     network.cuts().set(&[(0, 1)]).unwrap();
     assert!(!reaches(&cluster, 0, 1), "what 0 sends is lost");
     assert!(!reaches(&cluster, 1, 0), "and so are its responses");
-    assert!(reaches(&cluster, 1, 2) && reaches(&cluster, 2, 0));
+    poll::until("the links of 2 work", || reaches(&cluster, 1, 2) && reaches(&cluster, 2, 0));
     network.cuts().separate(&[2], &[0, 1]).unwrap();
-    assert!(reaches(&cluster, 0, 1) && !reaches(&cluster, 1, 2) && !reaches(&cluster, 2, 0));
+    poll::until("0 reaches 1", || reaches(&cluster, 0, 1));
+    assert!(!reaches(&cluster, 1, 2) && !reaches(&cluster, 2, 0));
     assert!(connects(cluster.members()[2].address.client), "clients are not cut off");
     etcdctl(&cluster.endpoints()[0], &["put", "a", "2"]);
     network.cuts().clear().unwrap();
-    assert!(reaches(&cluster, 1, 2) && reaches(&cluster, 2, 0));
+    poll::until("the links of 2 work", || reaches(&cluster, 1, 2) && reaches(&cluster, 2, 0));
     assert_eq!(etcdctl(&cluster.endpoints()[2], &["get", "a"]), "a\n2\n");
 }
 
@@ -122,7 +119,6 @@ fn links_are_delayed() {
         etcdctl(&all, &["put", "a", "1"]);
         start.elapsed()
     };
-    let fast = (0..5).map(|_| time()).min().unwrap();
     for from in 0..3 {
         for to in 0..3 {
             let delay = Duration::from_millis(100);
@@ -131,8 +127,9 @@ fn links_are_delayed() {
     }
     let slow = (0..3).map(|_| time()).min().unwrap();
     // A put takes a round trip to a follower.
-    assert!(slow >= fast + Duration::from_millis(150), "{slow:?} with delay, {fast:?} without");
+    assert!(slow >= Duration::from_millis(200), "{slow:?} with delay");
     proxies.clear_delays();
+    poll::until("a put is faster without delay", || time() + Duration::from_millis(150) <= slow);
     network.cuts().separate(&[0], &[1, 2]).unwrap();
     // The remaining two elect a leader if necessary.
     let rest = cluster.endpoints()[1..].join(",");

@@ -4,14 +4,11 @@
 //! The commands use fixed ports, so each test runs in a private network. Needs root.
 
 use e2e::server_under_test;
+use harness::poll::{self, DEADLINE};
 use harness::{Exit, Folder, Namespaces, Run, http_get, reference, run, workspace_folder};
 use rustix::process::{Pid, Signal, kill_process};
-use std::os::unix::process::CommandExt as _;
+use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
-
-/// How long a cluster may take to become ready.
-const READY_MAX: Duration = Duration::from_secs(60);
 
 const PORTS: [u16; 3] = [12_379, 22_379, 32_379];
 
@@ -129,30 +126,15 @@ impl Fixture {
         let child = &mut self.servers[server];
         let pid = Pid::from_raw(child.id().try_into().unwrap()).unwrap();
         kill_process(pid, Signal::TERM).unwrap();
-        let start = Instant::now();
-        loop {
-            if let Some(status) = child.try_wait().unwrap() {
-                use std::os::unix::process::ExitStatusExt as _;
-                let signal = || 128 + status.signal().unwrap_or_default();
-                return Exit { code: status.code().unwrap_or_else(signal) };
-            }
-            assert!(start.elapsed() < READY_MAX, "a member does not exit");
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        let status = poll::until("the member exits", || child.try_wait().unwrap());
+        Exit { code: status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or_default()) }
     }
 
     fn wait_ready(&mut self) {
-        let start = Instant::now();
         for port in PORTS {
-            while !http_get(port, "/health").is_ok_and(|reply| reply.status == 200) {
-                let late = start.elapsed() > READY_MAX;
-                assert!(
-                    !late,
-                    "the member at {port} does not serve; {}",
-                    self.folder.path().display()
-                );
-                std::thread::sleep(Duration::from_millis(20));
-            }
+            poll::until(&format!("the member at {port} serves"), || {
+                http_get(port, "/health").is_ok_and(|reply| reply.status == 200)
+            });
             // The health check that the manual recommends.
             self.etcdctl(&format!("--endpoints=127.0.0.1:{port} endpoint health"));
         }
@@ -160,7 +142,7 @@ impl Fixture {
 
     fn etcdctl(&self, arguments: &str) -> String {
         let command = self.shell(&format!("target/release/etcdctl {arguments}"));
-        let finished = run(Run { command, stdin: Vec::new(), deadline: READY_MAX }).unwrap();
+        let finished = run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap();
         assert_eq!(finished.code, 0, "{arguments}: {}", finished.err());
         finished.out()
     }

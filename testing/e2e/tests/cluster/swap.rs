@@ -7,12 +7,11 @@
 //! etcd. Problems that the control run also shows are printed but tolerated. Spontaneous elections
 //! excuse errors, so their number may exceed the control run's by only a few.
 
-use e2e::clusters::{RunResult, Scenario, StopMode, kinds};
+use e2e::clusters::{RunResult, Scenario, StopMode, kinds, wait_for_calls};
 use e2e::{count, runtime, server_under_test};
 use harness::{ClusterOptions, Network, reference};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::time::Duration;
 use workload::Plan;
 
 const MEMBERS: usize = 3;
@@ -34,7 +33,7 @@ fn run(seed: u64, other: &PathBuf, modes: &[[StopMode; 2]]) -> (RunResult, u64) 
     runtime().block_on(async {
         let mut scenario = Scenario::start(&options, |endpoints| Plan::new(seed, endpoints));
         let mut leaders = 0;
-        tokio::time::sleep(Duration::from_secs(1)).await;
+        scenario.wait_for_revisions(100).await;
         for (cycle, [there, back]) in modes.iter().enumerate() {
             for (program, mode) in [(other, there), (&go, back)] {
                 for step in 0..MEMBERS {
@@ -44,6 +43,8 @@ fn run(seed: u64, other: &PathBuf, modes: &[[StopMode; 2]]) -> (RunResult, u64) 
             }
         }
         scenario.wait_for_comparisons(1).await;
+        // Twice the floor on responses, which does not count every kind of call.
+        wait_for_calls(&scenario.load, 1000 * modes.len() as u64).await;
         (scenario.finish().await, leaders)
     })
 }

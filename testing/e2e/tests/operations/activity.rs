@@ -1,27 +1,21 @@
 //! `etcdctl top`, and the log line of a slow request.
 
 use std::io::{Read, Write};
-use std::path::PathBuf;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use client::Client;
-use harness::{Cluster, ClusterOptions, Finished, Network, Run};
+use e2e::clusters::started;
+use harness::poll::{self, DEADLINE};
+use harness::{Cluster, Finished, Run};
 use serde_json::Value;
 
-const TIMEOUT: Duration = Duration::from_secs(120);
-
-fn start(programs: Vec<PathBuf>, flags: &[&str]) -> Cluster {
-    e2e::require_oxetcd("Go etcd does not count activity");
-    let arguments = flags.iter().map(|flag| (*flag).to_owned()).collect();
-    Cluster::started(&ClusterOptions { programs, arguments, network: Network::Loopback }).unwrap()
-}
+use super::{go, oxetcd};
 
 fn top(cluster: &Cluster, flags: &[&str]) -> Finished {
     let mut command = Command::new(harness::oxetcd().unwrap().join("etcdctl"));
-    command.args(["top", "--command-timeout=60s", "--endpoints", &cluster.endpoints()[0]]);
-    command.args(flags);
-    harness::run(Run { command, stdin: Vec::new(), deadline: TIMEOUT }).unwrap()
+    command.args(["top", "--endpoints", &cluster.endpoints()[0]]);
+    command.args(e2e::ETCDCTL_TIMEOUTS).args(flags);
+    harness::run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap()
 }
 
 fn snapshot(cluster: &Cluster, flags: &[&str]) -> Value {
@@ -44,11 +38,11 @@ fn post(cluster: &Cluster, path: &str, body: &str) -> std::net::TcpStream {
 
 #[tokio::test]
 async fn top_names_the_heavy_client_among_fifty_and_its_prefix() {
-    let cluster = start(vec![e2e::server_under_test()], &["--unsafe-no-fsync"]);
-    let heavy = Client::connect(cluster.endpoints()).await.unwrap();
+    let cluster = started(vec![oxetcd()], &["--unsafe-no-fsync"]);
+    let heavy = e2e::connect(cluster.endpoints()).await;
     let mut lights = Vec::new();
     for number in 0..50 {
-        let light = Client::connect(cluster.endpoints()).await.unwrap();
+        let light = e2e::connect(cluster.endpoints()).await;
         light.put(format!("/light/{number}/state"), "v").await.unwrap();
         lights.push(light);
         for job in 0..6 {
@@ -69,51 +63,55 @@ async fn top_names_the_heavy_client_among_fifty_and_its_prefix() {
 #[tokio::test]
 async fn slow_requests_have_their_user_and_waits_but_no_secret() {
     let flags = ["--warning-unary-request-duration=1ns", "--bcrypt-cost=4"];
-    let cluster = start(vec![e2e::server_under_test()], &flags);
-    let admin = Client::connect(cluster.endpoints()).await.unwrap();
+    let cluster = started(vec![oxetcd()], &flags);
+    let admin = e2e::connect(cluster.endpoints()).await;
     admin.user_add("root", "secret-password").await.unwrap();
     admin.user_grant_role("root", "root").await.unwrap();
     admin.auth_enable().await.unwrap();
-    let root = Client::connect(cluster.endpoints()).user("root", "secret-password").await.unwrap();
+    let log_in =
+        async || Client::connect(cluster.endpoints()).user("root", "secret-password").await;
+    let root = poll::until_async("root logs in", log_in).await;
     root.put("/a/\x1b[2J", "secret-value").await.unwrap();
 
     assert_eq!(top(&cluster, &[]).code, 1);
-    let member = &snapshot(&cluster, &["--user=root:secret-password"])[0];
-    let slow = member["slow_requests"].as_array().unwrap();
-    let put = slow.iter().find(|request| request["method"] == "Put").unwrap();
+    let put = poll::until("the put is listed", || {
+        let member = &snapshot(&cluster, &["--user=root:secret-password"])[0];
+        let slow = member["slow_requests"].as_array().unwrap();
+        slow.iter().find(|request| request["method"] == "Put").cloned()
+    });
     assert!(put["user"] == "root" && put["key"] == r"/a/\x1b[2J", "{put}");
     let nanos = |name: &str| put[format!("{name}_nanos")].as_u64().unwrap();
     let waits = ["queue", "fsync", "peers", "apply", "send"].map(nanos);
     assert_eq!((waits.iter().sum::<u64>(), waits[2]), (nanos("took"), 0), "{put}");
     assert!(nanos("fsync") > 0 && nanos("send") > 0, "{put}");
 
-    let log = cluster.members()[0].log();
-    let mut lines = log.iter().map(|line| &line.fields);
-    let line = lines.find(|line| line["response type"] == "/etcdserverpb.KV/Put").unwrap();
+    let log = || cluster.members()[0].log();
+    let line = poll::until("the put is logged", || {
+        let mut lines = log().into_iter().map(|line| line.fields);
+        lines.find(|line| line["response type"] == "/etcdserverpb.KV/Put")
+    });
     assert!(line["user"] == "root" && line["remote"] == put["client"], "{line}");
-    assert!(line["fsync"].is_string() && !format!("{log:?}").contains("secret-"), "{line}");
+    assert!(line["fsync"].is_string() && !format!("{:?}", log()).contains("secret-"), "{line}");
 }
 
 #[tokio::test]
 async fn gateway_clients_are_counted_and_a_stalled_watcher_is_named() {
-    let cluster = start(vec![e2e::server_under_test()], &["--unsafe-no-fsync"]);
+    let cluster = started(vec![oxetcd()], &["--unsafe-no-fsync"]);
     // The key is "/w/k".
     let reader = post(&cluster, "/v3/kv/range", r#"{"key":"L3cvaw=="}"#);
     let row = &snapshot(&cluster, &[])[0]["prefixes"][0];
     assert!(row["client"] == reader.local_addr().unwrap().to_string() && row["prefix"] == "/w/");
 
     let watcher = post(&cluster, "/v3/watch", r#"{"create_request":{"key":"L3cvaw=="}}"#);
-    let (writer, start) = (Client::connect(cluster.endpoints()).await.unwrap(), Instant::now());
-    let member = loop {
+    let writer = e2e::connect(cluster.endpoints()).await;
+    let member = poll::until_async("the watcher lags", async || {
         for _ in 0..4 {
             writer.put("/w/k", vec![0; 1 << 20]).await.unwrap();
         }
         let member = snapshot(&cluster, &[])[0].take();
-        if member["lagging_watcher_count"] == 1 {
-            break member;
-        }
-        assert!(start.elapsed() < TIMEOUT, "{member}");
-    };
+        if member["lagging_watcher_count"] == 1 { Ok(member) } else { Err(member) }
+    })
+    .await;
     let lagging = &member["lagging_watchers"][0];
     assert_eq!(lagging["client"], watcher.local_addr().unwrap().to_string());
     assert!(lagging["key"] == "/w/k" && lagging["revisions_behind"].as_u64() > Some(0));
@@ -121,8 +119,7 @@ async fn gateway_clients_are_counted_and_a_stalled_watcher_is_named() {
 
 #[test]
 fn top_says_what_it_cannot_see_of_a_go_member() {
-    let go = harness::reference().unwrap().program("etcd");
-    let cluster = start(vec![e2e::server_under_test(), go], &[]);
+    let cluster = started(vec![oxetcd(), go()], &[]);
     let members = snapshot(&cluster, &["--cluster"]);
     let find = |field| members.as_array().unwrap().iter().find(|it| !it[field].is_null()).unwrap();
     assert!(find("not_seen")["watcher_count"].is_u64(), "{members}");

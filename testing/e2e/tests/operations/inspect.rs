@@ -1,23 +1,12 @@
 //! The Inspect service and `--auto-defrag`.
 
-use std::path::PathBuf;
-use std::time::{Duration, Instant};
-
 use client::messages::inspect::event::Kind;
 use client::messages::inspect::{ReportResponse, SpaceRequest};
 use client::{Client, Keys};
-use harness::{Cluster, ClusterOptions, Network};
+use e2e::clusters::started;
+use harness::poll;
 
-const TIMEOUT: Duration = Duration::from_secs(120);
-
-async fn start(programs: Vec<PathBuf>, flags: &[&str]) -> (Cluster, Client) {
-    e2e::require_oxetcd("Go etcd has no Inspect service");
-    let arguments = flags.iter().map(|flag| (*flag).to_owned()).collect();
-    let options = ClusterOptions { programs, arguments, network: Network::Loopback };
-    let cluster = Cluster::started(&options).unwrap();
-    let client = Client::connect(cluster.endpoints()).await.unwrap();
-    (cluster, client)
-}
+use super::{go, oxetcd};
 
 /// The first report of a member that meets the condition.
 async fn report_when(
@@ -25,15 +14,11 @@ async fn report_when(
     endpoint: &str,
     condition: impl Fn(&ReportResponse) -> bool,
 ) -> ReportResponse {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
+    poll::until_async("the report meets the condition", async || {
         let report = client.report(endpoint).await.unwrap();
-        if condition(&report) {
-            return report;
-        }
-        assert!(Instant::now() < deadline, "{report:#?}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+        if condition(&report) { Ok(report) } else { Err(report) }
+    })
+    .await
 }
 
 fn events(report: &ReportResponse, kind: Kind) -> Vec<&str> {
@@ -43,7 +28,8 @@ fn events(report: &ReportResponse, kind: Kind) -> Vec<&str> {
 
 #[tokio::test]
 async fn space_tells_live_history_and_free_bytes_apart() {
-    let (cluster, client) = start(vec![e2e::server_under_test()], &[]).await;
+    let cluster = started(vec![oxetcd()], &[]);
+    let client = e2e::connect(cluster.endpoints()).await;
     let endpoint = &cluster.endpoints()[0];
     let mut revision = 0;
     for key in ["small/1"].into_iter().chain(["big/1"; 10]) {
@@ -55,7 +41,7 @@ async fn space_tells_live_history_and_free_bytes_apart() {
     assert!(space.db_size >= total.live_bytes + total.history_bytes + space.free_bytes);
     assert_eq!(space.prefixes[0].prefix, "big/");
 
-    client.compact(revision).await.unwrap();
+    client.compact_physical(revision).await.unwrap();
     client.defragment(endpoint).await.unwrap();
     let after = client.space(endpoint, SpaceRequest::default()).await.unwrap();
     assert_eq!((after.total.unwrap().history_bytes, after.compact_revision), (0, revision));
@@ -74,8 +60,9 @@ async fn space_tells_live_history_and_free_bytes_apart() {
 
 #[tokio::test]
 async fn report_describes_a_go_peer_and_needs_no_leader() {
-    let programs = vec![e2e::server_under_test(), harness::reference().unwrap().program("etcd")];
-    let (mut cluster, client) = start(programs, &[]).await;
+    let programs = vec![oxetcd(), go()];
+    let mut cluster = started(programs, &[]);
+    let client = e2e::connect(cluster.endpoints()).await;
     let endpoints = cluster.endpoints();
     assert!(client.report(&endpoints[1]).await.unwrap_err().is_unimplemented());
 
@@ -102,7 +89,8 @@ async fn churn_of_ten_times_the_quota_raises_no_alarm() {
     const QUOTA: usize = 4 << 20;
     let quota = format!("--quota-backend-bytes={QUOTA}");
     let flags = [&quota, "--auto-defrag", "--auto-compaction-retention=200ms"];
-    let (cluster, client) = start(vec![e2e::server_under_test(); 3], &flags).await;
+    let cluster = started(vec![oxetcd(); 3], &flags);
+    let client = e2e::connect(cluster.endpoints()).await;
     let in_use = |report: &ReportResponse| report.status.as_ref().unwrap().db_size_in_use as usize;
     for round in 0..20 {
         for number in 0..32 {

@@ -4,3 +4,13 @@ mod activity;
 mod console;
 mod doctor;
 mod inspect;
+
+use std::path::PathBuf;
+
+fn oxetcd() -> PathBuf {
+    harness::oxetcd().unwrap().join("etcd")
+}
+
+fn go() -> PathBuf {
+    harness::reference().unwrap().program("etcd")
+}

@@ -4,12 +4,12 @@ use std::net::Ipv4Addr;
 use std::os::unix::fs::FileExt;
 
 use bytes::Bytes;
-use harness::oxetcd;
 use harness::pki::Profile;
+use harness::{oxetcd, poll};
 use http::{Method, Response, StatusCode};
 
 use e2e::http_client::{HttpClient, connector};
-use e2e::kubeadm::{Etcd, eventually};
+use e2e::kubeadm::Etcd;
 
 /// A loopback address that is in no member's peer URL.
 const STRANGER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 9);
@@ -18,7 +18,8 @@ const REFUSAL: &str = "refused a repair request";
 
 fn start(mut etcd: Etcd, flags: &[&str]) -> Etcd {
     for index in 0..3 {
-        etcd.cluster.member(index).options.arguments.extend(flags.iter().map(ToString::to_string));
+        let flags = flags.iter().chain([&e2e::STABLE_LEADER]);
+        etcd.cluster.member(index).options.arguments.extend(flags.map(ToString::to_string));
     }
     etcd.cluster.start().unwrap();
     etcd.etcdctl_eventually(0, &["put", "secret", &SECRET.repeat(1000)]);
@@ -88,7 +89,7 @@ fn assert_repairs_itself(etcd: &mut Etcd) {
     }
     // Defragmentation reads every page. Its result depends on whether etcdctl retries in time.
     etcd.etcdctl(2, &["defrag"]);
-    eventually("a repair", || (count_logged(etcd, 2, "repaired corrupt data") == 1).then_some(()));
+    poll::until("a repair", || count_logged(etcd, 2, "repaired corrupt data") == 1);
     let value = etcd.etcdctl_eventually(2, &["get", "secret", "--print-value-only"]);
     assert_eq!(value.trim_end(), SECRET.repeat(1000));
     etcd.etcdctl_eventually(2, &["put", "after", "repair"]);

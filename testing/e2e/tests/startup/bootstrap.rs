@@ -4,15 +4,13 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use e2e::server_under_test;
+use harness::poll::{self, DEADLINE};
 use harness::{
     Address, Folder, LogLine, Port, Run, Server, ServerOptions, read_log, reference, run,
 };
-
-/// How long a start may take to fail, or a log line to appear.
-const DEADLINE: Duration = Duration::from_secs(40);
 
 /// Failing first starts of member `b` while member `a` is running: a description,
 /// `--initial-cluster` and `--initial-cluster-state`.
@@ -104,6 +102,7 @@ impl Fixture {
             STARTS.iter().enumerate().map(|(number, start)| fail(number, *start)).collect();
         let mut add = Command::new(reference().unwrap().program("etcdctl"));
         add.args(["member", "add", "b"])
+            .args(e2e::ETCDCTL_TIMEOUTS)
             .arg(format!("--endpoints={}", running.endpoint()))
             .arg(format!("--peer-urls={}", self.free.url()));
         let added = run(Run { command: add, stdin: Vec::new(), deadline: DEADLINE }).unwrap();
@@ -148,10 +147,11 @@ fn published_attributes_are_logged_like_go_etcd() {
     let fixture = Fixture::new();
     let published = |program: &Path, folder: &str| {
         let options = fixture.options(program, "a", folder);
-        Server::start(&options, &fixture.a[0], &fixture.a[1]).unwrap().terminate().unwrap();
-        let mut lines = read_log(&options.log).into_iter();
-        let line = lines.rfind(|line| line.message.starts_with("published local member"));
-        let LogLine { message, fields, .. } = line.expect("it published itself");
+        let _server = Server::start(&options, &fixture.a[0], &fixture.a[1]).unwrap();
+        let LogLine { message, fields, .. } = poll::until("the member is published", || {
+            let mut lines = read_log(&options.log).into_iter();
+            lines.rfind(|line| line.message.starts_with("published local member"))
+        });
         let names = ["local-member-id", "local-member-attributes", "cluster-id", "publish-timeout"];
         (message, names.map(|name| fields[name].as_str().unwrap().to_owned()))
     };
@@ -169,11 +169,10 @@ fn an_unresolvable_host_name_is_retried_during_startup() {
         let lines = read_log(&member.log).into_iter();
         lines.filter(|line| line.message == "failed to resolve URL Host").collect::<Vec<_>>()
     };
-    let start = Instant::now();
-    while warned().len() < 2 {
-        assert!(start.elapsed() < DEADLINE, "{}", server.log());
-        assert!(server.wait(Duration::from_millis(50)).unwrap().is_none(), "{}", server.log());
-    }
+    poll::until("the lookup is retried", || {
+        assert!(server.wait(Duration::ZERO).unwrap().is_none(), "{}", server.log());
+        warned().len() >= 2
+    });
     let fields = &warned()[0].fields;
     assert_eq!(fields["url"], "http://nobody.invalid:1");
     assert_eq!(fields["host"], "nobody.invalid:1");

@@ -2,18 +2,12 @@
 //! etcd 3.5.16 does.
 
 use e2e::server_under_test;
+use harness::poll::{self, DEADLINE};
 use harness::{Folder, LogLine, Port, Run, http_get, reference};
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
-
-/// How long a server may take to become ready.
-const READY_MAX: Duration = Duration::from_secs(30);
-
-/// How long a server may take to reject its file.
-const REFUSED_MAX: Duration = Duration::from_secs(30);
 
 /// Files that are refused with Go's message. Go's other refusals name its own struct fields.
 const REFUSED: [&str; 6] = [
@@ -45,7 +39,7 @@ const BAD_VALUES: [&str; 12] = [
 fn refusal(program: &Path, folder: &Path, arguments: &[&str]) -> (i32, String) {
     let mut command = Command::new(program);
     command.args(arguments).current_dir(folder);
-    let finished = harness::run(Run { command, stdin: Vec::new(), deadline: REFUSED_MAX }).unwrap();
+    let finished = harness::run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap();
     let log = finished.err();
     let mut lines = log.lines().filter(|line| line.starts_with('{')).map(LogLine::parse);
     let last = lines.rfind(|line| line.message == "failed to verify flags");
@@ -69,7 +63,7 @@ fn invalid_files_are_rejected_like_go_etcd() {
         std::fs::write(&file, content.unwrap_or_default()).unwrap();
         let [oxetcd, go] =
             programs.each_ref().map(|program| refusal(program, folder.path(), arguments));
-        let go_message = oxetcd.1.split("; got \"").next().unwrap();
+        let go_message = e2e::bad_flags::go_message(&oxetcd.1);
         assert_eq!((oxetcd.0, go_message), (go.0, &*go.1), "{content:?} {arguments:?}");
         assert!(oxetcd.0 > 0, "{content:?} {arguments:?}");
     }
@@ -111,19 +105,17 @@ fn serves(program: &PathBuf, how: impl Fn(&mut Command)) -> (String, String) {
     command.stderr(Stdio::null());
     how(&mut command);
     let _running = Running(command.spawn().unwrap());
-    let begun = Instant::now();
     let port = client.number();
-    while !http_get(port, "/health").is_ok_and(|reply| reply.status == 200) {
-        assert!(begun.elapsed() < READY_MAX, "it does not serve");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    poll::until("the member serves", || {
+        http_get(port, "/health").is_ok_and(|reply| reply.status == 200)
+    });
     (std::fs::read_to_string(folder.path().join("log")).unwrap(), variables(port))
 }
 
 /// Fetches `/debug/vars` with HTTP/1.0, so that the body is not chunked.
 fn variables(port: u16) -> String {
     let mut connection = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
-    connection.set_read_timeout(Some(READY_MAX)).unwrap();
+    connection.set_read_timeout(Some(DEADLINE)).unwrap();
     connection.write_all(b"GET /debug/vars HTTP/1.0\r\n\r\n").unwrap();
     let mut response = String::new();
     connection.read_to_string(&mut response).unwrap();

@@ -1,17 +1,15 @@
 //! How the server handles resource limits and signals.
 
+use harness::poll::DEADLINE;
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::Command;
-use std::time::Duration;
 
 use e2e::{Member, runtime, script, server_under_test};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 
-/// A server that cannot continue exits within this time.
-const EXIT_MAX: Duration = Duration::from_secs(20);
 /// The file descriptor limit in these tests.
 const DESCRIPTORS: usize = 250;
 
@@ -32,6 +30,7 @@ fn idle_connection(port: u16) -> TcpStream {
 /// The WAL needs a new file every 64 MB, so clients must not be able to use up all descriptors.
 #[test]
 fn clients_cannot_use_up_the_descriptors_of_the_wal() {
+    e2e::raise_descriptor_limit();
     let mut member = Member::new("guests", server_under_test(), &["--log-level=warn"]);
     limited(&mut member, &format!("-n {DESCRIPTORS}"));
     member.start();
@@ -63,7 +62,7 @@ fn clients_cannot_use_up_the_descriptors_of_the_wal() {
 fn exceeding_the_file_size_limit_exits_with_the_cause() {
     let mut member = Member::new("long-file", server_under_test(), &["--log-level=warn"]);
     limited(&mut member, "-f 1000");
-    assert_eq!(member.start_and_fail(EXIT_MAX), 1);
+    assert_eq!(member.start_and_fail(DEADLINE), 1);
     let log = std::fs::read_to_string(&member.options.log).unwrap();
     assert!(log.contains("wal") && log.to_lowercase().contains("file too large"), "{log}");
     std::fs::remove_file(&member.options.log).unwrap();
@@ -77,7 +76,7 @@ fn exceeding_the_file_size_limit_exits_with_the_cause() {
 fn a_low_descriptor_limit_is_refused() {
     let mut member = Member::new("low", server_under_test(), &["--log-level=warn"]);
     limited(&mut member, "-n 100");
-    assert_eq!(member.start_and_fail(EXIT_MAX), 1);
+    assert_eq!(member.start_and_fail(DEADLINE), 1);
     let log = std::fs::read_to_string(&member.options.log).unwrap();
     assert!(
         log.contains("file descriptor limit of etcd process is too low; please set higher"),
@@ -131,10 +130,10 @@ fn signal_during_startup(signal: Signal) -> i32 {
         "--initial-cluster-state=existing".to_owned(),
     ]);
     member.spawn();
-    let accepted = runtime.block_on(async { timeout(EXIT_MAX, silent.accept()).await });
+    let accepted = runtime.block_on(async { timeout(DEADLINE, silent.accept()).await });
     let _connection = accepted.expect("the server dials its peer").unwrap();
     kill_process(child_of(member.server().pid()), signal).unwrap();
-    member.wait(EXIT_MAX)
+    member.wait(DEADLINE)
 }
 
 /// PID 1 ignores every signal that it has no handler for.

@@ -1,9 +1,9 @@
 //! Flags and feature gates that act on sockets, memory, routes and the health service.
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::time::{Duration, Instant};
 
 use client::grpc::health::health_client::HealthClient;
+use harness::poll::{self, DEADLINE};
 use harness::{Port, read_log};
 use proto::etcdserverpb::DefragmentRequest;
 use proto::grpc::health::v1::HealthCheckRequest;
@@ -11,8 +11,6 @@ use proto::grpc::health::v1::health_check_response::ServingStatus;
 use tokio::net::{TcpListener, TcpSocket};
 
 use e2e::{Member, require_oxetcd, script, server_under_test, without_capabilities};
-
-const DEADLINE: Duration = Duration::from_secs(30);
 
 fn listen_with_reuse_port(port: u16) -> std::io::Result<TcpListener> {
     let socket = TcpSocket::new_v4()?;
@@ -88,15 +86,11 @@ fn advertised_host(setup: &str) -> String {
     ];
     let mut member = wrapped(&prefix, &flags);
     member.spawn();
-    let start = Instant::now();
-    loop {
-        let log = read_log(&member.options.log);
-        if let Some(line) = log.iter().find(|line| line.message == "starting an etcd server") {
-            return line.fields["initial-advertise-peer-urls"][0].as_str().unwrap().to_owned();
-        }
-        assert!(start.elapsed() < DEADLINE, "{}", member.server().log());
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    let line = poll::until("the settings are logged", || {
+        let mut lines = read_log(&member.options.log).into_iter();
+        lines.find(|line| line.message == "starting an etcd server")
+    });
+    line.fields["initial-advertise-peer-urls"][0].as_str().unwrap().to_owned()
 }
 
 #[test]
@@ -120,7 +114,7 @@ async fn health_reports_defragmentation_only_with_its_feature_gate() {
     for is_on in [true, false] {
         let flag = format!("--experimental-stop-grpc-service-on-defrag={is_on}");
         let member = Member::started("defrag", server_under_test(), &[&flag]);
-        let channel = client::connect(&member.endpoint(), &client::Options::default()).await;
+        let channel = client::connect(&member.endpoint(), &e2e::dial_options()).await;
         let mut health = HealthClient::new(channel.unwrap());
         let mut statuses = health.watch(HealthCheckRequest::default()).await.unwrap().into_inner();
         let mut next = async || statuses.message().await.ok().flatten().map(|it| it.status());

@@ -12,13 +12,11 @@ use e2e::corruption::segment;
 use e2e::corruption::table::Table;
 use e2e::corruption::template::{DATABASE, SEGMENT, StopMode, Template};
 use e2e::{Api, Member, runtime, server_under_test};
+use harness::poll::DEADLINE;
 use proto::etcdserverpb::{CompactionRequest, DefragmentRequest, RangeRequest};
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
 use std::time::Duration;
-
-/// A server that cannot read its database exits within this time.
-const EXIT_MAX: Duration = Duration::from_secs(20);
 
 /// Whether to try all corruptions, and with Go etcd too.
 fn is_full_run() -> bool {
@@ -86,7 +84,8 @@ fn compare_with_go(
 ) {
     let mut go = template.member(harness::reference().unwrap().program("etcd"));
     (corruption.change)(&go.options.data_dir);
-    let opened = open_with_go(&mut go, &template.expected);
+    // Go etcd hangs on some corruptions. A timeout only changes the printed table.
+    let opened = open_with_go(&mut go, &template.expected, Duration::from_secs(6));
     table.add_for(&corruption.class, "etcd 3.5: ", &opened);
     if let Opened::Other(_) = oxetcd {
         assert!(matches!(opened, Opened::Other(_)), "{}: {opened:?}", corruption.what);
@@ -166,7 +165,7 @@ fn a_record_torn_within_a_sector_is_handled_like_go_etcd() {
         check(corruption, &opened);
         let mut go = template.member(harness::reference().unwrap().program("etcd"));
         (corruption.change)(&go.options.data_dir);
-        let by_go = open_with_go(&mut go, &template.expected);
+        let by_go = open_with_go(&mut go, &template.expected, DEADLINE);
         assert_eq!(opened.name(), by_go.name(), "{}: {opened:?}, {by_go:?}", corruption.what);
         table.add(&corruption.what, &opened);
     }
@@ -211,7 +210,7 @@ async fn read_by(reader: Reader, member: &Member, api: &Api, revision: i64) -> R
 /// The response may be lost, since the process exits at once.
 fn peer_hash(port: u16) -> String {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
-    stream.set_read_timeout(Some(EXIT_MAX)).unwrap();
+    stream.set_read_timeout(Some(DEADLINE)).unwrap();
     let request = "GET /members/hashkv HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\
                    Content-Length: 14\r\n\r\n{\"revision\":0}";
     stream.write_all(request.as_bytes()).unwrap();
@@ -268,10 +267,10 @@ fn a_page_corrupted_at_runtime_stops_the_server() {
                 response.unwrap_err();
             }
         });
-        let code = member.wait(EXIT_MAX);
+        let code = member.wait(DEADLINE);
         assert_refused(&classify_exit(&member, code), &format!("{reader:?}"));
         std::fs::remove_file(&member.options.log).unwrap();
-        let code = member.start_and_fail(EXIT_MAX);
+        let code = member.start_and_fail(DEADLINE);
         assert_refused(&classify_exit(&member, code), &format!("{reader:?}, the next start"));
     }
 }

@@ -13,17 +13,11 @@ use e2e::kill::load;
 use e2e::kill::model::Model;
 use e2e::kill::verify::verify;
 use e2e::{Api, Member, runtime, server_under_test};
+use harness::poll::DEADLINE;
 use harness::{LogLine, oxetcd_on_faulty_disk, read_log};
 use proto::etcdserverpb::DefragmentRequest;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::time::timeout;
-
-/// A server exits within this time after its disk fails.
-const EXIT_MAX: Duration = Duration::from_secs(20);
-
-/// A write is acknowledged within this time.
-const RESPONSE_MAX: Duration = Duration::from_secs(60);
 
 /// Writes before the fault.
 const WRITES: u64 = 40;
@@ -82,15 +76,15 @@ fn assert_exits_without_data_loss(fault: &str, file: &str) {
         let tasks = load::start(&member.api().await, &ledger, 1);
         let mut progress = ledger.progress.subscribe();
         let enough = progress.wait_for(|now| now.writes >= WRITES);
-        timeout(RESPONSE_MAX, enough).await.expect("the writes go on").unwrap();
+        timeout(DEADLINE, enough).await.expect("the writes go on").unwrap();
         tasks
     });
     arm_fault(&member, fault);
-    assert_eq!(member.wait(EXIT_MAX), 1, "{fault}");
+    assert_eq!(member.wait(DEADLINE), 1, "{fault}");
     assert_error_names(&member, fault, file);
     ledger.progress.send_modify(|progress| progress.killed = true);
     runtime.block_on(async {
-        while let Some(joined) = timeout(RESPONSE_MAX, tasks.join_next()).await.unwrap() {
+        while let Some(joined) = timeout(DEADLINE, tasks.join_next()).await.unwrap() {
             joined.unwrap();
         }
     });
@@ -160,7 +154,7 @@ fn wal_segment_allocation_failure_exits_without_data_loss() {
             acknowledged += 1;
         }
     });
-    assert_eq!(member.wait(EXIT_MAX), 1);
+    assert_eq!(member.wait(DEADLINE), 1);
     assert_error_names(&member, fault, "wal/");
     assert!(acknowledged > 50, "a segment has 64 MiB: {acknowledged}");
     use_working_disk(&mut member);
@@ -192,11 +186,11 @@ fn full_database_disk_exits_without_data_loss() {
             acknowledged += 1;
         }
     });
-    assert_eq!(member.wait(EXIT_MAX), 1);
+    assert_eq!(member.wait(DEADLINE), 1);
     assert_error_names(&member, "ENOSPC", "snap/db");
     // The disk is still full, so the restart fails with the same error.
     std::fs::remove_file(&member.options.log).unwrap();
-    assert_eq!(member.start_and_fail(EXIT_MAX), 1);
+    assert_eq!(member.start_and_fail(DEADLINE), 1);
     assert_error_names(&member, "ENOSPC", "snap/db");
     disk.resize(100);
     member.start();
@@ -223,7 +217,7 @@ fn bootstrap_succeeds_after_an_earlier_disk_failure() {
     ] {
         let mut member = member("fault-first", &["--log-level=warn"]);
         arm_fault(&member, fault);
-        assert_eq!(member.start_and_fail(EXIT_MAX), 1, "{fault}");
+        assert_eq!(member.start_and_fail(DEADLINE), 1, "{fault}");
         assert_error_names(&member, fault, file);
         use_working_disk(&mut member);
         member.start();
@@ -249,7 +243,7 @@ fn read_errors_are_retried_or_fatal() {
         [("wal read DEAD 1", "wal"), ("db read DEAD 1", "snap/db"), ("db read DEAD 40", "snap/db")]
     {
         arm_fault(&member, fault);
-        assert_eq!(member.start_and_fail(EXIT_MAX), 1, "{fault}");
+        assert_eq!(member.start_and_fail(DEADLINE), 1, "{fault}");
         assert_error_names(&member, fault, file);
         std::fs::remove_file(&member.options.log).unwrap();
         std::fs::remove_file(member.folder().join("fault")).unwrap();
@@ -267,7 +261,7 @@ fn read_errors_are_retried_or_fatal() {
     member.start();
     arm_fault(&member, "db read EIO 1");
     runtime.block_on(async { member.api().await.all_at(0).await.unwrap_err() });
-    assert_eq!(member.wait(EXIT_MAX), 1);
+    assert_eq!(member.wait(DEADLINE), 1);
     assert_error_names(&member, "db read EIO 1", "snap/db");
     use_working_disk(&mut member);
     member.start();

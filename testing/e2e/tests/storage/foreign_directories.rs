@@ -9,14 +9,11 @@ use e2e::corruption::segment;
 use e2e::corruption::template::{DATABASE, SEGMENT, StopMode, Template, copy};
 use e2e::golden::archive::{Archive, Unpacked};
 use e2e::{Member, Start, script, server_under_test, without_capabilities};
+use harness::poll::DEADLINE;
 use harness::read_log;
 use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, chown, symlink};
 use std::path::Path;
-use std::time::Duration;
-
-/// How long a server may take to become ready or to exit.
-const START_MAX: Duration = Duration::from_secs(30);
 
 /// A description, a change to the directory, and part of the expected error; `None` if all data
 /// must be served.
@@ -214,7 +211,7 @@ fn a_missing_or_corrupt_middle_segment_is_refused() {
         copy(&unpacked.data_dir(), &member.options.data_dir);
         let wal = member.options.data_dir.join("member/wal");
         change(&wal.join(&names[number]));
-        let Start::Exited(code) = member.start_within(START_MAX) else {
+        let Start::Exited(code) = member.start_within(DEADLINE) else {
             panic!("{what}: the server does not exit");
         };
         let log = read_log(&member.options.log);

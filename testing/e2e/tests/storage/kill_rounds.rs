@@ -3,8 +3,8 @@
 //! replay of the history, and the server restarts without intervention. Finally Go etcd opens the
 //! directory and must agree.
 //!
-//! `OXETCD_KILL_ROUNDS` sets the number of rounds (200 for the full run), and `OXETCD_SEED` the
-//! seed.
+//! `OXETCD_KILL_ROUNDS` sets the minimum number of rounds (200 for the full run), and
+//! `OXETCD_SEED` the seed.
 
 use e2e::kill::ledger::{Ledger, Progress};
 use e2e::kill::load;
@@ -12,15 +12,13 @@ use e2e::kill::model::Model;
 use e2e::kill::verify::{Verified, verify};
 use e2e::{Member, count, reference_is_under_test, runtime, server_under_test};
 use env::{Rng as _, SeededRng};
+use harness::poll::DEADLINE;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
 /// The snapshot count is low enough that raft snapshots are taken.
 const FLAGS: [&str; 2] = ["--snapshot-count=300", "--log-level=warn"];
-
-/// How long each phase of a round may take.
-const ROUND_MAX: Duration = Duration::from_secs(60);
 
 /// The upper bound on how long a start runs before it is killed.
 const START_MAX_MS: u64 = 60;
@@ -42,16 +40,16 @@ const MOMENTS: [Moment; 4] =
 /// kill lands at varying points.
 async fn until(ledger: &Ledger, writes: u64, moment: Moment, more: u64) {
     let mut progress = ledger.progress.subscribe();
-    let reached = timeout(ROUND_MAX, progress.wait_for(|now| now.writes >= writes));
+    let reached = timeout(DEADLINE, progress.wait_for(|now| now.writes >= writes));
     let reached = *reached.await.expect("the writes go on").unwrap();
     let begun = |now: &Progress| match moment {
         Moment::Any | Moment::Start => true,
         Moment::Compaction => now.compactions_sent > reached.compactions_sent,
         Moment::Defragmentation => now.defragmentations_sent > reached.defragmentations_sent,
     };
-    let begun = timeout(ROUND_MAX, progress.wait_for(begun));
+    let begun = timeout(DEADLINE, progress.wait_for(begun));
     let begun = *begun.await.expect("compactions and defragmentations go on").unwrap();
-    let met = timeout(ROUND_MAX, progress.wait_for(|now| now.writes >= begun.writes + more));
+    let met = timeout(DEADLINE, progress.wait_for(|now| now.writes >= begun.writes + more));
     met.await.expect("the writes go on").unwrap();
 }
 
@@ -87,6 +85,12 @@ struct Rounds {
 }
 
 impl Rounds {
+    /// The count of the kind of work that was done least often.
+    fn least_done(&self) -> u64 {
+        let Total { revokes, compactions, defragmentations, .. } = self.total;
+        revokes.min(compactions).min(defragmentations).min(self.verified.hashes)
+    }
+
     /// Applies load, kills the server, restarts it and verifies its data.
     fn round(&mut self, number: u64) {
         let moment = MOMENTS[(number % 4) as usize];
@@ -101,7 +105,7 @@ impl Rounds {
         self.member.kill();
         self.ledger.progress.send_modify(|progress| progress.killed = true);
         runtime.block_on(async {
-            while let Some(joined) = timeout(ROUND_MAX, tasks.join_next()).await.unwrap() {
+            while let Some(joined) = timeout(DEADLINE, tasks.join_next()).await.unwrap() {
                 // No task may fail for any reason other than the kill.
                 let status = joined.unwrap();
                 let broken = std::error::Error::source(&status).is_some();
@@ -142,14 +146,18 @@ fn nothing_acknowledged_is_lost() {
         total: Total::default(),
         verified: Verified::default(),
     };
-    (0..number).for_each(|round| rounds.round(round));
+    // How much other work fits beside a round's writes depends on scheduling.
+    let mut round = 0;
+    while round < number || rounds.least_done() < number {
+        assert!(round < 10 * number, "too little was done to show anything: {:?}", rounds.total);
+        rounds.round(round);
+        round += 1;
+    }
     let Rounds { mut member, ledger, mut model, total, verified, .. } = rounds;
-    println!("{number} rounds; acknowledged: {total:?}");
+    println!("{round} rounds; acknowledged: {total:?}");
     println!("after the restarts: {verified:?}");
     assert_eq!(verified.writes, total.writes, "every acknowledged write was looked for");
-    for done in [total.revokes, total.compactions, total.defragmentations, verified.hashes] {
-        assert!(done >= number, "too little was done to show anything");
-    }
+
     member.kill();
     member.options.arguments.retain(|flag| !flag.starts_with("--max-cluster-version"));
     member.options.program = harness::reference().unwrap().program("etcd");

@@ -7,9 +7,9 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use e2e::{Member, SmallDisk, runtime, script, server_under_test, without_capabilities};
+use harness::poll::DEADLINE;
 
 const SEGMENT: &str = "0000000000000000-0000000000000000.wal";
 
@@ -135,7 +135,7 @@ fn paths_may_be_spelled_in_any_way() {
 fn a_file_at_the_path_of_a_unix_socket_is_kept() {
     let (mut member, folder) = member(&["--listen-metrics-urls=unix://notes:0"]);
     fs::write(folder.join("notes:0"), "foreign").unwrap();
-    assert_eq!(member.start_and_fail(Duration::from_secs(20)), 1);
+    assert_eq!(member.start_and_fail(DEADLINE), 1);
     assert_eq!(fs::read_to_string(folder.join("notes:0")).unwrap(), "foreign");
 }
 
@@ -147,7 +147,7 @@ fn a_snapshot_is_saved_into_a_directory_that_cannot_be_read() {
     set_mode(&folder.join("drop"), 0o333);
     let etcdctl = unprivileged(&server_under_test().with_file_name("etcdctl"), &folder);
     let arguments = ["--endpoints", &member.endpoint(), "snapshot", "save", "drop/backup.db"];
-    let saved = Command::new(etcdctl).args(arguments).output().unwrap();
+    let saved = Command::new(etcdctl).args(arguments).args(e2e::ETCDCTL_TIMEOUTS).output().unwrap();
     assert!(saved.status.success(), "{}", String::from_utf8_lossy(&saved.stderr));
     assert!(folder.join("drop/backup.db").exists());
 }

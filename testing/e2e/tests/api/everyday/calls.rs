@@ -1,10 +1,10 @@
 //! Calls that share a connection: deadlines, credentials, unread streams and unusual heads.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use e2e::bad_input::raw::{Raw, frame, open, send};
+use e2e::gateway_client::wait_for_metric;
 use e2e::{Member, server_under_test};
+use harness::poll::{self, DEADLINE};
 use prost::Message;
 use proto::etcdserverpb::{
     AuthEnableRequest, AuthUserAddRequest, AuthUserGrantRoleRequest, AuthenticateRequest,
@@ -18,7 +18,7 @@ use tonic::Code;
 
 async fn with_member(test: impl AsyncFnOnce(&Member)) {
     let member = Member::started("calls", server_under_test(), &["--bcrypt-cost=4"]);
-    let test = tokio::time::timeout(Duration::from_secs(60), Box::pin(test(&member)));
+    let test = tokio::time::timeout(DEADLINE, Box::pin(test(&member)));
     test.await.expect("the test finishes in time");
 }
 
@@ -36,11 +36,10 @@ async fn the_server_ends_a_call_at_its_deadline_and_cancels_its_work() {
         assert_eq!(send(&member.endpoint(), &lock(1)).await, "0: ");
         let late = send(&member.endpoint(), &lock(2).header("grpc-timeout", b"200m")).await;
         assert_eq!(late, "4: context deadline exceeded");
-        // The waiter's key is removed.
-        while api.all_at(0).await.unwrap().count > 1 {}
-        let metrics = harness::http_get(member.client_port(), "/metrics").unwrap().body;
+        let is_removed = async || api.all_at(0).await.unwrap().count == 1;
+        poll::until_async("the waiter's key is removed", is_removed).await;
         let series = r#"grpc_server_handled_total{grpc_code="DeadlineExceeded",grpc_method="Lock""#;
-        assert!(metrics.lines().any(|line| line.starts_with(series) && line.ends_with(" 1")));
+        wait_for_metric(member, series, 1.0);
     })
     .await;
 }

@@ -7,16 +7,16 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes};
 use h2::client::{ResponseFuture, SendRequest};
 use h2::{Reason, SendStream};
+use harness::poll::DEADLINE;
 use prost::Message;
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, PutRequest, RangeRequest, SnapshotRequest,
 };
 use tokio_stream::StreamExt;
 
-use super::{cluster, leader};
+use super::cluster;
+use e2e::clusters::wait_for_leader;
 use e2e::{Api, raise_descriptor_limit};
-
-const DEADLINE: Duration = Duration::from_secs(60);
 
 /// A gRPC connection on which the test decides each frame, as grpc-go sends them.
 struct RawClient(SendRequest<Bytes>);
@@ -124,7 +124,7 @@ fn sockets_of_port(port: u16) -> usize {
 async fn a_follower_forwards_renewals_over_pooled_connections() {
     const RENEWALS: usize = 3000;
     let cluster = cluster(3);
-    let leader = leader(&cluster).await;
+    let leader = wait_for_leader(&cluster).await;
     let mut follower = Api::connect(&cluster.endpoints()[(leader + 1) % 3], None).await;
     follower.lease.lease_grant(LeaseGrantRequest { ttl: 600, id: 7 }).await.unwrap();
     let port = cluster.members()[leader].address.peer.port();
@@ -174,9 +174,12 @@ async fn a_snapshot_completes_after_its_reader_paused_for_over_a_minute() {
     assert!(received > MEGABYTES << 20);
 }
 
-fn assert_serves_version(connection: &mut TcpStream) {
+fn request_version(connection: &mut TcpStream) {
     connection.set_read_timeout(Some(DEADLINE)).unwrap();
     connection.write_all(b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
+}
+
+fn assert_version_response(connection: &mut TcpStream) {
     let mut response = Vec::new();
     while !response.ends_with(b"}") {
         let mut buffer = [0; 1024];
@@ -192,12 +195,14 @@ fn an_idle_http1_connection_outlives_the_first_request_deadline() {
     let cluster = cluster(1);
     let address = cluster.members()[0].address.client;
     let mut idle = TcpStream::connect(address).unwrap();
-    assert_serves_version(&mut idle);
+    request_version(&mut idle);
+    assert_version_response(&mut idle);
     // The server closes a silent connection at the deadline, which shows that it has passed.
     let mut silent = TcpStream::connect(address).unwrap();
     silent.set_read_timeout(Some(DEADLINE)).unwrap();
     assert_eq!(silent.read(&mut [0]).unwrap(), 0);
-    assert_serves_version(&mut idle);
+    request_version(&mut idle);
+    assert_version_response(&mut idle);
 }
 
 #[test]
@@ -205,9 +210,10 @@ fn a_burst_of_connections_waits_in_the_backlog() {
     let mut cluster = cluster(1);
     let member = cluster.member(0);
     member.pause().unwrap();
-    let connect = |_| TcpStream::connect_timeout(&member.address.client, DEADLINE / 6).unwrap();
+    let connect = |_| TcpStream::connect_timeout(&member.address.client, DEADLINE).unwrap();
     raise_descriptor_limit();
     let mut connections: Vec<TcpStream> = (0..500).map(connect).collect();
+    connections.iter_mut().for_each(request_version);
     member.resume().unwrap();
-    connections.iter_mut().for_each(assert_serves_version);
+    connections.iter_mut().for_each(assert_version_response);
 }

@@ -3,20 +3,21 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use client::connect;
 use client::grpc::etcdserverpb::kv_client::KvClient;
 use client::grpc::v3lockpb::lock_client::LockClient;
-use client::{Options, connect};
+use harness::poll;
 use proto::etcdserverpb::{LeaseGrantRequest, PutRequest};
 use proto::v3lockpb::LockRequest;
 use tonic::Status;
 
-use super::{cluster, leader};
-use e2e::{Api, runtime};
+use super::cluster;
+use e2e::clusters::wait_for_leader;
+use e2e::{Api, dial_options, runtime};
 
 const WRITERS_PER_MEMBER: usize = 50;
-const DEADLINE: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 struct Outcomes {
@@ -30,7 +31,7 @@ struct Outcomes {
 async fn write(endpoint: String, member: usize, writer: usize, outcomes: Arc<Outcomes>) {
     let mut keys = (0..).map(|number| format!("{member}/{writer}/{number}"));
     while !outcomes.is_over.load(Ordering::SeqCst) {
-        let Ok(channel) = connect(&endpoint, &Options::default()).await else {
+        let Ok(channel) = connect(&endpoint, &dial_options()).await else {
             tokio::time::sleep(Duration::from_millis(100)).await;
             continue;
         };
@@ -47,13 +48,9 @@ async fn write(endpoint: String, member: usize, writer: usize, outcomes: Arc<Out
 }
 
 fn wait_for_writes_through_every_member(outcomes: &Outcomes) {
-    let start = Instant::now();
     for count in &outcomes.succeeded {
         let target = count.load(Ordering::SeqCst) + 4 * WRITERS_PER_MEMBER;
-        while count.load(Ordering::SeqCst) < target {
-            assert!(start.elapsed() < DEADLINE, "writes do not succeed");
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        poll::until("writes succeed", || count.load(Ordering::SeqCst) >= target);
     }
 }
 
@@ -69,7 +66,7 @@ fn a_rolling_restart_under_load_fails_no_accepted_write() {
         }
     }
     // Both followers, then the leader.
-    let first_leader = runtime.block_on(leader(&cluster));
+    let first_leader = runtime.block_on(wait_for_leader(&cluster));
     for index in [1, 2, 3].map(|offset| (first_leader + offset) % 3) {
         wait_for_writes_through_every_member(&outcomes);
         assert_eq!(cluster.member(index).terminate().unwrap().code, 143);
@@ -99,14 +96,15 @@ fn a_call_that_waits_for_a_lock_ends_when_the_shutdown_begins() {
     let (waiter, _api) = runtime.block_on(async {
         let endpoint = &cluster.endpoints()[0];
         let mut api = Api::connect(endpoint, None).await;
-        let mut locks = LockClient::new(connect(endpoint, &Options::default()).await.unwrap());
+        let mut locks = LockClient::new(connect(endpoint, &dial_options()).await.unwrap());
         for id in [1, 2] {
             api.lease.lease_grant(LeaseGrantRequest { ttl: 600, id }).await.unwrap();
         }
         locks.lock(LockRequest { name: "lock".into(), lease: 1 }).await.unwrap();
         let request = LockRequest { name: "lock".into(), lease: 2 };
         let waiter = tokio::spawn(async move { locks.lock(request).await });
-        while api.all_at(0).await.unwrap().count < 2 {}
+        let waits = async || api.all_at(0).await.unwrap().count == 2;
+        poll::until_async("the second client waits", waits).await;
         (waiter, api)
     });
     cluster.member(0).terminate().unwrap();

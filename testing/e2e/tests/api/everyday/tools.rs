@@ -3,8 +3,8 @@
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
-use std::time::Duration;
 
+use harness::poll::{self, DEADLINE};
 use harness::{Folder, Port, Run, http_get, http_get_at, oxetcd, run};
 
 use e2e::{Member, in_parallel, server_under_test};
@@ -38,8 +38,7 @@ fn etcdctl_gives_up_on_a_closed_or_silent_port_and_names_it() {
         let mut command = Command::new(oxetcd().unwrap().join("etcdctl"));
         command.current_dir(folder.path()).arg(format!("--endpoints={endpoint}"));
         command.args(["--dial-timeout=500ms"]).args(line.split(' '));
-        let deadline = Duration::from_secs(30);
-        let result = run(Run { command, stdin: Vec::new(), deadline }).unwrap();
+        let result = run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap();
         assert_ne!(result.code, 0, "{line}");
         assert!(result.err().contains(*endpoint), "{line}: {}", result.err());
     });
@@ -58,7 +57,7 @@ fn etcdctl_skips_a_stalled_first_endpoint() {
 fn a_directory_link_without_a_target_is_named() {
     let mut member = Member::new("dangling", server_under_test(), &[]);
     std::os::unix::fs::symlink("unmounted/etcd", &member.options.data_dir).unwrap();
-    assert_eq!(member.start_and_fail(Duration::from_secs(30)), 1);
+    assert_eq!(member.start_and_fail(DEADLINE), 1);
     let log = std::fs::read_to_string(&member.options.log).unwrap();
     assert!(log.contains("is a symbolic link to unmounted/etcd, which does not exist"), "{log}");
 }
@@ -77,7 +76,7 @@ fn a_log_file_is_readable_by_log_shippers() {
     command.current_dir(folder.path()).args(["-c", "umask 022 && exec \"$@\"", "sh"]);
     // The start is refused after the logger is set up.
     command.arg(server_under_test()).args(["--log-outputs=etcd.log", "--heartbeat-interval=0"]);
-    run(Run { command, stdin: Vec::new(), deadline: Duration::from_secs(30) }).unwrap();
+    run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap();
     let mode = folder.path().join("etcd.log").metadata().unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o644);
 }
@@ -85,7 +84,7 @@ fn a_log_file_is_readable_by_log_shippers() {
 fn etcdctl(arguments: &[&str], variables: &[(&str, &str)]) -> String {
     let mut command = Command::new(oxetcd().unwrap().join("etcdctl"));
     command.args(arguments).envs(variables.iter().copied());
-    run(Run { command, stdin: Vec::new(), deadline: Duration::from_secs(30) }).unwrap().err()
+    run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap().err()
 }
 
 #[test]
@@ -109,11 +108,13 @@ fn etcdctl_suggests_tls_to_a_plain_text_caller_of_a_tls_port() {
     let mut member =
         Member::new("forgot-tls", server_under_test(), &["--auto-tls", &listen, &ready]);
     member.spawn();
-    let start = std::time::Instant::now();
-    while !http_get(metrics.number(), "/readyz").is_ok_and(|response| response.status == 200) {
-        assert!(start.elapsed() < Duration::from_secs(30), "the server is not ready");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    let output = etcdctl(&[&format!("--endpoints={address}"), "get", "a"], &[]);
-    assert!(output.contains(&address) && output.contains("if the server uses TLS"), "{output}");
+    poll::until("the server is ready", || {
+        http_get(metrics.number(), "/readyz").is_ok_and(|response| response.status == 200)
+    });
+    // A dial that times out gets no hint.
+    poll::until("etcdctl suggests TLS", || {
+        let output = etcdctl(&[&format!("--endpoints={address}"), "get", "a"], &[]);
+        assert!(output.contains(&address), "{output}");
+        output.contains("if the server uses TLS").then_some(()).ok_or(output)
+    });
 }

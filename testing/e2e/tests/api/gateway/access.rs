@@ -1,10 +1,10 @@
 //! The access controller of the client listeners, compared with Go etcd: `--cors`,
 //! `--host-whitelist` and `--enable-grpc-gateway`.
 
-use harness::Port;
+use harness::{Port, poll};
 
 use e2e::Member;
-use e2e::gateway_client::{Exchange, start, wait_until};
+use e2e::gateway_client::{Exchange, start};
 
 const CORS_HEADERS: [&str; 3] =
     ["access-control-allow-origin", "access-control-allow-methods", "access-control-allow-headers"];
@@ -103,7 +103,7 @@ fn the_gateway_is_on_the_http_listener_but_not_on_the_metrics_listener() {
     member.spawn();
     let [http, metrics] = [&http, &metrics].map(|port| format!("127.0.0.1:{}", port.number()));
     for endpoint in [&http, &metrics] {
-        wait_until("the port is open", || std::net::TcpStream::connect(endpoint).is_ok());
+        poll::until("the port is open", || std::net::TcpStream::connect(endpoint).is_ok());
     }
     let status = |endpoint: &String| {
         Exchange::send(endpoint, "POST /v3/cluster/member/list", &[], b"").head().status

@@ -131,6 +131,7 @@ fn first_word(text: &str) -> (&str, &str) {
 impl Side {
     fn start(program: PathBuf, spare: &[Port; 2]) -> Self {
         let member = Member::started("gateway-differential", program, &["--bcrypt-cost=4"]);
+        e2e::clusters::wait_for_any_version(member.client_port());
         let variables = [
             ("$CLIENT", format!("http://{}", member.endpoint())),
             ("$PEER", member.peer_url()),

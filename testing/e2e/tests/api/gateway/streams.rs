@@ -3,11 +3,12 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use harness::poll::{self, DEADLINE};
 use harness::{Cluster, ClusterOptions, Network};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use e2e::gateway_client::{Exchange, TIMEOUT, base64, call, metric, post, put, start, wait_until};
+use e2e::gateway_client::{Exchange, base64, call, post, put, start, wait_for_metric};
 use e2e::runtime;
 
 const WATCHERS: &str = "etcd_debugging_mvcc_watcher_total ";
@@ -39,7 +40,7 @@ fn a_watch_is_full_duplex_over_http1() {
     call(&member, "/v3/kv/put", &json!({ "key": base64("b") }));
     assert_eq!(watch.json()["result"]["events"][0]["kv"]["key"], base64("b"));
     drop(watch);
-    wait_until("the watcher is removed", || metric(&member, WATCHERS) == 0.0);
+    wait_for_metric(&member, WATCHERS, 0.0);
 }
 
 #[test]
@@ -65,7 +66,7 @@ fn keep_alive_is_full_duplex_over_http2() {
             assert!(rest.unwrap().is_empty());
         }
     };
-    runtime().block_on(async { tokio::time::timeout(TIMEOUT, exchange).await.unwrap() });
+    runtime().block_on(async { tokio::time::timeout(DEADLINE, exchange).await.unwrap() });
 }
 
 #[test]
@@ -138,9 +139,9 @@ fn a_client_that_disconnects_gives_up_its_place_in_a_lock() {
     let count = || call(&member, "/v3/kv/range", &range)["count"].clone();
     assert_eq!(lock(1).head().status, 200);
     let waiter = lock(2);
-    wait_until("the second client waits", || count() == "2");
+    poll::until("the second client waits", || count() == "2");
     drop(waiter);
-    wait_until("the second client's key is deleted", || count() == "1");
+    poll::until("the second client's key is deleted", || count() == "1");
 }
 
 #[test]
@@ -149,16 +150,16 @@ fn calls_are_counted_in_the_grpc_metrics() {
     put(&member, "a", "1");
     assert_eq!(post(&member, "/v3/kv/put", &[], "{}").0, 400);
     assert_eq!(post(&member, "/v3/watch", &[], &create_watch("a")).0, 200);
-    let count =
-        |name: &str, labels: &str| metric(&member, &format!("grpc_server_{name}_total{{{labels}"));
-    assert_eq!(count("started", r#"grpc_method="Put""#), 2.0);
-    assert_eq!(count("handled", r#"grpc_code="OK",grpc_method="Put""#), 1.0);
-    assert_eq!(count("handled", r#"grpc_code="InvalidArgument",grpc_method="Put""#), 1.0);
-    assert_eq!(count("msg_received", r#"grpc_method="Watch",grpc_service="etcd"#), 1.0);
-    assert_eq!(count("msg_sent", r#"grpc_method="Watch",grpc_service="etcd"#), 1.0);
-    wait_until("the watch counts as canceled", || {
-        count("handled", r#"grpc_code="Canceled",grpc_method="Watch",grpc_service="etcd"#) == 1.0
-    });
+    for (name, labels, count) in [
+        ("started", r#"grpc_method="Put""#, 2.0),
+        ("handled", r#"grpc_code="OK",grpc_method="Put""#, 1.0),
+        ("handled", r#"grpc_code="InvalidArgument",grpc_method="Put""#, 1.0),
+        ("handled", r#"grpc_code="Canceled",grpc_method="Watch",grpc_service="etcd"#, 1.0),
+        ("msg_received", r#"grpc_method="Watch",grpc_service="etcd"#, 1.0),
+        ("msg_sent", r#"grpc_method="Watch",grpc_service="etcd"#, 1.0),
+    ] {
+        wait_for_metric(&member, &format!("grpc_server_{name}_total{{{labels}"), count);
+    }
 }
 
 #[test]
@@ -171,12 +172,15 @@ fn streams_that_require_a_leader_are_cut_off_and_refused_without_one() {
     let mut cluster = Cluster::started(&options).unwrap();
     let endpoint = cluster.members()[0].endpoint();
     let request = create_watch("a");
-    let mut watch =
-        Exchange::send(&endpoint, "POST /v3/watch", &REQUIRE_LEADER, request.as_bytes());
-    assert_eq!(watch.head().status, 200);
-    assert_eq!(watch.json()["result"]["created"], true);
+    // With these timeouts, a busy machine causes elections.
+    let mut watch = poll::until("a watch is created", || {
+        let mut watch =
+            Exchange::send(&endpoint, "POST /v3/watch", &REQUIRE_LEADER, request.as_bytes());
+        (watch.head().status == 200 && watch.json()["result"]["created"] == true).then_some(watch)
+    });
     cluster.member(1).kill().unwrap();
     assert_eq!(watch.json()["error"]["message"], "etcdserver: no leader");
+    wait_for_metric(&endpoint, "etcd_server_has_leader ", 0.0);
     for path in ["/v3/watch", "/v3/lease/keepalive", "/v3/election/observe"] {
         let (status, response) = post(&endpoint, path, &REQUIRE_LEADER, "{}");
         assert_eq!((status, &response["error"]["grpc_code"]), (503, &json!(14)), "{path}");

@@ -1,5 +1,6 @@
 //! The gateway over WebSocket.
 
+use std::io::Write;
 use std::net::TcpStream;
 
 use http::{HeaderName, HeaderValue};
@@ -9,10 +10,10 @@ use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::{self, Message, WebSocket};
 
 use super::streams::create_watch;
-use e2e::Member;
 use e2e::gateway_client::{
-    Exchange, base64, call, connect, enable_auth, metric, put, root_token, start, wait_until,
+    Exchange, base64, call, connect, enable_auth, put, root_token, start, wait_for_metric,
 };
+use e2e::{Member, allow_closed};
 
 struct Socket(WebSocket<TcpStream>);
 
@@ -125,8 +126,7 @@ fn closing_the_socket_cancels_the_watch() {
             assert!(watch.0.read().unwrap().is_close());
         }
         drop(watch);
-        let watchers = || metric(&member, "etcd_debugging_mvcc_watcher_total ");
-        wait_until("the watcher is removed", || watchers() == 0.0);
+        wait_for_metric(&member, "etcd_debugging_mvcc_watcher_total ", 0.0);
     }
 }
 
@@ -134,8 +134,13 @@ fn closing_the_socket_cancels_the_watch() {
 fn an_oversized_message_closes_the_socket() {
     let member = start("gateway-ws-size", &["--max-request-bytes=10000"]);
     let mut socket = Socket::open(&member, "/v3/kv/put", &[]);
-    socket.send(&json!({ "key": base64("a"), "value": base64(vec![0; 1 << 20]) }).to_string());
+    let put = json!({ "key": base64("a"), "value": base64(vec![0; 1 << 20]) }).to_string();
+    // The header of a text frame with a 64-bit length and a mask of zeros. The server rejects the
+    // length and closes, so a payload that is sent at once would race with a reset.
+    let header = [&[0x81, 0xff][..], &(put.len() as u64).to_be_bytes(), &[0; 4]].concat();
+    socket.0.get_mut().write_all(&header).unwrap();
     assert_eq!(socket.close_code(), CloseCode::Size);
+    allow_closed(socket.0.get_mut().write_all(put.as_bytes()));
     assert_eq!(call(&member, "/v3/kv/range", &json!({ "key": base64("a") }))["count"], Value::Null);
 }
 

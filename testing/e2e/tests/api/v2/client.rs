@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::time::Duration;
 
-use e2e::gateway_client::{TIMEOUT, base64, wait_until};
+use e2e::gateway_client::base64;
 use e2e::http_client::HttpClient;
 use e2e::{Member, server_under_test};
+use harness::poll::{self, DEADLINE};
 use harness::{http_get, reference};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
@@ -74,16 +74,11 @@ impl Client {
 
     /// Repeats a request until its JSON meets a condition.
     pub async fn poll(&self, request: &str, condition: impl Fn(&Value) -> bool) -> Value {
-        let polling = async {
-            loop {
-                let json = self.send(request).await.json();
-                if condition(&json) {
-                    return json;
-                }
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
-        };
-        tokio::time::timeout(TIMEOUT, polling).await.expect(request)
+        poll::until_async(request, async || {
+            let json = self.send(request).await.json();
+            if condition(&json) { Ok(json) } else { Err(json) }
+        })
+        .await
     }
 }
 
@@ -96,7 +91,7 @@ impl Pending {
                 && last.is_some_and(|last| String::from_utf8_lossy(body).contains(last))
         };
         while !is_complete(&body) {
-            let frame = tokio::time::timeout(TIMEOUT, self.body.frame()).await.expect("more data");
+            let frame = tokio::time::timeout(DEADLINE, self.body.frame()).await.expect("more data");
             let Some(frame) = frame else { break };
             body.extend(frame.unwrap().into_data().unwrap());
         }
@@ -123,7 +118,7 @@ impl Reply {
 pub fn start(program: PathBuf, flags: &[&str]) -> (Member, Client) {
     let flags = [&["--enable-v2", "--unsafe-no-fsync", "--bcrypt-cost=4"], flags].concat();
     let member = Member::started("v2", program, &flags);
-    wait_until("the cluster has a version", || {
+    poll::until("the cluster has a version", || {
         http_get(member.client_port(), "/version").unwrap().body.contains("3.5.0")
     });
     let client = Client::new(&member.endpoint());

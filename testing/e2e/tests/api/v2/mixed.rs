@@ -15,13 +15,8 @@ use super::client::Client;
 #[ignore = "full tier: restarts a mixed cluster several times"]
 fn v2_data_crosses_snapshots_and_swaps() {
     let (go, tested) = (reference().unwrap().program("etcd"), server_under_test());
-    // The long timeout keeps a busy machine from moving the leader.
-    let flags = [
-        "--enable-v2",
-        "--snapshot-count=5",
-        "--strict-reconfig-check=false",
-        "--election-timeout=5000",
-    ];
+    let flags =
+        ["--enable-v2", "--snapshot-count=5", "--strict-reconfig-check=false", e2e::STABLE_LEADER];
     let options = ClusterOptions {
         programs: vec![go.clone()],
         arguments: flags.map(str::to_owned).into(),

@@ -1,6 +1,6 @@
 //! Routing, expiry, limits, members and statistics.
 
-use e2e::gateway_client::{enable_auth, metric};
+use e2e::gateway_client::{enable_auth, wait_for_metric};
 use e2e::{Member, require_oxetcd, runtime, server_under_test};
 use harness::Port;
 use serde_json::{Value, json};
@@ -103,7 +103,7 @@ fn a_wait_sees_an_expiry_but_not_a_refresh() {
     for series in
         [r#"received_total{method="PUT"}"#, r#"successful_duration_seconds_count{method="PUT"}"#]
     {
-        assert_eq!(metric(&member, &format!("etcd_http_{series}")), 2.0);
+        wait_for_metric(&member, &format!("etcd_http_{series}"), 2.0);
     }
 }
 

@@ -7,12 +7,9 @@ mod v3;
 
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
-use client::Client;
+use harness::poll::{self, DEADLINE};
 use harness::{Cluster, ClusterOptions, Finished, LogLine, Member, Network};
-
-const DEADLINE: Duration = Duration::from_secs(30);
 
 /// Stopped members that have `flags` and no `--initial-cluster`.
 fn members(programs: Vec<PathBuf>, flags: &[String]) -> Cluster {
@@ -52,10 +49,9 @@ fn form_three(cluster: &mut Cluster) {
     (0..3).for_each(|position| cluster.member(position).wait_ready().unwrap());
     let endpoints = cluster.endpoints();
     e2e::runtime().block_on(async {
-        let connect = async |at: usize| {
-            Client::connect([&endpoints[at]]).await.unwrap().with_timeout(DEADLINE)
-        };
-        connect(0).await.put("formed", "yes").await.unwrap();
+        let connect = async |at: usize| e2e::connect(vec![endpoints[at].clone()]).await;
+        let first = connect(0).await;
+        poll::until_async("a put succeeds", async || first.put("formed", "yes").await).await;
         for position in 0..3 {
             let client = connect(position).await;
             assert_eq!(client.get("formed").await.unwrap().kvs[0].value, "yes");
@@ -73,11 +69,7 @@ fn mentions(line: &LogLine, text: &str) -> bool {
 
 /// Waits until a message or an error in the member's log contains `text`.
 fn wait_for_log(member: &Member, text: &str) {
-    let start = Instant::now();
-    while !member.log().iter().any(|line| mentions(line, text)) {
-        assert!(start.elapsed() < DEADLINE, "no {text:?} in {:#?}", member.log());
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    poll::until(text, || member.log().iter().any(|line| mentions(line, text)));
 }
 
 /// Starts a member with extra flags. It must exit with code 1 and log `text`. oxetcd must also

@@ -17,7 +17,7 @@ fn v2_service() -> Cluster {
 fn set(service: &Cluster, key: &str, value: &str) {
     let mut command = Command::new(reference().unwrap().program("etcdctl"));
     command.env("ETCDCTL_API", "2").arg(format!("--endpoints=http://{}", service.endpoints()[0]));
-    command.args(["set", key, value]);
+    command.args(["--timeout=30s", "--total-timeout=30s", "set", key, value]);
     let finished = run(command);
     assert_eq!(finished.code, 0, "{}", finished.err());
 }

@@ -1,6 +1,5 @@
 //! v3 discovery.
 
-use client::Client;
 use e2e::server_under_test;
 use harness::pki::{Ca, Profile};
 use harness::{Cluster, Port, http_get_at};
@@ -11,14 +10,14 @@ const PASSWORD: &str = "hunter2";
 
 fn set_size(service: &Cluster, token: &str, size: &str) {
     e2e::runtime().block_on(async {
-        let client = Client::connect(service.endpoints()).await.unwrap();
+        let client = e2e::connect(service.endpoints()).await;
         client.put(format!("/_etcd/registry/{token}/_config/size"), size).await.unwrap();
     });
 }
 
 fn enable_auth(service: &Cluster) {
     e2e::runtime().block_on(async {
-        let client = Client::connect(service.endpoints()).await.unwrap();
+        let client = e2e::connect(service.endpoints()).await;
         client.user_add("root", PASSWORD).await.unwrap();
         client.user_grant_role("root", "root").await.unwrap();
         client.auth_enable().await.unwrap();

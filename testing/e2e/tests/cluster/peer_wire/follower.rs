@@ -5,11 +5,10 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use env::{RealClock, RealDisk};
-use harness::{Port, reference};
+use harness::{Port, poll, reference};
 use http::{Request, Response};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -23,9 +22,6 @@ use telemetry::Registry;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use types::MemberId;
-
-/// The timeout of every wait.
-pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running follower.
 pub struct Follower {
@@ -190,22 +186,13 @@ impl Follower {
 
     /// Waits until the state satisfies `condition`.
     pub fn wait_until(&self, what: &str, condition: impl Fn(&State) -> bool) {
-        wait_until(what, || condition(&self.state.lock().unwrap()));
+        poll::until(what, || condition(&self.state.lock().unwrap()));
     }
 }
 
 impl Drop for Follower {
     fn drop(&mut self) {
         self.transport.stop();
-    }
-}
-
-/// Waits until `condition` holds.
-pub fn wait_until(what: &str, condition: impl Fn() -> bool) {
-    let start = Instant::now();
-    while !condition() {
-        assert!(start.elapsed() < TIMEOUT, "timed out after {TIMEOUT:?} waiting until {what}");
-        std::thread::sleep(Duration::from_millis(10));
     }
 }
 

@@ -6,7 +6,9 @@ use std::io::Cursor;
 use std::process::Command;
 
 use bytes::Bytes;
-use follower::{Follower, TIMEOUT, wait_until};
+use e2e::{ETCDCTL_TIMEOUTS, STABLE_LEADER};
+use follower::Follower;
+use harness::poll::{self, DEADLINE};
 use harness::{Cluster, ClusterOptions, Network, Port, Run, http_get_at, reference, run};
 use peer::SnapshotOutcome;
 use proto::raftpb::{ConfState, Message, MessageType, Snapshot, SnapshotMetadata};
@@ -15,7 +17,11 @@ use proto::raftpb::{ConfState, Message, MessageType, Snapshot, SnapshotMetadata}
 fn cluster_with_follower(count: usize, arguments: &[&str]) -> (Cluster, Port, String) {
     let options = ClusterOptions {
         programs: vec![reference().unwrap().program("etcd"); count],
-        arguments: arguments.iter().map(|&argument| argument.to_owned()).collect(),
+        arguments: arguments
+            .iter()
+            .chain([&STABLE_LEADER])
+            .map(|&argument| argument.to_owned())
+            .collect(),
         network: Network::Loopback,
     };
     let mut cluster = Cluster::new(&options).unwrap();
@@ -29,8 +35,14 @@ fn cluster_with_follower(count: usize, arguments: &[&str]) -> (Cluster, Port, St
 
 fn put(cluster: &Cluster, key: &str, value: &str) {
     let mut command = Command::new(reference().unwrap().program("etcdctl"));
-    command.args(["--endpoints", &cluster.endpoints()[0], "put", key, value]);
-    let done = run(Run { command, stdin: Vec::new(), deadline: TIMEOUT }).unwrap();
+    command.args(ETCDCTL_TIMEOUTS).args([
+        "--endpoints",
+        &cluster.endpoints()[0],
+        "put",
+        key,
+        value,
+    ]);
+    let done = run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap();
     assert_eq!(done.out(), "OK\n", "{}", done.err());
 }
 
@@ -83,12 +95,12 @@ fn an_oxetcd_follower_serves_a_go_leader_without_a_warning() {
     let metrics = || http_get_at(cluster.members()[0].address.client, "/metrics").unwrap().body;
     let kept_alive = "etcd_network_peer_received_bytes_total{From=\"0\"}";
     let bytes = || value_of(&metrics(), kept_alive).unwrap_or(0.0);
-    wait_until("links are kept alive", || bytes() >= 4.0 * 2.0 * 30.0);
+    poll::until("links are kept alive", || bytes() >= 4.0 * 2.0 * 30.0);
     let counted = || value_of(&follower.registry.render(), kept_alive).unwrap_or(0.0);
-    wait_until("oxetcd counts the heartbeats too", || counted() >= 4.0 * 2.0 * 20.0);
+    poll::until("oxetcd counts the heartbeats too", || counted() >= 4.0 * 2.0 * 20.0);
     let probed = format!("etcd_network_peer_round_trip_time_seconds_count{{To=\"{leader}\"}}");
     let probe_count = || value_of(&follower.registry.render(), &probed);
-    wait_until("probe results are recorded", || probe_count().is_some_and(|count| count >= 2.0));
+    poll::until("probe results are recorded", || probe_count().is_some_and(|count| count >= 2.0));
     put(&cluster, "late", "late");
     let state = follower.state.lock().unwrap();
     for kind in ["msgapp", "message"] {
@@ -180,12 +192,18 @@ fn a_removed_follower_is_notified() {
     follower.leader();
     let mut command = Command::new(reference().unwrap().program("etcdctl"));
     let oxetcd = follower.ids["oxetcd"].to_string();
-    command.args(["--endpoints", &cluster.endpoints()[0], "member", "remove", &oxetcd]);
+    command.args(ETCDCTL_TIMEOUTS).args([
+        "--endpoints",
+        &cluster.endpoints()[0],
+        "member",
+        "remove",
+        &oxetcd,
+    ]);
     // Go rejects membership changes until its peer connections are 5 s old.
-    wait_until("the member is removed", || {
+    poll::until("the member is removed", || {
         let mut again = Command::new(command.get_program());
         again.args(command.get_args());
-        run(Run { command: again, stdin: Vec::new(), deadline: TIMEOUT }).unwrap().code == 0
+        run(Run { command: again, stdin: Vec::new(), deadline: DEADLINE }).unwrap().code == 0
     });
     follower.wait_until("the follower learns of its removal", |state| state.is_removed);
 }

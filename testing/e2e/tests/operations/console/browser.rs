@@ -1,10 +1,8 @@
 //! Drives the console in headless Chromium.
 
-use client::Client;
-use harness::{Cluster, ClusterOptions, Network};
-
-use super::webdriver::{Browser, ENTER, TAB, wait_until};
+use super::webdriver::{Browser, ENTER, TAB};
 use super::{PASSWORD, connect, enable_auth, member};
+use harness::poll;
 
 /// Text that would run a script or add an element wherever it was not escaped. It has no `/`, so
 /// that it is one level of a key.
@@ -30,12 +28,10 @@ async fn log_in(browser: &Browser, name: &str, password: &str) {
 async fn every_page_shows_a_cluster_of_three_members() {
     let browser = Browser::start().await;
     let programs = vec![harness::oxetcd().unwrap().join("etcd"); 3];
-    let arguments =
-        ["--enable-ui", "--warning-unary-request-duration=1us"].map(str::to_owned).into();
-    let options = ClusterOptions { programs, arguments, network: Network::Loopback };
-    let mut cluster = Cluster::started(&options).unwrap();
+    let flags = ["--enable-ui", "--warning-unary-request-duration=1us"];
+    let mut cluster = e2e::clusters::started(programs, &flags);
     let endpoint = cluster.endpoints().remove(0);
-    let client = Client::connect([endpoint.clone()]).await.unwrap();
+    let client = e2e::connect(vec![endpoint.clone()]).await;
     let pod = b"k8s\0\x0a\x09\x0a\x02v1\x12\x03Pod\x12\x02\xff\xfe";
     client.put("/registry/pods/default/web", pod).await.unwrap();
     for replicas in [1, 2] {
@@ -83,7 +79,7 @@ async fn every_page_shows_a_cluster_of_three_members() {
     browser.check_page("overview").await;
     cluster.member(2).kill().unwrap();
     let is_reported = async || browser.text(".finding code").await.contains("member-down");
-    wait_until("the page refreshes and reports the member", is_reported).await;
+    poll::until_async("the page refreshes and reports the member", is_reported).await;
     assert_ne!(browser.text("h1").await, "The cluster is healthy");
     let background = "getComputedStyle(document.body).backgroundColor";
     let light = browser.evaluate(background).await;

@@ -17,7 +17,7 @@ fn member(name: &str, flags: &[&str]) -> Member {
 }
 
 async fn connect(member: &Member) -> Client {
-    Client::connect([member.endpoint()]).await.unwrap()
+    e2e::connect(vec![member.endpoint()]).await
 }
 
 /// Stores four keys and enables auth. `user` may read `/app/mine/` and `/shared`, and may only

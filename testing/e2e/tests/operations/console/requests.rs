@@ -3,8 +3,8 @@
 use client::Client;
 use e2e::Member;
 use e2e::http_client::{HttpClient, connector};
-use harness::Port;
 use harness::pki::{Ca, Profile};
+use harness::{Port, poll};
 use http::{Method, Response};
 
 use super::{PASSWORD, connect, enable_auth, member};
@@ -192,7 +192,8 @@ async fn a_user_sees_only_readable_keys_and_only_root_sees_the_rest() {
         assert_eq!(alice.get(path).await.status(), 403, "{path}");
     }
 
-    let admin = Client::connect([member.endpoint()]).user("root", PASSWORD).await.unwrap();
+    let log_in = async || Client::connect([member.endpoint()]).user("root", PASSWORD).await;
+    let admin = poll::until_async("root logs in", log_in).await;
     admin.user_revoke_role("alice", "limited").await.unwrap();
     assert_eq!(alice.get("/ui/key?key=/app/mine/a").await.status(), 403);
     admin.user_delete("alice").await.unwrap();

@@ -5,11 +5,10 @@
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use e2e::http_client::HttpClient;
-use harness::{Folder, Namespaces, Port, Tool};
+use harness::{Folder, Namespaces, Port, Tool, poll};
 use http::Method;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::{Value, json};
@@ -17,8 +16,6 @@ use serde_json::{Value, json};
 /// WebDriver's codes for keys.
 pub const TAB: &str = "\u{e004}";
 pub const ENTER: &str = "\u{e007}";
-
-const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// A browser with one window, 1,280 pixels wide. Killed on drop.
 pub struct Browser {
@@ -51,7 +48,7 @@ impl Browser {
         let session = "/session".to_owned();
         let mut browser = Self { driver, client, session, _held: (port, folder, network) };
         let listens = async || browser.client.send(Method::GET, "/status", "").await.is_ok();
-        wait_until("chromedriver listens", listens).await;
+        poll::until_async("chromedriver listens", listens).await;
         let wanted =
             json!({ "goog:chromeOptions": options, "goog:loggingPrefs": { "browser": "ALL" } });
         let session = browser.post("", json!({ "capabilities": { "alwaysMatch": wanted } })).await;
@@ -122,7 +119,7 @@ impl Browser {
     }
 
     pub async fn wait_for(&self, condition: &str) {
-        wait_until(condition, async || self.evaluate(condition).await == true).await;
+        poll::until_async(condition, async || self.evaluate(condition).await == true).await;
     }
 
     pub async fn prefer_dark(&self) {
@@ -155,14 +152,6 @@ impl Drop for Browser {
     fn drop(&mut self) {
         let _ = kill_process_group(Pid::from_child(&self.driver), Signal::KILL);
         let _ = self.driver.wait();
-    }
-}
-
-pub async fn wait_until(what: &str, condition: impl AsyncFn() -> bool) {
-    let start = Instant::now();
-    while !condition().await {
-        assert!(start.elapsed() < WAIT_MAX, "timed out: {what}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
 

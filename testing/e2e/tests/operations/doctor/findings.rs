@@ -1,24 +1,29 @@
 //! Each finding of `doctor`, provoked on real servers.
 
-use e2e::clusters::wait_for_leader;
+use e2e::clusters::{started, stopped, wait_for_leader};
 use e2e::{Api, Member, runtime};
 use harness::pki::{self, Ca, Profile};
-use harness::{Cluster, ClusterOptions, LinkDelay, Namespaces, Network, Port, Proxy, Route};
+use harness::{Cluster, ClusterOptions, LinkDelay, Namespaces, Network, Port, Proxy, Route, poll};
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{cluster, connect, diagnose, etcdctl, finding, go, oxetcd, started, succeed, tool};
+use super::{connect, diagnose, etcdctl, etcdctl_may_time_out, finding, go, oxetcd, succeed, tool};
+
+/// For clusters that must have no finding: `slow-fsync` would report a busy disk for five minutes.
+const NO_FSYNC: &str = "--unsafe-no-fsync";
 
 #[test]
 fn healthy_cluster_then_elections_and_members_down() {
-    let mut cluster = started(vec![oxetcd(); 3], &[]);
+    let mut cluster = started(vec![oxetcd(); 3], &[NO_FSYNC]);
     let endpoints = cluster.endpoints();
-    let (code, report) = diagnose(&endpoints[0], "", &[]);
+    let (code, report) = poll::until("no check times out", || {
+        let (code, report) = diagnose(&endpoints[0], "", &[]);
+        if report["unchecked"] == serde_json::json!([]) { Ok((code, report)) } else { Err(report) }
+    });
     assert_eq!((code, &report["status"]), (0, &"healthy".into()));
-    assert_eq!(report["unchecked"].to_string(), "[]");
 
     runtime().block_on(async {
         for _ in 0..4 {
@@ -34,30 +39,36 @@ fn healthy_cluster_then_elections_and_members_down() {
     let all = endpoints.join(",");
     let (_, report) = diagnose(&all, "", &["member-down", "no-failure-tolerated"]);
     assert!(finding(&report, "member-down").contains("m3 (ID "), "{report}");
-    let text = etcdctl(&all, "doctor").out();
-    assert!(text.contains("WARNING member-down: A member is down.\n  - m3"), "{text}");
+    poll::until("the text names the member", || {
+        let text = etcdctl_may_time_out(&all, "doctor").out();
+        text.contains("WARNING member-down: A member is down.\n  - m3").then_some(()).ok_or(text)
+    });
 
     cluster.member(1).kill().unwrap();
     assert_eq!(diagnose(&all, "", &["no-leader", "member-down"]).0, 11);
     cluster.member(0).kill().unwrap();
-    assert_eq!(etcdctl(&all, "doctor --command-timeout=200ms").code, 2);
+    assert_eq!(etcdctl_may_time_out(&all, "doctor --command-timeout=200ms").code, 2);
 }
 
 #[test]
 fn go_member_is_version_skew_and_its_gaps_are_listed() {
     let cluster = started(vec![go(), oxetcd(), oxetcd()], &[]);
     succeed(&cluster.endpoints()[0], "put a 1");
-    let (_, report) = diagnose(&cluster.endpoints()[0], "", &["version-skew"]);
-    assert!(finding(&report, "version-skew").contains("m1: 3.5."), "{report}");
     let gap =
         r#"[{"reason":"Go etcd does not report this","what":"unadvertised listeners of m1"}]"#;
-    assert_eq!(report["unchecked"], gap.parse::<serde_json::Value>().unwrap());
+    let gap: serde_json::Value = gap.parse().unwrap();
+    let report = poll::until("no other check is missing", || {
+        let (_, report) = diagnose(&cluster.endpoints()[0], "", &["version-skew"]);
+        if report["unchecked"] == gap { Ok(report) } else { Err(report) }
+    });
+    assert!(finding(&report, "version-skew").contains("m1: 3.5."), "{report}");
+
     assert!(!report.to_string().contains("hash-mismatch"), "{report}");
 }
 
 #[test]
 fn members_restored_from_different_data_and_the_corrupt_alarm() {
-    let mut cluster = cluster(vec![oxetcd(); 3], &[]);
+    let mut cluster = stopped(vec![oxetcd(); 3], &[]);
     let folder = cluster.folder().display().to_string();
     for value in ["a", "b"] {
         let source = Member::started("source", oxetcd(), &[]);
@@ -90,7 +101,7 @@ fn members_restored_from_different_data_and_the_corrupt_alarm() {
 /// A learner, because the leader commits without it however slow the link between them is.
 #[test]
 fn delayed_link_makes_a_slow_peer_and_a_lagging_member() {
-    let mut cluster = cluster(vec![oxetcd()], &[]);
+    let mut cluster = stopped(vec![oxetcd()], &[]);
     let (port, delay) = (Port::take().unwrap(), Arc::new(LinkDelay::new(1)));
     let address = &mut cluster.member(0).address;
     address.advertised_peer = SocketAddr::from((Ipv4Addr::LOCALHOST, port.number()));
@@ -105,8 +116,10 @@ fn delayed_link_makes_a_slow_peer_and_a_lagging_member() {
     succeed(&endpoint, &format!("member add m2 --learner --peer-urls={url}"));
     delay.set(Duration::from_millis(200), Duration::ZERO);
     cluster.member(learner).spawn().unwrap();
-    let (_, report) = diagnose(&endpoint, "", &["slow-peer"]);
-    assert!(finding(&report, "slow-peer").contains("m2: a round trip to m1"), "{report}");
+    poll::until("m2 has measured the delay", || {
+        let text = finding(&diagnose(&endpoint, "", &["slow-peer"]).1, "slow-peer");
+        text.contains("m2: a round trip to m1").then_some(()).ok_or(text)
+    });
 
     delay.set(Duration::from_secs(600), Duration::ZERO);
     runtime().block_on(async {
@@ -148,6 +161,7 @@ fn expiring_certificate_is_found_through_tls_and_auth() {
         format!("--cert-file={}", issued.cert_file.display()),
         format!("--key-file={}", issued.key_file.display()),
         "--bcrypt-cost=4".to_owned(),
+        NO_FSYNC.to_owned(),
     ];
     member.start();
     let tls = format!("--cacert={}", ca.cert_file.display());
@@ -169,13 +183,13 @@ fn expiring_certificate_is_found_through_tls_and_auth() {
 
     // A second voter that never starts takes the quorum, and with it the means to log in.
     let (root, absent) = (format!("{tls} --user=root:r"), Port::take().unwrap());
-    etcdctl(&url, &format!("{root} member add absent --peer-urls={}", absent.url()));
+    etcdctl_may_time_out(&url, &format!("{root} member add absent --peer-urls={}", absent.url()));
     assert_eq!(diagnose(&url, &root, &["no-leader"]).0, 11);
 }
 
 #[test]
 fn wrong_client_url_is_unreachable_and_not_down() {
-    let (mut cluster, unused) = (cluster(vec![oxetcd(); 3], &[]), Port::take().unwrap());
+    let (mut cluster, unused) = (stopped(vec![oxetcd(); 3], &[NO_FSYNC]), Port::take().unwrap());
     cluster.member(2).options.arguments.push(format!("--advertise-client-urls={}", unused.url()));
     cluster.start().unwrap();
     let (_, report) = diagnose(&cluster.endpoints()[0], "", &["member-unreachable"]);

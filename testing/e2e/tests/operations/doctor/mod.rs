@@ -4,36 +4,16 @@ mod findings;
 mod history;
 mod space;
 
+use super::{go, oxetcd};
 use client::Client;
-use harness::{Cluster, ClusterOptions, Finished, Network, Run};
+use harness::poll::{self, DEADLINE};
+use harness::{Finished, Run};
 use serde_json::Value;
-use std::path::PathBuf;
 use std::process::Command;
-use std::time::{Duration, Instant};
-
-const DEADLINE: Duration = Duration::from_secs(90);
-
-fn oxetcd() -> PathBuf {
-    harness::oxetcd().unwrap().join("etcd")
-}
-
-fn go() -> PathBuf {
-    harness::reference().unwrap().program("etcd")
-}
-
-fn cluster(programs: Vec<PathBuf>, arguments: &[&str]) -> Cluster {
-    let arguments = arguments.iter().map(|&argument| argument.to_owned()).collect();
-    Cluster::new(&ClusterOptions { programs, arguments, network: Network::Loopback }).unwrap()
-}
-
-fn started(programs: Vec<PathBuf>, arguments: &[&str]) -> Cluster {
-    let mut cluster = cluster(programs, arguments);
-    cluster.start().unwrap();
-    cluster
-}
+use std::time::Duration;
 
 async fn connect(endpoint: &str) -> Client {
-    Client::connect([endpoint]).await.unwrap().with_timeout(DEADLINE)
+    e2e::connect(vec![endpoint.to_owned()]).await
 }
 
 /// Runs one of oxetcd's tools with the words of `line`.
@@ -44,6 +24,11 @@ fn tool(name: &str, line: &str) -> Finished {
 }
 
 fn etcdctl(endpoint: &str, line: &str) -> Finished {
+    etcdctl_may_time_out(endpoint, &format!("{line} {}", e2e::ETCDCTL_TIMEOUTS.join(" ")))
+}
+
+/// Keeps the default timeouts, for a command that may wait for a member that is down.
+fn etcdctl_may_time_out(endpoint: &str, line: &str) -> Finished {
     tool("etcdctl", &format!("--endpoints={endpoint} {line}"))
 }
 
@@ -64,19 +49,19 @@ fn json(endpoint: &str, line: &str) -> Value {
 /// exit code and the report. A busy machine may add findings of its own.
 #[track_caller]
 fn diagnose(endpoint: &str, flags: &str, expected: &[&str]) -> (i32, Value) {
-    let start = Instant::now();
-    loop {
-        let finished = etcdctl(endpoint, format!("doctor -w json {flags}").trim_end());
-        if let Ok(report) = serde_json::from_slice::<Value>(&finished.stdout) {
-            let findings = report["findings"].as_array().unwrap();
-            let has = |name: &&str| findings.iter().any(|finding| finding["name"] == *name);
-            if expected.iter().all(has) && findings.is_empty() == expected.is_empty() {
-                return (finished.code, report);
-            }
-        }
-        assert!(start.elapsed() < DEADLINE, "{expected:?}: {}{}", finished.out(), finished.err());
-        std::thread::sleep(Duration::from_millis(300));
-    }
+    let mut pause = Duration::ZERO;
+    poll::until(&format!("doctor finds {expected:?}"), || {
+        // Each attempt is a process that queries and hashes every member.
+        std::thread::sleep(std::mem::replace(&mut pause, Duration::from_millis(250)));
+        let finished = etcdctl_may_time_out(endpoint, format!("doctor -w json {flags}").trim_end());
+        let Ok(report) = serde_json::from_slice::<Value>(&finished.stdout) else {
+            return Err(finished.err());
+        };
+        let findings = report["findings"].as_array().unwrap();
+        let has = |name: &&str| findings.iter().any(|finding| finding["name"] == *name);
+        let fits = expected.iter().all(has) && findings.is_empty() == expected.is_empty();
+        fits.then_some((finished.code, report)).ok_or_else(|| finished.out())
+    })
 }
 
 /// A finding of a report, as JSON text.

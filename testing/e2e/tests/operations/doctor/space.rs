@@ -1,11 +1,13 @@
 //! `space` and `space reclaim` on clusters that are filled to NOSPACE.
 
 use client::EtcdError;
+use e2e::clusters::started;
 use e2e::runtime;
+use harness::poll;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::{connect, diagnose, etcdctl, go, json, oxetcd, started, succeed};
+use super::{connect, diagnose, etcdctl, go, json, oxetcd, succeed};
 
 const QUOTA: &str = "--quota-backend-bytes=4000000";
 
@@ -26,10 +28,7 @@ fn while_reading<T: Send>(endpoints: &[String], work: impl FnOnce() -> T + Send)
     let is_ready = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let worker = scope.spawn(|| {
-            let start = std::time::Instant::now();
-            while !is_ready.load(Ordering::Relaxed) && start.elapsed() < super::DEADLINE {
-                std::thread::sleep(std::time::Duration::from_millis(5));
-            }
+            poll::until("every member was read", || is_ready.load(Ordering::Relaxed));
             work()
         });
         runtime().block_on(async {

@@ -19,11 +19,8 @@ async fn writes_that_race_with_auth_changes_are_applied_once() {
     flags.push(format!("--listen-client-urls={},{}", plain.url(), https(&secure)));
     let member = Running::spawn(running::oxetcd(), &flags, plain, port()).ready();
     running::enable_auth(&member.channel().await).await;
-    let config = Config {
-        endpoints: vec![https(&secure)],
-        options: running::slow_dial_options(),
-        user: None,
-    };
+    let config =
+        Config { endpoints: vec![https(&secure)], options: e2e::dial_options(), user: None };
     let tls = Tls::load(running::tls_options(&ca.cert_file, &root)).unwrap();
     let client = Client::with_tls(config, tls).await.unwrap();
     let channel = client.channel().await.unwrap();

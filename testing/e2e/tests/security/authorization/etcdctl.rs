@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use harness::pki::{Ca, Profile};
+use harness::poll::DEADLINE;
 use harness::{Finished, Folder, Port, Run};
 
-use super::grpc::DEADLINE;
 use super::running::{self, Running, go_etcd, https, oxetcd, port};
 
 /// A server that requires client certificates. Commands run in `folder`, next to the certificates.

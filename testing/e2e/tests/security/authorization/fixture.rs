@@ -75,6 +75,8 @@ impl Fixture {
             flags.push(format!("--auth-token=jwt,sign-method=ES256,priv-key={key},ttl=1h"));
         }
         let running = Running::spawn(running::oxetcd(), &flags, client, peer).ready();
+        // Setting the version changes the database's hash.
+        e2e::clusters::wait_for_any_version(running.client.number());
         let mut channels = BTreeMap::from([(None, running.channel().await)]);
         running::enable_auth(&channels[&None]).await;
         let mut certificates = BTreeMap::new();

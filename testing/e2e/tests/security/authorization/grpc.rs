@@ -1,25 +1,20 @@
 //! Calls any RPC by its descriptor, with a request written as JSON.
 
 use std::sync::LazyLock;
-use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use bytes::{Buf as _, BufMut as _, Bytes};
-use client::Channel;
+use bytes::Bytes;
+use client::{BytesCodec, Channel};
+use harness::poll::DEADLINE;
 use prost::Message as _;
 use prost_reflect::{
     DescriptorPool, DynamicMessage, Kind, MessageDescriptor, MethodDescriptor, Value as Field,
 };
 use serde_json::Value;
 use tokio_stream::StreamExt as _;
-use tonic::Status;
-use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
 use super::identity::NO_MESSAGE;
-
-/// A request that takes longer fails the test.
-pub const DEADLINE: Duration = Duration::from_secs(60);
 
 static DESCRIPTORS: LazyLock<DescriptorPool> =
     LazyLock::new(|| DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).unwrap());
@@ -57,7 +52,7 @@ pub async fn call(
     let mut grpc = tonic::client::Grpc::new(channel.clone());
     let response = tokio::time::timeout(DEADLINE, async {
         grpc.ready().await.unwrap();
-        grpc.streaming(request, path.parse().unwrap(), Raw).await?.into_inner().message().await
+        grpc.streaming(request, path.parse().unwrap(), BytesCodec).await?.into_inner().message().await
     });
     let response = response.await.unwrap_or_else(|_| panic!("{name} timed out"));
     let response = response.map_err(|status| status.message().to_owned())?.ok_or(NO_MESSAGE)?;
@@ -106,42 +101,5 @@ pub fn to_gateway_json(kind: &Kind, value: &Value) -> Value {
         (Kind::Bytes, Value::String(text)) => BASE64.encode(text).into(),
         (_, Value::Number(number)) => number.to_string().into(),
         _ => value.clone(),
-    }
-}
-
-/// Passes encoded messages through.
-struct Raw;
-
-impl Codec for Raw {
-    type Encode = Bytes;
-    type Decode = Bytes;
-    type Encoder = Self;
-    type Decoder = Self;
-
-    fn encoder(&mut self) -> Self {
-        Self
-    }
-
-    fn decoder(&mut self) -> Self {
-        Self
-    }
-}
-
-impl Encoder for Raw {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn encode(&mut self, message: Bytes, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        buffer.put(message);
-        Ok(())
-    }
-}
-
-impl Decoder for Raw {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
-        Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
     }
 }

@@ -5,12 +5,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use client::TlsOptions;
 use env::{RealClock, RealDisk};
+use harness::poll::DEADLINE;
 use http_body_util::{BodyExt as _, Full};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-
-use super::grpc::DEADLINE;
 
 /// A status and a body.
 pub type Response = (u16, String);

@@ -13,9 +13,10 @@ use client::Channel;
 use env::{RealDisk, WallTime};
 use harness::Folder;
 use harness::pki::{self, Ca, KeyType, Profile, encode_pem};
+use harness::poll::DEADLINE;
 use rcgen::PublicKeyData as _;
 
-use super::grpc::{self, DEADLINE};
+use super::grpc;
 use super::running::{self, Running, enable_auth, go_etcd, login, oxetcd, port};
 
 const INVALID_TOKEN: &str = "etcdserver: invalid auth token";

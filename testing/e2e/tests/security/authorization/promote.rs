@@ -24,6 +24,7 @@ async fn follower_forwards_a_token_but_not_a_common_name() {
             format!("--listen-client-urls={},{}", client.url(), https(&tls_ports[position])),
             format!("--auth-token=jwt,sign-method=ES256,priv-key={}", key.display()),
             cluster.clone(),
+            e2e::STABLE_LEADER.to_owned(),
         ];
         Running::spawn(running::oxetcd(), &[&flags[..], &tls_flags].concat(), client, peer)
     };

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use client::{Channel, Options, Tls, TlsOptions};
+use client::{Channel, Tls, TlsOptions};
 use harness::pki::{Ca, Issued, Profile};
 use harness::{Folder, Port, Server, ServerOptions};
 use prost::Message;
@@ -60,13 +60,8 @@ impl Running {
     }
 
     pub async fn channel(&self) -> Channel {
-        client::connect(&self.client.url(), &slow_dial_options()).await.unwrap()
+        client::connect(&self.client.url(), &e2e::dial_options()).await.unwrap()
     }
-}
-
-/// Connection options for a busy machine.
-pub fn slow_dial_options() -> Options {
-    Options { dial_timeout: grpc::DEADLINE, ..Options::default() }
 }
 
 /// The flags of a client listener that takes users from certificates of `ca`.
@@ -90,7 +85,7 @@ pub fn tls_options(ca: &Path, certificate: &Issued) -> TlsOptions {
 }
 
 pub async fn tls_channel(port: &Port, options: TlsOptions) -> Channel {
-    client::connect_tls(&https(port), &slow_dial_options(), &Tls::load(options).unwrap())
+    client::connect_tls(&https(port), &e2e::dial_options(), &Tls::load(options).unwrap())
         .await
         .unwrap()
 }

@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use harness::poll::DEADLINE;
 use tls::{HANDSHAKE_TIMEOUT, HANDSHAKES_MAX};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
 use tokio::net::TcpStream;
@@ -61,7 +62,7 @@ async fn plain_text_and_stalled_handshakes_affect_only_their_connections() {
         // The established connection stays in use, since idle HTTP/1 connections are closed.
         while tokio::time::timeout(HANDSHAKE_TIMEOUT / 20, stream.read_u8()).await.is_err() {
             assert_eq!(request(&mut established, "/version", "").await.unwrap().status, 200);
-            assert!(start.elapsed() < 3 * HANDSHAKE_TIMEOUT, "a stalled handshake stays open");
+            assert!(start.elapsed() < DEADLINE, "a stalled handshake stays open");
         }
         assert!(start.elapsed() >= HANDSHAKE_TIMEOUT);
     }

@@ -1,16 +1,13 @@
 //! The server's TLS flags and listeners.
 
-use std::time::Duration;
-
 use harness::Port;
 use harness::pki::{Ca, KeyType, Profile};
+use harness::poll::{self, DEADLINE};
 use rustls::crypto::aws_lc_rs::cipher_suite;
 use tls::Version;
 
 use super::openssl_made::self_sign;
-use super::support::member::{
-    Member, go_etcd, https, oxetcd, start_cluster, wait_for_log, wait_until,
-};
+use super::support::member::{Member, go_etcd, https, oxetcd, start_cluster, wait_for_log};
 use super::support::raw::{self, RawClient};
 use super::support::{Pki, VERSIONS, assert_contains, read_pem};
 
@@ -40,7 +37,7 @@ fn bad_file_stops_the_start_with_its_name_and_the_reason() {
         let member = Member::secured(&pki, &format!("{flag}-{file}"), oxetcd());
         let member = member.file(flag, &pki.path(file));
         let mut server = member.spawn();
-        assert_ne!(server.wait(Duration::from_secs(30)).unwrap().expect(flag).code, 0);
+        assert_ne!(server.wait(DEADLINE).unwrap().expect(flag).code, 0);
         let log = server.log();
         let path = pki.path(file).display().to_string();
         assert!(log.lines().any(|line| line.contains(reason) && line.contains(&path)), "{log}");
@@ -115,7 +112,7 @@ async fn allow_list_revocation_version_and_suite_flags_act() {
     // The gRPC-only listener enforces the list too.
     let _stream = tls12(&revoked).dial(member.port()).await;
     let count = || server.log().matches(" revoked\"").count();
-    wait_until("three revocations", || count() == 3).await;
+    poll::until_async("three revocations", async || count() == 3).await;
 }
 
 #[tokio::test]
@@ -181,7 +178,9 @@ async fn auto_tls_members_pair_with_go_and_reuse_its_files() {
     for (member, expected) in members.iter().zip([&before[0], &before[2]]) {
         let mut stream = RawClient::anonymous().dial(member.port()).await.unwrap();
         assert_eq!(*stream.get_ref().1.peer_certificates().unwrap()[0], **expected);
-        assert_eq!(raw::request(&mut stream, "/v3/kv/put", PUT).await.unwrap().status, 200);
+        let put =
+            async || raw::request(&mut stream, "/v3/kv/put", PUT).await.unwrap().status == 200;
+        poll::until_async("a put succeeds", put).await;
     }
 }
 
@@ -197,7 +196,9 @@ fn p521_peers_authenticate_each_other_with_go_in_both_versions() {
         let oxetcd_member = Member::secured(&pki, "b", oxetcd()).flag(flag);
         let mut members = [Member::secured(&pki, "a", go_etcd()), oxetcd_member];
         let servers = start_cluster(&mut members);
-        assert_eq!(members[1].etcdctl(&pki, "server", "put k v").out(), "OK\n");
+        poll::until("a put succeeds", || {
+            members[1].etcdctl(&pki, "server", "put k v").out() == "OK\n"
+        });
         for server in &servers {
             assert!(!server.log().contains("\"error\":\"tls:"), "{}", server.log());
         }
@@ -220,5 +221,5 @@ fn expiry_of_leaf_and_ca_is_a_metric_and_a_warning() {
         let expiry: f64 = line.rsplit(' ').next().unwrap().parse().unwrap();
         assert_eq!(((expiry - now) / 86_400.0).round(), days, "{line}");
     }
-    assert_contains(&server.log(), "certificate expires soon");
+    poll::until("a warning", || server.log().contains("certificate expires soon"));
 }

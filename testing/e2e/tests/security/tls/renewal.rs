@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use harness::pki::{Ca, Issued, Profile};
+use harness::poll;
 use tls::{Connector, Options, Protocol};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
 use super::listeners::PUT;
-use super::support::member::{Member, oxetcd, start_cluster, wait_until};
+use super::support::member::{Member, oxetcd, start_cluster};
 use super::support::raw::{RawClient, request};
 use super::support::{Pki, load, read_pem};
 
@@ -54,7 +55,7 @@ impl Load {
     async fn wait_for_progress(&self) {
         for (task, count) in &self.writers {
             let target = count.load(Ordering::Relaxed) + 5;
-            wait_until("writes", || {
+            poll::until_async("writes", async || {
                 assert!(!task.is_finished(), "a write failed");
                 count.load(Ordering::Relaxed) >= target
             })
@@ -97,7 +98,7 @@ async fn renewal_rotation_and_revocation_take_effect_under_load() {
     let crl = pki.ca.revoke("list", &[]).unwrap();
     let mut members = ["a", "b", "c"].map(|name| {
         let member = Member::secured(&pki, name, oxetcd()).flag("--client-cert-auth");
-        member.file("client-crl-file", &crl).file("peer-crl-file", &crl)
+        member.file("client-crl-file", &crl).file("peer-crl-file", &crl).flag(e2e::STABLE_LEADER)
     });
     let mut servers = start_cluster(&mut members);
     let old_client = RawClient::of(&pki.client);

@@ -5,12 +5,11 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
 use e2e::{Member, script, server_under_test};
+use harness::poll::{self, DEADLINE};
 use harness::reference;
 
-const DEADLINE: Duration = Duration::from_secs(30);
 const READY: &str = "ready to serve client requests";
 
 fn both_servers() -> [PathBuf; 2] {
@@ -39,13 +38,11 @@ fn a_full_log_is_rotated_like_go_etcd() {
         fs::write(&old, "old").unwrap();
         member.options.arguments.push(format!("--log-outputs={},stderr", log.display()));
         member.start();
-        let start = Instant::now();
-        while masked_names(&folder) != ["etcd-0000-00-00T00-00-00.000.log.gz", "etcd.log"]
-            || old.with_extension("log.gz").exists()
-        {
-            assert!(start.elapsed() < DEADLINE, "{:?}", masked_names(&folder));
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        poll::until("the log is rotated", || {
+            let names = masked_names(&folder);
+            let is_rotated = names == ["etcd-0000-00-00T00-00-00.000.log.gz", "etcd.log"];
+            (is_rotated && !old.with_extension("log.gz").exists()).then_some(()).ok_or(names)
+        });
         let text = fs::read_to_string(&log).unwrap();
         assert!(text.starts_with('{') && text.contains(READY), "{text}");
         assert!(member.server().log().contains(READY));
@@ -58,14 +55,21 @@ fn repeated_lines_are_sampled() {
     let member = Member::started("sampling", server_under_test(), &["--host-whitelist=127.0.0.1"]);
     let request = "GET /version HTTP/1.1\r\nHost: other\r\n";
     let requests = format!("{request}\r\n").repeat(REQUESTS - 1);
-    let mut stream = TcpStream::connect(member.endpoint()).unwrap();
-    stream.set_read_timeout(Some(DEADLINE)).unwrap();
-    stream.write_all(format!("{requests}{request}Connection: close\r\n\r\n").as_bytes()).unwrap();
-    let mut responses = String::new();
-    stream.read_to_string(&mut responses).unwrap();
-    assert_eq!(responses.matches("HTTP/1.1 421").count(), REQUESTS);
-    let logged = member.server().log().matches("rejecting HTTP request").count();
-    assert!((100..REQUESTS).contains(&logged), "{logged}");
+    let count = || member.server().log().matches("rejecting HTTP request").count();
+    // Sampling begins at 100 lines in a second, which a busy machine may not reach in every round.
+    poll::until("lines are dropped", || {
+        let before = count();
+        let mut stream = TcpStream::connect(member.endpoint()).unwrap();
+        stream.set_read_timeout(Some(DEADLINE)).unwrap();
+        stream
+            .write_all(format!("{requests}{request}Connection: close\r\n\r\n").as_bytes())
+            .unwrap();
+        let mut responses = String::new();
+        stream.read_to_string(&mut responses).unwrap();
+        assert_eq!(responses.matches("HTTP/1.1 421").count(), REQUESTS);
+        assert!(count() >= 100, "{}", count());
+        count() - before < REQUESTS
+    });
 }
 
 /// The fields of a journal entry, apart from `PACKAGE`, whose values are each server's own.

@@ -1,11 +1,10 @@
 //! `--enable-pprof`.
 
 use std::io::{Read, Write};
-use std::time::Duration;
 
 use e2e::http_client::HttpClient;
 use e2e::{Member, server_under_test};
-use harness::{Port, http_get};
+use harness::{Port, http_get, poll};
 use http::Method;
 
 fn client(member: &Member) -> HttpClient {
@@ -55,27 +54,21 @@ async fn one_profile_runs_at_a_time_and_names_the_busy_functions() {
     assert_eq!(refused.status(), 500);
     assert_eq!(refused.body(), "Could not enable CPU profiling: cpu profiling already in use\n");
 
-    let next_profile = async {
-        loop {
-            let reply = profile(1).await;
-            if reply.status() == 200 {
-                break reply.into_body();
-            }
-        }
-    };
+    // On a busy machine, a second may pass without a sample.
+    let next_profile = poll::until_async("a profile has samples", async || {
+        let reply = Some(profile(1).await).filter(|reply| reply.status() == 200)?;
+        let mut decoded = Vec::new();
+        flate2::read::GzDecoder::new(&**reply.body()).read_to_end(&mut decoded).unwrap();
+        let strings = String::from_utf8_lossy(&decoded).into_owned();
+        strings.contains("tokio::runtime::").then_some(strings)
+    });
     let load = async {
         loop {
             api.revision().await;
         }
     };
-    let compressed = tokio::select! {
-        compressed = tokio::time::timeout(Duration::from_mins(1), next_profile) => compressed.unwrap(),
-        never = load => never,
-    };
-    let mut profile = Vec::new();
-    flate2::read::GzDecoder::new(&*compressed).read_to_end(&mut profile).unwrap();
-    let strings = String::from_utf8_lossy(&profile);
-    assert!(strings.contains("nanoseconds") && strings.contains("tokio::runtime::"), "{strings}");
+    let strings = tokio::select! { strings = next_profile => strings, never = load => never };
+    assert!(strings.contains("nanoseconds"), "{strings}");
     assert!(!strings.contains("perf_signal_handler"), "{strings}");
     api.put(b"still", b"serving").await.unwrap();
 }

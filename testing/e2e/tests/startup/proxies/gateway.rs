@@ -4,13 +4,14 @@ use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 
 use e2e::server_under_test;
+use harness::poll::DEADLINE;
 use harness::{Folder, Port, reference};
 
-use super::{Process, WAIT_MAX, address, ports};
+use super::{Process, address, ports};
 
 fn connect(gateway: &Port) -> TcpStream {
     let client = TcpStream::connect(address(gateway)).unwrap();
-    client.set_read_timeout(Some(WAIT_MAX)).unwrap();
+    client.set_read_timeout(Some(DEADLINE)).unwrap();
     client
 }
 

@@ -7,12 +7,8 @@ use std::fs::File;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
-use std::time::{Duration, Instant};
 
-use harness::Port;
-
-/// How long a condition may take to come true.
-const WAIT_MAX: Duration = Duration::from_secs(30);
+use harness::{Port, poll};
 
 /// A process with an arbitrary command line. Killed on drop.
 struct Process {
@@ -36,17 +32,11 @@ impl Process {
     }
 
     #[track_caller]
-    fn wait_until(&self, mut condition: impl FnMut() -> bool) {
-        let started = Instant::now();
-        while !condition() {
-            assert!(started.elapsed() < WAIT_MAX, "timed out; the log:\n{}", self.log());
-            std::thread::sleep(Duration::from_millis(20));
-        }
-    }
-
-    #[track_caller]
     fn wait_for_log(&self, text: &str) {
-        self.wait_until(|| self.log().contains(text));
+        poll::until(text, || {
+            let log = self.log();
+            log.contains(text).then_some(()).ok_or(log)
+        });
     }
 
     /// Asserts that the process logs `text` and exits with code 1.

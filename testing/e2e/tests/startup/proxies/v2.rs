@@ -6,7 +6,7 @@ use std::path::Path;
 use e2e::http_client::{HttpClient, connector};
 use e2e::{runtime, server_under_test};
 use harness::pki::{Ca, Profile};
-use harness::{Folder, Port, reference};
+use harness::{Folder, Port, poll, reference};
 use http_body_util::BodyExt;
 
 use super::{Process, address, ports};
@@ -28,6 +28,7 @@ fn go_member(folder: &Path, ports: &[Port; 2]) -> Process {
     let line = format!("{} --enable-v2", member_flags("go", "http", ports));
     let member = Process::spawn(&reference().unwrap().program("etcd"), folder, "go", &line);
     member.wait_for_log(SERVING);
+    e2e::clusters::wait_for_any_version(ports[0].number());
     member
 }
 
@@ -102,14 +103,16 @@ fn waits_are_streamed_and_the_proxy_recovers_after_an_outage() {
     let (folder, member_ports, [listen]) = (folder.path(), ports(), ports());
     let flags = format!("--proxy=on --initial-cluster=go={}", member_ports[1].url());
     let flags = format!("{flags} --proxy-failure-wait=1000");
-    let proxy = proxy(&server_under_test(), folder, "proxy", &listen, &flags);
+    let _proxy = proxy(&server_under_test(), folder, "proxy", &listen, &flags);
     let client = client(&listen);
     let (status, _, body) = send(&client, "GET /v2/keys/a");
     let unavailable = r#"{"message":"httpproxy: zero endpoints currently available"}"#;
     assert_eq!((status, body.as_str()), (503, unavailable));
 
     let member = go_member(folder, &member_ports);
-    proxy.wait_until(|| send(&client, "PUT /v2/keys/a value=1").0 == 201);
+    poll::until("the proxy reaches the member", || {
+        send(&client, "PUT /v2/keys/a value=1").0 == 201
+    });
     let event = runtime().block_on(async {
         let wait = client.open(http::Method::GET, "/v2/keys/a?wait=true", "").await.unwrap();
         client.send(http::Method::PUT, "/v2/keys/a", "value=2").await.unwrap();
@@ -120,7 +123,9 @@ fn waits_are_streamed_and_the_proxy_recovers_after_an_outage() {
     drop(member);
     assert!([502, 503].contains(&send(&client, "GET /v2/keys/a").0));
     let _member = go_member(folder, &member_ports);
-    proxy.wait_until(|| send(&client, "GET /v2/keys/a").2.contains(r#""value":"2""#));
+    poll::until("the proxy reaches the member", || {
+        send(&client, "GET /v2/keys/a").2.contains(r#""value":"2""#)
+    });
 }
 
 #[test]
@@ -145,13 +150,13 @@ fn tls_is_used_on_both_sides() {
     let secure = proxy(&program, folder, "secure", &listen, &flags);
     let https =
         |identity| HttpClient::new(address(&listen), Some(connector(&ca.cert_file, identity)));
-    assert_eq!(send(&https(Some(&issued)), "GET /version").0, 200);
+    poll::until("the proxy serves", || send(&https(Some(&issued)), "GET /version").0 == 200);
     assert!(runtime().block_on(https(None).send(http::Method::GET, "/version", "")).is_err());
     drop(secure);
 
     // Without a client certificate, the peer's settings apply to the client URLs too.
     let _plain = proxy(&program, folder, "plain", &listen, &format!("{cluster} {peer_tls}"));
-    assert_eq!(send(&client(&listen), "GET /version").0, 200);
+    poll::until("the proxy serves", || send(&client(&listen), "GET /version").0 == 200);
     let _untrusting = proxy(&program, folder, "untrusting", &untrusting, &cluster);
     assert_eq!(send(&client(&untrusting), "GET /version").0, 503);
 }
@@ -179,7 +184,9 @@ fn a_fourth_member_falls_back_to_a_proxy_and_restarts_as_one() {
     assert!(fourth.log().contains("discovery cluster is full, falling back to proxy"));
     assert!(!folder.join("m3/member").exists());
     let client = client(&member_ports[3][0]);
-    assert_eq!(send(&client, r#"POST /v3/kv/put {"key":"YQ==","value":"Yg=="}"#).0, 200);
+    poll::until("a put succeeds", || {
+        send(&client, r#"POST /v3/kv/put {"key":"YQ==","value":"Yg=="}"#).0 == 200
+    });
 
     // The data directory alone selects the mode and names the cluster.
     drop((fourth, service));
@@ -187,7 +194,9 @@ fn a_fourth_member_falls_back_to_a_proxy_and_restarts_as_one() {
         let fourth = start(3, flags);
         fourth.wait_for_log(LISTENING);
         assert!(fourth.log().contains("proxy using peer URLS from cluster file"));
-        assert!(send(&client, r#"POST /v3/kv/range {"key":"YQ=="}"#).2.contains("Yg=="));
+        poll::until("the value is read", || {
+            send(&client, r#"POST /v3/kv/range {"key":"YQ=="}"#).2.contains("Yg==")
+        });
     }
 }
 

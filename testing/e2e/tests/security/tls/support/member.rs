@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
 
+use harness::poll::{self, DEADLINE};
 use harness::{Finished, Port, Run, Server, ServerOptions};
 
 use super::Pki;
@@ -94,10 +94,11 @@ impl Member {
         command
             .current_dir(pki.folder.path())
             .arg(format!("--endpoints={}", https(&self.client)))
-            .args(["--cacert=ca.crt", "--dial-timeout=30s", "--command-timeout=30s"])
+            .arg("--cacert=ca.crt")
+            .args(e2e::ETCDCTL_TIMEOUTS)
             .args([format!("--cert={identity}.crt"), format!("--key={identity}.key")])
             .args(arguments.split(' '));
-        harness::run(Run { command, stdin: Vec::new(), deadline: Duration::from_secs(60) }).unwrap()
+        harness::run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap()
     }
 }
 
@@ -113,14 +114,6 @@ pub fn start_cluster(members: &mut [Member]) -> Vec<Server> {
     servers
 }
 
-pub async fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !condition() {
-        assert!(start.elapsed() < Duration::from_secs(60), "timed out waiting for {what}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-}
-
 pub async fn wait_for_log(server: &Server, text: &str) {
-    wait_until(text, || server.log().contains(text)).await;
+    poll::until_async(text, async || server.log().contains(text)).await;
 }

@@ -231,7 +231,9 @@ struct ThreadLog;
 
 impl Write for ThreadLog {
     fn write(&mut self, line: &[u8]) -> std::io::Result<usize> {
-        LOG.with_borrow_mut(|log| log.push(String::from_utf8_lossy(line).into_owned()));
+        // The logger is global, so threads of other tests get here too, also while they exit.
+        let _ =
+            LOG.try_with(|log| log.borrow_mut().push(String::from_utf8_lossy(line).into_owned()));
         Ok(line.len())
     }
 

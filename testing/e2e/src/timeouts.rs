@@ -1,0 +1,22 @@
+//! Replacements for default timeouts that a busy machine can exceed.
+
+use client::{Client, Config, Options};
+use harness::poll::DEADLINE;
+
+/// A flag for members that must keep their leader while they wait for a CPU or a disk. It also
+/// raises the server's request timeout to 15 s and the minimum lease TTL to 8 s.
+pub const STABLE_LEADER: &str = "--election-timeout=5000";
+
+/// Flags for an `etcdctl` command that must not time out.
+pub const ETCDCTL_TIMEOUTS: [&str; 2] = ["--dial-timeout=30s", "--command-timeout=30s"];
+
+/// The default connection options, with [`DEADLINE`] as the dial timeout.
+pub fn dial_options() -> Options {
+    Options { dial_timeout: DEADLINE, ..Options::default() }
+}
+
+/// Connects the client library, with [`DEADLINE`] for dials and calls.
+pub async fn connect(endpoints: Vec<String>) -> Client {
+    let config = Config { endpoints, options: dial_options(), user: None };
+    Client::new(config).await.unwrap().with_timeout(DEADLINE)
+}
