@@ -3,12 +3,13 @@
 use cli::Spec;
 use cli::failure::Failure;
 use client::Safety;
-use client::grpc::etcdserverpb::maintenance_client::MaintenanceClient;
-use proto::etcdserverpb::DowngradeRequest;
+use prost::Message;
 use proto::etcdserverpb::downgrade_request::DowngradeAction;
+use proto::etcdserverpb::{DowngradeRequest, DowngradeResponse};
 
 use crate::context::Context;
-use crate::print::Downgraded;
+use crate::print::json::Object;
+use crate::print::{Hex, Output, Reply, header};
 
 /// Declares the subcommands and their flags.
 pub fn spec() -> Spec {
@@ -37,11 +38,7 @@ pub async fn run(context: &Context, which: &'static str) -> Result<(), Failure> 
     };
     let request = DowngradeRequest { action: action.into(), version };
     let client = context.client().await?;
-    let send = |channel| {
-        let request = request.clone();
-        async move { MaintenanceClient::new(channel).downgrade(request).await }
-    };
-    let response = context.timed(client.call(Safety::Write, send)).await?;
+    let response = context.timed(client.send(Safety::Write, &request)).await?;
     context.print(&Downgraded { action: which, response })
 }
 
@@ -53,5 +50,32 @@ fn target(context: &Context) -> Result<String, Failure> {
         }
         1 => Ok(context.arguments.argument(0)),
         _ => Err(Failure::arguments("too many arguments")),
+    }
+}
+
+/// A downgrade was validated, enabled or canceled.
+#[derive(Debug)]
+struct Downgraded {
+    /// `validate`, `enable` or `cancel`.
+    action: &'static str,
+    /// The server's response.
+    response: DowngradeResponse,
+}
+
+impl Reply for Downgraded {
+    fn simple(&self, out: &mut Output) {
+        let Self { action, response } = self;
+        out.line(format!("Downgrade {action} success, cluster version {}", response.version));
+    }
+
+    fn json(&self, _: Hex) -> String {
+        Object::new()
+            .maybe("header", header::json(&self.response.header))
+            .text("version", &self.response.version)
+            .finish()
+    }
+
+    fn protobuf(&self) -> Result<Vec<u8>, String> {
+        Ok(self.response.encode_to_vec())
     }
 }

@@ -2,12 +2,13 @@
 
 use cli::failure::Failure;
 use cli::{Spec, parse_uint};
-use client::grpc::etcdserverpb::maintenance_client::MaintenanceClient;
-use client::{Client, Safety};
+use client::Safety;
+use prost::Message;
 use proto::etcdserverpb::{MoveLeaderRequest, MoveLeaderResponse, StatusRequest};
 
 use crate::context::Context;
-use crate::print::LeaderMoved;
+use crate::print::json::Object;
+use crate::print::{Hex, Output, Reply, header};
 
 /// Declares the command and its flags.
 pub fn spec() -> Spec {
@@ -30,14 +31,11 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let to = parse_uint(&context.arguments.argument(0), 16).map_err(Failure::arguments)?;
     for endpoint in &context.globals.endpoints {
         let client = context.client_of(vec![endpoint.clone()]).await?;
-        let status = context
-            .timed(client.call(Safety::Read, |channel| async move {
-                MaintenanceClient::new(channel).status(StatusRequest {}).await
-            }))
-            .await?;
+        let status = context.timed(client.send(Safety::Read, &StatusRequest {})).await?;
         let from = status.leader;
         if status.header.is_some_and(|header| header.member_id == from) {
-            let response = context.timed(move_to(&client, to)).await?;
+            let request = MoveLeaderRequest { target_id: to };
+            let response = context.timed(client.send(Safety::Write, &request)).await?;
             return context.print(&LeaderMoved { from, to, response });
         }
     }
@@ -45,9 +43,27 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     Err(Failure::arguments(format_args!("no leader endpoint given at [{endpoints}]")))
 }
 
-async fn move_to(client: &Client, target_id: u64) -> Result<MoveLeaderResponse, client::Error> {
-    let send = |channel| async move {
-        MaintenanceClient::new(channel).move_leader(MoveLeaderRequest { target_id }).await
-    };
-    client.call(Safety::Write, send).await
+/// Leadership was transferred.
+#[derive(Debug)]
+struct LeaderMoved {
+    /// The member ID of the old leader.
+    from: u64,
+    /// The member ID of the new leader.
+    to: u64,
+    /// The server's response.
+    response: MoveLeaderResponse,
+}
+
+impl Reply for LeaderMoved {
+    fn simple(&self, out: &mut Output) {
+        out.line(format!("Leadership transferred from {:x} to {:x}", self.from, self.to));
+    }
+
+    fn json(&self, _: Hex) -> String {
+        Object::new().maybe("header", header::json(&self.response.header)).finish()
+    }
+
+    fn protobuf(&self) -> Result<Vec<u8>, String> {
+        Ok(self.response.encode_to_vec())
+    }
 }

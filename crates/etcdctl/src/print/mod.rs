@@ -1,4 +1,5 @@
-//! Response formatting: one file per group of responses, each implementing all formats.
+//! Response formatting: the [`Reply`] trait, its helpers, and one file per group of responses.
+//! A command with a single response of its own implements [`Reply`] in its own file.
 //!
 //! Invariants: the output is byte for byte that of Go's `etcdctl` 3.7; a format that Go rejects for
 //! a response is rejected here too.
@@ -6,11 +7,10 @@
 mod alarm;
 mod auth;
 mod endpoint;
-mod header;
+pub mod header;
 pub mod json;
 mod kv;
 mod lease;
-mod maintenance;
 mod member;
 mod range;
 
@@ -18,7 +18,6 @@ pub use auth::{RoleGranted, RoleInfo, RolePlain, RoleRevoked, UserPlain, UserRol
 pub use endpoint::{Hashes, Health, HealthList, Statuses};
 pub use kv::event_type;
 pub use lease::{Revoked, TimeToLive};
-pub use maintenance::{Downgraded, LeaderMoved};
 pub use member::{Added, Changed};
 pub use range::{RangeFormat, RangeWriter};
 
