@@ -1,6 +1,7 @@
 //! Command failures: a message on standard error and an exit code, both matching Go's.
 
 use crate::errln;
+use std::error::Error;
 use std::fmt::Display;
 use std::process::ExitCode;
 
@@ -25,12 +26,19 @@ pub struct Failure {
     message: Option<String>,
     /// Printed verbatim after the message.
     usage: Option<String>,
+    /// Not printed; lets a caller classify the failure by type.
+    cause: Option<Box<dyn Error + Send + Sync>>,
 }
 
 impl Failure {
     /// A failure with a message.
     pub fn new(code: u8, message: impl Display) -> Self {
-        Self { code, message: Some(message.to_string()), usage: None }
+        Self { code, message: Some(message.to_string()), usage: None, cause: None }
+    }
+
+    /// A failure with `error` as both its message and its cause.
+    pub fn from_error(code: u8, error: impl Error + Send + Sync + 'static) -> Self {
+        Self::new(code, &error).with_cause(error)
     }
 
     /// A failure caused by invalid arguments.
@@ -40,12 +48,24 @@ impl Failure {
 
     /// A failure that prints nothing, because it has already been reported.
     pub fn silent(code: u8) -> Self {
-        Self { code, message: None, usage: None }
+        Self { code, message: None, usage: None, cause: None }
     }
 
     /// Adds a usage text to print after the message.
     pub fn with_usage(self, usage: String) -> Self {
         Self { usage: Some(usage), ..self }
+    }
+
+    /// Records the error that the message describes.
+    pub fn with_cause(self, cause: impl Error + Send + Sync + 'static) -> Self {
+        Self { cause: Some(Box::new(cause)), ..self }
+    }
+
+    /// The first error of type `E` among the cause and its sources.
+    pub fn cause<E: Error + 'static>(&self) -> Option<&E> {
+        let first: &(dyn Error + 'static) = self.cause.as_deref()?;
+        std::iter::successors(Some(first), |&error| error.source())
+            .find_map(|error| error.downcast_ref())
     }
 
     /// The message without the `Error: ` prefix; empty for a silent failure.
@@ -71,8 +91,8 @@ impl Failure {
     }
 }
 
-impl<E: std::error::Error> From<E> for Failure {
+impl<E: Error + Send + Sync + 'static> From<E> for Failure {
     fn from(error: E) -> Self {
-        Self::new(ERROR, error)
+        Self::from_error(ERROR, error)
     }
 }

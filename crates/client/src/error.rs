@@ -79,6 +79,14 @@ impl Error {
         matches!(self, Self::Status(status) if status.code() == Code::Unimplemented)
     }
 
+    /// Whether a call failed with an HTTP/2 error code instead of a gRPC status, as it does when a
+    /// client without TLS reads a TLS alert.
+    #[must_use]
+    pub fn is_http2_error(&self) -> bool {
+        let mut errors = self.causes().filter_map(|cause| cause.downcast_ref::<h2::Error>());
+        errors.any(|error| error.reason().is_some())
+    }
+
     /// An error of etcd's table, as a server would have returned it.
     pub(crate) fn from_known(known: EtcdError) -> Self {
         status_of(known).into()
@@ -194,6 +202,13 @@ fn code_name(code: Code) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn http2_errors_are_recognized_by_their_source() {
+        let garbled = h2::Error::from(h2::Reason::FRAME_SIZE_ERROR);
+        assert!(Error::from(Status::from_error(garbled.into())).is_http2_error());
+        assert!(!Error::from(Status::internal("h2 protocol error")).is_http2_error());
+    }
 
     #[test]
     fn error_texts_match_go() {

@@ -3,11 +3,9 @@
 use bytes::Bytes;
 use cli::failure::{BAD_CONNECTION, BAD_FEATURE, ERROR, Failure};
 use cli::{Arguments, Format, errln, write_out};
-use client::grpc::etcdserverpb::kv_client::KvClient;
-use client::{Channel, Client, Config, Options, Security, Tls, TlsOptions, User};
+use client::{Client, Config, Options, Safety, Security, Tls, TlsOptions, UnaryRequest, User};
 use prost::Message;
 use std::future::Future;
-use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, OnceLock};
 use tonic::Status;
 
@@ -59,22 +57,8 @@ impl Dialer {
     ///
     /// # Errors
     /// If authentication fails.
-    pub async fn client(mut self) -> Result<Client, client::Error> {
-        start_at_random(&mut self.config.endpoints);
-        match self.tls {
-            Some(tls) => Client::with_tls(self.config, tls).await,
-            None => Client::new(self.config).await,
-        }
-    }
-}
-
-/// Puts a random endpoint first, so that repeated commands spread over the members as Go's do. A
-/// list of mixed schemes keeps its order, because its first endpoint decides on TLS for others.
-fn start_at_random(endpoints: &mut [String]) {
-    let Some(first) = endpoints.first().map(|first| Security::of(first)) else { return };
-    if endpoints.iter().all(|endpoint| Security::of(endpoint) == first) {
-        let random = RandomState::new().hash_one(());
-        endpoints.rotate_left(usize::from(random as u16) % endpoints.len());
+    pub async fn client(self) -> Result<Client, client::Error> {
+        Client::with_random_start(self.config, self.tls).await
     }
 }
 
@@ -105,12 +89,14 @@ impl Context {
     /// # Errors
     /// As [`connected_client`](Self::connected_client).
     pub async fn connect(&self, dialer: Dialer) -> Result<Arc<Client>, Failure> {
-        let client = dialer.client().await.map_err(|error| Failure::new(BAD_CONNECTION, error))?;
+        let client =
+            dialer.client().await.map_err(|error| Failure::from_error(BAD_CONNECTION, error))?;
         let limit = self.globals.dial_timeout.max(self.globals.command_timeout);
         let connected = tokio::time::timeout(limit, client.wait_connected()).await;
         connected.unwrap_or(Err(client::Error::Deadline)).map_err(|error| {
             let endpoints = self.globals.endpoints.join(",");
             Failure::new(BAD_CONNECTION, format!("failed to connect to {endpoints}: {error}"))
+                .with_cause(error)
         })?;
         Ok(Arc::new(client))
     }
@@ -121,7 +107,7 @@ impl Context {
     /// If authentication fails.
     pub async fn client_of(&self, endpoints: Vec<String>) -> Result<Arc<Client>, Failure> {
         let client = self.dialer(endpoints)?.client().await;
-        client.map(Arc::new).map_err(|error| Failure::new(BAD_CONNECTION, error))
+        client.map(Arc::new).map_err(|error| Failure::from_error(BAD_CONNECTION, error))
     }
 
     /// Builds the client settings, prompting for the password if it is missing.
@@ -164,14 +150,9 @@ impl Context {
     pub fn report_dial_failures(&self, failure: &Failure) {
         let mut failures: Vec<_> =
             self.tls.get().map(Tls::failures).unwrap_or_default().into_iter().collect();
-        let is_timeout = failure.message().contains(&client::Error::Deadline.to_string());
-        let is_garbled = failure.message().contains("h2 protocol error");
-        if failures.is_empty() && (is_timeout || is_garbled) {
-            let cause = if is_timeout {
-                "no response before the deadline"
-            } else {
-                "no valid HTTP/2 response"
-            };
+        if failures.is_empty()
+            && let Some(cause) = connection_problem(failure)
+        {
             let hint = match self.tls.get() {
                 None => "; if the server uses TLS, use an https:// endpoint and --cacert",
                 Some(_) => "",
@@ -225,13 +206,25 @@ impl Context {
         if self.globals.command_timeout_given { self.timed(work).await } else { work.await }
     }
 
-    /// A KV client that limits responses to `--max-recv-bytes`.
-    pub fn kv(&self, channel: Channel) -> KvClient<Channel> {
-        let limit = match self.globals.max_recv_bytes {
+    /// The size limit of a KV response: `--max-recv-bytes`.
+    pub const fn response_bytes_max(&self) -> usize {
+        match self.globals.max_recv_bytes {
             0 => usize::MAX,
             bytes => bytes,
-        };
-        KvClient::new(channel).max_decoding_message_size(limit)
+        }
+    }
+
+    /// Sends a request of the KV service.
+    ///
+    /// # Errors
+    /// If the request fails, or the response exceeds `--max-recv-bytes`.
+    pub async fn send_kv<R: UnaryRequest>(
+        &self,
+        client: &Client,
+        safety: Safety,
+        request: &R,
+    ) -> Result<R::Response, client::Error> {
+        client.with_response_limit(self.response_bytes_max()).send(safety, request).await
     }
 
     /// Checks a request against `--max-request-bytes` before it is sent.
@@ -293,22 +286,28 @@ impl Context {
     }
 }
 
+/// Describes a failure that a wrong endpoint or missing TLS flags may explain.
+fn connection_problem(failure: &Failure) -> Option<&'static str> {
+    match failure.cause::<client::Error>()? {
+        client::Error::Deadline => Some("no response before the deadline"),
+        error => error.is_http2_error().then_some("no valid HTTP/2 response"),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn first_endpoints(list: &[&str]) -> usize {
-        let first = |_| {
-            let mut endpoints: Vec<String> = list.iter().map(|&it| it.to_owned()).collect();
-            start_at_random(&mut endpoints);
-            endpoints.swap_remove(0)
-        };
-        (0..200).map(first).collect::<std::collections::BTreeSet<_>>().len()
-    }
-
     #[test]
-    fn every_endpoint_can_be_first_unless_schemes_are_mixed() {
-        assert_eq!(first_endpoints(&["a:1", "b:1", "c:1"]), 3);
-        assert_eq!(first_endpoints(&["https://a:1", "b:1", "c:1"]), 1);
+    fn connection_problems_are_classified_by_type_and_not_by_text() {
+        let reworded = Failure::new(ERROR, "no lease").with_cause(client::Error::Deadline);
+        for failure in [client::Error::Deadline.into(), reworded] {
+            assert_eq!(connection_problem(&failure), Some("no response before the deadline"));
+        }
+        for text in ["context deadline exceeded", "h2 protocol error"] {
+            let from_server = client::Error::from(Status::internal(text));
+            assert_eq!(connection_problem(&from_server.into()), None);
+            assert_eq!(connection_problem(&Failure::arguments(text)), None);
+        }
     }
 }

@@ -2,7 +2,6 @@
 //! except to log in.
 
 use cli::failure::{BAD_CONNECTION, Failure};
-use client::grpc::etcdserverpb::cluster_client::ClusterClient;
 use client::{Client, Safety};
 use futures_util::StreamExt;
 use futures_util::future::{join_all, try_join_all};
@@ -81,6 +80,7 @@ pub async fn discover(context: &Context) -> Result<Vec<Member>, Failure> {
 pub async fn discover_with(context: &Context, dialer: &Dialer) -> Result<Vec<Member>, Failure> {
     let (client, list) = first_member_list(context, dialer).await.map_err(|error| {
         Failure::new(BAD_CONNECTION, format!("failed to list the members: {}", describe(&error)))
+            .with_cause(error)
     })?;
     // A gRPC proxy lists proxies, which have no ID.
     if list.members.iter().any(|member| member.id == 0) {
@@ -111,10 +111,8 @@ async fn first_member_list(
     let attempts = dialer.config.endpoints.iter().map(|endpoint| async move {
         let client = dialer.only(endpoint).client().await?;
         let client = client.with_timeout(context.globals.command_timeout);
-        let send = |channel| async move {
-            ClusterClient::new(channel).member_list(MemberListRequest { linearizable: false }).await
-        };
-        let list = client.call(Safety::Read, send).await?;
+        let request = MemberListRequest { linearizable: false };
+        let list = client.send(Safety::Read, &request).await?;
         Ok::<_, client::Error>((client, list))
     });
     let mut attempts: FuturesUnordered<_> = attempts.collect();

@@ -67,7 +67,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let saved = async {
         if context.globals.command_timeout_given {
             let limit = context.globals.command_timeout;
-            let timed_out = |_| Failure::new(INTERRUPTED, client::Error::Deadline);
+            let timed_out = |_| Failure::from_error(INTERRUPTED, client::Error::Deadline);
             tokio::time::timeout(limit, work).await.map_err(timed_out)?
         } else {
             work.await
@@ -94,7 +94,7 @@ async fn save(client: &Client, path: &Path) -> Result<String, Failure> {
             .await
     };
     let chunks = client.call(Safety::Read, open).await;
-    let chunks = chunks.map_err(|error| Failure::new(INTERRUPTED, error))?;
+    let chunks = chunks.map_err(|error| Failure::from_error(INTERRUPTED, error))?;
     let (part, version) = receive(chunks, part).await?;
     part.finish(path)?;
     Ok(version)
@@ -108,7 +108,8 @@ async fn receive(
     loop {
         let chunk = chunks.message().await.map_err(|status| {
             let error = client::Error::from(status);
-            Failure::new(INTERRUPTED, format_args!("could not write snapshot: {error}"))
+            Failure::new(INTERRUPTED, format!("could not write snapshot: {error}"))
+                .with_cause(error)
         })?;
         let Some(chunk) = chunk else { break };
         if !chunk.version.is_empty() {
