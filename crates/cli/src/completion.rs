@@ -7,9 +7,10 @@ use clap_complete::Shell;
 use go_format::quote;
 
 use crate::failure::{ERROR, Failure};
+use crate::flag::{FlagSpec, HELP, Kind};
 use crate::help::usage;
 use crate::output::write_out;
-use crate::spec::{Arguments, Flag, HELP, Kind, Spec};
+use crate::spec::{Arguments, Spec};
 
 const NAME: &str = "completion";
 
@@ -72,7 +73,7 @@ fn command(spec: &Spec) -> Command {
     }
 }
 
-fn argument(flag: &Flag) -> Arg {
+fn argument(flag: &FlagSpec) -> Arg {
     let argument = Arg::new(flag.name).long(flag.name).short(flag.short).help(flag.help);
     match flag.kind {
         Kind::Bool => argument.action(ArgAction::SetTrue),

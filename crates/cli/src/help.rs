@@ -2,7 +2,8 @@
 
 use std::fmt::Write as _;
 
-use super::spec::{Flag, HELP, Kind, Spec};
+use super::flag::{FlagSpec, HELP, Kind};
+use super::spec::Spec;
 use crate::failure::{ERROR, Failure};
 use crate::{Parsed, errln, write_out};
 
@@ -82,7 +83,7 @@ pub fn usage(root: &Spec, path: &[&str]) -> String {
         flags.extend(&spec.inherited);
         out.push_str(&format!("\nFlags:\n{}", list(&flags)));
         let ancestors = usize::from(has_options_command(root))..path.len();
-        let above: Vec<Flag> =
+        let above: Vec<FlagSpec> =
             ancestors.flat_map(|end| find(root, &path[..end]).inherited.clone()).collect();
         if !above.is_empty() {
             out.push_str(&format!("\nGlobal Flags:\n{}", list(&above)));
@@ -103,7 +104,7 @@ fn find<'a>(root: &'a Spec, path: &[&str]) -> &'a Spec {
     path.iter().fold(root, |spec, name| spec.command(name).unwrap_or(spec))
 }
 
-fn list(flags: &[Flag]) -> String {
+fn list(flags: &[FlagSpec]) -> String {
     let mut flags = flags.to_vec();
     flags.sort_by_key(|flag| flag.name);
     let heads: Vec<String> = flags.iter().map(head).collect();
@@ -122,7 +123,7 @@ fn list(flags: &[Flag]) -> String {
     out
 }
 
-fn head(flag: &Flag) -> String {
+fn head(flag: &FlagSpec) -> String {
     let kind = match flag.kind {
         Kind::Bool => "",
         Kind::Int => " int",

@@ -2,11 +2,12 @@
 //! manner of Go's cobra, exit codes, and output. Parsing and help are driven by [`Spec`]s that
 //! declare the commands and flags.
 //!
-//! This crate knows no specific command. Invariant: every flag that is looked up by name has been
-//! declared; anything else is a bug and panics.
+//! This crate knows no specific command. A value is read through the [`Flag`] constant that
+//! declares it, so the compiler checks its name and type.
 
 pub mod completion;
 pub mod failure;
+mod flag;
 mod format;
 mod help;
 pub mod output;
@@ -17,11 +18,12 @@ mod table;
 mod value;
 
 pub use display::human_size;
+pub use flag::{Flag, FlagSpec, Kind, Value};
 pub use format::Format;
 pub use help::{handle_help, help, options, usage};
 pub use output::write_out;
 pub use parse::{Parsed, parse};
 pub use progress::Progress;
-pub use spec::{Arguments, Flag, Kind, Spec, bool_flag, int_flag, text_flag};
+pub use spec::{Arguments, Spec};
 pub use table::Table;
 pub use value::{parse_int, parse_uint};

@@ -8,8 +8,9 @@ use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 
+use super::flag::{FlagSpec, HELP, Kind};
 use super::help::usage;
-use super::spec::{Arguments, Flag, Given, HELP, Kind, Spec};
+use super::spec::{Arguments, Given, Spec};
 use super::value::{parse_bool, parse_int, parse_uint};
 use crate::failure::{ERROR, Failure};
 use go_format::quote;
@@ -57,7 +58,7 @@ pub fn parse(root: &Spec, words: Vec<OsString>) -> Result<Parsed<'_>, Failure> {
         help |= at.get_flag("help");
     }
     let spec = specs[specs.len() - 1];
-    let mut flags: Vec<Flag> = specs.iter().flat_map(|spec| &spec.inherited).copied().collect();
+    let mut flags: Vec<FlagSpec> = specs.iter().flat_map(|spec| &spec.inherited).copied().collect();
     flags.extend(&spec.flags);
     let arguments =
         collect(&flags, at).map_err(|failure| failure.with_usage(usage(root, &path)))?;
@@ -73,7 +74,7 @@ fn commands_first(root: &Spec, mut words: Vec<OsString>) -> Vec<OsString> {
     let (mut named, mut next) = (0, 0);
     known.extend(&root.inherited);
     while let Some(word) = words.get(next).map(|word| word.to_string_lossy()) {
-        let names = |flag: &Flag| {
+        let names = |flag: &FlagSpec| {
             word.strip_prefix("--") == Some(flag.name)
                 || flag.short.is_some_and(|short| word == format!("-{short}"))
         };
@@ -123,7 +124,7 @@ fn build(spec: &Spec) -> Command {
     command.subcommands(spec.commands.iter().map(build))
 }
 
-fn argument(flag: &Flag) -> Arg {
+fn argument(flag: &FlagSpec) -> Arg {
     let mut argument = Arg::new(flag.name).long(flag.name).value_parser(value_parser!(OsString));
     if let Some(short) = flag.short {
         argument = argument.short(short);
@@ -140,7 +141,7 @@ fn argument(flag: &Flag) -> Arg {
 }
 
 /// Extracts the flag values and positional arguments, and validates the flag values.
-fn collect(flags: &[Flag], matches: &ArgMatches) -> Result<Arguments, Failure> {
+fn collect(flags: &[FlagSpec], matches: &ArgMatches) -> Result<Arguments, Failure> {
     let bytes = |value: &OsString| Bytes::from(value.clone().into_vec());
     let mut given = BTreeMap::new();
     for flag in flags {
@@ -155,7 +156,7 @@ fn collect(flags: &[Flag], matches: &ArgMatches) -> Result<Arguments, Failure> {
         let changed = !values.is_empty();
         let values =
             if changed { values } else { vec![Bytes::from_static(flag.default.as_bytes())] };
-        given.insert(flag.name, Given { flag: *flag, values, changed });
+        given.insert(flag.name, Given { values, changed });
     }
     let positional = matches.get_many::<OsString>(POSITIONAL);
     let positional = positional.map(|values| values.map(bytes).collect()).unwrap_or_default();
@@ -163,7 +164,7 @@ fn collect(flags: &[Flag], matches: &ArgMatches) -> Result<Arguments, Failure> {
 }
 
 /// Validates a value against the flag's kind. The error text is pflag's.
-pub(super) fn check(flag: &Flag, value: &str) -> Result<(), String> {
+pub(super) fn check(flag: &FlagSpec, value: &str) -> Result<(), String> {
     let checked = match flag.kind {
         Kind::Bool => parse_bool(value).map(drop),
         Kind::Int => parse_int(value, 0).map(drop),

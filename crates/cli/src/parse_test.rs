@@ -1,29 +1,34 @@
 //! Tests of command-line parsing and its error messages.
 
 use super::*;
-use crate::{bool_flag, int_flag, text_flag};
+use crate::{Flag, flags};
+
+const PREFIX: Flag<bool> = Flag::new("prefix", "");
+const REV: Flag<i64> = Flag::new("rev", "");
+const LEASE: Flag<String> = Flag::new("lease", "").default("0");
+const CLUSTER: Flag<bool> = Flag::new("cluster", "");
+const WRITE_OUT: Flag<String> = Flag::new("write-out", "").short('w').default("simple");
+const ENDPOINTS: Flag<Vec<String>> = Flag::new("endpoints", "").default("a");
 
 fn root() -> Spec {
     let get = Spec {
         name: "get",
         arguments: "<key>",
-        flags: vec![bool_flag("prefix", ""), int_flag("rev", ""), text_flag("lease", "0", "")],
+        flags: flags![PREFIX, REV, LEASE],
         ..Spec::default()
     };
     let group = Spec {
         name: "member",
-        inherited: vec![bool_flag("cluster", "")],
+        inherited: flags![CLUSTER],
         commands: vec![
             Spec { name: "list", ..Spec::default() },
             Spec { name: "add", ..Spec::default() },
         ],
         ..Spec::default()
     };
-    let short = Flag { short: Some('w'), ..text_flag("write-out", "simple", "") };
-    let texts = Flag { kind: Kind::Texts, ..text_flag("endpoints", "a", "") };
     Spec {
         name: "etcdctl",
-        inherited: vec![short, texts],
+        inherited: flags![WRITE_OUT, ENDPOINTS],
         commands: vec![get, group],
         ..Spec::default()
     }
@@ -48,15 +53,15 @@ fn flags_may_appear_anywhere_and_the_last_value_wins() {
     let (path, arguments) = parsed("-w json get --rev -3 a --prefix b --write-out=fields --lease=");
     assert_eq!(path, ["get"]);
     assert_eq!(arguments.positional, [&b"a"[..], b"b"]);
-    assert_eq!(arguments.int("rev"), -3);
-    assert!(arguments.is_set("prefix") && arguments.changed("prefix"));
-    assert_eq!(arguments.text("write-out"), "fields");
-    assert_eq!((arguments.text("lease").as_str(), arguments.changed("lease")), ("", true));
+    assert_eq!(arguments.get(REV), -3);
+    assert!(arguments.get(PREFIX) && arguments.changed(PREFIX));
+    assert_eq!(arguments.get(WRITE_OUT), "fields");
+    assert_eq!((arguments.get(LEASE).as_str(), arguments.changed(LEASE)), ("", true));
     let (_, arguments) = parsed("get --prefix=false --rev=0x10 --rev 7 a");
-    assert!(!arguments.is_set("prefix") && arguments.int("rev") == 7);
+    assert!(!arguments.get(PREFIX) && arguments.get(REV) == 7);
     let (_, arguments) = parsed("get a");
     assert_eq!(
-        (arguments.text("write-out").as_str(), arguments.changed("write-out")),
+        (arguments.get(WRITE_OUT).as_str(), arguments.changed(WRITE_OUT)),
         ("simple", false)
     );
 }
@@ -75,21 +80,21 @@ fn help_flag_works_before_and_after_the_command() {
 fn words_after_double_dash_are_positional() {
     let (_, arguments) = parsed("get a -- -x --prefix -- b");
     assert_eq!(arguments.positional, [&b"a"[..], b"-x", b"--prefix", b"--", b"b"]);
-    assert!(!arguments.is_set("prefix"));
+    assert!(!arguments.get(PREFIX));
 }
 
 #[test]
 fn unambiguous_command_prefixes_are_accepted() {
     assert_eq!(parsed("m l").0, ["member", "list"]);
     assert_eq!(parsed("mem nope").0, ["member"]);
-    assert!(parsed("member list --cluster").1.is_set("cluster"));
+    assert!(parsed("member list --cluster").1.get(CLUSTER));
 }
 
 #[test]
 fn repeated_list_flags_accumulate() {
     let (_, arguments) = parsed("get a --endpoints=b,c --endpoints d");
-    assert_eq!(arguments.texts("endpoints"), ["b", "c", "d"]);
-    assert_eq!(parsed("get a").1.texts("endpoints"), ["a"]);
+    assert_eq!(arguments.get(ENDPOINTS), ["b", "c", "d"]);
+    assert_eq!(parsed("get a").1.get(ENDPOINTS), ["a"]);
 }
 
 #[test]
@@ -119,8 +124,24 @@ fn parse_errors_match_pflag() {
 fn flags_of_a_command_may_precede_its_name() {
     let (path, arguments) = parsed("--rev=3 --lease get -w member get a");
     assert_eq!((path, &arguments.positional[..]), (vec!["get"], &[Bytes::from("a")][..]));
-    assert_eq!((arguments.int("rev"), arguments.text("lease")), (3, "get".to_owned()));
+    assert_eq!((arguments.get(REV), arguments.get(LEASE)), (3, "get".to_owned()));
     let (path, arguments) = parsed("--endpoints=b member --cluster list --endpoints c");
     assert_eq!(path, ["member", "list"]);
-    assert_eq!(arguments.texts("endpoints"), ["b", "c"]);
+    assert_eq!(arguments.get(ENDPOINTS), ["b", "c"]);
+}
+
+#[test]
+fn a_flag_that_the_command_does_not_list_has_its_default() {
+    let (_, arguments) = parsed("member list");
+    assert_eq!(arguments.get(LEASE), "0");
+    assert!(!arguments.changed(LEASE));
+}
+
+#[test]
+fn a_command_may_override_the_default_of_a_shared_flag() {
+    let root = Spec { name: "get", flags: flags![REV.default("0x10")], ..Spec::default() };
+    let arguments = parse(&root, Vec::new()).unwrap().arguments;
+    assert_eq!(arguments.get(REV), 16);
+    assert_eq!(arguments.display(REV), "16");
+    assert_eq!(arguments.raw(REV), "0x10");
 }

@@ -5,7 +5,7 @@ use cli::{Arguments, errln};
 use client::Security;
 use go_format::quote;
 
-use crate::global::Globals;
+use crate::global::{DISCOVERY_SRV, DISCOVERY_SRV_NAME, Globals, INSECURE_DISCOVERY};
 
 /// Replaces the endpoints with the discovered ones. With `--insecure-discovery=false`, only https
 /// endpoints count, and certificates must be valid for the domain, since records can be forged. As
@@ -14,14 +14,14 @@ use crate::global::Globals;
 /// # Errors
 /// If the domain has no client records.
 pub async fn apply(globals: &mut Globals, arguments: &Arguments) -> Result<(), Failure> {
-    let domain = arguments.text("discovery-srv");
+    let domain = arguments.get(DISCOVERY_SRV);
     if domain.is_empty() {
         return Ok(());
     }
-    let service_name = arguments.text("discovery-srv-name");
+    let service_name = arguments.get(DISCOVERY_SRV_NAME);
     let found = dns_srv::get_client(&dns_srv::SystemDns, &domain, &service_name).await;
     let found = found.map_err(|error| Failure::new(ERROR, error))?;
-    let is_insecure = arguments.is_set("insecure-discovery");
+    let is_insecure = arguments.get(INSECURE_DISCOVERY);
     let (endpoints, ignored): (Vec<_>, Vec<_>) = found
         .into_iter()
         .map(|endpoint| endpoint.url)

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use cli::failure::{ERROR, Failure};
-use cli::{Arguments, Flag, Format, Kind, bool_flag, errln, int_flag, text_flag};
+use cli::{Arguments, Flag, FlagSpec, Format, errln, flags};
 use client::TlsOptions;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -11,6 +11,45 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use go_format::quote;
+
+const ENDPOINTS: Flag<Vec<String>> =
+    Flag::new("endpoints", "gRPC endpoints of the members").default("127.0.0.1:2379");
+pub const WRITE_OUT: Flag<String> =
+    Flag::new("write-out", "output format: fields, json, protobuf, simple or table")
+        .short('w')
+        .default("simple")
+        .choices(&["fields", "json", "protobuf", "simple", "table"]);
+const DEBUG: Flag<bool> = Flag::new("debug", "print the effective settings to standard error");
+const HEX: Flag<bool> = Flag::new("hex", "print bytes in hexadecimal");
+const DIAL_TIMEOUT: Flag<Duration> =
+    Flag::new("dial-timeout", "timeout for establishing a connection").default("2s");
+const COMMAND_TIMEOUT: Flag<Duration> =
+    Flag::new("command-timeout", "timeout for a short-running command").default("5s");
+const KEEPALIVE_TIME: Flag<Duration> =
+    Flag::new("keepalive-time", "idle time before a keepalive ping (at least 10s)").default("2s");
+const KEEPALIVE_TIMEOUT: Flag<Duration> =
+    Flag::new("keepalive-timeout", "timeout for a keepalive ping").default("6s");
+const MAX_REQUEST_BYTES: Flag<i64> =
+    Flag::new("max-request-bytes", "largest request to send; 0 means 2 MiB");
+const MAX_RECV_BYTES: Flag<i64> =
+    Flag::new("max-recv-bytes", "largest response to accept; 0 means no limit");
+const INSECURE_TRANSPORT: Flag<bool> =
+    Flag::new("insecure-transport", "connect without TLS").default("true");
+pub const INSECURE_DISCOVERY: Flag<bool> =
+    Flag::new("insecure-discovery", "accept SRV records of endpoints without TLS").default("true");
+const INSECURE_SKIP_TLS_VERIFY: Flag<bool> =
+    Flag::new("insecure-skip-tls-verify", "trust any server certificate (for tests only)");
+const CERT: Flag<String> = Flag::new("cert", "TLS client certificate file");
+const KEY: Flag<String> = Flag::new("key", "TLS client key file");
+const CACERT: Flag<String> = Flag::new("cacert", "CA bundle for verifying server certificates");
+const AUTH_JWT_TOKEN: Flag<String> =
+    Flag::new("auth-jwt-token", "token to send instead of user and password");
+const USER: Flag<String> = Flag::new("user", "user[:password]; prompts if the password is omitted");
+const PASSWORD: Flag<String> = Flag::new("password", "password of --user");
+pub const DISCOVERY_SRV: Flag<String> =
+    Flag::new("discovery-srv", "domain whose SRV records name the members").short('d');
+pub const DISCOVERY_SRV_NAME: Flag<String> =
+    Flag::new("discovery-srv-name", "service name for SRV discovery");
 
 /// The prefix of the environment variables.
 const PREFIX: &str = "ETCDCTL_";
@@ -55,39 +94,29 @@ pub struct Globals {
 
 impl Globals {
     /// The declarations of the global flags.
-    pub fn flags() -> Vec<Flag> {
-        let duration =
-            |name, default, help| Flag { kind: Kind::Duration, ..text_flag(name, default, help) };
-        let on = |flag: Flag| Flag { default: "true", ..flag };
-        let short = |letter, flag: Flag| Flag { short: Some(letter), ..flag };
-        let endpoints = text_flag("endpoints", "127.0.0.1:2379", "gRPC endpoints of the members");
-        let formats = "output format: fields, json, protobuf, simple or table";
-        let write_out = Flag {
-            choices: &["fields", "json", "protobuf", "simple", "table"],
-            ..text_flag("write-out", "simple", formats)
-        };
-        vec![
-            Flag { kind: Kind::Texts, ..endpoints },
-            bool_flag("debug", "print the effective settings to standard error"),
-            short('w', write_out),
-            bool_flag("hex", "print bytes in hexadecimal"),
-            duration("dial-timeout", "2s", "timeout for establishing a connection"),
-            duration("command-timeout", "5s", "timeout for a short-running command"),
-            duration("keepalive-time", "2s", "idle time before a keepalive ping (at least 10s)"),
-            duration("keepalive-timeout", "6s", "timeout for a keepalive ping"),
-            int_flag("max-request-bytes", "largest request to send; 0 means 2 MiB"),
-            int_flag("max-recv-bytes", "largest response to accept; 0 means no limit"),
-            on(bool_flag("insecure-transport", "connect without TLS")),
-            on(bool_flag("insecure-discovery", "accept SRV records of endpoints without TLS")),
-            bool_flag("insecure-skip-tls-verify", "trust any server certificate (for tests only)"),
-            text_flag("cert", "", "TLS client certificate file"),
-            text_flag("key", "", "TLS client key file"),
-            text_flag("cacert", "", "CA bundle for verifying server certificates"),
-            text_flag("auth-jwt-token", "", "token to send instead of user and password"),
-            text_flag("user", "", "user[:password]; prompts if the password is omitted"),
-            text_flag("password", "", "password of --user"),
-            short('d', text_flag("discovery-srv", "", "domain whose SRV records name the members")),
-            text_flag("discovery-srv-name", "", "service name for SRV discovery"),
+    pub fn flags() -> Vec<FlagSpec> {
+        flags![
+            ENDPOINTS,
+            DEBUG,
+            WRITE_OUT,
+            HEX,
+            DIAL_TIMEOUT,
+            COMMAND_TIMEOUT,
+            KEEPALIVE_TIME,
+            KEEPALIVE_TIMEOUT,
+            MAX_REQUEST_BYTES,
+            MAX_RECV_BYTES,
+            INSECURE_TRANSPORT,
+            INSECURE_DISCOVERY,
+            INSECURE_SKIP_TLS_VERIFY,
+            CERT,
+            KEY,
+            CACERT,
+            AUTH_JWT_TOKEN,
+            USER,
+            PASSWORD,
+            DISCOVERY_SRV,
+            DISCOVERY_SRV_NAME,
         ]
     }
 
@@ -95,31 +124,31 @@ impl Globals {
     ///
     /// # Errors
     /// If both a flag and its variable are set, or a file name is empty.
-    pub fn read(arguments: &mut Arguments, inherited: &[Flag]) -> Result<Self, Failure> {
+    pub fn read(arguments: &mut Arguments, inherited: &[FlagSpec]) -> Result<Self, Failure> {
         apply_variables(arguments, inherited)?;
-        if arguments.is_set("debug") {
+        if arguments.get(DEBUG) {
             show(arguments, inherited);
         }
-        let size = |name| usize::try_from(arguments.int(name)).unwrap_or(0);
-        let endpoints = arguments.texts("endpoints");
+        let size = |flag: Flag<i64>| usize::try_from(arguments.get(flag)).unwrap_or(0);
+        let endpoints = arguments.get(ENDPOINTS);
         Ok(Self {
             endpoints: endpoints.iter().map(|endpoint| endpoint.trim().to_owned()).collect(),
-            dial_timeout: match arguments.duration("dial-timeout") {
+            dial_timeout: match arguments.get(DIAL_TIMEOUT) {
                 // As in Go, zero leaves only the command's timeout.
-                Duration::ZERO => arguments.duration("command-timeout").max(client::DIAL_TIMEOUT),
+                Duration::ZERO => arguments.get(COMMAND_TIMEOUT).max(client::DIAL_TIMEOUT),
                 timeout => timeout,
             },
-            command_timeout: arguments.duration("command-timeout"),
-            command_timeout_given: arguments.changed("command-timeout"),
-            keepalive_time: arguments.duration("keepalive-time"),
-            keepalive_timeout: arguments.duration("keepalive-timeout"),
-            max_request_bytes: size("max-request-bytes"),
-            max_recv_bytes: size("max-recv-bytes"),
-            format: Format::named(&arguments.text("write-out")),
-            hex: arguments.is_set("hex"),
-            user: arguments.text("user"),
-            password: arguments.text("password"),
-            token: arguments.text("auth-jwt-token"),
+            command_timeout: arguments.get(COMMAND_TIMEOUT),
+            command_timeout_given: arguments.changed(COMMAND_TIMEOUT),
+            keepalive_time: arguments.get(KEEPALIVE_TIME),
+            keepalive_timeout: arguments.get(KEEPALIVE_TIMEOUT),
+            max_request_bytes: size(MAX_REQUEST_BYTES),
+            max_recv_bytes: size(MAX_RECV_BYTES),
+            format: Format::named(&arguments.get(WRITE_OUT)),
+            hex: arguments.get(HEX),
+            user: arguments.get(USER),
+            password: arguments.get(PASSWORD),
+            token: arguments.get(AUTH_JWT_TOKEN),
             tls: tls_options(arguments)?,
         })
     }
@@ -130,12 +159,12 @@ fn variable_of(flag: &str) -> String {
 }
 
 /// Fills unset flags from environment variables. Invalid values are ignored, as in Go.
-fn apply_variables(arguments: &mut Arguments, flags: &[Flag]) -> Result<(), Failure> {
+fn apply_variables(arguments: &mut Arguments, flags: &[FlagSpec]) -> Result<(), Failure> {
     let mut known: BTreeSet<String> = OTHER_VARIABLES.map(str::to_owned).into();
     for flag in flags {
         let name = variable_of(flag.name);
         let value = std::env::var_os(&name).filter(|value| !value.is_empty());
-        if arguments.changed(flag.name) {
+        if arguments.changed(*flag) {
             if value.is_some() {
                 let message = "conflicting environment variable is shadowed by corresponding \
                                command-line flag (either unset environment variable or disable \
@@ -144,7 +173,7 @@ fn apply_variables(arguments: &mut Arguments, flags: &[Flag]) -> Result<(), Fail
                 return Err(Failure::silent(ERROR));
             }
         } else if let Some(value) = value {
-            arguments.set_if_valid(flag.name, Bytes::from(OsString::into_vec(value)));
+            arguments.set_if_valid(*flag, Bytes::from(OsString::into_vec(value)));
         }
         known.insert(name);
     }
@@ -168,20 +197,15 @@ fn log(level: &str, message: &str, variable: &str) {
 }
 
 /// Prints each flag as the environment variable that would set it, for `--debug`.
-fn show(arguments: &Arguments, flags: &[Flag]) {
+fn show(arguments: &Arguments, flags: &[FlagSpec]) {
     let mut flags = flags.to_vec();
     flags.sort_by_key(|flag| flag.name);
     for flag in flags {
-        let value = match flag.kind {
-            Kind::Texts => format!("[{}]", arguments.texts(flag.name).join(",")),
-            Kind::Bool => arguments.is_set(flag.name).to_string(),
-            Kind::Int => arguments.int(flag.name).to_string(),
-            Kind::Uint => arguments.uint(flag.name).to_string(),
-            Kind::Text | Kind::Duration => arguments.text(flag.name),
-        };
-        let value = match (flag.name, value.split_once(':')) {
-            ("password" | "auth-jwt-token", _) if !value.is_empty() => REDACTED.to_owned(),
-            ("user", Some((name, _))) => format!("{name}:{REDACTED}"),
+        let value = arguments.display(flag);
+        let is_secret = [PASSWORD.name(), AUTH_JWT_TOKEN.name()].contains(&flag.name);
+        let value = match value.split_once(':') {
+            _ if is_secret && !value.is_empty() => REDACTED.to_owned(),
+            Some((name, _)) if flag.name == USER.name() => format!("{name}:{REDACTED}"),
             _ => value,
         };
         errln!("{}={value}", variable_of(flag.name));
@@ -190,21 +214,21 @@ fn show(arguments: &Arguments, flags: &[Flag]) {
 
 /// Any of the TLS flags turns TLS on, as in etcdctl 3.7.
 fn tls_options(arguments: &Arguments) -> Result<Option<TlsOptions>, Failure> {
-    let file = |name| match arguments.text(name) {
+    let file = |flag: Flag<String>| match arguments.get(flag) {
         path if !path.is_empty() => Ok(Some(PathBuf::from(path))),
-        _ if !arguments.changed(name) => Ok(None),
-        _ => Err(Failure::arguments(format!("empty string is passed to --{name} option"))),
+        _ if !arguments.changed(flag) => Ok(None),
+        _ => Err(Failure::arguments(format!("empty string is passed to --{} option", flag.name()))),
     };
     let options = TlsOptions {
-        cert_file: file("cert")?,
-        key_file: file("key")?,
-        trusted_ca_file: file("cacert")?,
-        insecure_skip_verify: arguments.is_set("insecure-skip-tls-verify"),
+        cert_file: file(CERT)?,
+        key_file: file(KEY)?,
+        trusted_ca_file: file(CACERT)?,
+        insecure_skip_verify: arguments.get(INSECURE_SKIP_TLS_VERIFY),
         ..TlsOptions::default()
     };
     if options.cert_file.is_some() != options.key_file.is_some() {
         return Err(Failure::arguments("--cert and --key must be given together"));
     }
-    let is_on = options != TlsOptions::default() || !arguments.is_set("insecure-transport");
+    let is_on = options != TlsOptions::default() || !arguments.get(INSECURE_TRANSPORT);
     Ok(is_on.then_some(options))
 }

@@ -1,27 +1,19 @@
 //! The command tree, the checks that cobra makes on a command line, and dispatch.
 
 use cli::failure::{ERROR, Failure};
-use cli::{Arguments, Flag, Kind, Parsed, Spec, text_flag, write_out};
+use cli::{Arguments, Parsed, Spec, flags, write_out};
 use std::ffi::OsString;
 
 use crate::error::Result;
+use crate::flags::{DATA_DIR, TIMEOUT, WRITE_OUT};
 use crate::{defrag, hashkv, migrate, restore, status, v2};
 
 fn root() -> Spec {
-    let timeout = "how long to wait for a database that is in use; 0 waits forever";
-    let format = "output format: fields, json, simple or table";
     let command = |name, arguments, summary| Spec { name, arguments, summary, ..Spec::default() };
     Spec {
         name: "etcdutl",
         summary: "Works on etcd's backups and data directories.",
-        inherited: vec![
-            Flag { kind: Kind::Duration, ..text_flag("timeout", "10s", timeout) },
-            Flag {
-                short: Some('w'),
-                choices: &["fields", "json", "simple", "table"],
-                ..text_flag("write-out", "simple", format)
-            },
-        ],
+        inherited: flags![TIMEOUT, WRITE_OUT],
         commands: vec![
             v2::backup::spec(),
             Spec {
@@ -78,15 +70,15 @@ pub fn run(words: Vec<OsString>) -> Result<()> {
 /// Checks for required flags and arguments. The messages are cobra's.
 fn check(path: &[&str], arguments: &Arguments) -> Result<(), String> {
     let count = arguments.positional.len();
-    let required: &[&str] = match path {
+    let required = match path {
         ["hashkv"] if count != 1 => return Err(format!("accepts 1 arg(s), received {count}")),
-        ["backup"] => &["backup-dir", "data-dir"],
-        ["defrag"] | ["check", "v2store"] => &["data-dir"],
-        ["migrate"] => &["data-dir", "target-version"],
-        _ => &[],
+        ["backup"] => flags![v2::backup::BACKUP_DIR, DATA_DIR],
+        ["defrag"] | ["check", "v2store"] => flags![DATA_DIR],
+        ["migrate"] => flags![DATA_DIR, migrate::TARGET_VERSION],
+        _ => Vec::new(),
     };
-    let missing = required.iter().filter(|name| !arguments.changed(name));
-    let missing: Vec<String> = missing.map(|name| format!("\"{name}\"")).collect();
+    let missing = required.into_iter().filter(|flag| !arguments.changed(*flag));
+    let missing: Vec<String> = missing.map(|flag| format!("\"{}\"", flag.name)).collect();
     if missing.is_empty() {
         return Ok(());
     }

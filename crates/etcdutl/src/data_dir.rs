@@ -1,6 +1,7 @@
 //! The layout of a data directory, and the steps before and after its database is modified.
 
-use cli::Arguments;
+use bytes::Bytes;
+use cli::{Arguments, Flag};
 use env::RealDisk;
 use std::ffi::OsStr;
 use std::fs::{self, File, Metadata};
@@ -11,6 +12,7 @@ use std::time::Duration;
 
 use crate::database::Database;
 use crate::error::{IoContext as _, Result};
+use crate::flags::DATA_DIR;
 use crate::progress::Progress;
 
 /// Converts a word of the command line, which need not be UTF-8.
@@ -19,8 +21,8 @@ pub fn path_of(word: &[u8]) -> PathBuf {
 }
 
 /// The path in a flag, unless it is empty.
-pub fn path_flag(arguments: &Arguments, name: &str) -> Option<PathBuf> {
-    Some(arguments.bytes(name)).filter(|word| !word.is_empty()).map(|word| path_of(&word))
+pub fn path_flag(arguments: &Arguments, flag: Flag<Bytes>) -> Option<PathBuf> {
+    Some(arguments.get(flag)).filter(|word| !word.is_empty()).map(|word| path_of(&word))
 }
 
 /// The `member` directory of a data directory.
@@ -29,7 +31,7 @@ pub struct MemberDir(pub PathBuf);
 impl MemberDir {
     /// The one in `--data-dir`.
     pub fn of(arguments: &Arguments) -> Self {
-        Self(path_of(&arguments.bytes("data-dir")).join("member"))
+        Self(path_of(&arguments.get(DATA_DIR)).join("member"))
     }
 
     /// The one whose database is at `path`, if any.

@@ -1,13 +1,14 @@
 //! `defrag`: runs the server's defragmentation on the database of a stopped member.
 
 use backend::{Committer, DefragProgress};
-use cli::{Arguments, Spec, human_size, text_flag};
+use cli::{Arguments, Spec, flags, human_size};
 use env::RealDisk;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::data_dir::MemberDir;
 use crate::error::{IoContext as _, Result, failure};
+use crate::flags::{DATA_DIR, TIMEOUT};
 use crate::lock;
 use crate::progress::{Progress, catch_interrupts, check_interrupt};
 
@@ -16,7 +17,7 @@ pub fn spec() -> Spec {
     Spec {
         name: "defrag",
         summary: "Defragments the database of a stopped member",
-        flags: vec![text_flag("data-dir", "", "the member's data directory (required)")],
+        flags: flags![DATA_DIR],
         ..Spec::default()
     }
 }
@@ -24,8 +25,8 @@ pub fn spec() -> Spec {
 /// Runs the command.
 pub fn run(arguments: &Arguments) -> Result<()> {
     catch_interrupts()?;
-    defragment(&MemberDir::of(arguments), arguments.duration("timeout")).map_err(|cause| {
-        let (dir, cause) = (arguments.text("data-dir"), cause.message());
+    defragment(&MemberDir::of(arguments), arguments.get(TIMEOUT)).map_err(|cause| {
+        let (dir, cause) = (arguments.display(DATA_DIR), cause.message());
         let failed = || failure(format!("Failed to defragment etcd data[{dir}] ({cause})"));
         check_interrupt().err().unwrap_or_else(failed)
     })

@@ -1,13 +1,16 @@
 //! `hashkv`.
 
-use cli::{Arguments, Spec, Table, int_flag};
+use cli::{Arguments, Flag, Spec, Table, flags};
 use mvcc::{KvHash, Store};
 
 use crate::data_dir::path_of;
 use crate::database::Database;
 use crate::error::Result;
+use crate::flags::TIMEOUT;
 use crate::progress::Progress;
 use crate::report::{self, Report};
+
+const REV: Flag<i64> = Flag::new("rev", "highest revision to hash; 0 means the latest");
 
 /// Declares the command and its flags.
 pub fn spec() -> Spec {
@@ -15,7 +18,7 @@ pub fn spec() -> Spec {
         name: "hashkv",
         arguments: "<filename>",
         summary: "Shows the hash of the key history in a backup or database file",
-        flags: vec![int_flag("rev", "highest revision to hash; 0 means the latest")],
+        flags: flags![REV],
         ..Spec::default()
     }
 }
@@ -24,7 +27,7 @@ pub fn spec() -> Spec {
 pub fn run(arguments: &Arguments) -> Result<()> {
     report::print(arguments, || {
         let path = path_of(&arguments.positional[0]);
-        hash(&Database::open(&path, arguments.duration("timeout"))?, arguments.int("rev"))
+        hash(&Database::open(&path, arguments.get(TIMEOUT))?, arguments.get(REV))
     })
 }
 

@@ -13,6 +13,7 @@ mod database;
 mod defrag;
 mod digest;
 mod error;
+mod flags;
 mod hashkv;
 mod live_keys;
 mod lock;

@@ -8,7 +8,7 @@ use backend::schema::{cluster, storage_version, term};
 use bolt::{Checksums, Writer};
 use bytes::Bytes;
 use cli::failure::Failure;
-use cli::{Arguments, Spec, bool_flag, parse_int, text_flag};
+use cli::{Arguments, Flag, Spec, flags, parse_int};
 use env::RealDisk;
 use go_format::quote;
 use proto::etcdserverpb::InternalRaftRequest;
@@ -18,7 +18,13 @@ use std::path::Path;
 
 use crate::data_dir::MemberDir;
 use crate::error::{IoContext as _, Result, failure};
+use crate::flags::{DATA_DIR, TIMEOUT};
 use crate::{lock, v2};
+
+pub const TARGET_VERSION: Flag<String> =
+    Flag::new("target-version", "storage version as X.Y, at least 3.5 (required)");
+const FORCE: Flag<bool> =
+    Flag::new("force", "set the version even if the migration is refused (unsafe)");
 
 const META: &[u8] = Bucket::Meta.as_bytes();
 
@@ -30,26 +36,22 @@ pub fn spec() -> Spec {
     Spec {
         name: "migrate",
         summary: "Changes the storage version of a stopped member",
-        flags: vec![
-            text_flag("data-dir", "", "the member's data directory (required)"),
-            text_flag("target-version", "", "storage version as X.Y, at least 3.5 (required)"),
-            bool_flag("force", "set the version even if the migration is refused (unsafe)"),
-        ],
+        flags: flags![DATA_DIR, TARGET_VERSION, FORCE],
         ..Spec::default()
     }
 }
 
 /// Runs the command.
 pub fn run(arguments: &Arguments) -> Result<()> {
-    let target = parse_target(&arguments.text("target-version")).map_err(Failure::arguments)?;
-    let (member, timeout) = (MemberDir::of(arguments), arguments.duration("timeout"));
+    let target = parse_target(&arguments.get(TARGET_VERSION)).map_err(Failure::arguments)?;
+    let (member, timeout) = (MemberDir::of(arguments), arguments.get(TIMEOUT));
     let path = member.database();
     let checksums = member.prepare_for_writing(timeout)?.map_or(Checksums::Off, Checksums::At);
     let before = std::fs::metadata(&path).context("stat", &path)?;
     let options = bolt::Options { checksums, ..bolt::Options::default() };
     let (mut writer, _) =
         lock::open_when_free(&path, timeout, || Ok(bolt::open(&RealDisk, &path, &options)?))?;
-    let migrated = migrate(&member, &mut writer, target, arguments.is_set("force"));
+    let migrated = migrate(&member, &mut writer, target, arguments.get(FORCE));
     migrated.and(member.restore_owner(&before))
 }
 

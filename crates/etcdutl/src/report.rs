@@ -4,6 +4,7 @@ use cli::failure::{BAD_FEATURE, Failure};
 use cli::{Arguments, Format, Table, write_out};
 
 use crate::error::Result;
+use crate::flags::WRITE_OUT;
 
 /// A result in each of its forms.
 pub struct Report {
@@ -18,7 +19,7 @@ pub struct Report {
 /// Makes a report and prints it. An unsupported format fails before the work is done.
 pub fn print(arguments: &Arguments, make: impl FnOnce() -> Result<Report>) -> Result<()> {
     let unsupported = |message| Err(Failure::new(BAD_FEATURE, message));
-    let render: fn(Report) -> String = match Format::named(&arguments.text("write-out")) {
+    let render: fn(Report) -> String = match Format::named(&arguments.get(WRITE_OUT)) {
         None => return unsupported("unsupported output format"),
         Some(Format::Protobuf) => return unsupported("protobuf not supported as output format"),
         Some(Format::Simple) => |report| report.table.lines().join("\n") + "\n",

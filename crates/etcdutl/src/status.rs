@@ -8,6 +8,7 @@ use cli::{Arguments, Spec, Table, human_size};
 use crate::data_dir::path_of;
 use crate::database::{Database, Summary};
 use crate::error::Result;
+use crate::flags::TIMEOUT;
 use crate::live_keys::{FINGERPRINTS_MAX, LiveKeys};
 use crate::progress::Progress;
 use crate::report::{self, Report};
@@ -29,9 +30,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     let [file] = &arguments.positional[..] else {
         return Err(Failure::arguments("snapshot status requires exactly one argument"));
     };
-    report::print(arguments, || {
-        status(&Database::open(&path_of(file), arguments.duration("timeout"))?)
-    })
+    report::print(arguments, || status(&Database::open(&path_of(file), arguments.get(TIMEOUT))?))
 }
 
 fn status(database: &Database) -> Result<Report> {

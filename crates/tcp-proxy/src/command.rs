@@ -5,10 +5,25 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use cli::failure::{ERROR, Failure};
-use cli::{Arguments, Flag, Kind, Spec, bool_flag, text_flag};
+use cli::{Arguments, Flag, Spec, flags};
 
 use crate::forward;
 use crate::startup::{self, Options};
+
+const ENDPOINTS: Flag<Vec<String>> =
+    Flag::new("endpoints", "client addresses of the members").default("127.0.0.1:2379");
+const RETRY_DELAY: Flag<Duration> =
+    Flag::new("retry-delay", "interval between probes of dead endpoints").default("1m0s");
+const DISCOVERY_SRV: Flag<String> =
+    Flag::new("discovery-srv", "DNS domain whose SRV records list the endpoints");
+const DISCOVERY_SRV_NAME: Flag<String> =
+    Flag::new("discovery-srv-name", "suffix of the SRV service name");
+const INSECURE_DISCOVERY: Flag<bool> =
+    Flag::new("insecure-discovery", "also use the SRV records of endpoints without TLS");
+const LISTEN_ADDR: Flag<String> =
+    Flag::new("listen-addr", "host:port to listen on").default("127.0.0.1:23790");
+const TRUSTED_CA_FILE: Flag<String> =
+    Flag::new("trusted-ca-file", "accepted for compatibility; clients verify the members");
 
 /// Replaces a `--retry-delay` of zero, as in Go.
 const ZERO_RETRY_DELAY: Duration = Duration::from_mins(5);
@@ -51,28 +66,26 @@ fn report(error: startup::Error) -> Failure {
 }
 
 fn options(arguments: &Arguments) -> Options {
-    let retry_delay = arguments.duration("retry-delay");
+    let retry_delay = arguments.get(RETRY_DELAY);
     Options {
-        listen_address: arguments.text("listen-addr"),
-        endpoints: arguments.texts("endpoints"),
-        srv_domain: arguments.text("discovery-srv"),
-        srv_name: arguments.text("discovery-srv-name"),
-        insecure_discovery: arguments.is_set("insecure-discovery"),
+        listen_address: arguments.get(LISTEN_ADDR),
+        endpoints: arguments.get(ENDPOINTS),
+        srv_domain: arguments.get(DISCOVERY_SRV),
+        srv_name: arguments.get(DISCOVERY_SRV_NAME),
+        insecure_discovery: arguments.get(INSECURE_DISCOVERY),
         retry_delay: if retry_delay.is_zero() { ZERO_RETRY_DELAY } else { retry_delay },
     }
 }
 
 fn root() -> Spec {
-    let endpoints = text_flag("endpoints", "127.0.0.1:2379", "client addresses of the members");
-    let retry_delay = text_flag("retry-delay", "1m0s", "interval between probes of dead endpoints");
-    let flags = vec![
-        text_flag("discovery-srv", "", "DNS domain whose SRV records list the endpoints"),
-        text_flag("discovery-srv-name", "", "suffix of the SRV service name"),
-        Flag { kind: Kind::Texts, ..endpoints },
-        bool_flag("insecure-discovery", "also use the SRV records of endpoints without TLS"),
-        text_flag("listen-addr", "127.0.0.1:23790", "host:port to listen on"),
-        Flag { kind: Kind::Duration, ..retry_delay },
-        text_flag("trusted-ca-file", "", "accepted for compatibility; clients verify the members"),
+    let flags = flags![
+        DISCOVERY_SRV,
+        DISCOVERY_SRV_NAME,
+        ENDPOINTS,
+        INSECURE_DISCOVERY,
+        LISTEN_ADDR,
+        RETRY_DELAY,
+        TRUSTED_CA_FILE,
     ];
     let start = Spec { name: "start", summary: "start the gateway", flags, ..Spec::default() };
     let gateway = Spec {
@@ -86,6 +99,8 @@ fn root() -> Spec {
 
 #[cfg(test)]
 mod tests {
+    use cli::{FlagSpec, Kind};
+
     use super::*;
 
     #[test]
@@ -93,7 +108,7 @@ mod tests {
         let root = root();
         let flags = &root.commands[0].commands[0].flags;
         let rows: Vec<&str> = include_str!("../testdata/flags.tsv").lines().skip(1).collect();
-        let row = |flag: &Flag| {
+        let row = |flag: &FlagSpec| {
             let (kind, default) = match flag.kind {
                 Kind::Bool => ("bool", (flag.default == "true").to_string()),
                 Kind::Duration => ("duration", flag.default.to_owned()),

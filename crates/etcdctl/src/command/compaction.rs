@@ -1,11 +1,14 @@
 //! `compaction`.
 
 use cli::failure::{ERROR, Failure};
-use cli::{Spec, bool_flag, parse_int, write_out};
+use cli::{Flag, Spec, flags, parse_int, write_out};
 use client::Safety;
 use proto::etcdserverpb::CompactionRequest;
 
 use crate::context::Context;
+
+const PHYSICAL: Flag<bool> =
+    Flag::new("physical", "wait until old revisions are physically removed");
 
 /// Declares the command and its flags.
 pub fn spec() -> Spec {
@@ -13,7 +16,7 @@ pub fn spec() -> Spec {
         name: "compaction",
         arguments: "[options] <revision>",
         summary: "Compacts the key history up to a revision",
-        flags: vec![bool_flag("physical", "wait until old revisions are physically removed")],
+        flags: flags![PHYSICAL],
         ..Spec::default()
     }
 }
@@ -28,12 +31,9 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     }
     let revision = parse_int(&context.arguments.argument(0), 10);
     let revision = revision.map_err(|why| Failure::new(ERROR, why))?;
-    let physical = context.arguments.is_set("physical");
+    let physical = context.arguments.get(PHYSICAL);
     let client = context.client().await?;
-    let send = |channel| {
-        let mut kv = context.kv(channel);
-        async move { kv.compact(CompactionRequest { revision, physical }).await }
-    };
-    context.timed(client.call(Safety::Write, send)).await?;
+    let request = CompactionRequest { revision, physical };
+    context.timed(context.send_kv(&client, Safety::Write, &request)).await?;
     write_out(format!("compacted revision {revision}\n").as_bytes())
 }

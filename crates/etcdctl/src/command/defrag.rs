@@ -1,9 +1,8 @@
 //! `defrag`.
 
 use cli::failure::{ERROR, Failure};
-use cli::{Spec, errln, write_out};
+use cli::{Spec, errln, flags, write_out};
 use client::Safety;
-use client::grpc::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::DefragmentRequest;
 use std::time::Instant;
 
@@ -16,7 +15,7 @@ pub fn spec() -> Spec {
     Spec {
         name: "defrag",
         summary: "Defragments the members' databases to release free space",
-        flags: vec![CLUSTER, DEFRAG_DATA_DIR],
+        flags: flags![CLUSTER, DEFRAG_DATA_DIR],
         ..Spec::default()
     }
 }
@@ -30,10 +29,8 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     for endpoint in endpoints(context).await? {
         let client = context.client_of(vec![endpoint.clone()]).await?;
         let start = Instant::now();
-        let send = |channel| async move {
-            MaintenanceClient::new(channel).defragment(DefragmentRequest {}).await
-        };
-        let outcome = context.timed(client.call(Safety::Write, send)).await;
+        let request = DefragmentRequest {};
+        let outcome = context.timed(client.send(Safety::Write, &request)).await;
         let took = took(start.elapsed());
         match outcome {
             Ok(_) => {

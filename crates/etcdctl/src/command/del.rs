@@ -1,14 +1,17 @@
 //! `del`.
 
 use cli::failure::Failure;
-use cli::{Arguments, Spec, bool_flag, errln};
+use cli::{Arguments, Flag, Spec, errln, flags};
 use client::Safety;
 use proto::etcdserverpb::DeleteRangeRequest;
 use std::time::Duration;
 
-use super::range::{key_range, reject_prefix_with_from_key};
+use super::range::{FROM_KEY, PREFIX, key_range, reject_prefix_with_from_key};
 use crate::context::Context;
 use go_format::quote;
+
+const PREV_KV: Flag<bool> = Flag::new("prev-kv", "print the deleted key-value pairs");
+const RANGE: Flag<bool> = Flag::new("range", "delete a range without the confirmation delay");
 
 /// The time that the user has to cancel when a range is given without `--range`.
 const RANGE_DELETE_DELAY: Duration = Duration::from_secs(2);
@@ -19,12 +22,7 @@ pub fn spec() -> Spec {
         name: "del",
         arguments: "[options] <key> [range_end]",
         summary: "Deletes a key or the keys of a range [key, range_end)",
-        flags: vec![
-            bool_flag("prefix", "select all keys with the given prefix"),
-            bool_flag("prev-kv", "print the deleted key-value pairs"),
-            bool_flag("from-key", "select all keys >= the given key, in byte order"),
-            bool_flag("range", "delete a range without the confirmation delay"),
-        ],
+        flags: flags![PREFIX, PREV_KV, FROM_KEY, RANGE],
         ..Spec::default()
     }
 }
@@ -40,18 +38,14 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         tokio::time::sleep(RANGE_DELETE_DELAY).await;
     }
     let client = context.client().await?;
-    let send = |channel| {
-        let (mut kv, request) = (context.kv(channel), request.clone());
-        async move { kv.delete_range(request).await }
-    };
-    let response = context.timed(client.call(Safety::Write, send)).await?;
+    let response = context.timed(context.send_kv(&client, Safety::Write, &request)).await?;
     context.print(&response)
 }
 
 /// The warning to print before deleting a range that was given without `--range`.
 fn warning(arguments: &Arguments) -> Option<String> {
     let [first, end] = arguments.positional.as_slice() else { return None };
-    (!arguments.is_set("range")).then(|| {
+    (!arguments.get(RANGE)).then(|| {
         format!(
             "Warning: Keys between {} and {} will be deleted. Please interrupt the command within \
              next 2 seconds to cancel. You can provide `--range` flag to avoid the delay.",
@@ -72,5 +66,5 @@ pub fn request(arguments: &Arguments) -> Result<DeleteRangeRequest, Failure> {
     }
     reject_prefix_with_from_key(arguments)?;
     let (key, range_end) = key_range(arguments)?;
-    Ok(DeleteRangeRequest { key, range_end, prev_kv: arguments.is_set("prev-kv") })
+    Ok(DeleteRangeRequest { key, range_end, prev_kv: arguments.get(PREV_KV) })
 }

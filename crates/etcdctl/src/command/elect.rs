@@ -1,7 +1,7 @@
 //! `elect`.
 
 use cli::failure::{ERROR, Failure};
-use cli::{Flag, Spec, bool_flag};
+use cli::{Flag, Spec, flags};
 use client::{Client, Leadership, Observer, SESSION_TTL, Safety, Session};
 use proto::etcdserverpb::RangeRequest;
 use std::sync::Arc;
@@ -9,14 +9,15 @@ use std::sync::Arc;
 use super::signal;
 use crate::context::Context;
 
+const LISTEN: Flag<bool> = Flag::new("listen", "only observe the leader").short('l');
+
 /// Declares the command and its flags.
 pub fn spec() -> Spec {
-    let listen = Flag { short: Some('l'), ..bool_flag("listen", "only observe the leader") };
     Spec {
         name: "elect",
         arguments: "<election-name> [proposal]",
         summary: "Campaigns in an election, or observes its leader",
-        flags: vec![listen],
+        flags: flags![LISTEN],
         ..Spec::default()
     }
 }
@@ -26,7 +27,7 @@ pub fn spec() -> Spec {
 /// # Errors
 /// If the arguments are invalid, the session is lost or a request fails.
 pub async fn run(context: &Context) -> Result<(), Failure> {
-    let listen = context.arguments.is_set("listen");
+    let listen = context.arguments.get(LISTEN);
     match (context.count(), listen) {
         (1, true) => observe(context, context.connected_client().await?).await,
         (1, false) => Err(Failure::arguments("no proposal argument but -l not set")),
@@ -68,11 +69,7 @@ async fn campaign(context: &Context, client: Arc<Client>) -> Result<(), Failure>
         return Err(Failure::new(ERROR, "context canceled"));
     };
     let request = RangeRequest { key: leadership.key().clone(), ..RangeRequest::default() };
-    let send = |channel| {
-        let (mut kv, request) = (context.kv(channel), request.clone());
-        async move { kv.range(request).await }
-    };
-    context.print(&client.call(Safety::Read, send).await?)?;
+    context.print(&context.send_kv(&client, Safety::Read, &request).await?)?;
     tokio::select! {
         code = signal::interrupted() => { code?; }
         () = session.lost() => return Err(Failure::new(ERROR, "elect: session expired")),

@@ -1,9 +1,7 @@
 //! `endpoint health`, `endpoint status` and `endpoint hashkv`.
 
 use cli::failure::{ERROR, Failure};
-use cli::{Flag, Spec, bool_flag, errln, int_flag};
-use client::grpc::etcdserverpb::cluster_client::ClusterClient;
-use client::grpc::etcdserverpb::maintenance_client::MaintenanceClient;
+use cli::{Flag, Spec, errln, flags};
 use client::{Client, Safety};
 use go_format::GoDuration;
 use proto::error::Error as EtcdError;
@@ -18,22 +16,23 @@ use super::alarm;
 use crate::context::{Context, Dialer};
 use crate::print::{Hashes, Health, HealthList, Statuses};
 
+const REV: Flag<i64> = Flag::new("rev", "hash the history up to a revision; 0 means the latest");
+
 /// The `--cluster` flag, shared with `defrag`.
-pub const CLUSTER: Flag =
-    bool_flag("cluster", "use all endpoints from the member list instead of --endpoints");
+pub const CLUSTER: Flag<bool> =
+    Flag::new("cluster", "use all endpoints from the member list instead of --endpoints");
 
 /// Declares the subcommands and their flags.
 pub fn spec() -> Spec {
-    let revision = int_flag("rev", "hash the history up to a revision; 0 means the latest");
     Spec {
         name: "endpoint",
         summary: "Shows the health, status or KV hash of endpoints",
-        inherited: vec![CLUSTER],
+        inherited: flags![CLUSTER],
         commands: vec![
             Spec {
                 name: "hashkv",
                 summary: "Shows the hash of each member's keys and their history",
-                flags: vec![revision],
+                flags: flags![REV],
                 ..Spec::default()
             },
             Spec {
@@ -72,16 +71,14 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
 /// # Errors
 /// If the member list cannot be fetched.
 pub async fn endpoints(context: &Context) -> Result<Vec<String>, Failure> {
-    if !context.arguments.is_set("cluster") {
+    if !context.arguments.get(CLUSTER) {
         return Ok(context.globals.endpoints.clone());
     }
     let client = context.client().await?;
-    let send = |channel| async move {
-        ClusterClient::new(channel).member_list(MemberListRequest { linearizable: true }).await
-    };
-    let members = context.timed(client.call(Safety::Read, send)).await.map_err(|error| {
+    let request = MemberListRequest { linearizable: true };
+    let members = context.timed(client.send(Safety::Read, &request)).await.map_err(|error| {
         let message = "failed to fetch endpoints from etcd cluster member list";
-        Failure::new(ERROR, format_args!("{message}: {error}"))
+        Failure::new(ERROR, format!("{message}: {error}")).with_cause(error)
     })?;
     Ok(members.members.into_iter().flat_map(|member| member.client_urls).collect())
 }
@@ -140,11 +137,8 @@ async fn health_of(dialer: Dialer, limit: Duration) -> Health {
 }
 
 async fn probe(client: &Client) -> Result<(), client::Error> {
-    let send = |channel| async move {
-        let request = RangeRequest { key: "health".into(), ..RangeRequest::default() };
-        client::grpc::etcdserverpb::kv_client::KvClient::new(channel).range(request).await
-    };
-    client.call(Safety::Read, send).await.map(drop)
+    let request = RangeRequest { key: "health".into(), ..RangeRequest::default() };
+    client.send(Safety::Read, &request).await.map(drop)
 }
 
 async fn status(context: &Context) -> Result<(), Failure> {
@@ -152,9 +146,8 @@ async fn status(context: &Context) -> Result<(), Failure> {
     let mut failed = false;
     for endpoint in endpoints(context).await? {
         let client = context.client_of(vec![endpoint.clone()]).await?;
-        let send =
-            |channel| async move { MaintenanceClient::new(channel).status(StatusRequest {}).await };
-        match context.timed(client.call(Safety::Read, send)).await {
+        let request = StatusRequest {};
+        match context.timed(client.send(Safety::Read, &request)).await {
             Ok(status) => list.push((endpoint, status)),
             Err(error) => {
                 failed = true;
@@ -167,19 +160,17 @@ async fn status(context: &Context) -> Result<(), Failure> {
 }
 
 async fn hash_kv(context: &Context) -> Result<(), Failure> {
-    let revision = context.arguments.int("rev");
+    let revision = context.arguments.get(REV);
     let mut list = Vec::new();
     let mut failure = None;
     for endpoint in endpoints(context).await? {
         let client = context.client_of(vec![endpoint.clone()]).await?;
-        let send = |channel| async move {
-            MaintenanceClient::new(channel).hash_kv(HashKvRequest { revision }).await
-        };
-        match context.timed(client.call(Safety::Read, send)).await {
+        let request = HashKvRequest { revision };
+        match context.timed(client.send(Safety::Read, &request)).await {
             Ok(hash) => list.push((endpoint, hash)),
             Err(error) => {
                 errln!("Failed to get the hash of endpoint {endpoint} ({error})");
-                failure = Some(Failure::new(ERROR, error));
+                failure = Some(Failure::from(error));
             }
         }
     }

@@ -1,17 +1,43 @@
 //! `get`. A range is printed as it arrives, so a failure can leave the output incomplete.
 
 use cli::failure::{BAD_FEATURE, Failure};
-use cli::{Arguments, Flag, Format, Spec, bool_flag, int_flag, text_flag};
+use cli::{Arguments, Flag, Format, Spec, flags};
+use client::grpc::etcdserverpb::kv_client::KvClient;
 use client::{Client, Safety};
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use proto::etcdserverpb::{RangeRequest, ResponseHeader};
 use std::io::Stdout;
 
-use super::range::{key_range, reject_prefix_with_from_key};
+use super::range::{FROM_KEY, PREFIX, key_range, reject_prefix_with_from_key};
 use crate::context::Context;
 use crate::pages::Pages;
 use crate::print::{RangeFormat, RangeWriter};
 use go_format::quote;
+
+const CONSISTENCY: Flag<String> =
+    Flag::new("consistency", "l: linearizable; s: serializable, from one member")
+        .default("l")
+        .choices(&["l", "s"]);
+const ORDER: Flag<String> = Flag::new("order", "ASCEND or DESCEND").choices(&["ASCEND", "DESCEND"]);
+const SORT_BY: Flag<String> = Flag::new("sort-by", "CREATE, KEY, MODIFY, VALUE or VERSION")
+    .choices(&["CREATE", "KEY", "MODIFY", "VALUE", "VERSION"]);
+const LIMIT: Flag<i64> = Flag::new("limit", "maximum number of keys");
+const REV: Flag<i64> = Flag::new("rev", "show the keys as they were at a revision");
+const KEYS_ONLY: Flag<bool> = Flag::new("keys-only", "get only the keys");
+const COUNT_ONLY: Flag<bool> =
+    Flag::new("count-only", "only count the keys (with --write-out=fields)");
+const PRINT_VALUE_ONLY: Flag<bool> =
+    Flag::new("print-value-only", "print only the values (with --write-out=simple)");
+const MIN_CREATE_REV: Flag<i64> =
+    Flag::new("min-create-rev", "only keys created in this revision or later");
+const MAX_CREATE_REV: Flag<i64> =
+    Flag::new("max-create-rev", "only keys created in this revision or before");
+const MIN_MOD_REV: Flag<i64> =
+    Flag::new("min-mod-rev", "only keys changed in this revision or later");
+const MAX_MOD_REV: Flag<i64> =
+    Flag::new("max-mod-rev", "only keys changed in this revision or before");
+const STREAM: Flag<bool> =
+    Flag::new("stream", "stream the response in chunks (needs a 3.7 server)");
 
 /// Declares the command and its flags.
 pub fn spec() -> Spec {
@@ -19,28 +45,22 @@ pub fn spec() -> Spec {
         name: "get",
         arguments: "[options] <key> [range_end]",
         summary: "Shows a key or a range of keys",
-        flags: vec![
-            Flag {
-                choices: &["l", "s"],
-                ..text_flag("consistency", "l", "l: linearizable; s: serializable, from one member")
-            },
-            Flag { choices: &["ASCEND", "DESCEND"], ..text_flag("order", "", "ASCEND or DESCEND") },
-            Flag {
-                choices: &["CREATE", "KEY", "MODIFY", "VALUE", "VERSION"],
-                ..text_flag("sort-by", "", "CREATE, KEY, MODIFY, VALUE or VERSION")
-            },
-            int_flag("limit", "maximum number of keys"),
-            bool_flag("prefix", "select all keys with the given prefix"),
-            bool_flag("from-key", "select all keys >= the given key, in byte order"),
-            int_flag("rev", "show the keys as they were at a revision"),
-            bool_flag("keys-only", "get only the keys"),
-            bool_flag("count-only", "only count the keys (with --write-out=fields)"),
-            bool_flag("print-value-only", "print only the values (with --write-out=simple)"),
-            int_flag("min-create-rev", "only keys created in this revision or later"),
-            int_flag("max-create-rev", "only keys created in this revision or before"),
-            int_flag("min-mod-rev", "only keys changed in this revision or later"),
-            int_flag("max-mod-rev", "only keys changed in this revision or before"),
-            bool_flag("stream", "stream the response in chunks (needs a 3.7 server)"),
+        flags: flags![
+            CONSISTENCY,
+            ORDER,
+            SORT_BY,
+            LIMIT,
+            PREFIX,
+            FROM_KEY,
+            REV,
+            KEYS_ONLY,
+            COUNT_ONLY,
+            PRINT_VALUE_ONLY,
+            MIN_CREATE_REV,
+            MAX_CREATE_REV,
+            MIN_MOD_REV,
+            MAX_MOD_REV,
+            STREAM,
         ],
         ..Spec::default()
     }
@@ -53,7 +73,7 @@ pub fn spec() -> Spec {
 pub async fn run(context: &Context) -> Result<(), Failure> {
     let request = request(&context.arguments)?;
     let client = context.client().await?;
-    if context.arguments.is_set("stream") {
+    if context.arguments.get(STREAM) {
         return print_stream(context, &client, request).await;
     }
     // `--max-recv-bytes` limits the whole result, as in Go.
@@ -92,7 +112,8 @@ async fn print_stream(
         request.revision = header.revision;
     }
     let open = |channel| {
-        let (mut kv, request) = (context.kv(channel), request.clone());
+        let mut kv = KvClient::new(channel).max_decoding_message_size(context.response_bytes_max());
+        let request = request.clone();
         async move { kv.range_stream(request).await }
     };
     let mut chunks = context.timed(client.call(Safety::Read, open)).await?;
@@ -109,10 +130,10 @@ async fn print_stream(
 /// Starts the output. Go checks the output flags only after the request has succeeded.
 fn writer(context: &Context, header: ResponseHeader) -> Result<RangeWriter<Stdout>, Failure> {
     let format = context.format()?;
-    if context.arguments.is_set("count-only") && format != Format::Fields {
+    if context.arguments.get(COUNT_ONLY) && format != Format::Fields {
         return Err(Failure::arguments("--count-only is only for `--write-out=fields`"));
     }
-    let format = match (context.arguments.is_set("print-value-only"), format) {
+    let format = match (context.arguments.get(PRINT_VALUE_ONLY), format) {
         (false, format) => RangeFormat::Full(format),
         (true, Format::Simple) => RangeFormat::Values,
         (true, _) => {
@@ -132,22 +153,22 @@ pub fn request(arguments: &Arguments) -> Result<RangeRequest, Failure> {
         return Err(Failure::arguments(message));
     }
     reject_prefix_with_from_key(arguments)?;
-    if arguments.is_set("keys-only") && arguments.is_set("count-only") {
+    if arguments.get(KEYS_ONLY) && arguments.get(COUNT_ONLY) {
         let message = "`--keys-only` and `--count-only` cannot be set at the same time, choose one";
         return Err(Failure::arguments(message));
     }
-    let serializable = serializable(&arguments.text("consistency"))?;
+    let serializable = serializable(&arguments.get(CONSISTENCY))?;
     let (key, range_end) = key_range(arguments)?;
-    let sort_target = sort_target(&arguments.text("sort-by"));
-    let order = sort_order(&arguments.text("order"))?;
+    let sort_target = sort_target(&arguments.get(SORT_BY));
+    let order = sort_order(&arguments.get(ORDER))?;
     let sort_target = sort_target?;
-    let (min_create, max_create) = bounds(arguments, "create", "Create")?;
-    let (min_mod, max_mod) = bounds(arguments, "mod", "Mod")?;
+    let (min_create, max_create) = bounds(arguments, [MIN_CREATE_REV, MAX_CREATE_REV], "Create")?;
+    let (min_mod, max_mod) = bounds(arguments, [MIN_MOD_REV, MAX_MOD_REV], "Mod")?;
     Ok(RangeRequest {
         key,
         range_end,
-        limit: arguments.int("limit"),
-        revision: arguments.int("rev").max(0),
+        limit: arguments.get(LIMIT),
+        revision: arguments.get(REV).max(0),
         // The server returns keys in ascending order anyway, so clientv3 requests no sort.
         sort_order: match (sort_target, order) {
             (SortTarget::Key, SortOrder::Ascend) => SortOrder::None,
@@ -156,8 +177,8 @@ pub fn request(arguments: &Arguments) -> Result<RangeRequest, Failure> {
         .into(),
         sort_target: sort_target.into(),
         serializable,
-        keys_only: arguments.is_set("keys-only"),
-        count_only: arguments.is_set("count-only"),
+        keys_only: arguments.get(KEYS_ONLY),
+        count_only: arguments.get(COUNT_ONLY),
         min_mod_revision: min_mod,
         max_mod_revision: max_mod,
         min_create_revision: min_create,
@@ -201,9 +222,8 @@ fn sort_target(name: &str) -> Result<SortTarget, Failure> {
 }
 
 /// The minimum and maximum filter for one kind of revision. A value of 0 or less means no bound.
-fn bounds(arguments: &Arguments, flag: &str, name: &str) -> Result<(i64, i64), Failure> {
-    let min = arguments.int(&format!("min-{flag}-rev"));
-    let max = arguments.int(&format!("max-{flag}-rev"));
+fn bounds(arguments: &Arguments, flags: [Flag<i64>; 2], name: &str) -> Result<(i64, i64), Failure> {
+    let [min, max] = flags.map(|flag| arguments.get(flag));
     if max > 0 && min > max {
         let message = format!("getMin{name}Rev(={min}) > getMax{name}Rev(={max})");
         return Err(Failure::new(BAD_FEATURE, message));

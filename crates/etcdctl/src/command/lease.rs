@@ -1,8 +1,7 @@
 //! `lease grant`, `revoke`, `timetolive`, `list` and `keep-alive`.
 
 use cli::failure::{BAD_CONNECTION, ERROR, Failure};
-use cli::{Format, Spec, bool_flag, parse_int, write_out};
-use client::grpc::etcdserverpb::lease_client::LeaseClient;
+use cli::{Flag, Format, Spec, flags, parse_int, write_out};
 use client::{KeepAlive, Safety};
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{
@@ -13,6 +12,9 @@ use types::LeaseId;
 use crate::context::Context;
 use crate::print::{Revoked, TimeToLive};
 
+const ONCE: Flag<bool> = Flag::new("once", "renew once and exit");
+const KEYS: Flag<bool> = Flag::new("keys", "list the keys attached to the lease");
+
 /// Declares the subcommands and their flags.
 pub fn spec() -> Spec {
     let command = |name, arguments, summary| Spec { name, arguments, summary, ..Spec::default() };
@@ -22,13 +24,13 @@ pub fn spec() -> Spec {
         commands: vec![
             command("grant", "<ttl>", "Grants a lease with a TTL in seconds"),
             Spec {
-                flags: vec![bool_flag("once", "renew once and exit")],
+                flags: flags![ONCE],
                 ..command("keep-alive", "[options] <leaseID>", "Keeps a lease alive")
             },
             command("list", "", "Lists all leases"),
             command("revoke", "<leaseID>", "Revokes a lease and deletes its keys"),
             Spec {
-                flags: vec![bool_flag("keys", "list the keys attached to the lease")],
+                flags: flags![KEYS],
                 ..command("timetolive", "<leaseID> [options]", "Shows a lease's remaining TTL")
             },
         ],
@@ -57,59 +59,46 @@ async fn grant(context: &Context) -> Result<(), Failure> {
     let ttl = parse_int(&context.arguments.argument(0), 10)
         .map_err(|why| Failure::arguments(format_args!("bad TTL ({why})")))?;
     let client = context.client().await?;
-    let send = |channel| async move {
-        LeaseClient::new(channel).lease_grant(LeaseGrantRequest { ttl, id: 0 }).await
-    };
-    let response = context.timed(client.call(Safety::Write, send)).await;
-    let failed = |error| Failure::new(ERROR, format_args!("failed to grant lease ({error})"));
+    let request = LeaseGrantRequest { ttl, id: 0 };
+    let response = context.timed(client.send(Safety::Write, &request)).await;
+    let failed =
+        |error| Failure::new(ERROR, format!("failed to grant lease ({error})")).with_cause(error);
     context.print(&response.map_err(failed)?)
 }
 
 async fn revoke(context: &Context) -> Result<(), Failure> {
     let id = lease_of(context, "lease revoke command needs 1 argument")?;
     let client = context.client().await?;
-    let send = |channel| async move {
-        LeaseClient::new(channel).lease_revoke(LeaseRevokeRequest { id }).await
-    };
-    let response = context.timed(client.call(Safety::Write, send)).await;
-    let failed = |error| Failure::new(ERROR, format_args!("failed to revoke lease ({error})"));
+    let request = LeaseRevokeRequest { id };
+    let response = context.timed(client.send(Safety::Write, &request)).await;
+    let failed =
+        |error| Failure::new(ERROR, format!("failed to revoke lease ({error})")).with_cause(error);
     context.print(&Revoked { id, response: response.map_err(failed)? })
 }
 
 async fn time_to_live(context: &Context) -> Result<(), Failure> {
     let id = lease_of(context, "lease timetolive command needs lease ID as argument")?;
-    let with_keys = context.arguments.is_set("keys");
+    let with_keys = context.arguments.get(KEYS);
     let client = context.client().await?;
-    let send = |channel| async move {
-        let request = LeaseTimeToLiveRequest { id, keys: with_keys };
-        LeaseClient::new(channel)
-            .max_decoding_message_size(usize::MAX)
-            .lease_time_to_live(request)
-            .await
-    };
-    let response = context.timed(client.call(Safety::Read, send)).await;
-    let response = response.map_err(|error| Failure::new(BAD_CONNECTION, error))?;
+    let request = LeaseTimeToLiveRequest { id, keys: with_keys };
+    let response = context.timed(client.send(Safety::Read, &request)).await;
+    let response = response.map_err(|error| Failure::from_error(BAD_CONNECTION, error))?;
     context.print(&TimeToLive { response, with_keys })
 }
 
 async fn list(context: &Context) -> Result<(), Failure> {
     let client = context.client().await?;
-    let send = |channel| async move {
-        LeaseClient::new(channel)
-            .max_decoding_message_size(usize::MAX)
-            .lease_leases(LeaseLeasesRequest {})
-            .await
-    };
-    let response = context.timed(client.call(Safety::Read, send)).await;
-    context.print(&response.map_err(|error| Failure::new(BAD_CONNECTION, error))?)
+    let request = LeaseLeasesRequest {};
+    let response = context.timed(client.send(Safety::Read, &request)).await;
+    context.print(&response.map_err(|error| Failure::from_error(BAD_CONNECTION, error))?)
 }
 
 async fn keep_alive(context: &Context) -> Result<(), Failure> {
     let id = lease_of(context, "lease keep-alive command needs lease ID as argument")?;
     let client = context.connected_client().await?;
     let mut keep_alive = KeepAlive::new(client, LeaseId(id));
-    let failed = |error| Failure::new(BAD_CONNECTION, error);
-    if context.arguments.is_set("once") {
+    let failed = |error| Failure::from_error(BAD_CONNECTION, error);
+    if context.arguments.get(ONCE) {
         return match context.timed(keep_alive.next()).await.map_err(failed)? {
             Some(response) => context.print(&response),
             None => Err(Failure::new(BAD_CONNECTION, EtcdError::LeaseNotFound)),

@@ -1,7 +1,7 @@
 //! `lock`.
 
 use cli::failure::{ERROR, Failure};
-use cli::{Flag, Spec, int_flag};
+use cli::{Flag, Spec, flags};
 use client::{Client, Mutex, Safety, Session};
 use proto::etcdserverpb::{RangeRequest, RangeResponse};
 use std::ffi::OsStr;
@@ -13,17 +13,16 @@ use tokio::process::Command;
 use super::signal;
 use crate::context::Context;
 
+const TTL: Flag<i64> =
+    Flag::new("ttl", "session TTL in seconds; frees the lock if its holder dies").default("10");
+
 /// Declares the command and its flags.
 pub fn spec() -> Spec {
-    let ttl = Flag {
-        default: "10",
-        ..int_flag("ttl", "session TTL in seconds; frees the lock if its holder dies")
-    };
     Spec {
         name: "lock",
         arguments: "<lockname> [exec-command arg1 arg2 ...]",
         summary: "Acquires a lock and holds it, or runs a command while holding it",
-        flags: vec![ttl],
+        flags: flags![TTL],
         ..Spec::default()
     }
 }
@@ -39,7 +38,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         return Err(Failure::arguments(message));
     }
     let client = context.connected_client().await?;
-    let session = Session::new(client.clone(), context.arguments.int("ttl")).await?;
+    let session = Session::new(client.clone(), context.arguments.get(TTL)).await?;
     let name = context.positional(0);
     let taken = tokio::select! {
         taken = Mutex::lock(&session, &name) => Some(taken?),
@@ -74,11 +73,7 @@ async fn read(
     mutex: &Mutex<'_>,
 ) -> Result<RangeResponse, client::Error> {
     let request = RangeRequest { key: mutex.key().clone(), ..RangeRequest::default() };
-    let send = |channel| {
-        let (mut kv, request) = (context.kv(channel), request.clone());
-        async move { kv.range(request).await }
-    };
-    client.call(Safety::Read, send).await
+    context.send_kv(client, Safety::Read, &request).await
 }
 
 /// Runs the program named in the arguments while the lock is held.

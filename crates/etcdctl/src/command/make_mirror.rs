@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use cli::failure::{ERROR, Failure};
-use cli::{Arguments, Flag, Kind, Spec, bool_flag, int_flag, text_flag, write_out};
+use cli::{Arguments, Flag, Spec, flags, write_out};
 use client::{Client, Safety, TlsOptions, Watch};
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::request_op::Request;
@@ -27,31 +27,49 @@ use crate::context::Context;
 use crate::global::Globals;
 use crate::pages::Pages;
 
+const MAX_TXN_OPS: Flag<u64> =
+    Flag::new("max-txn-ops", "most operations in one transaction").default("128");
+const DEST_INSECURE_TRANSPORT: Flag<bool> =
+    Flag::new("dest-insecure-transport", "connect to the destination without TLS").default("true");
+const PREFIX: Flag<Bytes> = Flag::new("prefix", "mirror only the keys with this prefix");
+const REV: Flag<i64> =
+    Flag::new("rev", "skip the initial copy and replay the changes from this revision");
+const DEST_PREFIX: Flag<Bytes> =
+    Flag::new("dest-prefix", "replace --prefix with this at the destination");
+const NO_DEST_PREFIX: Flag<bool> =
+    Flag::new("no-dest-prefix", "remove --prefix at the destination");
+const DEST_CERT: Flag<String> =
+    Flag::new("dest-cert", "TLS client certificate file for the destination");
+const DEST_KEY: Flag<String> = Flag::new("dest-key", "TLS client key file for the destination");
+const DEST_CACERT: Flag<String> =
+    Flag::new("dest-cacert", "CA bundle for verifying the destination");
+const DEST_USER: Flag<String> =
+    Flag::new("dest-user", "user[:password] at the destination; prompts if needed");
+const DEST_PASSWORD: Flag<String> = Flag::new("dest-password", "password of --dest-user");
+
 /// How often the number of mirrored changes is printed.
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Declares the command and its flags.
 pub fn spec() -> Spec {
-    let max_txn_ops = text_flag("max-txn-ops", "128", "most operations in one transaction");
-    let insecure = bool_flag("dest-insecure-transport", "connect to the destination without TLS");
     Spec {
         name: "make-mirror",
         arguments: "[options] <destination>",
         summary: "Copies keys to another cluster and keeps them up to date",
         details: "Copies keys to another cluster and keeps them up to date until it is stopped. \
                   Prints the number of mirrored changes every 30 seconds.",
-        flags: vec![
-            text_flag("prefix", "", "mirror only the keys with this prefix"),
-            int_flag("rev", "skip the initial copy and replay the changes from this revision"),
-            Flag { kind: Kind::Uint, ..max_txn_ops },
-            text_flag("dest-prefix", "", "replace --prefix with this at the destination"),
-            bool_flag("no-dest-prefix", "remove --prefix at the destination"),
-            text_flag("dest-cert", "", "TLS client certificate file for the destination"),
-            text_flag("dest-key", "", "TLS client key file for the destination"),
-            text_flag("dest-cacert", "", "CA bundle for verifying the destination"),
-            Flag { default: "true", ..insecure },
-            text_flag("dest-user", "", "user[:password] at the destination; prompts if needed"),
-            text_flag("dest-password", "", "password of --dest-user"),
+        flags: flags![
+            PREFIX,
+            REV,
+            MAX_TXN_OPS,
+            DEST_PREFIX,
+            NO_DEST_PREFIX,
+            DEST_CERT,
+            DEST_KEY,
+            DEST_CACERT,
+            DEST_INSECURE_TRANSPORT,
+            DEST_USER,
+            DEST_PASSWORD,
         ],
         ..Spec::default()
     }
@@ -66,10 +84,10 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         return Err(Failure::arguments("make-mirror takes one destination argument"));
     }
     let arguments = &context.arguments;
-    let prefix = arguments.bytes("prefix");
-    let destination_prefix = match arguments.bytes("dest-prefix") {
-        given if !arguments.is_set("no-dest-prefix") && given.is_empty() => prefix.clone(),
-        given if !arguments.is_set("no-dest-prefix") || given.is_empty() => given,
+    let prefix = arguments.get(PREFIX);
+    let destination_prefix = match arguments.get(DEST_PREFIX) {
+        given if !arguments.get(NO_DEST_PREFIX) && given.is_empty() => prefix.clone(),
+        given if !arguments.get(NO_DEST_PREFIX) || given.is_empty() => given,
         _ => {
             let flags = "`--dest-prefix` and `--no-dest-prefix`";
             let message = format!("{flags} cannot be set at the same time, choose one");
@@ -94,18 +112,20 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
 /// The global flags, with the destination's endpoint and credentials in place of the source's.
 fn destination_globals(context: &Context) -> Result<Globals, Failure> {
     let arguments = &context.arguments;
-    let file = |name| Some(arguments.text(name)).filter(|path| !path.is_empty()).map(PathBuf::from);
+    let file = |flag: Flag<String>| {
+        Some(arguments.get(flag)).filter(|path| !path.is_empty()).map(PathBuf::from)
+    };
     let tls = TlsOptions {
-        cert_file: file("dest-cert"),
-        key_file: file("dest-key"),
-        trusted_ca_file: file("dest-cacert"),
+        cert_file: file(DEST_CERT),
+        key_file: file(DEST_KEY),
+        trusted_ca_file: file(DEST_CACERT),
         ..TlsOptions::default()
     };
     if tls.cert_file.is_some() != tls.key_file.is_some() {
         return Err(Failure::arguments("--dest-cert and --dest-key must be given together"));
     }
-    let has_tls = tls != TlsOptions::default() || !arguments.is_set("dest-insecure-transport");
-    let (mut user, password) = (arguments.text("dest-user"), arguments.text("dest-password"));
+    let has_tls = tls != TlsOptions::default() || !arguments.get(DEST_INSECURE_TRANSPORT);
+    let (mut user, password) = (arguments.get(DEST_USER), arguments.get(DEST_PASSWORD));
     if !user.is_empty() && !user.contains(':') && password.is_empty() {
         user = format!("{user}:{}", prompt_password("Destination Password: ")?);
     }
@@ -132,7 +152,7 @@ struct Mirror<'a> {
 
 impl Mirror<'_> {
     async fn run(&self) -> Result<Infallible, Failure> {
-        let start_revision = match self.context.arguments.int("rev") {
+        let start_revision = match self.context.arguments.get(REV) {
             ..=1 => self.copy().await? + 1,
             revision => revision,
         };
@@ -165,7 +185,7 @@ impl Mirror<'_> {
         let (key, range_end) = prefix_range(&self.prefix);
         let request = WatchCreateRequest { key, range_end, start_revision, ..Default::default() };
         let mut watch = Watch::new(self.source.clone(), request);
-        let ops_max = match self.context.arguments.uint("max-txn-ops") {
+        let ops_max = match self.context.arguments.get(MAX_TXN_OPS) {
             0 => usize::MAX,
             ops => usize::try_from(ops).unwrap_or(usize::MAX),
         };
@@ -211,11 +231,7 @@ impl Mirror<'_> {
     async fn write(&self, success: Vec<RequestOp>) -> Result<(), Failure> {
         let request = TxnRequest { success, ..TxnRequest::default() };
         self.context.check_request_size(&request)?;
-        let send = |channel| {
-            let (mut kv, request) = (self.context.kv(channel), request.clone());
-            async move { kv.txn(request).await }
-        };
-        self.destination.call(Safety::Write, send).await?;
+        self.context.send_kv(&self.destination, Safety::Write, &request).await?;
         self.changes.set(self.changes.get() + request.success.len());
         Ok(())
     }

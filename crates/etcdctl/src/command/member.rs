@@ -1,9 +1,8 @@
 //! `member list`, `add`, `remove`, `update` and `promote`.
 
 use cli::failure::Failure;
-use cli::{Format, Spec, bool_flag, parse_uint, text_flag, write_out};
+use cli::{Flag, Format, Spec, flags, parse_uint, write_out};
 use client::Safety;
-use client::grpc::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::{
     MemberAddRequest, MemberAddResponse, MemberListRequest, MemberPromoteRequest,
     MemberRemoveRequest, MemberUpdateRequest,
@@ -14,23 +13,24 @@ use crate::context::Context;
 use crate::print::{Added, Changed};
 use go_format::quote;
 
+const PEER_URLS: Flag<String> = Flag::new("peer-urls", "comma-separated peer URLs of the member");
+const LEARNER: Flag<bool> = Flag::new("learner", "add the member as a non-voting learner");
+const CONSISTENCY: Flag<String> =
+    Flag::new("consistency", "l: linearizable; s: serializable, from one member").default("l");
+
 /// Declares the subcommands and their flags.
 pub fn spec() -> Spec {
     let command = |name, arguments, summary| Spec { name, arguments, summary, ..Spec::default() };
-    let peer_urls = text_flag("peer-urls", "", "comma-separated peer URLs of the member");
-    let learner = bool_flag("learner", "add the member as a non-voting learner");
-    let consistency =
-        text_flag("consistency", "l", "l: linearizable; s: serializable, from one member");
     Spec {
         name: "member",
         summary: "Manages cluster membership",
         commands: vec![
             Spec {
-                flags: vec![peer_urls, learner],
+                flags: flags![PEER_URLS, LEARNER],
                 ..command("add", "<memberName> [options]", "Adds a member")
             },
             Spec {
-                flags: vec![consistency],
+                flags: flags![CONSISTENCY],
                 details: "Lists all members. In the simple format, a line has: ID, status, name, \
                           peer addresses, client addresses, is learner.",
                 ..command("list", "", "Lists all members")
@@ -38,7 +38,7 @@ pub fn spec() -> Spec {
             command("promote", "<memberID>", "Promotes a learner to a voting member"),
             command("remove", "<memberID>", "Removes a member"),
             Spec {
-                flags: vec![peer_urls],
+                flags: flags![PEER_URLS],
                 ..command("update", "<memberID> [options]", "Changes a member's peer addresses")
             },
         ],
@@ -61,12 +61,10 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
 }
 
 async fn list(context: &Context) -> Result<(), Failure> {
-    let linearizable = !serializable(&context.arguments.text("consistency"))?;
+    let linearizable = !serializable(&context.arguments.get(CONSISTENCY))?;
     let client = context.client().await?;
-    let send = |channel| async move {
-        ClusterClient::new(channel).member_list(MemberListRequest { linearizable }).await
-    };
-    context.print(&context.timed(client.call(Safety::Read, send)).await?)
+    let request = MemberListRequest { linearizable };
+    context.print(&context.timed(client.send(Safety::Read, &request)).await?)
 }
 
 async fn add(context: &Context) -> Result<(), Failure> {
@@ -84,16 +82,12 @@ async fn add(context: &Context) -> Result<(), Failure> {
         return Err(Failure::arguments(message));
     }
     let peer_urls = peer_urls(context)?;
-    let request = MemberAddRequest { peer_urls, is_learner: arguments.is_set("learner") };
+    let request = MemberAddRequest { peer_urls, is_learner: arguments.get(LEARNER) };
     let client = context.client().await?;
-    let send = |channel| {
-        let request = request.clone();
-        async move { ClusterClient::new(channel).member_add(request).await }
-    };
-    let response = context.timed(client.call(Safety::Write, send)).await?;
+    let response = context.timed(client.send(Safety::Write, &request)).await?;
     context.print(&Added(&response))?;
     if context.globals.format == Some(Format::Simple) {
-        let (name, urls) = (arguments.argument(0), arguments.text("peer-urls"));
+        let (name, urls) = (arguments.argument(0), arguments.get(PEER_URLS));
         write_out(instructions(&response, &name, &urls).as_bytes())?;
     }
     Ok(())
@@ -119,10 +113,8 @@ fn instructions(response: &MemberAddResponse, name: &str, urls: &str) -> String 
 async fn remove(context: &Context) -> Result<(), Failure> {
     let id = member_of(context)?;
     let client = context.client().await?;
-    let send = |channel| async move {
-        ClusterClient::new(channel).member_remove(MemberRemoveRequest { id }).await
-    };
-    let response = context.timed(client.call(Safety::Write, send)).await?;
+    let request = MemberRemoveRequest { id };
+    let response = context.timed(client.send(Safety::Write, &request)).await?;
     let (header, members) = (response.header, response.members);
     context.print(&Changed { id, what: "removed from", header, members })
 }
@@ -131,11 +123,7 @@ async fn update(context: &Context) -> Result<(), Failure> {
     let id = member_of(context)?;
     let request = MemberUpdateRequest { id, peer_urls: peer_urls(context)? };
     let client = context.client().await?;
-    let send = |channel| {
-        let request = request.clone();
-        async move { ClusterClient::new(channel).member_update(request).await }
-    };
-    let response = context.timed(client.call(Safety::Write, send)).await?;
+    let response = context.timed(client.send(Safety::Write, &request)).await?;
     let (header, members) = (response.header, response.members);
     context.print(&Changed { id, what: "updated in", header, members })
 }
@@ -143,10 +131,8 @@ async fn update(context: &Context) -> Result<(), Failure> {
 async fn promote(context: &Context) -> Result<(), Failure> {
     let id = member_of(context)?;
     let client = context.client().await?;
-    let send = |channel| async move {
-        ClusterClient::new(channel).member_promote(MemberPromoteRequest { id }).await
-    };
-    let response = context.timed(client.call(Safety::Write, send)).await?;
+    let request = MemberPromoteRequest { id };
+    let response = context.timed(client.send(Safety::Write, &request)).await?;
     let (header, members) = (response.header, response.members);
     context.print(&Changed { id, what: "promoted in", header, members })
 }
@@ -162,7 +148,7 @@ fn member_of(context: &Context) -> Result<u64, Failure> {
 }
 
 fn peer_urls(context: &Context) -> Result<Vec<String>, Failure> {
-    let urls = context.arguments.text("peer-urls");
+    let urls = context.arguments.get(PEER_URLS);
     if urls.is_empty() {
         return Err(Failure::arguments("member peer urls not provided"));
     }

@@ -32,7 +32,7 @@ mod version;
 mod watch;
 
 use cli::failure::Failure;
-use cli::{Flag, Parsed, Spec, completion, handle_help, options, parse, write_out};
+use cli::{FlagSpec, Parsed, Spec, completion, handle_help, options, parse, write_out};
 use std::ffi::OsString;
 use std::sync::Arc;
 
@@ -104,7 +104,7 @@ pub async fn run(words: Vec<OsString>) -> Result<(), Failure> {
         ["version"] => return version::run(),
         path => offline::exec_if_offline(path, spec, &arguments)?,
     }
-    let inherited: Vec<Flag> = inherited(&root, &path);
+    let inherited = inherited(&root, &path);
     let mut globals = Globals::read(&mut arguments, &inherited)?;
     Box::pin(crate::discovery::apply(&mut globals, &arguments)).await?;
     let context = Arc::new(Context::new(globals, arguments));
@@ -114,7 +114,7 @@ pub async fn run(words: Vec<OsString>) -> Result<(), Failure> {
 }
 
 /// The flags that a command inherits from its ancestors.
-fn inherited(root: &Spec, path: &[&str]) -> Vec<Flag> {
+fn inherited(root: &Spec, path: &[&str]) -> Vec<FlagSpec> {
     let mut flags = root.inherited.clone();
     let mut spec = root;
     for name in &path[..path.len() - 1] {

@@ -2,12 +2,18 @@
 
 use bytes::Bytes;
 use cli::failure::Failure;
-use cli::{Arguments, Spec, bool_flag, parse_int, text_flag};
+use cli::{Arguments, Flag, Spec, flags, parse_int};
 use client::Safety;
 use proto::etcdserverpb::PutRequest;
 use std::io::Read;
 
 use crate::context::Context;
+
+const LEASE: Flag<String> =
+    Flag::new("lease", "ID of the lease to attach the key to, in hexadecimal").default("0");
+const PREV_KV: Flag<bool> = Flag::new("prev-kv", "print the previous key-value pair");
+const IGNORE_VALUE: Flag<bool> = Flag::new("ignore-value", "keep the key's current value");
+const IGNORE_LEASE: Flag<bool> = Flag::new("ignore-lease", "keep the key's current lease");
 
 /// Declares the command and its flags.
 pub fn spec() -> Spec {
@@ -19,12 +25,7 @@ pub fn spec() -> Spec {
                   --ignore-value keeps the current one:\n\n$ cat file | etcdctl put key\n\nA value \
                   that begins with '-' looks like a flag; put '--' before it:\n\n$ etcdctl put key \
                   -- -1",
-        flags: vec![
-            text_flag("lease", "0", "ID of the lease to attach the key to, in hexadecimal"),
-            bool_flag("prev-kv", "print the previous key-value pair"),
-            bool_flag("ignore-value", "keep the key's current value"),
-            bool_flag("ignore-lease", "keep the key's current lease"),
-        ],
+        flags: flags![LEASE, PREV_KV, IGNORE_VALUE, IGNORE_LEASE],
         ..Spec::default()
     }
 }
@@ -37,11 +38,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let request = request(&context.arguments, read_stdin)?;
     context.check_request_size(&request)?;
     let client = context.client().await?;
-    let send = |channel| {
-        let (mut kv, request) = (context.kv(channel), request.clone());
-        async move { kv.put(request).await }
-    };
-    let response = context.timed(client.call(Safety::Write, send)).await?;
+    let response = context.timed(context.send_kv(&client, Safety::Write, &request)).await?;
     context.print(&response)
 }
 
@@ -56,7 +53,7 @@ pub fn request(
     let needs =
         || Failure::arguments("put command needs 1 argument and input from stdin or 2 arguments");
     let key = arguments.positional.first().ok_or_else(needs)?.clone();
-    let ignore_value = arguments.is_set("ignore-value");
+    let ignore_value = arguments.get(IGNORE_VALUE);
     let value = match (ignore_value, arguments.positional.get(1)) {
         (true, Some(_)) => {
             let message = "put command needs only 1 argument when 'ignore-value' is set";
@@ -66,16 +63,16 @@ pub fn request(
         (false, Some(value)) => value.clone(),
         (false, None) => missing().ok_or_else(needs)?,
     };
-    let lease = parse_int(&arguments.text("lease"), 16).map_err(|why| {
+    let lease = parse_int(&arguments.get(LEASE), 16).map_err(|why| {
         Failure::arguments(format_args!("bad lease ID ({why}), expecting ID in Hex"))
     })?;
     Ok(PutRequest {
         key,
         value,
         lease,
-        prev_kv: arguments.is_set("prev-kv"),
+        prev_kv: arguments.get(PREV_KV),
         ignore_value,
-        ignore_lease: arguments.is_set("ignore-lease"),
+        ignore_lease: arguments.get(IGNORE_LEASE),
     })
 }
 

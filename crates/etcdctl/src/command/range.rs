@@ -1,9 +1,13 @@
 //! The key range selected by `--prefix`, `--from-key` or a second argument.
 
 use bytes::Bytes;
-use cli::Arguments;
 use cli::failure::Failure;
+use cli::{Arguments, Flag};
 use client::end_of_prefix;
+
+pub const PREFIX: Flag<bool> = Flag::new("prefix", "select all keys with the given prefix");
+pub const FROM_KEY: Flag<bool> =
+    Flag::new("from-key", "select all keys >= the given key, in byte order");
 
 /// As a range end, no upper bound. As a key, the smallest possible key.
 const ZERO: Bytes = Bytes::from_static(b"\0");
@@ -13,7 +17,7 @@ const ZERO: Bytes = Bytes::from_static(b"\0");
 /// # Errors
 /// If the flags conflict with each other or with the arguments.
 pub fn key_range(arguments: &Arguments) -> Result<(Bytes, Bytes), Failure> {
-    let (prefix, from_key) = (arguments.is_set("prefix"), arguments.is_set("from-key"));
+    let (prefix, from_key) = (arguments.get(PREFIX), arguments.get(FROM_KEY));
     let end = arguments.positional.get(1);
     if end.is_some() && (prefix || from_key) {
         let message = "too many arguments, only accept one argument when `--prefix` or \
@@ -39,7 +43,7 @@ pub fn prefix_range(prefix: &Bytes) -> (Bytes, Bytes) {
 /// # Errors
 /// If both are set.
 pub fn reject_prefix_with_from_key(arguments: &Arguments) -> Result<(), Failure> {
-    if arguments.is_set("prefix") && arguments.is_set("from-key") {
+    if arguments.get(PREFIX) && arguments.get(FROM_KEY) {
         let message = "`--prefix` and `--from-key` cannot be set at the same time, choose one";
         return Err(Failure::arguments(message));
     }

@@ -2,28 +2,23 @@
 
 use bytes::Bytes;
 use cli::failure::Failure;
-use cli::{Spec, bool_flag};
-use client::grpc::etcdserverpb::auth_client::AuthClient;
-use client::{Channel, Client, Safety, end_of_prefix};
+use cli::{Spec, flags};
+use client::{Safety, end_of_prefix};
 use proto::authpb::Permission;
 use proto::authpb::permission::Type;
 use proto::etcdserverpb::{
     AuthRoleAddRequest, AuthRoleDeleteRequest, AuthRoleGetRequest, AuthRoleGrantPermissionRequest,
     AuthRoleListRequest, AuthRoleRevokePermissionRequest,
 };
-use std::future::Future;
-use tonic::{Response, Status};
 
+use super::range::{FROM_KEY, PREFIX};
 use crate::context::Context;
 use crate::print::{RoleGranted, RoleInfo, RolePlain, RoleRevoked};
 
 /// Declares the subcommands and their flags.
 pub fn spec() -> Spec {
     let command = |name, arguments, summary| Spec { name, arguments, summary, ..Spec::default() };
-    let ranges = vec![
-        bool_flag("prefix", "select all keys with the given prefix"),
-        bool_flag("from-key", "select all keys >= the given key, in byte order"),
-    ];
+    let ranges = flags![PREFIX, FROM_KEY];
     Spec {
         name: "role",
         summary: "Manages roles and their permissions",
@@ -68,14 +63,6 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     }
 }
 
-async fn send<T, F, Pending>(client: &Client, safety: Safety, mut call: F) -> Result<T, Failure>
-where
-    F: FnMut(AuthClient<Channel>) -> Pending,
-    Pending: Future<Output = Result<Response<T>, Status>>,
-{
-    Ok(client.call(safety, |channel| call(AuthClient::new(channel))).await?)
-}
-
 fn name_of(context: &Context, which: &str) -> Result<String, Failure> {
     if context.count() != 1 {
         let message = format!("role {which} command requires role name as its argument");
@@ -87,10 +74,8 @@ fn name_of(context: &Context, which: &str) -> Result<String, Failure> {
 async fn add(context: &Context) -> Result<(), Failure> {
     let name = name_of(context, "add")?;
     let client = context.client().await?;
-    let response = send(&client, Safety::Write, |mut auth| {
-        let request = AuthRoleAddRequest { name: name.clone() };
-        async move { auth.role_add(request).await }
-    });
+    let request = AuthRoleAddRequest { name: name.clone() };
+    let response = client.send(Safety::Write, &request);
     let header = response.await?.header;
     context.print(&RolePlain { text: format!("Role {name} created"), header })
 }
@@ -98,10 +83,8 @@ async fn add(context: &Context) -> Result<(), Failure> {
 async fn delete(context: &Context) -> Result<(), Failure> {
     let role = name_of(context, "delete")?;
     let client = context.client().await?;
-    let response = send(&client, Safety::Write, |mut auth| {
-        let request = AuthRoleDeleteRequest { role: role.clone() };
-        async move { auth.role_delete(request).await }
-    });
+    let request = AuthRoleDeleteRequest { role: role.clone() };
+    let response = client.send(Safety::Write, &request);
     let header = response.await?.header;
     context.print(&RolePlain { text: format!("Role {role} deleted"), header })
 }
@@ -109,10 +92,8 @@ async fn delete(context: &Context) -> Result<(), Failure> {
 async fn get(context: &Context) -> Result<(), Failure> {
     let role = name_of(context, "get")?;
     let client = context.client().await?;
-    let response = send(&client, Safety::Read, |mut auth| {
-        let request = AuthRoleGetRequest { role: role.clone() };
-        async move { auth.role_get(request).await }
-    });
+    let request = AuthRoleGetRequest { role: role.clone() };
+    let response = client.send(Safety::Read, &request);
     let response = response.await?;
     context.print(&RoleInfo { role, response })
 }
@@ -122,9 +103,8 @@ async fn list(context: &Context) -> Result<(), Failure> {
         return Err(Failure::arguments("role list command requires no arguments"));
     }
     let client = context.client().await?;
-    let response = send(&client, Safety::Read, |mut auth| async move {
-        auth.role_list(AuthRoleListRequest {}).await
-    });
+    let request = AuthRoleListRequest {};
+    let response = client.send(Safety::Read, &request);
     context.print(&response.await?)
 }
 
@@ -147,11 +127,9 @@ async fn grant(context: &Context) -> Result<(), Failure> {
     let name = context.arguments.argument(0);
     let perm = Permission { perm_type: perm_type.into(), key, range_end };
     let client = context.client().await?;
-    let response = send(&client, Safety::Write, |mut auth| {
-        let perm = Some(perm.clone());
-        let request = AuthRoleGrantPermissionRequest { name: name.clone(), perm };
-        async move { auth.role_grant_permission(request).await }
-    });
+    let perm = Some(perm);
+    let request = AuthRoleGrantPermissionRequest { name: name.clone(), perm };
+    let response = client.send(Safety::Write, &request);
     let header = response.await?.header;
     context.print(&RoleGranted { text: format!("Role {name} updated"), header })
 }
@@ -166,10 +144,7 @@ async fn revoke(context: &Context) -> Result<(), Failure> {
     let role = context.arguments.argument(0);
     let request = AuthRoleRevokePermissionRequest { role, key, range_end };
     let client = context.client().await?;
-    let response = send(&client, Safety::Write, |mut auth| {
-        let request = request.clone();
-        async move { auth.role_revoke_permission(request).await }
-    });
+    let response = client.send(Safety::Write, &request);
     let header = response.await?.header;
     let key = context.positional(1);
     context.print(&RoleRevoked { role: request.role, key, end: request.range_end, header })
@@ -178,8 +153,7 @@ async fn revoke(context: &Context) -> Result<(), Failure> {
 /// The key range of a permission. An empty key is sent as a single zero byte.
 fn key_range(context: &Context, given: &[Bytes]) -> Result<(Bytes, Bytes), Failure> {
     let zero = Bytes::from_static(b"\0");
-    let (prefix, from_key) =
-        (context.arguments.is_set("prefix"), context.arguments.is_set("from-key"));
+    let (prefix, from_key) = (context.arguments.get(PREFIX), context.arguments.get(FROM_KEY));
     let key = given[0].clone();
     if prefix && from_key && (key.is_empty() || given.len() == 1) {
         return Err(Failure::arguments("--from-key and --prefix flags are mutually exclusive"));

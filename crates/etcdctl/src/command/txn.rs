@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use cli::failure::{BAD_CONNECTION, Failure, INVALID_INPUT};
-use cli::{Flag, Spec, bool_flag, parse, parse_int, write_out};
+use cli::{Flag, Spec, flags, parse, parse_int, write_out};
 use client::Safety;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
@@ -17,10 +17,10 @@ use crate::argify::argify;
 use crate::context::Context;
 use go_format::{quote, unquote};
 
+const INTERACTIVE: Flag<bool> = Flag::new("interactive", "prompt for each section").short('i');
+
 /// Declares the command and its flags.
 pub fn spec() -> Spec {
-    let interactive =
-        Flag { short: Some('i'), ..bool_flag("interactive", "prompt for each section") };
     Spec {
         name: "txn",
         arguments: "[options]",
@@ -32,7 +32,7 @@ pub fn spec() -> Spec {
                   del):\nput key1 \"overwritten\"\n\nfailure requests (get, put, del):\nput key1 \
                   \"created\"\n\nA comparison tests the value, version, create or mod (revision) \
                   or lease of a key, with =, !=, < or >.",
-        flags: vec![interactive],
+        flags: flags![INTERACTIVE],
         ..Spec::default()
     }
 }
@@ -46,7 +46,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         return Err(Failure::arguments("txn command does not accept argument"));
     }
     let client = context.client().await?;
-    let prompt = |text: &str| match context.arguments.is_set("interactive") {
+    let prompt = |text: &str| match context.arguments.get(INTERACTIVE) {
         true => write_out(format!("{text}\n").as_bytes()),
         false => Ok(()),
     };
@@ -58,11 +58,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let failure = read_list(parse_request)?;
     let request = TxnRequest { compare, success, failure };
     context.check_request_size(&request)?;
-    let send = |channel| {
-        let (mut kv, request) = (context.kv(channel), request.clone());
-        async move { kv.txn(request).await }
-    };
-    context.print(&client.call(Safety::Write, send).await?)
+    context.print(&context.send_kv(&client, Safety::Write, &request).await?)
 }
 
 /// Parses lines until an empty one.

@@ -1,49 +1,48 @@
 //! `user add`, `delete`, `get`, `list`, `passwd`, `grant-role` and `revoke-role`.
+//!
+//! Requests have no timeout, as in Go's etcdctl, because password hashing is slow.
 
 use cli::failure::Failure;
-use cli::{Flag, Spec, bool_flag, text_flag, write_out};
-use client::grpc::etcdserverpb::auth_client::AuthClient;
-use client::{Channel, Client, Safety};
+use cli::{Flag, Spec, flags, write_out};
+use client::Safety;
 use proto::authpb::UserAddOptions;
 use proto::etcdserverpb::{
     AuthRoleGetRequest, AuthUserAddRequest, AuthUserChangePasswordRequest, AuthUserDeleteRequest,
     AuthUserGetRequest, AuthUserGrantRoleRequest, AuthUserListRequest, AuthUserRevokeRoleRequest,
 };
-use std::future::Future;
-use tonic::{Response, Status};
 
 use super::password;
 use crate::context::Context;
 use crate::print::{RoleInfo, UserPlain, UserRoles};
 
+const INTERACTIVE: Flag<bool> =
+    Flag::new("interactive", "prompt for the password; if false, read it from standard input")
+        .default("true");
+const NEW_USER_PASSWORD: Flag<String> = Flag::new("new-user-password", "the new user's password");
+const NO_PASSWORD: Flag<bool> =
+    Flag::new("no-password", "create a user without a password (certificate auth)");
+const DETAIL: Flag<bool> = Flag::new("detail", "show the permissions of the user's roles");
+
 /// Declares the subcommands and their flags.
 pub fn spec() -> Spec {
     let command = |name, arguments, summary| Spec { name, arguments, summary, ..Spec::default() };
-    let interactive = Flag {
-        default: "true",
-        ..bool_flag("interactive", "prompt for the password; if false, read it from standard input")
-    };
     Spec {
         name: "user",
         summary: "Manages users",
         commands: vec![
             Spec {
-                flags: vec![
-                    interactive,
-                    text_flag("new-user-password", "", "the new user's password"),
-                    bool_flag("no-password", "create a user without a password (certificate auth)"),
-                ],
+                flags: flags![INTERACTIVE, NEW_USER_PASSWORD, NO_PASSWORD],
                 ..command("add", "<user name or user:password> [options]", "Adds a user")
             },
             command("delete", "<user name>", "Deletes a user"),
             Spec {
-                flags: vec![bool_flag("detail", "show the permissions of the user's roles")],
+                flags: flags![DETAIL],
                 ..command("get", "<user name> [options]", "Shows a user's roles")
             },
             command("grant-role", "<user name> <role name>", "Grants a role to a user"),
             command("list", "", "Lists all users"),
             Spec {
-                flags: vec![interactive],
+                flags: flags![INTERACTIVE],
                 ..command("passwd", "<user name> [options]", "Changes a user's password")
             },
             command("revoke-role", "<user name> <role name>", "Revokes a role from a user"),
@@ -68,15 +67,6 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     }
 }
 
-/// Sends a request without a timeout, as Go's client does, because password hashing is slow.
-async fn send<T, F, Pending>(client: &Client, safety: Safety, mut call: F) -> Result<T, Failure>
-where
-    F: FnMut(AuthClient<Channel>) -> Pending,
-    Pending: Future<Output = Result<Response<T>, Status>>,
-{
-    Ok(client.call(safety, |channel| call(AuthClient::new(channel))).await?)
-}
-
 fn name_of(context: &Context, usage_error: &str) -> Result<String, Failure> {
     if context.count() != 1 {
         return Err(Failure::arguments(usage_error));
@@ -87,14 +77,14 @@ fn name_of(context: &Context, usage_error: &str) -> Result<String, Failure> {
 async fn add(context: &Context) -> Result<(), Failure> {
     let given = name_of(context, "user add command requires user name as its argument")?;
     let arguments = &context.arguments;
-    let from_flag = arguments.text("new-user-password");
-    let no_password = arguments.is_set("no-password");
+    let from_flag = arguments.get(NEW_USER_PASSWORD);
+    let no_password = arguments.get(NO_PASSWORD);
     let (name, password) = match given.split_once(':') {
         _ if no_password => (given, String::new()),
         _ if !from_flag.is_empty() => (given, from_flag),
         Some(("", _)) => return Err(Failure::arguments("empty user name is not allowed")),
         Some((name, password)) => (name.to_owned(), password.to_owned()),
-        None if arguments.is_set("interactive") => {
+        None if arguments.get(INTERACTIVE) => {
             let password = password::prompt_new(&given)?;
             (given, password)
         }
@@ -107,10 +97,7 @@ async fn add(context: &Context) -> Result<(), Failure> {
         ..AuthUserAddRequest::default()
     };
     let client = context.client().await?;
-    let response = send(&client, Safety::Write, |mut auth| {
-        let request = request.clone();
-        async move { auth.user_add(request).await }
-    });
+    let response = client.send(Safety::Write, &request);
     let text = format!("User {name} created");
     context.print(&UserPlain { text, header: response.await?.header })
 }
@@ -118,10 +105,8 @@ async fn add(context: &Context) -> Result<(), Failure> {
 async fn delete(context: &Context) -> Result<(), Failure> {
     let name = name_of(context, "user delete command requires user name as its argument")?;
     let client = context.client().await?;
-    let response = send(&client, Safety::Write, |mut auth| {
-        let request = AuthUserDeleteRequest { name: name.clone() };
-        async move { auth.user_delete(request).await }
-    });
+    let request = AuthUserDeleteRequest { name: name.clone() };
+    let response = client.send(Safety::Write, &request);
     let header = response.await?.header;
     context.print(&UserPlain { text: format!("User {name} deleted"), header })
 }
@@ -129,21 +114,17 @@ async fn delete(context: &Context) -> Result<(), Failure> {
 async fn get(context: &Context) -> Result<(), Failure> {
     let user = name_of(context, "user get command requires user name as its argument")?;
     let client = context.client().await?;
-    let response = send(&client, Safety::Read, |mut auth| {
-        let request = AuthUserGetRequest { name: user.clone() };
-        async move { auth.user_get(request).await }
-    });
+    let request = AuthUserGetRequest { name: user.clone() };
+    let response = client.send(Safety::Read, &request);
     let response = response.await?;
-    if !context.arguments.is_set("detail") {
+    if !context.arguments.get(DETAIL) {
         return context.print(&UserRoles { user, response });
     }
     write_out(format!("User: {user}\n").as_bytes())?;
     for role in response.roles {
         write_out(b"\n")?;
-        let response = send(&client, Safety::Read, |mut auth| {
-            let request = AuthRoleGetRequest { role: role.clone() };
-            async move { auth.role_get(request).await }
-        });
+        let request = AuthRoleGetRequest { role: role.clone() };
+        let response = client.send(Safety::Read, &request);
         let response = response.await?;
         context.print(&RoleInfo { role, response })?;
     }
@@ -155,15 +136,14 @@ async fn list(context: &Context) -> Result<(), Failure> {
         return Err(Failure::arguments("user list command requires no arguments"));
     }
     let client = context.client().await?;
-    let response = send(&client, Safety::Read, |mut auth| async move {
-        auth.user_list(AuthUserListRequest {}).await
-    });
+    let request = AuthUserListRequest {};
+    let response = client.send(Safety::Read, &request);
     context.print(&response.await?)
 }
 
 async fn change_password(context: &Context) -> Result<(), Failure> {
     let name = name_of(context, "user passwd command requires user name as its argument")?;
-    let password = if context.arguments.is_set("interactive") {
+    let password = if context.arguments.get(INTERACTIVE) {
         password::prompt_new(&name)?
     } else {
         password::read_word()
@@ -174,10 +154,7 @@ async fn change_password(context: &Context) -> Result<(), Failure> {
         ..AuthUserChangePasswordRequest::default()
     };
     let client = context.client().await?;
-    let response = send(&client, Safety::Write, |mut auth| {
-        let request = request.clone();
-        async move { auth.user_change_password(request).await }
-    });
+    let response = client.send(Safety::Write, &request);
     let header = response.await?.header;
     context.print(&UserPlain { text: "Password updated".to_owned(), header })
 }
@@ -189,10 +166,8 @@ async fn grant_role(context: &Context) -> Result<(), Failure> {
     }
     let (user, role) = (context.arguments.argument(0), context.arguments.argument(1));
     let client = context.client().await?;
-    let response = send(&client, Safety::Write, |mut auth| {
-        let request = AuthUserGrantRoleRequest { user: user.clone(), role: role.clone() };
-        async move { auth.user_grant_role(request).await }
-    });
+    let request = AuthUserGrantRoleRequest { user: user.clone(), role: role.clone() };
+    let response = client.send(Safety::Write, &request);
     let header = response.await?.header;
     context.print(&UserPlain { text: format!("Role {role} is granted to user {user}"), header })
 }
@@ -204,10 +179,8 @@ async fn revoke_role(context: &Context) -> Result<(), Failure> {
     }
     let (user, role) = (context.arguments.argument(0), context.arguments.argument(1));
     let client = context.client().await?;
-    let response = send(&client, Safety::Write, |mut auth| {
-        let request = AuthUserRevokeRoleRequest { name: user.clone(), role: role.clone() };
-        async move { auth.user_revoke_role(request).await }
-    });
+    let request = AuthUserRevokeRoleRequest { name: user.clone(), role: role.clone() };
+    let response = client.send(Safety::Write, &request);
     let header = response.await?.header;
     context.print(&UserPlain { text: format!("Role {role} is revoked from user {user}"), header })
 }

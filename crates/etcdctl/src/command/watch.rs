@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use cli::failure::{BAD_CONNECTION, ERROR, Failure, INTERRUPTED, INVALID_INPUT};
-use cli::{Arguments, Flag, Spec, bool_flag, errln, int_flag, parse, write_out};
+use cli::{Arguments, Flag, Spec, errln, flags, parse, write_out};
 use client::{Watch, end_of_prefix, status_text};
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{WatchCreateRequest, WatchResponse};
@@ -15,10 +15,18 @@ use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::task::JoinSet;
 
 use super::lock::{describe, not_started};
+use super::range::PREFIX;
 use crate::argify::argify;
 use crate::context::Context;
 use crate::print::event_type;
 use go_format::quote;
+
+const INTERACTIVE: Flag<bool> =
+    Flag::new("interactive", "read watch commands from standard input").short('i');
+const REV: Flag<i64> = Flag::new("rev", "revision to start watching from");
+const PREV_KV: Flag<bool> = Flag::new("prev-kv", "also print the previous key-value pair");
+const PROGRESS_NOTIFY: Flag<bool> =
+    Flag::new("progress-notify", "request periodic progress notifications");
 
 /// Capacity of the queues of input lines and of progress requests.
 const QUEUE_CAPACITY: usize = 16;
@@ -29,10 +37,6 @@ const NO_COMMAND: &str = "bad number of arguments (found separator --, but no co
 
 /// Declares the command and its flags.
 pub fn spec() -> Spec {
-    let interactive = Flag {
-        short: Some('i'),
-        ..bool_flag("interactive", "read watch commands from standard input")
-    };
     Spec {
         name: "watch",
         arguments: "[options] [key or prefix] [range_end] [--] [exec-command arg1 arg2 ...]",
@@ -42,13 +46,7 @@ pub fn spec() -> Spec {
                   ETCD_WATCH_VALUE set.\n\nWith -i, each line of standard input is a watch of its \
                   own (\"watch key --prefix\") or \"progress\". ETCDCTL_WATCH_KEY and \
                   ETCDCTL_WATCH_RANGE_END stand for the arguments.",
-        flags: vec![
-            interactive,
-            bool_flag("prefix", "select all keys with the given prefix"),
-            int_flag("rev", "revision to start watching from"),
-            bool_flag("prev-kv", "also print the previous key-value pair"),
-            bool_flag("progress-notify", "request periodic progress notifications"),
-        ],
+        flags: flags![INTERACTIVE, PREFIX, REV, PREV_KV, PROGRESS_NOTIFY],
         ..Spec::default()
     }
 }
@@ -59,7 +57,7 @@ pub fn spec() -> Spec {
 /// If the arguments are invalid or the watch is canceled.
 pub async fn run(context: &Arc<Context>, words: &[OsString]) -> Result<(), Failure> {
     let preset = preset()?;
-    if context.arguments.is_set("interactive") {
+    if context.arguments.get(INTERACTIVE) {
         return interactive(context, &preset).await;
     }
     let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
@@ -116,7 +114,7 @@ impl WatchArgs {
     }
 
     fn request(&self) -> Result<WatchCreateRequest, &'static str> {
-        let prefix = self.arguments.is_set("prefix");
+        let prefix = self.arguments.get(PREFIX);
         let (key, range_end) = match self.keys.as_slice() {
             [] => return Err(NO_KEY),
             [_, _] if prefix => return Err("`range_end` and `--prefix` are mutually exclusive"),
@@ -130,9 +128,9 @@ impl WatchArgs {
         Ok(WatchCreateRequest {
             key,
             range_end,
-            start_revision: self.arguments.int("rev"),
-            progress_notify: self.arguments.is_set("progress-notify"),
-            prev_kv: self.arguments.is_set("prev-kv"),
+            start_revision: self.arguments.get(REV),
+            progress_notify: self.arguments.get(PROGRESS_NOTIFY),
+            prev_kv: self.arguments.get(PREV_KV),
             ..WatchCreateRequest::default()
         })
     }
@@ -222,7 +220,7 @@ async fn follow(
     command: &[Bytes],
     mut progress: Receiver<()>,
 ) -> Result<(), Failure> {
-    let client_failed = |error| Failure::new(BAD_CONNECTION, error);
+    let client_failed = |error| Failure::from_error(BAD_CONNECTION, error);
     loop {
         let response = tokio::select! {
             response = watch.next() => response,

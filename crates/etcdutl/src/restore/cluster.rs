@@ -5,6 +5,7 @@ use membership::{InitialCluster, Member, Url};
 use std::net::ToSocketAddrs as _;
 use types::{ClusterId, Index, MemberId, Term};
 
+use super::{INITIAL_ADVERTISE_PEER_URLS, INITIAL_CLUSTER, INITIAL_CLUSTER_TOKEN, NAME};
 use crate::error::Result;
 
 /// The term of the entries that add the members.
@@ -23,11 +24,11 @@ pub struct NewCluster {
 impl NewCluster {
     /// Reads the flags, and checks that they agree with each other.
     pub fn of(arguments: &Arguments) -> Result<Self> {
-        let name = arguments.text("name");
-        let advertised = Url::parse_list(&arguments.text("initial-advertise-peer-urls"))?;
-        let initial: InitialCluster = arguments.text("initial-cluster").parse()?;
+        let name = arguments.get(NAME);
+        let advertised = Url::parse_list(&arguments.get(INITIAL_ADVERTISE_PEER_URLS))?;
+        let initial: InitialCluster = arguments.get(INITIAL_CLUSTER).parse()?;
         initial.verify_bootstrap(&name, &advertised, &resolve)?;
-        let members = initial.members(&arguments.text("initial-cluster-token"))?;
+        let members = initial.members(&arguments.get(INITIAL_CLUSTER_TOKEN))?;
         let local = members.iter().find(|member| member.attributes.name == name);
         let local = local.expect("the name was verified").id;
         Ok(Self { id: membership::ids::cluster_id(&members), local, members })

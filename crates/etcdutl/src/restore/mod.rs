@@ -10,8 +10,9 @@ mod contents;
 mod raft_state;
 mod staging;
 
+use bytes::Bytes;
 use cli::failure::Failure;
-use cli::{Arguments, Flag, Kind, Spec, bool_flag, text_flag};
+use cli::{Arguments, Flag, Spec, flags};
 
 use self::cluster::NewCluster;
 pub use self::contents::{copy_verified, open_copy, put, replace_members};
@@ -20,8 +21,28 @@ pub use self::staging::{Destination, Staging};
 use crate::data_dir::{MemberDir, path_flag, path_of};
 use crate::database::Database;
 use crate::error::{Result, failure};
+use crate::flags::TIMEOUT;
 use crate::progress::{catch_interrupts, check_interrupt};
 use crate::{digest, v2};
+
+const DATA_DIR: Flag<Bytes> =
+    Flag::new("data-dir", "a missing or empty directory; <name>.etcd if not given");
+const WAL_DIR: Flag<Bytes> = Flag::new("wal-dir", "a separate WAL directory, which must not exist");
+const NAME: Flag<String> = Flag::new("name", "the name of this member").default("default");
+const INITIAL_ADVERTISE_PEER_URLS: Flag<String> =
+    Flag::new("initial-advertise-peer-urls", "its peer URLs").default("http://localhost:2380");
+const INITIAL_CLUSTER: Flag<String> =
+    Flag::new("initial-cluster", "all members").default("default=http://localhost:2380");
+const INITIAL_CLUSTER_TOKEN: Flag<String> =
+    Flag::new("initial-cluster-token", "determines the new IDs").default("etcd-cluster");
+const SKIP_HASH_CHECK: Flag<bool> =
+    Flag::new("skip-hash-check", "ignore the digest; a copied database file has none");
+const BUMP_REVISION: Flag<u64> =
+    Flag::new("bump-revision", "add this to the revision; requires --mark-compacted");
+const MARK_COMPACTED: Flag<bool> =
+    Flag::new("mark-compacted", "compact at the new revision; requires --bump-revision");
+const INITIAL_MEMORY_MAP_SIZE: Flag<u64> =
+    Flag::new("initial-memory-map-size", "no effect: oxetcd maps no files").default("10737418240");
 
 /// A member's v2 data is not in its database.
 const V2_WARNING: &str =
@@ -29,22 +50,21 @@ const V2_WARNING: &str =
 
 /// Declares the command and its flags.
 pub fn spec() -> Spec {
-    let uint = |name, default, help| Flag { kind: Kind::Uint, ..text_flag(name, default, help) };
     Spec {
         name: "restore",
         arguments: "<filename> --data-dir {output dir} [options]",
         summary: "Makes the data directory of a new cluster's member from a backup",
-        flags: vec![
-            text_flag("data-dir", "", "a missing or empty directory; <name>.etcd if not given"),
-            text_flag("wal-dir", "", "a separate WAL directory, which must not exist"),
-            text_flag("name", "default", "the name of this member"),
-            text_flag("initial-advertise-peer-urls", "http://localhost:2380", "its peer URLs"),
-            text_flag("initial-cluster", "default=http://localhost:2380", "all members"),
-            text_flag("initial-cluster-token", "etcd-cluster", "determines the new IDs"),
-            bool_flag("skip-hash-check", "ignore the digest; a copied database file has none"),
-            uint("bump-revision", "", "add this to the revision; requires --mark-compacted"),
-            bool_flag("mark-compacted", "compact at the new revision; requires --bump-revision"),
-            uint("initial-memory-map-size", "10737418240", "no effect: oxetcd maps no files"),
+        flags: flags![
+            DATA_DIR,
+            WAL_DIR,
+            NAME,
+            INITIAL_ADVERTISE_PEER_URLS,
+            INITIAL_CLUSTER,
+            INITIAL_CLUSTER_TOKEN,
+            SKIP_HASH_CHECK,
+            BUMP_REVISION,
+            MARK_COMPACTED,
+            INITIAL_MEMORY_MAP_SIZE,
         ],
         ..Spec::default()
     }
@@ -55,15 +75,15 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     let [file] = &arguments.positional[..] else {
         return Err(Failure::arguments("snapshot restore requires exactly one argument"));
     };
-    let bump = arguments.uint("bump-revision");
-    if (bump > 0) != arguments.is_set("mark-compacted") {
+    let bump = arguments.get(BUMP_REVISION);
+    if (bump > 0) != arguments.get(MARK_COMPACTED) {
         return Err(Failure::arguments("--mark-compacted required if --revision-bump > 0"));
     }
     let cluster = NewCluster::of(arguments)?;
-    let default = || format!("{}.etcd", arguments.text("name")).into();
+    let default = || format!("{}.etcd", arguments.get(NAME)).into();
     let destination = Destination::new(
-        ("data-dir", path_flag(arguments, "data-dir").unwrap_or_else(default)),
-        ("wal-dir", path_flag(arguments, "wal-dir")),
+        (DATA_DIR.name(), path_flag(arguments, DATA_DIR).unwrap_or_else(default)),
+        (WAL_DIR.name(), path_flag(arguments, WAL_DIR)),
     )?;
     let path = path_of(file);
     let log = |message: &str| {
@@ -72,12 +92,12 @@ pub fn run(arguments: &Arguments) -> Result<()> {
             "wal-dir" = %destination.wal.display(),
             "data-dir" = %destination.data.display(),
             "snap-dir" = %destination.member.snap().display(),
-            "initial-memory-map-size" = arguments.uint("initial-memory-map-size"),
+            "initial-memory-map-size" = arguments.get(INITIAL_MEMORY_MAP_SIZE),
             "{message}"
         );
     };
-    let source = Database::open(&path, arguments.duration("timeout"))?;
-    let checks_digest = !arguments.is_set("skip-hash-check");
+    let source = Database::open(&path, arguments.get(TIMEOUT))?;
+    let checks_digest = !arguments.get(SKIP_HASH_CHECK);
     if checks_digest && !digest::is_present(source.len) {
         return Err(failure(format!(
             "snapshot missing hash but --skip-hash-check=false: {} is truncated, or is a copy of \

@@ -8,7 +8,7 @@
 //! indexes; the snapshot, the log and the database agree on the placeholder.
 
 use bytes::Bytes;
-use cli::{Arguments, Flag, Spec, bool_flag, text_flag};
+use cli::{Arguments, Flag, Spec, flags};
 use env::{Clock, RealClock, RealDisk};
 use membership::{Attributes, Member};
 use proto::etcdserverpb::Metadata;
@@ -24,25 +24,26 @@ use super::raft_log::{RaftLog, Subject};
 use crate::data_dir::{MemberDir, path_flag, path_of};
 use crate::database::Database;
 use crate::error::{Result, failure};
+use crate::flags::{DATA_DIR, TIMEOUT, WAL_DIR};
 use crate::progress::{catch_interrupts, check_interrupt};
 use crate::restore::{Destination, Staging, add_entry, v2_member};
+
+const WITH_V3: Flag<bool> =
+    Flag::new("with-v3", "copy the v3 data too; the member must be stopped").default("true");
+pub const BACKUP_DIR: Flag<Bytes> =
+    Flag::new("backup-dir", "a missing or empty directory for the copy (required)");
+const BACKUP_WAL_DIR: Flag<Bytes> =
+    Flag::new("backup-wal-dir", "a separate WAL directory, which must not exist");
 
 /// The entries to write between flushes, at which the WAL can start a new segment.
 const BATCH_ENTRIES: usize = 1000;
 
 /// Declares the command and its flags.
 pub fn spec() -> Spec {
-    let with_v3 = bool_flag("with-v3", "copy the v3 data too; the member must be stopped");
     Spec {
         name: "backup",
         summary: "Copies a member's data directory, with its v2 store",
-        flags: vec![
-            text_flag("data-dir", "", "the member's data directory (required)"),
-            text_flag("wal-dir", "", "the member's separate WAL directory, if it has one"),
-            text_flag("backup-dir", "", "a missing or empty directory for the copy (required)"),
-            text_flag("backup-wal-dir", "", "a separate WAL directory, which must not exist"),
-            Flag { default: "true", ..with_v3 },
-        ],
+        flags: flags![DATA_DIR, WAL_DIR, BACKUP_DIR, BACKUP_WAL_DIR, WITH_V3],
         ..Spec::default()
     }
 }
@@ -50,14 +51,14 @@ pub fn spec() -> Spec {
 /// Runs the command.
 pub fn run(arguments: &Arguments) -> Result<()> {
     let source = MemberDir::of(arguments);
-    let source_wal = path_flag(arguments, "wal-dir").unwrap_or_else(|| source.wal());
+    let source_wal = path_flag(arguments, WAL_DIR).unwrap_or_else(|| source.wal());
     let destination = Destination::new(
-        ("backup-dir", path_of(&arguments.bytes("backup-dir"))),
-        ("backup-wal-dir", path_flag(arguments, "backup-wal-dir")),
+        (BACKUP_DIR.name(), path_of(&arguments.get(BACKUP_DIR))),
+        (BACKUP_WAL_DIR.name(), path_flag(arguments, BACKUP_WAL_DIR)),
     )?;
     // Locked first, so that no server appends to the WAL after it is read.
-    let open = || Database::open(&source.database(), arguments.duration("timeout"));
-    let database = arguments.is_set("with-v3").then(open).transpose()?;
+    let open = || Database::open(&source.database(), arguments.get(TIMEOUT));
+    let database = arguments.get(WITH_V3).then(open).transpose()?;
     let mut log = RaftLog::read(&source.snap(), &source_wal)?;
     let placeholder = placeholder(&log)?;
     let applied = match &database {

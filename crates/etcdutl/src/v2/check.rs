@@ -1,22 +1,20 @@
 //! `check v2store`: finds the v2 data that stops an upgrade to Go etcd 3.6. Other commands use the
 //! same search for their warnings.
 
-use cli::{Arguments, Spec, text_flag, write_out};
+use cli::{Arguments, Spec, flags, write_out};
 
 use super::raft_log::{RaftLog, Subject};
 use crate::data_dir::{MemberDir, path_flag};
 use crate::database::Database;
 use crate::error::{Result, failure};
+use crate::flags::{DATA_DIR, TIMEOUT, WAL_DIR};
 
 /// Declares the command and its flags.
 pub fn spec() -> Spec {
     Spec {
         name: "v2store",
         summary: "Checks that a stopped member has no v2 data",
-        flags: vec![
-            text_flag("data-dir", "", "the member's data directory (required)"),
-            text_flag("wal-dir", "", "the member's separate WAL directory, if it has one"),
-        ],
+        flags: flags![DATA_DIR, WAL_DIR],
         ..Spec::default()
     }
 }
@@ -24,8 +22,8 @@ pub fn spec() -> Spec {
 /// Runs the command.
 pub fn run(arguments: &Arguments) -> Result<()> {
     let member = MemberDir::of(arguments);
-    let wal = path_flag(arguments, "wal-dir").unwrap_or_else(|| member.wal());
-    let (database, timeout) = (member.database(), arguments.duration("timeout"));
+    let wal = path_flag(arguments, WAL_DIR).unwrap_or_else(|| member.wal());
+    let (database, timeout) = (member.database(), arguments.get(TIMEOUT));
     // Only its lock is needed.
     let _database = database.exists().then(|| Database::open(&database, timeout)).transpose()?;
     let log = RaftLog::read(&member.snap(), &wal)?;

@@ -5,12 +5,14 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use cli::Arguments;
+use bytes::Bytes;
+use cli::{Arguments, Flag};
 use client::RelayConfig;
 use go_format::quote;
 use httpd::{Limits, PingPolicy};
 use tls::Version;
 
+use super::flags;
 use crate::cluster::Resolver;
 use crate::proxy::Settings;
 
@@ -51,106 +53,110 @@ pub struct Srv {
 }
 
 impl Options {
-    pub fn read(flags: &Arguments) -> Result<Self, String> {
+    pub fn read(arguments: &Arguments) -> Result<Self, String> {
         let proxy = Settings {
-            namespace: flags.bytes("namespace"),
-            leasing_prefix: flags.bytes("experimental-leasing-prefix"),
-            is_ordered: flags.is_set("experimental-serializable-ordering"),
-            logs_calls: flags.is_set("experimental-enable-grpc-logging"),
-            advertised_address: flags.text("advertise-client-url"),
-            resolver: resolver(flags)?,
-            auto_sync_interval: flags.duration("endpoints-auto-sync-interval"),
+            namespace: arguments.get(flags::NAMESPACE),
+            leasing_prefix: arguments.get(flags::EXPERIMENTAL_LEASING_PREFIX),
+            is_ordered: arguments.get(flags::EXPERIMENTAL_SERIALIZABLE_ORDERING),
+            logs_calls: arguments.get(flags::EXPERIMENTAL_ENABLE_GRPC_LOGGING),
+            advertised_address: arguments.get(flags::ADVERTISE_CLIENT_URL),
+            resolver: resolver(arguments)?,
+            auto_sync_interval: arguments.get(flags::ENDPOINTS_AUTO_SYNC_INTERVAL),
         };
         let srv = Srv {
-            domain: flags.text("discovery-srv"),
-            service_name: flags.text("discovery-srv-name"),
-            is_insecure: flags.is_set("insecure-discovery"),
+            domain: arguments.get(flags::DISCOVERY_SRV),
+            service_name: arguments.get(flags::DISCOVERY_SRV_NAME),
+            is_insecure: arguments.get(flags::INSECURE_DISCOVERY),
         };
         Ok(Self {
-            listen_address: flags.text("listen-addr"),
-            metrics_url: flags.text("metrics-addr"),
-            limits: limits(flags)?,
-            auto_tls: auto_tls(flags)?,
-            listener_tls: listener_tls(flags)?,
-            endpoints: flags.texts("endpoints"),
+            listen_address: arguments.get(flags::LISTEN_ADDR),
+            metrics_url: arguments.get(flags::METRICS_ADDR),
+            limits: limits(arguments)?,
+            auto_tls: auto_tls(arguments)?,
+            listener_tls: listener_tls(arguments)?,
+            endpoints: arguments.get(flags::ENDPOINTS),
             srv: Some(srv).filter(|srv| !srv.domain.is_empty()),
-            relay: relay(flags),
+            relay: relay(arguments),
             upstream_tls: tls::Options {
-                cert_file: path(flags, "cert"),
-                key_file: path(flags, "key"),
-                trusted_ca_file: path(flags, "cacert"),
-                insecure_skip_verify: flags.is_set("insecure-skip-tls-verify"),
+                cert_file: path(arguments, flags::CERT),
+                key_file: path(arguments, flags::KEY),
+                trusted_ca_file: path(arguments, flags::CACERT),
+                insecure_skip_verify: arguments.get(flags::INSECURE_SKIP_TLS_VERIFY),
                 ..tls::Options::default()
             },
             proxy,
-            enable_pprof: flags.is_set("enable-pprof"),
-            debug: flags.is_set("debug"),
+            enable_pprof: arguments.get(flags::ENABLE_PPROF),
+            debug: arguments.get(flags::DEBUG),
         })
     }
 }
 
-fn path(flags: &Arguments, name: &str) -> Option<PathBuf> {
-    let path = flags.bytes(name);
+fn path(arguments: &Arguments, flag: Flag<Bytes>) -> Option<PathBuf> {
+    let path = arguments.get(flag);
     (!path.is_empty()).then(|| OsStr::from_bytes(&path).into())
 }
 
 /// `None` for a duration of zero.
-fn duration(flags: &Arguments, name: &str) -> Option<Duration> {
-    Some(flags.duration(name)).filter(|duration| !duration.is_zero())
+fn duration(arguments: &Arguments, flag: Flag<Duration>) -> Option<Duration> {
+    Some(arguments.get(flag)).filter(|duration| !duration.is_zero())
 }
 
-fn resolver(flags: &Arguments) -> Result<Option<Resolver>, String> {
-    let (prefix, ttl_seconds) = (flags.text("resolver-prefix"), flags.int("resolver-ttl"));
+fn resolver(arguments: &Arguments) -> Result<Option<Resolver>, String> {
+    let (prefix, ttl_seconds) =
+        (arguments.get(flags::RESOLVER_PREFIX), arguments.get(flags::RESOLVER_TTL));
     match (prefix.is_empty(), ttl_seconds > 0) {
         (true, false) => Ok(None),
         (true, true) => Err("invalid resolver-prefix \"\"".to_owned()),
         (false, false) => Err(format!("invalid resolver-ttl {ttl_seconds}")),
-        (false, true) if flags.text("advertise-client-url").is_empty() => {
+        (false, true) if arguments.get(flags::ADVERTISE_CLIENT_URL).is_empty() => {
             Err("invalid advertise-client-url \"\"".to_owned())
         }
         (false, true) => Ok(Some(Resolver { prefix, ttl_seconds })),
     }
 }
 
-fn limits(flags: &Arguments) -> Result<Limits, String> {
-    let streams = u32::try_from(flags.uint("max-concurrent-streams")).map_err(|_| {
-        let value = quote(flags.bytes("max-concurrent-streams"));
+fn limits(arguments: &Arguments) -> Result<Limits, String> {
+    let streams = u32::try_from(arguments.get(flags::MAX_CONCURRENT_STREAMS)).map_err(|_| {
+        let value = quote(arguments.raw(flags::MAX_CONCURRENT_STREAMS));
         format!(
             "invalid argument {value} for \"--max-concurrent-streams\" flag: value out of range"
         )
     })?;
     let default = Limits::default();
-    let min_time = duration(flags, "grpc-keepalive-min-time");
+    let min_time = duration(arguments, flags::GRPC_KEEPALIVE_MIN_TIME);
     Ok(Limits {
         // As in Go, zero selects the default.
         concurrent_streams_max: if streams == 0 { default.concurrent_streams_max } else { streams },
-        ping_interval: duration(flags, "grpc-keepalive-interval").unwrap_or(default.ping_interval),
-        ping_timeout: duration(flags, "grpc-keepalive-timeout").unwrap_or(default.ping_timeout),
+        ping_interval: duration(arguments, flags::GRPC_KEEPALIVE_INTERVAL)
+            .unwrap_or(default.ping_interval),
+        ping_timeout: duration(arguments, flags::GRPC_KEEPALIVE_TIMEOUT)
+            .unwrap_or(default.ping_timeout),
         ping_policy: min_time.map(|min_time| PingPolicy { min_time, includes_tls: true }),
         ..default
     })
 }
 
-fn relay(flags: &Arguments) -> RelayConfig {
-    let size = |name| usize::try_from(flags.int(name)).ok().filter(|size| *size > 0);
-    let keepalive_timeout = duration(flags, "dial-keepalive-timeout");
+fn relay(arguments: &Arguments) -> RelayConfig {
+    let size = |flag: Flag<i64>| usize::try_from(arguments.get(flag)).ok().filter(|size| *size > 0);
+    let keepalive_timeout = duration(arguments, flags::DIAL_KEEPALIVE_TIMEOUT);
     RelayConfig {
         options: client::Options {
             dial_timeout: DIAL_TIMEOUT,
             token: None,
-            keepalive_time: duration(flags, "dial-keepalive-time").unwrap_or(NEVER),
+            keepalive_time: duration(arguments, flags::DIAL_KEEPALIVE_TIME).unwrap_or(NEVER),
             keepalive_timeout: keepalive_timeout.unwrap_or(Limits::default().ping_timeout),
         },
         tls: None,
-        pings_while_idle: flags.is_set("permit-without-stream"),
-        send_bytes_max: size("max-send-bytes").unwrap_or(SEND_BYTES_DEFAULT),
-        receive_bytes_max: size("max-recv-bytes").unwrap_or(RECEIVE_BYTES_DEFAULT),
+        pings_while_idle: arguments.get(flags::PERMIT_WITHOUT_STREAM),
+        send_bytes_max: size(flags::MAX_SEND_BYTES).unwrap_or(SEND_BYTES_DEFAULT),
+        receive_bytes_max: size(flags::MAX_RECV_BYTES).unwrap_or(RECEIVE_BYTES_DEFAULT),
     }
 }
 
-fn auto_tls(flags: &Arguments) -> Result<Option<(PathBuf, u64)>, String> {
-    let directory = path(flags, "data-dir").unwrap_or_default().join("fixtures").join("proxy");
-    match (flags.is_set("auto-tls"), flags.uint("self-signed-cert-validity")) {
+fn auto_tls(arguments: &Arguments) -> Result<Option<(PathBuf, u64)>, String> {
+    let directory =
+        path(arguments, flags::DATA_DIR).unwrap_or_default().join("fixtures").join("proxy");
+    match (arguments.get(flags::AUTO_TLS), arguments.get(flags::SELF_SIGNED_CERT_VALIDITY)) {
         (false, _) => Ok(None),
         (true, 0) => {
             Err("selfSignedCertValidity is invalid,it should be greater than 0".to_owned())
@@ -159,21 +165,23 @@ fn auto_tls(flags: &Arguments) -> Result<Option<(PathBuf, u64)>, String> {
     }
 }
 
-fn listener_tls(flags: &Arguments) -> Result<tls::Options, String> {
-    let version = |name| match flags.text(name).as_str() {
+fn listener_tls(arguments: &Arguments) -> Result<tls::Options, String> {
+    let version = |flag: Flag<String>| match arguments.get(flag).as_str() {
         "" => Ok(None),
         "TLS1.2" => Ok(Some(Version::Tls12)),
         "TLS1.3" => Ok(Some(Version::Tls13)),
         other => Err(format!(
-            "{name} is invalid: unexpected TLS version {} (must be one of: TLS1.2, TLS1.3)",
+            "{} is invalid: unexpected TLS version {} (must be one of: TLS1.2, TLS1.3)",
+            flag.name(),
             quote(other)
         )),
     };
-    let (min_version, max_version) = (version("tls-min-version")?, version("tls-max-version")?);
+    let (min_version, max_version) =
+        (version(flags::TLS_MIN_VERSION)?, version(flags::TLS_MAX_VERSION)?);
     if max_version.is_some() && min_version > max_version {
         return Err("min version (TLS1.3) is greater than max version (TLS1.2)".to_owned());
     }
-    let cipher_suites = flags.texts("listen-cipher-suites");
+    let cipher_suites = arguments.get(flags::LISTEN_CIPHER_SUITES);
     if min_version == Some(Version::Tls13) && !cipher_suites.is_empty() {
         return Err("cipher suites cannot be configured when only TLS1.3 is enabled".to_owned());
     }
@@ -181,10 +189,10 @@ fn listener_tls(flags: &Arguments) -> Result<tls::Options, String> {
         return Err(format!("unexpected TLS cipher suite {}", quote(name)));
     }
     Ok(tls::Options {
-        cert_file: path(flags, "cert-file"),
-        key_file: path(flags, "key-file"),
-        trusted_ca_file: path(flags, "trusted-ca-file"),
-        crl_file: path(flags, "client-crl-file"),
+        cert_file: path(arguments, flags::CERT_FILE),
+        key_file: path(arguments, flags::KEY_FILE),
+        trusted_ca_file: path(arguments, flags::TRUSTED_CA_FILE),
+        crl_file: path(arguments, flags::CLIENT_CRL_FILE),
         cipher_suites,
         min_version,
         max_version,

@@ -7,12 +7,23 @@ mod perf;
 mod stats;
 mod workload;
 
+use bytes::Bytes;
 use cli::failure::{BAD_FEATURE, Failure};
-use cli::{Flag, Spec, bool_flag, text_flag, write_out};
+use cli::{Flag, Spec, flags, write_out};
 use std::fmt::Display;
 use std::sync::Arc;
 
 use crate::context::Context;
+
+const LOAD: Flag<String> =
+    Flag::new("load", "workload: s (small), m (medium), l (large) or xl (xLarge)")
+        .default("s")
+        .choices(&LOADS);
+const PREFIX: Flag<Bytes> = Flag::new("prefix", "unused prefix for the check's keys");
+const AUTO_COMPACT: Flag<bool> =
+    Flag::new("auto-compact", "compact the whole history after the check");
+const AUTO_DEFRAG: Flag<bool> =
+    Flag::new("auto-defrag", "defragment the endpoints after the check");
 
 /// The values of `--load`: the long names of the four sizes, then their short names.
 const LOADS: [&str; 8] = ["small", "medium", "large", "xLarge", "s", "m", "l", "xl"];
@@ -22,15 +33,7 @@ const CLIENTS: [usize; 4] = [50, 200, 500, 1000];
 
 /// Declares the subcommands and their flags.
 pub fn spec() -> Spec {
-    let load = text_flag("load", "s", "workload: s (small), m (medium), l (large) or xl (xLarge)");
-    let flags = |prefix| {
-        vec![
-            Flag { choices: &LOADS, ..load },
-            text_flag("prefix", prefix, "unused prefix for the check's keys"),
-            bool_flag("auto-compact", "compact the whole history after the check"),
-            bool_flag("auto-defrag", "defragment the endpoints after the check"),
-        ]
-    };
+    let flags = |prefix| flags![LOAD, PREFIX.default(prefix), AUTO_COMPACT, AUTO_DEFRAG];
     Spec {
         name: "check",
         summary: "Checks a cluster's performance or memory use",
@@ -59,7 +62,7 @@ pub fn spec() -> Spec {
 /// # Errors
 /// If the arguments are invalid, the prefix has keys, or the check fails.
 pub async fn run(context: &Arc<Context>, which: &str) -> Result<(), Failure> {
-    let load = context.arguments.text("load");
+    let load = context.arguments.get(LOAD);
     let Some(position) = LOADS.iter().position(|name| *name == load) else {
         return Err(Failure::new(BAD_FEATURE, format_args!("unknown load option {load}")));
     };

@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use cli::Progress;
 use cli::failure::{Failure, INVALID_INPUT};
-use client::grpc::etcdserverpb::maintenance_client::MaintenanceClient;
 use client::{Client, Safety};
 use go_format::quote;
 use proto::etcdserverpb::{
@@ -17,8 +16,8 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::print_line;
 use super::stats::Stats;
+use super::{AUTO_COMPACT, AUTO_DEFRAG, PREFIX, print_line};
 use crate::command::range::prefix_range;
 use crate::command::signal;
 use crate::context::{Context, Dialer};
@@ -76,15 +75,11 @@ impl Workload {
         let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
         let dialer = context.dialer(context.globals.endpoints.clone())?;
         let first = context.connect(dialer.clone()).await?;
-        let prefix = context.arguments.bytes("prefix");
+        let prefix = context.arguments.get(PREFIX);
         let (key, range_end) = prefix_range(&prefix);
         let request = RangeRequest { key, range_end, limit: 1, ..RangeRequest::default() };
-        let send = |channel| {
-            let (mut kv, request) = (context.kv(channel), request.clone());
-            async move { kv.range(request).await }
-        };
-        if !timed(first.call(Safety::Read, send)).await?.kvs.is_empty() {
-            let command = format!("etcdctl del --prefix {}", context.arguments.text("prefix"));
+        if !timed(context.send_kv(&first, Safety::Read, &request)).await?.kvs.is_empty() {
+            let command = format!("etcdctl del --prefix {}", context.arguments.display(PREFIX));
             let hint = format!("Delete with {hint_quote}{command}{hint_quote} first");
             let message = format!("prefix {} has keys. {hint}", quote(&prefix));
             return Err(Failure::new(INVALID_INPUT, message));
@@ -139,11 +134,8 @@ impl Workload {
     pub async fn delete_keys(&self) -> Result<i64, client::Error> {
         let (key, range_end) = prefix_range(&self.prefix);
         let request = DeleteRangeRequest { key, range_end, prev_kv: false };
-        let send = |channel| {
-            let (mut kv, request) = (self.context.kv(channel), request.clone());
-            async move { kv.delete_range(request).await }
-        };
-        let response = timed(self.clients[0].call(Safety::Write, send)).await?;
+        let response =
+            timed(self.context.send_kv(&self.clients[0], Safety::Write, &request)).await?;
         Ok(response.header.unwrap_or_default().revision)
     }
 
@@ -152,15 +144,12 @@ impl Workload {
     /// # Errors
     /// If the request fails.
     pub async fn auto_compact(&self, revision: i64) -> Result<(), Failure> {
-        if !self.context.arguments.is_set("auto-compact") {
+        if !self.context.arguments.get(AUTO_COMPACT) {
             return Ok(());
         }
         print_line(format!("Compacting with revision {revision}"))?;
-        let send = |channel| {
-            let mut kv = self.context.kv(channel);
-            async move { kv.compact(CompactionRequest { revision, physical: true }).await }
-        };
-        timed(self.clients[0].call(Safety::Write, send)).await?;
+        let request = CompactionRequest { revision, physical: true };
+        timed(self.context.send_kv(&self.clients[0], Safety::Write, &request)).await?;
         print_line(format!("Compacted with revision {revision}"))
     }
 
@@ -169,7 +158,7 @@ impl Workload {
     /// # Errors
     /// If a request fails.
     pub async fn auto_defrag(&self) -> Result<(), Failure> {
-        if !self.context.arguments.is_set("auto-defrag") {
+        if !self.context.arguments.get(AUTO_DEFRAG) {
             return Ok(());
         }
         for endpoint in &self.dialer.config.endpoints {
@@ -178,10 +167,8 @@ impl Workload {
             let mut dialer = self.dialer.clone();
             dialer.config.endpoints = vec![endpoint.clone()];
             let client = dialer.client().await?;
-            let send = |channel| async move {
-                MaintenanceClient::new(channel).defragment(DefragmentRequest {}).await
-            };
-            timed(client.call(Safety::Write, send)).await?;
+            let request = DefragmentRequest {};
+            timed(client.send(Safety::Write, &request)).await?;
             print_line(format!("Defragmented {quoted}"))?;
         }
         Ok(())
@@ -244,12 +231,8 @@ async fn write(
         let mut key = [&prefix[..], &random.hash_one(number).to_be_bytes()].concat();
         key.resize(prefix.len() + plan.key_bytes, 0);
         let request = PutRequest { key: key.into(), value: value.clone(), ..PutRequest::default() };
-        let send = |channel| {
-            let (mut kv, request) = (context.kv(channel), request.clone());
-            async move { kv.put(request).await }
-        };
         let sent = Instant::now();
-        let outcome = timed(client.call(Safety::Write, send)).await;
+        let outcome = timed(context.send_kv(&client, Safety::Write, &request)).await;
         let outcome = outcome.map(|_| sent.elapsed()).map_err(|error| error.to_string());
         let mut schedule = lock(&schedule);
         schedule.stats.elapsed = schedule.start.elapsed();

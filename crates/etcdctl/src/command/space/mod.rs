@@ -6,13 +6,18 @@ mod scan;
 mod usage;
 
 use cli::failure::{BAD_CONNECTION, Failure};
-use cli::{Flag, Kind, Spec, text_flag, write_out};
+use cli::{Flag, Spec, flags, write_out};
 use futures_util::future::join_all;
 use proto::oxetcd::v1::{SpaceRequest, SpaceResponse};
 
 use crate::context::{Context, Dialer};
 use crate::members::{self, Link, Member, describe, describe_refusal};
 use usage::Usage;
+
+const DEPTH: Flag<u64> =
+    Flag::new("depth", "number of path segments in a prefix, from 1 to 16").default("3");
+const LIMIT: Flag<u64> =
+    Flag::new("limit", "number of prefixes to list, from 1 to 1000").default("10");
 
 /// The server's limits for `--depth` and `--limit`.
 const DEPTH_MAX: u64 = 16;
@@ -30,7 +35,6 @@ struct Contents {
 
 /// Declares the command, its subcommand and their flags.
 pub fn spec() -> Spec {
-    let number = |name, default, help| Flag { kind: Kind::Uint, ..text_flag(name, default, help) };
     Spec {
         name: "space",
         arguments: "[options]",
@@ -40,10 +44,7 @@ Shows each member's database size against its quota, the bytes of live keys, his
 and the largest prefixes. One member reads its whole database for this, a follower if possible. If
 all members run Go etcd, the live keys are downloaded instead, and the history is not measured.
 There is no timeout for that unless --command-timeout is given.",
-        flags: vec![
-            number("depth", "3", "number of path segments in a prefix, from 1 to 16"),
-            number("limit", "10", "number of prefixes to list, from 1 to 1000"),
-        ],
+        flags: flags![DEPTH, LIMIT],
         commands: vec![reclaim::spec()],
         ..Spec::default()
     }
@@ -58,11 +59,14 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         let word = context.arguments.argument(0);
         return Err(Failure::arguments(format!("unknown command {word:?} for \"etcdctl space\"")));
     }
-    let bounded = |name, max| match context.arguments.uint(name) {
+    let bounded = |flag: Flag<u64>, max| match context.arguments.get(flag) {
         value if (1..=max).contains(&value) => Ok(value as u32),
-        value => Err(Failure::arguments(format!("--{name} must be from 1 to {max}, not {value}"))),
+        value => {
+            let name = flag.name();
+            Err(Failure::arguments(format!("--{name} must be from 1 to {max}, not {value}")))
+        }
     };
-    let (depth, limit) = (bounded("depth", DEPTH_MAX)?, bounded("limit", LIMIT_MAX)?);
+    let (depth, limit) = (bounded(DEPTH, DEPTH_MAX)?, bounded(LIMIT, LIMIT_MAX)?);
     let is_json = context.is_json()?;
     let dialer = context.dialer(context.globals.endpoints.clone())?;
     let members = members::discover_with(context, &dialer).await?;

@@ -4,7 +4,7 @@
 //! fails; the alarm stays active while a reachable member is known to be full.
 
 use cli::failure::{ERROR, Failure};
-use cli::{Flag, Kind, Spec, bool_flag, int_flag, write_out};
+use cli::{Flag, Spec, flags, write_out};
 use client::{Client, EtcdError};
 use display::{duration, human_size, size};
 use doctor::{QUOTA_CRITICAL_PERCENT, QUOTA_WARNING_PERCENT};
@@ -19,9 +19,11 @@ use crate::context::{Context, Dialer};
 use crate::members::{self, Link, Member, describe};
 use crate::print::json::{Object, array};
 
+const KEEP: Flag<u64> = Flag::new("keep", "number of most recent revisions whose history is kept");
+const DRY_RUN: Flag<bool> = Flag::new("dry-run", "print the steps without changing anything");
+
 /// Declares the command and its flags.
 pub fn spec() -> Spec {
-    let keep = int_flag("keep", "number of most recent revisions whose history is kept");
     Spec {
         name: "reclaim",
         arguments: "[options]",
@@ -34,10 +36,7 @@ alarm. Live keys are not changed. Old revisions can no longer be read or watched
 The command fails, and leaves the alarm active, if a member still uses 95% of its quota. It also
 fails if a member is down, after it has done the rest. Compaction and defragmentation have no
 timeout unless --command-timeout is given.",
-        flags: vec![
-            Flag { kind: Kind::Uint, ..keep },
-            bool_flag("dry-run", "print the steps without changing anything"),
-        ],
+        flags: flags![KEEP, DRY_RUN],
         ..Spec::default()
     }
 }
@@ -72,7 +71,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         context,
         dialer: &dialer,
         is_json,
-        is_dry: context.arguments.is_set("dry-run"),
+        is_dry: context.arguments.get(DRY_RUN),
         revision: None,
         members: Vec::new(),
         usages: Vec::new(),
@@ -91,8 +90,8 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     outcome
 }
 
-fn failed(step: &str, error: &client::Error) -> Failure {
-    Failure::new(ERROR, format!("failed to {step}: {}", describe(error)))
+fn failed(step: &str, error: client::Error) -> Failure {
+    Failure::new(ERROR, format!("failed to {step}: {}", describe(&error))).with_cause(error)
 }
 
 impl<'a> Reclaim<'a> {
@@ -105,7 +104,7 @@ impl<'a> Reclaim<'a> {
         let client = self.client_of(main).await?;
         // Go 3.5 lets any caller compact. Without root, the history would be gone for nothing.
         let is_root = client.with_timeout(self.context.globals.command_timeout).user_list().await;
-        is_root.map_err(|error| failed("check for the root role", &error))?;
+        is_root.map_err(|error| failed("check for the root role", error))?;
         self.compact(&client, main.revision()).await?;
         for (member, link) in reachable {
             self.defragment(member, link).await?;
@@ -131,7 +130,7 @@ impl<'a> Reclaim<'a> {
     }
 
     async fn client_of(&self, link: &Link) -> Result<Client, Failure> {
-        self.dialer.only(&link.endpoint).client().await.map_err(|error| failed("log in", &error))
+        self.dialer.only(&link.endpoint).client().await.map_err(|error| failed("log in", error))
     }
 
     /// Prints a line of the simple format.
@@ -140,7 +139,7 @@ impl<'a> Reclaim<'a> {
     }
 
     async fn compact(&mut self, client: &Client, current: i64) -> Result<(), Failure> {
-        let keep = self.context.arguments.uint("keep");
+        let keep = self.context.arguments.get(KEEP);
         let revision = current.saturating_sub_unsigned(keep);
         if revision < 1 {
             return self.say(format!("Nothing to compact: the newest revision is {current}."));
@@ -152,7 +151,7 @@ impl<'a> Reclaim<'a> {
                 Err(error) if error.known() == Some(EtcdError::Compacted) => {
                     format!("The history up to revision {revision} is already compacted.")
                 }
-                Err(error) => return Err(failed("compact", &error)),
+                Err(error) => return Err(failed("compact", error)),
             },
         };
         self.revision = Some(revision);
@@ -178,7 +177,7 @@ impl<'a> Reclaim<'a> {
                 self.context.timed_if_given(self.rewrite(&client, link)).await?;
                 link.client.status(&link.endpoint).await
             };
-            let status = status.await.map_err(|it| failed(&format!("defragment {label}"), &it))?;
+            let status = status.await.map_err(|it| failed(&format!("defragment {label}"), it))?;
             let after = Usage::new(&status, before.quota);
             let (took, from) = (duration(start.elapsed()), human_size(before.file));
             self.say(format!("Defragmented {label} in {took}: {from} -> {}.", after.text()))?;
@@ -229,7 +228,7 @@ impl<'a> Reclaim<'a> {
         }
         let advice = "delete keys (etcdctl space shows the largest prefixes) and run this command \
                       again, or restart the members with a higher --quota-backend-bytes";
-        let message = match (member.info.is_learner, self.context.arguments.uint("keep")) {
+        let message = match (member.info.is_learner, self.context.arguments.get(KEEP)) {
             (true, _) => format!(
                 "the learner {state}; stop it, run etcdutl defrag on its data directory, start it, \
                  and run this command again"
@@ -244,7 +243,7 @@ impl<'a> Reclaim<'a> {
 
     async fn disarm(&mut self, client: &Client) -> Result<(), Failure> {
         let client = client.with_timeout(self.context.globals.command_timeout);
-        let list = client.alarm_list().await.map_err(|error| failed("list the alarms", &error))?;
+        let list = client.alarm_list().await.map_err(|error| failed("list the alarms", error))?;
         let mut alarms = list.alarms;
         alarms.retain(|alarm| alarm.alarm() == AlarmType::Nospace);
         if alarms.is_empty() {
@@ -256,7 +255,7 @@ impl<'a> Reclaim<'a> {
         for alarm in alarms {
             let member = client::MemberId(alarm.member_id);
             let disarmed = client.alarm_disarm(member, AlarmType::Nospace).await;
-            disarmed.map_err(|error| failed("disarm the NOSPACE alarm", &error))?;
+            disarmed.map_err(|error| failed("disarm the NOSPACE alarm", error))?;
         }
         self.has_disarmed = true;
         self.say("Disarmed the NOSPACE alarm. The cluster accepts writes again.")

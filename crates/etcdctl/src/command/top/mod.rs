@@ -7,7 +7,7 @@ mod screen;
 mod text;
 
 use cli::failure::{BAD_FEATURE, ERROR, Failure};
-use cli::{Flag, Format, Spec, text_flag, write_out};
+use cli::{Flag, Format, Spec, flags, write_out};
 use futures_util::future::join_all;
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -19,19 +19,22 @@ use super::endpoint::{CLUSTER, endpoints};
 use super::signal::Signals;
 use crate::context::Context;
 
+const BY: Flag<String> = Flag::new("by", "group the requests by client, user or prefix")
+    .default("client")
+    .choices(&["client", "user", "prefix"]);
+
 /// The pause between two refreshes of the live view.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Declares the command and its flags.
 pub fn spec() -> Spec {
-    let by = text_flag("by", "client", "group the requests by client, user or prefix");
     Spec {
         name: "top",
         summary: "Shows the busiest clients, users or prefixes, and lagging watchers",
         details: "Shows each member's requests of the last ten seconds, its lagging watchers and \
                   its latest slow requests. On a terminal the view is live until Ctrl-C; otherwise \
                   it is printed once. -w json prints one snapshot with all three groupings.",
-        flags: vec![Flag { choices: &["client", "user", "prefix"], ..by }, CLUSTER],
+        flags: flags![BY, CLUSTER],
         ..Spec::default()
     }
 }
@@ -44,7 +47,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     if context.count() > 0 {
         return Err(Failure::arguments("top takes no arguments"));
     }
-    let by = context.arguments.text("by");
+    let by = context.arguments.get(BY);
     let by = By::named(&by).ok_or_else(|| {
         let by = display::name(&by);
         Failure::arguments(format!("--by must be client, user or prefix, not \"{by}\""))
