@@ -27,6 +27,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     fs::write(out_dir.join("field_table.rs"), field_table::render(&descriptors))?;
     rename_url_fields(&mut descriptors);
     prost_build::Config::new()
+        .prost_path("crate::runtime")
         .bytes(["."])
         .btree_map(["."])
         .enable_type_names()

@@ -24,6 +24,7 @@ pub mod walpb;
 mod deprecated;
 mod kind;
 mod nesting;
+mod runtime;
 mod wire;
 
 #[cfg(test)]

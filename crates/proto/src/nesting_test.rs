@@ -103,6 +103,15 @@ fn unknown_group_is_skipped() {
 }
 
 #[test]
+fn only_this_crates_messages_exceed_prosts_limit() {
+    let groups = [[0x4b; 500], [0x4c; 500]].concat();
+    assert!(<()>::decode(&groups[..]).is_err());
+    assert_eq!(decode::<KeyValue>(groups), Ok(KeyValue::default()));
+    // Group 9, closed as group 10.
+    assert!(decode::<KeyValue>(vec![0x4b, 0x54]).is_err());
+}
+
+#[test]
 fn field_cannot_extend_past_its_enclosing_message() {
     // Field 1 (header) of 2 bytes whose own field claims 5.
     let bytes = vec![0x0a, 0x02, 0x0a, 0x05, 0x00, 0x00, 0x00, 0x00, 0x00];

@@ -19,6 +19,7 @@ use crate::mvccpb;
 
 /// The raw form of [`etcdserverpb::RangeResponse`].
 #[derive(Clone, PartialEq, Message)]
+#[prost(prost_path = "crate::runtime")]
 pub struct RangeResponse {
     /// The response header.
     #[prost(message, optional, tag = "1")]
@@ -36,6 +37,7 @@ pub struct RangeResponse {
 
 /// The raw form of [`etcdserverpb::RangeStreamResponse`].
 #[derive(Clone, PartialEq, Message)]
+#[prost(prost_path = "crate::runtime")]
 pub struct RangeStreamResponse {
     /// One chunk of the range.
     #[prost(message, optional, tag = "1")]
@@ -44,6 +46,7 @@ pub struct RangeStreamResponse {
 
 /// The raw form of [`etcdserverpb::PutResponse`].
 #[derive(Clone, PartialEq, Message)]
+#[prost(prost_path = "crate::runtime")]
 pub struct PutResponse {
     /// The response header.
     #[prost(message, optional, tag = "1")]
@@ -55,6 +58,7 @@ pub struct PutResponse {
 
 /// The raw form of [`etcdserverpb::DeleteRangeResponse`].
 #[derive(Clone, PartialEq, Message)]
+#[prost(prost_path = "crate::runtime")]
 pub struct DeleteRangeResponse {
     /// The response header.
     #[prost(message, optional, tag = "1")]
@@ -69,6 +73,7 @@ pub struct DeleteRangeResponse {
 
 /// The raw form of [`etcdserverpb::TxnResponse`].
 #[derive(Clone, PartialEq, Message)]
+#[prost(prost_path = "crate::runtime")]
 pub struct TxnResponse {
     /// The response header.
     #[prost(message, optional, tag = "1")]
@@ -83,6 +88,7 @@ pub struct TxnResponse {
 
 /// The raw form of [`etcdserverpb::ResponseOp`].
 #[derive(Clone, PartialEq, Message)]
+#[prost(prost_path = "crate::runtime")]
 pub struct ResponseOp {
     /// The response to one operation of a transaction.
     #[prost(oneof = "Response", tags = "1, 2, 3, 4")]
@@ -91,6 +97,7 @@ pub struct ResponseOp {
 
 /// The raw form of [`etcdserverpb::response_op::Response`].
 #[derive(Clone, PartialEq, Oneof)]
+#[prost(prost_path = "crate::runtime")]
 #[allow(missing_docs)]
 pub enum Response {
     #[prost(message, tag = "1")]
@@ -105,6 +112,7 @@ pub enum Response {
 
 /// The raw form of [`etcdserverpb::WatchResponse`].
 #[derive(Clone, PartialEq, Message)]
+#[prost(prost_path = "crate::runtime")]
 pub struct WatchResponse {
     /// The response header.
     #[prost(message, optional, tag = "1")]
@@ -134,6 +142,7 @@ pub struct WatchResponse {
 
 /// The raw form of [`mvccpb::Event`].
 #[derive(Clone, PartialEq, Message)]
+#[prost(prost_path = "crate::runtime")]
 pub struct Event {
     /// Whether the event is a put or a delete.
     #[prost(enumeration = "mvccpb::event::EventType", tag = "1")]
