@@ -2,6 +2,8 @@
 
 use std::error::Error;
 
+use prost_build::{Config, Method, Service, ServiceGenerator};
+
 /// The files that declare services.
 const SERVICES: [&str; 10] = [
     "etcdserverpb/auth.proto",
@@ -16,14 +18,39 @@ const SERVICES: [&str; 10] = [
     "oxetcd/v1/inspect.proto",
 ];
 
+/// The packages of the services' messages.
+const PACKAGES: [&str; 7] =
+    ["authpb", "etcdserverpb", "mvccpb", "v3electionpb", "v3lockpb", "oxetcd.v1", "grpc.health.v1"];
+
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=../proto/proto");
     let descriptors = protox::compile(SERVICES, ["../proto/proto"])?;
-    let mut builder = tonic_prost_build::configure().build_server(false).build_client(true);
-    for package in ["authpb", "etcdserverpb", "mvccpb", "v3electionpb", "v3lockpb"] {
-        builder = builder.extern_path(format!(".{package}"), format!("::proto::{package}"));
+    let clients = tonic_prost_build::configure().build_server(false).service_generator();
+    let mut config = Config::new();
+    for package in PACKAGES {
+        config
+            .extern_path(format!(".{package}"), format!("::proto::{}", package.replace('.', "::")));
     }
-    builder = builder.extern_path(".oxetcd.v1", "::proto::oxetcd::v1");
-    builder.extern_path(".grpc.health.v1", "::proto::grpc::health::v1").compile_fds(descriptors)?;
+    config.service_generator(Box::new(Generator(clients))).compile_fds(descriptors)?;
     Ok(())
+}
+
+/// Generates tonic's client for a service, and `UnaryRequest` for each of its unary methods.
+struct Generator(Box<dyn ServiceGenerator>);
+
+impl ServiceGenerator for Generator {
+    fn generate(&mut self, service: Service, source: &mut String) {
+        let is_unary = |method: &&Method| !method.client_streaming && !method.server_streaming;
+        for method in service.methods.iter().filter(is_unary) {
+            let Method { proto_name, input_type, output_type, .. } = method;
+            let path = format!("/{}.{}/{proto_name}", service.package, service.proto_name);
+            source.push_str(&format!(
+                "impl crate::UnaryRequest for {input_type} {{
+                    const PATH: &'static str = {path:?};
+                    type Response = {output_type};
+                }}\n"
+            ));
+        }
+        self.0.generate(service, source);
+    }
 }

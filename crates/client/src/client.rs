@@ -8,32 +8,27 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::AuthenticateRequest;
-use tonic::{Response, Status};
+use tonic::client::Grpc;
+use tonic::{Request, Response, Status};
 
 use crate::connect::{Channel, Options};
 use crate::error::Error;
-use crate::grpc::etcdserverpb::auth_client::AuthClient;
 use crate::namespace::Namespace;
 use crate::pool::{Dialer, Pool};
+use crate::retry::{RetryRules, Safety};
 use crate::secure::Tls;
+use crate::unary::{self, UnaryRequest};
 
 /// Maximum attempts of a read while members are unavailable (clientv3's limit).
 const READ_TRIES_MAX: u32 = 100;
 
 /// Maximum token renewals for one call.
 pub(crate) const RENEWALS_MAX: u32 = 3;
-
-/// Whether a request may be retried when its outcome is unknown.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Safety {
-    /// Has no side effects, so it is retried, on other members too.
-    Read,
-    /// May have changed state, so it is never retried.
-    Write,
-}
 
 /// The user that a client authenticates as.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,6 +65,23 @@ pub struct Client {
     pool: Arc<Pool>,
     pub(crate) namespace: Namespace,
     timeout: Option<Duration>,
+    response_bytes_max: usize,
+}
+
+/// The progress of one call.
+#[derive(Default)]
+struct Attempts {
+    tries: u32,
+    renewals: u32,
+    /// The generation of the latest attempt's connection.
+    in_flight: Option<u64>,
+}
+
+/// Where a request is sent.
+#[derive(Clone, Copy)]
+enum Route<'a> {
+    Pool(Safety),
+    Member(&'a str),
 }
 
 impl Client {
@@ -92,9 +104,25 @@ impl Client {
         Self::start(Arc::new(Dialer::new(config, Some(tls))?), Pool::sticky()).await
     }
 
+    /// As [`new`](Self::new) or [`with_tls`](Self::with_tls), but tries a random endpoint first, so
+    /// that short-lived clients spread over the members. A list of mixed schemes keeps its order.
+    ///
+    /// # Errors
+    /// As [`new`](Self::new).
+    pub async fn with_random_start(config: Config, tls: Option<Tls>) -> Result<Self, Error> {
+        let pool = Pool::sticky_at_random(&config.endpoints);
+        Self::start(Arc::new(Dialer::new(config, tls)?), pool).await
+    }
+
     pub(crate) async fn start(dialer: Arc<Dialer>, pool: Pool) -> Result<Self, Error> {
         let namespace = Namespace::default();
-        let client = Self { dialer, pool: Arc::new(pool), namespace, timeout: None };
+        let client = Self {
+            dialer,
+            pool: Arc::new(pool),
+            namespace,
+            timeout: None,
+            response_bytes_max: usize::MAX,
+        };
         if client.config().user.is_some() {
             let renewal = client.authenticate();
             tokio::time::timeout(client.config().options.dial_timeout, renewal)
@@ -107,7 +135,8 @@ impl Client {
     /// Returns a client that sees only the keys that start with `prefix`, without that prefix.
     ///
     /// This applies to keys, ranges, transactions, watches, the keys of leases, locks and
-    /// elections. It does not apply to permissions, or to [`call`](Self::call). Namespaces nest.
+    /// elections. It does not apply to permissions, [`send`](Self::send) or [`call`](Self::call).
+    /// Namespaces nest.
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -131,6 +160,13 @@ impl Client {
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         Self { timeout: Some(timeout), ..self.clone() }
+    }
+
+    /// Returns a client that rejects a response of more than `bytes`. There is no limit by default.
+    /// This does not apply to streams, or to [`call`](Self::call).
+    #[must_use]
+    pub fn with_response_limit(&self, bytes: usize) -> Self {
+        Self { response_bytes_max: bytes, ..self.clone() }
     }
 
     /// The configured endpoints.
@@ -166,67 +202,107 @@ impl Client {
         }
     }
 
-    /// Sends a unary request on a generated client, with token renewal and the retries that
-    /// `safety` allows.
+    /// Sends any unary request as it is, with token renewal and the retries that `safety` allows.
     ///
     /// # Errors
     /// The error of the last attempt.
-    pub async fn call<T, F, Pending>(&self, safety: Safety, send: F) -> Result<T, Error>
+    pub async fn send<R: UnaryRequest>(
+        &self,
+        safety: Safety,
+        request: &R,
+    ) -> Result<R::Response, Error> {
+        let response = self.send_encoded(Route::Pool(safety), R::PATH, request.encode_to_vec());
+        Ok(unary::decode(response.await?)?)
+    }
+
+    /// As [`send`](Self::send), with the rules of [`call_member`](Self::call_member).
+    pub(crate) async fn send_to<R: UnaryRequest>(
+        &self,
+        endpoint: &str,
+        request: &R,
+    ) -> Result<R::Response, Error> {
+        let response = self.send_encoded(Route::Member(endpoint), R::PATH, request.encode_to_vec());
+        Ok(unary::decode(response.await?)?)
+    }
+
+    /// Boxed and not generic, so that all methods and all dependent crates share one copy.
+    fn send_encoded<'a>(
+        &'a self,
+        route: Route<'a>,
+        path: &'static str,
+        request: Vec<u8>,
+    ) -> BoxFuture<'a, Result<Bytes, Error>> {
+        let request = Bytes::from(request);
+        let send = move |channel| {
+            let grpc = Grpc::new(channel).max_decoding_message_size(self.response_bytes_max);
+            unary::exchange(grpc, path, Request::new(request.clone()))
+        };
+        match route {
+            Route::Pool(safety) => self.call(safety, send).boxed(),
+            Route::Member(endpoint) => self.call_member(endpoint, send).boxed(),
+        }
+    }
+
+    /// Sends a request on a generated client, with token renewal and the retries that `safety`
+    /// allows.
+    ///
+    /// # Errors
+    /// The error of the last attempt.
+    pub async fn call<T, F, Pending>(&self, safety: Safety, mut send: F) -> Result<T, Error>
     where
         F: FnMut(Channel) -> Pending,
         Pending: Future<Output = Result<Response<T>, Status>>,
     {
-        let mut in_flight = None;
-        let attempts = self.retry(safety, send, &mut in_flight);
-        let Some(timeout) = self.timeout else { return attempts.await };
-        if let Ok(result) = tokio::time::timeout(timeout, attempts).await {
+        let mut attempts = Attempts::default();
+        let retries = async {
+            loop {
+                let (channel, generation) = self.connected().await?;
+                attempts.in_flight = Some(generation);
+                let error = match send(channel).await {
+                    Ok(response) => return Ok(response.into_inner()),
+                    Err(status) => Error::from(status),
+                };
+                self.prepare_retry(safety, error, generation, &mut attempts).await?;
+            }
+        };
+        let Some(timeout) = self.timeout else { return retries.await };
+        if let Ok(result) = tokio::time::timeout(timeout, retries).await {
             return result;
         }
-        if let Some(generation) = in_flight {
+        if let Some(generation) = attempts.in_flight {
             // The member may be stalled. Do not wait if another call is already reconnecting.
             self.fail_over(generation).now_or_never();
         }
         Err(Error::Deadline)
     }
 
-    /// The attempts of one call. `in_flight` is the generation of the latest attempt's connection.
-    async fn retry<T, F, Pending>(
-        &self,
+    /// Renews the token or fails over after a failed attempt. Returns an error if the call must not
+    /// be repeated. Boxed, so that it is not compiled into each instance of [`call`](Self::call).
+    fn prepare_retry<'a>(
+        &'a self,
         safety: Safety,
-        mut send: F,
-        in_flight: &mut Option<u64>,
-    ) -> Result<T, Error>
-    where
-        F: FnMut(Channel) -> Pending,
-        Pending: Future<Output = Result<Response<T>, Status>>,
-    {
-        let (mut tries, mut renewals) = (0, 0);
-        loop {
-            let (channel, generation) = self.connected().await?;
-            *in_flight = Some(generation);
-            let error = match send(channel).await {
-                Ok(response) => return Ok(response.into_inner()),
-                Err(status) => Error::from(status),
-            };
-            if renewals < RENEWALS_MAX && self.needs_new_token(&error) {
-                renewals += 1;
-                self.authenticate().await?;
-                continue;
+        error: Error,
+        generation: u64,
+        attempts: &'a mut Attempts,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            if attempts.renewals < RENEWALS_MAX && self.needs_new_token(&error) {
+                attempts.renewals += 1;
+                return self.authenticate().await;
             }
-            tries += 1;
-            if tries < READ_TRIES_MAX && self.raced_with_auth_change(&error) {
-                continue;
+            attempts.tries += 1;
+            if attempts.tries < READ_TRIES_MAX && self.raced_with_auth_change(&error) {
+                return Ok(());
             }
-            if !self.is_transient(&error) {
+            if self.is_transient(&error) {
+                self.fail_over(generation).await;
+            }
+            if !self.rules().may_repeat(safety, &error) || attempts.tries >= READ_TRIES_MAX {
                 return Err(error);
             }
-            self.fail_over(generation).await;
-            let may_repeat = safety == Safety::Read || self.was_not_executed(&error);
-            if !may_repeat || tries >= READ_TRIES_MAX {
-                return Err(error);
-            }
-            self.backoff(tries).await;
-        }
+            self.backoff(attempts.tries).await;
+            Ok(())
+        })
     }
 
     /// Sends a request to the member at `endpoint`, on a connection of its own. Retries only after
@@ -278,9 +354,9 @@ impl Client {
             let (channel, generation) = self.connected().await?;
             let User { name, password } = user.clone();
             let request = AuthenticateRequest { name, password };
-            let error = match AuthClient::new(channel).authenticate(request).await {
+            let error = match unary::send_once(channel, &request).await {
                 Ok(response) => {
-                    return self.dialer.credentials.set(Some(&response.into_inner().token));
+                    return self.dialer.credentials.set(Some(&response.token));
                 }
                 Err(status) => Error::from(status),
             };
@@ -313,16 +389,11 @@ impl Client {
 
     /// Whether another member or a later attempt may succeed.
     pub(crate) fn is_transient(&self, error: &Error) -> bool {
-        error.is_unavailable()
-            || self.pool.is_balanced() && error.is_from_transport()
-            || self.was_not_executed(error)
+        self.rules().is_transient(error)
     }
 
-    /// Whether a request failed only because it went to a learner, or the balancer picked a dead
-    /// connection.
-    fn was_not_executed(&self, error: &Error) -> bool {
-        let is_learner = error.known() == Some(EtcdError::NotSupportedForLearner);
-        is_learner && self.endpoints().len() > 1 || self.pool.is_balanced() && error.is_unsent()
+    fn rules(&self) -> RetryRules {
+        RetryRules { endpoints: self.endpoints().len(), is_balanced: self.pool.is_balanced() }
     }
 
     fn config(&self) -> &Config {
@@ -330,8 +401,8 @@ impl Client {
     }
 
     /// Returns the connection for the next request and its generation. May wait for one.
-    pub(crate) async fn connected(&self) -> Result<(Channel, u64), Error> {
-        self.pool.pick(&self.dialer).await
+    pub(crate) fn connected(&self) -> BoxFuture<'_, Result<(Channel, u64), Error>> {
+        self.pool.pick(&self.dialer).boxed()
     }
 
     /// Stops using the connection of `generation` after a failed call.

@@ -23,12 +23,13 @@
 //!
 //! The methods of [`Client`] cover etcd's API, and [`messages`] has their responses. [`Session`],
 //! [`Mutex`], [`Leadership`] and [`Observer`] provide locks and elections. At a lower level,
-//! [`Client::call`] sends a request on a generated client from [`grpc`], [`Watch`] and
+//! [`Client::send`] takes any unary request, [`Client::call`] a client from [`grpc`], [`Watch`] and
 //! [`KeepAlive`] are streams that survive reconnects, and [`connect`] opens a single connection.
 //! A [`Relay`] forwards the encoded requests of other clients.
 //!
 //! Invariant: a request that may have changed state is never sent twice.
 
+pub mod grpc;
 pub mod messages;
 
 mod api;
@@ -43,16 +44,18 @@ mod mutex;
 mod namespace;
 mod pool;
 mod relay;
+mod retry;
 mod secure;
 mod session;
 mod store;
 mod target;
+mod unary;
 mod watch;
 
 pub use api::{
     Compare, Connect, Delete, Get, OpResponse, Put, ResponseStream, Txn, WatchBuilder, WatchStream,
 };
-pub use client::{Client, Config, Safety, User};
+pub use client::{Client, Config, User};
 pub use concurrency::prefix_end as end_of_prefix;
 pub use connect::{Channel, Credentials, DIAL_TIMEOUT, Options, connect, connect_tls};
 pub use election::{Leadership, Observer};
@@ -64,35 +67,12 @@ pub use mutex::Mutex;
 pub use namespace::Namespace;
 pub use proto::error::Error as EtcdError;
 pub use relay::{Relay, RelayCall, RelayConfig, RelayStream};
+pub use retry::Safety;
 pub use secure::Tls;
 pub use session::{SESSION_TTL, Session};
 pub use target::Security;
-pub use tls::{Error as TlsError, Options as TlsOptions};
+pub use tls::{Error as TlsError, Options as TlsOptions, Version as TlsVersion};
 pub use tokio_stream::{Stream, StreamExt};
 pub use types::{LeaseId, MemberId};
+pub use unary::{BytesCodec, UnaryRequest};
 pub use watch::Watch;
-
-/// The generated gRPC clients, one module per protobuf package.
-#[allow(missing_docs, clippy::all, clippy::pedantic)]
-pub mod grpc {
-    /// Package `etcdserverpb`.
-    pub mod etcdserverpb {
-        tonic::include_proto!("etcdserverpb");
-    }
-    /// Package `v3lockpb`.
-    pub mod v3lockpb {
-        tonic::include_proto!("v3lockpb");
-    }
-    /// Package `v3electionpb`.
-    pub mod v3electionpb {
-        tonic::include_proto!("v3electionpb");
-    }
-    /// Package `grpc.health.v1`.
-    pub mod health {
-        tonic::include_proto!("grpc.health.v1");
-    }
-    /// Package `oxetcd.v1`.
-    pub mod oxetcd {
-        tonic::include_proto!("oxetcd.v1");
-    }
-}

@@ -9,22 +9,23 @@
 
 use std::sync::{Arc, PoisonError, RwLock};
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::Bytes;
 use http::uri::PathAndQuery;
 use proto::error::Error as EtcdError;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::client::Grpc;
-use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Status, Streaming};
 
-use crate::client::{Config, Safety};
+use crate::client::Config;
 use crate::connect::{Channel, Options};
 use crate::error::Error;
 use crate::metrics::{FetchError, fetch_metrics};
 use crate::pool::{Balancer, Dialer};
+use crate::retry::{RetryRules, Safety};
 use crate::secure::Tls;
+use crate::unary::{self, BytesCodec};
 
 /// The attempts of one call, beyond one for each endpoint.
 const EXTRA_TRIES: usize = 2;
@@ -118,12 +119,9 @@ impl Relay {
     /// The member's status, or `Unavailable` if no member responded.
     pub async fn unary(&self, call: RelayCall<'_>, message: Bytes) -> Result<Bytes, Status> {
         self.check_size(&message)?;
-        let send = |mut grpc: Grpc<Channel>| {
+        let send = |grpc| {
             let request = request(call, message.clone());
-            async move {
-                let path = PathAndQuery::from_static(call.path);
-                Ok(grpc.unary(request?, path, Encoded).await?.into_inner())
-            }
+            async move { Ok(unary::exchange(grpc, call.path, request?).await?.into_inner()) }
         };
         // Boxed, so that the futures of the callers stay small.
         Box::pin(self.retry(call.safety, send)).await
@@ -147,8 +145,9 @@ impl Relay {
             let requests = is_duplex.then_some(sender);
             let request = request(call, ReceiverStream::new(receiver));
             async move {
+                unary::ready(&mut grpc).await?;
                 let path = PathAndQuery::from_static(call.path);
-                let responses = grpc.streaming(request?, path, Encoded).await?.into_inner();
+                let responses = grpc.streaming(request?, path, BytesCodec).await?.into_inner();
                 Ok(RelayStream { requests, responses })
             }
         };
@@ -187,26 +186,20 @@ impl Relay {
             let endpoints = members.dialer.config.endpoints.len();
             let (channel, generation) =
                 members.balancer.pick_within(self.config.options.dial_timeout).await?;
-            let mut grpc =
-                Grpc::new(channel).max_decoding_message_size(self.config.receive_bytes_max);
-            let result = match grpc.ready().await {
-                Ok(()) => send(grpc).await,
-                Err(error) => Err(Status::from_error(error.into())),
-            };
-            let status = match result {
+            let grpc = Grpc::new(channel).max_decoding_message_size(self.config.receive_bytes_max);
+            let status = match send(grpc).await {
                 Ok(response) => return Ok(response),
                 Err(status) => status,
             };
             let error = Error::Status(Box::new(status.clone()));
-            let is_learner =
-                endpoints > 1 && error.known() == Some(EtcdError::NotSupportedForLearner);
-            let is_broken = error.is_from_transport() || error.known() == Some(EtcdError::Stopped);
-            if is_broken || is_learner {
+            let rules = RetryRules { endpoints, is_balanced: true };
+            let is_stopping = error.known() == Some(EtcdError::Stopped);
+            if is_stopping || error.is_from_transport() || rules.skips_learner(&error) {
                 members.balancer.discard(generation);
             }
-            let is_transient = is_broken || error.is_unavailable();
+            // A stopping member's error counts by its text, whichever code it has.
             let may_repeat =
-                is_learner || error.is_unsent() || safety == Safety::Read && is_transient;
+                rules.may_repeat(safety, &error) || is_stopping && safety == Safety::Read;
             tries += 1;
             if !may_repeat || tries >= endpoints + EXTRA_TRIES {
                 return Err(for_caller(status));
@@ -275,41 +268,4 @@ fn for_caller(status: Status) -> Status {
         return Status::resource_exhausted(status.message());
     }
     status
-}
-
-/// The codec for messages that are already encoded.
-struct Encoded;
-
-impl Codec for Encoded {
-    type Encode = Bytes;
-    type Decode = Bytes;
-    type Encoder = Self;
-    type Decoder = Self;
-
-    fn encoder(&mut self) -> Self {
-        Self
-    }
-
-    fn decoder(&mut self) -> Self {
-        Self
-    }
-}
-
-impl Encoder for Encoded {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn encode(&mut self, message: Bytes, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        buffer.put_slice(&message);
-        Ok(())
-    }
-}
-
-impl Decoder for Encoded {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
-        Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
-    }
 }

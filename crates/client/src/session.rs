@@ -2,14 +2,12 @@
 
 use std::sync::Arc;
 
-use proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use types::LeaseId;
 
-use crate::client::{Client, Safety};
+use crate::client::Client;
 use crate::error::Error;
-use crate::grpc::etcdserverpb::lease_client::LeaseClient;
 use crate::keepalive::KeepAlive;
 
 /// A session's default TTL in seconds (the same as clientv3's).
@@ -33,10 +31,7 @@ impl Session {
     /// If the grant fails.
     pub async fn new(client: Arc<Client>, ttl: i64) -> Result<Self, Error> {
         let ttl = if ttl > 0 { ttl } else { SESSION_TTL };
-        let grant = |channel| async move {
-            LeaseClient::new(channel).lease_grant(LeaseGrantRequest { ttl, id: 0 }).await
-        };
-        let lease = LeaseId(client.call(Safety::Write, grant).await?.id);
+        let lease = LeaseId(client.lease_grant(ttl).await?.id);
         let (sender, lost) = watch::channel(false);
         let mut keep_alive = KeepAlive::new(client.clone(), lease);
         let renewal = tokio::spawn(async move {
@@ -72,11 +67,7 @@ impl Session {
     /// If the revocation fails.
     pub async fn close(self) -> Result<(), Error> {
         self.renewal.abort();
-        let id = self.lease.0;
-        let revoke = |channel| async move {
-            LeaseClient::new(channel).lease_revoke(LeaseRevokeRequest { id }).await
-        };
-        self.client.call(Safety::Write, revoke).await?;
+        self.client.lease_revoke(self.lease).await?;
         Ok(())
     }
 }

@@ -9,9 +9,8 @@ use proto::etcdserverpb::{
     AuthUserGrantRoleRequest, AuthUserListRequest, AuthUserRevokeRoleRequest,
 };
 
-use crate::client::{Client, Safety};
+use crate::client::Client;
 use crate::error::Error;
-use crate::grpc::etcdserverpb::auth_client::AuthClient;
 use crate::keys::Keys;
 use crate::messages::{
     AuthDisableResponse, AuthEnableResponse, AuthRoleAddResponse, AuthRoleDeleteResponse,
@@ -21,22 +20,23 @@ use crate::messages::{
     AuthUserGrantRoleResponse, AuthUserListResponse, AuthUserRevokeRoleResponse, Permission,
     PermissionType,
 };
+use crate::retry::Safety;
 
 /// # Users and roles
 impl Client {
     /// Returns whether authentication is enabled.
     pub async fn auth_status(&self) -> Result<AuthStatusResponse, Error> {
-        self.call(Safety::Read, rpc!(AuthClient::auth_status, AuthStatusRequest {})).await
+        self.send(Safety::Read, &AuthStatusRequest {}).await
     }
 
     /// Enables authentication. The user `root` must exist and have the role `root`.
     pub async fn auth_enable(&self) -> Result<AuthEnableResponse, Error> {
-        self.call(Safety::Write, rpc!(AuthClient::auth_enable, AuthEnableRequest {})).await
+        self.send(Safety::Write, &AuthEnableRequest {}).await
     }
 
     /// Disables authentication.
     pub async fn auth_disable(&self) -> Result<AuthDisableResponse, Error> {
-        self.call(Safety::Write, rpc!(AuthClient::auth_disable, AuthDisableRequest {})).await
+        self.send(Safety::Write, &AuthDisableRequest {}).await
     }
 
     /// Creates a user with a password.
@@ -46,7 +46,7 @@ impl Client {
             password: password.into(),
             ..Default::default()
         };
-        self.call(Safety::Write, rpc!(AuthClient::user_add, request)).await
+        self.send(Safety::Write, &request).await
     }
 
     /// Creates a user that can authenticate only with a client certificate.
@@ -59,24 +59,24 @@ impl Client {
             options: Some(UserAddOptions { no_password: true }),
             ..Default::default()
         };
-        self.call(Safety::Write, rpc!(AuthClient::user_add, request)).await
+        self.send(Safety::Write, &request).await
     }
 
     /// Returns a user's roles.
     pub async fn user_get(&self, name: &str) -> Result<AuthUserGetResponse, Error> {
         let request = AuthUserGetRequest { name: name.into() };
-        self.call(Safety::Read, rpc!(AuthClient::user_get, request)).await
+        self.send(Safety::Read, &request).await
     }
 
     /// Lists the names of all users.
     pub async fn user_list(&self) -> Result<AuthUserListResponse, Error> {
-        self.call(Safety::Read, rpc!(AuthClient::user_list, AuthUserListRequest {})).await
+        self.send(Safety::Read, &AuthUserListRequest {}).await
     }
 
     /// Deletes a user.
     pub async fn user_delete(&self, name: &str) -> Result<AuthUserDeleteResponse, Error> {
         let request = AuthUserDeleteRequest { name: name.into() };
-        self.call(Safety::Write, rpc!(AuthClient::user_delete, request)).await
+        self.send(Safety::Write, &request).await
     }
 
     /// Changes a user's password. Clients of that user must be created again.
@@ -90,7 +90,7 @@ impl Client {
             password: password.into(),
             ..Default::default()
         };
-        self.call(Safety::Write, rpc!(AuthClient::user_change_password, request)).await
+        self.send(Safety::Write, &request).await
     }
 
     /// Gives a user a role.
@@ -100,7 +100,7 @@ impl Client {
         role: &str,
     ) -> Result<AuthUserGrantRoleResponse, Error> {
         let request = AuthUserGrantRoleRequest { user: user.into(), role: role.into() };
-        self.call(Safety::Write, rpc!(AuthClient::user_grant_role, request)).await
+        self.send(Safety::Write, &request).await
     }
 
     /// Takes a role from a user.
@@ -110,30 +110,30 @@ impl Client {
         role: &str,
     ) -> Result<AuthUserRevokeRoleResponse, Error> {
         let request = AuthUserRevokeRoleRequest { name: user.into(), role: role.into() };
-        self.call(Safety::Write, rpc!(AuthClient::user_revoke_role, request)).await
+        self.send(Safety::Write, &request).await
     }
 
     /// Creates a role without permissions.
     pub async fn role_add(&self, name: &str) -> Result<AuthRoleAddResponse, Error> {
         let request = AuthRoleAddRequest { name: name.into() };
-        self.call(Safety::Write, rpc!(AuthClient::role_add, request)).await
+        self.send(Safety::Write, &request).await
     }
 
     /// Returns a role's permissions.
     pub async fn role_get(&self, name: &str) -> Result<AuthRoleGetResponse, Error> {
         let request = AuthRoleGetRequest { role: name.into() };
-        self.call(Safety::Read, rpc!(AuthClient::role_get, request)).await
+        self.send(Safety::Read, &request).await
     }
 
     /// Lists the names of all roles.
     pub async fn role_list(&self) -> Result<AuthRoleListResponse, Error> {
-        self.call(Safety::Read, rpc!(AuthClient::role_list, AuthRoleListRequest {})).await
+        self.send(Safety::Read, &AuthRoleListRequest {}).await
     }
 
     /// Deletes a role, and takes it from all users.
     pub async fn role_delete(&self, name: &str) -> Result<AuthRoleDeleteResponse, Error> {
         let request = AuthRoleDeleteRequest { role: name.into() };
-        self.call(Safety::Write, rpc!(AuthClient::role_delete, request)).await
+        self.send(Safety::Write, &request).await
     }
 
     /// Gives a role access to `keys`, which are full keys even if the client has a namespace.
@@ -148,7 +148,7 @@ impl Client {
             name: role.into(),
             perm: Some(Permission { perm_type: access.into(), key, range_end }),
         };
-        self.call(Safety::Write, rpc!(AuthClient::role_grant_permission, request)).await
+        self.send(Safety::Write, &request).await
     }
 
     /// Removes the permission that was granted for exactly these `keys`.
@@ -159,6 +159,6 @@ impl Client {
     ) -> Result<AuthRoleRevokePermissionResponse, Error> {
         let Keys { key, range_end } = keys.into();
         let request = AuthRoleRevokePermissionRequest { role: role.into(), key, range_end };
-        self.call(Safety::Write, rpc!(AuthClient::role_revoke_permission, request)).await
+        self.send(Safety::Write, &request).await
     }
 }

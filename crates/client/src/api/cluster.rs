@@ -6,20 +6,20 @@ use proto::etcdserverpb::{
 };
 use types::MemberId;
 
-use crate::client::{Client, Safety};
+use crate::client::Client;
 use crate::error::Error;
-use crate::grpc::etcdserverpb::cluster_client::ClusterClient;
 use crate::messages::{
     MemberAddResponse, MemberListResponse, MemberPromoteResponse, MemberRemoveResponse,
     MemberUpdateResponse,
 };
+use crate::retry::Safety;
 
 /// # Members
 impl Client {
     /// Lists the members. The read is linearizable, so it needs a quorum.
     pub async fn member_list(&self) -> Result<MemberListResponse, Error> {
         let request = MemberListRequest { linearizable: true };
-        self.call(Safety::Read, rpc!(ClusterClient::member_list, request)).await
+        self.send(Safety::Read, &request).await
     }
 
     /// Adds a voting member, which counts towards the quorum even before it has started.
@@ -28,7 +28,7 @@ impl Client {
         peer_urls: impl IntoIterator<Item = impl Into<String>>,
     ) -> Result<MemberAddResponse, Error> {
         let request = MemberAddRequest { peer_urls: strings(peer_urls), is_learner: false };
-        self.call(Safety::Write, rpc!(ClusterClient::member_add, request)).await
+        self.send(Safety::Write, &request).await
     }
 
     /// Adds a member that replicates the log but does not vote.
@@ -37,7 +37,7 @@ impl Client {
         peer_urls: impl IntoIterator<Item = impl Into<String>>,
     ) -> Result<MemberAddResponse, Error> {
         let request = MemberAddRequest { peer_urls: strings(peer_urls), is_learner: true };
-        self.call(Safety::Write, rpc!(ClusterClient::member_add, request)).await
+        self.send(Safety::Write, &request).await
     }
 
     /// Makes a learner a voting member. Fails until the learner has caught up with the leader.
@@ -46,7 +46,7 @@ impl Client {
         member: impl Into<MemberId>,
     ) -> Result<MemberPromoteResponse, Error> {
         let request = MemberPromoteRequest { id: member.into().0 };
-        self.call(Safety::Write, rpc!(ClusterClient::member_promote, request)).await
+        self.send(Safety::Write, &request).await
     }
 
     /// Replaces a member's peer URLs.
@@ -56,7 +56,7 @@ impl Client {
         peer_urls: impl IntoIterator<Item = impl Into<String>>,
     ) -> Result<MemberUpdateResponse, Error> {
         let request = MemberUpdateRequest { id: member.into().0, peer_urls: strings(peer_urls) };
-        self.call(Safety::Write, rpc!(ClusterClient::member_update, request)).await
+        self.send(Safety::Write, &request).await
     }
 
     /// Removes a member.
@@ -65,7 +65,7 @@ impl Client {
         member: impl Into<MemberId>,
     ) -> Result<MemberRemoveResponse, Error> {
         let request = MemberRemoveRequest { id: member.into().0 };
-        self.call(Safety::Write, rpc!(ClusterClient::member_remove, request)).await
+        self.send(Safety::Write, &request).await
     }
 }
 

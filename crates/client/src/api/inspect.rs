@@ -2,7 +2,6 @@
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::grpc::oxetcd::inspect_client::InspectClient;
 use crate::messages::inspect::{
     ActivityRequest, ActivityResponse, ReportRequest, ReportResponse, SpaceRequest, SpaceResponse,
 };
@@ -14,7 +13,7 @@ use crate::messages::inspect::{
 impl Client {
     /// Returns a member's settings, recent latencies, peers, certificates and events.
     pub async fn report(&self, endpoint: &str) -> Result<ReportResponse, Error> {
-        self.call_member(endpoint, rpc!(InspectClient::report, ReportRequest {})).await
+        self.send_to(endpoint, &ReportRequest {}).await
     }
 
     /// Measures a member's database and its largest prefixes. The member reads every record below
@@ -24,7 +23,7 @@ impl Client {
         endpoint: &str,
         request: SpaceRequest,
     ) -> Result<SpaceResponse, Error> {
-        self.call_member(endpoint, rpc!(InspectClient::space, request)).await
+        self.send_to(endpoint, &request).await
     }
 
     /// Returns a member's recent requests by client, user and prefix.
@@ -33,6 +32,6 @@ impl Client {
         endpoint: &str,
         request: ActivityRequest,
     ) -> Result<ActivityResponse, Error> {
-        self.call_member(endpoint, rpc!(InspectClient::activity, request)).await
+        self.send_to(endpoint, &request).await
     }
 }

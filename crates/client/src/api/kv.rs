@@ -11,14 +11,14 @@ use proto::etcdserverpb::{CompactionRequest, DeleteRangeRequest, PutRequest, Ran
 use types::LeaseId;
 
 use super::Pending;
-use crate::client::{Client, Safety};
+use crate::client::Client;
 use crate::error::Error;
-use crate::grpc::etcdserverpb::kv_client::KvClient;
 use crate::keys::{Keys, copy};
 use crate::messages::{
     CompactionResponse, DeleteRangeResponse, PutResponse, RangeResponse, RequestOp, SortOrder,
     SortTarget,
 };
+use crate::retry::Safety;
 
 /// # Keys
 impl Client {
@@ -40,13 +40,13 @@ impl Client {
     /// Discards the history before `revision`, in all namespaces.
     pub async fn compact(&self, revision: i64) -> Result<CompactionResponse, Error> {
         let request = CompactionRequest { revision, physical: false };
-        self.call(Safety::Write, rpc!(KvClient::compact, request)).await
+        self.send(Safety::Write, &request).await
     }
 
     /// As [`compact`](Self::compact), but returns only when the history has left the database.
     pub async fn compact_physical(&self, revision: i64) -> Result<CompactionResponse, Error> {
         let request = CompactionRequest { revision, physical: true };
-        self.call(Safety::Write, rpc!(KvClient::compact, request)).await
+        self.send(Safety::Write, &request).await
     }
 
     pub(crate) async fn send_range(
@@ -54,7 +54,7 @@ impl Client {
         mut request: RangeRequest,
     ) -> Result<RangeResponse, Error> {
         self.namespace.prefix_range(&mut request.key, &mut request.range_end);
-        let mut response = self.call(Safety::Read, rpc!(KvClient::range, request)).await?;
+        let mut response = self.send(Safety::Read, &request).await?;
         self.namespace.strip(&mut response.kvs);
         Ok(response)
     }
@@ -208,7 +208,7 @@ impl IntoFuture for Put<Client> {
         let Self { client, mut request } = self;
         Box::pin(async move {
             client.namespace.prefix_key(&mut request.key);
-            let mut response = client.call(Safety::Write, rpc!(KvClient::put, request)).await?;
+            let mut response = client.send(Safety::Write, &request).await?;
             client.namespace.strip(&mut response.prev_kv);
             Ok(response)
         })
@@ -253,8 +253,7 @@ impl IntoFuture for Delete<Client> {
         let Self { client, mut request } = self;
         Box::pin(async move {
             client.namespace.prefix_range(&mut request.key, &mut request.range_end);
-            let send = rpc!(KvClient::delete_range, request);
-            let mut response = client.call(Safety::Write, send).await?;
+            let mut response = client.send(Safety::Write, &request).await?;
             client.namespace.strip(&mut response.prev_kvs);
             Ok(response)
         })

@@ -11,7 +11,7 @@ use tonic::{Response, Status};
 use types::LeaseId;
 
 use super::ResponseStream;
-use crate::client::{Client, Safety};
+use crate::client::Client;
 use crate::error::Error;
 use crate::grpc::etcdserverpb::lease_client::LeaseClient;
 use crate::keepalive::KeepAlive;
@@ -19,13 +19,14 @@ use crate::messages::{
     LeaseGrantResponse, LeaseKeepAliveResponse, LeaseLeasesResponse, LeaseRevokeResponse,
     LeaseTimeToLiveResponse,
 };
+use crate::retry::Safety;
 
 /// # Leases
 impl Client {
     /// Creates a lease that expires after `ttl` seconds unless it is renewed.
     pub async fn lease_grant(&self, ttl: i64) -> Result<LeaseGrantResponse, Error> {
         let request = LeaseGrantRequest { ttl, id: 0 };
-        self.call(Safety::Write, rpc!(LeaseClient::lease_grant, request)).await
+        self.send(Safety::Write, &request).await
     }
 
     /// Revokes a lease and deletes its keys, in all namespaces.
@@ -34,7 +35,7 @@ impl Client {
         lease: impl Into<LeaseId>,
     ) -> Result<LeaseRevokeResponse, Error> {
         let request = LeaseRevokeRequest { id: lease.into().0 };
-        self.call(Safety::Write, rpc!(LeaseClient::lease_revoke, request)).await
+        self.send(Safety::Write, &request).await
     }
 
     /// Returns a lease's remaining TTL in seconds, which is -1 if the lease does not exist.
@@ -43,7 +44,7 @@ impl Client {
         lease: impl Into<LeaseId>,
     ) -> Result<LeaseTimeToLiveResponse, Error> {
         let request = LeaseTimeToLiveRequest { id: lease.into().0, keys: false };
-        self.call(Safety::Read, rpc!(LeaseClient::lease_time_to_live, request)).await
+        self.send(Safety::Read, &request).await
     }
 
     /// As [`lease_time_to_live`](Self::lease_time_to_live), with the lease's keys in this client's
@@ -53,15 +54,14 @@ impl Client {
         lease: impl Into<LeaseId>,
     ) -> Result<LeaseTimeToLiveResponse, Error> {
         let request = LeaseTimeToLiveRequest { id: lease.into().0, keys: true };
-        let send = rpc!(LeaseClient::lease_time_to_live, request);
-        let mut response = self.call(Safety::Read, send).await?;
+        let mut response = self.send(Safety::Read, &request).await?;
         response.keys.retain_mut(|key| self.namespace.strip_key(key));
         Ok(response)
     }
 
     /// Lists the leases of all namespaces.
     pub async fn lease_list(&self) -> Result<LeaseLeasesResponse, Error> {
-        self.call(Safety::Read, rpc!(LeaseClient::lease_leases, LeaseLeasesRequest {})).await
+        self.send(Safety::Read, &LeaseLeasesRequest {}).await
     }
 
     /// Renews a lease now and after each third of its TTL, for as long as the stream is polled. The

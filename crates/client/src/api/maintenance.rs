@@ -11,13 +11,14 @@ use tonic::Response;
 use types::MemberId;
 
 use super::ResponseStream;
-use crate::client::{Client, Safety};
+use crate::client::Client;
 use crate::error::Error;
 use crate::grpc::etcdserverpb::maintenance_client::MaintenanceClient;
 use crate::messages::{
     AlarmResponse, AlarmType, DefragmentResponse, DowngradeResponse, HashKvResponse,
     MoveLeaderResponse, SnapshotResponse, StatusResponse,
 };
+use crate::retry::Safety;
 
 /// # Maintenance
 ///
@@ -26,18 +27,18 @@ use crate::messages::{
 impl Client {
     /// Returns a member's version, database size, leader and raft progress.
     pub async fn status(&self, endpoint: &str) -> Result<StatusResponse, Error> {
-        self.call_member(endpoint, rpc!(MaintenanceClient::status, StatusRequest {})).await
+        self.send_to(endpoint, &StatusRequest {}).await
     }
 
     /// Rewrites a member's database to release its free space.
     pub async fn defragment(&self, endpoint: &str) -> Result<DefragmentResponse, Error> {
-        self.call_member(endpoint, rpc!(MaintenanceClient::defragment, DefragmentRequest {})).await
+        self.send_to(endpoint, &DefragmentRequest {}).await
     }
 
     /// Hashes a member's keys and their history up to `revision`; 0 means the latest.
     pub async fn hash_kv(&self, endpoint: &str, revision: i64) -> Result<HashKvResponse, Error> {
         let request = HashKvRequest { revision };
-        self.call_member(endpoint, rpc!(MaintenanceClient::hash_kv, request)).await
+        self.send_to(endpoint, &request).await
     }
 
     /// Streams a backup of a member's database. The concatenated `blob`s are a snapshot file, which
@@ -68,7 +69,7 @@ impl Client {
         let request = MoveLeaderRequest { target_id: member.into().0 };
         self.within_timeout(async {
             let leader = self.leader_endpoint().await?;
-            self.call_member(leader, rpc!(MaintenanceClient::move_leader, request)).await
+            self.send_to(leader, &request).await
         })
         .await
     }
@@ -92,7 +93,7 @@ impl Client {
     /// Lists the active alarms.
     pub async fn alarm_list(&self) -> Result<AlarmResponse, Error> {
         let request = AlarmRequest { action: AlarmAction::Get.into(), ..AlarmRequest::default() };
-        self.call(Safety::Read, rpc!(MaintenanceClient::alarm, request)).await
+        self.send(Safety::Read, &request).await
     }
 
     /// Clears a member's alarm. The response lists the alarm if it was active.
@@ -103,7 +104,7 @@ impl Client {
     ) -> Result<AlarmResponse, Error> {
         let action = AlarmAction::Deactivate.into();
         let request = AlarmRequest { action, member_id: member.into().0, alarm: alarm.into() };
-        self.call(Safety::Write, rpc!(MaintenanceClient::alarm, request)).await
+        self.send(Safety::Write, &request).await
     }
 
     /// Checks that the cluster can be downgraded to `version`, such as `"3.6"`.
@@ -128,6 +129,6 @@ impl Client {
         version: &str,
     ) -> Result<DowngradeResponse, Error> {
         let request = DowngradeRequest { action: action.into(), version: version.to_owned() };
-        self.call(safety, rpc!(MaintenanceClient::downgrade, request)).await
+        self.send(safety, &request).await
     }
 }

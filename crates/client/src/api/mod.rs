@@ -3,18 +3,6 @@
 //! A request with options is a builder that is sent when it is awaited; any other request is an
 //! `async fn`. Both return etcd's own response message.
 
-/// The closure for [`Client::call`](crate::Client::call) that calls a generated client's method.
-macro_rules! rpc {
-    ($stub:ident::$method:ident, $request:expr) => {{
-        let request = $request;
-        move |channel| {
-            let request = Clone::clone(&request);
-            let mut stub = $stub::new(channel).max_decoding_message_size(usize::MAX);
-            async move { stub.$method(request).await }
-        }
-    }};
-}
-
 mod auth;
 mod cluster;
 mod compare;

@@ -5,12 +5,12 @@ use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::response_op::Response;
 
 use super::{Compare, Pending};
-use crate::client::{Client, Safety};
+use crate::client::Client;
 use crate::error::Error;
-use crate::grpc::etcdserverpb::kv_client::KvClient;
 use crate::messages::{
     DeleteRangeResponse, PutResponse, RangeResponse, RequestOp, ResponseOp, TxnResponse,
 };
+use crate::retry::Safety;
 
 /// # Transactions
 impl Client {
@@ -42,7 +42,7 @@ impl Client {
 
     pub(crate) async fn send_txn(&self, mut request: TxnRequest) -> Result<TxnResponse, Error> {
         self.namespace.prefix_txn(&mut request);
-        let mut response = self.call(Safety::Write, rpc!(KvClient::txn, request)).await?;
+        let mut response = self.send(Safety::Write, &request).await?;
         self.namespace.strip_txn(&mut response);
         Ok(response)
     }

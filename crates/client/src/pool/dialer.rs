@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use proto::grpc::health::v1::HealthCheckRequest;
 
 use crate::client::Config;
 use crate::connect::{Channel, Credentials, Tuning, connect_as, system_tls};
 use crate::error::Error;
-use crate::grpc::health::health_client::HealthClient;
 use crate::secure::Tls;
 use crate::target::Security;
+use crate::unary;
 
 /// The first and the longest delay between attempts.
 const BACKOFF_MIN: Duration = Duration::from_millis(25);
@@ -54,16 +55,16 @@ impl Dialer {
         self.dial_with(endpoint, Tuning::DEFAULT, tls.as_ref()).await
     }
 
-    async fn dial_with(
-        &self,
-        endpoint: &str,
+    fn dial_with<'a>(
+        &'a self,
+        endpoint: &'a str,
         tuning: Tuning,
-        tls: Option<&Tls>,
-    ) -> Result<Channel, Error> {
+        tls: Option<&'a Tls>,
+    ) -> BoxFuture<'a, Result<Channel, Error>> {
         let tls = tls.filter(|_| self.uses_tls(endpoint));
         let credentials = self.credentials.clone();
         // Boxed, so that the future of every call does not have the size of a dial.
-        Box::pin(connect_as(endpoint, &self.config.options, tuning, tls, credentials)).await
+        Box::pin(connect_as(endpoint, &self.config.options, tuning, tls, credentials))
     }
 
     fn uses_tls(&self, endpoint: &str) -> bool {
@@ -80,10 +81,11 @@ impl Dialer {
     }
 
     /// Checks that a member responds within the dial timeout. The kernel accepts connections for a
-    /// stalled process, so an open connection does not show that.
+    /// stalled process, so an open connection does not show that. The server's HTTP/2 SETTINGS
+    /// would, but only on a new connection, and a proxy or an unavailable member sends them too.
     pub(crate) async fn check(&self, channel: &Channel) -> Result<(), Error> {
-        let mut health = HealthClient::new(channel.clone());
-        let check = health.check(HealthCheckRequest::default());
+        let request = HealthCheckRequest::default();
+        let check = unary::send_once(channel.clone(), &request);
         let response = tokio::time::timeout(self.config.options.dial_timeout, check).await;
         match response.map_err(|_| Error::Deadline)?.map_err(Error::from) {
             Err(error) if error.is_unavailable() => Err(error),

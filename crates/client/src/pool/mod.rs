@@ -25,6 +25,10 @@ impl Pool {
         Self::Sticky(Sticky::default())
     }
 
+    pub(crate) fn sticky_at_random(endpoints: &[String]) -> Self {
+        Self::Sticky(Sticky::at_random(endpoints))
+    }
+
     pub(crate) fn is_balanced(&self) -> bool {
         matches!(self, Self::Balanced(_))
     }

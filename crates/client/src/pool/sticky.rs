@@ -1,10 +1,13 @@
 //! One connection at a time, opened on first use and kept until a call on it fails.
 
+use std::hash::{BuildHasher, RandomState};
+
 use tokio::sync::Mutex;
 
 use super::Dialer;
 use crate::connect::{Channel, Tuning};
 use crate::error::Error;
+use crate::target::Security;
 
 #[derive(Debug, Default)]
 pub(crate) struct Sticky(Mutex<Connection>);
@@ -18,6 +21,13 @@ struct Connection {
 }
 
 impl Sticky {
+    /// Starts at a random endpoint, unless the endpoints differ in their use of TLS.
+    pub(super) fn at_random(endpoints: &[String]) -> Self {
+        let is_uniform = endpoints.iter().all(|it| Security::of(it) == Security::of(&endpoints[0]));
+        let position = if is_uniform { RandomState::new().hash_one(()) as u16 } else { 0 };
+        Self(Mutex::new(Connection { position: position.into(), ..Connection::default() }))
+    }
+
     /// Returns the current connection and its generation, connecting first if necessary.
     pub(super) async fn pick(&self, dialer: &Dialer) -> Result<(Channel, u64), Error> {
         let mut connection = self.0.lock().await;
@@ -53,5 +63,22 @@ impl Sticky {
             connection.position += 1;
             connection.channel = None;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn first_endpoints(list: &[&str]) -> usize {
+        let endpoints: Vec<String> = list.iter().map(|&it| it.to_owned()).collect();
+        let first = |_| Sticky::at_random(&endpoints).0.into_inner().position % list.len();
+        (0..200).map(first).collect::<std::collections::BTreeSet<_>>().len()
+    }
+
+    #[test]
+    fn every_endpoint_can_be_first_unless_schemes_are_mixed() {
+        assert_eq!(first_endpoints(&["a:1", "b:1", "c:1"]), 3);
+        assert_eq!(first_endpoints(&["https://a:1", "b:1", "c:1"]), 1);
     }
 }

@@ -40,6 +40,7 @@ fn manual_shows_the_example_that_runs() {
         let shown = lines.filter(|line| !line.is_empty() && !line.starts_with("# "));
         shown.map(str::to_owned).collect::<Vec<_>>()
     };
-    let manual = example(include_str!("../../../../docs/client.md"), "```rust");
+    let manual = include_str!("../../../../docs/client.md").replace("use oxetcd::", "use client::");
+    let manual = example(&manual, "```rust");
     assert_eq!(manual, example(include_str!("../../src/lib.rs"), "```"));
 }

@@ -1,0 +1,51 @@
+//! Which failed requests may be sent again. A client and a relay follow the same rules.
+//!
+//! Invariant: a request that may have changed state is never sent twice.
+
+use proto::error::Error as EtcdError;
+
+use crate::error::Error;
+
+/// Whether a request may be retried when its outcome is unknown.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Safety {
+    /// Has no side effects, so it is retried, on other members too.
+    Read,
+    /// May have changed state, so it is never retried.
+    Write,
+}
+
+/// The properties of a pool that decide on retries.
+#[derive(Clone, Copy)]
+pub(crate) struct RetryRules {
+    pub endpoints: usize,
+    pub is_balanced: bool,
+}
+
+impl RetryRules {
+    /// Whether another attempt is safe, and may succeed.
+    pub(crate) fn may_repeat(self, safety: Safety, error: &Error) -> bool {
+        match safety {
+            Safety::Read => self.is_transient(error),
+            Safety::Write => self.was_not_executed(error),
+        }
+    }
+
+    /// Whether another member or a later attempt may succeed.
+    pub(crate) fn is_transient(self, error: &Error) -> bool {
+        error.is_unavailable()
+            || self.is_balanced && error.is_from_transport()
+            || self.was_not_executed(error)
+    }
+
+    /// Whether a learner rejected the request, and there is another endpoint to try.
+    pub(crate) fn skips_learner(self, error: &Error) -> bool {
+        self.endpoints > 1 && error.known() == Some(EtcdError::NotSupportedForLearner)
+    }
+
+    /// Whether a request failed only because it went to a learner, or the balancer picked a dead
+    /// connection.
+    fn was_not_executed(self, error: &Error) -> bool {
+        self.skips_learner(error) || self.is_balanced && error.is_unsent()
+    }
+}
