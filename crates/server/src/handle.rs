@@ -1,5 +1,9 @@
 //! The caller's side of a running server.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::JoinHandle;
+
 use tokio::sync::watch;
 
 use crate::Error;
@@ -20,6 +24,10 @@ pub struct Handle {
     /// The supervisor drops the sender when the server has stopped.
     pub(crate) status: watch::Receiver<Status>,
     pub(crate) stop: watch::Sender<bool>,
+    /// Set before `stop`, to skip the graceful steps.
+    pub(crate) is_aborted: Arc<AtomicBool>,
+    /// The supervisor's thread, until it is joined.
+    pub(crate) thread: Option<JoinHandle<()>>,
 }
 
 impl Handle {
@@ -59,6 +67,18 @@ impl Handle {
     pub fn stop(&self) -> impl Future<Output = Result<(), Error>> {
         self.stop.send_replace(true);
         self.stopped()
+    }
+
+    /// Stops a member without transferring leadership or waiting for clients, and blocks until it
+    /// has released its listeners and its data directory. Acknowledged writes are kept. A graceful
+    /// shutdown that has already begun runs to completion.
+    pub fn abort(&mut self) {
+        self.is_aborted.store(true, Ordering::SeqCst);
+        self.stop.send_replace(true);
+        if let Some(thread) = self.thread.take() {
+            // The supervisor reports a panic through the status.
+            let _ = thread.join();
+        }
     }
 
     /// Returns the first status that meets the condition, or the final one.

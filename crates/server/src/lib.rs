@@ -36,6 +36,7 @@ mod startup_log;
 mod supervisor;
 mod transport_security;
 
+pub use discovery::ServiceError as DiscoveryError;
 pub use environment::Environment;
 pub use error::Error;
 pub use go_format::go_error_text;

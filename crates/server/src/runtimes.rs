@@ -23,7 +23,10 @@ impl Runtimes {
     /// If the operating system cannot create a thread.
     pub fn start() -> io::Result<Self> {
         Ok(Self {
-            clients: Builder::new_multi_thread().enable_all().build()?,
+            clients: Builder::new_multi_thread()
+                .thread_stack_size(node::THREAD_STACK_BYTES)
+                .enable_all()
+                .build()?,
             peers: Builder::new_multi_thread()
                 .worker_threads(1)
                 .thread_name("peers")

@@ -5,6 +5,8 @@
 //! and sockets, before the next one starts.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
@@ -46,14 +48,21 @@ impl Server {
         let (status, status_receiver) = watch::channel(Status::default());
         let (stop_sender, stop) = watch::channel(false);
         let (started, has_started) = sync_channel(1);
-        let supervisor = Supervisor { config, environment, status, stop, started };
-        std::thread::Builder::new()
+        let supervisor =
+            Supervisor { config, environment, status, stop, is_aborted: Arc::default(), started };
+        let is_aborted = Arc::clone(&supervisor.is_aborted);
+        let thread = std::thread::Builder::new()
             .name("server".to_owned())
             .stack_size(STACK_BYTES)
             .spawn(|| supervisor.run())
             .map_err(|error| Error::Fatal(format!("start the server's thread: {error}")))?;
         match has_started.recv() {
-            Ok(()) => Ok(Handle { status: status_receiver, stop: stop_sender }),
+            Ok(()) => Ok(Handle {
+                status: status_receiver,
+                stop: stop_sender,
+                is_aborted,
+                thread: Some(thread),
+            }),
             Err(_) => Err(status_receiver.borrow().error.clone().unwrap_or(Error::Stopped)),
         }
     }
@@ -64,6 +73,7 @@ struct Supervisor {
     environment: Environment,
     status: watch::Sender<Status>,
     stop: watch::Receiver<bool>,
+    is_aborted: Arc<AtomicBool>,
     /// Unblocks [`Server::start`].
     started: SyncSender<()>,
 }
@@ -113,6 +123,7 @@ impl Supervisor {
         let reason = instance.run(self.stop_requested(), || set_ready(true)).await;
         set_ready(false);
         let next = match reason {
+            ExitReason::Requested if self.is_aborted.load(Ordering::SeqCst) => Next::Exit,
             ExitReason::Requested | ExitReason::Removed => {
                 let stopped = instance.stop_gracefully(&reason).await;
                 return stopped.map_or_else(|error| self.fail(error), |()| Next::Exit);

@@ -26,6 +26,7 @@ pub(crate) use self::owners::Owners;
 pub use self::pending::ApplyResult;
 pub(crate) use self::pending::{PendingRequests, ProposalOutcome};
 pub(crate) use self::queues::{Queues, ReadWaiter, SnapshotWaiter};
+pub use self::threads::THREAD_STACK_BYTES;
 pub(crate) use self::threads::Threads;
 
 use std::time::Duration;

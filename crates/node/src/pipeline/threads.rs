@@ -17,6 +17,10 @@ use crate::pipeline::wal::WalDriver;
 use crate::pipeline::watch::WatchDriver;
 use crate::state::Context;
 
+/// The stack size of a thread that evaluates nested transactions. Unoptimized frames are many times
+/// larger, and a program that embeds the server does not inherit this workspace's profiles.
+pub const THREAD_STACK_BYTES: usize = if cfg!(debug_assertions) { 16 << 20 } else { 2 << 20 };
+
 /// The running threads.
 pub(crate) struct Threads {
     raft: JoinHandle<()>,
@@ -85,7 +89,7 @@ impl Runner {
         name: &'static str,
         body: impl FnOnce(&Self) -> Result<(), String> + Send + 'static,
     ) -> std::io::Result<JoinHandle<()>> {
-        Builder::new().name(name.to_owned()).spawn(move || {
+        Builder::new().name(name.to_owned()).stack_size(THREAD_STACK_BYTES).spawn(move || {
             let guard = FailOnPanic { lifecycle: &self.lifecycle, name };
             if let Err(reason) = body(&self) {
                 self.lifecycle.fail(reason);

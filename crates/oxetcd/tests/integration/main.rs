@@ -1,0 +1,17 @@
+//! The crate as a user sees it. The embedded server's tests need the feature `server`.
+
+#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
+
+mod dependencies;
+#[cfg(feature = "server")]
+mod embedded;
+#[cfg(feature = "server")]
+mod example;
+
+#[test]
+fn manual_shows_the_example_that_runs() {
+    let manual = include_str!("../../../../docs/embedding.md");
+    let shown = manual.split_once("```rust\n").unwrap().1.split_once("```").unwrap().0;
+    assert!(shown.lines().count() <= 15);
+    assert!(include_str!("example.rs").contains(&format!("\n\n{shown}\n#[test]")));
+}
