@@ -62,14 +62,8 @@ impl Pages {
         };
         while let Some(request) = self.request() {
             let can_shrink = self.page_keys.is_some() && request.limit > 1;
-            let send = |channel| {
-                let (mut kv, request) = (context.kv(channel), request.clone());
-                if can_shrink {
-                    kv = kv.max_decoding_message_size(bytes_max);
-                }
-                async move { kv.range(request).await }
-            };
-            match client.call(Safety::Read, send).await {
+            let limit = if can_shrink { bytes_max } else { context.response_bytes_max() };
+            match client.with_response_limit(limit).send(Safety::Read, &request).await {
                 Ok(page) => {
                     self.advance(&page, bytes_max / 2);
                     return Ok(Some(page));

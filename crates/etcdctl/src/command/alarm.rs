@@ -2,7 +2,6 @@
 
 use cli::Spec;
 use cli::failure::Failure;
-use client::grpc::etcdserverpb::maintenance_client::MaintenanceClient;
 use client::{Client, Safety};
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmResponse};
@@ -44,11 +43,7 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
 /// If the request fails.
 pub async fn list(client: &Client) -> Result<AlarmResponse, client::Error> {
     let request = AlarmRequest { action: AlarmAction::Get.into(), ..AlarmRequest::default() };
-    client
-        .call(Safety::Read, |channel| async move {
-            MaintenanceClient::new(channel).alarm(request).await
-        })
-        .await
+    client.send(Safety::Read, &request).await
 }
 
 /// Deactivates every active alarm and merges the responses, as clientv3 does.
@@ -61,11 +56,7 @@ async fn disarm(client: &Client) -> Result<AlarmResponse, client::Error> {
             member_id: alarm.member_id,
             alarm: alarm.alarm,
         };
-        let disarmed = client
-            .call(Safety::Write, |channel| async move {
-                MaintenanceClient::new(channel).alarm(request).await
-            })
-            .await?;
+        let disarmed = client.send(Safety::Write, &request).await?;
         merged.alarms.extend(disarmed.alarms);
     }
     Ok(merged)

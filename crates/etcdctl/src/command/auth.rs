@@ -2,7 +2,6 @@
 
 use cli::failure::Failure;
 use cli::{Spec, write_out};
-use client::grpc::etcdserverpb::auth_client::AuthClient;
 use client::{Client, Error, Safety};
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{
@@ -43,17 +42,13 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
             write_out(b"Authentication Enabled\n")
         }
         "disable" => {
-            let send = |channel| async move {
-                AuthClient::new(channel).auth_disable(AuthDisableRequest {}).await
-            };
-            context.timed(client.call(Safety::Write, send)).await?;
+            let request = AuthDisableRequest {};
+            context.timed(client.send(Safety::Write, &request)).await?;
             write_out(b"Authentication Disabled\n")
         }
         _ => {
-            let send = |channel| async move {
-                AuthClient::new(channel).auth_status(AuthStatusRequest {}).await
-            };
-            context.print(&context.timed(client.call(Safety::Read, send)).await?)
+            let request = AuthStatusRequest {};
+            context.print(&context.timed(client.send(Safety::Read, &request)).await?)
         }
     }
 }
@@ -61,24 +56,15 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
 /// Enables authentication. If the root user lacks the root role, creates and grants it first.
 async fn enable(client: &Client) -> Result<(), Error> {
     loop {
-        let send = |channel| async move {
-            AuthClient::new(channel).auth_enable(AuthEnableRequest {}).await
-        };
-        match client.call(Safety::Write, send).await {
+        let request = AuthEnableRequest {};
+        match client.send(Safety::Write, &request).await {
             Ok(_) => return Ok(()),
             Err(error) if error.known() == Some(EtcdError::RootRoleNotExist) => {}
             Err(error) => return Err(error),
         }
-        let send = |channel| async move {
-            let request = AuthRoleAddRequest { name: "root".to_owned() };
-            AuthClient::new(channel).role_add(request).await
-        };
-        client.call(Safety::Write, send).await?;
-        let send = |channel| async move {
-            let request =
-                AuthUserGrantRoleRequest { user: "root".to_owned(), role: "root".to_owned() };
-            AuthClient::new(channel).user_grant_role(request).await
-        };
-        client.call(Safety::Write, send).await?;
+        let request = AuthRoleAddRequest { name: "root".to_owned() };
+        client.send(Safety::Write, &request).await?;
+        let request = AuthUserGrantRoleRequest { user: "root".to_owned(), role: "root".to_owned() };
+        client.send(Safety::Write, &request).await?;
     }
 }

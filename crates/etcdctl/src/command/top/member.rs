@@ -1,6 +1,5 @@
 //! Fetches the activity of one endpoint, or the little that a Go member's metrics have.
 
-use client::grpc::oxetcd::inspect_client::InspectClient;
 use client::{Client, Safety};
 use proto::oxetcd::v1::{ActivityRequest, ActivityResponse};
 
@@ -69,9 +68,7 @@ impl Member {
             Some(client) => client,
             None => self.dialer.clone().client().await?,
         };
-        let send = |channel| async move {
-            InspectClient::new(channel).activity(ActivityRequest::default()).await
-        };
-        self.client.insert(client).call(Safety::Read, send).await
+        let request = ActivityRequest::default();
+        self.client.insert(client).send(Safety::Read, &request).await
     }
 }
