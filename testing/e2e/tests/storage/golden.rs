@@ -258,7 +258,12 @@ fn opens_a_3_4_directory() {
 /// Every release opens the directories that earlier releases of oxetcd wrote.
 #[test]
 fn opens_members_of_earlier_oxetcd_releases() {
-    for path in ["oxetcd-5d84b4b/single-sigterm", "oxetcd-5d84b4b/single-sigkill"] {
+    for path in [
+        "oxetcd-5d84b4b/single-sigterm",
+        "oxetcd-5d84b4b/single-sigkill",
+        "oxetcd-81c739f/single-sigterm",
+        "oxetcd-81c739f/single-sigkill",
+    ] {
         oxetcd::open_single_member(Archive { path, made_by: "3.7" });
     }
 }
@@ -266,7 +271,12 @@ fn opens_members_of_earlier_oxetcd_releases() {
 #[test]
 #[ignore = "full tier: needs root"]
 fn opens_clusters_of_earlier_oxetcd_releases() {
-    for path in ["oxetcd-5d84b4b/cluster3-sigterm", "oxetcd-5d84b4b/cluster3-sigkill"] {
+    for path in [
+        "oxetcd-5d84b4b/cluster3-sigterm",
+        "oxetcd-5d84b4b/cluster3-sigkill",
+        "oxetcd-81c739f/cluster3-sigterm",
+        "oxetcd-81c739f/cluster3-sigkill",
+    ] {
         oxetcd::open_cluster(Archive { path, made_by: "3.7" });
     }
 }
