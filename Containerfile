@@ -3,13 +3,13 @@
 FROM docker.io/library/rust:1.95-bookworm AS build
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked --package etcd --package etcdctl --package etcdutl \
-    && cd target/release \
+RUN cargo build --profile=dist --locked --package etcd --package etcdctl --package etcdutl \
+    && cd target/dist \
     && strip --strip-debug etcd etcdctl etcdutl
 
 # The programs need glibc and libgcc, which the `static` image that Go etcd uses lacks.
 FROM gcr.io/distroless/cc-debian12
-COPY --from=build /src/target/release/etcd /src/target/release/etcdctl /src/target/release/etcdutl /usr/local/bin/
+COPY --from=build /src/target/dist/etcd /src/target/dist/etcdctl /src/target/dist/etcdutl /usr/local/bin/
 WORKDIR /var/etcd/
 WORKDIR /var/lib/etcd/
 EXPOSE 2379 2380

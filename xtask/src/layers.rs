@@ -36,7 +36,7 @@ const LAYERS: [&[&str]; 10] = [
     ],
     &["discovery", "grpc-proxy", "tcp-proxy", "console"],
     &["server"],
-    &["etcd", "etcdctl", "etcdutl", "benchmark"],
+    &["oxetcd", "etcd", "etcdctl", "etcdutl", "benchmark"],
 ];
 
 /// Crates that must build without the storage engine, and the engine's lowest crates.

@@ -1,6 +1,7 @@
 //! The project's own commands: `cargo xtask <command>`.
 
 mod bench;
+mod deny;
 mod dist;
 mod hunt;
 mod layers;

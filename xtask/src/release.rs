@@ -7,12 +7,12 @@ use std::path::PathBuf;
 use std::process::Stdio;
 
 /// The directory with the programs of `packages`: `OXETCD_BIN` if that is set, otherwise cargo's
-/// output directory after a release build. A relative `OXETCD_BIN` starts at the workspace's root.
+/// output directory after a `dist` build. A relative `OXETCD_BIN` starts at the workspace's root.
 pub fn binaries(packages: &[&str]) -> Result<PathBuf> {
     if let Some(folder) = std::env::var_os("OXETCD_BIN") {
         return Ok(workspace::root().join(folder));
     }
-    let output = workspace::cargo(&["build", "--release"])
+    let output = workspace::cargo(&["build", "--profile=dist"])
         .args(packages.iter().map(|package| format!("--package={package}")))
         .arg("--message-format=json-render-diagnostics")
         .stderr(Stdio::inherit())

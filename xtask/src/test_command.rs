@@ -4,11 +4,11 @@
 //! `N passed, N failed, N skipped`.
 
 use crate::outcome::{Counts, Outcome};
-use crate::process::lines;
+use crate::process::succeed;
 use crate::programs::{self, Build};
 use crate::schedule::{self, Job};
 use crate::tier::Tier;
-use crate::{tidy, workspace};
+use crate::{deny, tidy, workspace};
 use anyhow::{Result, bail, ensure};
 use signal_hook::consts::SIGINT;
 use std::process::Command;
@@ -19,9 +19,10 @@ use std::time::{Duration, Instant};
 /// The number of slowest jobs that the summary names.
 const SLOWEST: usize = 12;
 
-/// The features that only tests use. They are inactive until a test arms them, so one build serves
-/// all tests.
-const TEST_FEATURES: &str = "--features=etcd/failpoints,backend/failpoints,sim/planted-bugs";
+/// The features that tests need. Fail points and planted bugs are inactive until a test arms them,
+/// so one build serves all tests.
+const TEST_FEATURES: &str =
+    "--features=etcd/failpoints,backend/failpoints,sim/planted-bugs,oxetcd/server";
 
 #[derive(Default)]
 struct Report {
@@ -57,6 +58,7 @@ pub fn run(tier: Tier) -> Result<()> {
         report.workspace_tests(&build, tier);
     }
     if tier == Tier::Full {
+        report.step("cargo-deny", deny::check);
         report.step("clippy without test features", || {
             let arguments = ["clippy", "--quiet", "--workspace", "--", "-D", "warnings"];
             succeed(workspace::cargo(&arguments))
@@ -77,10 +79,6 @@ pub fn run(tier: Tier) -> Result<()> {
 fn cargo_test(arguments: &[&str]) -> Command {
     let mut command = workspace::cargo(&["test", "--workspace", TEST_FEATURES]);
     command.args(arguments).env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver");
-    // Incremental state makes a cold build slower, and takes about 10 GB.
-    command.env("CARGO_INCREMENTAL", "0");
-    // Panic messages still name their file and line.
-    command.env("CARGO_PROFILE_DEV_DEBUG", "false");
     command
 }
 
@@ -110,9 +108,9 @@ impl Report {
     /// Runs the simulator's tests with their full counts, in an optimized build.
     fn optimized_simulator(&mut self) {
         let arguments = ["test", "--profile=simulator", "--package=sim", "--features=planted-bugs"];
-        let build = self.step("build simulator", || programs::build(workspace::cargo(&arguments)));
-        let Some(build) = build else { return };
-        self.run_jobs("simulator", Tier::simulator_jobs(&build));
+        let jobs = || Tier::simulator_jobs(&programs::build(workspace::cargo(&arguments))?);
+        let Some(jobs) = self.step("build simulator", jobs) else { return };
+        self.run_jobs("simulator", jobs);
     }
 
     fn run_jobs(&mut self, name: &str, jobs: Vec<Job>) {
@@ -143,12 +141,4 @@ impl Report {
             println!("slowest: {}", slowest.join(", "));
         }
     }
-}
-
-/// Runs a command. If it fails, its output is the error.
-fn succeed(command: Command) -> Result<()> {
-    let mut output = Vec::new();
-    let status = lines(command, |line| output.push(line.to_owned()))?;
-    ensure!(status.success(), "{}", output.join("\n"));
-    Ok(())
 }

@@ -68,17 +68,9 @@ impl Tier {
     pub fn jobs(self, build: &Build) -> Result<Vec<Job>> {
         let mut jobs = Vec::new();
         for program in &build.programs {
-            match program.package() {
-                // The full tier runs these in an optimized build.
-                "sim" if self == Self::Full => {}
-                "e2e" if program.name != "e2e" => {
-                    for (module, tests) in by_module(program.tests()?) {
-                        let mut job = self.job(&format!("{} {module}", program.name), program);
-                        job.command.arg("--exact").args(tests);
-                        jobs.push(job);
-                    }
-                }
-                _ => jobs.push(self.job(&program.name, program)),
+            // The full tier runs the simulator in an optimized build.
+            if self == Self::Quick || program.package() != "sim" {
+                jobs.extend(self.program_jobs(program)?);
             }
         }
         for name in EXCLUSIVE {
@@ -96,9 +88,30 @@ impl Tier {
     }
 
     /// The full tier's jobs for an optimized build of the simulator. Each uses all cores.
-    pub fn simulator_jobs(build: &Build) -> Vec<Job> {
-        let job = |program: &Program| Self::Full.job(&program.name, program);
-        build.programs.iter().map(|program| Job { is_exclusive: true, ..job(program) }).collect()
+    pub fn simulator_jobs(build: &Build) -> Result<Vec<Job>> {
+        let mut jobs = Vec::new();
+        for program in &build.programs {
+            jobs.extend(Self::Full.program_jobs(program)?);
+        }
+        Ok(jobs.into_iter().map(|job| Job { is_exclusive: true, ..job }).collect())
+    }
+
+    /// One job for a crate's unit tests, or one for each module of its integration program.
+    fn program_jobs(self, program: &Program) -> Result<Vec<Job>> {
+        let package = program.package();
+        if program.name == package {
+            return Ok(vec![self.job(package, program)]);
+        }
+        // The end-to-end modules are grouped by subject.
+        let depth = if package == "e2e" { 2 } else { 1 };
+        let jobs = by_module(program.tests()?, depth).into_iter().map(|(module, tests)| {
+            let name =
+                if module.is_empty() { &program.name } else { &format!("{package} {module}") };
+            let mut job = self.job(name, program);
+            job.command.arg("--exact").args(tests);
+            job
+        });
+        Ok(jobs.collect())
     }
 
     fn job(self, name: &str, program: &Program) -> Job {
@@ -120,11 +133,12 @@ fn has_raft_scenarios() -> bool {
     folder.is_some_and(|folder| Path::new(&folder).join("raft-scenarios").is_dir())
 }
 
-/// Groups test names by their top-level module.
-fn by_module(tests: Vec<String>) -> BTreeMap<String, Vec<String>> {
+/// Groups test names by the first `depth` modules of their paths, which are joined with spaces.
+fn by_module(tests: Vec<String>, depth: usize) -> BTreeMap<String, Vec<String>> {
     let mut modules = BTreeMap::<_, Vec<_>>::new();
     for test in tests {
-        let module = test.split("::").next().unwrap_or_default().to_owned();
+        let path = test.rsplit_once("::").map_or("", |(path, _)| path);
+        let module = path.split("::").take(depth).collect::<Vec<_>>().join(" ");
         modules.entry(module).or_default().push(test);
     }
     modules
@@ -135,9 +149,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tests_are_grouped_by_top_level_module() {
-        let modules = by_module(["a::x", "b::a::y", "a::z"].map(str::to_owned).to_vec());
-        assert_eq!(modules.keys().collect::<Vec<_>>(), ["a", "b"]);
+    fn tests_are_grouped_by_module() {
+        let tests = ["a::x", "b::a::y", "a::z", "w"].map(str::to_owned);
+        assert_eq!(by_module(tests.to_vec(), 2).keys().collect::<Vec<_>>(), ["", "a", "b a"]);
+        let modules = by_module(tests.to_vec(), 1);
+        assert_eq!(modules.keys().collect::<Vec<_>>(), ["", "a", "b"]);
         assert_eq!(modules["a"], ["a::x", "a::z"]);
     }
 }

@@ -61,8 +61,8 @@ pub struct Subjects {
 }
 
 impl Subjects {
-    /// Finds the reference and builds oxetcd in release mode, unless `OXETCD_BIN` names a directory
-    /// with the binaries.
+    /// Finds the reference and builds oxetcd with the `dist` profile, unless `OXETCD_BIN` names a
+    /// directory with the binaries.
     pub fn prepare() -> Result<Self> {
         let reference = harness::reference()?;
         let built = release::binaries(&["etcd", "benchmark"])?;

@@ -58,12 +58,14 @@ fn fill_control(tree: &Path, version: &str, architecture: &str) -> Result<()> {
     let mut objdump = Command::new("objdump");
     let headers =
         files::output_of(objdump.arg("-p").args(PROGRAMS).current_dir(tree.join("usr/bin")))?;
+    let banner = files::output_of(Command::new(tree.join("usr/bin/etcd")).arg("--version"))?;
+    let etcd_version = banner.lines().find_map(|line| line.strip_prefix("etcd Version: "));
     let values = [
         ("@VERSION@", version),
         ("@ARCHITECTURE@", architecture),
         ("@INSTALLED_SIZE@", usage.split('\t').next().unwrap_or_default()),
         ("@GLIBC@", required_glibc(&headers).context("the programs are not linked with glibc")?),
-        ("@ETCD_VERSION@", &proto::version::SERVER.to_string()),
+        ("@ETCD_VERSION@", etcd_version.context("etcd --version names no version")?),
     ];
     let path = tree.join("DEBIAN/control");
     let template = std::fs::read_to_string(&path).context("read the control file")?;

@@ -4,7 +4,11 @@ use super::files::{output_of, write};
 use super::*;
 
 const PRINTS_ITS_ARGUMENTS: &str = "#include <stdio.h>
-int main(int count, char **words) { for (int i = 1; i < count; i++) puts(words[i]); return 0; }";
+#include <string.h>
+int main(int count, char **words) {
+    for (int i = 1; i < count; i++)
+        puts(strcmp(words[i], \"--version\") ? words[i] : \"etcd Version: 3.7.1\");
+}";
 
 fn shell(folder: &Path, script: &str) -> String {
     output_of(Command::new("sh").args(["-ec", script]).current_dir(folder)).unwrap()
@@ -27,8 +31,8 @@ fn packages_have_the_paths_of_go_etcd() {
     let run = |script: &str| shell(folder.path(), script);
     let architecture = architecture().unwrap();
     assert_eq!(run("ls tar"), format!("oxetcd-v{VERSION}-linux-{architecture}\n"));
-    let top = "ARCHITECTURE.md Documentation LICENSE README-etcdctl.md README-etcdutl.md README.md \
-               docs etcd etcdctl etcdutl\n";
+    let top = "ARCHITECTURE.md CONTRIBUTING.md Documentation LICENSE README-etcdctl.md \
+               README-etcdutl.md README.md SECURITY.md docs etcd etcdctl etcdutl\n";
     assert_eq!(run("cd tar/*; echo *"), top);
     assert_eq!(run("find tar -xtype l"), "", "dangling links");
 

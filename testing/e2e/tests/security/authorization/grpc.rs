@@ -52,7 +52,11 @@ pub async fn call(
     let mut grpc = tonic::client::Grpc::new(channel.clone());
     let response = tokio::time::timeout(DEADLINE, async {
         grpc.ready().await.unwrap();
-        grpc.streaming(request, path.parse().unwrap(), BytesCodec).await?.into_inner().message().await
+        grpc.streaming(request, path.parse().unwrap(), BytesCodec)
+            .await?
+            .into_inner()
+            .message()
+            .await
     });
     let response = response.await.unwrap_or_else(|_| panic!("{name} timed out"));
     let response = response.map_err(|status| status.message().to_owned())?.ok_or(NO_MESSAGE)?;
