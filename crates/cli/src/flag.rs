@@ -4,7 +4,7 @@ use bytes::Bytes;
 use std::marker::PhantomData;
 use std::time::Duration;
 
-use super::value::{parse_bool, parse_int, parse_uint};
+use go_format::strconv::{parse_bool, parse_int, parse_uint};
 
 /// The type of a flag's value, for parsing and help.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

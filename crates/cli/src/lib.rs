@@ -15,7 +15,6 @@ mod parse;
 mod progress;
 mod spec;
 mod table;
-mod value;
 
 pub use display::human_size;
 pub use flag::{Flag, FlagSpec, Kind, Value};
@@ -26,4 +25,3 @@ pub use parse::{Parsed, parse};
 pub use progress::Progress;
 pub use spec::{Arguments, Spec};
 pub use table::Table;
-pub use value::{parse_int, parse_uint};

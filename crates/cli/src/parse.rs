@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use go_format::strconv::{parse_bool, parse_int, parse_uint};
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
@@ -11,7 +12,6 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use super::flag::{FlagSpec, HELP, Kind};
 use super::help::usage;
 use super::spec::{Arguments, Given, Spec};
-use super::value::{parse_bool, parse_int, parse_uint};
 use crate::failure::{ERROR, Failure};
 use go_format::quote;
 

@@ -1,6 +1,6 @@
 //! Feature gates: etcd's switches for unstable features (`pkg/featuregate`, `server/features`).
 
-use crate::flag::parse_bool;
+use go_format::strconv::parse_bool;
 
 /// A feature gate of etcd 3.7.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -155,11 +155,8 @@ pub fn parse_pairs(text: &str) -> Result<Vec<(String, bool)>, String> {
             return Err(format!("missing bool value for {}", pair.trim()));
         };
         let (name, value) = (name.trim(), value.trim());
-        let on = parse_bool(value).ok_or_else(|| {
-            let quoted = go_format::quote(value);
-            let error = format!("strconv.ParseBool: parsing {quoted}: invalid syntax");
-            format!("invalid value of {name}={value}, err: {error}")
-        })?;
+        let on = parse_bool(value)
+            .map_err(|error| format!("invalid value of {name}={value}, err: {error}"))?;
         pairs.push((name.to_owned(), on));
     }
     let known = |name: &str| Gate::named(name).is_some() || ALL.iter().any(|(all, _)| *all == name);

@@ -1,5 +1,5 @@
 //! Go's text formats, for output that must match Go etcd's byte for byte: quoted strings, JSON
-//! strings, durations and operating system errors.
+//! strings, numbers, durations and operating system errors.
 
 mod duration;
 pub mod json;
@@ -7,6 +7,7 @@ mod os_error;
 mod parse_duration;
 pub mod path;
 mod quote;
+pub mod strconv;
 
 pub use duration::GoDuration;
 pub use os_error::go_error_text;

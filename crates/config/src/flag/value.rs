@@ -1,10 +1,10 @@
 //! The types of flags, and the parsing of their values.
 
-use super::number::{self, NumberError};
 use crate::gates;
 use go_format::GoDuration;
 use go_format::parse_duration;
 use go_format::quote;
+use go_format::strconv::{self, NumberError};
 use membership::Url;
 
 /// The type of a flag.
@@ -107,9 +107,9 @@ impl Kind {
     /// Go's text for an invalid value.
     pub fn parse(self, text: &str, before: &Value) -> Result<Value, String> {
         match self {
-            Self::Bool => number::parse_bool(text).map(Value::Bool).ok_or_else(parse_error),
-            Self::Int => number::parse_int(text).map(Value::Int).map_err(number_error),
-            Self::Uint => number::parse_uint(text).map(Value::Uint).map_err(number_error),
+            Self::Bool => strconv::parse_bool(text).map(Value::Bool).map_err(|_| parse_error()),
+            Self::Int => strconv::signed(text, 0).map(Value::Int).map_err(number_error),
+            Self::Uint => strconv::unsigned(text, 0).map(Value::Uint).map_err(number_error),
             Self::Uint32 => parse_uint32(text),
             Self::Duration => parse_duration(text).map(Value::Duration).map_err(|_| parse_error()),
             Self::Text => Ok(Value::Text(text.to_owned())),
@@ -151,15 +151,9 @@ fn number_error(fault: NumberError) -> String {
 }
 
 fn parse_uint32(text: &str) -> Result<Value, String> {
-    let value = number::parse_uint(text)
+    let value = strconv::unsigned(text, 0)
         .and_then(|value| u32::try_from(value).map(u64::from).map_err(|_| NumberError::Range));
-    value.map(Value::Uint).map_err(|fault| {
-        let what = match fault {
-            NumberError::Syntax => "invalid syntax",
-            NumberError::Range => "value out of range",
-        };
-        format!("strconv.ParseUint: parsing {}: {what}", quote(text))
-    })
+    value.map(Value::Uint).map_err(|fault| fault.message("ParseUint", text))
 }
 
 fn parse_urls(text: &str) -> Result<Vec<Url>, String> {

@@ -1,8 +1,9 @@
 //! `compaction`.
 
 use cli::failure::{ERROR, Failure};
-use cli::{Flag, Spec, flags, parse_int, write_out};
+use cli::{Flag, Spec, flags, write_out};
 use client::Safety;
+use go_format::strconv::parse_int;
 use proto::etcdserverpb::CompactionRequest;
 
 use crate::context::Context;

@@ -1,8 +1,9 @@
 //! `lease grant`, `revoke`, `timetolive`, `list` and `keep-alive`.
 
 use cli::failure::{BAD_CONNECTION, ERROR, Failure};
-use cli::{Flag, Format, Spec, flags, parse_int, write_out};
+use cli::{Flag, Format, Spec, flags, write_out};
 use client::{KeepAlive, Safety};
+use go_format::strconv::parse_int;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseLeasesRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,

@@ -1,8 +1,9 @@
 //! `member list`, `add`, `remove`, `update` and `promote`.
 
 use cli::failure::Failure;
-use cli::{Flag, Format, Spec, flags, parse_uint, write_out};
+use cli::{Flag, Format, Spec, flags, write_out};
 use client::Safety;
+use go_format::strconv::parse_uint;
 use proto::etcdserverpb::{
     MemberAddRequest, MemberAddResponse, MemberListRequest, MemberPromoteRequest,
     MemberRemoveRequest, MemberUpdateRequest,

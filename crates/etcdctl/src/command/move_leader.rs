@@ -1,8 +1,9 @@
 //! `move-leader`.
 
+use cli::Spec;
 use cli::failure::Failure;
-use cli::{Spec, parse_uint};
 use client::Safety;
+use go_format::strconv::parse_uint;
 use prost::Message;
 use proto::etcdserverpb::{MoveLeaderRequest, MoveLeaderResponse, StatusRequest};
 

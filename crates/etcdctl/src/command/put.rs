@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use cli::failure::Failure;
-use cli::{Arguments, Flag, Spec, flags, parse_int};
+use cli::{Arguments, Flag, Spec, flags};
 use client::Safety;
+use go_format::strconv::parse_int;
 use proto::etcdserverpb::PutRequest;
 use std::io::Read;
 

@@ -3,8 +3,9 @@
 
 use bytes::Bytes;
 use cli::failure::{BAD_CONNECTION, Failure, INVALID_INPUT};
-use cli::{Flag, Spec, flags, parse, parse_int, write_out};
+use cli::{Flag, Spec, flags, parse, write_out};
 use client::Safety;
+use go_format::strconv::parse_int;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{Compare, RequestOp, TxnRequest};

@@ -66,15 +66,9 @@ impl Form {
     }
 
     fn boolean(&self, name: &str, quote: &str) -> Result<Option<bool>, Error> {
-        match self.text(name) {
-            None => Ok(None),
-            Some("1" | "t" | "T" | "true" | "True" | "TRUE") => Ok(Some(true)),
-            Some("0" | "f" | "F" | "false" | "False" | "FALSE") => Ok(Some(false)),
-            Some(_) => {
-                let cause = format!("invalid value for {quote}{name}{quote}");
-                Err(Error::new(Code::InvalidField, cause, 0))
-            }
-        }
+        self.text(name).map(go_format::strconv::parse_bool).transpose().map_err(|_| {
+            Error::new(Code::InvalidField, format!("invalid value for {quote}{name}{quote}"), 0)
+        })
     }
 }
 
