@@ -44,8 +44,17 @@ const WITHOUT_STORAGE: [&str; 6] = ["etcdctl", "client", "service", "rpc", "http
 const STORAGE: [&str; 2] = ["bolt", "wal"];
 
 /// Crates that may depend on any crate and are used only by tests.
-const TEST_CRATES: &[&str] =
-    &["checker", "simenv", "sim", "workload", "harness", "e2e", "fuzz", "xtask"];
+const TEST_CRATES: &[&str] = &[
+    "backend-fixtures",
+    "checker",
+    "simenv",
+    "sim",
+    "workload",
+    "harness",
+    "e2e",
+    "fuzz",
+    "xtask",
+];
 
 /// Third-party crates that would bring I/O, async or transports where they do not belong: the
 /// workspace crates, the reason, and the banned dependencies.

@@ -30,8 +30,6 @@ mod permissions;
 mod roles;
 mod simple;
 mod store;
-#[cfg(test)]
-mod testing;
 mod token;
 mod users;
 mod view;

@@ -1,5 +1,6 @@
 //! Tests of users, roles and revisions, entry by entry, and of the rows stored for them.
 
+use backend_fixtures::{TempBackend, golden, open};
 use env::{Rng, SeededRng};
 use prost::Message;
 use proto::authpb::UserAddOptions;
@@ -12,7 +13,6 @@ use proto::etcdserverpb::{
 };
 
 use super::*;
-use crate::testing::{TempBackend, golden, open};
 
 /// A store and its backend, with a method per request. Every call checks the invariants.
 struct Fixture {

@@ -1,6 +1,7 @@
 //! Tests of grants, revokes, attached keys and stored rows, which must be identical on every
 //! member.
 
+use backend_fixtures::{golden, open};
 use env::{Rng, SeededRng};
 use prost::Message;
 use proto::etcdserverpb::InternalRaftRequest;
@@ -8,7 +9,6 @@ use proto::version::Version;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
-use crate::testing::{golden, open};
 
 const TTL_MIN: i64 = 2;
 

@@ -28,8 +28,6 @@ mod error;
 mod leases;
 mod map;
 mod spread;
-#[cfg(test)]
-mod testing;
 mod view;
 
 pub use deadlines::{

@@ -31,8 +31,6 @@ mod legacy;
 mod member;
 pub mod reconfiguration;
 mod store;
-#[cfg(test)]
-mod testing;
 mod url;
 pub mod versions;
 

@@ -1,12 +1,12 @@
 //! Tests of the stored rows: comparison with Go etcd's, and replacement of the whole cluster.
 
+use backend_fixtures::{Golden, golden, open};
 use env::{Rng, SeededRng};
 use prost::Message;
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::raftpb::ConfChange;
 
 use super::*;
-use crate::testing::{Golden, golden, open};
 use crate::{Error, LEARNERS_MAX, LegacyRequest};
 
 fn stored(backend: &Backend, bucket: Bucket) -> Vec<(String, String)> {
