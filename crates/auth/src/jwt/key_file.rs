@@ -3,6 +3,7 @@
 use std::io;
 use std::path::Path;
 
+use der::{AnyRef, Decode, Tag, TagNumber, Tagged};
 use env::{Disk, OpenMode};
 
 use crate::SpecError;
@@ -13,10 +14,8 @@ const FILE_BYTES_MAX: usize = 1 << 20;
 /// A shorter HMAC secret is logged, because a single token is enough to search for it offline.
 const SECRET_BYTES_ADVISED: usize = 32;
 
-const DER_INTEGER: u8 = 0x02;
-const DER_SEQUENCE: u8 = 0x30;
 /// The tag of a certificate's version, which version 1 omits.
-const DER_VERSION: u8 = 0xa0;
+const DER_VERSION: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber(0) };
 
 /// Loads the private key if there is one, and otherwise the public key.
 pub(super) fn load(options: &Options, disk: &dyn Disk) -> Result<Key, SpecError> {
@@ -75,28 +74,21 @@ pub(super) fn pem_contents(file: &[u8]) -> Result<Vec<u8>, KeyError> {
 /// Returns the `SubjectPublicKeyInfo` of a certificate (RFC 5280, 4.1), or `None` if `der` is not a
 /// certificate.
 pub(super) fn certificate_key(der: &[u8]) -> Option<&[u8]> {
-    let (certificate, _) = split_element(der, DER_SEQUENCE)?;
-    let (mut fields, _) = split_element(certificate, DER_SEQUENCE)?;
+    let (certificate, _) = split_element(der, Tag::Sequence)?;
+    let (mut fields, _) = split_element(certificate, Tag::Sequence)?;
     if let Some((_, rest)) = split_element(fields, DER_VERSION) {
         fields = rest;
     }
     // Serial number, signature algorithm, issuer, validity, subject.
-    for tag in [DER_INTEGER, DER_SEQUENCE, DER_SEQUENCE, DER_SEQUENCE, DER_SEQUENCE] {
+    for tag in [Tag::Integer, Tag::Sequence, Tag::Sequence, Tag::Sequence, Tag::Sequence] {
         (_, fields) = split_element(fields, tag)?;
     }
-    let (_, rest) = split_element(fields, DER_SEQUENCE)?;
+    let (_, rest) = split_element(fields, Tag::Sequence)?;
     fields.get(..fields.len() - rest.len())
 }
 
 /// Splits `der` into the contents of its first element, which must have `tag`, and what follows.
-fn split_element(der: &[u8], tag: u8) -> Option<(&[u8], &[u8])> {
-    let (&first, rest) = der.strip_prefix(&[tag])?.split_first()?;
-    match first {
-        0..=0x7f => rest.split_at_checked(first.into()),
-        0x81..=0x83 => {
-            let (length, rest) = rest.split_at_checked((first & 0x7f).into())?;
-            rest.split_at_checked(length.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte)))
-        }
-        _ => None,
-    }
+fn split_element(der: &[u8], tag: Tag) -> Option<(&[u8], &[u8])> {
+    let (element, rest) = AnyRef::from_der_partial(der).ok()?;
+    (element.tag() == tag).then_some((element.value(), rest))
 }

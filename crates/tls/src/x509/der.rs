@@ -1,5 +1,10 @@
 //! A strict DER reader: definite minimal lengths, one-byte tags, no recursion.
+//!
+//! The `der` crate decodes lengths, booleans and integers. The rest follows Go's rules, because
+//! `der` refuses unknown universal tags, years before 1970 and times without seconds.
 
+use der::asn1::{AnyRef, IntRef};
+use der::{Decode, Length, Tag};
 use time::{Date, Month, OffsetDateTime};
 
 pub const BOOLEAN: u8 = 0x01;
@@ -37,20 +42,9 @@ impl<'a> Reader<'a> {
 
     /// The tag and content of the next element.
     pub fn any(&mut self) -> Option<(u8, &'a [u8])> {
-        let (&[tag, first], mut rest) = self.0.split_first_chunk()?;
-        let mut len = usize::from(first);
-        if first >= 0x80 {
-            let (digits, after) = rest.split_at_checked(len - 0x80)?;
-            if digits.len() > 4 || *digits.first()? == 0 {
-                return None;
-            }
-            len = digits.iter().fold(0, |len, &digit| len << 8 | usize::from(digit));
-            rest = after;
-        }
-        if tag & 0x1f == 0x1f || (first >= 0x80 && len < 0x80) {
-            return None;
-        }
-        let (content, after) = rest.split_at_checked(len)?;
+        let (&tag, rest) = self.0.split_first().filter(|(tag, _)| *tag & 0x1f != 0x1f)?;
+        let (len, rest) = Length::from_der_partial(rest).ok()?;
+        let (content, after) = rest.split_at_checked(len.try_into().ok()?)?;
         self.0 = after;
         Some((tag, content))
     }
@@ -80,17 +74,14 @@ impl<'a> Reader<'a> {
         if !self.next_is(BOOLEAN) {
             return Some(false);
         }
-        match self.content(BOOLEAN)? {
-            [0] => Some(false),
-            [0xff] => Some(true),
-            _ => None,
-        }
+        bool::from_der(self.element(BOOLEAN)?).ok()
     }
 
     /// An integer in minimal two's complement form.
     pub fn integer(&mut self, tag: u8) -> Option<&'a [u8]> {
-        self.content(tag)
-            .filter(|bytes| !matches!(bytes, [] | [0, 0..0x80, ..] | [0xff, 0x80..=0xff, ..]))
+        let bytes = self.content(tag)?;
+        AnyRef::new(Tag::Integer, bytes).and_then(AnyRef::decode_as::<IntRef<'_>>).ok()?;
+        Some(bytes)
     }
 
     /// A non-negative integer below 2^63.
@@ -187,6 +178,18 @@ mod tests {
         for bad in [&[4, 0x81, 1, 7][..], &[4, 0x80, 0, 0], &[4, 2, 7], &[0x1f, 1, 7], &[4]] {
             assert_eq!(Reader(bad).any(), None, "{bad:?}");
         }
+    }
+
+    #[test]
+    fn long_lengths_have_no_leading_zeros() {
+        let is_read = |head: &[u8]| Reader(&[head, &[7; 0x80]].concat()).any().is_some();
+        assert!(is_read(&[4, 0x81, 0x80]));
+        assert!(!is_read(&[4, 0x82, 0, 0x80]));
+    }
+
+    #[test]
+    fn unknown_universal_tags_are_read() {
+        assert_eq!(Reader(&[0x1c, 1, 7]).any(), Some((0x1c, &[7][..])));
     }
 
     #[test]
