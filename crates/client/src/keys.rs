@@ -1,7 +1,7 @@
 //! The keys that a request selects.
 
 use bytes::Bytes;
-use concurrency::prefix_end;
+use types::prefix_end;
 
 /// The lowest key, since keys are not empty. As a range's end it means "no upper bound".
 pub(crate) const ZERO: Bytes = Bytes::from_static(b"\0");

@@ -56,7 +56,6 @@ pub use api::{
     Compare, Connect, Delete, Get, OpResponse, Put, ResponseStream, Txn, WatchBuilder, WatchStream,
 };
 pub use client::{Client, Config, User};
-pub use concurrency::prefix_end as end_of_prefix;
 pub use connect::{Channel, Credentials, DIAL_TIMEOUT, Options, connect, connect_tls};
 pub use election::{Leadership, Observer};
 pub use error::{Error, status_text};
@@ -73,6 +72,7 @@ pub use session::{SESSION_TTL, Session};
 pub use target::Security;
 pub use tls::{Error as TlsError, Options as TlsOptions, Version as TlsVersion};
 pub use tokio_stream::{Stream, StreamExt};
+pub use types::prefix_end as end_of_prefix;
 pub use types::{LeaseId, MemberId};
 pub use unary::{BytesCodec, UnaryRequest};
 pub use watch::Watch;

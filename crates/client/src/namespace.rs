@@ -4,11 +4,11 @@
 //! outside, since its name would be empty.
 
 use bytes::Bytes;
-use concurrency::prefix_end;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::response_op::Response;
 use proto::etcdserverpb::{TxnRequest, TxnResponse, WatchCreateRequest, WatchResponse};
 use proto::mvccpb::KeyValue;
+use types::prefix_end;
 
 use crate::keys::ZERO;
 

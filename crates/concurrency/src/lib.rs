@@ -11,5 +11,5 @@ pub mod lock;
 mod queue;
 mod store;
 
-pub use queue::{QueueEntry, prefix_end};
+pub use queue::QueueEntry;
 pub use store::Store;

@@ -10,6 +10,7 @@ use proto::etcdserverpb::{
     TxnResponse, WatchCreateRequest, WatchResponse,
 };
 use proto::mvccpb::{KeyValue, event::EventType};
+use types::prefix_end;
 
 use crate::Store;
 
@@ -157,18 +158,6 @@ fn op(request: Request) -> RequestOp {
     RequestOp { request: Some(request) }
 }
 
-/// Returns the `range_end` that selects all keys with `prefix`: the prefix with its last byte below
-/// 0xff incremented, or `\0` (no upper bound) if there is no such byte.
-#[must_use]
-pub fn prefix_end(prefix: &[u8]) -> Bytes {
-    let Some(last) = prefix.iter().rposition(|byte| *byte < 0xff) else {
-        return Bytes::from_static(b"\0");
-    };
-    let mut end = prefix[..=last].to_vec();
-    end[last] += 1;
-    end.into()
-}
-
 #[cfg(test)]
 mod tests {
     use proto::mvccpb::Event;
@@ -190,13 +179,5 @@ mod tests {
     fn session_keys_match_clientv3() {
         assert_eq!(session_key(b"lock", 255), &b"lock/ff"[..]);
         assert_eq!(session_key(b"lock", -255), &b"lock/-ff"[..]);
-    }
-
-    #[test]
-    fn prefix_end_increments_the_last_byte_below_0xff() {
-        assert_eq!(prefix_end(b"abc"), &b"abd"[..]);
-        assert_eq!(prefix_end(b"a\xff\xff"), &b"b"[..]);
-        assert_eq!(prefix_end(b"\xff"), &b"\0"[..]);
-        assert_eq!(prefix_end(b""), &b"\0"[..]);
     }
 }

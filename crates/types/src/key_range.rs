@@ -91,6 +91,18 @@ impl KeyRange {
     }
 }
 
+/// Returns the `range_end` that selects all keys with `prefix`: the prefix with its last byte below
+/// 0xff incremented, or `\0` (no upper bound) if there is no such byte.
+#[must_use]
+pub fn prefix_end(prefix: &[u8]) -> Bytes {
+    let Some(last) = prefix.iter().rposition(|byte| *byte < 0xff) else {
+        return Bytes::from_static(b"\0");
+    };
+    let mut end = prefix[..=last].to_vec();
+    end[last] += 1;
+    end.into()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -138,5 +150,13 @@ mod tests {
         assert!(parse("a", "\0").covers(&parse("b", "\0")));
         assert!(parse("\0", "\0").covers(&parse("b", "\0")));
         assert!(!parse("b", "").covers(&parse("b", "c")));
+    }
+
+    #[test]
+    fn prefix_end_increments_the_last_byte_below_0xff() {
+        assert_eq!(prefix_end(b"abc"), &b"abd"[..]);
+        assert_eq!(prefix_end(b"a\xff\xff"), &b"b"[..]);
+        assert_eq!(prefix_end(b"\xff"), &b"\0"[..]);
+        assert_eq!(prefix_end(b""), &b"\0"[..]);
     }
 }

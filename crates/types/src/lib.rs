@@ -10,5 +10,5 @@ mod key_range;
 mod revision;
 
 pub use id::{ClusterId, Index, LeaseId, MemberId, Term};
-pub use key_range::KeyRange;
+pub use key_range::{KeyRange, prefix_end};
 pub use revision::{RecordKey, Revision};

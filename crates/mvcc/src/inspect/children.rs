@@ -6,9 +6,8 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use concurrency::prefix_end;
 use proto::inspection::{Child, Children};
-use types::KeyRange;
+use types::{KeyRange, prefix_end};
 
 use super::SEPARATOR;
 use crate::index::Direction;
