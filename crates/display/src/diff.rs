@@ -3,7 +3,7 @@
 use similar::{Algorithm, DiffOp, DiffTag, capture_diff_slices_deadline, group_diff_ops};
 use std::time::Instant;
 
-use crate::{block, count};
+use crate::{block, count, indented_json};
 
 /// The number of lines in a diff.
 const LINES_MAX: usize = 200;
@@ -45,16 +45,25 @@ pub struct Diff {
     pub lines: Vec<DiffLine>,
     /// The number of further lines.
     pub omitted_lines: usize,
+    /// Whether both values are one-line JSON with the same tokens, so that only spacing can differ.
+    pub is_same_json: bool,
 }
 
 /// Compares two values line by line. At the `deadline` the search for common lines stops, which
 /// makes the diff longer but not wrong.
+///
+/// Two values of one-line JSON are indented first, unless that would hide their difference.
 #[must_use]
 pub fn diff(old: &str, new: &str, deadline: Instant) -> Diff {
+    let json = indented_json(old).zip(indented_json(new));
+    let (old, new, is_same_json) = match &json {
+        Some((old, new)) if old != new => (old.as_str(), new.as_str(), false),
+        _ => (old, new, json.is_some()),
+    };
     let old: Vec<&str> = old.splitn(SPLIT_LINES_MAX, '\n').collect();
     let new: Vec<&str> = new.splitn(SPLIT_LINES_MAX, '\n').collect();
     let ops = capture_diff_slices_deadline(Algorithm::Myers, &old, &new, Some(deadline));
-    let mut diff = Diff::default();
+    let mut diff = Diff { is_same_json, ..Diff::default() };
     let mut shown_until = 0;
     for op in group_diff_ops(ops, CONTEXT_LINES).iter().flatten() {
         let lines = op.old_range();
@@ -130,6 +139,14 @@ mod tests {
         assert_eq!(lines(old, new), [&first[..], &second[..]].concat());
         assert_eq!(lines(old, old), [""; 0]);
         assert_eq!(lines("a", "a\n"), [" a", "+"]);
+    }
+
+    #[test]
+    fn json_is_indented_unless_only_its_spacing_changed() {
+        assert_eq!(lines("[1]", "[2]"), [" [", "-  1", "+  2", " ]"]);
+        assert_eq!(lines("[1]", "[ 1]"), ["-[1]", "+[ 1]"]);
+        assert!(diff("[1]", "[ 1]", Instant::now()).is_same_json);
+        assert!(!diff("[1]", "[2]", Instant::now()).is_same_json);
     }
 
     #[test]

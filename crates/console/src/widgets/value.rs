@@ -59,12 +59,10 @@ pub(crate) fn value(value: &[u8]) -> Markup {
 /// `None` unless both values are text.
 pub(crate) fn diff(old: &[u8], new: &[u8]) -> Option<Markup> {
     let (old, new) = (display::as_text(old)?, display::as_text(new)?);
-    let json = indented_json(old).zip(indented_json(new));
-    let (old, new) = json.as_ref().map_or((old, new), |(old, new)| (old, new));
-    if old == new {
+    let diff = display::diff(old, new, Instant::now() + DIFF_TIME);
+    if old == new || diff.is_same_json {
         return Some(super::empty("The value did not change."));
     }
-    let diff = display::diff(old, new, Instant::now() + DIFF_TIME);
     Some(html! {
         pre #diff tabindex="0" {
             @for line in &diff.lines {

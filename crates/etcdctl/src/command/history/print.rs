@@ -130,9 +130,6 @@ fn excerpt(excerpt: &Excerpt) -> Vec<String> {
 }
 
 fn diff(old: &str, new: &str) -> Vec<String> {
-    let json = display::indented_json(old).zip(display::indented_json(new));
-    let json = json.filter(|(old, new)| old != new);
-    let (old, new) = json.as_ref().map_or((old, new), |(old, new)| (old, new));
     let diff = display::diff(old, new, Instant::now() + DIFF_TIME_MAX);
     let lines = diff.lines.iter().map(|line| match line.change {
         Change::Same => format!("| {}", line.text),
