@@ -14,9 +14,6 @@ use crate::context::{Context, Dialer};
 /// The length at which an error text is cut, in characters.
 const ERROR_CHARS_MAX: usize = 300;
 
-/// The reason for a refusal to a caller that is not root.
-pub const NEEDS_ROOT: &str = "this needs the root role";
-
 /// Why a member has no [`Link`].
 enum LinkError {
     /// A printable reason.
@@ -184,13 +181,19 @@ pub fn describe(error: &client::Error) -> String {
 
 /// Why a member refused a method of oxetcd's own service.
 pub fn describe_refusal(error: &client::Error) -> String {
-    match error.known() {
-        Some(client::EtcdError::PermissionDenied | client::EtcdError::UserEmpty) => {
-            NEEDS_ROOT.to_owned()
-        }
-        _ if error.is_unimplemented() => "Go etcd does not report this".to_owned(),
-        _ => describe(error),
+    if needs_root(error) {
+        "this needs the root role".to_owned()
+    } else if error.is_unimplemented() {
+        "Go etcd does not report this".to_owned()
+    } else {
+        describe(error)
     }
+}
+
+/// Whether a member refused a method because the caller lacks the root role.
+pub fn needs_root(error: &client::Error) -> bool {
+    use client::EtcdError::{PermissionDenied, UserEmpty};
+    matches!(error.known(), Some(PermissionDenied | UserEmpty))
 }
 
 /// The metrics of the member at `endpoint`, or a printable error.

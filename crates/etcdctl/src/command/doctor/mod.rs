@@ -47,24 +47,25 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         return Err(Failure::arguments("doctor command accepts no arguments"));
     }
     let is_json = context.is_json()?;
-    let (report, members) = match members::discover(context).await {
-        Ok(members) => (doctor::examine(&gather::facts(context, &members).await), members.len()),
-        Err(failure) => (gather::report_without_login(context, failure).await?, 0),
+    let (report, members, lacks_root) = match members::discover(context).await {
+        Ok(members) => {
+            let (facts, lacks_root) = gather::facts(context, &members).await;
+            (doctor::examine(&facts), members.len(), lacks_root)
+        }
+        Err(failure) => (gather::report_without_login(context, failure).await?, 0, false),
     };
-    write_out(if is_json { json(&report) } else { text(&report, members) }.as_bytes())?;
+    let output =
+        if is_json { json(&report, lacks_root) } else { text(&report, members, lacks_root) };
+    write_out(output.as_bytes())?;
     match report.worst() {
-        None if lacked_rights(&report) => Err(Failure::silent(INCOMPLETE)),
+        None if lacks_root => Err(Failure::silent(INCOMPLETE)),
         None => Ok(()),
         Some(Severity::Warning) => Err(Failure::silent(WARNINGS)),
         Some(Severity::Critical) => Err(Failure::silent(CRITICAL)),
     }
 }
 
-fn lacked_rights(report: &Report) -> bool {
-    report.unchecked.iter().any(|unchecked| unchecked.reason.contains(members::NEEDS_ROOT))
-}
-
-fn text(report: &Report, members: usize) -> String {
+fn text(report: &Report, members: usize, lacks_root: bool) -> String {
     let mut lines = Vec::new();
     for Finding { name, severity, summary, evidence, advice, command } in &report.findings {
         lines.push(format!("{} {name}: {summary}", severity.name().to_uppercase()));
@@ -80,7 +81,7 @@ fn text(report: &Report, members: usize) -> String {
     let count = |severity| report.findings.iter().filter(|it| it.severity == severity).count();
     let plural = |count| if count == 1 { "" } else { "s" };
     lines.push(match (count(Severity::Critical), count(Severity::Warning)) {
-        (0, 0) if lacked_rights(report) => "No findings, but some checks need root.".to_owned(),
+        (0, 0) if lacks_root => "No findings, but some checks need root.".to_owned(),
         (0, 0) => format!("No findings in a cluster of {members} member{}.", plural(members)),
         (critical, warnings) => {
             format!("Findings: {critical} critical, {warnings} warning{}.", plural(warnings))
@@ -100,7 +101,7 @@ fn wrap(text: &str) -> Vec<String> {
     lines
 }
 
-fn json(report: &Report) -> String {
+fn json(report: &Report, lacks_root: bool) -> String {
     let finding = |finding: &Finding| {
         let object = Object::new().text("name", finding.name);
         let object = object.text("severity", finding.severity.name());
@@ -109,7 +110,7 @@ fn json(report: &Report) -> String {
     };
     let unchecked =
         |it: &Unchecked| Object::new().text("what", &it.what).text("reason", &it.reason).finish();
-    let without_findings = if lacked_rights(report) { "incomplete" } else { "healthy" };
+    let without_findings = if lacks_root { "incomplete" } else { "healthy" };
     let object = Object::new()
         .always("status", string(report.worst().map_or(without_findings, Severity::name)))
         .always("findings", array(report.findings.iter().map(finding)))
