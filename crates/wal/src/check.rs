@@ -90,7 +90,7 @@ impl CheckJob {
             }
         }
         let mut records = Records::new(sources, TailState::Complete);
-        while records.next()?.is_some() {}
+        while records.next_ref()?.is_some() {}
         let is_intact = match self.next {
             None => records.is_at_end(),
             // The segment may have trailing zeros if its truncation was not synced. Corruption in

@@ -55,13 +55,9 @@ fn tail(disk: &dyn Disk, dir: &Path) -> Result<Option<DurableOffset>> {
     let mut records = Records::new(open_sources(disk, dir, &[last])?, TailState::MayBeTorn);
     let mut tail = None;
     loop {
-        let has_record = match records.skip_entry(..) {
-            Some(_) => Ok(true),
-            None => records.next().map(|record| record.is_some()),
-        };
-        match has_record {
-            Ok(true) => tail = Some(DurableOffset { end: records.end(), crc: records.crc() }),
-            Ok(false) | Err(Error::Torn { .. } | Error::Corrupted { .. }) => return Ok(tail),
+        match records.next_ref() {
+            Ok(Some(_)) => tail = Some(DurableOffset { end: records.end(), crc: records.crc() }),
+            Ok(None) | Err(Error::Torn { .. } | Error::Corrupted { .. }) => return Ok(tail),
             Err(error) => return Err(error),
         }
     }

@@ -11,7 +11,7 @@ use proto::raftpb::{Entry, EntryType, HardState};
 use proto::walpb;
 
 /// The maximum size of an encoded hard state: three tags, each with a ten-byte varint.
-pub(crate) const STATE_BYTES_MAX: usize = 33;
+const STATE_BYTES_MAX: usize = 33;
 
 /// The place of a record in its segment (docs/formats/wal.md).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -48,7 +48,7 @@ impl Kind {
 
     /// If a record with this place and data cannot be of this type, describes what was expected
     /// instead.
-    pub(crate) fn check_plausible(self, place: Place, data: &Bytes) -> Option<&'static str> {
+    pub(crate) fn check_plausible(self, place: Place, data: &[u8]) -> Option<&'static str> {
         match (self, place) {
             (Self::Metadata, Place::AfterCrc) => None,
             (_, Place::AfterCrc) => Some("the metadata"),
@@ -64,14 +64,14 @@ impl Kind {
 /// Distinguishes an entry from a hard state; both start with three varints. A hard state has no
 /// other field, and its first varint, the term, is nonzero. An entry's first varint is its type,
 /// which is 0 unless data follows.
-fn is_entry(data: &Bytes) -> bool {
-    Entry::decode(data.clone()).is_ok_and(|entry| {
+fn is_entry(data: &[u8]) -> bool {
+    Entry::decode(Bytes::copy_from_slice(data)).is_ok_and(|entry| {
         !entry.data.is_empty() || entry.entry_type == EntryType::Normal && entry.term != 0
     })
 }
 
-fn is_state(data: &Bytes) -> bool {
+fn is_state(data: &[u8]) -> bool {
     data.len() <= STATE_BYTES_MAX
         && !is_entry(data)
-        && HardState::decode(data.clone()).is_ok_and(|state| state.term != 0)
+        && HardState::decode(Bytes::copy_from_slice(data)).is_ok_and(|state| state.term != 0)
 }

@@ -7,7 +7,7 @@
 //! returned only if its stored CRC equals the running CRC; no allocation is larger than the file
 //! being read.
 
-use std::ops::RangeBounds;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -17,9 +17,9 @@ use proto::walpb;
 
 use crate::error::{Context, Error, Result};
 use crate::frame;
-use crate::kind::{Kind, Place, STATE_BYTES_MAX};
+use crate::kind::{Kind, Place};
 
-/// The size of the read buffer.
+/// The size of the read buffer, unless a record is larger.
 const READ_BYTES: usize = 256 * 1024;
 
 /// A torn write leaves whole sectors of this size unwritten.
@@ -53,6 +53,31 @@ pub struct Record {
     pub crc_before: u32,
     /// The payload, which shares no allocation with other records.
     pub data: Bytes,
+}
+
+/// A [`Record`] whose data is still in the read buffer.
+pub(crate) struct RecordRef<'a> {
+    kind: Kind,
+    position: Position,
+    crc: u32,
+    crc_before: u32,
+    data: &'a [u8],
+}
+
+impl RecordRef<'_> {
+    /// The index, if this is a normal entry with data whose fields are in the order that etcd
+    /// writes. Other entries must be decoded.
+    pub(crate) fn normal_entry_index(&self) -> Option<u64> {
+        let mut rest = self.data.strip_prefix(&[0x08, 0]).filter(|_| self.kind == Kind::Entry)?;
+        take_varint_field(&mut rest, 0x10)?;
+        let index = take_varint_field(&mut rest, 0x18)?;
+        (take_varint_field(&mut rest, 0x22)? == rest.len() as u64).then_some(index)
+    }
+
+    pub(crate) fn into_owned(self) -> Record {
+        let Self { kind, position, crc, crc_before, data } = self;
+        Record { kind, position, crc, crc_before, data: Bytes::copy_from_slice(data) }
+    }
 }
 
 /// A segment to be read.
@@ -150,12 +175,20 @@ impl Records {
     /// invalid bytes, [`Error::Io`]. The reader does not advance after an error.
     #[allow(clippy::should_implement_trait)]
     pub fn next(&mut self) -> Result<Option<Record>> {
+        Ok(self.next_ref()?.map(RecordRef::into_owned))
+    }
+
+    /// [`next`](Self::next) without copying the data. A restart skips most entries of the WAL.
+    pub(crate) fn next_ref(&mut self) -> Result<Option<RecordRef<'_>>> {
         while self.current < self.sources.len() {
             if let Some((record_len, padding)) = self.length_field()? {
-                return match self.record(record_len, padding) {
-                    Err(Error::Torn { .. }) => Err(self.torn_or_corrupt(record_len)?),
-                    outcome => outcome.map(Some),
+                let (position, crc_before) = (self.end(), self.crc);
+                let (kind, data) = match self.record(record_len, padding) {
+                    Err(Error::Torn { .. }) => return Err(self.torn_or_corrupt(record_len)?),
+                    outcome => outcome?,
                 };
+                let data = &self.buffer[data];
+                return Ok(Some(RecordRef { kind, position, crc: self.crc, crc_before, data }));
             }
             if self.is_last() {
                 return self.check_end().map(|()| None);
@@ -167,39 +200,12 @@ impl Records {
         Ok(None)
     }
 
-    /// Verifies and passes the next record without allocating, if it is an entry with one of these
-    /// indexes, and returns that index. A restart passes most of the WAL this way.
-    ///
-    /// Only a valid record that is buffered and in the usual layout is passed. Anything else is left
-    /// to [`next`](Self::next), which also reports all errors.
-    pub(crate) fn skip_entry(&mut self, indexes: impl RangeBounds<u64>) -> Option<u64> {
-        let start = usize::try_from(self.offset.checked_sub(self.buffer_at)?).ok()?;
-        let (field, rest) = self.buffer.get(start..)?.split_first_chunk()?;
-        let (record_len, padding) = frame::decode(*field)?;
-        let body = rest.get(..usize::try_from(record_len.checked_add(padding)?).ok()?)?;
-        let record = &body[..record_len as usize];
-        let head = Head::parse(record)?;
-        let data = &record[head.len as usize..];
-        let is_entry = frame::encode(record.len()) == *field
-            && head.kind == Kind::Entry as u64
-            && head.data_len == Some(data.len() as u64)
-            && data.len() > STATE_BYTES_MAX
-            && self.place() == Place::Later;
-        let index = normal_entry_index(data).filter(|index| is_entry && indexes.contains(index))?;
-        if crc32c::crc32c_append(self.crc, data) != head.crc {
-            return None;
-        }
-        (self.crc, self.record_at) = (head.crc, self.offset);
-        self.offset += FRAME_LEN + body.len() as u64;
-        Some(index)
-    }
-
     /// The length field at `offset`; `None` at the end of the segment.
     fn length_field(&mut self) -> Result<Option<(u64, u64)>> {
-        let mut field = [0; frame::FRAME_BYTES];
-        match self.read(self.offset, &mut field)? {
-            0 => Ok(None),
-            frame::FRAME_BYTES => {
+        let field = self.fill(self.offset, frame::FRAME_BYTES)?;
+        match self.buffer[field.clone()].first_chunk() {
+            None if field.is_empty() => Ok(None),
+            Some(&field) => {
                 let decoded = frame::decode(field);
                 // A length field is written atomically, so an invalid one is corrupt, not torn.
                 if decoded.is_some_and(|(len, _)| frame::encode(len as usize) != field) {
@@ -208,44 +214,44 @@ impl Records {
                 }
                 Ok(decoded)
             }
-            _ => Err(self.torn("a length field", "the end of the file")),
+            None => Err(self.torn("a length field", "the end of the file")),
         }
     }
 
-    /// Reads the record whose length field is at `offset`.
-    fn record(&mut self, record_len: u64, padding: u64) -> Result<Record> {
+    /// Reads the record at `offset`, and returns its type and the range of its data in the buffer.
+    fn record(&mut self, record_len: u64, padding: u64) -> Result<(Kind, Range<usize>)> {
         let left = self.source().len - self.offset - frame::FRAME_BYTES as u64;
         if record_len.checked_add(padding).is_none_or(|len| len > left) {
             let expected = format!("a record of at most {left} bytes");
             return Err(self.torn(&expected, &format!("a length of {record_len}")));
         }
         // The cast cannot truncate: the length is at most the file size.
-        let mut body = vec![0; (record_len + padding) as usize];
-        let body_at = self.offset + frame::FRAME_BYTES as u64;
-        if self.read(body_at, &mut body)? < body.len() {
+        let (body_at, body_len) = (self.offset + FRAME_LEN, (record_len + padding) as usize);
+        let Range { start, end } = self.fill(body_at, body_len)?;
+        let body = &self.buffer[start..end];
+        if body.len() < body_len {
             return Err(self.torn("a complete record", "the end of the file"));
         }
-        let body = Bytes::from(body);
-        let Ok(decoded) = walpb::Record::decode(body.slice(..record_len as usize)) else {
-            return Err(self.bad_record(&body, "a record", "undecodable bytes"));
+        let Some(decoded) = Decoded::parse(&body[..record_len as usize]) else {
+            return Err(self.bad_record(body, "a record", "undecodable bytes"));
         };
-        let record = self.check(decoded, &body)?;
-        self.crc = record.crc;
+        let kind = self.check(&decoded, body)?;
+        self.crc = decoded.crc;
         self.record_at = self.offset;
-        self.is_after_crc = record.kind == Kind::Crc;
+        self.is_after_crc = kind == Kind::Crc;
         self.offset = body_at + record_len + padding;
-        Ok(record)
+        Ok((kind, start + decoded.data.start..start + decoded.data.end))
     }
 
     /// Checks type and CRC of the record at `offset`.
-    fn check(&self, decoded: walpb::Record, body: &[u8]) -> Result<Record> {
-        let crc_before = self.crc;
+    fn check(&self, decoded: &Decoded, body: &[u8]) -> Result<Kind> {
+        let data = &body[decoded.data.clone()];
         let is_crc = decoded.record_type == Kind::Crc as i64;
         // A reader that starts at this record has no earlier CRC to compare with.
-        let computed = match (is_crc, crc_before) {
+        let computed = match (is_crc, self.crc) {
             (true, 0) => decoded.crc,
             (true, crc) => crc,
-            (false, crc) => crc32c::crc32c_append(crc, decoded.data.as_deref().unwrap_or_default()),
+            (false, crc) => crc32c::crc32c_append(crc, data),
         };
         if computed != decoded.crc {
             let (expected, found) =
@@ -260,12 +266,10 @@ impl Records {
             let found = format!("type {}", decoded.record_type);
             self.corrupted("a record of type 1 to 5", &found)
         })?;
-        let position = Position { sequence: self.source().sequence, offset: self.offset };
-        let data = decoded.data.unwrap_or_default();
-        if let Some(expected) = kind.check_plausible(self.place(), &data) {
+        if let Some(expected) = kind.check_plausible(self.place(), data) {
             return Err(self.corrupted(expected, &format!("type {}", decoded.record_type)));
         }
-        Ok(Record { kind, position, crc: decoded.crc, crc_before, data })
+        Ok(kind)
     }
 
     /// Classifies a record that looks torn. A torn write loses part of the record. If the record is
@@ -310,9 +314,8 @@ impl Records {
     /// Returns `None` unless the type is known and the CRC matches.
     fn record_without_length(&mut self) -> Result<Option<u64>> {
         let body_at = self.offset + FRAME_LEN;
-        let mut head = [0; HEAD_BYTES_MAX];
-        let available = self.read(body_at, &mut head)?;
-        let Some(head) = Head::parse(&head[..available]) else { return Ok(None) };
+        let head = self.fill(body_at, HEAD_BYTES_MAX)?;
+        let Some(head) = Head::parse(&self.buffer[head]) else { return Ok(None) };
         let left = self.source().len.saturating_sub(body_at + head.len);
         let Some(data_len) = head.data_len.filter(|len| *len <= left) else {
             // Only the first record of a segment has no data.
@@ -321,33 +324,33 @@ impl Records {
             return Ok((is_crc && chained).then_some(head.len));
         };
         // The cast cannot truncate: the length is at most the file size.
-        let mut data = vec![0; data_len as usize];
-        let whole = self.read(body_at + head.len, &mut data)? == data.len();
-        let crc_matches = crc32c::crc32c_append(self.crc, &data) == head.crc;
+        let data = self.fill(body_at + head.len, data_len as usize)?;
+        let whole = data.len() as u64 == data_len;
+        let crc_matches = crc32c::crc32c_append(self.crc, &self.buffer[data]) == head.crc;
         Ok((whole && crc_matches && head.kind != Kind::Crc as u64).then_some(head.len + data_len))
     }
 
-    /// Fills `out` from the current segment; returns the number of bytes read.
-    fn read(&mut self, at: u64, out: &mut [u8]) -> Result<usize> {
+    /// Buffers `len` bytes of the current segment from `at` on, or fewer at its end, and returns
+    /// their range in the buffer.
+    #[inline]
+    fn fill(&mut self, at: u64, len: usize) -> Result<Range<usize>> {
         let source = &self.sources[self.current];
-        let available = source.len.saturating_sub(at).min(out.len() as u64) as usize;
-        let out = &mut out[..available];
+        let left = source.len.saturating_sub(at);
+        let len = left.min(len as u64) as usize;
         let buffered = self.buffer_at..self.buffer_at + self.buffer.len() as u64;
-        if !(buffered.contains(&at) && at + available as u64 <= buffered.end) {
-            if out.len() >= READ_BYTES {
-                return source.file.read_at(out, at).context("read", &source.path);
+        if !(buffered.contains(&at) && at + len as u64 <= buffered.end) {
+            // A failed read leaves the buffer empty.
+            let mut buffer = std::mem::take(&mut self.buffer);
+            let wanted = len.max(left.min(READ_BYTES as u64) as usize);
+            if buffer.len() != wanted {
+                buffer = vec![0; wanted];
             }
-            let wanted = (source.len - at.min(source.len)).min(READ_BYTES as u64) as usize;
-            self.buffer.resize(wanted, 0);
-            self.buffer_at = at;
-            let read = source.file.read_at(&mut self.buffer, at).context("read", &source.path)?;
-            self.buffer.truncate(read);
+            let read = source.file.read_at(&mut buffer, at).context("read", &source.path)?;
+            buffer.truncate(read);
+            (self.buffer, self.buffer_at) = (buffer, at);
         }
         let start = (at - self.buffer_at) as usize;
-        let bytes = self.buffer.get(start..).unwrap_or_default();
-        let count = bytes.len().min(out.len());
-        out[..count].copy_from_slice(&bytes[..count]);
-        Ok(count)
+        Ok(start..self.buffer.len().min(start + len))
     }
 
     fn source(&self) -> &Source {
@@ -409,12 +412,30 @@ impl Head {
     }
 }
 
-/// The index of an encoded normal entry with data, if its fields are in the order that etcd writes.
-fn normal_entry_index(entry: &[u8]) -> Option<u64> {
-    let mut rest = entry.strip_prefix(&[0x08, 0])?;
-    take_varint_field(&mut rest, 0x10)?;
-    let index = take_varint_field(&mut rest, 0x18)?;
-    (take_varint_field(&mut rest, 0x22)? == rest.len() as u64).then_some(index)
+/// The fields of a record, not yet validated.
+struct Decoded {
+    record_type: i64,
+    crc: u32,
+    /// The range of the data within the record.
+    data: Range<usize>,
+}
+
+impl Decoded {
+    /// Allocates only if the record is not a [`Head`] followed by its data.
+    #[inline]
+    fn parse(record: &[u8]) -> Option<Self> {
+        if let Some(Head { kind, crc, data_len, len }) = Head::parse(record)
+            && data_len.unwrap_or(0) == record.len() as u64 - len
+        {
+            return Some(Self { record_type: kind as i64, crc, data: len as usize..record.len() });
+        }
+        // Go accepts any order of fields, and unknown ones. The decoded data is a slice of `copy`.
+        let copy = Bytes::copy_from_slice(record);
+        let walpb::Record { record_type, crc, data } = walpb::Record::decode(copy.clone()).ok()?;
+        let data = data.unwrap_or_default();
+        let start = data.first().map_or(Some(0), |first| copy.element_offset(first))?;
+        Some(Self { record_type, crc, data: start..start + data.len() })
+    }
 }
 
 /// Consumes the tag `key` and a varint from the start of `bytes`, and returns the varint.
@@ -445,7 +466,7 @@ mod tests {
     use super::*;
     use crate::batch::Batch;
 
-    /// The end and CRC of each record, the final outcome, and the number of skipped entries.
+    /// The end and CRC of each record, the final outcome, and the number of entries up to index 3.
     fn read(segment: &[u8], may_skip: bool) -> (Vec<(u64, u32)>, String, usize) {
         let (disk, path) = (SimDisk::new(), PathBuf::from("/segment"));
         disk.put_file(&path, segment);
@@ -454,12 +475,40 @@ mod tests {
         let mut records = Records::new(vec![source], TailState::MayBeTorn);
         let (mut ends, mut skipped) = (Vec::new(), 0);
         loop {
-            if may_skip && records.skip_entry(..=3).is_some() {
-                skipped += 1;
-            } else if let outcome @ (Ok(None) | Err(_)) = records.next() {
-                return (ends, format!("{outcome:?}"), skipped);
+            let index = if may_skip {
+                records.next_ref().map(|record| record.map(|it| it.normal_entry_index()))
+            } else {
+                let index = |it: Record| {
+                    let entry = Entry::decode(it.data).ok().filter(|_| it.kind == Kind::Entry);
+                    entry.map(|entry| entry.index)
+                };
+                records.next().map(|record| record.map(index))
+            };
+            match index {
+                Ok(Some(index)) => skipped += usize::from(matches!(index, Some(..=3))),
+                outcome => return (ends, format!("{outcome:?}"), skipped),
             }
             ends.push((records.offset(), records.crc()));
+        }
+    }
+
+    #[test]
+    fn records_in_any_layout_parse_as_protobuf() {
+        let usual = b"\x08\x02\x10\x85\x01\x1a\x03abc";
+        let reordered = b"\x1a\x03abc\x20\x01\x10\x05\x08\x02";
+        for valid in [&usual[..], &usual[..5], reordered] {
+            for bit in 0..8 * valid.len() {
+                let mut record = valid.to_vec();
+                record[bit / 8] ^= 1 << (bit % 8);
+                let record = Bytes::from(record);
+                let parsed = Decoded::parse(&record);
+                let expected = walpb::Record::decode(record.clone()).ok();
+                assert_eq!(
+                    parsed.map(|it| (it.record_type, it.crc, record.slice(it.data))),
+                    expected.map(|it| (it.record_type, it.crc, it.data.unwrap_or_default())),
+                    "{record:?}"
+                );
+            }
         }
     }
 
@@ -479,7 +528,7 @@ mod tests {
         for bit in 0..8 * segment.len() {
             segment[bit / 8] ^= 1 << (bit % 8);
             let (skipping, reading) = (read(&segment, true), read(&segment, false));
-            assert_eq!((skipping.0, skipping.1), (reading.0, reading.1), "bit {bit}");
+            assert_eq!(skipping, reading, "bit {bit}");
             segment[bit / 8] ^= 1 << (bit % 8);
         }
     }

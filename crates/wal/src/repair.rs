@@ -36,7 +36,7 @@ pub fn repair(disk: &dyn Disk, dir: &Path) -> Result<Option<Repaired>> {
     let len = segment.file.len().context("read the size of", &segment.path)?;
     let mut records = Records::new(vec![segment.source(len)], TailState::MayBeTorn);
     let offset = loop {
-        match records.next() {
+        match records.next_ref() {
             Ok(Some(_)) => {}
             Ok(None) => return Ok(None),
             Err(Error::Torn { offset, .. }) => break offset,

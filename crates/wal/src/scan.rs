@@ -123,17 +123,18 @@ impl Scan {
     }
 
     fn read(&mut self, records: &mut Records, durable_offsets: &mut OffsetCheck) -> Result<()> {
-        loop {
-            // The entries that the snapshot covers are not kept.
-            if let Some(index) = records.skip_entry(..=self.at.index.get()) {
-                self.reach(Index(index));
-            } else if let Some(record) = records.next()? {
-                self.step(records, record)?;
-            } else {
-                return Ok(());
+        while let Some(record) = records.next_ref()? {
+            match record.normal_entry_index().map(Index) {
+                // The entries that the snapshot covers are not kept.
+                Some(index) if index <= self.at.index => self.reach(index),
+                _ => {
+                    let record = record.into_owned();
+                    self.step(records, record)?;
+                }
             }
             durable_offsets.pass(records);
         }
+        Ok(())
     }
 
     /// Fails if the WAL ends before `needed` or its own commit index, or if its entries up to there

@@ -8,7 +8,6 @@
 //! This module does not read snapshot files.
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
 use std::path::Path;
 
 use env::Disk;
@@ -64,9 +63,9 @@ pub fn snapshot_entries(disk: &dyn Disk, dir: &Path) -> Result<Vec<(Snapshot, St
     loop {
         // An entry after all snapshots so far changes no standing.
         let highest = standings.last_key_value().map_or(0, |(&(index, _), _)| index);
-        while records.skip_entry((Bound::Excluded(highest), Bound::Unbounded)).is_some() {}
-        let record = match records.next() {
-            Ok(Some(record)) => record,
+        let record = match records.next_ref() {
+            Ok(Some(record)) if record.normal_entry_index() > Some(highest) => continue,
+            Ok(Some(record)) => record.into_owned(),
             Ok(None) | Err(Error::Torn { .. }) => break,
             Err(error) => return Err(error),
         };
