@@ -42,10 +42,6 @@ pub fn unpack(folder: &str, archive: &str) -> PathBuf {
     let mut tar = Command::new("tar");
     tar.arg("xzf").arg(&packed).arg("-C").arg(&fresh).args(["--exclude=db", "--exclude=*.tmp"]);
     assert!(tar.status().expect("run tar").success(), "unpack {}", packed.display());
-    for file in files(&fresh, ".wal") {
-        // Most of a segment is zeros. If punching holes fails, the file only takes more space.
-        let _ = Command::new("fallocate").arg("--dig-holes").arg(file).status();
-    }
     // Another test process may have won the race; its result is identical.
     if fs::rename(&fresh, &target).is_err() {
         let _ = fs::remove_dir_all(&fresh);
