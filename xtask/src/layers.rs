@@ -162,7 +162,7 @@ mod tests {
 
     fn package(name: &str, dependency: &str, kind: DependencyKind) -> Package {
         let dependencies = vec![Dependency { name: dependency.to_owned(), kind }];
-        Package { name: name.to_owned(), folder: std::path::PathBuf::new(), dependencies }
+        Package { name: name.to_owned(), dependencies, ..Package::default() }
     }
 
     #[test]

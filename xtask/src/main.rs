@@ -23,8 +23,8 @@ use tier::Tier;
 
 const USAGE: &str = "Usage: cargo xtask <command>
 
-  test         the quick tier: formatting, clippy, tidy and every test that needs no root
-  test --full  adds network namespaces, third-party programs and longer runs; needs root
+  test         the quick tier: formatting, tidy and every test that needs no root
+  test --full  adds clippy, cargo-deny, network faults, third-party programs, longer runs; needs root
   bench        compares costs with Go etcd 3.5.16 (see bench --help)
   dist         writes a release tarball and a Debian package to target/dist
   hunt         plants each known bug, or the named ones, and reports how soon it is found

@@ -50,7 +50,7 @@ pub fn run(tier: Tier) -> Result<()> {
         ensure!(violations.is_empty(), "{}", violations.join("\n"));
         Ok(())
     });
-    let build = report.step("clippy and build", || programs::build(cargo_test(&[])));
+    let build = report.step("build", || programs::build(cargo_test(tier, &[])));
     report.step("reference", || {
         reference.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     });
@@ -74,11 +74,14 @@ pub fn run(tier: Tier) -> Result<()> {
     Ok(())
 }
 
-/// `cargo test` for the workspace, with clippy as the compiler of its crates: one pass both lints
-/// and builds them.
-fn cargo_test(arguments: &[&str]) -> Command {
+/// `cargo test` for the workspace. The full tier has clippy as the compiler of its crates, so that
+/// one pass both lints and builds them.
+fn cargo_test(tier: Tier, arguments: &[&str]) -> Command {
     let mut command = workspace::cargo(&["test", "--workspace", TEST_FEATURES]);
-    command.args(arguments).env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver");
+    command.args(arguments);
+    if tier == Tier::Full {
+        command.env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver");
+    }
     command
 }
 
@@ -98,7 +101,7 @@ impl Report {
 
     fn workspace_tests(&mut self, build: &Build, tier: Tier) {
         let Some(mut jobs) = self.step("list tests", || tier.jobs(build)) else { return };
-        jobs.push(Job::new("doc tests", cargo_test(&["--doc", "--no-fail-fast"])));
+        jobs.push(Job::new("doc tests", cargo_test(tier, &["--doc", "--no-fail-fast"])));
         // Tests that `fail_point!` and `planted!` do nothing in a production build.
         let plain = workspace::cargo(&["test", "--package=env", "--lib"]);
         jobs.push(Job::new("env without test features", plain));

@@ -43,6 +43,10 @@ pub fn check() -> Result<Vec<String>> {
     let mut violations = layers::check(&packages);
     violations.extend(crate::structure::check()?);
     for package in &packages {
+        if package.test_programs > 1 {
+            violations
+                .push(format!("{}: has more than one integration test program", package.name));
+        }
         for file in workspace::rust_files(&package.folder)? {
             let text = std::fs::read_to_string(&file)
                 .with_context(|| format!("read {}", file.display()))?;
@@ -58,6 +62,10 @@ fn check_file(package: &Package, path: &Path, text: &str) -> Vec<String> {
     let shown = path.display();
     if !text.starts_with("//!") {
         violations.push(format!("{shown}:1: has no `//!` header"));
+    }
+    let has_tests = || text.contains("#[test]") || text.contains("#[tokio::test");
+    if package.skips_unit_tests && path.iter().any(|part| part == "src") && has_tests() {
+        violations.push(format!("{shown}: has tests that never run, because of `test = false`"));
     }
     let production = production_lines(text);
     if !is_production(path) {
@@ -135,11 +143,9 @@ fn has_word(text: &str, word: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::path::PathBuf;
 
     fn violations(package: &str, path: &str, text: &str) -> Vec<String> {
-        let package =
-            Package { name: package.to_owned(), folder: PathBuf::new(), dependencies: Vec::new() };
+        let package = Package { name: package.to_owned(), ..Package::default() };
         check_file(&package, Path::new(path), text)
     }
 
@@ -163,6 +169,13 @@ mod tests {
         assert_eq!(violations("raft", "crates/raft/src/lib.rs", &lib).len(), 1);
         assert_eq!(violations("raft", "crates/raft/src/a.rs", "fn f() {}\n").len(), 1);
         assert_eq!(violations("raft", "crates/raft/src/a_test.rs", &long).len(), 0);
+    }
+
+    #[test]
+    fn unit_tests_that_never_run_are_reported() {
+        let package = Package { skips_unit_tests: true, ..Package::default() };
+        let check = |path| check_file(&package, Path::new(path), "//! x\n#[test]\nfn f() {}\n");
+        assert_eq!((check("a/src/b_test.rs").len(), check("a/tests/b.rs").len()), (1, 0));
     }
 
     #[test]

@@ -26,10 +26,15 @@ const COUNTS: &[(&str, &str, &str)] = &[
     ("OXETCD_IMAGES", "20", "1250"),
     ("OXETCD_INJURIES", "20", "80"),
     ("OXETCD_KILL_ROUNDS", "3", "8"),
+    ("OXETCD_LOAD_SECONDS", "2", "5"),
     ("OXETCD_RAFT_SEEDS", "100", "400"),
     ("OXETCD_SEEDS", "1", "150"),
     ("OXETCD_SEQUENCES", "4", "40"),
+    ("OXETCD_TEST_SEEDS", "2", "6"),
+    ("OXETCD_V2_SEQUENCES", "2", "6"),
     ("OXETCD_WATCH_SEEDS", "20", "100"),
+    ("OXETCD_WRITE_PAUSE_MS", "50", "0"),
+    ("WAL_CRASH_SEEDS", "2", "6"),
 ];
 
 /// The longest jobs, which start first. Names of jobs that a tier does not have are ignored.
@@ -49,15 +54,14 @@ const FIRST: &[&str] = &[
     "e2e cluster downgrade",
 ];
 
-/// Jobs that check times, rates or memory, or need a stable leader. Other jobs would disturb them.
+/// Jobs that load the whole machine in the full tier, where they run alone.
 const EXCLUSIVE: &[&str] = &[
-    "e2e cluster basic",
     "e2e cluster catchup",
     "e2e cluster faults",
     "e2e cluster load",
     "e2e cluster mixed",
     "e2e startup process_limits",
-    "peer transport",
+    "etcdctl check",
 ];
 
 /// The job that runs etcd-raft's scenarios, which are not in this repository.
@@ -124,7 +128,10 @@ impl Tier {
         if includes_ignored {
             command.arg("--include-ignored");
         }
-        Job { is_exclusive: EXCLUSIVE.contains(&name), ..Job::new(name, command) }
+        Job {
+            is_exclusive: self == Self::Full && EXCLUSIVE.contains(&name),
+            ..Job::new(name, command)
+        }
     }
 }
 

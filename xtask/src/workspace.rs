@@ -6,10 +6,15 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// A crate of the workspace.
+#[derive(Default)]
 pub struct Package {
     pub name: String,
     pub folder: PathBuf,
     pub dependencies: Vec<Dependency>,
+    /// The library has `test = false`.
+    pub skips_unit_tests: bool,
+    /// The number of integration test programs.
+    pub test_programs: usize,
 }
 
 /// A dependency of a crate.
@@ -53,10 +58,15 @@ pub fn packages() -> Result<Vec<Package>> {
 fn package(value: &Value) -> Package {
     let manifest = PathBuf::from(value["manifest_path"].as_str().unwrap_or_default());
     let dependencies = value["dependencies"].as_array().into_iter().flatten();
+    let targets = |kind: &'static str| {
+        value["targets"].as_array().into_iter().flatten().filter(move |it| it["kind"][0] == kind)
+    };
     Package {
         name: value["name"].as_str().unwrap_or_default().to_owned(),
         folder: manifest.parent().map(Path::to_owned).unwrap_or_default(),
         dependencies: dependencies.map(dependency).collect(),
+        skips_unit_tests: targets("lib").any(|library| library["test"] == false),
+        test_programs: targets("test").count(),
     }
 }
 

@@ -63,4 +63,5 @@ pub use socket::allow_closed;
 pub use timeouts::{ETCDCTL_TIMEOUTS, STABLE_LEADER, connect, dial_options};
 pub use under_test::{
     assert_matches_go, count, reference_is_under_test, require_oxetcd, server_under_test, testdata,
+    write_pause,
 };

@@ -36,6 +36,14 @@ pub fn count(variable: &str, default: u64) -> u64 {
     }
 }
 
+/// Waits for `OXETCD_WRITE_PAUSE_MS`. Without it, a background writer takes all the CPU it can get.
+pub async fn write_pause() {
+    let millis = count("OXETCD_WRITE_PAUSE_MS", 0);
+    if millis > 0 {
+        tokio::time::sleep(std::time::Duration::from_millis(millis)).await;
+    }
+}
+
 /// The path of a file in this crate's `testdata`.
 pub fn testdata(name: &str) -> PathBuf {
     harness::workspace_folder().join("testing/e2e/testdata").join(name)

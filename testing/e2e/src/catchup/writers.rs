@@ -88,6 +88,7 @@ async fn write(
         longest = longest.max(start.elapsed());
         written.fetch_add(1, Ordering::Relaxed);
         number += WRITERS;
+        crate::write_pause().await;
     }
     longest
 }

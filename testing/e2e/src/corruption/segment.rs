@@ -1,6 +1,11 @@
 //! Locates the records of a WAL segment, independently of the code under test.
 
+use std::fs::File;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
+
+/// The unit in which segments are compared.
+const BLOCK: usize = 1 << 16;
 
 /// The record types.
 pub const METADATA: u8 = 1;
@@ -54,6 +59,24 @@ fn skip_number(bytes: &mut &[u8]) {
     *bytes = &bytes[number + 2..];
 }
 
+/// A file's length, and the offset and bytes of each block that is not all zeros. Two files are
+/// equal if these are. Holes, which make up most of a segment, are not read.
+pub fn fingerprint(path: &Path) -> (u64, Vec<(u64, [u8; BLOCK])>) {
+    let (file, mut blocks, mut next) = (File::open(path).unwrap(), Vec::new(), 0);
+    loop {
+        let at = match rustix::fs::seek(&file, rustix::fs::SeekFrom::Data(next)) {
+            Err(rustix::io::Errno::NXIO) => return (file.metadata().unwrap().len(), blocks),
+            data => data.unwrap() / BLOCK as u64 * BLOCK as u64,
+        };
+        let mut block = [0; BLOCK];
+        assert!(file.read_at(&mut block, at).unwrap() > 0);
+        if block != [0; BLOCK] {
+            blocks.push((at, block));
+        }
+        next = at + BLOCK as u64;
+    }
+}
+
 /// The records of a segment.
 pub fn frames(path: &Path) -> Vec<Frame> {
     frames_of(&std::fs::read(path).unwrap())
@@ -95,8 +118,8 @@ pub fn set_identity(path: &Path, member: u64, cluster: u64) {
         written.extend(record);
         written.resize(written.len() + padding, 0);
     }
-    written.resize(bytes.len(), 0);
     std::fs::write(path, written).unwrap();
+    File::options().write(true).open(path).unwrap().set_len(bytes.len() as u64).unwrap();
 }
 
 fn number(mut value: u64) -> Vec<u8> {

@@ -34,7 +34,8 @@ const TIMING: [&str; 17] = [
 /// The distinct warnings and errors, as level and message.
 #[derive(Clone, Default, Debug)]
 pub struct Warnings {
-    found: BTreeSet<String>,
+    /// One line for each.
+    pub found: BTreeSet<String>,
 }
 
 fn list() -> PathBuf {
@@ -99,26 +100,4 @@ impl Warnings {
             "Go etcd logged warnings that it does not log with 3.6 peers: {unknown:#?}"
         );
     }
-}
-
-#[test]
-fn empty_snapshot_file_warnings_are_ignored_but_corrupt_ones_are_not() {
-    let of = |file: &str, messages: &[&str]| {
-        let line =
-            |message: &&str| format!(r#"{{"level":"warn","msg":"{message}","path":"{file}"}}"#);
-        messages.iter().map(|message| LogLine::parse(&line(message))).collect::<Vec<_>>()
-    };
-    let mut warnings = Warnings::default();
-    warnings.add(
-        [
-            of(
-                "/m/snap/1.snap",
-                &["failed to read empty snapshot file", "failed to read a snap file"],
-            ),
-            of("1.snap.broken", &["found unexpected non-snap file; skipping"]),
-            of("/m/snap/2.snap", &["failed to read a snap file"]),
-        ]
-        .concat(),
-    );
-    assert_eq!(warnings.found, BTreeSet::from(["warn failed to read a snap file".to_owned()]));
 }

@@ -12,6 +12,8 @@
 use e2e::mixed::script::{Mixture, Side, run_script};
 use e2e::mixed::warnings::Warnings;
 use e2e::server_under_test;
+use harness::LogLine;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 /// The executable that replaces the server under test while the list is regenerated.
@@ -73,4 +75,26 @@ fn run_older() {
         let older = Mixture { older: true, ..mixture(tested, go, leader) };
         run_script(&older, &server_under_test());
     }
+}
+
+#[test]
+fn empty_snapshot_file_warnings_are_ignored_but_corrupt_ones_are_not() {
+    let of = |file: &str, messages: &[&str]| {
+        let line =
+            |message: &&str| format!(r#"{{"level":"warn","msg":"{message}","path":"{file}"}}"#);
+        messages.iter().map(|message| LogLine::parse(&line(message))).collect::<Vec<_>>()
+    };
+    let mut warnings = Warnings::default();
+    warnings.add(
+        [
+            of(
+                "/m/snap/1.snap",
+                &["failed to read empty snapshot file", "failed to read a snap file"],
+            ),
+            of("1.snap.broken", &["found unexpected non-snap file; skipping"]),
+            of("/m/snap/2.snap", &["failed to read a snap file"]),
+        ]
+        .concat(),
+    );
+    assert_eq!(warnings.found, BTreeSet::from(["warn failed to read a snap file".to_owned()]));
 }

@@ -44,11 +44,11 @@ fn try_all(title: &str, template: &Template, corruptions: &[Corruption], every: 
         let mut member = template.member(server_under_test());
         let data = member.options.data_dir.clone();
         (corruption.change)(&data);
-        let wal = std::fs::read(data.join(SEGMENT)).unwrap();
+        let wal = segment::fingerprint(&data.join(SEGMENT));
         let opened = open(&mut member, &template.expected);
         check(corruption, &opened);
         if matches!(opened, Opened::Refused(_)) {
-            let left = std::fs::read(data.join(SEGMENT)).unwrap();
+            let left = segment::fingerprint(&data.join(SEGMENT));
             assert!(left == wal, "{}: the attempt changed the WAL", corruption.what);
         }
         table.add(&corruption.class, &opened);

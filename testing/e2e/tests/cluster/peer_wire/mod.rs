@@ -70,7 +70,11 @@ const NOT_ABOUT_PEERS: [&str; 7] = [
 fn an_oxetcd_follower_serves_a_go_leader_without_a_warning() {
     let (mut cluster, port, initial) = cluster_with_follower(1, &[]);
     let follower = Follower::start("oxetcd", &initial, &port, cluster.folder());
-    cluster.start().unwrap();
+    // Go logs an error for a readiness probe that times out during the first election.
+    cluster.member(0).spawn().unwrap();
+    let is_serving = |line: &harness::LogLine| line.message == "ready to serve client requests";
+    poll::until("the Go member serves", || cluster.members()[0].log().iter().any(is_serving));
+    cluster.member(0).wait_ready().unwrap();
     let (leader, oxetcd) = (follower.ids["m1"], follower.ids["oxetcd"]);
     assert_eq!(follower.leader(), leader);
     let values: Vec<String> = (0..20).map(|number| format!("value-{number:04}")).collect();

@@ -38,6 +38,7 @@ impl Load {
                         let response = request(&mut stream, "/v3/kv/put", PUT).await.unwrap();
                         assert_eq!(response.status, 200, "{response:?}");
                         writes.fetch_add(1, Ordering::Relaxed);
+                        e2e::write_pause().await;
                         if reconnects || is_stopped.load(Ordering::Relaxed) {
                             break;
                         }
