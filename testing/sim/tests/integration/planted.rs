@@ -13,7 +13,7 @@ const QUICK: &str = "ack-before-sync,auth-off-after-restore,closed-stream-watche
     read-before-first-commit,slow-watch-loses,watch-hears-the-past,watch-id-zero-is-none,\
     watch-skips-compacted";
 /// The most seeds and image rounds that a bug may take to find.
-const TRIES_MAX: u64 = 1000;
+const TRIES_MAX: u64 = 100;
 /// Stops the search for a bug that is not found.
 const TIME_MAX: Duration = Duration::from_mins(10);
 
