@@ -1,7 +1,7 @@
 //! Clusters in network namespaces under load, with partitions, one-way loss, flapping and slow
 //! links, killed and paused members, and stalled disks. Clients must see no consistency violation,
 //! and be served again after each fault. Recovery times are printed; the simulator bounds them, in
-//! virtual time (`cargo test -p sim recovery`).
+//! virtual time (`cargo test -p sim recovery -- --ignored`).
 //!
 //! By default, eight faults are injected into three members. The long run is
 //!

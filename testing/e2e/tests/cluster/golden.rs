@@ -83,7 +83,6 @@ impl Family {
         let options = ClusterOptions {
             programs: vec![program; usize::from(members)],
             arguments: vec![
-                e2e::STABLE_LEADER.to_owned(),
                 format!("--snapshot-count={}", self.snapshot_count),
                 format!("--initial-cluster-token={}", self.token),
             ],
