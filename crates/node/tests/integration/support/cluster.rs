@@ -177,7 +177,7 @@ impl Cluster {
         };
         let leader = self.leader().await;
         let has_version = async || self.node(leader).view().cluster.version().is_some();
-        until_async("a version, without which nobody can join", has_version).await;
+        until_async("the cluster version, which a join needs", has_version).await;
         // The strict reconfiguration check requires connections that are five seconds old.
         let add = async || match self
             .node(leader)
