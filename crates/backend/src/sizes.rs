@@ -22,9 +22,12 @@ struct Numbers {
 impl Sizes {
     /// The size that is compared with the quota: the high-water mark in bytes, as projected after
     /// the buffered writes are committed. Those writes use free pages first.
+    ///
+    /// Pages that only earlier views reference count as free, because the next commit usually
+    /// reuses them. If a view still holds them, the file grows by one buffer before the size does.
     #[must_use]
     pub fn size(&self) -> u64 {
-        self.committed().max(self.in_use() + self.numbers.buffered.load(Ordering::Relaxed))
+        self.committed().max(self.referenced() + self.numbers.buffered.load(Ordering::Relaxed))
     }
 
     /// The high-water mark in bytes as of the last commit, a multiple of the page size.

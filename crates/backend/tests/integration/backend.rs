@@ -180,7 +180,7 @@ fn size_includes_buffered_writes() {
     let (_, mut backend, mut committer) = new();
     let sizes = backend.sizes();
     assert_eq!(sizes.size(), backend.last_committed().size());
-    let empty = sizes.in_use();
+    let empty = sizes.referenced();
     backend.put(Bucket::Cluster, &b"12345"[..], vec![0; 100_000]);
     assert_eq!(sizes.size(), empty + 100_000 + 5 + 16);
     let savepoint = backend.savepoint();
@@ -210,12 +210,17 @@ fn size_does_not_grow_while_writes_fit_in_free_pages() {
     backend.committed(compacted.done);
     let sizes = backend.sizes();
     assert!(sizes.in_use() - sizes.referenced() > 100_000, "{sizes:?}");
+    // The very next commit reuses the compacted pages.
+    let compacted_size = sizes.size();
+    backend.put(Bucket::Members, &b"first"[..], vec![0; 50_000]);
+    assert_eq!(sizes.size(), compacted_size);
     // Pages become free once no state references them.
     for index in 5..8 {
         commit(&mut backend, &mut committer, index);
     }
     let (size, free) = (sizes.size(), (sizes.size() - sizes.in_use()) as usize);
     assert!(free > 100_000, "{free} bytes are free");
+    assert_eq!(size, compacted_size);
     backend.put(Bucket::Lease, &b"a"[..], vec![0; free / 2]);
     assert_eq!(sizes.size(), size);
     // The size does not grow during or after the commit either.
