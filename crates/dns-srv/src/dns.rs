@@ -1,6 +1,7 @@
 //! The DNS queries, and the order of their records.
 
 use std::net::SocketAddr;
+use std::pin::Pin;
 
 use env::{RealRng, Rng};
 use hickory_resolver::TokioResolver;
@@ -45,6 +46,22 @@ const NO_SUCH_HOST: &str = "no such host";
 
 impl Dns for SystemDns {
     async fn srv(&self, name: &str) -> Result<Vec<Record>, String> {
+        query_srv(name).await
+    }
+
+    async fn resolve(&self, host: &str) -> Result<Vec<SocketAddr>, String> {
+        // The C library does not match `name.` with `name` in /etc/hosts; Go's resolver does.
+        let found = match tokio::net::lookup_host(host.to_owned()).await {
+            Err(_) if host.contains(".:") => tokio::net::lookup_host(host.replace(".:", ":")).await,
+            found => found,
+        };
+        found.map(Iterator::collect).map_err(|error| error.to_string())
+    }
+}
+
+/// Boxed, so that the resolver is compiled once and not in every crate that awaits a query.
+fn query_srv(name: &str) -> Pin<Box<dyn Future<Output = Result<Vec<Record>, String>> + Send + '_>> {
+    Box::pin(async move {
         let name = Name::from_str_relaxed(name).map_err(|error| error.to_string())?;
         let resolver = TokioResolver::builder_tokio()
             .and_then(|builder| builder.build())
@@ -64,16 +81,7 @@ impl Dns for SystemDns {
             _ => None,
         });
         Ok(records.collect())
-    }
-
-    async fn resolve(&self, host: &str) -> Result<Vec<SocketAddr>, String> {
-        // The C library does not match `name.` with `name` in /etc/hosts; Go's resolver does.
-        let found = match tokio::net::lookup_host(host.to_owned()).await {
-            Err(_) if host.contains(".:") => tokio::net::lookup_host(host.replace(".:", ":")).await,
-            found => found,
-        };
-        found.map(Iterator::collect).map_err(|error| error.to_string())
-    }
+    })
 }
 
 /// The usable records of `_service._tcp.domain`, at least one, in the order to try them.
