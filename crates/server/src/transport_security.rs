@@ -1,5 +1,6 @@
 //! Loads the certificates that the TLS flags name, for the peer side and the client side.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,7 +30,14 @@ impl TransportSecurity {
     /// # Errors
     /// If a file is unusable, or a listener needs a certificate and has none.
     pub fn load(config: &Config, disk: &Arc<dyn Disk>) -> Result<Self, Error> {
-        let load = |options| Context::load(options, Arc::clone(disk), Arc::new(RealClock::new()));
+        let load = |options, side, settings: &Tls, urls: &[Url]| {
+            let context = Context::load(options, Arc::clone(disk), Arc::new(RealClock::new()))?;
+            if settings.auto && !has_certificate(&settings.options) {
+                let (dir, hosts, years) = auto_tls_settings(config, side, urls);
+                context.renew_on_expiry(dir, hosts, years);
+            }
+            Ok::<_, Error>(context)
+        };
 
         let suites = &config.peer_tls.options.cipher_suites;
         if let Some(name) = suites.iter().find(|name| !tls::is_cipher_suite(name)) {
@@ -46,7 +54,7 @@ impl TransportSecurity {
             .filter(|_| crate::member::is_first_start(config, &**disk));
         check_peer_urls(&peer, peer_urls)?;
         log_settings("peer", &peer);
-        let peer = load(peer)?;
+        let peer = load(peer, "peer", &config.peer_tls, peer_urls)?;
 
         let client_urls = [&*config.listen_client_urls, &config.listen_client_http_urls].concat();
         let client =
@@ -55,7 +63,9 @@ impl TransportSecurity {
         log_settings("client", &client);
         let common_names_are_users = client.client_cert_auth;
         let is_used = client_urls.iter().chain(&config.listen_metrics_urls).any(Url::is_tls);
-        let client = is_used.then(|| load(client)).transpose()?;
+        let client = is_used
+            .then(|| load(client, "client", &config.client_tls, &client_urls))
+            .transpose()?;
         Ok(Self { peer, client, common_names_are_users })
     }
 
@@ -82,7 +92,7 @@ impl TransportSecurity {
         self.common_names_are_users
     }
 
-    /// The loaded files of each side.
+    /// The loaded files of each side, the peers' last.
     pub fn contexts(&self) -> Arc<[Arc<Context>]> {
         self.client.iter().chain([&self.peer]).cloned().collect()
     }
@@ -136,12 +146,16 @@ fn effective_options(
              CA file, the CRL and the allowed names"
         );
     }
-    let dir = config.data_dir.join("fixtures").join(side);
-    let hosts: Vec<String> = urls.iter().map(|url| url.hostname().to_owned()).collect();
-    let years = config.self_signed_cert_validity_years;
+    let (dir, hosts, years) = auto_tls_settings(config, side, urls);
     let Options { cert_file, key_file, insecure_skip_verify, .. } =
         tls::self_signed(disk, &RealClock::new(), &dir, &hosts, years)?;
     Ok(Options { cert_file, key_file, insecure_skip_verify, ..cipher_settings })
+}
+
+/// The directory, the hosts and the validity in years of one side's self-signed certificate.
+fn auto_tls_settings(config: &Config, side: &str, urls: &[Url]) -> (PathBuf, Vec<String>, u64) {
+    let hosts = urls.iter().map(|url| url.hostname().to_owned()).collect();
+    (config.data_dir.join("fixtures").join(side), hosts, config.self_signed_cert_validity_years)
 }
 
 fn check_peer_urls(options: &Options, urls: &[Url]) -> Result<(), Error> {
@@ -189,7 +203,7 @@ fn log_settings(side: &str, options: &Options) {
     if !has_certificate(options) {
         return;
     }
-    let path = |path: &Option<std::path::PathBuf>| {
+    let path = |path: &Option<PathBuf>| {
         path.as_ref().map(|path| path.display().to_string()).unwrap_or_default()
     };
     let info = format!(

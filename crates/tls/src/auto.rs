@@ -1,10 +1,12 @@
 //! Auto-TLS: a self-signed certificate in the files and the form that Go etcd uses.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
 use aws_lc_rs::encoding::AsDer;
 use aws_lc_rs::signature::{ECDSA_P521_SHA512_ASN1_SIGNING, EcdsaKeyPair};
-use env::{Clock, Disk, OpenMode};
+use env::{Clock, Disk, Monotonic, OpenMode};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     KeyPair, KeyUsagePurpose,
@@ -12,16 +14,20 @@ use rcgen::{
 use time::OffsetDateTime;
 
 use crate::x509::format_time;
-use crate::{Error, Options};
+use crate::{Error, Options, pem_file, reload};
 
 const YEAR_SECONDS: u64 = 365 * 24 * 60 * 60;
 /// 9999-12-31T23:59:59Z, the latest time that a certificate can state.
 const NOT_AFTER_MAX: u64 = 253_402_300_799;
+/// The least time between two attempts to renew a certificate in use.
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
+const CERT_FILE: &str = "cert.pem";
+const KEY_FILE: &str = "key.pem";
 
 /// Returns options for `cert.pem` and `key.pem` in `dir`, and creates both unless both exist.
 ///
 /// A new certificate is for `hosts` (names or addresses, without ports) and valid for `years`.
-/// An existing one is reused even if it has expired, as in Go: nothing verifies it.
+/// An existing one is replaced once it has expired, and no sooner: clients may have pinned it.
 ///
 /// # Errors
 /// If `years` is 0, a host is not ASCII, or the files cannot be written.
@@ -37,30 +43,19 @@ pub fn self_signed(
             "selfSignedCertValidity is invalid,it should be greater than 0".into(),
         ));
     }
-    let (cert_file, key_file) = (dir.join("cert.pem"), dir.join("key.pem"));
-    let exists = |path| disk.exists(path).map_err(Error::io("stat", path));
-    let has_certificate = exists(&cert_file)?;
-    if !has_certificate || !exists(&key_file)? {
-        let now = clock.wall().unix_seconds();
-        let not_after = now.saturating_add(years.saturating_mul(YEAR_SECONDS)).min(NOT_AFTER_MAX);
-        let (certificate, key) =
-            generate(hosts, now as i64, not_after as i64).map_err(|error| {
-                Error::Options(format!("cannot generate x509 certificate: {error}"))
-            })?;
+    let (cert_file, key_file) = (dir.join(CERT_FILE), dir.join(KEY_FILE));
+    if !exists(disk, &cert_file)? || !exists(disk, &key_file)? {
+        create(disk, clock, dir, hosts, years)?;
+    } else if let Ok((leaf, _)) = pem_file::chain(&reload::read(disk, &cert_file)?)
+        && leaf.not_after() < clock.wall().unix_seconds() as i64
+    {
         tracing::warn!(
-            "certificate-validity-bound-not-after" = format_time(not_after as i64),
-            "automatically generate certificates"
+            path = %cert_file.display(),
+            "not-after" = format_time(leaf.not_after()),
+            "renewing the expired self-signed certificate"
         );
-        disk.create_dir_all(dir).map_err(Error::io("mkdir", dir))?;
-        // The certificate is removed first and written last, so no crash leaves a mismatched pair.
-        if has_certificate {
-            let removed = disk.remove_file(&cert_file).and_then(|()| disk.sync_dir(dir));
-            removed.map_err(Error::io("remove", &cert_file))?;
-        }
-        write(disk, dir, &key_file, &key)?;
-        tracing::info!(path = %key_file.display(), "created key file");
-        write(disk, dir, &cert_file, &certificate)?;
-        tracing::info!(path = %cert_file.display(), "created cert file");
+        // The expired certificate still serves peers, which do not verify it.
+        create(disk, clock, dir, hosts, years).unwrap_or_else(|error| warn_of_failure(&error));
     }
     Ok(Options {
         cert_file: Some(cert_file),
@@ -68,6 +63,76 @@ pub fn self_signed(
         insecure_skip_verify: true,
         ..Options::default()
     })
+}
+
+/// Renews a self-signed certificate that expires while it is in use.
+pub struct Renewal {
+    dir: PathBuf,
+    hosts: Vec<String>,
+    years: u64,
+    /// Locked during an attempt, so that concurrent handshakes wait for the new pair.
+    attempted_at: Mutex<Option<Monotonic>>,
+}
+
+impl Renewal {
+    pub const fn new(dir: PathBuf, hosts: Vec<String>, years: u64) -> Self {
+        Self { dir, hosts, years, attempted_at: Mutex::new(None) }
+    }
+
+    pub fn attempt(&self, disk: &dyn Disk, clock: &dyn Clock) {
+        let mut attempted_at = self.attempted_at.lock().unwrap_or_else(PoisonError::into_inner);
+        if attempted_at.is_some_and(|last| clock.now().since(last) < RETRY_INTERVAL) {
+            return;
+        }
+        *attempted_at = Some(clock.now());
+        if let Err(error) = self_signed(disk, clock, &self.dir, &self.hosts, self.years) {
+            warn_of_failure(&error);
+        }
+    }
+}
+
+fn warn_of_failure(error: &Error) {
+    tracing::warn!(%error, "failed to renew the self-signed certificate");
+}
+
+fn exists(disk: &dyn Disk, path: &Path) -> Result<bool, Error> {
+    disk.exists(path).map_err(Error::io("stat", path))
+}
+
+/// Writes a new pair in place of any old one.
+fn create(
+    disk: &dyn Disk,
+    clock: &dyn Clock,
+    dir: &Path,
+    hosts: &[String],
+    years: u64,
+) -> Result<(), Error> {
+    let now = clock.wall().unix_seconds();
+    let not_after = now.saturating_add(years.saturating_mul(YEAR_SECONDS)).min(NOT_AFTER_MAX);
+    let (certificate, key) = generate(hosts, now as i64, not_after as i64)
+        .map_err(|error| Error::Options(format!("cannot generate x509 certificate: {error}")))?;
+    tracing::warn!(
+        "certificate-validity-bound-not-after" = format_time(not_after as i64),
+        "automatically generate certificates"
+    );
+    disk.create_dir_all(dir).map_err(Error::io("mkdir", dir))?;
+    let (cert_file, key_file) = (dir.join(CERT_FILE), dir.join(KEY_FILE));
+    // Both are staged first, so that a full disk leaves the old pair.
+    let staged = [
+        ("key", stage(disk, &key_file, &key)?, &key_file),
+        ("cert", stage(disk, &cert_file, &certificate)?, &cert_file),
+    ];
+    // The certificate is removed first and renamed last, so no crash leaves a mismatched pair.
+    if exists(disk, &cert_file)? {
+        let removed = disk.remove_file(&cert_file).and_then(|()| disk.sync_dir(dir));
+        removed.map_err(Error::io("remove", &cert_file))?;
+    }
+    for (kind, temporary, path) in staged {
+        let renamed = disk.rename(&temporary, path).and_then(|()| disk.sync_dir(dir));
+        renamed.map_err(Error::io("write", path))?;
+        tracing::info!(path = %path.display(), "created {kind} file");
+    }
+    Ok(())
 }
 
 /// A P-521 certificate and its SEC1 key, both as PEM. rcgen derives the serial from the new key.
@@ -95,17 +160,16 @@ fn generate(
     Ok((certificate.pem(), pem::encode_config(&sec1, unix)))
 }
 
-/// Writes a file with mode 0600, atomically and durably.
-fn write(disk: &dyn Disk, dir: &Path, path: &Path, text: &str) -> Result<(), Error> {
+/// Writes and syncs a temporary file for `path`, with mode 0600, and returns its name.
+fn stage(disk: &dyn Disk, path: &Path, text: &str) -> Result<PathBuf, Error> {
     let temporary = path.with_extension("pem.tmp");
     let steps = || {
         let file = disk.open(&temporary, OpenMode::Truncate)?;
         file.write_at(text.as_bytes(), 0)?;
-        file.sync_all()?;
-        disk.rename(&temporary, path)?;
-        disk.sync_dir(dir)
+        file.sync_all()
     };
-    steps().map_err(Error::io("write", path))
+    steps().map_err(Error::io("write", path))?;
+    Ok(temporary)
 }
 
 #[cfg(test)]

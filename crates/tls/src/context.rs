@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 use env::{Clock, Disk};
 use rustls::sign::CertifiedKey;
 
+use crate::auto::Renewal;
 use crate::reload::{Content, Reloading};
 use crate::suites::Protocols;
 use crate::x509::{Certificate, RevocationList, format_serial};
@@ -23,7 +24,9 @@ pub struct Context {
     pub(crate) crl: Option<Reloading<RevocationList, 1>>,
     /// Loaded at first use and never reloaded, as in Go.
     system_roots: OnceLock<Arc<Vec<Certificate>>>,
-    disk: Arc<dyn Disk>,
+    /// Set for auto-TLS.
+    renewal: OnceLock<Renewal>,
+    pub(crate) disk: Arc<dyn Disk>,
 }
 
 /// A certificate chain and its private key.
@@ -57,11 +60,10 @@ impl Context {
             &options.client_cert_file,
             &options.client_key_file,
         )?;
-        let roots = options.trusted_ca_file.clone().map(|path| {
-            Reloading::load(&*disk, [path], |[(path, file)]| {
-                pem_file::roots(&file).map_err(|why| Error::content(path, why))
-            })
-        });
+        let roots = options
+            .trusted_ca_file
+            .clone()
+            .map(|path| Reloading::load(&*disk, [path], parse_roots));
         let crl = options.crl_file.clone().map(|path| {
             Reloading::load(&*disk, [path], |[(path, file)]| {
                 pem_file::revocation_list(&file).map_err(|why| Error::content(path, why))
@@ -76,13 +78,30 @@ impl Context {
             roots: roots.transpose()?,
             crl: crl.transpose()?,
             system_roots: OnceLock::new(),
+            renewal: OnceLock::new(),
             disk,
         }))
+    }
+
+    /// Replaces the certificate whenever it expires. The certificate must come from
+    /// [`self_signed`](crate::self_signed), which explains the arguments.
+    pub fn renew_on_expiry(&self, dir: PathBuf, hosts: Vec<String>, years: u64) {
+        self.renewal.get_or_init(|| Renewal::new(dir, hosts, years));
+    }
+
+    fn renew_if_expired(&self) {
+        if let (Some(renewal), Some(identity)) = (self.renewal.get(), &self.identity)
+            && let Some(leaf) = identity.cached().0.certificates.first()
+            && leaf.not_after() < self.now()
+        {
+            renewal.attempt(&*self.disk, &*self.clock);
+        }
     }
 
     /// Reloads changed files, and warns of expiring certificates and an outdated revocation list,
     /// once a day for each file. Handshakes see new files without this call; metrics need it.
     pub fn refresh(&self) {
+        self.renew_if_expired();
         for identity in self.identity.iter().chain(&self.client_identity) {
             let (current, _) = identity.reload(&*self.disk);
             expiry::warn_of_expiry(self, identity, &current.certificates);
@@ -108,6 +127,7 @@ impl Context {
     }
 
     pub(crate) fn server_key(&self) -> Option<Arc<CertifiedKey>> {
+        self.renew_if_expired();
         Some(self.identity.as_ref()?.reload(&*self.disk).0.key.clone())
     }
 
@@ -163,6 +183,14 @@ fn load_identity(
             cert.unwrap_or_default().display()
         ))),
     }
+}
+
+fn parse_roots([(path, file)]: [Content<'_>; 1]) -> Result<Vec<Certificate>, Error> {
+    let (roots, unusable) = pem_file::roots(&file).map_err(|why| Error::content(path, why))?;
+    for error in unusable {
+        tracing::warn!(path = %path.display(), error, "skipped an unusable CA certificate");
+    }
+    Ok(roots)
 }
 
 fn parse_identity(

@@ -97,18 +97,31 @@ pub fn private_key(file: &[u8]) -> Result<Arc<dyn SigningKey>, String> {
     })
 }
 
-/// The certificates of a CA file. As in Go etcd, every block must be one.
-pub fn roots(file: &[u8]) -> Result<Vec<Certificate>, String> {
-    let parse = |block: &Block<'_>| {
-        let root = Certificate::parse(&block.der).map_err(|error| error.to_string())?;
-        root.key().check_size().map_err(|why| format!("tls: {why}: {:?}", root.subject()))?;
-        Ok(root)
-    };
-    let roots = blocks(file)?.iter().map(parse).collect::<Result<Vec<_>, String>>()?;
-    if roots.is_empty() {
-        return Err("tls: failed to find any PEM data in CA input".to_owned());
+/// The certificates of a CA file, and the reason for each one that is unusable.
+///
+/// As in Go etcd, every block must be a certificate. At least one must be usable. One with an
+/// unusable key verifies nothing, but is returned so that a refused handshake can name it.
+pub fn roots(file: &[u8]) -> Result<(Vec<Certificate>, Vec<String>), String> {
+    let (mut roots, mut unusable) = (Vec::new(), Vec::new());
+    for (block, number) in blocks(file)?.iter().zip(1..) {
+        match Certificate::parse(&block.der) {
+            Ok(root) => {
+                let fault = root.key().check_usable().err();
+                unusable.extend(fault.map(|why| format!("tls: {why}: {:?}", root.subject())));
+                roots.push(root);
+            }
+            // Go's parser has become stricter over time, so older members ran with such bundles.
+            Err(error) if block.label == b"CERTIFICATE" && Certificate::is_complete(&block.der) => {
+                unusable.push(format!("{error} in certificate {number}"));
+            }
+            Err(error) => return Err(error.to_string()),
+        }
     }
-    Ok(roots)
+    if roots.iter().all(|root| root.key().check_size().is_err()) {
+        let empty = || "tls: failed to find any PEM data in CA input".to_owned();
+        return Err(unusable.into_iter().next().unwrap_or_else(empty));
+    }
+    Ok((roots, unusable))
 }
 
 /// A CRL file: DER, or any number of PEM blocks.

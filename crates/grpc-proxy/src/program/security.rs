@@ -31,6 +31,8 @@ pub fn upstream(options: &tls::Options) -> Result<Option<Tls>, String> {
 /// The TLS settings for clients; `None` for plain text.
 pub fn listener(options: &Options) -> Result<Option<Arc<tls::Context>>, tls::Error> {
     let mut settings = options.listener_tls.clone();
+    let load =
+        |settings| tls::Context::load(settings, Arc::new(RealDisk), Arc::new(RealClock::new()));
     let files = [&settings.cert_file, &settings.key_file, &settings.trusted_ca_file];
     if files.iter().all(|file| file.is_none()) {
         let Some((directory, years)) = &options.auto_tls else {
@@ -44,6 +46,9 @@ pub fn listener(options: &Options) -> Result<Option<Arc<tls::Context>>, tls::Err
         let hosts = [host.to_owned()];
         let own = tls::self_signed(&RealDisk, &RealClock::new(), directory, &hosts, *years)?;
         (settings.cert_file, settings.key_file) = (own.cert_file, own.key_file);
+        let context = load(settings)?;
+        context.renew_on_expiry(directory.clone(), hosts.into(), *years);
+        return Ok(Some(context));
     }
-    tls::Context::load(settings, Arc::new(RealDisk), Arc::new(RealClock::new())).map(Some)
+    load(settings).map(Some)
 }

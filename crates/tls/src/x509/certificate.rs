@@ -88,6 +88,13 @@ impl Certificate {
         })))
     }
 
+    /// Whether `der` has the three parts of a certificate, whatever they contain.
+    pub(crate) fn is_complete(der: &[u8]) -> bool {
+        Reader(der).sequence().is_some_and(|mut parts| {
+            parts.sequence().and(parts.sequence()).and(parts.bits()).is_some()
+        })
+    }
+
     /// As [`is_valid_for`](Self::is_valid_for), with Go's error text.
     pub(crate) fn check_host(&self, host: &str) -> Result<(), String> {
         if self.is_valid_for(host) {
@@ -116,6 +123,10 @@ impl Certificate {
 
     pub(crate) fn serial(&self) -> &[u8] {
         &self.0.serial
+    }
+
+    pub(crate) fn not_before(&self) -> i64 {
+        self.0.not_before
     }
 
     pub(crate) fn not_after(&self) -> i64 {

@@ -125,14 +125,28 @@ impl<'a> Reader<'a> {
         self.next_is(UTC_TIME) || self.next_is(GENERALIZED_TIME)
     }
 
-    /// A time in UTC, as seconds since 1970.
+    /// A time in UTC or with an offset, as seconds since 1970.
     pub fn time(&mut self) -> Option<i64> {
         let (tag, text) = self.any()?;
-        let (pairs, []) = text.strip_suffix(b"Z")?.as_chunks::<2>() else { return None };
         let number = |&[tens, ones]: &[u8; 2]| {
             (tens.is_ascii_digit() && ones.is_ascii_digit())
                 .then(|| (tens - b'0') * 10 + (ones - b'0'))
         };
+        let (digits, offset_minutes) = match *text {
+            [ref digits @ .., b'Z'] => (digits, 0),
+            [ref digits @ .., sign @ (b'+' | b'-'), h0, h1, m0, m1] => {
+                let (hours @ 0..24, minutes @ 0..60) = (number(&[h0, h1])?, number(&[m0, m1])?)
+                else {
+                    return None;
+                };
+                // Go accepts an offset of zero only as `Z`.
+                let offset =
+                    Some(i64::from(hours) * 60 + i64::from(minutes)).filter(|&it| it > 0)?;
+                (digits, if sign == b'+' { offset } else { -offset })
+            }
+            _ => return None,
+        };
+        let (pairs, []) = digits.as_chunks::<2>() else { return None };
         let mut numbers = pairs.iter().map(number).collect::<Option<Vec<u8>>>()?;
         if tag == UTC_TIME {
             numbers.insert(0, if *numbers.first()? >= 50 { 19 } else { 20 });
@@ -144,7 +158,8 @@ impl<'a> Reader<'a> {
         let [century, year, month, day, hour, minute, second] = numbers.try_into().ok()?;
         let year = i32::from(century) * 100 + i32::from(year);
         let date = Date::from_calendar_date(year, Month::try_from(month).ok()?, day).ok()?;
-        Some(date.with_hms(hour, minute, second).ok()?.assume_utc().unix_timestamp())
+        let local = date.with_hms(hour, minute, second).ok()?;
+        Some(local.assume_utc().unix_timestamp() - offset_minutes * 60)
     }
 
     /// Reads all remaining elements with `read`, which must consume at least one each time.
@@ -210,5 +225,7 @@ mod tests {
         assert_eq!(read(UTC_TIME, "5001010000Z").unwrap(), "1950-01-01T00:00:00Z");
         assert_eq!(read(GENERALIZED_TIME, "99991231235959Z").unwrap(), "9999-12-31T23:59:59Z");
         assert_eq!(read(UTC_TIME, "250230000000Z"), None);
+        assert_eq!(read(UTC_TIME, "250101000000+0130").unwrap(), "2024-12-31T22:30:00Z");
+        assert_eq!(read(UTC_TIME, "2501010000-0800").unwrap(), "2025-01-01T08:00:00Z");
     }
 }

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use super::Malformed;
 use super::constraints::{NameConstraints, is_domain, uri_authority};
 use super::der::{INTEGER, OCTET_STRING, Reader, constructed, primitive};
+use super::policies::Policies;
 
 /// The arc of the standard extensions, 2.5.29.
 const STANDARD: &[u8] = &[0x55, 29];
@@ -42,16 +43,6 @@ pub struct AltNames {
     pub emails: Vec<String>,
     /// The `host[:port]` part of each URI; empty for a URI without one.
     pub uri_hosts: Vec<String>,
-}
-
-/// The four extensions about certificate policies.
-#[derive(Default)]
-pub struct Policies {
-    pub oids: BTreeSet<Vec<u8>>,
-    /// The OIDs on either side of a policy mapping.
-    pub mapped: Vec<Vec<u8>>,
-    pub requires_explicit: bool,
-    pub inhibits_any: bool,
 }
 
 impl AltNames {
@@ -137,10 +128,7 @@ impl Extensions {
             ),
             36 => (self.policies.add_constraints(value), "invalid policy constraints extension"),
             37 => (self.add_purposes(value), "invalid extended key usages"),
-            54 => {
-                self.policies.inhibits_any = true;
-                (value.unsigned(INTEGER).map(drop), "invalid inhibit any policy extension")
-            }
+            54 => (self.policies.add_inhibit_any(value), "invalid inhibit any policy extension"),
             _ => return Ok(false),
         };
         parsed.map(|()| true).ok_or(Malformed(fault))
@@ -164,33 +152,6 @@ impl Extensions {
 
     fn add_purposes(&mut self, mut value: Reader<'_>) -> Option<()> {
         self.purposes = value.sequence()?.all(|list| list.oid().map(<[u8]>::to_vec))?;
-        Some(())
-    }
-}
-
-impl Policies {
-    fn add_oids(&mut self, mut value: Reader<'_>) -> Option<()> {
-        let oids = value.sequence()?.all(|list| list.sequence()?.oid())?;
-        oids.into_iter().all(|oid| self.oids.insert(oid.to_vec())).then_some(())
-    }
-
-    fn add_mappings(&mut self, mut value: Reader<'_>) -> Option<()> {
-        let pairs = value.sequence()?.all(|list| {
-            let mut pair = list.sequence()?;
-            Some([pair.oid()?.to_vec(), pair.oid()?.to_vec()])
-        })?;
-        self.mapped = pairs.into_flattened();
-        Some(())
-    }
-
-    fn add_constraints(&mut self, mut value: Reader<'_>) -> Option<()> {
-        let mut fields = value.sequence()?;
-        self.requires_explicit = fields.next_is(primitive(0));
-        for tag in [primitive(0), primitive(1)] {
-            if fields.next_is(tag) {
-                fields.unsigned(tag)?;
-            }
-        }
         Some(())
     }
 }

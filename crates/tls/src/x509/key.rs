@@ -5,9 +5,9 @@ use std::sync::LazyLock;
 
 use rustls::SignatureScheme;
 use rustls::crypto::{WebPkiSupportedAlgorithms, aws_lc_rs};
-use rustls::pki_types::{SignatureVerificationAlgorithm, alg_id};
+use rustls::pki_types::{AlgorithmIdentifier, SignatureVerificationAlgorithm, alg_id};
 
-use super::der::{INTEGER, OID, Reader, SEQUENCE, is_negative};
+use super::der::{INTEGER, OID, Reader, SEQUENCE, constructed, is_negative};
 
 /// The RSA sizes that aws-lc-rs verifies. Go accepts 1024 bits and more.
 const RSA_BITS: RangeInclusive<usize> = 2048..=8192;
@@ -16,6 +16,8 @@ const RSA_BITS: RangeInclusive<usize> = 2048..=8192;
 const PKCS1: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1];
 /// The arc of ECDSA signature algorithms, 1.2.840.10045.4.
 const ECDSA_SIGNATURE: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 4];
+/// The arc of the SHA-2 hashes, 2.16.840.1.101.3.4.2.
+const SHA2: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2];
 /// 1.2.840.10045.2.1.
 const EC_PUBLIC_KEY: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 2, 1];
 /// The parameters of a P-224 key, which Go parses but TLS does not use.
@@ -90,6 +92,10 @@ impl PublicKey {
             (Some([4]), _) => return Err("insecure algorithm MD5-RSA".to_owned()),
             (Some([5]), _) => return Err("insecure algorithm SHA1-RSA".to_owned()),
             (_, Some([1])) => return Err("insecure algorithm ECDSA-SHA1".to_owned()),
+            (Some([10]), _) => &*canonical_pss(algorithm).ok_or(
+                "unsupported RSA-PSS parameters: the hash must be SHA-256, SHA-384 or SHA-512, \
+                 with the same hash in MGF1 and a salt of its length",
+            )?,
             (Some([11..=13]), _) | (_, Some(_)) => bare,
             _ => algorithm,
         };
@@ -128,6 +134,35 @@ impl PublicKey {
             .verify_signature(&self.bytes, message, signature)
             .map_err(|_| "signature verification failure")
     }
+}
+
+/// The provider's encoding of an RSA-PSS algorithm, which has several (RFC 4055, 2.1 and 3.1).
+/// `None` for parameters that Go does not support either.
+fn canonical_pss(algorithm: &[u8]) -> Option<AlgorithmIdentifier> {
+    let mut algorithm = Reader(algorithm);
+    algorithm.oid()?;
+    let mut fields = algorithm.sequence()?;
+    let mut field = |number| fields.optional(constructed(number));
+    let hash = hash_oid(field(0)?)?;
+    let mut mask = field(1)?.sequence()?;
+    let is_mgf1 = mask.oid()?.strip_prefix(PKCS1) == Some(&[8]);
+    let salt_len = field(2)?.unsigned(INTEGER)?;
+    let has_default_trailer = matches!(field(3)?.0, [] | [INTEGER, 1, 1]);
+    if !is_mgf1 || hash_oid(mask)? != hash || !has_default_trailer || !fields.is_empty() {
+        return None;
+    }
+    match (hash.strip_prefix(SHA2)?, salt_len) {
+        ([1], 32) => Some(alg_id::RSA_PSS_SHA256),
+        ([2], 48) => Some(alg_id::RSA_PSS_SHA384),
+        ([3], 64) => Some(alg_id::RSA_PSS_SHA512),
+        _ => None,
+    }
+}
+
+/// Reads a hash's `AlgorithmIdentifier`, whose parameters are absent or NULL.
+fn hash_oid(mut reader: Reader<'_>) -> Option<&[u8]> {
+    let mut fields = reader.sequence()?;
+    fields.oid().filter(|_| matches!(fields.0, [] | [5, 0]))
 }
 
 fn classify(algorithm: &[u8], key: &[u8]) -> Option<Kind> {

@@ -15,6 +15,7 @@ mod hostname;
 mod key;
 mod name;
 mod path;
+mod policies;
 
 pub use certificate::Certificate;
 pub use crl::RevocationList;

@@ -5,14 +5,13 @@
 
 use super::certificate::{Certificate, Fields};
 use super::der::format_time;
+use super::policies;
 
 /// The most issuer candidates tried for one leaf, as in Go. It also bounds the recursion.
 const SIGNATURE_CHECKS_MAX: usize = 100;
 
 /// 2.5.29.37.0.
 const ANY_PURPOSE: &[u8] = &[0x55, 29, 37, 0];
-/// 2.5.29.32.0.
-const ANY_POLICY: &[u8] = &[0x55, 29, 32, 0];
 
 /// The extended key usage that every certificate of a chain must allow.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -178,29 +177,11 @@ fn check_path(path: &[&Fields], purpose: Purpose) -> Result<(), Invalid> {
             })?;
         }
     }
-    match path.split_last() {
-        Some((_root, issued)) if !are_policies_valid(issued) => {
-            Err(rule("no valid chains built: invalid or unsupported certificate policies"))
-        }
-        _ => Ok(()),
+    let [leaf, intermediates @ .., _root] = path else { return Ok(()) };
+    let downwards = intermediates.iter().rev();
+    let downwards = downwards.map(|ca| (&ca.extensions.policies, ca.subject.raw == ca.issuer.raw));
+    if !policies::are_valid(downwards, &leaf.extensions.policies) {
+        return Err(rule("no valid chains built: invalid certificate policies"));
     }
-}
-
-/// A subset of RFC 5280's policy processing. Policies matter only if a certificate requires an
-/// explicit one; then one policy must run through the whole path without mappings.
-fn are_policies_valid(issued: &[&Fields]) -> bool {
-    let all = || issued.iter().map(|certificate| &certificate.extensions.policies);
-    if all().any(|policies| policies.mapped.iter().any(|oid| oid == ANY_POLICY)) {
-        return false;
-    }
-    if !all().any(|policies| policies.requires_explicit) {
-        return true;
-    }
-    let allows_any = !all().any(|policies| policies.inhibits_any);
-    let runs_through = |oid: &Vec<u8>| {
-        (allows_any || oid != ANY_POLICY)
-            && all().all(|it| it.oids.contains(oid) || (allows_any && it.oids.contains(ANY_POLICY)))
-    };
-    all().all(|policies| policies.mapped.is_empty())
-        && all().take(1).flat_map(|leaf| &leaf.oids).any(runs_through)
+    Ok(())
 }

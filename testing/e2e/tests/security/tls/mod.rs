@@ -3,6 +3,8 @@
 //! Certificates come from `harness::pki`, from the `openssl` program, and from a DER writer that
 //! can build faulty ones.
 
+mod auto_renewal;
+mod bundles;
 mod chains;
 mod files;
 mod limits;

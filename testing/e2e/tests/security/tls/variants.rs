@@ -5,7 +5,7 @@ use harness::pki::KeyType;
 
 use super::support::forge::{
     ALT_NAMES, ANY_PURPOSE, BASIC_CONSTRAINTS, Chain, KEY_USAGE, NAME_CONSTRAINTS, PURPOSES,
-    SERVER_AUTH, Spec, Trusted, oid, sequence, tlv,
+    SERVER_AUTH, Spec, Trusted, oid, pkcs1_oid, sequence, tlv,
 };
 use super::support::raw::RawClient;
 use super::support::{Pki, VERSIONS, acceptor};
@@ -13,6 +13,9 @@ use Verdict::{Accepted, Refused, Stricter};
 
 const PAST: (i64, i64) = (-9, -2);
 const UNKNOWN: &[u8] = &[42, 7];
+const OTHER: &[u8] = &[42, 9];
+const ANY_POLICY: &[u8] = &[0x55, 29, 32, 0];
+const NULL: &[u8] = &[5, 0];
 const TEN_NET: &[u8] = &[10, 0, 0, 0, 255, 0, 0, 0];
 
 const EMAIL: u8 = 0x81;
@@ -72,6 +75,14 @@ variants! {
     ed25519_issuer_is_accepted: Accepted, |c| c.issuer().key = KeyType::Ed25519;
     rsa_leaf_is_accepted: Accepted, |c| c.leaf().key = KeyType::Rsa2048;
     rsa_issuer_is_accepted: Accepted, |c| c.issuer().key = KeyType::Rsa2048;
+    pss_without_null_parameters_is_accepted: Accepted, |c| pss(c, [(1, &[]), (1, &[])], 32, None);
+    pss_with_one_null_parameter_is_accepted: Accepted, |c| pss(c, [(1, NULL), (1, &[])], 32, None);
+    pss_with_a_stated_trailer_is_accepted: Accepted, |c| pss(c, [(1, NULL); 2], 32, Some(1));
+    pss_with_another_trailer_is_refused: Refused("RSA-PSS"), |c| pss(c, [(1, NULL); 2], 32, Some(2));
+    pss_with_another_salt_is_refused: Refused("RSA-PSS"), |c| pss(c, [(1, NULL); 2], 20, None);
+    pss_with_two_hashes_is_refused: Refused("RSA-PSS"), |c| pss(c, [(1, NULL), (2, NULL)], 32, None);
+    time_with_an_offset_is_accepted: Accepted, |c| c.leaf().time_zone = "+0130";
+    time_with_a_zero_offset_is_refused: Refused("validity"), |c| unparsable(c).time_zone = "+0000";
     serial_number_zero_is_accepted: Accepted,
         |c| { c.root().serial = vec![0]; c.leaf().serial = vec![0]; };
     negative_serial_number_is_accepted: Accepted, |c| unparsable(c).serial = vec![0x80, 1];
@@ -198,7 +209,23 @@ variants! {
     required_policy_is_accepted_if_present: Accepted,
         |c| { require_policy(c); set_policy(c.leaf(), UNKNOWN); };
     required_policy_is_enforced: Stricter("policies"),
-        |c| { require_policy(c); set_policy(c.leaf(), &[42, 9]); };
+        |c| { require_policy(c); set_policy(c.leaf(), OTHER); };
+    policy_required_far_below_the_leaf_is_not_needed: Accepted, |c| require_after(c.issuer(), 5);
+    policy_required_just_below_the_leaf_is_not_needed: Accepted, |c| require_after(c.issuer(), 2);
+    policy_required_at_the_leaf_is_needed: Stricter("policies"), |c| require_after(c.issuer(), 1);
+    policy_required_by_the_leaf_is_needed: Stricter("policies"), |c| require_after(c.leaf(), 0);
+    intermediates_count_towards_a_required_policy: Stricter("policies"),
+        |c| { require_after(c.root(), 2); c.add_root(); };
+    any_policy_in_the_leaf_is_accepted_until_inhibited: Accepted, |c| inhibit_any_after(c, 1);
+    inhibited_any_policy_is_refused: Stricter("policies"), |c| inhibit_any_after(c, 0);
+    mapped_policy_is_accepted: Accepted, |c| map_policy(c, OTHER);
+    policy_that_was_mapped_away_is_refused: Stricter("policies"), |c| map_policy(c, UNKNOWN);
+    inhibited_policy_mapping_is_refused: Stricter("policies"), |c| {
+        map_policy(c, OTHER);
+        set_policy(c.root(), UNKNOWN);
+        c.root().set(&[0x55, 29, 36], true, sequence(&[tlv(0x81, &[0])]));
+        c.add_root();
+    };
     certificate_message_above_64_kib_is_refused: Stricter("64 KiB"),
         |c| c.leaf().set(&[42, 8], false, vec![0; 70 << 10]);
 }
@@ -245,5 +272,37 @@ fn set_policy(certificate: &mut Spec, policy: &[u8]) {
 
 fn require_policy(chain: &mut Chain) {
     set_policy(chain.issuer(), UNKNOWN);
-    chain.issuer().set(&[0x55, 29, 36], true, sequence(&[tlv(0x80, &[0])]));
+    require_after(chain.issuer(), 0);
+}
+
+fn require_after(certificate: &mut Spec, skipped: u8) {
+    certificate.set(&[0x55, 29, 36], true, sequence(&[tlv(0x80, &[skipped])]));
+}
+
+fn inhibit_any_after(chain: &mut Chain, skipped: u8) {
+    require_policy(chain);
+    chain.issuer().set(&[0x55, 29, 54], true, tlv(2, &[skipped]));
+    set_policy(chain.leaf(), ANY_POLICY);
+}
+
+/// The issuer requires its policy, and maps it to [`OTHER`].
+fn map_policy(chain: &mut Chain, leaf_policy: &[u8]) {
+    require_policy(chain);
+    chain.issuer().set(&[0x55, 29, 33], true, sequence(&[sequence(&[oid(UNKNOWN), oid(OTHER)])]));
+    set_policy(chain.leaf(), leaf_policy);
+}
+
+/// The issuer signs with PSS. `hashes` are those of the message and of MGF1, each as the last arc
+/// of its OID and its parameters.
+fn pss(chain: &mut Chain, hashes: [(u8, &[u8]); 2], salt_len: u8, trailer: Option<u8>) {
+    let [hash, mask_hash] = hashes.map(|(number, parameters)| {
+        sequence(&[oid(&[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2, number]), parameters.to_vec()])
+    });
+    chain.issuer().key = KeyType::Rsa2048;
+    chain.issuer().pss_parameters = Some(sequence(&[
+        tlv(0xa0, &hash),
+        tlv(0xa1, &sequence(&[pkcs1_oid(8), mask_hash])),
+        tlv(0xa2, &tlv(2, &[salt_len])),
+        trailer.map(|trailer| tlv(0xa3, &tlv(2, &[trailer]))).unwrap_or_default(),
+    ]));
 }

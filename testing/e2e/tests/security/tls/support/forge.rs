@@ -2,6 +2,8 @@
 
 use std::sync::LazyLock;
 
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{RSA_PSS_SHA256, RsaKeyPair};
 use harness::pki::{KeyType, encode_pem, generate};
 use rcgen::{KeyPair, PublicKeyData, SigningKey};
 use time::{Duration, OffsetDateTime};
@@ -35,6 +37,10 @@ pub fn oid(bytes: &[u8]) -> Vec<u8> {
     tlv(6, bytes)
 }
 
+pub fn pkcs1_oid(number: u8) -> Vec<u8> {
+    oid(&[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, number])
+}
+
 /// One certificate.
 #[derive(Clone)]
 pub struct Spec {
@@ -43,7 +49,11 @@ pub struct Spec {
     /// The tag and content of the common name.
     pub name: (u8, Vec<u8>),
     pub valid_days: (i64, i64),
+    /// `Z`, or an offset such as `+0100`.
+    pub time_zone: &'static str,
     pub key: KeyType,
+    /// If set, an RSA key signs with PSS and SHA-256, and states these parameters.
+    pub pss_parameters: Option<Vec<u8>>,
     /// OID, criticality and value.
     pub extensions: Vec<(Vec<u8>, bool, Vec<u8>)>,
     pub is_signed_by_stranger: bool,
@@ -58,7 +68,9 @@ impl Spec {
             serial: vec![7],
             name: (12, name.into_bytes()),
             valid_days: (-2, 2),
+            time_zone: "Z",
             key: KeyType::P256,
+            pss_parameters: None,
             extensions: Vec::new(),
             is_signed_by_stranger: false,
             has_other_issuer_name: false,
@@ -96,7 +108,11 @@ impl Spec {
     }
 
     fn encode(&self, key: &KeyPair, issuer: &Self, issuer_key: &KeyPair) -> Vec<u8> {
-        let algorithm = signature_algorithm(issuer.key);
+        let pss = issuer.pss_parameters.as_ref().filter(|_| issuer.key == KeyType::Rsa2048);
+        let algorithm = match pss {
+            Some(parameters) => sequence(&[pkcs1_oid(10), parameters.clone()]),
+            None => signature_algorithm(issuer.key),
+        };
         let extensions = self.extensions.iter().map(|(id, is_critical, value)| {
             let flag = if *is_critical { tlv(1, &[0xff]) } else { Vec::new() };
             sequence(&[oid(id), flag, tlv(4, value)])
@@ -108,13 +124,14 @@ impl Spec {
             tlv(2, &self.serial),
             algorithm.clone(),
             if self.has_other_issuer_name { other.subject() } else { issuer.subject() },
-            sequence(&[time(self.valid_days.0), time(self.valid_days.1)]),
+            sequence(&[self.valid_days.0, self.valid_days.1].map(|it| time(it, self.time_zone))),
             self.subject(),
             key.subject_public_key_info(),
             if self.version < 3 || self.extensions.is_empty() { Vec::new() } else { extensions },
         ]);
         let signature = match self.is_signed_by_stranger {
             true => new_key(issuer.key, STRANGER).sign(&signed),
+            false if pss.is_some() => Ok(sign_pss(issuer_key, &signed)),
             false => issuer_key.sign(&signed),
         };
         let outer =
@@ -251,13 +268,18 @@ fn signature_algorithm(key: KeyType) -> Vec<u8> {
         KeyType::P384 => ecdsa(3),
         KeyType::P521 => ecdsa(4),
         KeyType::Ed25519 => sequence(&[oid(&[0x2b, 101, 112])]),
-        KeyType::Rsa2048 => {
-            sequence(&[oid(&[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 11]), tlv(5, &[])])
-        }
+        KeyType::Rsa2048 => sequence(&[pkcs1_oid(11), tlv(5, &[])]),
     }
 }
 
-fn time(days: i64) -> Vec<u8> {
+fn sign_pss(key: &KeyPair, message: &[u8]) -> Vec<u8> {
+    let key = RsaKeyPair::from_pkcs8(key.serialized_der()).unwrap();
+    let mut signature = vec![0; key.public_modulus_len()];
+    key.sign(&RSA_PSS_SHA256, &SystemRandom::new(), message, &mut signature).unwrap();
+    signature
+}
+
+fn time(days: i64, zone: &str) -> Vec<u8> {
     let date = (OffsetDateTime::now_utc() + Duration::days(days)).date();
-    tlv(0x18, format!("{}120000Z", date.to_string().replace('-', "")).as_bytes())
+    tlv(0x18, format!("{}120000{zone}", date.to_string().replace('-', "")).as_bytes())
 }
