@@ -17,6 +17,7 @@ pub const ANONYMOUS: &Caller = &Caller {
     common_name: None,
     connection: None,
     source: None,
+    stream_login: None,
 };
 
 /// The members behind the proxy.

@@ -297,7 +297,20 @@ impl hyper::service::Service<Request<RequestBody>> for Router {
 
     fn call(&self, request: Request<RequestBody>) -> Self::Future {
         let (head, body) = request.into_parts();
-        let (call, router) = (self.route(&head, body), self.clone());
+        // All of the v2 API waits. Even whether it is served depends on the member's state.
+        let is_v2 = self.handlers.v2.is_some() && head.uri.path().starts_with("/v2/");
+        if is_v2 && self.handlers.api.is_starting() {
+            let router = self.clone();
+            return Box::pin(async move {
+                match router.handlers.api.wait_until_ready().await {
+                    Ok(()) => router.call(Request::from_parts(head, body)).await,
+                    Err(_) => Ok(empty_response(StatusCode::SERVICE_UNAVAILABLE)),
+                }
+            });
+        }
+        let (call, mut router) = (self.route(&head, body), self.clone());
+        // Every route takes the certificate's user from here, never from the connection.
+        router.remote = self.remote.for_request(head.headers.keys().map(http::HeaderName::as_str));
         Box::pin(async { Ok(router.serve_http(head, call).await) })
     }
 }

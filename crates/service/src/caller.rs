@@ -1,7 +1,7 @@
 //! The caller of a request, as the transport identified it.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 /// Identifies a client connection. Its address does not: the clients of a unix socket share one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -37,6 +37,15 @@ impl Remote {
         Self { common_name: Some(common_name.into()), ..self }
     }
 
+    /// The sender of an HTTP request with these header names. If a proxy forwarded the request, the
+    /// certificate is the proxy's and names no user.
+    #[must_use]
+    pub fn for_request<'a>(&self, mut headers: impl Iterator<Item = &'a str>) -> Self {
+        let is_direct = |_: &Arc<str>| !headers.any(|name| is_proxy_header(name.as_bytes()));
+        let common_name = self.common_name.clone().filter(is_direct);
+        Self { address: Arc::clone(&self.address), common_name }
+    }
+
     /// The address, as logs show it.
     #[must_use]
     pub fn as_str(&self) -> &str {
@@ -48,6 +57,26 @@ impl Remote {
     pub const fn common_name(&self) -> Option<&Arc<str>> {
         self.common_name.as_ref()
     }
+}
+
+/// Whether a header, named in lower case, shows that a proxy forwarded the request. Its value is
+/// never used, so a client that forges one only gives up its own certificate's user.
+///
+/// Go's JSON gateway, which dials with the server's certificate, adds `grpcgateway-accept`
+/// (CVE-2018-16886).
+#[must_use]
+pub fn is_proxy_header(name: &[u8]) -> bool {
+    matches!(name, b"forwarded" | b"via" | b"x-real-ip" | b"grpcgateway-accept")
+        || name.starts_with(b"x-forwarded-")
+}
+
+/// The user that a stream's token proved while it was valid.
+#[derive(PartialEq, Eq)]
+pub struct StreamLogin {
+    /// The user's name.
+    pub user: String,
+    /// The user's password hash at that time. The login holds while the hash is the same.
+    pub password_hash: Vec<u8>,
 }
 
 /// The credentials and metadata that accompany a request message.
@@ -65,6 +94,17 @@ pub struct Caller {
     pub connection: Option<ConnectionId>,
     /// Where the transport counts the caller's requests. The API adds what only it knows.
     pub source: Option<Arc<activity::Source>>,
+    /// Shared by the requests of one stream, and filled by the API; `None` outside a stream.
+    pub stream_login: Option<Arc<OnceLock<StreamLogin>>>,
+}
+
+impl Caller {
+    /// The caller for all requests of one stream or waiting call, which cannot replace its token.
+    #[must_use]
+    pub fn for_stream(&self) -> Self {
+        let login = || self.stream_login.clone().unwrap_or_default();
+        Self { stream_login: self.token.is_some().then(login), ..self.clone() }
+    }
 }
 
 impl std::fmt::Debug for Caller {
@@ -76,6 +116,6 @@ impl std::fmt::Debug for Caller {
             .field("common_name", &self.common_name)
             .field("connection", &self.connection)
             .field("source", &self.source)
-            .finish()
+            .finish_non_exhaustive()
     }
 }

@@ -20,9 +20,9 @@ pub mod stream;
 pub mod table;
 
 pub use crate::service::{Service, WatchStream};
-pub use caller::{Caller, ConnectionId, Remote};
+pub use caller::{Caller, ConnectionId, Remote, StreamLogin, is_proxy_header};
 pub use chunked::{ChunkedRange, RangeReply};
-pub use health::{Health, Read, Versions};
+pub use health::{Health, Read, Versions, not_ready};
 pub use method::{Kind, Method, Retry, Rule};
 pub use proto::error::Status as Error;
 pub use proto::inspection::{Child, Children, KeyHistory, KeyRevision, Sample, User};

@@ -97,7 +97,7 @@ impl Proxy {
             count_drop("zero_endpoints");
             return failure(StatusCode::SERVICE_UNAVAILABLE, "zero endpoints currently available");
         }
-        for endpoint in &endpoints {
+        for endpoint in endpoints.iter().filter(|endpoint| !endpoint.member.is_hung()) {
             let request = match request_for(endpoint, head, body) {
                 Ok(request) => request,
                 Err(error) => return failure(StatusCode::BAD_REQUEST, &error.to_string()),
@@ -114,9 +114,14 @@ impl Proxy {
                 }
                 Err(error) => {
                     count_drop("failed_sending_request");
+                    // A hung member may still execute the request when it resumes.
+                    let is_pending = endpoint.member.is_hung() && !error.is_connect();
                     let error = root_cause(&error);
                     tracing::info!(url = %endpoint.url, error, "failed to direct request");
                     endpoint.mark_failed();
+                    if is_pending && !head.method.is_safe() {
+                        return failure(StatusCode::BAD_GATEWAY, &error);
+                    }
                 }
             }
         }
@@ -147,7 +152,8 @@ fn rewrite_headers(head: &mut Parts, client: Option<IpAddr>) {
     if let Some(host) = head.uri.authority().and_then(|host| host.as_str().parse().ok()) {
         headers.insert(HOST, host);
     }
-    let Some(client) = client.map(|client| client.to_string()) else { return };
+    // Without this header, a member would take the proxy's certificate for the client's.
+    let client = client.map_or_else(|| "unknown".to_owned(), |client| client.to_string());
     let earlier = headers.get_all(FORWARDED_FOR).iter().map(HeaderValue::as_bytes);
     let chain = earlier.chain([client.as_bytes()]).collect::<Vec<_>>().join(&b", "[..]);
     if let Ok(chain) = HeaderValue::from_bytes(&chain) {

@@ -30,9 +30,8 @@ enum Parsed {
     Authorization(Arc<str>),
     /// Whether the client requires a leader.
     HasLeader(bool),
-    /// Go's JSON gateway adds this key. That gateway dials with the server's certificate, so the
-    /// common name is not its client's (CVE-2018-16886).
-    GatewayAccept,
+    /// A proxy forwarded the call, so the certificate is not the client's.
+    Forwarded,
     ClientVersion(Arc<str>),
     /// A value for which a gRPC call is refused.
     Invalid(Box<Status>),
@@ -60,7 +59,9 @@ fn parse(name: &[u8], value: &[u8]) -> Result<Parsed, Status> {
         b"token" => Parsed::Token(token()),
         b"authorization" => Parsed::Authorization(token()),
         b"hasleader" => Parsed::HasLeader(value == b"true"),
-        b"grpcgateway-accept" => Parsed::GatewayAccept,
+        // Envoy adds this even as a client's sidecar, which holds that client's own certificate.
+        b"x-forwarded-proto" => Parsed::Other,
+        _ if service::is_proxy_header(name) => Parsed::Forwarded,
         b"client-api-version" => Parsed::ClientVersion(
             str::from_utf8(value).map_err(|_| EtcdError::InvalidClientApiVersion)?.into(),
         ),
@@ -79,7 +80,7 @@ pub(crate) struct CallHead<'a> {
     pub(crate) method: Option<Method>,
     pub(crate) timeout: Option<Duration>,
     pub(crate) client_version: Option<&'a Arc<str>>,
-    pub(crate) is_from_gateway: bool,
+    pub(crate) is_forwarded: bool,
     /// The status for the first invalid value.
     pub(crate) refusal: Option<&'a Status>,
     is_grpc: Option<bool>,
@@ -102,7 +103,7 @@ impl<'a> CallHead<'a> {
                 Parsed::Token(token) => _ = head.token.get_or_insert(token),
                 Parsed::Authorization(token) => _ = head.authorization.get_or_insert(token),
                 Parsed::HasLeader(value) => _ = head.requires_leader.get_or_insert(*value),
-                Parsed::GatewayAccept => head.is_from_gateway = true,
+                Parsed::Forwarded => head.is_forwarded = true,
                 Parsed::ClientVersion(version) => _ = head.client_version.get_or_insert(version),
                 Parsed::Invalid(refusal) => _ = head.refusal.get_or_insert(refusal),
                 Parsed::Other => {}
