@@ -142,6 +142,12 @@ impl View {
         self.state.user(user).is_some_and(|account| has_role(&account.user, role))
     }
 
+    /// A user's salted password hash, which is empty without a password; `None` for an unknown user.
+    #[must_use]
+    pub fn password_hash(&self, user: &str) -> Option<&[u8]> {
+        self.state.user(user).map(|account| &account.user.password[..])
+    }
+
     /// Prepares the password check of a login. The check is slow, so the caller runs it on another
     /// thread. It takes as long for a user that does not exist, provided that passwords are hashed
     /// with `cost`.

@@ -42,6 +42,8 @@ struct Call {
     /// Taken by the handler.
     input: Option<Input>,
     response: MessageDescriptor,
+    /// See [`Method::is_endless`].
+    is_endless: bool,
     deadline: Option<Instant>,
     metrics: Arc<dyn CallMetrics>,
 }
@@ -62,6 +64,7 @@ pub(crate) async fn run(
         caller: metadata.caller,
         input: Some(Input::new(chunks, transport, method.input(), gateway.message_bytes_max)),
         response: method.output(),
+        is_endless: route.method.is_endless(),
         deadline,
         metrics,
     };
@@ -90,10 +93,9 @@ impl Call {
             AnyRequest::Unary(request) => {
                 let response = request.call(&*self.service, &self.caller).await?;
                 let encoded = encode(&response);
-                let body = render(&self.response, &encoded, "", "")?;
                 self.metrics.sent(response.as_any(), encoded.len());
                 self.metrics.finish(Code::Ok);
-                Ok(Output::Unary(body))
+                render(&self.response, &encoded, "", "").map(Output::Unary)
             }
             AnyRequest::ServerStream(request) => {
                 if !method.rule().allows_learner() {
@@ -126,6 +128,7 @@ impl Call {
 
     /// The stream finishes once the last request has its response.
     fn keep_alive(&mut self) -> Result<Output, Error> {
+        self.caller = self.caller.for_stream();
         self.service.check_stream(&self.caller)?;
         let requests = self.take_input().into_stream(Arc::clone(&self.metrics));
         let (service, caller) = (Arc::clone(&self.service), self.caller.clone());
@@ -154,11 +157,11 @@ impl Call {
         failure: impl Future<Output = Error> + Send + 'static,
     ) -> Output {
         let (service, caller) = (Arc::clone(&self.service), self.caller.clone());
-        let deadline = self.deadline;
+        let (deadline, is_endless) = (self.deadline, self.is_endless);
         let mut abort = async move {
             tokio::select! {
                 biased;
-                error = service.stream_aborted(&caller) => error,
+                error = service.stream_aborted(&caller), if is_endless => error,
                 error = expired(deadline) => error,
                 error = failure => error,
             }

@@ -69,14 +69,14 @@ pub trait Service: Send + Sync + 'static {
     fn watch<'a>(&'a self, caller: &'a Caller) -> Boxed<'a, Result<WatchStream, Error>>;
 
     /// Checks that this member can serve a new stream: it is not a learner, and it has a leader if
-    /// the caller requires one.
+    /// the caller requires one. A caller made by [`Caller::for_stream`] may be logged in here.
     ///
     /// # Errors
     /// `etcdserver: no leader`, `etcdserver: rpc not supported for learner`.
     fn check_stream(&self, caller: &Caller) -> Result<(), Error>;
 
-    /// Resolves when this caller's streams must be aborted: the server stops, or the caller
-    /// requires a leader and there has been none for three election timeouts.
+    /// Resolves when this caller's endless streams must be aborted: the server stops, or the
+    /// caller requires a leader and there has been none for three election timeouts.
     fn stream_aborted<'a>(&'a self, caller: &'a Caller) -> Boxed<'a, Error>;
 
     /// The member's state, for the health endpoints.

@@ -11,7 +11,7 @@ use ::auth::Identity;
 use apply::View;
 use proto::error::Error as EtcdError;
 
-use crate::server::Server;
+use crate::server::{Server, stream_login};
 use service::{Caller, Error, Rule};
 
 /// A caller that has met the RPC's rule.
@@ -35,6 +35,7 @@ impl Principal {
 impl Server {
     /// Checks the caller against a rule.
     pub(crate) async fn authorize(&self, caller: &Caller, rule: Rule) -> Result<Principal, Error> {
+        self.check_auth_recovered()?;
         self.check_member(caller, rule)?;
         let identity = self.identify(caller, rule).await?;
         let auth = &self.node.view().auth;
@@ -71,7 +72,7 @@ impl Server {
             // Boxed, because most calls have no token and would otherwise carry the lookup's state
             // in their future.
             (Some(token), _) if self.node.view().auth.is_enabled() => {
-                Box::pin(self.node.tokens().identify(token)).await?
+                Box::pin(self.token_user(caller, token)).await?
             }
             (None, Some(_)) => certificate_user(&self.node.view(), caller),
             _ => return Ok(Identity::default()),
@@ -82,6 +83,24 @@ impl Server {
         Ok(identity)
     }
 
+    /// The user of the caller's stream or, until that is logged in, of its token.
+    async fn token_user(&self, caller: &Caller, token: &str) -> Result<Identity, ::auth::Error> {
+        let tokens = self.node.tokens();
+        if caller.stream_login.is_none() {
+            return tokens.identify(token).await;
+        }
+        if let Some(identity) = self.stream_identity(&self.node.view(), caller)? {
+            if !tokens.has_signed_tokens() {
+                // A simple token lives while it is used, and the client's other calls need it.
+                let _ = tokens.identify_again(&self.node.view(), token);
+            }
+            return Ok(identity);
+        }
+        let identity = tokens.identify(token).await?;
+        stream_login::record(&self.node.view(), caller, &identity);
+        Ok(identity)
+    }
+
     /// The principal's identity in `view`. Users and roles may have changed since it was
     /// authorized.
     pub(crate) fn identity_in(
@@ -89,6 +108,10 @@ impl Server {
         view: &View,
         principal: &Principal,
     ) -> Result<Identity, Error> {
+        let of_stream = self.stream_identity(view, &principal.caller).map_err(EtcdError::from)?;
+        if let Some(identity) = of_stream {
+            return Ok(identity);
+        }
         match principal.caller.token.as_deref() {
             Some(_) if !view.auth.is_enabled() => Ok(Identity::default()),
             Some(_) if self.has_verified_jwt(principal) => Ok(principal.identity.clone()),

@@ -18,6 +18,8 @@ mod quota;
 mod read;
 mod recipes;
 mod snapshot;
+mod starting;
+mod stream_login;
 mod watch;
 
 pub use self::inspect::Deployment;
@@ -64,10 +66,14 @@ pub struct Server {
     connection_responses: Arc<ConnectionLimit>,
     /// The bytes that large range responses may still hold in memory.
     response_budget: Arc<tokio::sync::Semaphore>,
+    /// Set once the member serves all calls.
+    ready: Arc<tokio::sync::SetOnce<()>>,
     /// Turns true when a graceful shutdown begins.
     is_draining: tokio::sync::watch::Sender<bool>,
     /// Absent for a member without listeners.
     deployment: Option<Arc<dyn Deployment>>,
+    /// One permit, so that a file system that hangs holds only one thread.
+    self_checks: Arc<tokio::sync::Semaphore>,
 }
 
 impl Server {
@@ -100,8 +106,10 @@ impl Server {
             connection_reads: Arc::new(ConnectionLimit::new(read::CONNECTION_READS_MAX)),
             connection_responses: Arc::new(ConnectionLimit::new(read::CONNECTION_RESPONSES_MAX)),
             response_budget,
+            ready: Arc::new(tokio::sync::SetOnce::new_with(Some(()))),
             is_draining,
             deployment: None,
+            self_checks: Arc::new(tokio::sync::Semaphore::new(1)),
         }
     }
 
@@ -117,8 +125,7 @@ impl Server {
         Self { deployment: Some(Arc::new(deployment)), ..self }
     }
 
-    /// Begins a graceful shutdown: aborts streams and lock waits, which would never finish by
-    /// themselves. Other calls continue.
+    /// Begins a graceful shutdown: aborts endless streams and lock waits. Other calls continue.
     pub fn drain(&self) {
         self.is_draining.send_replace(true);
     }
@@ -144,7 +151,7 @@ macro_rules! serve {
                 -> Boxed<'a, Result<$reply, Error>>
             {
                 Box::pin(async move {
-                    let principal = self.authorize(caller, Method::$method.rule()).await?;
+                    let principal = self.admit(caller, Method::$method).await?;
                     $handler(self, &principal, request).await
                 })
             }
@@ -161,7 +168,7 @@ impl Service for Server {
         request: pb::RangeRequest,
     ) -> Boxed<'a, Result<RangeReply, Error>> {
         Box::pin(async move {
-            let principal = self.authorize(caller, Method::Range.rule()).await?;
+            let principal = self.admit(caller, Method::Range).await?;
             kv::range_chunked(self, &principal, request).await
         })
     }
@@ -172,7 +179,7 @@ impl Service for Server {
         request: pb::LeaseKeepAliveRequest,
     ) -> Boxed<'a, Result<pb::LeaseKeepAliveResponse, Error>> {
         Box::pin(async move {
-            let principal = self.authorize(caller, Method::LeaseKeepAlive.rule()).await?;
+            let principal = self.admit(caller, Method::LeaseKeepAlive).await?;
             lease::keep_alive(self, &principal, request).await
         })
     }
@@ -183,7 +190,7 @@ impl Service for Server {
         requests: Vec<pb::LeaseKeepAliveRequest>,
     ) -> Boxed<'a, Vec<Result<pb::LeaseKeepAliveResponse, Error>>> {
         Box::pin(async move {
-            match self.authorize(caller, Method::LeaseKeepAlive.rule()).await {
+            match self.admit(caller, Method::LeaseKeepAlive).await {
                 Ok(principal) => lease::keep_alives(self, &principal, requests).await,
                 Err(error) => vec![Err(error)],
             }
@@ -191,10 +198,18 @@ impl Service for Server {
     }
 
     fn watch<'a>(&'a self, caller: &'a Caller) -> Boxed<'a, Result<WatchStream, Error>> {
-        Box::pin(async move { watch::open(self, caller) })
+        Box::pin(async move {
+            self.wait_until_ready().await?;
+            watch::open(self, caller)
+        })
     }
 
     fn check_stream(&self, caller: &Caller) -> Result<(), Error> {
+        if self.is_starting() {
+            // The call waits until the member is ready, and is checked then.
+            return Ok(());
+        }
+        self.log_stream_in(caller);
         self.check_member(caller, Rule::Stream)
     }
 

@@ -31,6 +31,8 @@ pub(crate) fn open(
     caller: &Caller,
 ) -> Result<(Requests<WatchRequest>, Replies<WatchResponse>), Error> {
     server.check_member(caller, Method::Watch.rule())?;
+    let caller = caller.for_stream();
+    server.log_stream_in(&caller);
     let (hub, responses) = server.node.open_watch();
     responses.set_source(caller.source.clone());
     let session = Arc::new(Session {
@@ -38,7 +40,7 @@ pub(crate) fn open(
         creates: Semaphore::new(CREATES_MAX),
         closed: Semaphore::new(0),
     });
-    let reader = Reader { session: Arc::clone(&session), caller: caller.clone(), hub };
+    let reader = Reader { session: Arc::clone(&session), caller, hub };
     Ok((Requests::new(reader), Replies::new(Responder { session, responses: Some(responses) })))
 }
 
@@ -145,7 +147,9 @@ impl Reader {
         let permitted = async {
             let server = &self.session.server;
             let identity = server.identity(&self.caller).await?;
-            server.node.view().auth.access(&identity).read(range)
+            let view = server.node.view();
+            let identity = server.stream_identity(&view, &self.caller)?.unwrap_or(identity);
+            view.auth.access(&identity).read(range)
         };
         permitted.await.map_err(|refusal| match refusal {
             auth::Error::InvalidAuthToken => EtcdError::InvalidAuthToken,

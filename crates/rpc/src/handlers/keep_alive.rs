@@ -11,6 +11,7 @@ use std::task::{Context, Poll, ready};
 
 use proto::error::Status;
 use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
+use service::Caller;
 use service::stream::Boxed;
 
 use super::channel::Channel;
@@ -21,12 +22,14 @@ use crate::scope::Scope;
 const BATCH_MAX: usize = 1024;
 
 pub(super) async fn open(scope: Arc<Scope>) -> Result<Reply, Status> {
-    scope.service().check_stream(&scope.caller)?;
-    Ok(Reply::stream(Arc::clone(&scope), KeepAlives { scope, batch: None, end: None }))
+    let caller = Arc::new(scope.caller.for_stream());
+    scope.service().check_stream(&caller)?;
+    Ok(Reply::stream(Arc::clone(&scope), KeepAlives { scope, caller, batch: None, end: None }))
 }
 
 struct KeepAlives {
     scope: Arc<Scope>,
+    caller: Arc<Caller>,
     batch: Option<Boxed<'static, Vec<Result<LeaseKeepAliveResponse, Status>>>>,
     /// How the request stream has ended, which is the call's status after the last batch.
     end: Option<Result<(), Status>>,
@@ -67,9 +70,9 @@ impl Responses for KeepAlives {
             if requests.is_empty() {
                 return self.end.take().map_or(Poll::Pending, Poll::Ready);
             }
-            let scope = Arc::clone(&self.scope);
+            let (scope, caller) = (Arc::clone(&self.scope), Arc::clone(&self.caller));
             self.batch = Some(Box::pin(async move {
-                scope.service().lease_keep_alives(&scope.caller, requests).await
+                scope.service().lease_keep_alives(&caller, requests).await
             }));
         }
     }

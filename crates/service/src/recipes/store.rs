@@ -14,6 +14,8 @@ use crate::{Caller, Error, Replies, Requests, Service};
 
 /// The TTL, in seconds, of the lease granted to a session that has none (`defaultSessionTTL`).
 const SESSION_TTL: i64 = 60;
+/// How often a range is repeated after a change of the auth revision.
+const RANGE_RETRIES: usize = 3;
 
 /// Sends requests to a service on behalf of one caller.
 #[derive(Clone)]
@@ -24,7 +26,7 @@ pub(super) struct CallerStore<S> {
 
 impl<S: Service + Clone> CallerStore<S> {
     pub(super) fn new(service: &S, caller: &Caller) -> Self {
-        Self { service: service.clone(), caller: caller.clone() }
+        Self { service: service.clone(), caller: caller.for_stream() }
     }
 
     /// Returns the session's lease: `lease`, or a new one if that is 0.
@@ -43,6 +45,13 @@ impl<S: Service> Store for CallerStore<S> {
     type Watch = (Requests<WatchRequest>, Replies<raw::WatchResponse>);
 
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Error> {
+        // A read fails if any user or role changes while it runs, which must not end a long wait.
+        for _ in 0..RANGE_RETRIES {
+            match self.service.range(&self.caller, request.clone()).await {
+                Err(error) if error == EtcdError::AuthOldRevision.into() => {}
+                response => return decode(response),
+            }
+        }
         decode(self.service.range(&self.caller, request).await)
     }
 

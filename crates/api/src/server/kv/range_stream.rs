@@ -13,9 +13,9 @@ use proto::raw;
 use tokio::sync::mpsc;
 use types::KeyRange;
 
-use crate::server::Server;
 use crate::server::authorize::Principal;
 use crate::server::read::read_error;
+use crate::server::{Server, stream_login};
 use service::{Error, Replies, check, stream};
 
 /// The most chunks buffered for the caller. One chunk can be a few times `--max-request-bytes`.
@@ -29,7 +29,7 @@ pub(crate) async fn open(
     request: pb::RangeRequest,
 ) -> Result<Replies<raw::RangeStreamResponse>, Error> {
     check::range_stream(&request)?;
-    let principal = match request.serializable {
+    let mut principal = match request.serializable {
         true => principal.clone(),
         false => server.linearize(principal).await?,
     };
@@ -38,6 +38,8 @@ pub(crate) async fn open(
     view.auth
         .check_op(&principal.identity, op, |lease| view.leases.keys(lease))
         .map_err(EtcdError::from)?;
+    principal.caller = principal.caller.for_stream().into();
+    stream_login::record(&view, &principal.caller, &principal.identity);
     drop(view);
     let keys = KeyRange::parse(request.key.clone(), request.range_end.clone());
     let chunks = RangeStream::new(request, server.settings.request_bytes_max);
@@ -77,8 +79,10 @@ impl ChunkProducer {
         let server = self.server.clone();
         let reading = move || {
             let view = self.server.node.view();
-            let access = view.auth.access(&self.principal.identity);
-            let chunk = match access.read(&self.keys) {
+            let permitted = self.server.identity_in(&view, &self.principal).and_then(|identity| {
+                Ok(view.auth.access(&identity).read(&self.keys).map_err(EtcdError::from)?)
+            });
+            let chunk = match permitted {
                 Ok(()) => {
                     let chunks = &mut self.chunks;
                     let chunk = self.server.timed(ReadKind::Range, || {
@@ -88,7 +92,7 @@ impl ChunkProducer {
                     });
                     chunk.map_err(|error| read_error(&self.server.node, error))
                 }
-                Err(refusal) => Err(EtcdError::from(refusal).into()),
+                Err(refusal) => Err(refusal),
             };
             (self, chunk)
         };

@@ -12,7 +12,8 @@ use prost_reflect::{
     DescriptorPool, DynamicMessage, Kind, MessageDescriptor, MethodDescriptor, Value as Field,
 };
 use serde_json::Value;
-use tokio_stream::StreamExt as _;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
 
 use super::identity::NO_MESSAGE;
 
@@ -37,34 +38,71 @@ pub fn method(name: &str) -> MethodDescriptor {
 /// Sends one request and returns the first response, or the error's message.
 pub async fn call(
     channel: &Channel,
-    (name, request): (&str, &str),
+    call: (&str, &str),
     metadata: &[(&'static str, &str)],
 ) -> Result<Bytes, String> {
-    let method = method(name);
-    let message = to_message(&method.input(), &serde_json::from_str(request).unwrap());
-    let open = tokio_stream::pending().take(usize::from(method.is_client_streaming()));
-    let messages = tokio_stream::once(Bytes::from(message.encode_to_vec())).chain(open);
-    let mut request = tonic::Request::new(messages);
-    for (key, value) in metadata {
-        request.metadata_mut().insert(*key, value.parse().unwrap());
+    Stream::open(channel, call, metadata).await?.next().await
+}
+
+/// An open call.
+pub struct Stream {
+    name: String,
+    request: Bytes,
+    /// `None` unless the RPC takes a stream of requests.
+    requests: Option<mpsc::Sender<Bytes>>,
+    responses: tonic::Streaming<Bytes>,
+}
+
+impl Stream {
+    /// Sends the first request.
+    pub async fn open(
+        channel: &Channel,
+        (name, request): (&str, &str),
+        metadata: &[(&'static str, &str)],
+    ) -> Result<Self, String> {
+        let method = method(name);
+        let message = to_message(&method.input(), &serde_json::from_str(request).unwrap());
+        let request = Bytes::from(message.encode_to_vec());
+        let (requests, receiver) = mpsc::channel(1);
+        requests.try_send(request.clone()).unwrap();
+        let requests = method.is_client_streaming().then_some(requests);
+        let mut call = tonic::Request::new(ReceiverStream::new(receiver));
+        for (key, value) in metadata {
+            call.metadata_mut().insert(*key, value.parse().unwrap());
+        }
+        let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
+        let mut grpc = tonic::client::Grpc::new(channel.clone());
+        let opened = in_time(name, async {
+            grpc.ready().await.unwrap();
+            grpc.streaming(call, path.parse().unwrap(), BytesCodec).await
+        });
+        Ok(Self { name: name.to_owned(), request, requests, responses: opened.await?.into_inner() })
     }
-    let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
-    let mut grpc = tonic::client::Grpc::new(channel.clone());
-    let response = tokio::time::timeout(DEADLINE, async {
-        grpc.ready().await.unwrap();
-        grpc.streaming(request, path.parse().unwrap(), BytesCodec)
-            .await?
-            .into_inner()
-            .message()
-            .await
-    });
-    let response = response.await.unwrap_or_else(|_| panic!("{name} timed out"));
-    let response = response.map_err(|status| status.message().to_owned())?.ok_or(NO_MESSAGE)?;
-    if name == "Watch/Watch" {
-        let watch = proto::etcdserverpb::WatchResponse::decode(response.clone()).unwrap();
-        return if watch.canceled { Err(watch.cancel_reason) } else { Ok(response) };
+
+    /// The next response, or the message of the error or of a watch's cancellation.
+    pub async fn next(&mut self) -> Result<Bytes, String> {
+        let response = in_time(&self.name, self.responses.message()).await?.ok_or(NO_MESSAGE)?;
+        if self.name == "Watch/Watch" {
+            let watch = proto::etcdserverpb::WatchResponse::decode(response.clone()).unwrap();
+            return if watch.canceled { Err(watch.cancel_reason) } else { Ok(response) };
+        }
+        Ok(response)
     }
-    Ok(response)
+
+    /// Sends the request again and waits for the next response.
+    pub async fn repeat(&mut self) -> Result<(), String> {
+        self.requests.as_ref().unwrap().try_send(self.request.clone()).unwrap();
+        self.next().await.map(drop)
+    }
+}
+
+async fn in_time<T>(
+    name: &str,
+    step: impl Future<Output = Result<T, tonic::Status>>,
+) -> Result<T, String> {
+    let result = tokio::time::timeout(DEADLINE, step).await;
+    let result = result.unwrap_or_else(|_| panic!("{name} timed out"));
+    result.map_err(|status| status.message().to_owned())
 }
 
 fn to_message(descriptor: &MessageDescriptor, json: &Value) -> DynamicMessage {

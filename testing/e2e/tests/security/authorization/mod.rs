@@ -6,6 +6,7 @@
 mod certificate_user;
 mod etcdctl;
 mod fixture;
+mod forwarded;
 mod grpc;
 mod http1;
 mod identity;
@@ -14,4 +15,5 @@ mod promote;
 mod routes;
 mod rpcs;
 mod running;
+mod streams;
 mod table;
