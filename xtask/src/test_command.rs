@@ -102,8 +102,8 @@ impl Report {
     fn workspace_tests(&mut self, build: &Build, tier: Tier) {
         let Some(mut jobs) = self.step("list tests", || tier.jobs(build)) else { return };
         jobs.push(Job::new("doc tests", cargo_test(tier, &["--doc", "--no-fail-fast"])));
-        // Tests that `fail_point!` and `planted!` do nothing in a production build.
-        let plain = workspace::cargo(&["test", "--package=env", "--lib"]);
+        // With `--package`, the dependencies would get other features and be compiled again.
+        let plain = workspace::cargo(&["test", "--workspace", "--test=production"]);
         jobs.push(Job::new("env without test features", plain));
         self.run_jobs("tests", jobs);
     }

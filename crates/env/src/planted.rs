@@ -229,13 +229,4 @@ mod tests {
             assert_eq!(number(bug.name), at);
         }
     }
-
-    #[cfg(not(feature = "planted-bugs"))]
-    #[test]
-    fn statements_do_nothing_without_the_feature() {
-        let value = 1;
-        crate::planted!("watch-goes-back", value = 2);
-        crate::planted!("watch-goes-back", { panic!("the bug is planted") });
-        assert_eq!(value, 1);
-    }
 }
