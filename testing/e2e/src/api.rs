@@ -36,7 +36,7 @@ pub struct Api {
 impl Api {
     /// Connects to `host:port`, with an optional auth token.
     pub async fn connect(endpoint: &str, token: Option<String>) -> Self {
-        let options = Options { token, dial_timeout: DEADLINE, ..Options::default() };
+        let options = Options { token, ..crate::dial_options() };
         let channel = connect(endpoint, &options).await.unwrap();
         let max = usize::MAX;
         Self {

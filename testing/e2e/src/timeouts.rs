@@ -10,9 +10,9 @@ pub const STABLE_LEADER: &str = "--election-timeout=5000";
 /// Flags for an `etcdctl` command that must not time out.
 pub const ETCDCTL_TIMEOUTS: [&str; 2] = ["--dial-timeout=30s", "--command-timeout=30s"];
 
-/// The default connection options, with [`DEADLINE`] as the dial timeout.
+/// The default connection options, with [`DEADLINE`] for dials and keepalive pings.
 pub fn dial_options() -> Options {
-    Options { dial_timeout: DEADLINE, ..Options::default() }
+    Options { dial_timeout: DEADLINE, keepalive_timeout: DEADLINE, ..Options::default() }
 }
 
 /// Connects the client library, with [`DEADLINE`] for dials and calls.

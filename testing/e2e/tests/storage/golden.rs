@@ -327,7 +327,8 @@ fn snapshots_restore_and_boot() {
         let file = folder.path().join(format!("{number}.db"));
         let file = file.to_str().unwrap();
         let endpoint = format!("--endpoints={}", tested.endpoint());
-        tool(saver, &[&endpoint, "--user=root:rootpw", "snapshot", "save", file]);
+        let save = [&endpoint, "--user=root:rootpw", "snapshot", "save", file];
+        tool(saver, &[&save[..], &e2e::ETCDCTL_TIMEOUTS].concat());
         let status = tool(etcdutl.clone(), &["snapshot", "status", file, "-w", "json"]);
         let status: serde_json::Value = serde_json::from_str(&status).unwrap();
         assert_eq!(status["revision"].as_i64(), Some(expected.revision), "{status}");
