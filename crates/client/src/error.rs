@@ -22,7 +22,7 @@ pub enum Error {
     #[error("etcdclient: no available endpoints")]
     NoEndpoints,
     /// The dial failed or timed out.
-    #[error("connect to {endpoint}: {source}")]
+    #[error("connect to {endpoint}: {}", root_cause(.source))]
     Connect {
         /// The endpoint as configured.
         endpoint: String,
@@ -87,6 +87,30 @@ impl Error {
         errors.any(|error| error.reason().is_some())
     }
 
+    /// Whether the connection or the member failed, and not the request, so that a later attempt
+    /// may succeed. A write may have taken effect nevertheless.
+    #[must_use]
+    pub fn is_temporary(&self) -> bool {
+        self.is_interruption() || self.is_unexplained()
+    }
+
+    /// Whether the connection failed, or the member is stopping, overloaded or without a leader.
+    pub(crate) fn is_interruption(&self) -> bool {
+        use EtcdError::{NotPrimaryLessor, TooManyRequests};
+        self.is_unavailable()
+            || self.is_from_transport()
+            || matches!(self, Self::Deadline)
+            || matches!(self, Self::Status(status) if status.code() == Code::Cancelled)
+            || matches!(self.known(), Some(NotPrimaryLessor | TooManyRequests))
+    }
+
+    /// Whether the status has neither a specific code nor an entry in etcd's table. That is all
+    /// that shows of a stream that a proxy reset, or of a proposal that a Go leader dropped.
+    fn is_unexplained(&self) -> bool {
+        let Self::Status(status) = self else { return false };
+        matches!(status.code(), Code::Unknown | Code::Internal) && self.known().is_none()
+    }
+
     /// An error of etcd's table, as a server would have returned it.
     pub(crate) fn from_known(known: EtcdError) -> Self {
         status_of(known).into()
@@ -130,18 +154,15 @@ impl Error {
         self.causes().any(|cause| cause.is::<ConnectError>())
     }
 
-    /// The text, followed by the root cause if a dial failed.
+    /// The text of a failed dial, without a status code.
     pub(crate) fn with_cause(&self) -> String {
-        match (self, self.causes().last()) {
-            (Self::Connect { endpoint, .. }, Some(cause)) => {
-                format!("connect to {endpoint}: {cause}")
-            }
-            (Self::Status(status), _) => status.message().to_owned(),
+        match self {
+            Self::Status(status) => status.message().to_owned(),
             _ => self.to_string(),
         }
     }
 
-    fn causes(&self) -> impl Iterator<Item = &(dyn std::error::Error + 'static)> {
+    pub(crate) fn causes(&self) -> impl Iterator<Item = &(dyn std::error::Error + 'static)> {
         let first = match self {
             Self::Status(status) => std::error::Error::source(status),
             other => std::error::Error::source(other),
@@ -159,6 +180,13 @@ impl Error {
             _ => false,
         }
     }
+}
+
+/// The innermost source. tonic's own text is only "transport error".
+fn root_cause<'a>(
+    error: &'a (dyn std::error::Error + 'static),
+) -> &'a (dyn std::error::Error + 'static) {
+    error.source().map_or(error, root_cause)
 }
 
 fn status_of(known: EtcdError) -> Status {
@@ -182,13 +210,19 @@ pub fn status_text(status: &Status) -> String {
 /// Returns the cause if the status means that the connection broke before the server responded.
 /// tonic has no dedicated code for that case.
 fn broken_connection(status: &Status) -> Option<&'static str> {
-    let mut cause = std::error::Error::source(status).filter(|_| status.code() == Code::Unknown)?;
-    while let Some(deeper) = cause.source() {
-        cause = deeper;
+    let source = std::error::Error::source(status)?;
+    // hyper cancels the requests that are still queued when a connection closes.
+    let was_queued = std::iter::successors(Some(source), |cause| cause.source())
+        .any(|cause| cause.downcast_ref().is_some_and(hyper::Error::is_canceled));
+    if status.code() != Code::Unknown && !was_queued {
+        return None;
     }
-    let io = cause.downcast_ref::<std::io::Error>();
-    let is_reset = io.is_some_and(|io| io.kind() == std::io::ErrorKind::ConnectionReset);
-    Some(if is_reset { "connection reset by peer" } else { "EOF" })
+    let io = root_cause(source).downcast_ref::<std::io::Error>();
+    Some(match io.map(std::io::Error::kind) {
+        Some(std::io::ErrorKind::ConnectionReset) => "connection reset by peer",
+        Some(std::io::ErrorKind::TimedOut) => "connection timed out",
+        _ => "EOF",
+    })
 }
 
 fn code_name(code: Code) -> String {

@@ -35,6 +35,9 @@ pub mod messages;
 mod api;
 mod client;
 mod connect;
+#[doc(hidden)]
+pub mod contact;
+mod diagnose;
 mod election;
 mod error;
 mod keepalive;
@@ -57,6 +60,7 @@ pub use api::{
 };
 pub use client::{Client, Config, User};
 pub use connect::{Channel, Credentials, DIAL_TIMEOUT, Options, connect, connect_tls};
+pub use diagnose::{Problem, diagnose};
 pub use election::{Leadership, Observer};
 pub use error::{Error, status_text};
 pub use keepalive::KeepAlive;

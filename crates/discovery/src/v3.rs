@@ -56,7 +56,13 @@ impl Token {
             Some(tls) => Client::with_tls(config, tls.clone()).await,
             None => Client::new(config).await,
         };
-        let client = client.map_err(|error| ServiceError::Other(describe(&error, tls.as_ref())))?;
+        let client = match client {
+            Ok(client) => client,
+            Err(error) => {
+                let text = describe(error, &settings.endpoints, tls.as_ref()).await;
+                return Err(ServiceError::Other(text));
+            }
+        };
         let prefix = prefix(&settings.token);
         Ok(Self {
             client: client.with_timeout(settings.request_timeout),
@@ -68,12 +74,23 @@ impl Token {
 
     /// Logs a failed request. Only an invalid endpoint is fatal: even a missing permission can be
     /// granted while the member waits.
-    fn failed(&self, message: &str, key: &str, error: &client::Error) -> Failure {
-        if let client::Error::Endpoint { .. } = error {
-            return ServiceError::Other(error.to_string()).into();
+    async fn check<T>(
+        &self,
+        result: Result<T, client::Error>,
+        key: &str,
+        message: &str,
+    ) -> Result<T, Failure> {
+        match result {
+            Ok(response) => Ok(response),
+            Err(error @ client::Error::Endpoint { .. }) => {
+                Err(ServiceError::Other(error.to_string()).into())
+            }
+            Err(error) => {
+                let error = describe(error, self.client.endpoints(), self.tls.as_ref()).await;
+                tracing::warn!(key, error, "{message}");
+                Err(Failure::Transient)
+            }
         }
-        tracing::warn!(key, error = describe(error, self.tls.as_ref()), "{message}");
-        Failure::Transient
     }
 }
 
@@ -83,14 +100,13 @@ impl Registry for Token {
 
     async fn read(&self) -> Result<State, Failure> {
         let (size_key, prefix) = (&self.size_key, &self.members_prefix);
-        let size = self.client.get(size_key).await.map_err(|error| {
-            self.failed("failed to get cluster size from discovery service", size_key, &error)
-        })?;
+        let message = "failed to get cluster size from discovery service";
+        let size = self.check(self.client.get(size_key).await, size_key, message).await?;
         let size = size.kvs.first().ok_or(ServiceError::SizeNotFound)?;
         let size = registry::parse_size(&String::from_utf8_lossy(&size.value))?;
-        let mut range = self.client.get(Keys::prefix(prefix)).await.map_err(|error| {
-            self.failed("failed to get cluster members from discovery service", prefix, &error)
-        })?;
+        let message = "failed to get cluster members from discovery service";
+        let mut range =
+            self.check(self.client.get(Keys::prefix(prefix)).await, prefix, message).await?;
         range.kvs.sort_by_key(|kv| kv.create_revision);
         let mut members = Vec::new();
         for kv in &range.kvs {
@@ -110,9 +126,8 @@ impl Registry for Token {
 
     async fn register(&self, own: &Registration) -> Result<(), Failure> {
         let key = format!("{}/{}", self.members_prefix, own.id);
-        self.client.put(&key, &own.value).await.map(drop).map_err(|error| {
-            self.failed("failed to register members itself to the discovery service", &key, &error)
-        })
+        let message = "failed to register members itself to the discovery service";
+        self.check(self.client.put(&key, &own.value).await.map(drop), &key, message).await
     }
 
     async fn changed(&self, revision: u64) -> Result<(), Failure> {
@@ -120,9 +135,7 @@ impl Registry for Token {
         let next = revision.saturating_add(1).cast_signed();
         let watch = self.client.watch(Keys::prefix(prefix)).start_revision(next);
         let response = async { watch.await?.try_next().await }.await;
-        response
-            .map(drop)
-            .map_err(|error| self.failed("error while waiting for peers", prefix, &error))
+        self.check(response.map(drop), prefix, "error while waiting for peers").await
     }
 }
 
@@ -131,9 +144,12 @@ fn prefix(token: &str) -> String {
     go_format::path::clean(&format!("/_etcd/registry/{token}")).trim_end_matches('/').to_owned()
 }
 
-/// The error with the causes of failed TLS dials, which otherwise appear only as a timeout.
-fn describe(error: &client::Error, tls: Option<&Tls>) -> String {
-    let failures = tls.map(Tls::failures).unwrap_or_default();
-    let causes = failures.iter().map(|(endpoint, cause)| format!("; {endpoint}: {cause}"));
+/// The error with the endpoints' problems, which otherwise appear only as a timeout.
+async fn describe(error: client::Error, endpoints: &[String], tls: Option<&Tls>) -> String {
+    if !error.is_temporary() {
+        return error.to_string();
+    }
+    let problems = Box::pin(client::diagnose(endpoints, tls, client::DIAL_TIMEOUT)).await;
+    let causes = problems.iter().map(|(endpoint, problem)| format!("; {endpoint}: {problem}"));
     std::iter::once(error.to_string()).chain(causes).collect()
 }

@@ -3,19 +3,25 @@
 use bytes::Bytes;
 use cli::failure::{BAD_CONNECTION, BAD_FEATURE, ERROR, Failure};
 use cli::{Arguments, Format, errln, write_out};
-use client::{Client, Config, Options, Safety, Security, Tls, TlsOptions, UnaryRequest, User};
+use client::{
+    Client, Config, Options, Problem, Safety, Security, Tls, TlsOptions, UnaryRequest, User,
+};
+use go_format::quote;
 use prost::Message;
 use std::future::Future;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::Duration;
 use tonic::Status;
 
 use crate::command::password;
 use crate::global::Globals;
 use crate::print::{self, Reply};
-use go_format::quote;
 
 /// The default request size limit, in bytes (the same as clientv3's).
 const REQUEST_BYTES_MAX: usize = 2 << 20;
+
+/// The longest time by which finding the cause of a failure delays the exit.
+const DIAGNOSIS_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// The parsed command line and the state that a command's clients share.
 #[derive(Debug)]
@@ -26,6 +32,8 @@ pub struct Context {
     pub arguments: Arguments,
     /// Loaded for the first client that needs it.
     tls: OnceLock<Tls>,
+    /// The endpoints that a command used one by one, and that failed.
+    failed_endpoints: Mutex<Vec<String>>,
 }
 
 /// The settings from which a client is created.
@@ -65,7 +73,7 @@ impl Dialer {
 impl Context {
     /// The context of a parsed command line.
     pub const fn new(globals: Globals, arguments: Arguments) -> Self {
-        Self { globals, arguments, tls: OnceLock::new() }
+        Self { globals, arguments, tls: OnceLock::new(), failed_endpoints: Mutex::new(Vec::new()) }
     }
 
     /// Creates a client for `--endpoints`.
@@ -106,7 +114,10 @@ impl Context {
     /// # Errors
     /// If authentication fails.
     pub async fn client_of(&self, endpoints: Vec<String>) -> Result<Arc<Client>, Failure> {
-        let client = self.dialer(endpoints)?.client().await;
+        let client = self.dialer(endpoints.clone())?.client().await;
+        if let Err(error) = &client {
+            endpoints.iter().for_each(|endpoint| self.note_failure(endpoint, error));
+        }
         client.map(Arc::new).map_err(|error| Failure::from_error(BAD_CONNECTION, error))
     }
 
@@ -144,26 +155,43 @@ impl Context {
         Ok(Some(self.tls.get_or_init(|| tls).clone()))
     }
 
-    /// Prints the endpoints that caused a failure, and why TLS dials failed. The command's own
-    /// error is only "context deadline exceeded", because the client redials until then, as Go's
-    /// does.
-    pub fn report_dial_failures(&self, failure: &Failure) {
-        let mut failures: Vec<_> =
-            self.tls.get().map(Tls::failures).unwrap_or_default().into_iter().collect();
-        if failures.is_empty()
-            && let Some(cause) = connection_problem(failure)
-        {
-            let hint = match self.tls.get() {
-                None => "; if the server uses TLS, use an https:// endpoint and --cacert",
-                Some(_) => "",
-            };
-            failures.push((self.globals.endpoints.join(","), format!("{cause}{hint}")));
+    /// Has [`explain`](Self::explain) probe `endpoint`, unless the request itself was at fault.
+    pub fn note_failure(&self, endpoint: &str, error: &client::Error) {
+        if error.is_temporary() {
+            let mut failed = self.failed_endpoints.lock().unwrap_or_else(PoisonError::into_inner);
+            failed.push(endpoint.to_owned());
         }
-        for (endpoint, cause) in failures {
-            let (endpoint, cause) = (quote(endpoint.as_bytes()), quote(cause.as_bytes()));
-            errln!(
-                r#"{{"level":"warn","msg":"failed to connect","endpoint":{endpoint},"error":{cause}}}"#
-            );
+    }
+
+    /// Prints the endpoints that caused a failure, each with its problem. The command's own error
+    /// is often only "context deadline exceeded", as Go's is, and scripts depend on that text.
+    pub async fn explain(&self, failure: &Failure) {
+        let error = failure.cause::<client::Error>().filter(|error| error.is_temporary());
+        let noted = self.failed_endpoints.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let is_general = noted.is_empty() && error.is_some();
+        let endpoints = if is_general { &self.globals.endpoints } else { &noted };
+        let (tls, limit) = (self.tls.get(), self.globals.command_timeout.min(DIAGNOSIS_TIME_MAX));
+        let mut problems = Box::pin(client::diagnose(endpoints, tls, limit)).await;
+        if problems.is_empty() {
+            let failures = tls.map(Tls::failures).unwrap_or_default();
+            problems.extend(failures.into_iter().map(|(at, cause)| (at, Problem::Dial(cause))));
+        }
+        for (endpoint, problem) in &problems {
+            let is_plain = tls.is_none() || Security::of(endpoint) == Security::Off;
+            let (message, hint) = match problem {
+                Problem::NoLeader | Problem::Unavailable(_) => ("request failed", ""),
+                Problem::Closed | Problem::NotHttp2 if is_plain => (
+                    "failed to connect",
+                    "; if the server uses TLS, use an https:// endpoint and --cacert",
+                ),
+                _ => ("failed to connect", ""),
+            };
+            warn(message, endpoint, &format!("{problem}{hint}"));
+        }
+        // The endpoints have recovered, or only the request was slow.
+        let passed = error.filter(|error| problems.is_empty() && error.known().is_none());
+        if let Some(problem) = passed.and_then(Problem::of) {
+            warn("request failed", &endpoints.join(","), &problem.to_string());
         }
     }
 
@@ -286,28 +314,8 @@ impl Context {
     }
 }
 
-/// Describes a failure that a wrong endpoint or missing TLS flags may explain.
-fn connection_problem(failure: &Failure) -> Option<&'static str> {
-    match failure.cause::<client::Error>()? {
-        client::Error::Deadline => Some("no response before the deadline"),
-        error => error.is_http2_error().then_some("no valid HTTP/2 response"),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn connection_problems_are_classified_by_type_and_not_by_text() {
-        let reworded = Failure::new(ERROR, "no lease").with_cause(client::Error::Deadline);
-        for failure in [client::Error::Deadline.into(), reworded] {
-            assert_eq!(connection_problem(&failure), Some("no response before the deadline"));
-        }
-        for text in ["context deadline exceeded", "h2 protocol error"] {
-            let from_server = client::Error::from(Status::internal(text));
-            assert_eq!(connection_problem(&from_server.into()), None);
-            assert_eq!(connection_problem(&Failure::arguments(text)), None);
-        }
-    }
+/// Logs an endpoint's error to standard error, as a JSON line like those of Go's client.
+pub fn warn(message: &str, endpoint: &str, error: &str) {
+    let (endpoint, error) = (quote(endpoint), quote(error));
+    errln!(r#"{{"level":"warn","msg":"{message}","endpoint":{endpoint},"error":{error}}}"#);
 }

@@ -39,6 +39,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
             }
             Err(error) => {
                 failed = true;
+                context.note_failure(&endpoint, &error);
                 errln!("Failed to defragment etcd member[{endpoint}]. took {took}. ({error})");
             }
         }

@@ -3,6 +3,8 @@
 use cli::failure::{ERROR, Failure};
 use cli::{Flag, Spec, errln, flags};
 use client::{Client, Safety};
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use go_format::GoDuration;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{
@@ -10,7 +12,6 @@ use proto::etcdserverpb::{
 };
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::task::JoinSet;
 
 use super::alarm;
 use crate::context::{Context, Dialer};
@@ -89,37 +90,38 @@ pub fn took(time: Duration) -> GoDuration {
 }
 
 async fn health(context: &Context) -> Result<(), Failure> {
-    let mut checks = JoinSet::new();
+    let checks = FuturesUnordered::new();
     for endpoint in endpoints(context).await? {
         let dialer = context.dialer(vec![endpoint])?;
-        checks.spawn(health_of(dialer, context.globals.command_timeout));
+        checks.push(health_of(context, dialer));
     }
-    let mut list = Vec::new();
-    while let Some(result) = checks.join_next().await {
-        list.push(result.map_err(|error| Failure::new(ERROR, error))?);
-    }
+    let list: Vec<Health> = checks.collect().await;
     let is_unhealthy = list.iter().any(|health| !health.error.is_empty());
     context.print(&HealthList(list))?;
     if is_unhealthy { Err(Failure::new(ERROR, "unhealthy cluster")) } else { Ok(()) }
 }
 
 /// Checks one endpoint. It is healthy if it serves a linearizable read and has no alarm.
-async fn health_of(dialer: Dialer, limit: Duration) -> Health {
+async fn health_of(context: &Context, dialer: Dialer) -> Health {
     let endpoint = dialer.config.endpoints.join(",");
-    let unhealthy = Health { endpoint, ..Health::default() };
+    let failed = |error: client::Error| {
+        context.note_failure(&endpoint, &error);
+        error.to_string()
+    };
+    let unhealthy = Health { endpoint: endpoint.clone(), ..Health::default() };
     let client = match dialer.client().await {
         Ok(client) => Arc::new(client),
-        Err(error) => return Health { error: error.to_string(), ..unhealthy },
+        Err(error) => return Health { error: failed(error), ..unhealthy },
     };
     let start = Instant::now();
-    let deadline = tokio::time::Instant::now() + limit;
+    let deadline = tokio::time::Instant::now() + context.globals.command_timeout;
     let result = tokio::time::timeout_at(deadline, probe(&client)).await;
     let health = Health { took: took(start.elapsed()).to_string(), ..unhealthy };
     match result.unwrap_or(Err(client::Error::Deadline)) {
         Ok(()) => {}
         // A permission error still shows that the read went through consensus.
         Err(error) if error.known() == Some(EtcdError::PermissionDenied) => {}
-        Err(error) => return Health { error: error.to_string(), ..health },
+        Err(error) => return Health { error: failed(error), ..health },
     }
     match tokio::time::timeout_at(deadline, alarm::list(&client)).await {
         Ok(Ok(response)) if response.alarms.is_empty() => Health { healthy: true, ..health },
@@ -151,6 +153,7 @@ async fn status(context: &Context) -> Result<(), Failure> {
             Ok(status) => list.push((endpoint, status)),
             Err(error) => {
                 failed = true;
+                context.note_failure(&endpoint, &error);
                 errln!("Failed to get the status of endpoint {endpoint} ({error})");
             }
         }
@@ -169,6 +172,7 @@ async fn hash_kv(context: &Context) -> Result<(), Failure> {
         match context.timed(client.send(Safety::Read, &request)).await {
             Ok(hash) => list.push((endpoint, hash)),
             Err(error) => {
+                context.note_failure(&endpoint, &error);
                 errln!("Failed to get the hash of endpoint {endpoint} ({error})");
                 failure = Some(Failure::from(error));
             }

@@ -106,6 +106,7 @@ fn bad_settings_are_refused_and_an_unreachable_service_is_retried() {
     member.options.arguments.push("--discovery-request-timeout=500ms".to_owned());
     member.spawn().unwrap();
     wait_for_log(member, "retry connecting to discovery service");
+    wait_for_log(member, &format!("{}: connection refused", service.endpoints()[0]));
     service.start().unwrap();
     member.wait_ready().unwrap();
 }
