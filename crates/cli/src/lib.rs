@@ -13,6 +13,7 @@ mod help;
 pub mod output;
 mod parse;
 mod progress;
+pub mod signals;
 mod spec;
 mod table;
 

@@ -37,6 +37,7 @@ fn root() -> Spec {
 
 /// Parses and runs a command line.
 pub fn run(words: Vec<OsString>) -> Result<()> {
+    cli::signals::exit_as_pid_1()?;
     let root = root();
     let parsed = cli::parse(&root, words)?;
     let first = parsed.arguments.positional.first();

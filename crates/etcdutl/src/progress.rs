@@ -1,7 +1,6 @@
 //! Long work: its progress bar, and its interruption by a signal.
 
 use cli::failure::{Failure, INTERRUPTED};
-use signal_hook::consts::{SIGINT, SIGTERM};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
@@ -16,11 +15,7 @@ static IS_INTERRUPTED: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 /// Turns the first SIGINT or SIGTERM into an error of [`check_interrupt`], so that the command
 /// removes its temporary files. A second signal ends the process at once.
 pub fn catch_interrupts() -> Result<()> {
-    for signal in [SIGINT, SIGTERM] {
-        signal_hook::flag::register_conditional_default(signal, Arc::clone(&IS_INTERRUPTED))?;
-        signal_hook::flag::register(signal, Arc::clone(&IS_INTERRUPTED))?;
-    }
-    Ok(())
+    Ok(cli::signals::catch_first(&IS_INTERRUPTED)?)
 }
 
 /// Fails if a signal was caught.

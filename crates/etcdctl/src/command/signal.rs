@@ -17,7 +17,9 @@ impl Signals {
     /// If the handlers cannot be installed.
     pub fn catch() -> Result<Self, Failure> {
         let interrupt = signal(SignalKind::interrupt())?;
-        Ok(Self { interrupt, terminate: signal(SignalKind::terminate())? })
+        let terminate = signal(SignalKind::terminate())?;
+        cli::signals::leave_to_command();
+        Ok(Self { interrupt, terminate })
     }
 
     /// Waits for a signal and returns the exit code that a shell reports for it.
