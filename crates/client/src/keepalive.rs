@@ -33,14 +33,16 @@ pub struct KeepAlive {
     next: Instant,
     /// When the lease expires unless it is renewed.
     deadline: Instant,
+    /// The generation of the connection that the stream is open on, or is being opened on.
+    generation: Option<u64>,
     expired: bool,
+    timed_out: bool,
 }
 
 #[derive(Debug)]
 struct OpenStream {
     requests: Sender<LeaseKeepAliveRequest>,
     responses: Streaming<LeaseKeepAliveResponse>,
-    generation: u64,
 }
 
 impl KeepAlive {
@@ -49,7 +51,29 @@ impl KeepAlive {
     pub fn new(client: Arc<Client>, lease: LeaseId) -> Self {
         let now = Instant::now();
         let deadline = now + INITIAL_TTL;
-        Self { client, lease, stream: None, next: now, deadline, expired: false }
+        Self {
+            client,
+            lease,
+            stream: None,
+            next: now,
+            deadline,
+            generation: None,
+            expired: false,
+            timed_out: false,
+        }
+    }
+
+    /// Tries the first renewal for `ttl` instead of 5 s. Its response has the lease's actual TTL.
+    #[must_use]
+    pub fn with_initial_ttl(self, ttl: Duration) -> Self {
+        Self { deadline: Instant::now() + ttl, ..self }
+    }
+
+    /// Whether the lease counts as expired because no renewal succeeded within its TTL. It may
+    /// still exist, since a new leader extends all leases.
+    #[must_use]
+    pub fn has_timed_out(&self) -> bool {
+        self.timed_out
     }
 
     /// Waits until a renewal is due, renews the lease and returns the response. Returns `None` once
@@ -59,39 +83,40 @@ impl KeepAlive {
     /// If the server rejects the stream.
     pub async fn next(&mut self) -> Result<Option<LeaseKeepAliveResponse>, Error> {
         tokio::time::sleep_until(self.next).await;
-        let mut tries = 0;
-        while !self.expired {
-            let remaining = self.deadline.saturating_duration_since(Instant::now());
-            if remaining.is_zero() {
-                self.expired = true;
-                break;
-            }
-            let result = tokio::time::timeout(remaining.min(RENEWAL_TIMEOUT), self.renew()).await;
-            match result {
-                Ok(Ok(response)) if response.ttl > 0 => {
-                    let ttl = Duration::from_secs(response.ttl.unsigned_abs());
-                    self.next = Instant::now() + ttl / 3;
-                    self.deadline = Instant::now() + ttl;
-                    return Ok(Some(response));
-                }
-                Ok(Ok(_)) => self.expired = true,
-                Ok(Err(error)) if self.client.needs_new_token(&error) => {
-                    self.client.authenticate().await?;
-                    self.reconnect(&mut tries).await;
-                }
-                Ok(Err(error)) if !self.client.is_transient(&error) => return Err(error),
-                Ok(Err(_)) | Err(_) => self.reconnect(&mut tries).await,
-            }
+        if self.expired {
+            return Ok(None);
         }
-        Ok(None)
+        // The deadline covers logins and failovers too, which wait while no member is reachable.
+        let result = tokio::time::timeout_at(self.deadline, self.renew_with_retries()).await;
+        self.timed_out = result.is_err();
+        let Some(response) = result.ok().transpose()?.filter(|response| response.ttl > 0) else {
+            self.expired = true;
+            return Ok(None);
+        };
+        let ttl = Duration::from_secs(response.ttl.unsigned_abs());
+        self.next = Instant::now() + ttl / 3;
+        self.deadline = Instant::now() + ttl;
+        Ok(Some(response))
     }
 
-    async fn reconnect(&mut self, tries: &mut u32) {
-        if let Some(open) = self.stream.take() {
-            self.client.fail_over(open.generation).await;
+    async fn renew_with_retries(&mut self) -> Result<LeaseKeepAliveResponse, Error> {
+        let mut tries = 0;
+        loop {
+            let result = tokio::time::timeout(RENEWAL_TIMEOUT, self.renew()).await;
+            match result.unwrap_or(Err(Error::Deadline)) {
+                Err(error) if self.client.needs_new_token(&error) => {
+                    self.client.authenticate().await?;
+                }
+                Err(error) if error.is_temporary() || self.client.is_transient(&error) => {}
+                result => return result,
+            }
+            self.stream = None;
+            if let Some(generation) = self.generation.take() {
+                self.client.fail_over(generation).await;
+            }
+            tries += 1;
+            self.client.backoff(tries).await;
         }
-        *tries += 1;
-        self.client.backoff(*tries).await;
     }
 
     async fn renew(&mut self) -> Result<LeaseKeepAliveResponse, Error> {
@@ -104,12 +129,13 @@ impl KeepAlive {
             }
             empty => {
                 let (channel_to_use, generation) = self.client.connected().await?;
+                self.generation = Some(generation);
                 let (requests, receiver) = channel(1);
                 requests.try_send(request).expect("a new channel has room");
                 let mut client = LeaseClient::new(channel_to_use);
                 let responses = client.lease_keep_alive(ReceiverStream::new(receiver)).await?;
                 let responses = responses.into_inner();
-                empty.insert(OpenStream { requests, responses, generation })
+                empty.insert(OpenStream { requests, responses })
             }
         };
         open.responses.message().await?.ok_or_else(closed)

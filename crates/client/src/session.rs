@@ -1,6 +1,7 @@
 //! Sessions: leases that are kept alive in the background, on which locks and elections are built.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -19,8 +20,16 @@ pub const SESSION_TTL: i64 = 60;
 pub struct Session {
     client: Arc<Client>,
     lease: LeaseId,
-    lost: watch::Receiver<bool>,
+    state: watch::Receiver<State>,
     renewal: JoinHandle<()>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum State {
+    Alive,
+    /// The server does not have the lease, or refuses to renew it.
+    Lost,
+    TimedOut,
 }
 
 impl Session {
@@ -31,15 +40,17 @@ impl Session {
     /// If the grant fails.
     pub async fn new(client: Arc<Client>, ttl: i64) -> Result<Self, Error> {
         let ttl = if ttl > 0 { ttl } else { SESSION_TTL };
-        let lease = LeaseId(client.lease_grant(ttl).await?.id);
-        let (sender, lost) = watch::channel(false);
-        let mut keep_alive = KeepAlive::new(client.clone(), lease);
+        let granted = client.lease_grant(ttl).await?;
+        let (lease, ttl) = (LeaseId(granted.id), Duration::from_secs(granted.ttl.unsigned_abs()));
+        let (sender, state) = watch::channel(State::Alive);
+        let mut keep_alive = KeepAlive::new(client.clone(), lease).with_initial_ttl(ttl);
         let renewal = tokio::spawn(async move {
             while let Ok(Some(_)) = keep_alive.next().await {}
             // Sending fails only if the session has been dropped.
-            let _ = sender.send(true);
+            let _ =
+                sender.send(if keep_alive.has_timed_out() { State::TimedOut } else { State::Lost });
         });
-        Ok(Self { client, lease, lost, renewal })
+        Ok(Self { client, lease, state, renewal })
     }
 
     /// The client that the session was created with.
@@ -56,9 +67,15 @@ impl Session {
 
     /// Waits until the lease is lost.
     pub async fn lost(&self) {
-        let mut lost = self.lost.clone();
+        let mut state = self.state.clone();
         // An error means that the renewal task has stopped, so the lease is lost too.
-        let _ = lost.wait_for(|lost| *lost).await;
+        let _ = state.wait_for(|state| *state != State::Alive).await;
+    }
+
+    /// Whether the lease was lost because no renewal succeeded within its TTL.
+    #[must_use]
+    pub fn has_timed_out(&self) -> bool {
+        *self.state.borrow() == State::TimedOut
     }
 
     /// Revokes the lease, which deletes all keys attached to it.

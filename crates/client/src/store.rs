@@ -27,7 +27,7 @@ impl Store for ClientStore {
     }
 
     async fn watch(&self, request: WatchCreateRequest) -> Result<Watch, Error> {
-        Ok(Watch::new(Arc::clone(&self.0), request))
+        Ok(Watch::new(Arc::clone(&self.0), request).tracking_progress())
     }
 
     async fn next_response(&self, watch: &mut Watch) -> Result<Option<WatchResponse>, Error> {

@@ -8,12 +8,13 @@
 //! events of a revision arrive in one response, because fragmentation is never requested.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse};
 use tokio::sync::mpsc::{Sender, channel};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Streaming};
+use tonic::{Request, Status, Streaming};
 
 use crate::client::{Client, RENEWALS_MAX};
 use crate::error::Error;
@@ -21,6 +22,14 @@ use crate::grpc::etcdserverpb::watch_client::WatchClient;
 
 /// Capacity of the request queue, which holds the create request and progress requests.
 const REQUESTS_MAX: usize = 16;
+
+/// The idle time after which a watch that tracks its progress requests it. The time doubles, up to
+/// the maximum, while the server does not respond; Go's gRPC proxy logs an error instead.
+const IDLE_TIME_MIN: Duration = Duration::from_secs(5);
+const IDLE_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// The watch ID in the response to a progress request.
+const PROGRESS_WATCH_ID: i64 = -1;
 
 /// A single watch. Dropping it cancels the watch.
 #[derive(Debug)]
@@ -35,6 +44,10 @@ pub struct Watch {
     /// Token renewals since the last response. Reconnects do not count, since a restarted cluster
     /// can need many of them before it rejects the old token.
     renewals: u32,
+    /// The idle time before the next progress request; `None` unless progress is tracked.
+    idle_time: Option<Duration>,
+    /// The caller's progress requests that have no response yet.
+    progress_requests: usize,
 }
 
 #[derive(Debug)]
@@ -42,6 +55,32 @@ struct OpenStream {
     requests: Sender<WatchRequest>,
     responses: Streaming<WatchResponse>,
     generation: u64,
+}
+
+impl OpenStream {
+    /// Waits for a response, and requests progress after `idle_time` without one.
+    async fn message(
+        &mut self,
+        idle_time: Option<Duration>,
+    ) -> Result<Option<WatchResponse>, Status> {
+        let Some(mut idle_time) = idle_time else { return self.responses.message().await };
+        loop {
+            if let Ok(result) = tokio::time::timeout(idle_time, self.responses.message()).await {
+                return result;
+            }
+            // If the stream has broken, the next read detects it.
+            let _ = self.requests.try_send(progress_request());
+            idle_time = (idle_time * 2).min(IDLE_TIME_MAX);
+        }
+    }
+}
+
+fn progress_request() -> WatchRequest {
+    WatchRequest { request_union: Some(RequestUnion::ProgressRequest(WatchProgressRequest {})) }
+}
+
+fn is_requested_progress(response: &WatchResponse) -> bool {
+    response.watch_id == PROGRESS_WATCH_ID && !response.canceled && response.events.is_empty()
 }
 
 impl Watch {
@@ -52,7 +91,23 @@ impl Watch {
         let mut request = WatchCreateRequest { fragment: false, ..request };
         client.namespace.prefix_watch(&mut request);
         let next_revision = request.start_revision;
-        Self { client, request, next_revision, stream: None, canceled: false, renewals: 0 }
+        Self {
+            client,
+            request,
+            next_revision,
+            stream: None,
+            canceled: false,
+            renewals: 0,
+            idle_time: None,
+            progress_requests: 0,
+        }
+    }
+
+    /// Requests progress every 5 s while the watch is idle, without returning the responses.
+    /// Otherwise a watch resumes after its last event, which fails once that is compacted.
+    #[must_use]
+    pub fn tracking_progress(self) -> Self {
+        Self { idle_time: Some(IDLE_TIME_MIN), ..self }
     }
 
     /// Returns the next response: events, a progress notification or the cancellation (`canceled`),
@@ -65,6 +120,12 @@ impl Watch {
         loop {
             match self.receive().await? {
                 Some(response) if response.created && !response.canceled => {}
+                Some(response) if is_requested_progress(&response) => {
+                    if let Some(others) = self.progress_requests.checked_sub(1) {
+                        self.progress_requests = others;
+                        return Ok(Some(response));
+                    }
+                }
                 other => return Ok(other),
             }
         }
@@ -74,9 +135,10 @@ impl Watch {
     pub(crate) async fn receive(&mut self) -> Result<Option<WatchResponse>, Error> {
         let mut tries = 0;
         while !self.canceled {
+            let idle_time = self.idle_time;
             let open = self.open(&mut tries).await?;
             let generation = open.generation;
-            match open.responses.message().await {
+            match open.message(idle_time).await {
                 Ok(Some(response)) if self.is_canceled_for_token(&response) => {
                     self.client.authenticate().await?;
                     self.stream = None;
@@ -93,7 +155,7 @@ impl Watch {
                     let error = Error::from(status);
                     if self.client.needs_new_token(&error) {
                         self.client.authenticate().await?;
-                    } else if !self.client.is_transient(&error) {
+                    } else if !error.is_temporary() && !self.client.is_transient(&error) {
                         return Err(error);
                     }
                     self.reconnect(generation, &mut tries).await;
@@ -111,10 +173,10 @@ impl Watch {
         if self.canceled {
             return Ok(());
         }
-        let progress = RequestUnion::ProgressRequest(WatchProgressRequest {});
+        self.progress_requests += 1;
         let open = self.open(&mut 0).await?;
         // If the stream has broken, `next` detects it.
-        let _ = open.requests.send(WatchRequest { request_union: Some(progress) }).await;
+        let _ = open.requests.send(progress_request()).await;
         Ok(())
     }
 
@@ -137,10 +199,10 @@ impl Watch {
             if self.next_revision == 0 {
                 self.next_revision = revision + 1;
             }
+        } else if let Some(last) = response.events.last().and_then(|event| event.kv.as_ref()) {
+            self.next_revision = last.mod_revision + 1;
         } else {
-            let last = response.events.last().and_then(|event| event.kv.as_ref());
-            let sent = last.map_or(revision, |kv| kv.mod_revision);
-            self.next_revision = self.next_revision.max(sent + 1);
+            self.next_revision = self.next_revision.max(revision + 1);
         }
     }
 
@@ -161,7 +223,7 @@ impl Watch {
                     self.client.authenticate().await?;
                     self.renewals += 1;
                 }
-                Err(error) if self.client.is_transient(&error) => {
+                Err(error) if error.is_interruption() || self.client.is_transient(&error) => {
                     self.reconnect(generation, tries).await;
                 }
                 Err(error) => return Err(error),

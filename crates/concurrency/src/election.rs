@@ -54,6 +54,20 @@ pub async fn leader<S: Store>(
     Ok((response.header.unwrap_or_default(), response.kvs.into_iter().next()))
 }
 
+/// Returns the leader at `revision`, so that a lagging observer skips none. If that fails, as it
+/// does after a compaction, returns the current leader.
+async fn leader_at<S: Store>(
+    store: &S,
+    name: &[u8],
+    revision: i64,
+) -> Result<(ResponseHeader, Option<KeyValue>), S::Error> {
+    let Ok(response) = store.range(RangeRequest { revision, ..first_created(name) }).await else {
+        return leader(store, name).await;
+    };
+    let header = ResponseHeader { revision, ..response.header.unwrap_or_default() };
+    Ok((header, response.kvs.into_iter().next()))
+}
+
 /// Follows the leaders of an election and their values. `W` is the store's watch type.
 #[derive(Debug)]
 pub struct Observer<W> {
@@ -68,6 +82,8 @@ pub struct Observer<W> {
 enum State<W> {
     /// The leader has to be read.
     Unknown,
+    /// The leader's key was deleted at this revision, and its successor has to be read.
+    Deleted(i64),
     /// There is no leader, and the prefix is watched: the first key that is created leads.
     NoLeader(W),
     /// The leader's key is watched until it is deleted.
@@ -92,7 +108,7 @@ impl<W: Send> Observer<W> {
     ) -> Result<(ResponseHeader, KeyValue), S::Error> {
         loop {
             let (watch, has_leader) = match &mut self.state {
-                State::Unknown => match self.read_leader(store).await? {
+                State::Unknown | State::Deleted(_) => match self.read_leader(store).await? {
                     Some(leader) => return Ok(leader),
                     None => continue,
                 },
@@ -115,7 +131,9 @@ impl<W: Send> Observer<W> {
                     let header = ResponseHeader { revision: kv.mod_revision, ..self.header };
                     return self.follow(store, header, kv).await;
                 }
-                (EventType::Delete, _) if has_leader => self.set_state(State::Unknown),
+                (EventType::Delete, kv) if has_leader => {
+                    self.set_state(State::Deleted(kv.mod_revision))
+                }
                 (EventType::Delete, _) => {}
             }
         }
@@ -126,7 +144,10 @@ impl<W: Send> Observer<W> {
         &mut self,
         store: &S,
     ) -> Result<Option<(ResponseHeader, KeyValue)>, S::Error> {
-        let (header, leader) = leader(store, &self.name).await?;
+        let (header, leader) = match self.state {
+            State::Deleted(revision) => leader_at(store, &self.name, revision).await?,
+            _ => leader(store, &self.name).await?,
+        };
         if let Some(kv) = leader {
             return self.follow(store, header, kv).await.map(Some);
         }

@@ -2,12 +2,13 @@
 
 use cli::failure::{ERROR, Failure};
 use cli::{Flag, Spec, flags};
-use client::{Client, Leadership, Observer, SESSION_TTL, Safety, Session};
-use proto::etcdserverpb::RangeRequest;
+use client::{Client, Leadership, Observer, SESSION_TTL};
 use std::sync::Arc;
 
+use super::queue::{Participant, leave};
+use super::retry::retry;
 use super::signal;
-use crate::context::Context;
+use crate::context::{Context, warn};
 
 const LISTEN: Flag<bool> = Flag::new("listen", "only observe the leader").short('l');
 
@@ -32,7 +33,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         (1, true) => observe(context, context.connected_client().await?).await,
         (1, false) => Err(Failure::arguments("no proposal argument but -l not set")),
         (2, true) => Err(Failure::arguments("proposal given but -l is set")),
-        (2, false) => campaign(context, context.connected_client().await?).await,
+        (2, false) => campaign(context).await,
         _ => {
             let message =
                 "elect takes one election name argument and an optional proposal argument";
@@ -42,38 +43,32 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
 }
 
 async fn observe(context: &Context, client: Arc<Client>) -> Result<(), Failure> {
-    let mut observer = Observer::new(client, &context.positional(0));
+    let mut observer = Observer::new(client.clone(), &context.positional(0));
     let interrupted = signal::interrupted();
     tokio::pin!(interrupted);
     loop {
         tokio::select! {
-            leader = observer.next() => match leader {
+            leader = retry(&client, async || observer.next().await) => match leader {
                 Ok(leader) => context.print(&leader)?,
-                Err(_) => return Err(Failure::new(ERROR, "elect: observer lost")),
+                Err(error) => {
+                    warn("request failed", &client.endpoints().join(","), &error.to_string());
+                    return Err(Failure::new(ERROR, "elect: observer lost"));
+                }
             },
             code = &mut interrupted => return code.map(drop),
         }
     }
 }
 
-async fn campaign(context: &Context, client: Arc<Client>) -> Result<(), Failure> {
-    let session = Session::new(client.clone(), SESSION_TTL).await?;
+async fn campaign(context: &Context) -> Result<(), Failure> {
+    let mut candidate = Participant::connect(context).await?;
     let (name, value) = (context.positional(0), context.positional(1));
-    let elected = tokio::select! {
-        elected = Leadership::campaign(&session, &name, &value) => Some(elected?),
-        code = signal::interrupted() => code.map(|_| None)?,
-    };
-    let Some(leadership) = elected else {
-        // Revoking the lease deletes the candidate's key.
-        session.close().await?;
-        return Err(Failure::new(ERROR, "context canceled"));
-    };
-    let request = RangeRequest { key: leadership.key().clone(), ..RangeRequest::default() };
-    context.print(&context.send_kv(&client, Safety::Read, &request).await?)?;
-    tokio::select! {
-        code = signal::interrupted() => { code?; }
-        () = session.lost() => return Err(Failure::new(ERROR, "elect: session expired")),
+    loop {
+        let session = candidate.session(SESSION_TTL).await?;
+        let campaign = async || Leadership::campaign(&session, &name, &value).await;
+        let Some(leadership) = candidate.wait(&session, campaign).await? else { continue };
+        let announce = |leader| context.print(&leader);
+        candidate.hold(&session, leadership.key(), &announce, "elect: session expired").await?;
+        return leave(&session, context.globals.command_timeout, leadership.resign()).await;
     }
-    leadership.resign().await?;
-    Ok(())
 }

@@ -4,10 +4,10 @@ use cli::failure::{BAD_CONNECTION, ERROR, Failure};
 use cli::{Flag, Format, Spec, flags, write_out};
 use client::{KeepAlive, Safety};
 use go_format::strconv::parse_int;
-use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseLeasesRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
 };
+use std::time::Duration;
 use types::LeaseId;
 
 use crate::context::Context;
@@ -15,6 +15,9 @@ use crate::print::{Revoked, TimeToLive};
 
 const ONCE: Flag<bool> = Flag::new("once", "renew once and exit");
 const KEYS: Flag<bool> = Flag::new("keys", "list the keys attached to the lease");
+
+/// How long the first renewal is tried. The lease's TTL is unknown until then.
+const FIRST_RENEWAL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Declares the subcommands and their flags.
 pub fn spec() -> Spec {
@@ -97,16 +100,18 @@ async fn list(context: &Context) -> Result<(), Failure> {
 async fn keep_alive(context: &Context) -> Result<(), Failure> {
     let id = lease_of(context, "lease keep-alive command needs lease ID as argument")?;
     let client = context.connected_client().await?;
-    let mut keep_alive = KeepAlive::new(client, LeaseId(id));
     let failed = |error| Failure::from_error(BAD_CONNECTION, error);
     if context.arguments.get(ONCE) {
-        return match context.timed(keep_alive.next()).await.map_err(failed)? {
-            Some(response) => context.print(&response),
-            None => Err(Failure::new(BAD_CONNECTION, EtcdError::LeaseNotFound)),
-        };
+        let response = context.timed(client.lease_keep_alive_once(id)).await;
+        return context.print(&response.map_err(failed)?);
     }
+    let mut keep_alive =
+        KeepAlive::new(client, LeaseId(id)).with_initial_ttl(FIRST_RENEWAL_TIMEOUT);
     while let Some(response) = keep_alive.next().await.map_err(failed)? {
         context.print(&response)?;
+    }
+    if keep_alive.has_timed_out() {
+        context.explain(&client::Error::Deadline.into()).await;
     }
     if context.globals.format == Some(Format::Simple) {
         write_out(format!("lease {id:016x} expired or revoked.\n").as_bytes())?;

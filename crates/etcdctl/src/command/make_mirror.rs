@@ -3,15 +3,20 @@
 //! The copy is read at one revision and the watch starts at the next, so no change is missed. Each
 //! source revision becomes one transaction, unless it exceeds `--max-txn-ops`. Leases are not
 //! mirrored; a key is deleted when its lease expires at the source.
+//!
+//! A write whose outcome is unknown is repeated before the next one is sent. Its first attempt may
+//! still arrive later, so each write requires that its keys have not changed since it was built.
 
 use bytes::Bytes;
 use cli::failure::{ERROR, Failure};
 use cli::{Arguments, Flag, Spec, flags, write_out};
 use client::{Client, Safety, TlsOptions, Watch};
 use proto::error::Error as EtcdError;
+use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{
-    DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest,
+    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
+    WatchCreateRequest,
 };
 use proto::mvccpb::event::EventType;
 use proto::mvccpb::{Event, KeyValue};
@@ -23,6 +28,7 @@ use std::time::Duration;
 
 use super::password::prompt_password;
 use super::range::prefix_range;
+use super::retry::retry;
 use crate::context::Context;
 use crate::global::Globals;
 use crate::pages::Pages;
@@ -95,13 +101,23 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         }
     };
     let remote = Context::new(destination_globals(context)?, Arguments::default());
-    let destination = remote.connected_client().await.map_err(|failure| {
-        remote.report_dial_failures(&failure);
-        failure.into_reported()
-    })?;
-    let source = context.connected_client().await?;
-    let changes = Cell::new(0);
-    let mirror = Mirror { context, source, destination, prefix, destination_prefix, changes };
+    let destination = match remote.connected_client().await {
+        Ok(destination) => destination,
+        Err(failure) => {
+            remote.explain(&failure).await;
+            return Err(failure.into_reported());
+        }
+    };
+    let mirror = Mirror {
+        context,
+        source: context.connected_client().await?,
+        destination,
+        prefix,
+        destination_prefix,
+        changes: Cell::new(0),
+        destination_revision: Cell::new(0),
+        may_compare: Cell::new(true),
+    };
     let Err(failure) = tokio::select! {
         failed = mirror.run() => failed,
         failed = mirror.report() => failed,
@@ -148,6 +164,10 @@ struct Mirror<'a> {
     destination_prefix: Bytes,
     /// The number of puts and deletes written to the destination.
     changes: Cell<usize>,
+    /// The revision in the destination's latest response.
+    destination_revision: Cell<i64>,
+    /// False if the destination's user may write the keys, but not read them.
+    may_compare: Cell<bool>,
 }
 
 impl Mirror<'_> {
@@ -171,7 +191,8 @@ impl Mirror<'_> {
         let (key, range_end) = prefix_range(&self.prefix);
         let mut pages = Pages::new(RangeRequest { key, range_end, ..RangeRequest::default() });
         let mut revision = None;
-        while let Some(page) = pages.next(self.context, &self.source).await? {
+        let mut next_page = async || pages.next(self.context, &self.source).await;
+        while let Some(page) = retry(&self.source, &mut next_page).await? {
             revision.get_or_insert(page.header.unwrap_or_default().revision);
             for kv in &page.kvs {
                 self.write(vec![self.operation(EventType::Put, kv)]).await?;
@@ -184,7 +205,7 @@ impl Mirror<'_> {
     async fn follow(&self, start_revision: i64) -> Result<Infallible, Failure> {
         let (key, range_end) = prefix_range(&self.prefix);
         let request = WatchCreateRequest { key, range_end, start_revision, ..Default::default() };
-        let mut watch = Watch::new(self.source.clone(), request);
+        let mut watch = Watch::new(self.source.clone(), request).tracking_progress();
         let ops_max = match self.context.arguments.get(MAX_TXN_OPS) {
             0 => usize::MAX,
             ops => usize::try_from(ops).unwrap_or(usize::MAX),
@@ -202,8 +223,6 @@ impl Mirror<'_> {
                     format!("the source canceled the watch: {reason}"),
                 ));
             }
-            // A failed write is never retried, so wait here for a destination that is restarting.
-            self.destination.wait_connected().await?;
             let revisions = response.events.chunk_by(|a, b| revision(a) == revision(b));
             for events in revisions.flat_map(|events| events.chunks(ops_max)) {
                 let operation =
@@ -229,10 +248,46 @@ impl Mirror<'_> {
     }
 
     async fn write(&self, success: Vec<RequestOp>) -> Result<(), Failure> {
-        let request = TxnRequest { success, ..TxnRequest::default() };
+        let mut request = TxnRequest { success, ..TxnRequest::default() };
         self.context.check_request_size(&request)?;
-        self.context.send_kv(&self.destination, Safety::Write, &request).await?;
-        self.changes.set(self.changes.get() + request.success.len());
-        Ok(())
+        let mut is_guarded = self.may_compare.get();
+        loop {
+            let guarded = request.success.iter().filter(|_| is_guarded);
+            request.compare = guarded.filter_map(|operation| self.guard(operation)).collect();
+            let send =
+                async || self.context.send_kv(&self.destination, Safety::Write, &request).await;
+            match retry(&self.destination, send).await {
+                Ok(response) => {
+                    self.destination_revision.set(response.header.unwrap_or_default().revision);
+                    // Otherwise an earlier attempt or another client has written one of the keys.
+                    if response.succeeded {
+                        self.changes.set(self.changes.get() + request.success.len());
+                        return Ok(());
+                    }
+                }
+                // The comparisons need read permission, and count towards the size limit.
+                Err(error) if is_guarded => {
+                    self.may_compare.set(error.known() != Some(EtcdError::PermissionDenied));
+                    is_guarded = false;
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    /// Holds unless the operation's key was written after the destination's latest response.
+    fn guard(&self, operation: &RequestOp) -> Option<Compare> {
+        let key = match operation.request.as_ref()? {
+            Request::RequestPut(put) => &put.key,
+            Request::RequestDeleteRange(delete) => &delete.key,
+            _ => return None,
+        };
+        Some(Compare {
+            result: CompareResult::Less.into(),
+            target: CompareTarget::Mod.into(),
+            key: key.clone(),
+            range_end: Bytes::new(),
+            target_union: Some(TargetUnion::ModRevision(self.destination_revision.get() + 1)),
+        })
     }
 }

@@ -20,7 +20,9 @@ mod move_leader;
 mod offline;
 pub mod password;
 mod put;
+mod queue;
 mod range;
+mod retry;
 mod role;
 mod signal;
 mod snapshot;
@@ -92,6 +94,7 @@ pub fn root() -> Spec {
 /// # Errors
 /// If parsing or the command fails.
 pub async fn run(words: Vec<OsString>) -> Result<(), Failure> {
+    cli::signals::exit_as_pid_1()?;
     let root = root();
     let parsed = parse(&root, words.clone())?;
     if let Some(outcome) = handle_help(&root, &parsed) {
@@ -108,9 +111,11 @@ pub async fn run(words: Vec<OsString>) -> Result<(), Failure> {
     let mut globals = Globals::read(&mut arguments, &inherited)?;
     Box::pin(crate::discovery::apply(&mut globals, &arguments)).await?;
     let context = Arc::new(Context::new(globals, arguments));
-    dispatch(&path, &context, &words)
-        .await
-        .inspect_err(|failure| context.report_dial_failures(failure))
+    let outcome = dispatch(&path, &context, &words).await;
+    if let Err(failure) = &outcome {
+        context.explain(failure).await;
+    }
+    outcome
 }
 
 /// The flags that a command inherits from its ancestors.
@@ -138,13 +143,13 @@ async fn dispatch(
         ["del"] => del::run(context).await,
         ["doctor"] => Box::pin(doctor::run(context)).await,
         ["downgrade", which] => downgrade::run(context, which).await,
-        ["elect"] => elect::run(context).await,
+        ["elect"] => Box::pin(elect::run(context)).await,
         ["endpoint", which] => endpoint::run(context, which).await,
         ["get"] => get::run(context).await,
         ["history"] => Box::pin(history::run(context)).await,
         ["lease", which] => lease::run(context, which).await,
-        ["lock"] => lock::run(context).await,
-        ["make-mirror"] => make_mirror::run(context).await,
+        ["lock"] => Box::pin(lock::run(context)).await,
+        ["make-mirror"] => Box::pin(make_mirror::run(context)).await,
         ["member", which] => member::run(context, which).await,
         ["move-leader"] => move_leader::run(context).await,
         ["put"] => put::run(context).await,

@@ -216,10 +216,11 @@ fn lines() -> Receiver<Vec<u8>> {
 /// Prints a watch's responses until it is canceled, and runs `command` for each event.
 async fn follow(
     context: &Context,
-    mut watch: Watch,
+    watch: Watch,
     command: &[Bytes],
     mut progress: Receiver<()>,
 ) -> Result<(), Failure> {
+    let mut watch = watch.tracking_progress();
     let client_failed = |error| Failure::from_error(BAD_CONNECTION, error);
     loop {
         let response = tokio::select! {
