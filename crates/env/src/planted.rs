@@ -32,7 +32,7 @@ const fn bug(name: &'static str, origin: &'static str, mistake: &'static str) ->
 }
 
 /// All bugs, sorted by name.
-pub const BUGS: [Bug; 49] = [
+pub const BUGS: [Bug; 54] = [
     bug("ack-before-sync", "#14370", "an append is acknowledged before the WAL is synced"),
     bug("add-needs-all", "#21667", "adding a member is rejected while any other member is down"),
     bug("auth-off-after-restore", "#14571", "auth is disabled after a snapshot or a restart"),
@@ -67,6 +67,11 @@ pub const BUGS: [Bug; 49] = [
         "a defragmented file keeps the index from the start of the copy",
     ),
     bug(
+        "forced-cluster-drops-tail",
+        "etcd's `--force-new-cluster`",
+        "a forced new cluster loses the entries after the stored commit index",
+    ),
+    bug(
         "future-watch-ends-restore",
         "#9281",
         "restoring a snapshot crashes a member with a future watch",
@@ -90,6 +95,7 @@ pub const BUGS: [Bug; 49] = [
         "etcd-raft c30c2e3",
         "a learner unaware of its promotion refuses to vote",
     ),
+    bug("lease-clock-never-stops", "oxetcd", "leases expire while no renewal can be served"),
     bug(
         "lease-deadlines-kept",
         "#10693",
@@ -138,6 +144,8 @@ pub const BUGS: [Bug; 49] = [
     bug("removed-members-forgotten", "#13196", "removed members are forgotten on restart"),
     bug("renewal-before-grant", "#13932", "a renewal looks up a lease before its grant is applied"),
     bug("restored-revision-too-low", "#17780", "revisions whose records were compacted are reused"),
+    bug("scrubs-coincide", "oxetcd", "members that start together scrub at the same time"),
+    bug("slow-votes-time-out", "oxetcd", "an election restarts before slow disks store its votes"),
     bug(
         "slow-watch-loses",
         "etcd's guarantees",
@@ -149,6 +157,7 @@ pub const BUGS: [Bug; 49] = [
         "a second snapshot removes the database of the first",
     ),
     bug("snapshot-record-first", "#11888", "the WAL records a snapshot before its file is stored"),
+    bug("stalled-leader-always-yields", "oxetcd", "a slow leader steps down among slow peers"),
     bug("update-makes-voter", "#21694", "a learner whose URL is updated becomes a voter"),
     bug("watch-goes-back", "#15271", "a lagging watcher restarts from its start revision"),
     bug("watch-hears-the-past", "#20221", "a watch from a future revision receives earlier events"),

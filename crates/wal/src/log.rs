@@ -141,6 +141,26 @@ impl Wal {
         Ok(())
     }
 
+    /// Durably appends entries and a hard state, so that a crash leaves all of them or none. This
+    /// starts a new segment. Use it to replace entries that must not be lost: after a torn
+    /// [`append`](Self::append), the log ends at the last entry that was written.
+    ///
+    /// # Errors
+    /// As [`flush`](Self::flush).
+    ///
+    /// # Panics
+    /// As [`append`](Self::append).
+    pub fn append_atomically(&mut self, state: HardState, entries: &[Entry]) -> Result<Flushed> {
+        let done = self.poisoning(|wal| {
+            let mut done = Flushed::default();
+            wal.write(&mut done)?;
+            wal.cut(&mut done, Some(state), entries)?;
+            Ok(done)
+        })?;
+        self.record_durable_offset();
+        Ok(done)
+    }
+
     /// Writes the buffered records, syncs if needed, and cuts a new segment if the tail is full.
     ///
     /// # Errors
@@ -288,7 +308,7 @@ impl Wal {
         let mut done = Flushed::default();
         self.write(&mut done)?;
         if done.bytes > 0 && self.offset >= self.options.segment_bytes {
-            self.cut(&mut done)?;
+            self.cut(&mut done, None, &[])?;
             return Ok(done);
         }
         let must_sync = sync == Sync::Required || self.sync_due;
@@ -302,8 +322,14 @@ impl Wal {
     }
 
     /// Finishes the tail and starts the next segment. This is crash-safe: the new segment gets its
-    /// final name only after the old tail is complete and its own header is durable.
-    fn cut(&mut self, done: &mut Flushed) -> Result<()> {
+    /// final name only after the old tail is complete and its header, `entries` and `state` are
+    /// durable.
+    fn cut(
+        &mut self,
+        done: &mut Flushed,
+        state: Option<HardState>,
+        entries: &[Entry],
+    ) -> Result<()> {
         let tail = self.tail();
         tail.file.set_len(self.offset).context("truncate", &tail.path)?;
         self.unsynced = true;
@@ -321,6 +347,7 @@ impl Wal {
         self.segments.push_back(Segment { name, path: prepared.path.clone(), file });
         self.offset = 0;
         self.push_header();
+        self.append(state, entries)?;
         self.write(done)?;
         self.sync(done)?;
 

@@ -19,6 +19,7 @@ mod disks;
 mod env_vars;
 mod executor;
 mod faults;
+mod forced_cluster;
 #[cfg(feature = "planted-bugs")]
 mod hunt;
 mod images;
@@ -43,6 +44,7 @@ mod remark;
 mod run;
 mod scenario;
 mod servers;
+mod shared_faults;
 mod sim;
 mod summary;
 mod tasks;

@@ -13,7 +13,7 @@ pub(crate) struct Persisted {
     /// The snapshot record at which the log starts.
     from: walpb::Snapshot,
     /// The WAL contents after that snapshot.
-    log: wal::Contents,
+    pub(crate) log: wal::Contents,
     /// The applied index of the state in the files.
     pub(crate) state: Index,
     /// That state is in a received database, which has not yet replaced the member's own.

@@ -17,6 +17,7 @@ use proto::mvccpb::Event;
 use crate::clients::{self, Probe, Tally, Writer};
 use crate::compaction;
 use crate::faults::{FaultCounts, FaultEvent};
+use crate::forced_cluster;
 use crate::machine::Machine;
 use crate::majority;
 use crate::members::Role;
@@ -26,6 +27,7 @@ use crate::network::TrafficCounts;
 use crate::oracle::Compared;
 use crate::plan::{ELECTION, Plan};
 use crate::record::Record;
+use crate::shared_faults;
 use crate::sim::{ExitCounts, Sim};
 use crate::tasks::SimTasks;
 use crate::trace::Lines;
@@ -195,11 +197,7 @@ fn run_phases(
         idle.writing.load(Ordering::Relaxed) == 0
     })?;
     let leases = |machine: &Machine| Some(machine.running()?.node().view().leases.len());
-    let most = members(sim).filter_map(leases).max().unwrap_or_default();
-    // A new leader expires the leases that it inherits at three quarters of the rate limit.
-    let rate = (3 * plan.flags.limits.lease_revokes_per_second / 4).max(1);
-    let leases_max = LEASES_TIMEOUT + Duration::from_secs(most as u64) / rate as u32;
-    within(sim, leases_max, "all leases expire", |sim| {
+    within(sim, LEASES_TIMEOUT, "all leases expire", |sim| {
         members(sim).all(|machine| leases(machine) == Some(0))
     })?;
     let (finals, converged_at) = (wait_for_convergence(sim)?, record.now());
@@ -211,6 +209,8 @@ fn run_phases(
     }
     let mut history = history(sim, record, finals, settled);
     history.watches.iter_mut().for_each(|watch| drop_late_events(watch, converged_at, settled));
+    shared_faults::run(sim, plan, &mut rng)?;
+    forced_cluster::run(sim, plan, &mut rng)?;
     Some(history)
 }
 
@@ -305,7 +305,7 @@ fn quorum_is_done(sim: &Sim) -> bool {
 }
 
 /// Waits for a condition, and reports a violation if it does not hold in time.
-fn within(
+pub(crate) fn within(
     sim: &mut Sim,
     time: Duration,
     message: &str,

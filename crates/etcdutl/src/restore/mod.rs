@@ -3,12 +3,14 @@
 //!
 //! `cluster` derives the members from the flags, `contents` writes the database, `raft_state` the
 //! WAL and the raft snapshot, and `staging` keeps them out of sight until all are durable.
-//! `backup` builds its directory with the same parts.
+//! `wal_tail` adds the writes that a member's own database lacks. `backup` builds its directory
+//! with the same parts.
 
 mod cluster;
 mod contents;
 mod raft_state;
 mod staging;
+mod wal_tail;
 
 use bytes::Bytes;
 use cli::failure::Failure;
@@ -114,8 +116,11 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     catch_interrupts()?;
     let staging = Staging::create(&destination)?;
     log("restoring snapshot");
-    let summary = contents::copy_verified(&source, &staging.member, checks_digest)?;
-    member.map_or(Ok(()), |member| contents::verify_pages(&member, &staging.member))?;
+    let mut summary = contents::copy_verified(&source, &staging.member, checks_digest)?;
+    if let Some(member) = &member {
+        contents::verify_pages(member, &staging.member)?;
+        summary = wal_tail::recover(member, &source, &staging.member, &cluster)?.unwrap_or(summary);
+    }
     contents::rewrite(&staging.member, summary, &cluster, bump)?;
     raft_state::write(&cluster, &staging.wal, &staging.member.snap())?;
     check_interrupt()?;

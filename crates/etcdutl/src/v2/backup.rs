@@ -139,7 +139,7 @@ fn write_log(log: &RaftLog, placeholder: &Member, staging: &Staging) -> Result<(
         wal.append(None, batch)?;
         wal.flush(wal::Sync::Required)?;
     }
-    // The commit index in a WAL can lag behind acknowledged writes, and `--force-new-cluster`
+    // The commit index in a WAL can lag behind acknowledged writes, and Go's `--force-new-cluster`
     // discards what is after it. So every entry is committed, as if this member had been elected.
     let (commit, last_term) = log.last();
     let term = log.wal.hard_state.term.max(last_term.get());

@@ -7,4 +7,4 @@
 pub mod backup;
 mod backup_database;
 pub mod check;
-mod raft_log;
+pub mod raft_log;

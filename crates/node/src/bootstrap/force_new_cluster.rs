@@ -1,11 +1,18 @@
 //! `--force-new-cluster`: a member whose peers are permanently lost continues alone.
 //!
-//! Entries not known to be committed are discarded. The other members are removed by new log
-//! entries, which are applied like any other configuration change.
+//! The stored commit index lags behind acknowledged writes, so the whole raft log is committed, as
+//! if this member had been elected. The other members, including those that the tail adds, are
+//! then removed by new entries, which are applied like any other configuration change. Only a
+//! removal of this member that it does not know to be committed is replaced by an empty entry.
+//!
+//! Invariant: after a crash at any point, the WAL still has every write of the tail.
+
+use std::ops::Range;
 
 use apply::Replayed;
 use membership::{Change, Cluster, Member, Url};
 use proto::raftpb::{ConfState, Entry, HardState};
+use proto::walpb;
 use raft::confchange::ConfChangeEntry;
 use types::{Index, MemberId, Term};
 use wal::{Contents, Wal};
@@ -15,7 +22,7 @@ use super::replay;
 use crate::error::Error;
 
 impl BootContext<'_> {
-    /// Discards uncommitted entries and appends the removal of all other members.
+    /// Commits the whole raft log and appends the removal of all other members.
     pub(super) fn force_new_cluster(
         &self,
         wal: &mut Wal,
@@ -24,39 +31,80 @@ impl BootContext<'_> {
         me: MemberId,
     ) -> Result<(), Error> {
         let mut state = Replayed::new(cluster.clone(), conf_state.clone());
-        let commit = contents.hard_state.commit.max(applied.get());
-        let (after, learners_max) = (applied.next(), self.options.settings.learners_max);
-        let range = after..Index(commit).next();
-        replay::entries(&mut state, wal, range, learners_max)?;
-        let Replayed { cluster, conf_state, .. } = state;
-        if cluster.is_removed(me) {
+        let commit = Index(contents.hard_state.commit).max(applied);
+        let learners_max = self.options.settings.learners_max;
+        replay::entries(&mut state, wal, applied.next()..commit.next(), learners_max)?;
+        if state.cluster.is_removed(me) {
             return Err(Error::Removed { member: me });
         }
+        let last = replay::last_index(contents).max(commit);
+        env::planted!("forced-cluster-drops-tail", last = commit);
+        let records = wal::snapshot_entries(&*self.env.disk, &self.wal_dir())?.into_iter();
+        let unadopted: Vec<_> = records
+            .map(|(record, _)| record)
+            .filter(|record| record.index > commit.get())
+            .collect();
+        let mut appended =
+            self.replay_tail(&mut state, wal, commit.next()..last.next(), &unadopted, me)?;
+        let unchanged = Index(last.get() - appended.len() as u64);
+
+        let term = forced_term(contents, &unadopted);
         let urls: Vec<String> = self.options.peer_urls.iter().map(Url::to_string).collect();
-        self.disown_snapshots(&mut contents.hard_state, commit)?;
-        let term = Term(contents.hard_state.term);
-        let entries = entries(me, &urls, &conf_state, Index(commit), term);
-        let given_up = wal.last_index().get().saturating_sub(commit);
-        contents.truncate(Index(commit));
-        contents.hard_state.commit = commit + entries.len() as u64;
-        wal.append(Some(contents.hard_state), &entries)?;
-        wal.flush(wal::Sync::Required)?;
-        contents.entries.extend(entries);
-        tracing::info!("number-of-discarded-entries" = given_up, "local-member-id" = %me,
-            "commit-index" = contents.hard_state.commit, "forcing restart member");
+        appended.extend(entries(me, &urls, &state.conf_state, last, term));
+        let old = contents.hard_state;
+        let hard_state = HardState {
+            term: term.get(),
+            vote: if term.get() == old.term { old.vote } else { 0 },
+            commit: unchanged.get() + appended.len() as u64,
+        };
+        if unchanged < last {
+            wal.append_atomically(hard_state, &appended)?;
+        } else {
+            wal.append(Some(hard_state), &appended)?;
+            wal.flush(wal::Sync::Required)?;
+        }
+        contents.truncate(unchanged);
+        contents.entries.extend(appended);
+        contents.hard_state = hard_state;
+        tracing::info!("number-of-kept-uncommitted-entries" = last.get() - commit.get(),
+            "local-member-id" = %me, "commit-index" = hard_state.commit, "forcing restart member");
         Ok(())
     }
 
-    /// Raises the term if an entry of the new history could be mistaken for the last entry of a
-    /// snapshot of the old history.
-    fn disown_snapshots(&self, state: &mut HardState, commit: u64) -> Result<(), Error> {
-        for (record, _) in wal::snapshot_entries(&*self.env.disk, &self.wal_dir())? {
-            if record.index > commit && record.term >= state.term {
-                *state = HardState { term: record.term.saturating_add(1), vote: 0, commit };
+    /// Replays the uncommitted entries, and returns the suffix of them that must be written again.
+    /// It starts at a removal of this member, or at the index of an unadopted snapshot: unless an
+    /// entry up to that index follows its record, the new commit index would adopt the snapshot.
+    fn replay_tail(
+        &self,
+        state: &mut Replayed,
+        wal: &Wal,
+        tail: Range<Index>,
+        unadopted: &[walpb::Snapshot],
+        me: MemberId,
+    ) -> Result<Vec<Entry>, Error> {
+        let mut rewritten = Vec::new();
+        replay::each(wal, tail, |entry| {
+            let Entry { index, term, .. } = *entry;
+            if replay::change(entry) == Some(Change::Remove(me)) {
+                tracing::warn!(index, "cancelled an uncommitted removal of the local member");
+                rewritten.push(Entry { index, term, ..Entry::default() });
+                return Ok(());
             }
-        }
-        Ok(())
+            if !rewritten.is_empty() || unadopted.iter().any(|record| record.index == index) {
+                rewritten.push(entry.clone());
+            }
+            Ok(state.entry(entry, self.options.settings.learners_max)?)
+        })?;
+        Ok(rewritten)
     }
+}
+
+/// The term of the new entries. A torn write can leave entries of a later term than the hard
+/// state's. No new entry may be mistaken for the last entry of a snapshot of the old history.
+fn forced_term(contents: &Contents, unadopted: &[walpb::Snapshot]) -> Term {
+    let of_entries = contents.terms.iter().map(|run| run.term.get());
+    let after_snapshots = unadopted.iter().map(|record| record.term.saturating_add(1));
+    Term(of_entries.chain(after_snapshots).fold(contents.hard_state.term, u64::max))
 }
 
 /// Builds the entries after `last` that leave this member as the only voter. It is added or
@@ -101,11 +149,7 @@ mod tests {
         let entries = entries(ME, &urls, &conf_state, Index(7), Term(3));
         let indexes: Vec<u64> = entries.iter().map(|entry| entry.index).collect();
         assert_eq!(indexes, (8..8 + entries.len() as u64).collect::<Vec<_>>());
-        let change = |entry: &Entry| match ConfChangeEntry::decode(entry) {
-            Ok(Some(ConfChangeEntry::V1(change))) => Change::parse(&change).unwrap(),
-            other => panic!("{other:?}"),
-        };
-        entries.iter().map(change).collect()
+        entries.iter().map(|entry| replay::change(entry).unwrap()).collect()
     }
 
     #[test]

@@ -8,7 +8,7 @@ use proto::raftpb::{ConfState, Entry, EntryType};
 use proto::version::{self, Version};
 use raft::confchange::ConfChangeEntry;
 use types::Index;
-use wal::Wal;
+use wal::{Contents, Wal};
 
 use crate::error::Error;
 use crate::pipeline::raft::BOOTSTRAP_TERM;
@@ -94,7 +94,8 @@ pub(crate) fn has_higher_version(
     Ok(highest > present)
 }
 
-fn each(
+/// Visits the entries in `range`, all of which must be in the WAL.
+pub(super) fn each(
     wal: &Wal,
     mut range: Range<Index>,
     mut visit: impl FnMut(&Entry) -> Result<(), Error>,
@@ -117,13 +118,29 @@ fn read(wal: &Wal, range: &mut Range<Index>) -> Result<Vec<Entry>, Error> {
     Ok(entries)
 }
 
+/// The last index of the raft log. A crash right after receiving a snapshot leaves superseded
+/// entries in the WAL. Terms never decrease along a log, so a term below the snapshot's identifies
+/// them.
+pub(super) fn last_index(contents: &Contents) -> Index {
+    let snapshot = contents.terms.first().copied().unwrap_or_default();
+    match contents.terms.iter().find(|run| run.term < snapshot.term) {
+        Some(superseded) => Index(superseded.index.get() - 1),
+        None => contents.entries.last().map_or(contents.before.index, |entry| Index(entry.index)),
+    }
+}
+
+/// The membership change in an entry, if it has a well-formed one.
+pub(super) fn change(entry: &Entry) -> Option<Change> {
+    match ConfChangeEntry::decode(entry) {
+        Ok(Some(ConfChangeEntry::V1(change))) => Change::parse(&change).ok(),
+        _ => None,
+    }
+}
+
 /// The members that the bootstrap entries at the start of `entries` add.
 pub(crate) fn initial_members(entries: &[Entry]) -> Vec<Member> {
-    let initial_member = |entry: &Entry| match ConfChangeEntry::decode(entry) {
-        Ok(Some(ConfChangeEntry::V1(change))) => match Change::parse(&change) {
-            Ok(Change::Add(member)) if entry.term == BOOTSTRAP_TERM => Some(member),
-            _ => None,
-        },
+    let initial_member = |entry: &Entry| match change(entry) {
+        Some(Change::Add(member)) if entry.term == BOOTSTRAP_TERM => Some(member),
         _ => None,
     };
     entries.iter().map_while(initial_member).collect()

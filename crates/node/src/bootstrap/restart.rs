@@ -15,7 +15,7 @@ use membership::{Cluster, Store as Members};
 use proto::raftpb::{ConfState, HardState, Snapshot, SnapshotMetadata};
 use proto::{version, walpb};
 use raft::{MemoryStorage, Storage as _};
-use types::{Index, MemberId, Term};
+use types::{Index, MemberId};
 use wal::{Contents, Standing, Wal};
 
 use super::replay;
@@ -95,7 +95,8 @@ impl BootContext<'_> {
         let opened = Wal::recover(Arc::clone(&self.env.disk), &self.wal_dir(), &at, options)?;
         let (mut wal, mut contents, repaired) = opened;
         if let Some(repaired) = repaired {
-            tracing::warn!(?repaired, "repaired a torn write at the end of the WAL");
+            tracing::warn!(path = %repaired.file.display(), offset = repaired.offset,
+                backup = %repaired.broken.display(), "repaired a torn write at the end of the WAL");
         }
         let (cluster_id, member_id) = decode_metadata(&contents.metadata)?;
         let (members, conf_state, v2) = self.members(&mut backend, base, &wal, applied)?;
@@ -118,7 +119,7 @@ impl BootContext<'_> {
         let metadata = SnapshotMetadata { conf_state: conf_state.clone(), ..base.metadata.clone() };
         let snapshot = Snapshot { data: base.data.clone(), metadata };
         storage.apply_snapshot(snapshot).map_err(|error| Error::Raft(error.to_string()))?;
-        fill(&mut storage, &contents, Term(base.metadata.term));
+        fill(&mut storage, &contents);
         storage.set_hard_state(hard_state);
         let applied_term = storage.term(applied).map_err(|error| Error::Raft(error.to_string()))?;
         let after = Index(base.metadata.index).next()..applied.next();
@@ -303,17 +304,14 @@ fn is_torn_bootstrap(contents: &Contents) -> bool {
 
 /// Loads the entries after the snapshot into raft's storage: the terms of all of them, and the data
 /// of those kept in memory.
-fn fill(storage: &mut MemoryStorage, contents: &Contents, snapshot_term: Term) {
-    // A crash right after receiving a snapshot leaves superseded entries in the WAL. Terms never
-    // decrease along a log, so a term below the snapshot's identifies them.
-    let stale = contents.terms.iter().find(|run| run.term < snapshot_term);
-    let end = stale.map_or(Index(u64::MAX), |run| run.index);
-    let left_out = contents.before.index.min(Index(end.get() - 1));
+fn fill(storage: &mut MemoryStorage, contents: &Contents) {
+    let last_index = replay::last_index(contents);
+    let left_out = contents.before.index.min(last_index);
     let ends = contents.terms.iter().skip(1).map(|next| Index(next.index.get() - 1));
     for (run, last) in contents.terms.iter().zip(ends.chain([left_out])) {
         storage.leave_out(last.min(left_out), run.term);
     }
-    let valid = contents.entries.partition_point(|entry| entry.index < end.get());
+    let valid = contents.entries.partition_point(|entry| entry.index <= last_index.get());
     storage.append(&contents.entries[..valid]);
 }
 

@@ -355,3 +355,28 @@ fn failed_creation_leaves_no_partial_wal() {
         }
     }
 }
+
+#[test]
+fn an_atomic_append_replaces_all_entries_or_none() {
+    let entries = |byte| {
+        let entry =
+            |index| Entry { index, term: 1, data: vec![byte; 600].into(), ..Entry::default() };
+        (1..=5).map(entry).collect()
+    };
+    let state = |commit| HardState { term: 1, vote: 0, commit };
+    let old = Model { entries: entries(1), hard_state: state(0) };
+    let new = Model { entries: entries(2), hard_state: state(5) };
+    let Workload { disk, wal, .. } = Workload::start();
+    let mut wal = wal.expect("it is open");
+    wal.append(Some(old.hard_state), &old.entries).expect("append");
+    wal.flush(Sync::Required).expect("flush");
+    let first = disk.operations();
+    wal.append_atomically(new.hard_state, &new.entries).expect("append");
+    let (last, mut rng) = (disk.operations(), SeededRng::new(1));
+    for at in (first..=last).flat_map(|at| [at; 8]) {
+        let image = Arc::new(disk.crash(at).sampled(&mut rng));
+        let opened = Wal::recover(image, Path::new(DIR), &Snapshot::default(), options());
+        let contents = opened.expect("recover").1;
+        assert!(new.is(&contents) || at < last && old.is(&contents), "after operation {at}");
+    }
+}

@@ -6,3 +6,4 @@ mod foreign_directories;
 mod golden;
 mod kill_rounds;
 mod operator_directories;
+mod recovery;

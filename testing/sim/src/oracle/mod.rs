@@ -79,6 +79,12 @@ impl Oracles {
         Self { states: self.states.known(), ledger: self.ledger.as_of(revision), ..Self::default() }
     }
 
+    /// Forgets the terms and states so far, because a forced new cluster continues from one
+    /// member's log, which may be behind the others'.
+    pub(crate) fn fork(&mut self) {
+        (self.raft, self.states) = Default::default();
+    }
+
     fn record(&mut self, result: Result<(), String>) {
         if let Err(message) = result {
             self.report(message);

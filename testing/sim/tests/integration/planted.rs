@@ -8,7 +8,8 @@ use sim::{Lines, Scenario, run_with};
 
 /// Bugs that few seeds or images expose. `OXETCD_BUGS` selects others, or `all`.
 const QUICK: &str = "ack-before-sync,auth-off-after-restore,closed-stream-watches-on,\
-    compare-needs-no-right,compare-of-records-holds,defrag-keeps-old-index,index-ahead-of-entry,\
+    compare-needs-no-right,compare-of-records-holds,defrag-keeps-old-index,\
+    forced-cluster-drops-tail,index-ahead-of-entry,\
     lease-needs-no-right,log-repair-missing,progress-before-events,range-decides-txn,\
     read-before-first-commit,slow-watch-loses,watch-hears-the-past,watch-id-zero-is-none,\
     watch-skips-compacted";

@@ -1,0 +1,131 @@
+//! Recovery from one member's files keeps every write that may have been acknowledged.
+
+use std::process::Command;
+use std::sync::Arc;
+
+use e2e::clusters::Membership;
+use e2e::{Member, runtime, server_under_test};
+use env::{RealClock, RealDisk};
+use harness::reference;
+use membership::Change;
+use prost::Message as _;
+use proto::etcdserverpb::{InternalRaftRequest, PutRequest, RequestHeader};
+use proto::raftpb::{ConfState, Entry, EntryType};
+use proto::walpb;
+use types::MemberId;
+use wal::Wal;
+
+const FORCE: &str = "--force-new-cluster";
+const PUTS: usize = 50;
+
+/// A sole member that was killed right after its puts, before they reached the database.
+fn killed_after_puts() -> Member {
+    let member = Member::started("killed", server_under_test(), &["--backend-batch-interval=1h"]);
+    runtime().block_on(async {
+        let (api, mut member) = (member.api().await, member);
+        for number in 0..PUTS {
+            api.put(format!("key{number}").as_bytes(), b"value").await.unwrap();
+        }
+        member.kill();
+        member
+    })
+}
+
+/// Starts the member, checks that it is alone and has `keys` keys, and kills it.
+fn assert_serves(member: &mut Member, flags: &[&str], keys: usize) {
+    member.options.arguments = flags.iter().map(|flag| (*flag).to_owned()).collect();
+    member.start();
+    runtime().block_on(async {
+        assert_eq!(member.api().await.all_at(0).await.unwrap().kvs.len(), keys, "{flags:?}");
+        assert_eq!(Membership::through(&member.endpoint()).list().await.len(), 1, "{flags:?}");
+    });
+    member.kill();
+}
+
+#[test]
+fn forced_cluster_keeps_the_last_acknowledged_put() {
+    assert_serves(&mut killed_after_puts(), &[FORCE], PUTS);
+}
+
+fn append(wal: &mut Wal, entry_type: EntryType, data: Vec<u8>) {
+    let (index, term) = (wal.last_index().get() + 1, wal.hard_state().term);
+    wal.append(None, &[Entry { index, term, entry_type, data: data.into() }]).unwrap();
+}
+
+fn append_put(wal: &mut Wal) {
+    let id = wal.last_index().get();
+    let request = InternalRaftRequest {
+        header: Some(RequestHeader { id, ..RequestHeader::default() }),
+        put: Some(PutRequest { key: format!("key{id}").into(), ..PutRequest::default() }),
+        ..InternalRaftRequest::default()
+    };
+    append(wal, EntryType::Normal, request.encode_to_vec());
+}
+
+/// Forces a cluster on the uncommitted tail that `write` adds, and restarts it without the flag.
+fn forced_with_tail(keys: usize, write: impl FnOnce(&mut Wal, MemberId)) -> Member {
+    let at_3_5 = "--max-cluster-version=3.5";
+    let mut member = Member::started("tail", server_under_test(), &[at_3_5]);
+    let me = MemberId(runtime().block_on(Membership::through(&member.endpoint()).id()));
+    member.terminate();
+    let dir = member.options.data_dir.join("member/wal");
+    let options = wal::Options::new(Arc::new(RealClock::new()));
+    let mut wal = Wal::open(Arc::new(RealDisk), &dir, &Default::default(), options).unwrap().0;
+    write(&mut wal, me);
+    wal.close().unwrap();
+    assert_serves(&mut member, &[at_3_5, FORCE], keys);
+    assert_serves(&mut member, &[at_3_5], keys);
+    member
+}
+
+#[test]
+fn forced_cluster_keeps_the_writes_between_uncommitted_membership_changes() {
+    let ports = [(); 2].map(|()| harness::Port::take().unwrap());
+    let add = |id: u64, is_learner| {
+        let (id, peer_urls) = (MemberId(id), vec![ports[id as usize - 1].url()]);
+        Change::Add(membership::Member { id, peer_urls, is_learner, ..Default::default() })
+    };
+    let mut member = forced_with_tail(4, |wal, me| {
+        for change in
+            [add(1, false), Change::Remove(me), add(2, true), Change::Promote(MemberId(2))]
+        {
+            append(wal, EntryType::ConfChange, change.to_conf_change(0).encode_to_vec());
+            append_put(wal);
+        }
+    });
+    member.options.program = reference().unwrap().program("etcd");
+    assert_serves(&mut member, &[], 4);
+}
+
+#[test]
+fn forced_cluster_does_not_adopt_a_snapshot_within_its_tail() {
+    forced_with_tail(3, |wal, me| {
+        (0..3).for_each(|_| append_put(wal));
+        let (index, term) = (wal.last_index().get() - 1, wal.hard_state().term + 1);
+        let conf_state = Some(ConfState { voters: vec![me.get(), 1], ..ConfState::default() });
+        wal.save_snapshot(&walpb::Snapshot { index, term, conf_state }).unwrap();
+    });
+}
+
+#[test]
+fn restore_from_a_crashed_members_database_includes_its_wal() {
+    let mut member = killed_after_puts();
+    let restore = |dir: &str, others: &str| {
+        let output = Command::new(server_under_test().with_file_name("etcdutl"))
+            .args(["snapshot", "restore", "data/member/snap/db", "--skip-hash-check"])
+            .args(["--name=killed", "--data-dir", dir])
+            .arg(format!("--initial-advertise-peer-urls={}", member.peer_url()))
+            .arg(format!("--initial-cluster=killed={}{others}", member.peer_url()))
+            .current_dir(member.folder())
+            .output()
+            .unwrap();
+        let log = String::from_utf8(output.stderr).unwrap();
+        assert!(output.status.success(), "{log}");
+        log
+    };
+    restore("alone", "");
+    let log = restore("one-of-two", ",other=http://127.0.0.1:1");
+    member.options.data_dir = member.folder().join("alone");
+    assert_serves(&mut member, &[], PUTS);
+    assert!(log.contains("leaving out writes that are only in the WAL"), "{log}");
+}
