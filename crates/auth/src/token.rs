@@ -90,7 +90,7 @@ impl TokenProvider {
         let mut options = BTreeMap::new();
         for option in parts {
             let (name, value) = option.split_once('=').ok_or(SpecError::Invalid)?;
-            if value.contains('=') || options.insert(name, value).is_some() {
+            if value.contains('=') || options.insert(name.trim(), value.trim()).is_some() {
                 return Err(SpecError::Invalid);
             }
         }

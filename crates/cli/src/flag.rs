@@ -183,6 +183,6 @@ impl Value for Vec<String> {
         // As in Go, an empty string is an empty list.
         let lists = values.iter().filter(|list| !list.is_empty());
         let items = lists.flat_map(|list| list.split(|&byte| byte == b','));
-        items.map(|item| String::from_utf8_lossy(item).into_owned()).collect()
+        items.map(|item| String::from_utf8_lossy(item).trim().to_owned()).collect()
     }
 }

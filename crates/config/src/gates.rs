@@ -150,7 +150,7 @@ impl FeatureGates {
 /// etcd's text for a malformed pair or an unknown gate.
 pub fn parse_pairs(text: &str) -> Result<Vec<(String, bool)>, String> {
     let mut pairs = Vec::new();
-    for pair in text.split(',').filter(|pair| !pair.is_empty()) {
+    for pair in text.split(',').filter(|pair| !pair.trim().is_empty()) {
         let Some((name, value)) = pair.split_once('=') else {
             return Err(format!("missing bool value for {}", pair.trim()));
         };

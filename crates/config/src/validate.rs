@@ -232,7 +232,7 @@ fn check_token(text: &str) -> Result<(), Error> {
     let kind = parts.next().unwrap_or_default();
     let mut names = BTreeSet::new();
     let has_form = parts.all(|option| match option.split_once('=') {
-        Some((name, value)) => !value.contains('=') && names.insert(name),
+        Some((name, value)) => !value.contains('=') && names.insert(name.trim()),
         None => false,
     });
     match kind {

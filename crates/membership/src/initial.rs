@@ -62,12 +62,13 @@ pub enum InitialError {
 impl FromStr for InitialCluster {
     type Err = UrlError;
 
-    /// Parses `name=url,name=url`. A name may appear several times.
+    /// Parses `name=url,name=url`. A name may appear several times. Spaces around names and URLs
+    /// are ignored.
     fn from_str(text: &str) -> Result<Self, UrlError> {
         let mut texts: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-        for pair in text.split(',').filter(|pair| !pair.is_empty()) {
+        for pair in text.split(',').filter(|pair| !pair.trim().is_empty()) {
             let (name, url) = pair.split_once('=').unwrap_or((pair, ""));
-            texts.entry(name).or_default().push(url);
+            texts.entry(name.trim()).or_default().push(url);
         }
         let explain = |error| {
             let expected = "name=URL pairs, such as a=http://10.0.0.1:2380,b=http://10.0.0.2:2380";
@@ -299,6 +300,7 @@ mod tests {
         let cluster = initial("b=http://b:1,,a=http://a:2,a=http://a:1");
         assert_eq!(cluster.to_string(), "a=http://a:1,a=http://a:2,b=http://b:1");
         assert_eq!(cluster.urls["a"].len(), 2);
+        assert_eq!(initial(" b = http://b:1, a=http://a:2 ,\na =http://a:1, "), cluster);
         assert!(!cluster.has_duplicate_url());
         assert!(initial("a=http://a:1,b=http://a:1").has_duplicate_url());
         assert_eq!(initial(""), InitialCluster::default());

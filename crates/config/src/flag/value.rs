@@ -116,7 +116,7 @@ impl Kind {
             Self::Urls if text.is_empty() => Ok(before.clone()),
             Self::Urls => parse_urls(text).map(unique_urls),
             Self::Origins => parse_origins(text),
-            Self::List => Ok(Value::Texts(text.split(',').map(str::to_owned).collect())),
+            Self::List => Ok(Value::Texts(items(text).map(str::to_owned).collect())),
             Self::Set => Ok(Value::Texts(sorted(text))),
             Self::Choice(choices) => parse_choice(text, choices),
             Self::Choices(choices) => parse_choices(text, choices, before),
@@ -173,8 +173,14 @@ fn parse_origins(text: &str) -> Result<Value, String> {
     Ok(Value::Texts(urls.iter().map(Url::to_string).collect()))
 }
 
+/// The items of a comma-separated list, without surrounding spaces. A blank item stays as it is,
+/// because an empty one can lift a restriction.
+fn items(text: &str) -> impl Iterator<Item = &str> {
+    text.split(',').map(|item| if item.trim().is_empty() { item } else { item.trim() })
+}
+
 fn sorted(text: &str) -> Vec<String> {
-    let mut texts: Vec<String> = text.split(',').map(str::to_owned).collect();
+    let mut texts: Vec<String> = items(text).map(str::to_owned).collect();
     texts.sort();
     texts.dedup();
     texts
@@ -192,7 +198,7 @@ fn parse_choices(text: &str, choices: &[&str], before: &Value) -> Result<Value, 
         Value::Texts(texts) => texts.clone(),
         _ => Vec::new(),
     };
-    for choice in text.split(',') {
+    for choice in items(text) {
         if !choices.contains(&choice) {
             return Err(format!("invalid value {}", quote(choice)));
         }

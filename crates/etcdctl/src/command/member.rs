@@ -153,5 +153,5 @@ fn peer_urls(context: &Context) -> Result<Vec<String>, Failure> {
     if urls.is_empty() {
         return Err(Failure::arguments("member peer urls not provided"));
     }
-    Ok(urls.split(',').map(str::to_owned).collect())
+    Ok(urls.split(',').map(|url| url.trim().to_owned()).collect())
 }

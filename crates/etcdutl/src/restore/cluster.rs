@@ -24,7 +24,7 @@ pub struct NewCluster {
 impl NewCluster {
     /// Reads the flags, and checks that they agree with each other.
     pub fn of(arguments: &Arguments) -> Result<Self> {
-        let name = arguments.get(NAME);
+        let name = arguments.get(NAME).trim().to_owned();
         let advertised = Url::parse_list(&arguments.get(INITIAL_ADVERTISE_PEER_URLS))?;
         let initial: InitialCluster = arguments.get(INITIAL_CLUSTER).parse()?;
         initial.verify_bootstrap(&name, &advertised, &resolve)?;

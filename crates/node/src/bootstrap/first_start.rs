@@ -114,7 +114,7 @@ impl BootContext<'_> {
         let options = self.options;
         let initial = options.initial_cluster.parse().map_err(Error::InitialClusterText)?;
         let flags = InitialFlags {
-            name: &options.name,
+            name: options.name.trim(),
             initial: &initial,
             advertised: &options.peer_urls,
             token: &options.initial_cluster_token,

@@ -420,7 +420,7 @@ async fn known_peer_urls(boot: &BootContext<'_>) -> BTreeSet<String> {
     let options = boot.options;
     let mut urls = BTreeSet::new();
     if let Ok(initial) = options.initial_cluster.parse::<InitialCluster>() {
-        let others = initial.urls.iter().filter(|(name, _)| **name != options.name);
+        let others = initial.urls.iter().filter(|(name, _)| **name != options.name.trim());
         urls.extend(others.flat_map(|(_, urls)| urls).map(ToString::to_string));
     }
     let metadata = wal::find_metadata(&*boot.env.disk, &options.paths.wal).ok().flatten();

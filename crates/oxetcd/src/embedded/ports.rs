@@ -16,7 +16,7 @@ pub(super) struct Ports(Vec<TcpSocket>);
 impl Ports {
     /// Replaces each port 0 in a comma-separated list of URLs with a newly reserved port.
     pub(super) fn assign(&mut self, urls: &str) -> io::Result<String> {
-        let assigned = urls.split(',').map(|url| match url.strip_suffix(":0") {
+        let assigned = urls.split(',').map(str::trim).map(|url| match url.strip_suffix(":0") {
             Some(origin) if origin.starts_with("http") => {
                 Ok(format!("{origin}:{}", self.reserve(origin.ends_with(']'))?))
             }
