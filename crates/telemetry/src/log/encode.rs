@@ -4,6 +4,8 @@ use super::{Level, Timestamp};
 use go_format::json::{self, Encoder};
 use std::error::Error;
 use std::fmt;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::Range;
 use tracing::field::{Field, Visit};
 
 /// The format of log lines.
@@ -35,6 +37,8 @@ pub(super) struct Fields {
     spacing: Spacing,
     /// Comma-separated `"name":value` pairs.
     pairs: String,
+    /// Where `pairs` has the port of `remote-addr`.
+    remote_port: Range<usize>,
     message: String,
     level: Option<String>,
 }
@@ -60,7 +64,13 @@ impl Fields {
             Format::Json => Spacing::None,
             Format::Console => Spacing::Spaces,
         };
-        Self { spacing, pairs: String::new(), message: String::new(), level: None }
+        Self {
+            spacing,
+            pairs: String::new(),
+            remote_port: 0..0,
+            message: String::new(),
+            level: None,
+        }
     }
 
     /// The finished line, including its newline.
@@ -73,6 +83,13 @@ impl Fields {
 
     pub fn message(&self) -> &str {
         &self.message
+    }
+
+    /// A hash of the message and the fields. It omits the remote port, which each retry changes.
+    pub fn fingerprint(&self) -> u64 {
+        let (mut hasher, port) = (DefaultHasher::new(), &self.remote_port);
+        (&self.message, &self.pairs[..port.start], &self.pairs[port.end..]).hash(&mut hasher);
+        hasher.finish()
     }
 
     /// The level in the event's `zap-level` field, if that is set and valid.
@@ -119,7 +136,7 @@ impl Fields {
     }
 
     /// Writes a value that is valid JSON without quoting.
-    fn plain(&mut self, name: &str, value: impl fmt::Display) {
+    pub fn plain(&mut self, name: &str, value: impl fmt::Display) {
         self.name(name);
         push(&mut self.pairs, format_args!("{value}"));
     }
@@ -134,6 +151,10 @@ impl Fields {
                     self.name(name);
                     self.pairs.push('"');
                     push(&mut Escaped(&mut self.pairs), value);
+                    if name == "remote-addr" {
+                        let before = self.pairs.trim_end_matches(|c: char| c.is_ascii_digit());
+                        self.remote_port = before.len()..self.pairs.len();
+                    }
                     self.pairs.push('"');
                 }
             },

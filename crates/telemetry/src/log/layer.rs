@@ -1,7 +1,8 @@
-//! The `tracing` layer: filters by level, samples, encodes, writes to every sink.
+//! The `tracing` layer: filters by level, limits repeats, samples, encodes, writes to every sink.
 
 use super::encode::{Fields, Head};
 use super::level::LEVELS;
+use super::repeats::Repeats;
 use super::sampler::Sampler;
 use super::{Format, Level, TimeSource};
 use std::io::Write;
@@ -56,6 +57,7 @@ pub struct Logger {
     level: LevelHandle,
     time: Box<dyn TimeSource>,
     sinks: Mutex<Vec<Box<dyn Sink>>>,
+    repeats: Mutex<Repeats>,
     sampler: Option<Mutex<Sampler>>,
     quiet: Vec<&'static str>,
 }
@@ -85,7 +87,15 @@ impl Logger {
         let LoggerOptions { format, level, time, sinks, quiet } = options;
         let level = LevelHandle(Arc::new(AtomicU8::new(level as u8)));
         let sinks = sinks.into_iter().map(|sink| Box::new(sink) as Box<dyn Sink>).collect();
-        Self { format, level, time, sinks: Mutex::new(sinks), sampler: None, quiet }
+        Self {
+            format,
+            level,
+            time,
+            sinks: Mutex::new(sinks),
+            repeats: Mutex::default(),
+            sampler: None,
+            quiet,
+        }
     }
 
     /// Adds an output.
@@ -149,6 +159,14 @@ impl<S: Subscriber> Layer<S> for Logger {
             return;
         }
         let time = self.time.now();
+        if level >= Level::Warn {
+            let mut repeats = self.repeats.lock().unwrap_or_else(PoisonError::into_inner);
+            match repeats.admit(fields.fingerprint(), time.unix_nanos) {
+                None => return,
+                Some(0) => {}
+                Some(dropped) => fields.plain("suppressed-repeats", dropped),
+            }
+        }
         if let Some(sampler) = &self.sampler {
             let mut sampler = sampler.lock().unwrap_or_else(PoisonError::into_inner);
             if !sampler.admit(level, fields.message(), time.unix_nanos) {

@@ -3,6 +3,7 @@
 mod encode;
 mod layer;
 mod level;
+mod repeats;
 mod sampler;
 mod time;
 

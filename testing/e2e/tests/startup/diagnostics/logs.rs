@@ -54,11 +54,13 @@ fn repeated_lines_are_sampled() {
     const REQUESTS: usize = 500;
     let member = Member::started("sampling", server_under_test(), &["--host-whitelist=127.0.0.1"]);
     let request = "GET /version HTTP/1.1\r\nHost: other\r\n";
-    let requests = format!("{request}\r\n").repeat(REQUESTS - 1);
+    // The hosts differ, because identical lines have a limit of their own.
+    let mut distinct = (0..).map(|host| format!("GET /version HTTP/1.1\r\nHost: h{host}\r\n\r\n"));
     let count = || member.server().log().matches("rejecting HTTP request").count();
     // Sampling begins at 100 lines in a second, which a busy machine may not reach in every round.
     poll::until("lines are dropped", || {
         let before = count();
+        let requests: String = distinct.by_ref().take(REQUESTS - 1).collect();
         let mut stream = TcpStream::connect(member.endpoint()).unwrap();
         stream.set_read_timeout(Some(DEADLINE)).unwrap();
         stream
