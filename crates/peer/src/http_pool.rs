@@ -87,10 +87,6 @@ pub(crate) enum PostError {
     Incompatible(Incompatible),
     #[error("unhandled error {0:?} when precondition failed")]
     Precondition(String),
-    #[error("the member has been permanently removed from the cluster")]
-    Removed,
-    #[error("the URL belongs to another member: {0}")]
-    OtherMember(String),
     #[error("unexpected http status {status} while posting to {url:?}")]
     Status { status: StatusCode, url: String },
 }
@@ -108,11 +104,8 @@ pub(crate) fn check_post(
             Some(reason) => Err(PostError::Incompatible(reason)),
             None => Err(PostError::Precondition(text())),
         },
-        // Go treats this as a removal too, and stops a member that merely dialed the wrong URL.
-        StatusCode::FORBIDDEN if text().contains("mismatch member") => {
-            Err(PostError::OtherMember(text()))
-        }
-        StatusCode::FORBIDDEN => Err(PostError::Removed),
+        // Go takes a 403 for its own removal. No member sends one, but a proxy or another server at
+        // a peer's URL may. A removed member gets a 410 for its streams.
         status => Err(PostError::Status { status, url: format!("{url}{path}") }),
     }
 }
@@ -129,15 +122,9 @@ mod tests {
             let response = BufferedResponse { status, body: Bytes::from_static(body) };
             check_post(&url, "/raft", &response).map_err(|error| error.to_string())
         };
-        let removed = "the member has been permanently removed from the cluster";
         assert_eq!(check(204, b""), Ok(()));
         assert_eq!(check(412, b"cluster ID mismatch\n"), Err("cluster ID mismatch".to_owned()));
-        assert_eq!(
-            check(403, br#"{"message":"cannot process message from removed member"}"#),
-            Err(removed.to_owned())
-        );
-        let other = check(403, br#"{"message":"cannot process message to mismatch member"}"#);
-        assert!(other.unwrap_err().starts_with("the URL belongs to another member"));
+        assert!(check(403, b"").unwrap_err().starts_with("unexpected http status 403"));
         assert_eq!(
             check(500, b"error processing raft message\n").unwrap_err(),
             "unexpected http status 500 Internal Server Error while posting to \

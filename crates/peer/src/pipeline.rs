@@ -112,10 +112,9 @@ async fn post(
     outcome
 }
 
-/// Reports or logs the errors that mean more than a lost message.
+/// Logs the errors that mean more than a lost message.
 pub(crate) fn report_post_error(peer_status: &PeerStatus, error: &PostError) {
     match error {
-        PostError::Removed => peer_status.shared.inbox.report_removed(),
         PostError::Incompatible(Incompatible::Version) => {
             tracing::error!("remote-peer-id" = %peer_status.id, "request sent was ignored by peer");
         }

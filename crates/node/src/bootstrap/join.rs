@@ -58,7 +58,8 @@ async fn find_self(
     let assign = |resolve: Resolve<'_>| assign_ids(named.clone(), &existing, resolve);
     let assigned = resolve::with_names(env, assign).await;
     let named = assigned.map_err(|reason| Error::OtherCluster {
-        existing: format_cluster(cluster_id, &existing),
+        existing: format_members(&existing),
+        listed: format_members(&named),
         reason,
     })?;
     let member_id = local_member_id(&named, flags.name)?;
@@ -68,21 +69,15 @@ async fn find_self(
     Ok((cluster_id, member_id, existing))
 }
 
-/// Formats a cluster as Go etcd prints it.
-fn format_cluster(cluster: ClusterId, members: &[Member]) -> String {
-    let format_member = |member: &Member| {
-        format!(
-            "&{{ID:{} RaftAttributes:{{PeerURLs:[{}] IsLearner:{}}} \
-             Attributes:{{Name:{} ClientURLs:[{}]}}}}",
-            member.id,
-            member.peer_urls.join(" "),
-            member.is_learner,
-            member.attributes.name,
-            member.attributes.client_urls.join(" ")
-        )
-    };
-    let members: Vec<String> = members.iter().map(format_member).collect();
-    format!("{{ClusterID:{cluster} Members:[{}] RemovedMemberIDs:[]}}", members.join(" "))
+/// Formats members like `--initial-cluster`. One that has not started has no name yet.
+fn format_members(members: &[Member]) -> String {
+    let mut pairs = Vec::new();
+    for Member { attributes, peer_urls, .. } in members {
+        let name = if attributes.name.is_empty() { "<unstarted>" } else { &attributes.name };
+        pairs.extend(peer_urls.iter().map(|url| format!("{}={url}", name.escape_debug())));
+    }
+    pairs.sort();
+    pairs.join(",")
 }
 
 /// Fetches the member list from the first peer that responds.

@@ -1,6 +1,7 @@
 //! Cluster operations: membership changes, leadership transfer and the cluster version.
 
 mod first_election;
+mod foreign_peers;
 pub(crate) mod old_members;
 mod promote;
 mod publish;

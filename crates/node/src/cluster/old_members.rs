@@ -86,8 +86,12 @@ impl ClusterService {
                 }
                 if !has_warned {
                     has_warned = true;
+                    let servers = servers.iter().map(|(id, version)| match version {
+                        Some(version) => format!("{id}={version}"),
+                        None => format!("{id}=unknown"),
+                    });
                     tracing::warn!(
-                        ?servers,
+                        "servers[]" = telemetry::json_strings(servers),
                         "waiting to publish the local member: etcd 3.4 and before \
                     crash on that request, and too few members report 3.5 or later"
                     );

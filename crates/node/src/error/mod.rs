@@ -52,8 +52,20 @@ pub enum Error {
     OtherBeginning { dir: PathBuf, member: MemberId, cluster: ClusterId },
     #[error("cannot fetch cluster info from peer urls: {0}")]
     Join(String),
-    #[error("error validating peerURLs {existing}: {reason}")]
-    OtherCluster { existing: String, reason: membership::InitialError },
+    #[error(
+        "error validating peerURLs: {reason}; the cluster has {existing}, but --initial-cluster \
+         lists {listed}. Add one member at a time with `etcdctl member add`, and start it with the \
+         --initial-cluster that this command prints"
+    )]
+    OtherCluster { existing: String, listed: String, reason: membership::InitialError },
+    #[error(
+        "cluster ID mismatch: this member bootstrapped the new cluster {local}, which cannot reach \
+         a quorum because the peer {url} already runs in cluster {remote}. To join that cluster, \
+         {steps}start this member with empty data and WAL directories and \
+         --initial-cluster-state=existing. For a new cluster, stop the other cluster's members or \
+         correct --initial-cluster"
+    )]
+    ForeignPeers { local: ClusterId, remote: ClusterId, url: String, steps: String },
     #[error("member {member} was permanently removed from the cluster")]
     Removed { member: MemberId },
     #[error(

@@ -1,5 +1,7 @@
 //! Starts a member's background tasks, each as its own task on the runtime.
 
+use std::future::poll_fn;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
 use crate::handle::Node;
@@ -13,6 +15,7 @@ pub(crate) fn start_background_tasks(node: &Node, owners: &Owners, options: &Opt
     let (cluster, maintenance) = (|| node.cluster().clone(), || node.maintenance().clone());
     let (context, queues) = (|| Arc::clone(&owners.context), || Arc::clone(&owners.queues));
     spawn(owners, cluster().publish(options.name.clone(), options.client_urls.clone()));
+    spawn(owners, cluster().exit_among_foreign_peers());
     spawn(owners, cluster().monitor_versions());
     if let Some(interval) = options.downgrade_check {
         spawn(owners, cluster().monitor_downgrade(interval));
@@ -30,6 +33,7 @@ pub(crate) fn start_background_tasks(node: &Node, owners: &Owners, options: &Opt
         spawn(owners, cluster().skip_ticks(options.election_ticks.saturating_sub(2)));
     }
     spawn(owners, node.leases().clone().revoke_expired_leases());
+    spawn(owners, node.leases().clone().drive_clock());
     spawn(owners, maintenance().auto_compact(options.retention));
     spawn(owners, maintenance().purge());
     spawn(owners, Scrubber::new(owners).run(options.scrub_interval));
@@ -39,10 +43,18 @@ pub(crate) fn start_background_tasks(node: &Node, owners: &Owners, options: &Opt
     spawn(owners, node.v2().clone().expire_keys());
 }
 
-/// Spawns a task that stops with the member.
+/// Spawns a task that stops with the member. A panic fails the member, which would otherwise look
+/// healthy while, for example, no lease expires.
 pub(super) fn spawn(owners: &Owners, task: impl Future<Output = ()> + Send + 'static) {
     let lifecycle = Arc::clone(&owners.lifecycle);
+    let mut task: env::Task = Box::pin(task);
     owners.context.tasks().spawn(Box::pin(async move {
+        let task = poll_fn(|context| {
+            catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(context))).unwrap_or_else(|panic| {
+                lifecycle.fail("a background task panicked".to_owned());
+                resume_unwind(panic)
+            })
+        });
         tokio::select! {
             biased;
             () = lifecycle.stopped() => {}

@@ -114,9 +114,13 @@ impl Fixture {
 }
 
 /// The words of a line's error, sorted because Go lists members in any order. The added member's id
-/// is random, so it is masked.
+/// is random, so it is masked. Go's dump of the cluster is left out, as is oxetcd's list of members.
 fn words(line: &LogLine) -> Vec<String> {
     let error = line.fields["error"].as_str().unwrap();
+    let error = match (error.split_once(" {ClusterID:"), error.split_once("RemovedMemberIDs:[]}")) {
+        (Some((before, _)), Some((_, after))) => format!("{before}{after}"),
+        _ => error.split("; the cluster has ").next().unwrap().to_owned(),
+    };
     let separators = [' ', '[', ']', '{', '}', '(', ')', ','];
     let words = error.split(separators).filter(|word| !word.is_empty());
     let added = error.split_once("existing member (").and_then(|(_, rest)| rest.split(',').next());
