@@ -30,6 +30,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .prost_path("crate::runtime")
         .bytes(["."])
         .btree_map(["."])
+        .type_attribute(".oxetcd.v1.SelfCheckResponse", "#[non_exhaustive]")
         .enable_type_names()
         .compile_fds(descriptors)?;
     Ok(())

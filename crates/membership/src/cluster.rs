@@ -126,6 +126,12 @@ impl Cluster {
         named.next().filter(|_| named.next().is_none())
     }
 
+    /// The number of current and removed members.
+    #[must_use]
+    pub fn members_ever(&self) -> usize {
+        self.contents.members.len() + self.contents.removed.len()
+    }
+
     /// Whether the id belongs to a removed member, and so cannot be reused.
     #[must_use]
     pub fn is_removed(&self, id: MemberId) -> bool {

@@ -1,11 +1,15 @@
-//! The listeners and certificates, for the member's reports.
+//! The listeners, certificates and disks, for the member's reports.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
 
+use config::Config;
+use env::Disk;
 use httpd::{Address, Security};
+use node::data_dir::Paths;
 use proto::oxetcd::v1::listener::Kind;
-use proto::oxetcd::v1::{Certificate, Listener};
+use proto::oxetcd::v1::{Certificate, Listener, SelfCheckResponse, TlsDefect, Volume};
 
 use crate::listeners::{Bound, ClientListeners, Listeners};
 use crate::transport_security::TransportSecurity;
@@ -14,10 +18,16 @@ use crate::transport_security::TransportSecurity;
 pub struct Deployment {
     listeners: Vec<Listener>,
     contexts: Arc<[Arc<tls::Context>]>,
+    disk: Arc<dyn Disk>,
+    paths: Paths,
+    force_new_cluster: bool,
+    unsafe_no_fsync: bool,
 }
 
 impl Deployment {
     pub fn new(
+        config: &Config,
+        disk: &Arc<dyn Disk>,
         clients: &ClientListeners,
         peers: &Listeners,
         metrics: &Listeners,
@@ -27,8 +37,41 @@ impl Deployment {
         let peers = peers.0.iter().flat_map(|bound| describe(Kind::Peer, bound));
         let metrics = metrics.0.iter().flat_map(|bound| describe(Kind::Metrics, bound));
         let listeners = clients.chain(peers).chain(metrics).collect();
-        Self { listeners, contexts: security.contexts() }
+        Self {
+            listeners,
+            contexts: security.contexts(),
+            disk: Arc::clone(disk),
+            paths: Paths::new(&config.data_dir, config.wal_dir.as_deref()),
+            force_new_cluster: config.force_new_cluster,
+            unsafe_no_fsync: config.unsafe_no_fsync,
+        }
     }
+
+    fn volume(&self, directory: &Path) -> Volume {
+        let (available_bytes, error) = match self.disk.available(directory) {
+            Ok(bytes) => ((bytes < u64::MAX).then_some(bytes), String::new()),
+            Err(error) => (None, crate::go_error_text(&error)),
+        };
+        Volume { directory: absolute(directory), available_bytes, error }
+    }
+
+    fn tls_defects(&self) -> Vec<TlsDefect> {
+        let Some((peer, others)) = self.contexts.split_last() else { return Vec::new() };
+        let is_mutual = self.listeners.iter().any(|it| it.kind() == Kind::Peer && it.tls);
+        let defects = others.iter().flat_map(|context| context.defects(false));
+        let defects: BTreeSet<_> = defects.chain(peer.defects(is_mutual)).collect();
+        let to_wire = |tls::Defect { file, reason, fails_handshakes }| TlsDefect {
+            file: absolute(Path::new(&file)),
+            reason,
+            fails_handshakes,
+        };
+        defects.into_iter().map(to_wire).collect()
+    }
+}
+
+/// A path that is valid in any working directory.
+fn absolute(path: &Path) -> String {
+    std::path::absolute(path).as_deref().unwrap_or(path).display().to_string()
 }
 
 impl api::Deployment for Deployment {
@@ -46,6 +89,16 @@ impl api::Deployment for Deployment {
             trusted_ca: expiry.is_trusted_ca,
         });
         certificates.collect()
+    }
+
+    fn check(&self, check: &mut SelfCheckResponse) {
+        check.data_dir = absolute(&self.paths.data);
+        check.database_volume = Some(self.volume(&self.paths.snap));
+        check.wal_volume = Some(self.volume(&self.paths.wal));
+        check.tls_defects = self.tls_defects();
+        check.force_new_cluster = self.force_new_cluster;
+        check.unsafe_no_fsync = self.unsafe_no_fsync;
+        (check.open_files, check.open_files_max) = crate::metrics::open_files().unwrap_or_default();
     }
 }
 

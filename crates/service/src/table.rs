@@ -45,7 +45,7 @@ macro_rules! with_rpc_table { ($expand:ident) => { $expand! {
                 kv::delete_range, intercept;
         Txn("Txn", Unary, Keys, Once, ["/v3/kv/txn"])
             => txn(pb::TxnRequest) -> raw::TxnResponse, kv::txn, intercept;
-        Compact("Compact", Unary, Root, Once, ["/v3/kv/compaction"])
+        Compact("Compact", Unary, LearnerRoot, Once, ["/v3/kv/compaction"])
             => compact(pb::CompactionRequest) -> pb::CompactionResponse, kv::compact, intercept;
     }
     "etcdserverpb.Watch" {
@@ -88,12 +88,12 @@ macro_rules! with_rpc_table { ($expand:ident) => { $expand! {
             => alarm(pb::AlarmRequest) -> pb::AlarmResponse, maintenance::alarm, forward;
         Status("Status", Unary, LearnerToo, Repeatable, ["/v3/maintenance/status"])
             => status(pb::StatusRequest) -> pb::StatusResponse, maintenance::status, forward;
-        Defragment("Defragment", Unary, Root, Once, ["/v3/maintenance/defragment"])
+        Defragment("Defragment", Unary, LearnerRoot, Once, ["/v3/maintenance/defragment"])
             => defragment(pb::DefragmentRequest) -> pb::DefragmentResponse,
                 maintenance::defragment, forward;
-        Hash("Hash", Unary, Root, Repeatable, ["/v3/maintenance/hash"])
+        Hash("Hash", Unary, LearnerRoot, Repeatable, ["/v3/maintenance/hash"])
             => hash(pb::HashRequest) -> pb::HashResponse, maintenance::hash, forward;
-        HashKv("HashKV", Unary, Root, Repeatable, ["/v3/maintenance/hashkv"])
+        HashKv("HashKV", Unary, LearnerRoot, Repeatable, ["/v3/maintenance/hashkv"])
             => hash_kv(pb::HashKvRequest) -> pb::HashKvResponse, maintenance::hash_kv, forward;
         Snapshot("Snapshot", ServerStream, LearnerRoot, Repeatable, ["/v3/maintenance/snapshot"])
             => snapshot(pb::SnapshotRequest) -> Replies<pb::SnapshotResponse>,
@@ -189,5 +189,8 @@ macro_rules! with_rpc_table { ($expand:ident) => { $expand! {
             => space(v1::SpaceRequest) -> v1::SpaceResponse, inspect::space, intercept;
         Activity("Activity", Unary, LearnerRoot, Repeatable, [])
             => activity(v1::ActivityRequest) -> v1::ActivityResponse, inspect::activity, forward;
+        SelfCheck("SelfCheck", Unary, LearnerRoot, Repeatable, [])
+            => self_check(v1::SelfCheckRequest) -> v1::SelfCheckResponse,
+                inspect::self_check, forward;
     }
 }}}

@@ -15,6 +15,7 @@ mod address;
 mod auto;
 mod connector;
 mod context;
+mod defects;
 mod error;
 mod expiry;
 #[doc(hidden)]
@@ -34,6 +35,7 @@ pub use acceptor::{Acceptor, ListenerKind};
 pub use auto::self_signed;
 pub use connector::{Connector, Protocol};
 pub use context::Context;
+pub use defects::Defect;
 pub use error::{Error, describe};
 pub use expiry::{Expiry, register_metrics};
 pub use options::{Options, Version};

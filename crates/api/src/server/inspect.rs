@@ -6,7 +6,7 @@ use proto::oxetcd::v1;
 use service::Error;
 
 use crate::server::authorize::Principal;
-use crate::server::read::read_error;
+use crate::server::read::{blocking, read_error};
 use crate::server::{Server, cluster, maintenance};
 
 /// The defaults and limits of `SpaceRequest`.
@@ -24,6 +24,9 @@ pub trait Deployment: Send + Sync + 'static {
 
     /// The certificates in use now.
     fn certificates(&self) -> Vec<v1::Certificate>;
+
+    /// Adds the disks, TLS files, flags and limits to `check`. Blocks on the file system.
+    fn check(&self, check: &mut v1::SelfCheckResponse);
 }
 
 pub(crate) async fn report(
@@ -44,6 +47,21 @@ pub(crate) async fn report(
         certificates: deployment.map(Deployment::certificates).unwrap_or_default(),
         ..report
     })
+}
+
+pub(crate) async fn self_check(
+    server: &Server,
+    _: &Principal,
+    _: v1::SelfCheckRequest,
+) -> Result<v1::SelfCheckResponse, Error> {
+    let mut check = Box::pin(server.node.inspection().self_check()).await;
+    check.header = server.header_now();
+    let Some(deployment) = server.deployment.clone() else { return Ok(check) };
+    let work = move || {
+        deployment.check(&mut check);
+        check
+    };
+    blocking(&server.node, &server.self_checks, work).await
 }
 
 /// Each step of the scan is a large read of its own, so the scan stops when its caller leaves.

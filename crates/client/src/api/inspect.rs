@@ -3,7 +3,8 @@
 use crate::client::Client;
 use crate::error::Error;
 use crate::messages::inspect::{
-    ActivityRequest, ActivityResponse, ReportRequest, ReportResponse, SpaceRequest, SpaceResponse,
+    ActivityRequest, ActivityResponse, ReportRequest, ReportResponse, SelfCheckRequest,
+    SelfCheckResponse, SpaceRequest, SpaceResponse,
 };
 
 /// # Inspection
@@ -14,6 +15,11 @@ impl Client {
     /// Returns a member's settings, recent latencies, peers, certificates and events.
     pub async fn report(&self, endpoint: &str) -> Result<ReportResponse, Error> {
         self.send_to(endpoint, &ReportRequest {}).await
+    }
+
+    /// Makes a member check its disks, TLS files, flags and peers.
+    pub async fn self_check(&self, endpoint: &str) -> Result<SelfCheckResponse, Error> {
+        self.send_to(endpoint, &SelfCheckRequest {}).await
     }
 
     /// Measures a member's database and its largest prefixes. The member reads every record below

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use env::Monotonic;
 use futures_util::future::join_all;
-use membership::Member;
-use proto::oxetcd::v1::{Peer, ReportResponse};
+use membership::{InitialCluster, Member};
+use proto::oxetcd::v1::{Peer, ReportResponse, SelfCheckResponse};
 
 use self::samples::Samples;
 use crate::options::{Options, Retention};
@@ -35,6 +35,7 @@ pub struct InspectionService {
     started_at: Monotonic,
     retention: Retention,
     auto_defrag: bool,
+    initial_cluster: Arc<str>,
 }
 
 impl InspectionService {
@@ -48,6 +49,7 @@ impl InspectionService {
             started_at: owners.context.now(),
             retention: options.retention,
             auto_defrag: options.auto_defrag,
+            initial_cluster: options.initial_cluster.as_str().into(),
         }
     }
 
@@ -84,6 +86,44 @@ impl InspectionService {
             events: self.state.events().recent(),
             ..ReportResponse::default()
         }
+    }
+
+    /// The member's checks of itself, without the header and what the program around it knows.
+    pub async fn self_check(&self) -> SelfCheckResponse {
+        let mut check = SelfCheckResponse::default();
+        let members = self.state.other_members();
+        let silences = join_all(members.iter().map(|member| self.is_silent(member))).await;
+        let silent = members.iter().zip(silences).filter(|(_, is_silent)| *is_silent);
+        check.silent_peers = silent.map(|(member, _)| member.id.get()).collect();
+        if let Some(start) = *locked(self.context.wal_write_start()) {
+            check.wal_write_ms = self.context.now().since(start).as_millis() as u64;
+        }
+        let listed = self.initial_cluster.parse::<InitialCluster>().ok();
+        let listed = listed.and_then(|it| it.members("").ok()).unwrap_or_default();
+        let view = self.state.view();
+        // A member that is joining has not applied the whole membership yet.
+        let has_joined = view.cluster.members().any(|it| it.id == self.context.member_id());
+        if has_joined && listed.len() > view.cluster.members_ever() {
+            check.ignored_initial_cluster = self.initial_cluster.to_string();
+        }
+        check
+    }
+
+    /// The IDs of the other members to which there is no raft connection.
+    #[must_use]
+    pub fn unconnected_peers(&self) -> Vec<u64> {
+        let (members, transport) = (self.state.other_members(), self.peers.transport());
+        let unconnected = members.iter().filter(|it| transport.active_since(it.id).is_none());
+        unconnected.map(|member| member.id.get()).collect()
+    }
+
+    /// Whether the requests to all of a peer's URLs time out. A stopped member refuses them.
+    async fn is_silent(&self, member: &Member) -> bool {
+        let queries = member.peer_urls.iter().map(|url| {
+            let query = peer_api::client::versions(self.context.network(), url, 2 * QUERY_TIMEOUT);
+            self.context.timeout(QUERY_TIMEOUT, query)
+        });
+        join_all(queries).await.iter().all(Result::is_err)
     }
 
     async fn peers(&self) -> Vec<Peer> {

@@ -165,7 +165,11 @@ pub(crate) struct PeerVersions {
 }
 
 /// Fetches the versions of the peer at `url`.
-async fn versions(network: &dyn Network, url: &str, timeout: Duration) -> Result<PeerVersions> {
+pub(crate) async fn versions(
+    network: &dyn Network,
+    url: &str,
+    timeout: Duration,
+) -> Result<PeerVersions> {
     let response = send(network, PeerRequest::get(url, VERSION, timeout)).await?;
     let json: serde_json::Value = serde_json::from_slice(&response.body)
         .map_err(|error| malformed("unmarshal version response", error))?;

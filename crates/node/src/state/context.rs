@@ -1,7 +1,7 @@
 //! What stays fixed while a member runs: its identity, settings, environment and metrics.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use activity::Activity;
@@ -29,6 +29,7 @@ pub(crate) struct Context {
     request_ids: RequestIds,
     metrics: Metrics,
     activity: Arc<Activity>,
+    wal_write_start: Mutex<Option<Monotonic>>,
 }
 
 impl Context {
@@ -46,6 +47,7 @@ impl Context {
             limits: options.limits,
             env: env.clone(),
             activity: Arc::new(Activity::new(Arc::clone(&env.clock))),
+            wal_write_start: Mutex::default(),
             metrics: Metrics::new(registry, &options.settings),
             request_ids: RequestIds::new(member_id, env.clock.wall()),
         }
@@ -73,6 +75,11 @@ impl Context {
 
     pub(crate) const fn activity(&self) -> &Arc<Activity> {
         &self.activity
+    }
+
+    /// When the WAL thread began its current batch. The metrics count only finished syncs.
+    pub(crate) const fn wal_write_start(&self) -> &Mutex<Option<Monotonic>> {
+        &self.wal_write_start
     }
 
     /// A request ID that is unique in the cluster.

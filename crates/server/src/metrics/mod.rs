@@ -7,7 +7,7 @@ mod variables;
 use config::Config;
 use telemetry::Registry;
 
-pub use process::register as register_process_metrics;
+pub use process::{open_files, register as register_process_metrics};
 pub use variables::debug_variables;
 
 /// Creates the registry of an instance. Must be called in the runtime that serves clients.

@@ -135,6 +135,11 @@ fn limit(resource: Resource) -> Option<f64> {
     Some(getrlimit(resource).current.unwrap_or(u64::MAX) as f64)
 }
 
+/// The number of open file descriptors, and its limit.
+pub fn open_files() -> Option<(u64, u64)> {
+    Some((open_descriptors()? as u64, limit(Resource::Nofile)? as u64))
+}
+
 fn open_descriptors() -> Option<f64> {
     // Excludes the descriptor of the directory being read.
     Some(fs::read_dir("/proc/self/fd").ok()?.count().saturating_sub(1) as f64)

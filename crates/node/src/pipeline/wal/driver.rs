@@ -11,6 +11,7 @@ use crate::pipeline::apply::ApplyEvent;
 use crate::pipeline::raft::RaftEvent;
 use crate::pipeline::{Intervals, Lifecycle, Owners, Queues};
 use crate::state::Context;
+use crate::sync::locked;
 
 /// Connects the WAL writer to the queues.
 pub(crate) struct WalDriver {
@@ -49,7 +50,10 @@ impl WalDriver {
     /// Writes all queued tasks, blocking for at most `wait` if there are none.
     pub(crate) fn write(&mut self, wait: Option<Duration>) -> Result<WalRound, String> {
         self.queues.wal().drain(&mut self.tasks, wait);
-        self.writer.run(&mut self.tasks).map_err(|error| error.to_string())
+        *locked(self.context.wal_write_start()) = Some(self.context.now());
+        let round = self.writer.run(&mut self.tasks);
+        *locked(self.context.wal_write_start()) = None;
+        round.map_err(|error| error.to_string())
     }
 
     /// Delivers the results of a [`write`](Self::write).

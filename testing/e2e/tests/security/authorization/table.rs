@@ -148,6 +148,7 @@ pub const RPCS: &[Row] = &[
     read("Inspect/Report", Root, "{}"),
     read("Inspect/Space", Root, r#"{"prefix":"app/"}"#),
     read("Inspect/Activity", Root, "{}"),
+    read("Inspect/SelfCheck", Root, "{}"),
     read("Health/Check", Open, "{}"),
     read("Health/List", Open, "{}"),
     read("Health/Watch", Open, "{}"),
