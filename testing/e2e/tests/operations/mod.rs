@@ -1,9 +1,11 @@
 //! What operators use to look into a cluster: `doctor`, `space`, `history`, `top` and the console.
 
 mod activity;
+mod alerts;
 mod console;
 mod doctor;
 mod inspect;
+mod live_top;
 
 use std::path::PathBuf;
 

@@ -51,7 +51,7 @@ impl Member {
     }
 
     pub async fn snapshot(&mut self, context: &Context) -> Snapshot {
-        let seen = match context.timed(self.activity()).await {
+        let seen = match self.activity(context).await {
             Ok(activity) => Seen::Activity(Box::new(activity)),
             Err(error) if error.is_unimplemented() => {
                 let metrics = members::metrics(context, &self.endpoint).await.ok();
@@ -63,12 +63,14 @@ impl Member {
         Snapshot { endpoint: self.endpoint.clone(), seen }
     }
 
-    async fn activity(&mut self) -> Result<ActivityResponse, client::Error> {
+    async fn activity(&mut self, context: &Context) -> Result<ActivityResponse, client::Error> {
         let client = match self.client.take() {
             Some(client) => client,
-            None => self.dialer.clone().client().await?,
+            None => context.timed(self.dialer.clone().client()).await?,
         };
         let request = ActivityRequest::default();
-        self.client.insert(client).send(Safety::Read, &request).await
+        // After its own timeout the client drops the connection, which may be dead.
+        let client = self.client.insert(client).with_timeout(context.globals.command_timeout);
+        client.send(Safety::Read, &request).await
     }
 }

@@ -2,22 +2,28 @@
 //! requests. `member` fetches a snapshot, `text` and `json` format it, and `screen` shows it live.
 
 mod json;
+mod layout;
 mod member;
 mod screen;
 mod text;
 
+pub use layout::wrap;
+
 use cli::failure::{BAD_FEATURE, ERROR, Failure};
 use cli::{Flag, Format, Spec, flags, write_out};
+use futures_util::StreamExt;
 use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
 use std::io::IsTerminal;
 use std::time::Duration;
 
 use self::member::{Member, Seen, Snapshot};
 use self::screen::Screen;
 use self::text::By;
-use super::endpoint::{CLUSTER, endpoints};
+use super::endpoint::CLUSTER;
 use super::signal::Signals;
 use crate::context::Context;
+use crate::members::{describe, first_member_list};
 
 const BY: Flag<String> = Flag::new("by", "group the requests by client, user or prefix")
     .default("client")
@@ -32,8 +38,8 @@ pub fn spec() -> Spec {
         name: "top",
         summary: "Shows the busiest clients, users or prefixes, and lagging watchers",
         details: "Shows each member's requests of the last ten seconds, its lagging watchers and \
-                  its latest slow requests. On a terminal the view is live until Ctrl-C; otherwise \
-                  it is printed once. -w json prints one snapshot with all three groupings.",
+                  its latest slow requests. On a terminal the view is live until q or Ctrl-C; \
+                  otherwise it is printed once. -w json prints one snapshot with all groupings.",
         flags: flags![BY, CLUSTER],
         ..Spec::default()
     }
@@ -56,10 +62,17 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     if matches!(format, Format::Fields | Format::Protobuf) {
         return Err(Failure::new(BAD_FEATURE, "top supports the formats simple, table and json"));
     }
-    let endpoints = endpoints(context).await?;
+    let mut endpoints = context.globals.endpoints.clone();
     let dialer = context.dialer(endpoints.clone())?;
+    if context.arguments.get(CLUSTER) {
+        let (_, list) = first_member_list(context, &dialer).await.map_err(|error| {
+            let message = "failed to fetch endpoints from etcd cluster member list";
+            Failure::new(ERROR, format!("{message}: {}", describe(&error))).with_cause(error)
+        })?;
+        endpoints = list.members.into_iter().flat_map(|member| member.client_urls).collect();
+    }
     let mut members: Vec<_> = endpoints.into_iter().map(|it| Member::new(&dialer, it)).collect();
-    let snapshots = fetch(context, &mut members).await;
+    let snapshots = join_all(members.iter_mut().map(|member| member.snapshot(context))).await;
     let has_failed = |snapshot: &Snapshot| matches!(snapshot.seen, Seen::Nothing(_));
     if format == Format::Json {
         write_out(json::render(&snapshots).as_bytes())?;
@@ -74,27 +87,30 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     }
 }
 
-async fn fetch(context: &Context, members: &mut [Member]) -> Vec<Snapshot> {
-    join_all(members.iter_mut().map(|member| member.snapshot(context))).await
-}
-
-/// Redraws the view until a signal arrives.
+/// Redraws the view until the user quits. Members are refreshed separately, so that one that hangs
+/// does not freeze the figures of the others.
 async fn live(
     context: &Context,
-    mut members: Vec<Member>,
+    members: Vec<Member>,
     mut snapshots: Vec<Snapshot>,
     by: By,
 ) -> Result<(), Failure> {
     let mut signals = Signals::catch()?;
     let screen = Screen::enter()?;
+    let mut quit = std::pin::pin!(screen.quit());
+    let refresh = |(position, mut member): (usize, Member)| async move {
+        tokio::time::sleep(REFRESH_INTERVAL).await;
+        (member.snapshot(context).await, position, member)
+    };
+    let mut refreshes: FuturesUnordered<_> = members.into_iter().enumerate().map(refresh).collect();
     loop {
-        screen.draw(|height| text::render(&snapshots, by, Some(height)))?;
-        let next = async {
-            tokio::time::sleep(REFRESH_INTERVAL).await;
-            fetch(context, &mut members).await
-        };
+        screen.draw(|size| text::render(&snapshots, by, Some(size)))?;
         tokio::select! {
-            next = next => snapshots = next,
+            Some((snapshot, position, member)) = refreshes.next() => {
+                snapshots[position] = snapshot;
+                refreshes.push(refresh((position, member)));
+            }
+            () = &mut quit => return Ok(()),
             _ = signals.next() => return Ok(()),
         }
     }

@@ -3,7 +3,9 @@
 use proto::oxetcd::v1::{ActivityResponse, ActivityRow, LaggingWatcher, SlowRequest};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use super::layout::{table, wrap};
 use super::member::{NOT_SEEN, Seen, Snapshot};
+use super::screen::Size;
 
 /// The width at which a name is cut, in characters.
 const NAME_CHARS_MAX: usize = 48;
@@ -29,35 +31,41 @@ impl By {
     }
 }
 
-/// The lines for all endpoints, which share `height` lines if that is given.
-pub fn render(snapshots: &[Snapshot], by: By, height: Option<usize>) -> Vec<String> {
-    let height = height.map_or(usize::MAX, |height| (height + 1) / snapshots.len().max(1));
+/// The lines for all endpoints, which share a screen if its size is given.
+pub fn render(snapshots: &[Snapshot], by: By, size: Option<Size>) -> Vec<String> {
+    let height = size.map_or(usize::MAX, |size| (size.height + 1) / snapshots.len().max(1));
+    let width = size.map_or(usize::MAX, |size| size.width);
+    let share = Size { width, height: height.saturating_sub(1) };
     let sections = snapshots.iter().map(|Snapshot { endpoint, seen }| {
         let endpoint = display::name(endpoint);
         match seen {
-            Seen::Activity(response) => section(&endpoint, response, by, height.saturating_sub(1)),
+            Seen::Activity(response) => section(&endpoint, response, by, share),
             Seen::Go(metrics) => {
                 let show = |(name, value): &(&str, u64)| {
                     format!("  {}: {}", name.replace('_', " "), display::count(*value))
                 };
                 let title = format!("{endpoint}: {NOT_SEEN}");
-                std::iter::once(title).chain(metrics.iter().map(show)).collect()
+                let lines = std::iter::once(title).chain(metrics.iter().map(show));
+                lines.flat_map(|line| wrap(&line, width)).collect()
             }
-            Seen::Nothing(reason) => vec![format!("{endpoint}: {reason}")],
+            Seen::Nothing(reason) => wrap(&format!("{endpoint}: {reason}"), width),
         }
     });
     sections.collect::<Vec<_>>().join(&String::new())
 }
 
-fn section(endpoint: &str, response: &ActivityResponse, by: By, height: usize) -> Vec<String> {
+fn section(endpoint: &str, response: &ActivityResponse, by: By, size: Size) -> Vec<String> {
+    let Size { width, height } = size;
     let seconds = Duration::from_nanos(response.window_nanos).as_secs_f64().max(0.001);
     let (watchers, lagging) = (response.watcher_count, response.lagging_watcher_count);
-    let mut lines =
-        vec![format!("{endpoint}: last {seconds:.0} s; watchers: {watchers}, lagging: {lagging}")];
+    let title =
+        format!("{endpoint}: last {seconds:.0} s; watchers: {watchers}, lagging: {lagging}");
+    let mut lines = wrap(&title, width);
 
     let limit = (height / 6).clamp(1, DETAILS_MAX);
     let head = ["LAGGING WATCHER", "USER", "KEYS", "REVISIONS BEHIND", "QUEUED"];
-    let mut details = table(&head, 3, response.lagging_watchers.iter().take(limit).map(watcher));
+    let mut details =
+        table(&head, 3, response.lagging_watchers.iter().take(limit).map(watcher).collect(), width);
     let head = [
         "SLOW REQUEST",
         "CLIENT",
@@ -71,7 +79,12 @@ fn section(endpoint: &str, response: &ActivityResponse, by: By, height: usize) -
         "APPLY",
         "SEND",
     ];
-    details.extend(table(&head, 4, response.slow_requests.iter().take(limit).map(slow_request)));
+    details.extend(table(
+        &head,
+        4,
+        response.slow_requests.iter().take(limit).map(slow_request).collect(),
+        width,
+    ));
 
     let (rows, names): (_, &[&str]) = match by {
         By::Client => (&response.clients, &["CLIENT", "USER", "MAIN PREFIX"]),
@@ -82,10 +95,10 @@ fn section(endpoint: &str, response: &ActivityResponse, by: By, height: usize) -
     let mut total = row(&ActivityRow { counts: response.total, ..Default::default() }, by, seconds);
     total[..names.len()].fill(String::new());
     total[0].push_str("total");
-    // The title, a blank line, the head and the total take four lines.
-    let limit = height.saturating_sub(details.len() + 4).max(1);
+    // A blank line, the head and the total take three lines.
+    let limit = height.saturating_sub(lines.len() + details.len() + 3).max(1);
     let rows = rows.iter().take(limit).map(|it| row(it, by, seconds)).chain([total]);
-    lines.extend(table(&[names, &figures].concat(), names.len(), rows));
+    lines.extend(table(&[names, &figures].concat(), names.len(), rows.collect(), width));
     lines.extend(details);
     lines
 }
@@ -146,25 +159,6 @@ fn slow_request(request: &SlowRequest) -> Vec<String> {
     cells
 }
 
-/// A blank line and aligned columns, of which the first `names` are text and the rest figures.
-/// Nothing if there are no rows.
-fn table(head: &[&str], names: usize, rows: impl Iterator<Item = Vec<String>>) -> Vec<String> {
-    let head: Vec<String> = head.iter().map(|&title| title.to_owned()).collect();
-    let rows: Vec<_> = std::iter::once(head).chain(rows).collect();
-    if rows.len() == 1 {
-        return Vec::new();
-    }
-    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max();
-    let widths: Vec<usize> = (0..rows[0].len()).filter_map(width).collect();
-    let line = |row: &Vec<String>| {
-        let cells = row.iter().zip(&widths).enumerate().map(|(column, (cell, &width))| {
-            if column < names { format!("{cell:<width$}") } else { format!("{cell:>width$}") }
-        });
-        cells.collect::<Vec<_>>().join("  ")
-    };
-    std::iter::once(String::new()).chain(rows.iter().map(line)).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -199,7 +193,8 @@ mod tests {
 
     #[test]
     fn members_share_the_height_of_the_terminal() {
-        assert_eq!(render(&[snapshot("a")], By::Client, Some(24)).len(), 24);
-        assert_eq!(render(&["a", "b", "c"].map(snapshot), By::User, Some(50)).len(), 50);
+        let size = |height| Some(Size { width: 80, height });
+        assert_eq!(render(&[snapshot("a")], By::Client, size(24)).len(), 24);
+        assert_eq!(render(&["a", "b", "c"].map(snapshot), By::User, size(50)).len(), 50);
     }
 }
