@@ -16,7 +16,7 @@ use tokio::sync::watch;
 /// without a scheme and `unix://` endpoints use it if the client was given a `Tls`.
 #[derive(Clone)]
 pub struct Tls {
-    context: Arc<tls::Context>,
+    pub(crate) context: Arc<tls::Context>,
     /// The cause of the latest failed dial, by endpoint; removed when a dial succeeds.
     failures: Arc<Mutex<BTreeMap<String, String>>>,
 }

@@ -18,7 +18,7 @@ mod widgets;
 
 pub use reply::Reply;
 pub use router::{Console, serves};
-pub use source::Source;
+pub use source::{Outage, Source};
 
 #[cfg(test)]
 mod pages_test;

@@ -7,7 +7,7 @@ use proto::mvccpb::KeyValue;
 use proto::oxetcd::v1::{self, ActivityResponse, ReportResponse};
 use service::{Caller, Child, Children, Error, KeyHistory, KeyRevision, Remote, Sample, User};
 
-use crate::{Console, Source};
+use crate::{Console, Outage, Source};
 
 const MARKUP: &str = "\"><img src=x>\u{202e}";
 const NOW_MS: i64 = 1_800_000_000_000;
@@ -15,6 +15,18 @@ const NOW_MS: i64 = 1_800_000_000_000;
 struct Samples;
 
 impl Source for Samples {
+    fn outage(&self) -> Option<Outage> {
+        None
+    }
+
+    async fn self_check(&self, _: &Caller) -> Result<v1::SelfCheckResponse, Error> {
+        let mut check = v1::SelfCheckResponse::default();
+        let (file, reason) = (MARKUP.to_owned(), MARKUP.to_owned());
+        check.tls_defects.push(v1::TlsDefect { file, reason, fails_handshakes: false });
+        (check.data_dir, check.force_new_cluster) = (MARKUP.into(), true);
+        Ok(check)
+    }
+
     async fn login(&self, _: String, _: String) -> Result<String, Error> {
         Err(proto::error::Error::AuthFailed.into())
     }

@@ -50,7 +50,8 @@ impl<S: Source> Console<S> {
         B: Body<Error: Into<Box<dyn std::error::Error + Send + Sync>>>,
     {
         let cookie = Cookie::new(self.member_id, is_tls);
-        let frame = Frame::new(&self.member_name, head);
+        let outage = self.source.outage();
+        let frame = Frame::new(&self.member_name, head, outage.as_ref());
         let path = head.uri.path();
         if head.method == Method::POST && [link::LOGIN, link::LOGOUT].contains(&path) {
             return match read_form(head, body).await {

@@ -2,12 +2,22 @@
 
 use bytes::Bytes;
 use proto::mvccpb::KeyValue;
-use proto::oxetcd::v1::{ActivityResponse, ReportResponse};
+use proto::oxetcd::v1::{ActivityResponse, ReportResponse, SelfCheckResponse};
 use service::{Caller, Children, Error, KeyHistory, Sample, User};
+
+/// The state of a member without a leader. Every visitor sees it, so it holds only what `/metrics`
+/// shows too.
+pub struct Outage {
+    /// The IDs of the members to which there is no connection.
+    pub unconnected: Vec<u64>,
+}
 
 /// The local state of one member. Each method checks the caller's permissions.
 pub trait Source: Send + Sync + 'static {
-    /// Exchanges a password for an auth token.
+    /// `None` while the member has a leader.
+    fn outage(&self) -> Option<Outage>;
+
+    /// Exchanges a password for an auth token. Fails at once without a leader.
     fn login(
         &self,
         name: String,
@@ -20,6 +30,12 @@ pub trait Source: Send + Sync + 'static {
     /// The member's status, peers and events.
     fn report(&self, caller: &Caller)
     -> impl Future<Output = Result<ReportResponse, Error>> + Send;
+
+    /// The member's checks of its disks, TLS files, flags and peers.
+    fn self_check(
+        &self,
+        caller: &Caller,
+    ) -> impl Future<Output = Result<SelfCheckResponse, Error>> + Send;
 
     /// The measurements of the last hour, oldest first.
     fn samples(&self, caller: &Caller) -> impl Future<Output = Result<Vec<Sample>, Error>> + Send;

@@ -1,9 +1,9 @@
 //! What is known about a cluster.
 
 use proto::etcdserverpb as pb;
-use proto::oxetcd::v1::{Peer, ReportResponse};
+use proto::oxetcd::v1::{Certificate, Peer, ReportResponse, SelfCheckResponse};
 
-use crate::Observation;
+use crate::{NoCheck, Observation};
 
 /// The input of the rules. Reasons and errors in it must be printable.
 #[derive(Clone, Debug)]
@@ -17,6 +17,61 @@ pub struct Facts {
     pub auth_enabled: Result<bool, String>,
     /// The members' hashes at one revision, or why there are none.
     pub hashes: Result<Vec<Hash>, String>,
+    /// The cluster behind each endpoint that responded.
+    pub views: Vec<View>,
+    /// The certificates that handshakes have shown, and that no member reports.
+    pub presented: Vec<Presented>,
+    /// The given endpoints that are no member's URL and could not be examined, with the reasons.
+    pub failed_endpoints: Vec<String>,
+    /// The `--endpoints` of remedies; `None` if they must not have that flag.
+    pub endpoint: Option<String>,
+    /// The other flags that `etcdctl` needs, quoted.
+    pub connection_flags: String,
+}
+
+/// The cluster as one endpoint describes it.
+#[derive(Clone, Debug, Default)]
+pub struct View {
+    /// The URL that was called.
+    pub endpoint: String,
+    /// Has the IDs of the cluster, the member and its leader.
+    pub status: pb::StatusResponse,
+    /// Empty if unknown.
+    pub members: Vec<pb::Member>,
+    /// When the process started, in seconds since 1970. It tells apart two members with one ID.
+    pub started: Option<f64>,
+}
+
+/// The certificates of one side of a handshake.
+#[derive(Clone, Debug)]
+pub struct Presented {
+    /// A member's [`label`], or another printable name.
+    pub owner: String,
+    /// The URL that was dialed. It locates the certificates that have no file.
+    pub endpoint: String,
+    /// The certificates, which need not be trusted.
+    pub certificates: Vec<Certificate>,
+    /// The caller's clock, in seconds since 1970.
+    pub now_unix: i64,
+}
+
+impl Presented {
+    /// Whether any of the certificates has expired.
+    #[must_use]
+    pub fn has_expired(&self) -> bool {
+        self.certificates.iter().any(|it| it.not_after_unix < self.now_unix)
+    }
+}
+
+/// Why a member's client URLs do not respond.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Cause {
+    /// It accepts connections and sends nothing.
+    Hangs,
+    /// It runs, but the caller does not accept its certificate.
+    Untrusted,
+    /// The connection fails, or the cause is unknown.
+    Other,
 }
 
 /// An entry of the member list.
@@ -34,7 +89,7 @@ pub enum State {
     /// It is known only through its peers.
     NotQueried,
     /// It did not respond, for this reason.
-    Unreachable(String),
+    Unreachable(Cause, String),
     /// It responded.
     Observed(Box<Observation>),
 }
@@ -57,22 +112,43 @@ pub fn label(member: &pb::Member) -> String {
 }
 
 impl Facts {
+    /// A cluster of which only the members' states are known.
+    #[must_use]
+    pub fn new(members: Vec<Member>) -> Self {
+        Self {
+            members,
+            commit_index: 0,
+            auth_enabled: Err("no member reported it".to_owned()),
+            hashes: Err("etcdctl doctor compares them".to_owned()),
+            views: Vec::new(),
+            presented: Vec::new(),
+            failed_endpoints: Vec::new(),
+            endpoint: None,
+            connection_flags: String::new(),
+        }
+    }
+
     /// The cluster as one member sees it.
     #[must_use]
-    pub fn of_member(report: &ReportResponse) -> Self {
+    pub fn of_member(report: &ReportResponse, check: Result<SelfCheckResponse, NoCheck>) -> Self {
         let own = report.header.unwrap_or_default().member_id;
         let member = |info: &pb::Member| Member {
             info: info.clone(),
             state: match info.id == own {
-                true => State::Observed(Box::new(Observation::of_report(report))),
+                true => State::Observed(Box::new(Observation::of_report(report, check.clone()))),
                 false => State::NotQueried,
             },
         };
+        // A learner refuses most commands.
+        let is_connected = |id| report.peers.iter().any(|peer| peer.id == id && peer.connected);
+        let voters = report.members.iter().filter(|it| !it.is_learner);
+        let voter = voters.max_by_key(|it| (it.id == own, is_connected(it.id)));
+        let url = voter.and_then(|voter| voter.client_urls.first());
         Self {
-            members: report.members.iter().map(member).collect(),
             commit_index: report.status.as_ref().map_or(0, |status| status.raft_index),
             auth_enabled: Ok(report.auth_enabled),
-            hashes: Err("etcdctl doctor compares them".to_owned()),
+            endpoint: url.cloned(),
+            ..Self::new(report.members.iter().map(member).collect())
         }
     }
 
@@ -93,6 +169,21 @@ impl Facts {
             Some(format!("{}: {}", member.label(), describe(observation)?))
         });
         lines.collect()
+    }
+
+    /// The evidence and the commands, for each member for which `describe` returns them.
+    pub(crate) fn cases(
+        &self,
+        mut describe: impl FnMut(&Member, &Observation) -> Vec<(String, String)>,
+    ) -> (Vec<String>, String) {
+        let (mut evidence, mut commands) = (Vec::new(), Vec::new());
+        for (member, observation) in self.observed() {
+            for (line, command) in describe(member, observation) {
+                evidence.push(format!("{}: {line}", member.label()));
+                commands.push(command);
+            }
+        }
+        (evidence, crate::shell::lines(commands))
     }
 
     /// What the observed members know about the peer `id`.

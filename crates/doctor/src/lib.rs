@@ -5,16 +5,19 @@
 //! are known.
 //!
 //! Invariants: there is no I/O and no clock; a missing fact never causes a finding, and is listed
-//! as [`Unchecked`]; all text in a report is printable; the names of findings are stable.
+//! as [`Unchecked`]; all text in a report is printable, and quoted in commands; the names
+//! of findings are stable.
 
 mod facts;
 mod metrics;
 mod observation;
 mod report;
 mod rules;
+mod shell;
 
-pub use facts::{Facts, Hash, Member, State, label};
+pub use facts::{Cause, Facts, Hash, Member, Presented, State, View, label};
 pub use metrics::Metrics;
-pub use observation::Observation;
-pub use report::{Finding, Report, Severity, Unchecked};
+pub use observation::{NoCheck, Observation, disk_free};
+pub use report::{Finding, Remedy, Report, Severity, Unchecked};
 pub use rules::{QUOTA_CRITICAL_PERCENT, QUOTA_WARNING_PERCENT, examine, percent};
+pub use shell::quote;

@@ -19,6 +19,25 @@ impl Metrics {
         self.value("etcd_server_quota_backend_bytes").map(|bytes| bytes as i64)
     }
 
+    /// The ID of the member that served the metrics.
+    #[must_use]
+    pub fn member_id(&self) -> Option<u64> {
+        u64::from_str_radix(self.series("etcd_server_id", "server_id").first()?.0, 16).ok()
+    }
+
+    /// The IDs of the cluster's members.
+    #[must_use]
+    pub fn known_peers(&self) -> Vec<u64> {
+        self.peers("etcd_network_known_peers")
+    }
+
+    /// The IDs for which a gauge with the labels `Local` and `Remote` is set.
+    pub(crate) fn peers(&self, name: &str) -> Vec<u64> {
+        let set = self.series(name, "Local").into_iter().filter(|(_, value)| *value > 0.0);
+        let id = |labels: &str| u64::from_str_radix(labels.split_once("Remote=\"")?.1, 16).ok();
+        set.filter_map(|(labels, _)| id(labels)).collect()
+    }
+
     /// The series of a metric with one label: the label's value and the sample.
     pub(crate) fn series(&self, name: &str, label: &str) -> Vec<(&str, f64)> {
         let start = format!("{name}{{{label}=\"");

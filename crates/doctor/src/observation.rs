@@ -1,7 +1,9 @@
 //! The facts about one member, from oxetcd's report or from etcd's status and metrics.
 
 use proto::etcdserverpb::{self as pb, AlarmMember, AlarmType, StatusResponse};
-use proto::oxetcd::v1::{Certificate, Latency, Listener, Peer, ReportResponse, event, listener};
+use proto::oxetcd::v1::{
+    Certificate, Latency, Listener, Peer, ReportResponse, SelfCheckResponse, event, listener,
+};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -32,7 +34,25 @@ pub struct Observation {
     pub(crate) certificates: Vec<Certificate>,
     /// The member's clock, in seconds since 1970.
     pub(crate) now_unix: i64,
+    pub(crate) check: SelfCheckResponse,
+    /// The member responds, but not to the request that needs its file systems.
+    pub(crate) check_timed_out: bool,
     pub(crate) unchecked: Vec<Unchecked>,
+}
+
+/// Why a member that gave its report did not check itself.
+#[derive(Clone, Debug)]
+pub enum NoCheck {
+    /// It did not finish in time.
+    TimedOut,
+    /// Any other printable reason, such as an older release.
+    Failed(String),
+}
+
+/// The available bytes on the fuller of a member's file systems.
+#[must_use]
+pub fn disk_free(check: &SelfCheckResponse) -> Option<u64> {
+    check.database_volume.iter().chain(&check.wal_volume).filter_map(|it| it.available_bytes).min()
 }
 
 /// The state of compaction.
@@ -50,7 +70,7 @@ pub(crate) struct History {
 impl Observation {
     /// The facts of an oxetcd member.
     #[must_use]
-    pub fn of_report(report: &ReportResponse) -> Self {
+    pub fn of_report(report: &ReportResponse, check: Result<SelfCheckResponse, NoCheck>) -> Self {
         let status = report.status.clone().unwrap_or_default();
         let uptime = Duration::from_millis(report.uptime_ms);
         let compaction = report.events.iter().find(|it| it.kind() == event::Kind::Compaction);
@@ -58,6 +78,8 @@ impl Observation {
             let millis = report.now_unix_ms.saturating_sub(event.time_unix_ms);
             Duration::from_millis(millis.try_into().unwrap_or(0))
         };
+        let gap =
+            |reason| Unchecked { what: "free disk space, flags and TLS files".to_owned(), reason };
         Self {
             quota: positive(status.db_size_quota),
             status,
@@ -78,7 +100,13 @@ impl Observation {
             has_report: true,
             certificates: report.certificates.clone(),
             now_unix: report.now_unix_ms / 1000,
-            unchecked: Vec::new(),
+            unchecked: match &check {
+                Ok(_) => Vec::new(),
+                Err(NoCheck::TimedOut) => vec![gap("timed out".to_owned())],
+                Err(NoCheck::Failed(reason)) => vec![gap(reason.clone())],
+            },
+            check_timed_out: matches!(check, Err(NoCheck::TimedOut)),
+            check: check.unwrap_or_default(),
         }
     }
 
@@ -96,8 +124,8 @@ impl Observation {
         let peers = info.peer_urls.iter().map(|url| advertised(listener::Kind::Peer, url));
         let listeners: Vec<Listener> = clients.chain(peers).collect();
         let what = match listeners.iter().any(|listener| listener.tls) {
-            true => "certificates, client certificate checks and unadvertised listeners",
-            false => "unadvertised listeners",
+            true => "free disk space, flags, TLS files and settings, and unadvertised listeners",
+            false => "free disk space, flags and unadvertised listeners",
         };
         let mut observation = Self {
             quota: positive(status.db_size_quota),
@@ -144,6 +172,14 @@ impl Observation {
             Some(Peer { id, round_trip_us: Some((sum / count * 1e6) as u64), ..Peer::default() })
         });
         self.peers = peers.collect();
+        for id in metrics.peers("etcd_network_active_peers") {
+            match self.peers.iter_mut().find(|peer| peer.id == id) {
+                Some(peer) => peer.connected = true,
+                None => self.peers.push(Peer { id, connected: true, ..Peer::default() }),
+            }
+        }
+        self.check.open_files = metrics.value("process_open_fds").unwrap_or(0.0) as u64;
+        self.check.open_files_max = metrics.value("process_max_fds").unwrap_or(0.0) as u64;
     }
 
     /// The active alarms. `Status` lists them as text, and unlike `Alarm` needs no leader.

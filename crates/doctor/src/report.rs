@@ -37,7 +37,18 @@ pub struct Finding {
     pub evidence: Vec<String>,
     /// What to do.
     pub advice: &'static str,
-    /// A shell command without connection flags. `...` stands for a member's other flags.
+    /// Shell commands, one on each line. `...` stands for a member's other flags.
+    pub command: String,
+    /// What to do if the advice cannot be followed. It may discard a member or data.
+    pub last_resort: Option<Remedy>,
+}
+
+/// Advice and its commands, as in a [`Finding`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Remedy {
+    /// When and how to use the commands.
+    pub advice: &'static str,
+    /// Shell commands, one on each line.
     pub command: String,
 }
 

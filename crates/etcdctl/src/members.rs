@@ -66,15 +66,7 @@ impl Link {
 ///
 /// # Errors
 /// If none of `--endpoints` returns the member list, or a member needs a login.
-pub async fn discover(context: &Context) -> Result<Vec<Member>, Failure> {
-    discover_with(context, &context.dialer(context.globals.endpoints.clone())?).await
-}
-
-/// As [`discover`], for a command that creates more clients from `dialer`.
-///
-/// # Errors
-/// As [`discover`].
-pub async fn discover_with(context: &Context, dialer: &Dialer) -> Result<Vec<Member>, Failure> {
+pub async fn discover(context: &Context, dialer: &Dialer) -> Result<Vec<Member>, Failure> {
     let (client, list) = first_member_list(context, dialer).await.map_err(|error| {
         Failure::new(BAD_CONNECTION, format!("failed to list the members: {}", describe(&error)))
             .with_cause(error)
@@ -101,7 +93,10 @@ pub async fn discover_with(context: &Context, dialer: &Dialer) -> Result<Vec<Mem
 }
 
 /// Tries all endpoints at once, so that a stalled member does not use up the timeout.
-async fn first_member_list(
+///
+/// # Errors
+/// If no endpoint returns the list.
+pub async fn first_member_list(
     context: &Context,
     dialer: &Dialer,
 ) -> Result<(Client, MemberListResponse), client::Error> {
@@ -158,13 +153,15 @@ async fn link(
             result => return result,
         }
     }
-    let was_tried = |endpoint: &str| {
-        let same = |url: &String| url == endpoint || url.ends_with(&format!("://{endpoint}"));
-        member.client_urls.iter().any(same)
-    };
-    let others = dialer.config.endpoints.iter().filter(|endpoint| !was_tried(endpoint));
+    let others = dialer.config.endpoints.iter().filter(|endpoint| !advertises(member, endpoint));
     let link = join_all(others.map(&attempt)).await.into_iter().flatten().next();
     link.ok_or(LinkError::Unreachable(reasons.join("; ")))
+}
+
+/// Whether `endpoint`, which may lack a scheme, is one of the member's client URLs.
+pub fn advertises(member: &pb::Member, endpoint: &str) -> bool {
+    let same = |url: &String| url == endpoint || url.ends_with(&format!("://{endpoint}"));
+    member.client_urls.iter().any(same)
 }
 
 /// An error as one printable line. For a failed dial, this is the root cause.

@@ -11,13 +11,21 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 /// # Errors
 /// If the request fails or exceeds `--command-timeout`.
 pub async fn fetch(endpoint: &str, globals: &Globals) -> Result<String, Error> {
+    let tls = tls(endpoint, globals)?;
+    let request = client::fetch_metrics(endpoint, tls.as_ref());
+    let body = tokio::time::timeout(globals.command_timeout, request).await;
+    Ok(String::from_utf8_lossy(&body.map_err(|_| client::Error::Deadline)??).into_owned())
+}
+
+/// The TLS settings for `endpoint`; `None` for plain text.
+///
+/// # Errors
+/// If a file cannot be used.
+pub fn tls(endpoint: &str, globals: &Globals) -> Result<Option<Tls>, client::TlsError> {
     let options = match Security::of(endpoint) {
         Security::Required => Some(globals.tls.clone().unwrap_or_default()),
         Security::Optional => globals.tls.clone(),
         Security::Off => None,
     };
-    let tls = options.map(Tls::load).transpose()?;
-    let request = client::fetch_metrics(endpoint, tls.as_ref());
-    let body = tokio::time::timeout(globals.command_timeout, request).await;
-    Ok(String::from_utf8_lossy(&body.map_err(|_| client::Error::Deadline)??).into_owned())
+    options.map(Tls::load).transpose()
 }

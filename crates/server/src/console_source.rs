@@ -4,16 +4,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use config::Config;
-use console::{Console, Source};
+use console::{Console, Outage, Source};
 use node::Node;
 use prost::Message;
 use proto::etcdserverpb::{AuthenticateRequest, RangeRequest};
 use proto::mvccpb::KeyValue;
-use proto::oxetcd::v1::{ActivityRequest, ActivityResponse, ReportRequest, ReportResponse};
+use proto::oxetcd::v1::{
+    ActivityRequest, ActivityResponse, ReportRequest, ReportResponse, SelfCheckRequest,
+    SelfCheckResponse,
+};
 use service::{Caller, Children, Error, KeyHistory, Sample, Service, User};
 
 /// The member's API, which authorizes each of the console's calls.
-pub struct ConsoleSource(Arc<api::Server>);
+pub struct ConsoleSource(Arc<api::Server>, Node);
 
 /// `None` without `--enable-ui`.
 pub fn console(
@@ -22,14 +25,21 @@ pub fn console(
     api: &Arc<api::Server>,
 ) -> Option<Console<ConsoleSource>> {
     let (_, member_id) = node.ids();
-    let source = ConsoleSource(Arc::clone(api));
+    let source = ConsoleSource(Arc::clone(api), node.clone());
     config.enable_ui.then(|| Console::new(source, member_id.0, config.name.clone()))
 }
 
 impl Source for ConsoleSource {
+    fn outage(&self) -> Option<Outage> {
+        let unconnected = || self.1.inspection().unconnected_peers();
+        (!self.1.has_leader()).then(|| Outage { unconnected: unconnected() })
+    }
+
     async fn login(&self, name: String, password: String) -> Result<String, Error> {
+        self.0.check_ready()?;
         let request = AuthenticateRequest { name, password };
-        Ok(self.0.authenticate(&Caller::default(), request).await?.token)
+        let caller = Caller { requires_leader: true, ..Caller::default() };
+        Ok(self.0.authenticate(&caller, request).await?.token)
     }
 
     async fn user(&self, caller: &Caller) -> Result<User, Error> {
@@ -38,6 +48,10 @@ impl Source for ConsoleSource {
 
     async fn report(&self, caller: &Caller) -> Result<ReportResponse, Error> {
         self.0.report(caller, ReportRequest {}).await
+    }
+
+    async fn self_check(&self, caller: &Caller) -> Result<SelfCheckResponse, Error> {
+        self.0.self_check(caller, SelfCheckRequest {}).await
     }
 
     async fn samples(&self, caller: &Caller) -> Result<Vec<Sample>, Error> {
@@ -74,6 +88,7 @@ impl Source for ConsoleSource {
         key: Bytes,
         revision: i64,
     ) -> Result<Option<KeyValue>, Error> {
+        self.0.check_ready()?;
         // Serializable, so that the console also works without a leader.
         let request = RangeRequest { key, revision, serializable: true, ..RangeRequest::default() };
         let record = self.0.range(caller, request).await?.kvs.pop();

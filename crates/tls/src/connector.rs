@@ -13,7 +13,7 @@ use tokio_rustls::TlsConnector;
 
 use crate::error::{HandshakeError, describe_io};
 use crate::verifier::Verifier;
-use crate::{ClientStream, Context, HANDSHAKE_TIMEOUT};
+use crate::{ClientStream, Context, Expiry, HANDSHAKE_TIMEOUT};
 
 /// What the caller speaks on the connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -47,12 +47,7 @@ impl Connector {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let host = self.context.options.server_name.as_deref().unwrap_or(host);
-        let verifier = Verifier::for_dial(&self.context, host);
-        // The verifier matches `host` itself. For an address, rustls sends no server name.
-        let server_name = ServerName::try_from(host.to_owned())
-            .unwrap_or_else(|_| IpAddr::from(Ipv4Addr::UNSPECIFIED).into());
-        let connector = TlsConnector::from(Arc::new(self.config(verifier.clone())));
+        let (verifier, connector, server_name) = self.prepare(host);
         let handshake = Box::pin(connector.connect(server_name, stream));
         let (kind, reason) = match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await {
             Ok(Ok(stream)) => return Ok(stream),
@@ -62,6 +57,28 @@ impl Connector {
             Err(_) => (io::ErrorKind::TimedOut, "TLS handshake timeout".to_owned()),
         };
         Err(io::Error::new(kind, HandshakeError(reason)))
+    }
+
+    /// Runs a handshake only to see the server's certificates. Returns their expiries, and whether
+    /// a dial refuses them. The caller must set a timeout.
+    pub async fn presented<S>(&self, host: &str, stream: S) -> (Vec<Expiry>, bool)
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        let (verifier, connector, server_name) = self.prepare(host);
+        let _ = Box::pin(connector.connect(server_name, stream)).await;
+        let expiries = verifier.presented().iter().map(|it| Expiry::of(it, "", false));
+        (expiries.collect(), verifier.refusal().is_some())
+    }
+
+    fn prepare(&self, host: &str) -> (Arc<Verifier>, TlsConnector, ServerName<'static>) {
+        let host = self.context.options.server_name.as_deref().unwrap_or(host);
+        let verifier = Verifier::for_dial(&self.context, host);
+        // The verifier matches `host` itself. For an address, rustls sends no server name.
+        let server_name = ServerName::try_from(host.to_owned())
+            .unwrap_or_else(|_| IpAddr::from(Ipv4Addr::UNSPECIFIED).into());
+        let connector = TlsConnector::from(Arc::new(self.config(verifier.clone())));
+        (verifier, connector, server_name)
     }
 
     fn config(&self, verifier: Arc<Verifier>) -> ClientConfig {

@@ -113,7 +113,7 @@ fn collect_expiries(context: &Context, series: &mut Series<3>) {
 /// When a certificate in use expires.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Expiry {
-    /// The path of the file that holds the certificate.
+    /// The path of the file that holds the certificate; empty for a remote one.
     pub file: String,
     /// The serial number, as logs show it.
     pub serial: String,
@@ -125,19 +125,26 @@ pub struct Expiry {
     pub is_trusted_ca: bool,
 }
 
+impl Expiry {
+    pub(crate) fn of(certificate: &Certificate, file: &str, is_trusted_ca: bool) -> Self {
+        Self {
+            file: file.to_owned(),
+            serial: format_serial(certificate.serial()),
+            subject: certificate.subject(),
+            not_after: certificate.not_after(),
+            is_trusted_ca,
+        }
+    }
+}
+
 impl Context {
     /// The expiry of each certificate that is presented or trusted, as last loaded.
     #[must_use]
     pub fn expiries(&self) -> Vec<Expiry> {
         let mut expiries = Vec::new();
         let mut add = |path: &Path, certificates: &[Certificate], is_trusted_ca| {
-            expiries.extend(certificates.iter().map(|it| Expiry {
-                file: path.display().to_string(),
-                serial: format_serial(it.serial()),
-                subject: it.subject(),
-                not_after: it.not_after(),
-                is_trusted_ca,
-            }));
+            let file = path.display().to_string();
+            expiries.extend(certificates.iter().map(|it| Expiry::of(it, &file, is_trusted_ca)));
         };
         for identity in self.identity.iter().chain(&self.client_identity) {
             add(identity.path(), &identity.cached().0.certificates, false);

@@ -6,9 +6,9 @@ use maud::{DOCTYPE, Markup, html};
 
 use super::{Problem, Visitor};
 use crate::form::Form;
-use crate::link;
 use crate::reply::{self, Reply};
 use crate::widgets::name;
+use crate::{Outage, link};
 
 /// The seconds between two loads of a page with auto-refresh.
 const REFRESH_SECONDS: u32 = 5;
@@ -18,11 +18,12 @@ pub(crate) struct Frame<'a> {
     member: &'a str,
     head: &'a Parts,
     visitor: Option<&'a Visitor>,
+    outage: Option<&'a Outage>,
 }
 
 impl<'a> Frame<'a> {
-    pub(crate) const fn new(member: &'a str, head: &'a Parts) -> Self {
-        Self { member, head, visitor: None }
+    pub(crate) const fn new(member: &'a str, head: &'a Parts, outage: Option<&'a Outage>) -> Self {
+        Self { member, head, visitor: None, outage }
     }
 
     pub(super) const fn for_visitor(self, visitor: &'a Visitor) -> Self {
@@ -97,11 +98,30 @@ impl<'a> Frame<'a> {
                             @if let Some(visitor) = self.visitor { (account(visitor)) }
                         }
                     }
-                    main #main { (main) }
+                    main #main { (self.outage_notice(status)) (main) }
                 }
             }
         };
         reply::page(status, document)
+    }
+
+    /// The overview has a finding instead.
+    fn outage_notice(&self, status: StatusCode) -> Markup {
+        let outage = self.outage.filter(|_| self.path() != link::OVERVIEW || !status.is_success());
+        html! {
+            @if let Some(Outage { unconnected }) = outage {
+                p.error #outage role="status" {
+                    b { "This member has no leader. " }
+                    "Writes and password logins fail, and its keys may be out of date."
+                    @if !unconnected.is_empty() {
+                        " Start or reconnect the members with these IDs:"
+                        @for id in unconnected { " " code { (format!("{id:x}")) } }
+                        "."
+                    }
+                    " " code { "etcdctl doctor" } " explains the recovery."
+                }
+            }
+        }
     }
 
     fn tabs(&self, visitor: &Visitor) -> Markup {

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use doctor::{Finding, Report, Severity};
+use doctor::{Finding, NoCheck, Report, Severity};
 use maud::{Markup, html};
 use proto::etcdserverpb::{Member, StatusResponse};
-use proto::oxetcd::v1::ReportResponse;
+use proto::oxetcd::v1::{ReportResponse, SelfCheckResponse};
 use service::{Caller, Sample};
 
 use super::{Frame, Problem, trends};
@@ -13,22 +13,38 @@ use crate::Source;
 use crate::reply::Reply;
 use crate::widgets::{micros, name, percent};
 
+/// The page must appear even if the file system hangs.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+
 pub(super) async fn serve(
     source: &impl Source,
     frame: &Frame<'_>,
     caller: &Caller,
 ) -> Result<Reply, Problem> {
-    let (report, samples) = (source.report(caller).await?, source.samples(caller).await?);
-    Ok(frame.page("Overview", &content(frame, &report, &samples)))
+    let check = tokio::time::timeout(CHECK_TIMEOUT, source.self_check(caller));
+    let (report, check) = tokio::join!(source.report(caller), check);
+    let (report, samples) = (report?, source.samples(caller).await?);
+    let check = match check {
+        Ok(check) => Ok(check?),
+        Err(_) => Err(NoCheck::TimedOut),
+    };
+    Ok(frame.page("Overview", &content(frame, &report, check, &samples)))
 }
 
-fn content(frame: &Frame<'_>, report: &ReportResponse, samples: &[Sample]) -> Markup {
-    let diagnosis = doctor::examine(&doctor::Facts::of_member(report));
+fn content(
+    frame: &Frame<'_>,
+    report: &ReportResponse,
+    check: Result<SelfCheckResponse, NoCheck>,
+    samples: &[Sample],
+) -> Markup {
+    let disk_free = check.as_ref().ok().and_then(doctor::disk_free);
+    let silent = check.as_ref().map(|check| check.silent_peers.clone()).unwrap_or_default();
+    let diagnosis = doctor::examine(&doctor::Facts::of_member(report, check));
     let status = report.status.clone().unwrap_or_default();
     html! {
         (verdict(report, &diagnosis))
         @for each in &diagnosis.findings { (finding(each)) }
-        div.split.level { (members(report, &status)) (space(report, &status)) }
+        div.split.level { (members(report, &status, &silent)) (space(report, &status, disk_free)) }
         (trends::charts(samples, report.now_unix_ms, &frame.refresh_switch()))
         @if !diagnosis.unchecked.is_empty() {
             details {
@@ -42,6 +58,8 @@ fn content(frame: &Frame<'_>, report: &ReportResponse, samples: &[Sample]) -> Ma
 
 fn verdict(report: &ReportResponse, diagnosis: &Report) -> Markup {
     let (tone, sign, title) = match diagnosis.worst() {
+        // The disks, certificates and data of the other members are unknown.
+        None if report.members.len() > 1 => ("good", "✓", "This member finds no problem"),
         None => ("good", "✓", "The cluster is healthy"),
         Some(Severity::Warning) => ("warning", "!", "The cluster needs attention"),
         Some(Severity::Critical) => ("critical", "!", "The cluster has a critical problem"),
@@ -85,11 +103,12 @@ fn finding(finding: &Finding) -> Markup {
             ul { @for line in &finding.evidence { li { (line) } } }
             p { (finding.advice) }
             pre { (finding.command) }
+            @if let Some(it) = &finding.last_resort { p { (it.advice) } pre { (it.command) } }
         }
     }
 }
 
-fn members(report: &ReportResponse, status: &StatusResponse) -> Markup {
+fn members(report: &ReportResponse, status: &StatusResponse, silent: &[u64]) -> Markup {
     let mut members: Vec<&Member> = report.members.iter().collect();
     members.sort_by_key(|member| &member.name);
     html! {
@@ -103,7 +122,7 @@ fn members(report: &ReportResponse, status: &StatusResponse) -> Markup {
                         @if knows_lag(report) { th.number { "Entries behind" } }
                     }
                 }
-                tbody { @for member in members { (member_row(member, report, status)) } }
+                tbody { @for member in members { (member_row(member, report, status, silent)) } }
             }
         }
     }
@@ -114,7 +133,12 @@ fn knows_lag(report: &ReportResponse) -> bool {
     report.peers.iter().any(|peer| peer.match_index.is_some())
 }
 
-fn member_row(member: &Member, report: &ReportResponse, status: &StatusResponse) -> Markup {
+fn member_row(
+    member: &Member,
+    report: &ReportResponse,
+    status: &StatusResponse,
+    silent: &[u64],
+) -> Markup {
     let is_local = report.header.is_some_and(|header| header.member_id == member.id);
     let peer = report.peers.iter().find(|peer| peer.id == member.id);
     // Peers know only the advertised version, which oxetcd lowers beside older members.
@@ -135,6 +159,7 @@ fn member_row(member: &Member, report: &ReportResponse, status: &StatusResponse)
             }
             td {
                 @if is_local { span.state.good { "This member" } }
+                @else if silent.contains(&member.id) { span.state.critical { "Not responding" } }
                 @else if peer.is_some_and(|peer| peer.connected) { span.state.good { "Connected" } }
                 @else { span.state.critical { "Unreachable" } }
             }
@@ -145,7 +170,7 @@ fn member_row(member: &Member, report: &ReportResponse, status: &StatusResponse)
     }
 }
 
-fn space(report: &ReportResponse, status: &StatusResponse) -> Markup {
+fn space(report: &ReportResponse, status: &StatusResponse, disk_free: Option<u64>) -> Markup {
     let (size, in_use, quota) = (status.db_size, status.db_size_in_use, status.db_size_quota);
     let width = |bytes: i64| percent(bytes as f64, quota.max(size) as f64);
     html! {
@@ -167,6 +192,9 @@ fn space(report: &ReportResponse, status: &StatusResponse) -> Markup {
                     dt.legend.first { "Keys and history" } dd { (display::human_size(in_use)) }
                     dt.legend.second { "Free pages" }
                     dd { (display::human_size((size - in_use).max(0))) }
+                    @if let Some(bytes) = disk_free {
+                        dt { "Free disk space" } dd { (display::size(bytes)) }
+                    }
                     dt { "Last compaction" }
                     dd {
                         @if report.compact_revision > 0 { "revision " (report.compact_revision) }

@@ -1,25 +1,70 @@
 //! The leader, members that are down, and the quorum.
 
-use crate::{Facts, Finding, Member, Severity, State};
+use crate::{Cause, Facts, Finding, Member, Remedy, Severity, State, quote, shell};
 
-const START: &str = "etcd --name=NAME --data-dir=DIRECTORY ...";
+/// Over a slower link, a peer that works may need more than a second to respond. In microseconds.
+const PROMPT_ROUND_TRIP_MAX: u64 = 200_000;
+
+/// How a member fails to take part in raft.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Down {
+    Stopped,
+    Hangs,
+    CutOff,
+}
 
 fn has_leader(facts: &Facts) -> bool {
     facts.observed().any(|(_, observation)| observation.status.leader != 0)
 }
 
+/// Whether the requests of all peers that checked the member `id` timed out.
+fn is_silent(facts: &Facts, id: u64) -> bool {
+    let checks = || facts.observed().map(|(_, it)| &it.check).filter(|it| it.header.is_some());
+    let is_far = facts.views_of(id).any(|peer| peer.round_trip_us > Some(PROMPT_ROUND_TRIP_MAX));
+    !is_far && checks().next().is_some() && checks().all(|it| it.silent_peers.contains(&id))
+}
+
 /// Why a member takes no part in raft; `None` if it does, as far as is known.
-fn why_down(facts: &Facts, member: &Member) -> Option<String> {
-    let mut views = facts.views_of(member.info.id);
-    match &member.state {
-        // The connections of a stalled member stay open for a while, but its probes fail.
-        State::Unreachable(reason) => {
-            let works = views.any(|peer| peer.connected && peer.round_trip_us.is_some());
-            (!works).then(|| reason.clone())
+fn why_down(facts: &Facts, member: &Member) -> Option<(Down, String)> {
+    let views = || facts.views_of(member.info.id);
+    let is_silent = is_silent(facts, member.info.id);
+    // The connections of a stalled member stay open for a while, but its probes fail.
+    let works = !is_silent && views().any(|it| it.connected && it.round_trip_us.is_some());
+    let is_connected = views().any(|peer| peer.connected);
+    let (down, why) = match &member.state {
+        State::Unreachable(..) if works => return None,
+        State::Unreachable(Cause::Hangs, why) => (Down::Hangs, &**why),
+        State::Unreachable(Cause::Untrusted, _) if is_connected => return None,
+        State::Unreachable(Cause::Untrusted, _) => (Down::CutOff, "runs, but has no peer"),
+        State::Unreachable(Cause::Other, why) => (Down::Stopped, &**why),
+        State::NotQueried if is_silent => (Down::Hangs, "hangs, or its machine cannot be reached"),
+        State::NotQueried if !is_connected => (Down::Stopped, "not connected"),
+        State::Observed(it) if it.status.leader == 0 && has_leader(facts) => {
+            (Down::CutOff, "responds, but is cut off from the leader")
         }
-        State::NotQueried => (!views.any(|peer| peer.connected)).then(|| "not connected".into()),
-        State::Observed(observation) => (observation.status.leader == 0 && has_leader(facts))
-            .then(|| "responds, but is cut off from the leader".to_owned()),
+        State::NotQueried | State::Observed(_) => return None,
+    };
+    Some((down, why.to_owned()))
+}
+
+fn down_members(facts: &Facts) -> Vec<(&Member, Down, String)> {
+    let down = |member| why_down(facts, member).map(|(down, why)| (member, down, why));
+    let mut down: Vec<_> = facts.members.iter().filter_map(down).collect();
+    down.sort_by_key(|(member, ..)| member.label());
+    down
+}
+
+/// The first step towards bringing a member back.
+fn revive(member: &Member, down: Down) -> String {
+    match (down, member.info.peer_urls.first()) {
+        (Down::Hangs, _) => member.on_host("ps -C etcd -o pid,stat,wchan,args"),
+        (_, None) => member.on_host(&member.etcd("")),
+        (Down::CutOff, Some(url)) => format!("curl -m 5 {}", quote(&format!("{url}/version"))),
+        (Down::Stopped, _) => {
+            let join =
+                if member.info.name.is_empty() { " --initial-cluster-state=existing" } else { "" };
+            member.etcd(&format!("--initial-advertise-peer-urls={}{join}", member.peer_urls()))
+        }
     }
 }
 
@@ -49,54 +94,144 @@ pub fn no_leader(facts: &Facts) -> Finding {
         (!has_leader(facts)).then(|| format!("no leader{term}"))
     });
     let voters = Voters::count(facts);
-    if !evidence.is_empty() && voters.up < voters.quorum {
-        evidence.push(voters.describe());
-    }
+    let lacks_quorum = !evidence.is_empty() && voters.up < voters.quorum;
+    let (advice, command) = if lacks_quorum {
+        let mut down = down_members(facts);
+        down.retain(|(member, ..)| !member.info.is_learner);
+        let names: Vec<_> = down.iter().map(|(member, ..)| member.label()).collect();
+        evidence.extend([voters.describe(), format!("voters down: {}", names.join(", "))]);
+        (
+            "Bring voters back on their data directories until there is a quorum. Until then, \
+             membership changes, logins and all other writes time out.",
+            shell::lines(down.iter().map(|(member, down, _)| revive(member, *down))),
+        )
+    } else {
+        (
+            "An election takes a few seconds. If there is still no leader, check from each \
+             member's machine that the peer URLs respond, and read the members' logs.",
+            shell::lines(facts.members.iter().map(|member| revive(member, Down::CutOff))),
+        )
+    };
     Finding {
         name: "no-leader",
         severity: Severity::Critical,
         summary: "The cluster has no leader, so writes and linearizable reads fail.".to_owned(),
         evidence,
-        advice: "Start the stopped members and check the network between the peer URLs. Only if a \
-                 majority is lost for good, restart one survivor with --force-new-cluster.",
-        command: START.to_owned(),
+        advice,
+        command,
+        last_resort: force_new_cluster(facts).filter(|_| lacks_quorum),
+    }
+}
+
+/// Makes a cluster of the surviving voter that has committed most.
+fn force_new_cluster(facts: &Facts) -> Option<Remedy> {
+    let survivors = facts.observed().filter(|(member, _)| !member.info.is_learner);
+    let (survivor, _) = survivors.max_by_key(|(_, observation)| observation.status.raft_index)?;
+    Some(Remedy {
+        advice: "Only if those voters are lost for good, and not just cut off: stop all members, and \
+                 start this one as a new cluster. Writes that it has not received are lost. Then \
+                 restart it without the flag, and add the others with empty data directories.",
+        command: survivor.on_host(&survivor.etcd("--force-new-cluster")),
+    })
+}
+
+/// All removals come first: a cluster accepts no new voter while another is down.
+fn replace(facts: &Facts, down: &[(&Member, Down, String)]) -> Remedy {
+    let members = || down.iter().map(|(member, ..)| member);
+    let removals = members().map(|member| format!("member remove {:x}", member.info.id));
+    let additions = members().filter(|member| !member.info.name.is_empty()).map(|member| {
+        let role = if member.info.is_learner { " --learner" } else { "" };
+        format!("member add {} --peer-urls={}{role}", quote(&member.info.name), member.peer_urls())
+    });
+    Remedy {
+        advice: "If a member's data is lost for good, replace it. After each addition, start the \
+                 member with an empty data directory and the settings that the command prints.",
+        command: shell::lines(removals.chain(additions).map(|words| facts.etcdctl(&words))),
     }
 }
 
 pub fn member_down(facts: &Facts) -> Finding {
-    let down = facts.members.iter().filter_map(|it| Some((it, why_down(facts, it)?)));
-    let down: Vec<(&Member, String)> = down.collect();
-    let voters = Voters::count(facts);
-    let line = |(member, why): &(&Member, String)| {
+    let (down, voters) = (down_members(facts), Voters::count(facts));
+    let all = |kind| down.iter().all(|(_, down, _)| *down == kind);
+    let line = |(member, _, why): &(&Member, Down, String)| {
         format!("{} (ID {:x}): {why}", member.label(), member.info.id)
     };
+    let has_quorum = voters.up >= voters.quorum;
     Finding {
         name: "member-down",
-        severity: Severity::critical_if(voters.up < voters.quorum),
-        summary: match down.len() {
-            1 => "A member is down.".to_owned(),
-            count => format!("{count} members are down."),
+        severity: Severity::critical_if(!has_quorum),
+        summary: match (down.len(), all(Down::Hangs)) {
+            (1, true) => "A member hangs.".to_owned(),
+            (1, false) => "A member is down.".to_owned(),
+            (count, true) => format!("{count} members hang."),
+            (count, false) => format!("{count} members are down."),
         },
         evidence: down.iter().map(line).collect(),
-        advice: "Start the member on its data directory, or repair its network. If it is lost for \
-                 good, replace it: etcdctl member remove ID, then etcdctl member add.",
-        command: START.to_owned(),
+        advice: if all(Down::Hangs) {
+            "Check its machine and its process. In state T, resume the process with kill -CONT; in \
+             state D, it waits for a disk. Otherwise kill it and restart it on its data directory."
+        } else if all(Down::CutOff) {
+            "Check the network and the certificates between the peer URLs, in both directions."
+        } else if all(Down::Stopped) {
+            "Start the member on its data directory, or repair its network."
+        } else {
+            "Start a stopped member on its data directory, resume or restart one that hangs, and \
+             repair the network of one that is cut off."
+        },
+        command: shell::lines(down.iter().map(|(member, down, _)| revive(member, *down))),
+        last_resort: (has_quorum && has_leader(facts)).then(|| replace(facts, &down)),
     }
 }
 
 pub fn member_unreachable(facts: &Facts) -> Finding {
-    let evidence = facts.members.iter().filter_map(|member| {
-        let State::Unreachable(reason) = &member.state else { return None };
-        why_down(facts, member).is_none().then(|| format!("{}: {reason}", member.label()))
-    });
+    let (mut evidence, mut commands) = (Vec::new(), Vec::new());
+    for member in facts.members.iter().filter(|member| why_down(facts, member).is_none()) {
+        if let State::Unreachable(Cause::Hangs | Cause::Other, reason) = &member.state {
+            evidence.push(format!("{}: {reason}", member.label()));
+            commands.push(member.on_host("ss -ltnp"));
+        }
+    }
     Finding {
         name: "member-unreachable",
         severity: Severity::Warning,
         summary: "A member is connected to its peers, but its client URLs do not respond."
             .to_owned(),
-        evidence: evidence.collect(),
-        advice: "Advertise a URL that clients can reach, or add a working one to --endpoints.",
-        command: "etcd --advertise-client-urls=URL ...".to_owned(),
+        evidence,
+        advice: "See where it listens. Set --advertise-client-urls to a URL that clients can reach, \
+                 or add a working one to --endpoints.",
+        command: shell::lines(commands),
+        last_resort: None,
+    }
+}
+
+/// The errors in a status that no other rule explains, such as that the member is not ready.
+pub fn member_error(facts: &Facts) -> Finding {
+    let evidence = facts.evidence(|observation| {
+        let errors = &observation.status.errors;
+        let has_other =
+            observation.status.leader != 0 && errors.len() > observation.alarms().count();
+        has_other.then(|| errors.iter().map(display::name).collect::<Vec<_>>().join("; "))
+    });
+    Finding {
+        name: "member-error",
+        severity: Severity::Warning,
+        summary: "A member has a leader, but reports an error.".to_owned(),
+        evidence,
+        advice: "A member that has just started is ready once it has caught up. Otherwise read its log.",
+        command: facts.etcdctl("endpoint status --cluster -w table"),
+        last_resort: None,
+    }
+}
+
+pub fn endpoint_unusable(facts: &Facts) -> Finding {
+    Finding {
+        name: "endpoint-unusable",
+        severity: Severity::Warning,
+        summary: "An endpoint fails, and no member advertises it.".to_owned(),
+        evidence: facts.failed_endpoints.clone(),
+        advice: "It may be outdated, or belong to another cluster. Compare it with the client URLs.",
+        command: facts.etcdctl("member list -w table"),
+        last_resort: None,
     }
 }
 
@@ -106,14 +241,21 @@ pub fn no_failure_tolerated(facts: &Facts) -> Finding {
     let mut listeners = facts.observed().flat_map(|(_, observation)| &observation.listeners);
     let is_local = voters.all == 1 && listeners.all(|listener| listener.loopback);
     let is_at_limit = voters.up == voters.quorum && !is_local;
-    let (advice, command) = match voters.up < voters.all {
-        true => (
-            "Bring the other voters back before you restart or replace any member.",
-            "etcdctl endpoint status --cluster -w table",
+    let learner =
+        facts.members.iter().find(|it| it.info.is_learner && why_down(facts, it).is_none());
+    let (advice, command) = match learner {
+        _ if voters.up < voters.all => (
+            "Bring the other voters back before you restart any member that works.",
+            shell::lines(down_members(facts).iter().map(|(member, down, _)| revive(member, *down))),
         ),
-        false => (
-            "Grow to three voters: add each as a learner, start it, and promote it.",
-            "etcdctl member add NAME --learner --peer-urls=URL",
+        Some(learner) => (
+            "Grow to three voters. Promote the learner once it has caught up.",
+            facts.etcdctl(&format!("member promote {:x}", learner.info.id)),
+        ),
+        None => (
+            "Grow to three voters: add each with etcdctl member add --learner, start it, and \
+             promote it.",
+            facts.etcdctl("member list -w table"),
         ),
     };
     Finding {
@@ -122,6 +264,7 @@ pub fn no_failure_tolerated(facts: &Facts) -> Finding {
         summary: "The cluster stops if one more voter fails.".to_owned(),
         evidence: is_at_limit.then(|| voters.describe()).into_iter().collect(),
         advice,
-        command: command.to_owned(),
+        command,
+        last_resort: None,
     }
 }

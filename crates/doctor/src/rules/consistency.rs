@@ -1,9 +1,50 @@
-//! Differences between members: data and versions.
+//! Differences between members: clusters, data and versions.
 
 use proto::etcdserverpb::{AlarmType, HashKvResponse};
 use std::collections::BTreeSet;
 
-use crate::{Facts, Finding, Hash, Severity, State, Unchecked};
+use crate::{Facts, Finding, Hash, Severity, State, Unchecked, View, label};
+
+/// Whether `other` is not a part of the cluster of `own`.
+fn excludes(own: &View, other: &View) -> bool {
+    let [ids, other_ids] = [own, other].map(|view| view.status.header.unwrap_or_default());
+    // Members with equal flags, as in containers, derive equal IDs.
+    let is_twin = ids.member_id == other_ids.member_id
+        && own.started.zip(other.started).is_some_and(|(own, other)| own != other);
+    // `--force-new-cluster` keeps the cluster's ID. A member that only lags has no other leader.
+    let is_dropped = ![0, other.status.leader].contains(&own.status.leader)
+        && !own.members.is_empty()
+        && own.members.iter().all(|member| member.id != other_ids.member_id);
+    ids.cluster_id != other_ids.cluster_id || is_twin || is_dropped
+}
+
+pub fn separate_clusters(facts: &Facts) -> Finding {
+    let is_split = facts.views.iter().any(|own| facts.views.iter().any(|it| excludes(own, it)));
+    let views = if is_split { &facts.views[..] } else { &[] };
+    let evidence = views.iter().map(|view| {
+        let (endpoint, header) =
+            (display::name(&view.endpoint), view.status.header.unwrap_or_default());
+        let mut members: Vec<_> = view.members.iter().map(label).collect();
+        members.sort();
+        let members = if members.is_empty() { "unknown".to_owned() } else { members.join(", ") };
+        let (cluster, revision) = (header.cluster_id, header.revision);
+        format!("{endpoint}: cluster {cluster:x} at revision {revision}; members: {members}")
+    });
+    let endpoints: Vec<_> = views.iter().map(|view| &*view.endpoint).collect();
+    let endpoints = facts.endpoint.as_ref().map(|_| endpoints.join(","));
+    Finding {
+        name: "separate-clusters",
+        severity: Severity::Critical,
+        summary: "The endpoints belong to separate clusters, so clients see different data."
+            .to_owned(),
+        evidence: evidence.collect(),
+        advice: "If the servers should be one cluster, save a snapshot of each, because their data \
+                 cannot be merged. Point the clients at the one to keep, and add the others to it \
+                 with empty data directories. The other findings cover only one of the clusters.",
+        command: facts.etcdctl_at(endpoints.as_deref(), "endpoint status -w table"),
+        last_resort: None,
+    }
+}
 
 /// The members that raised an alarm, as far as any member knows.
 pub fn alarm_evidence(facts: &Facts, kind: AlarmType) -> Vec<String> {
@@ -25,7 +66,8 @@ pub fn alarm_corrupt(facts: &Facts) -> Finding {
         evidence: alarm_evidence(facts, AlarmType::Corrupt),
         advice: "Remove the member whose data differs, and add it again with an empty data \
                  directory. Then disarm the alarm.",
-        command: "etcdctl alarm disarm".to_owned(),
+        command: facts.etcdctl("alarm disarm"),
+        last_resort: None,
     }
 }
 
@@ -51,7 +93,8 @@ pub fn hash_mismatch(facts: &Facts) -> Finding {
             .push(format!("{}: hash {} at revision {}", own.member, response.hash, own.revision));
         let votes = |hash| others.iter().filter(|other| other.hash == hash).count();
         if others.iter().any(|it| it.hash != response.hash && votes(it.hash) > hashes.len() / 2) {
-            outvoted = response.header.map(|header| format!("{:x}", header.member_id));
+            outvoted =
+                response.header.map(|header| format!("member remove {:x}", header.member_id));
         }
     }
     Finding {
@@ -61,7 +104,8 @@ pub fn hash_mismatch(facts: &Facts) -> Finding {
         evidence,
         advice: "Save a snapshot of each member. Then remove the member that differs from the \
                  majority, and add it again with an empty data directory.",
-        command: format!("etcdctl member remove {}", outvoted.as_deref().unwrap_or("ID")),
+        command: facts.etcdctl(outvoted.as_deref().unwrap_or("endpoint hashkv --cluster")),
+        last_resort: None,
     }
 }
 
@@ -90,7 +134,7 @@ pub fn version_skew(facts: &Facts) -> Finding {
             State::Observed(observation) if by_peers => &observation.advertised_version,
             State::Observed(observation) => &observation.status.version,
             State::NotQueried => &facts.views_of(member.info.id).next()?.version,
-            State::Unreachable(_) => return None,
+            State::Unreachable(..) => return None,
         };
         (!version.is_empty()).then_some((member, version))
     });
@@ -109,6 +153,7 @@ pub fn version_skew(facts: &Facts) -> Finding {
         evidence: evidence.collect(),
         advice: "Finish the upgrade: restart the older members with the new program, one at a time, \
                  and check each before the next.",
-        command: "etcdctl endpoint status --cluster -w table".to_owned(),
+        command: facts.etcdctl("endpoint status --cluster -w table"),
+        last_resort: None,
     }
 }

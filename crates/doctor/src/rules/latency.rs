@@ -47,6 +47,7 @@ pub fn frequent_elections(facts: &Facts) -> Finding {
         advice: "Unless restarts or transfers explain it, look for a slow disk, a slow network or \
                  a busy CPU. Longer timeouts on all members tolerate longer stalls.",
         command: timeout_flags(timeout / 5),
+        last_resort: None,
     }
 }
 
@@ -71,29 +72,31 @@ pub fn member_lagging(facts: &Facts) -> Finding {
         evidence: evidence.collect(),
         advice: "A member that has just started catches up by itself. Otherwise check its disk, \
                  CPU and network, and find the clients that write most.",
-        command: "etcdctl top --by=client".to_owned(),
+        command: facts.etcdctl("top --by=client"),
+        last_resort: None,
     }
 }
 
 pub fn slow_fsync(facts: &Facts) -> Finding {
-    let evidence = facts.evidence(|observation| {
+    let (evidence, command) = facts.cases(|member, observation| {
         let syncs = observation.wal_fsync;
         let exceeds = |value, (limit, samples)| value > limit && syncs.count >= samples;
         let is_slow =
             exceeds(syncs.p50_us, FSYNC_MEDIAN_MAX) || exceeds(syncs.p99_us, FSYNC_P99_MAX);
         let period = if observation.has_report { "in the last 5 min" } else { "since its start" };
         let (median, p99) = (micros(syncs.p50_us), micros(syncs.p99_us));
-        is_slow
-            .then(|| format!("median {median}, p99 {p99} of {} syncs {period}", count(syncs.count)))
+        let line = format!("median {median}, p99 {p99} of {} syncs {period}", count(syncs.count));
+        Vec::from_iter(is_slow.then(|| (line, member.on_host("iostat -x 1 5"))))
     });
     Finding {
         name: "slow-fsync",
         severity: Severity::Warning,
         summary: "Syncs of the WAL are slow, and every write waits for them.".to_owned(),
         evidence,
-        advice: "Stop the member, move member/wal to an SSD that nothing else writes to, and start \
-                 it with that directory.",
-        command: "etcd --wal-dir=DIRECTORY ...".to_owned(),
+        advice: "See whether other programs load the disk. If it is too slow, stop the member, move \
+                 member/wal to an SSD of its own, and name that directory in --wal-dir.",
+        command,
+        last_resort: None,
     }
 }
 
@@ -125,5 +128,6 @@ pub fn slow_peer(facts: &Facts) -> Finding {
         advice: "Check the link for congestion and loss. If the distance explains the time, raise \
                  the timeouts on all members.",
         command: timeout_flags(slowest),
+        last_resort: None,
     }
 }

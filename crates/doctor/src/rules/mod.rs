@@ -2,6 +2,8 @@
 
 mod availability;
 mod consistency;
+mod flags;
+mod host;
 mod latency;
 mod security;
 mod space;
@@ -13,22 +15,33 @@ use std::cmp::Reverse;
 use crate::{Facts, Finding, Report, State, Unchecked};
 
 /// Among findings of one severity, causes come before their effects.
-const RULES: [fn(&Facts) -> Finding; 17] = [
+const RULES: &[fn(&Facts) -> Finding] = &[
+    consistency::separate_clusters,
+    security::certificate_expiring,
+    security::certificate_rejected,
+    security::tls_file_unusable,
+    host::disk_failing,
+    host::disk_nearly_full,
+    host::open_files_nearly_used,
     availability::member_down,
     availability::no_leader,
+    flags::force_new_cluster_set,
+    flags::initial_cluster_ignored,
     consistency::alarm_corrupt,
     consistency::hash_mismatch,
     space::alarm_nospace,
     space::quota_nearly_used,
     space::no_compaction,
     availability::no_failure_tolerated,
+    availability::member_error,
     availability::member_unreachable,
+    availability::endpoint_unusable,
     latency::slow_fsync,
     latency::slow_peer,
     latency::member_lagging,
     latency::frequent_elections,
     consistency::version_skew,
-    security::certificate_expiring,
+    flags::fsync_off,
     security::auth_off,
     security::tls_off,
 ];
@@ -53,7 +66,7 @@ fn unchecked_members(facts: &Facts) -> Vec<Unchecked> {
         let label = member.label();
         match &member.state {
             State::NotQueried => not_queried.push(label),
-            State::Unreachable(_) => {
+            State::Unreachable(..) => {
                 let reason = "the member did not respond".to_owned();
                 unchecked.push(Unchecked { what: subjects(&label), reason });
             }

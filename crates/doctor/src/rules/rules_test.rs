@@ -1,9 +1,11 @@
 //! The limits of the rules, and the cases that must not become findings.
 
 use proto::etcdserverpb::{self as pb, HashKvResponse, ResponseHeader, StatusResponse};
-use proto::oxetcd::v1::{Certificate, Event, Latency, Listener, Peer, ReportResponse, event};
+use proto::oxetcd::v1::{
+    Certificate, Event, Latency, Listener, Peer, ReportResponse, SelfCheckResponse, Volume, event,
+};
 
-use crate::{Facts, Hash, Metrics, Observation, Severity, State, examine};
+use crate::{Cause, Facts, Hash, Metrics, NoCheck, Observation, Severity, State, View, examine};
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -39,6 +41,10 @@ fn healthy() -> ReportResponse {
     }
 }
 
+fn facts_of(report: &ReportResponse) -> Facts {
+    Facts::of_member(report, Ok(SelfCheckResponse::default()))
+}
+
 fn status(report: &mut ReportResponse) -> &mut StatusResponse {
     report.status.as_mut().unwrap()
 }
@@ -55,16 +61,16 @@ fn names(facts: &Facts) -> String {
 fn after(change: impl FnOnce(&mut ReportResponse)) -> String {
     let mut report = healthy();
     change(&mut report);
-    names(&Facts::of_member(&report))
+    names(&facts_of(&report))
 }
 
 #[test]
 fn one_healthy_report_has_no_finding_and_lists_its_gaps() {
-    let report = examine(&Facts::of_member(&healthy()));
+    let report = examine(&facts_of(&healthy()));
     assert_eq!(report.worst(), None);
     let gaps: Vec<&str> = report.unchecked.iter().map(|it| it.what.as_str()).collect();
     assert_eq!(gaps, ["disk, space and TLS of m2, m3", "hashes"]);
-    assert_eq!(names(&Facts::of_member(&ReportResponse::default())), "");
+    assert_eq!(names(&facts_of(&ReportResponse::default())), "");
 }
 
 #[test]
@@ -72,6 +78,7 @@ fn peers_are_judged_by_the_local_view() {
     assert_eq!(after(|it| it.peers[0].connected = false), "member-down no-failure-tolerated");
     assert_eq!(after(|it| it.peers.clear()), "member-down!");
     assert_eq!(after(|it| status(it).leader = 0), "no-leader!");
+    assert_eq!(after(|it| status(it).errors.push("not ready".to_owned())), "member-error");
     assert_eq!(after(|it| it.peers[0].match_index = Some(4000)), "");
     assert_eq!(after(|it| it.peers[0].match_index = Some(3999)), "member-lagging");
     assert_eq!(after(|it| it.peers[0].version = "3.5.16".to_owned()), "version-skew");
@@ -83,8 +90,8 @@ fn peers_are_judged_by_the_local_view() {
 
 #[test]
 fn member_that_only_its_peers_reach_is_not_down() {
-    let mut facts = Facts::of_member(&healthy());
-    facts.members[1].state = State::Unreachable("refused".to_owned());
+    let mut facts = facts_of(&healthy());
+    facts.members[1].state = State::Unreachable(Cause::Other, "refused".to_owned());
     assert_eq!(names(&facts), "member-unreachable");
 }
 
@@ -145,7 +152,7 @@ fn certificate_is_critical_in_its_last_week_and_its_names_are_escaped() {
         let not_after_unix = report.now_unix_ms / 1000 + days * 86_400;
         let subject = "CN=\x1b[2J".to_owned();
         report.certificates = vec![Certificate { subject, not_after_unix, ..Default::default() }];
-        let finding = examine(&Facts::of_member(&report)).findings.pop()?;
+        let finding = examine(&facts_of(&report)).findings.pop()?;
         assert!(finding.evidence[0].starts_with(r"m1: CN=\x1b[2J "), "{finding:?}");
         Some(finding.severity)
     };
@@ -161,12 +168,15 @@ fn hashes_are_compared_at_equal_compact_revisions_only() {
             let response = HashKvResponse { header, hash, compact_revision, hash_revision: 9 };
             Hash { member: format!("m{member_id}"), revision: 9, response: Ok(response) }
         });
-        examine(&Facts { hashes: Ok(hashes.collect()), ..Facts::of_member(&healthy()) })
+        examine(&Facts { hashes: Ok(hashes.collect()), ..facts_of(&healthy()) })
     };
     let compacting = hashed([(7, 1), (7, 1), (8, 5)]);
     assert_eq!((compacting.worst(), &*compacting.unchecked[1].what), (None, "hash of m3"));
     assert_eq!(hashed([(7, 1), (8, 1), (7, 1)]).findings[0].command, "etcdctl member remove 2");
-    assert_eq!(hashed([(7, 1), (8, 1), (9, 1)]).findings[0].command, "etcdctl member remove ID");
+    assert_eq!(
+        hashed([(7, 1), (8, 1), (9, 1)]).findings[0].command,
+        "etcdctl endpoint hashkv --cluster"
+    );
 }
 
 #[test]
@@ -176,7 +186,7 @@ fn go_member_is_judged_by_its_status_metrics_and_urls() {
                 etcd_network_peer_round_trip_time_seconds_sum{To=\"2\"} 0.8\n\
                 etcd_network_peer_round_trip_time_seconds_count{To=\"2\"} 2\n";
     let observed = |metrics, url: &str, now| {
-        let mut facts = Facts::of_member(&healthy());
+        let mut facts = facts_of(&healthy());
         let errors = vec!["memberID:2 alarm:NOSPACE ".to_owned()];
         let status = status(&mut healthy()).clone();
         let status = StatusResponse { db_size: 900, db_size_quota: 0, errors, ..status };
@@ -194,4 +204,93 @@ fn go_member_is_judged_by_its_status_metrics_and_urls() {
     assert_eq!(observed(metrics(), "http://localhost:1", 100_000), common);
     let exposed = "alarm-nospace! no-failure-tolerated auth-off tls-off";
     assert_eq!(observed(Err("404".to_owned()), "http://10.0.0.1:1", 2000), exposed);
+}
+
+fn checked(change: impl FnOnce(&mut ReportResponse, &mut SelfCheckResponse)) -> String {
+    let (mut report, mut check) = (healthy(), SelfCheckResponse::default());
+    check.header = report.header;
+    change(&mut report, &mut check);
+    names(&Facts::of_member(&report, Ok(check)))
+}
+
+#[test]
+fn disk_needs_room_for_wal_segments_and_a_copy_of_the_database() {
+    let free = |megabytes: u64, database| {
+        checked(|report, check| {
+            status(report).db_size_in_use = database;
+            let available_bytes = Some(megabytes * 1_000_000);
+            check.database_volume = Some(Volume { available_bytes, ..Volume::default() });
+        })
+    };
+    assert_eq!([free(512, 0), free(127, 0)], ["", "disk-nearly-full!"]);
+    assert_eq!([free(511, 0), free(1100, 1_000_000_000)], ["disk-nearly-full"; 2]);
+}
+
+#[test]
+fn self_check_has_limits() {
+    assert_eq!([4999, 5000].map(|ms| checked(|_, it| it.wal_write_ms = ms)), ["", "disk-failing!"]);
+    let gone = Volume { error: "not found".to_owned(), ..Volume::default() };
+    assert_eq!(checked(|_, it| it.wal_volume = Some(gone)), "disk-failing!");
+    let open = |files| checked(|_, it| (it.open_files, it.open_files_max) = (files, 100));
+    assert_eq!([79, 80].map(open), ["", "open-files-nearly-used"]);
+    assert_eq!(checked(|_, it| it.force_new_cluster = true), "force-new-cluster-set!");
+    let without_fsync = |loopback| {
+        let listener =
+            Listener { loopback, tls: true, client_cert_auth: true, ..Default::default() };
+        checked(|report, it| (report.listeners, it.unsafe_no_fsync) = (vec![listener], true))
+    };
+    assert_eq!([true, false].map(without_fsync), ["", "fsync-off"]);
+    let silent = |micros| {
+        checked(|report, it| (report.peers[0].round_trip_us, it.silent_peers) = (micros, vec![2]))
+    };
+    assert_eq!(
+        [Some(500), Some(600_000)].map(silent),
+        ["member-down no-failure-tolerated", "slow-peer"]
+    );
+}
+
+#[test]
+fn older_member_has_a_gap_and_a_check_that_hangs_is_a_finding() {
+    let report = examine(&Facts::of_member(&healthy(), Err(NoCheck::Failed("old".to_owned()))));
+    assert_eq!((report.worst(), &*report.unchecked[0].reason), (None, "old"));
+    assert_eq!(names(&Facts::of_member(&healthy(), Err(NoCheck::TimedOut))), "disk-failing!");
+}
+
+#[test]
+fn elections_and_new_members_are_not_separate_clusters() {
+    let view = |member_id, leader, members: usize| {
+        let header = Some(ResponseHeader { member_id, ..ResponseHeader::default() });
+        let status = StatusResponse { header, leader, ..StatusResponse::default() };
+        View { status, members: healthy().members[..members].to_vec(), ..View::default() }
+    };
+    let seen = |views: [View; 2]| names(&Facts { views: views.into(), ..facts_of(&healthy()) });
+    assert_eq!(seen([view(1, 1, 3), view(2, 2, 3)]), "");
+    assert_eq!(seen([view(2, 1, 2), view(3, 1, 3)]), "");
+    assert_eq!(seen([view(1, 1, 1), view(2, 2, 3)]), "separate-clusters!");
+}
+
+#[test]
+fn history_is_discarded_only_if_nothing_else_makes_room() {
+    let remedy = |file, in_use, alarms: &[&str]| {
+        let mut report = healthy();
+        let status = status(&mut report);
+        (status.db_size, status.db_size_in_use) = (file, in_use);
+        status.errors = alarms.iter().map(|alarm| format!("alarm:{alarm}")).collect();
+        let mut findings = examine(&facts_of(&report)).findings.into_iter();
+        findings.find(|finding| finding.name == "alarm-nospace").unwrap().command
+    };
+    assert_eq!(remedy(100, 100, &["NOSPACE"]), "etcdctl alarm disarm");
+    assert_eq!(remedy(100, 100, &["NOSPACE", "CORRUPT"]), "etcdctl space reclaim --keep=20");
+    assert_eq!(remedy(990, 100, &["NOSPACE"]), "etcdctl space reclaim --keep=20");
+    assert_eq!(remedy(990, 900, &["NOSPACE"]), "etcdctl space reclaim");
+}
+
+#[test]
+fn names_stay_one_word_in_commands() {
+    let mut report = healthy();
+    report.peers[0].connected = false;
+    report.members[1].name = "a'; $(b)\n".to_owned();
+    report.members[1].peer_urls = vec!["http://[::1]:2".to_owned()];
+    let command = r"etcd --name='a'\''; $(b)\n' --initial-advertise-peer-urls='http://[::1]:2' ...";
+    assert_eq!(examine(&facts_of(&report)).findings[0].command, command);
 }

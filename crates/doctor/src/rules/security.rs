@@ -1,46 +1,121 @@
 //! Certificates, and listeners that other machines can use without TLS or authentication.
 
 use display::{duration, name};
-use proto::oxetcd::v1::{Listener, listener::Kind};
+use proto::oxetcd::v1::{Certificate, Listener, listener::Kind};
 use std::time::Duration;
 
-use crate::{Facts, Finding, Observation, Severity, Unchecked};
+use crate::{Cause, Facts, Finding, Member, Observation, Severity, State, Unchecked, quote, shell};
 
 const DAY_SECONDS: i64 = 24 * 3600;
 /// The server logs a warning from the same time on.
 const EXPIRY_WARNING_SECONDS: i64 = 30 * DAY_SECONDS;
 const EXPIRY_CRITICAL_SECONDS: i64 = 7 * DAY_SECONDS;
 
+/// The length at which an error is cut, in characters. It may hold two paths.
+const REASON_CHARS_MAX: usize = 500;
+
+const SHOW_CERTIFICATE: &str = "openssl x509 -noout -subject -issuer -dates";
+
+/// The command that shows the certificate of the server at `url`.
+fn show_presented(url: &str) -> String {
+    let (scheme, address) = url.split_once("://").unwrap_or(("", url));
+    let flag = if scheme.starts_with("unix") { "-unix" } else { "-connect" };
+    format!("openssl s_client {flag} {} </dev/null | {SHOW_CERTIFICATE}", quote(address))
+}
+
+/// A bundle of CAs may keep one that no certificate depends on any more.
+fn is_spare(certificate: &Certificate, all: &[Certificate]) -> bool {
+    let mut bundle = all.iter().filter(|other| other.file == certificate.file);
+    certificate.trusted_ca && bundle.any(|other| other.not_after_unix > certificate.not_after_unix)
+}
+
 pub fn certificate_expiring(facts: &Facts) -> Finding {
-    let (mut evidence, mut is_urgent) = (Vec::new(), false);
-    for (member, observation) in facts.observed() {
-        for certificate in &observation.certificates {
-            let left = certificate.not_after_unix.saturating_sub(observation.now_unix);
+    let reported =
+        facts.observed().map(|(member, it)| (member.label(), "", &it.certificates, it.now_unix));
+    let presented = facts.presented.iter();
+    let presented =
+        presented.map(|it| (it.owner.clone(), &*it.endpoint, &it.certificates, it.now_unix));
+    let (mut evidence, mut commands, mut least) = (Vec::new(), Vec::new(), i64::MAX);
+    for (owner, endpoint, certificates, now) in reported.chain(presented) {
+        for certificate in certificates {
+            let left = certificate.not_after_unix.saturating_sub(now);
             if left > EXPIRY_WARNING_SECONDS {
                 continue;
             }
-            // A bundle of CAs may keep one that no certificate depends on any more.
-            let is_spare = certificate.trusted_ca
-                && observation.certificates.iter().any(|other| {
-                    other.file == certificate.file
-                        && other.not_after_unix > certificate.not_after_unix
-                });
-            is_urgent |= left <= EXPIRY_CRITICAL_SECONDS && !is_spare;
+            if !is_spare(certificate, certificates) {
+                least = least.min(left);
+            }
             let time = duration(Duration::from_secs(left.unsigned_abs()));
             let when =
                 if left < 0 { format!("expired {time} ago") } else { format!("expires in {time}") };
-            let (subject, file) = (name(&certificate.subject), name(&certificate.file));
-            evidence.push(format!("{}: {subject} in {file} {when}", member.label()));
+            let (place, command) = match &*certificate.file {
+                "" => (format!("at {}", name(endpoint)), show_presented(endpoint)),
+                file => (
+                    format!("in {}", name(file)),
+                    format!("{SHOW_CERTIFICATE} -in {}", quote(file)),
+                ),
+            };
+            evidence.push(format!("{owner}: {} {place} {when}", name(&certificate.subject)));
+            commands.push(command);
         }
     }
     Finding {
         name: "certificate-expiring",
-        severity: Severity::critical_if(is_urgent),
-        summary: "A certificate expires within 30 days, or has expired.".to_owned(),
+        severity: Severity::critical_if(least <= EXPIRY_CRITICAL_SECONDS),
+        summary: match least {
+            ..0 => "A certificate has expired, so new connections fail.".to_owned(),
+            _ => "A certificate expires within 30 days, or has expired.".to_owned(),
+        },
         evidence,
-        advice: "Issue a new certificate and replace the files. The member reloads them without a \
-                 restart.",
-        command: "mv NEW.key OLD.key && mv NEW.crt OLD.crt".to_owned(),
+        advice: "Renew the certificate, and replace its file and its key. A member reloads them \
+                 without a restart. Then check the dates.",
+        command: shell::lines(commands),
+        last_resort: None,
+    }
+}
+
+pub fn certificate_rejected(facts: &Facts) -> Finding {
+    let has_expired = |member: &Member| {
+        facts.presented.iter().any(|it| it.owner == member.label() && it.has_expired())
+    };
+    let (mut evidence, mut commands) = (Vec::new(), Vec::new());
+    for member in facts.members.iter().filter(|member| !has_expired(member)) {
+        if let State::Unreachable(Cause::Untrusted, reason) = &member.state {
+            evidence.push(format!("{}: {reason}", member.label()));
+            commands.extend(member.info.client_urls.iter().map(|url| show_presented(url)));
+        }
+    }
+    Finding {
+        name: "certificate-rejected",
+        severity: Severity::Critical,
+        summary: "A member runs, but clients do not accept its certificate.".to_owned(),
+        evidence,
+        advice: "Give it a certificate that is valid now, names the hosts of its client URLs, and \
+                 comes from a CA in the clients' --cacert.",
+        command: shell::lines(commands),
+        last_resort: None,
+    }
+}
+
+pub fn tls_file_unusable(facts: &Facts) -> Finding {
+    let (mut evidence, mut fails_now) = (Vec::new(), false);
+    for (member, observation) in facts.observed() {
+        for defect in &observation.check.tls_defects {
+            fails_now |= defect.fails_handshakes;
+            let reason = display::line(&defect.reason, REASON_CHARS_MAX);
+            evidence.push(format!("{}: {}: {reason}", member.label(), name(&defect.file)));
+        }
+    }
+    let effect = if fails_now { "new connections fail" } else { "the member's next start fails" };
+    Finding {
+        name: "tls-file-unusable",
+        severity: Severity::critical_if(fails_now),
+        summary: format!("A TLS file cannot be used, so {effect}."),
+        evidence,
+        advice: "Do not restart the member. Replace the file with a valid one, and a certificate \
+                 together with its key. The member reloads them. Then check again.",
+        command: facts.etcdctl("doctor"),
+        last_resort: None,
     }
 }
 
@@ -74,8 +149,10 @@ pub fn auth_off(facts: &Facts) -> Finding {
         has_no_users && is_open(observation, listener)
     });
     let command = match open.iter().any(|(kind, _)| *kind == Kind::Client) {
-        true => "etcdctl user add root && etcdctl user grant-role root root && etcdctl auth enable",
-        false => "etcd --peer-client-cert-auth --peer-trusted-ca-file=CA.crt ...",
+        true => ["user add root", "user grant-role root root", "auth enable"]
+            .map(|words| facts.etcdctl(words))
+            .join(" && "),
+        false => "etcd --peer-client-cert-auth --peer-trusted-ca-file=ca.crt ...".to_owned(),
     };
     Finding {
         name: "auth-off",
@@ -84,7 +161,8 @@ pub fn auth_off(facts: &Facts) -> Finding {
         evidence: open.into_iter().map(|(_, line)| line).collect(),
         advice: "Give the clients users and enable auth, or set --client-cert-auth. Peers need TLS \
                  with --peer-client-cert-auth.",
-        command: command.to_owned(),
+        command,
+        last_resort: None,
     }
 }
 
@@ -96,9 +174,25 @@ pub fn unchecked_auth(facts: &Facts) -> Option<Unchecked> {
 
 pub fn tls_off(facts: &Facts) -> Finding {
     let plain = exposed(facts, |_, listener| !listener.tls);
-    let flags = |kind, flags| if plain.iter().any(|it| it.0 == kind) { flags } else { "" };
-    let client = flags(Kind::Client, " --cert-file=CERT --key-file=KEY");
-    let peer = flags(Kind::Peer, " --peer-cert-file=CERT --peer-key-file=KEY");
+    let commands = facts.observed().filter_map(|(member, observation)| {
+        let sides = [(Kind::Client, "client", ""), (Kind::Peer, "peer", "peer-")];
+        let flags = sides.into_iter().filter_map(|(kind, side, prefix)| {
+            let listeners = || observation.listeners.iter().filter(|it| it.kind() == kind);
+            listeners().find(|it| !it.tls && !it.loopback)?;
+            let urls: Vec<_> =
+                listeners().map(|it| it.url.replace("http://", "https://")).collect();
+            let (urls, stem) = (quote(&urls.join(",")), quote(&member.label()));
+            let files = format!("--{prefix}cert-file={stem}.crt --{prefix}key-file={stem}.key");
+            // Without a report, only the advertised URLs are known.
+            Some(if observation.has_report {
+                format!("--listen-{side}-urls={urls} {files}")
+            } else {
+                files
+            })
+        });
+        let flags: Vec<_> = flags.collect();
+        (!flags.is_empty()).then(|| member.etcd(&flags.join(" ")))
+    });
     Finding {
         name: "tls-off",
         severity: Severity::Warning,
@@ -106,6 +200,7 @@ pub fn tls_off(facts: &Facts) -> Finding {
         evidence: plain.into_iter().map(|(_, line)| line).collect(),
         advice: "Give the members certificates, and change the listen and advertised URLs to \
                  https://. etcdctl member update changes a peer URL.",
-        command: format!("etcd{client}{peer} ..."),
+        command: shell::lines(commands),
+        last_resort: None,
     }
 }

@@ -1,7 +1,7 @@
 //! The quota, its alarm, and history that is never compacted.
 
 use display::{count, duration, human_size, size};
-use proto::etcdserverpb::AlarmType;
+use proto::etcdserverpb::{AlarmType, StatusResponse};
 use std::time::Duration;
 
 use super::consistency::alarm_evidence;
@@ -20,7 +20,7 @@ const OLD_REVISIONS_FEW: i64 = 100;
 /// Periodic auto-compaction runs at least hourly, and Kubernetes compacts every five minutes.
 const COMPACTION_IDLE_MAX: Duration = Duration::from_secs(2 * 3600);
 
-const RECLAIM: &str = "etcdctl space reclaim";
+const RECLAIM: &str = "space reclaim";
 
 /// `part` as a percentage of `whole`, rounded down.
 #[must_use]
@@ -28,14 +28,48 @@ pub fn percent(part: i64, whole: u64) -> u64 {
     u64::try_from(part).unwrap_or(0).saturating_mul(100) / whole.max(1)
 }
 
+/// Whether `bytes` is known to be well below the quota on every member that responded.
+fn all_fit(facts: &Facts, bytes: fn(&StatusResponse) -> i64) -> bool {
+    facts.observed().all(|(_, Observation { status, quota, .. })| match quota {
+        Some(quota) => percent(bytes(status), *quota) < QUOTA_WARNING_PERCENT,
+        None => status.db_size_quota < 0,
+    })
+}
+
+/// The command that only releases free pages, if that is enough.
+fn reclaim_keeping_history(facts: &Facts) -> Option<String> {
+    let revision = facts.observed().filter_map(|(_, it)| Some(it.status.header?.revision)).max()?;
+    // Twice the revision covers the writes until the command runs.
+    let command = facts.etcdctl(&format!("{RECLAIM} --keep={}", revision.saturating_mul(2)));
+    all_fit(facts, |status| status.db_size_in_use).then_some(command)
+}
+
 pub fn alarm_nospace(facts: &Facts) -> Finding {
+    // `alarm disarm` would clear CORRUPT too.
+    let is_stale = all_fit(facts, |status| status.db_size)
+        && alarm_evidence(facts, AlarmType::Corrupt).is_empty();
+    let (advice, command) = match reclaim_keeping_history(facts) {
+        _ if is_stale => (
+            "The databases that were examined have room, so only disarm the alarm. A member that \
+             is still full raises it again.",
+            facts.etcdctl("alarm disarm"),
+        ),
+        Some(command) => {
+            ("Defragment the members and disarm the alarm. The history fits.", command)
+        }
+        None => (
+            "Discard the history, defragment the members and disarm the alarm.",
+            facts.etcdctl(RECLAIM),
+        ),
+    };
     Finding {
         name: "alarm-nospace",
         severity: Severity::Critical,
         summary: "The NOSPACE alarm is active, so the cluster rejects puts.".to_owned(),
         evidence: alarm_evidence(facts, AlarmType::Nospace),
-        advice: "Discard the history, defragment the members and disarm the alarm.",
-        command: RECLAIM.to_owned(),
+        advice,
+        command,
+        last_resort: None,
     }
 }
 
@@ -50,14 +84,22 @@ pub fn quota_nearly_used(facts: &Facts) -> Finding {
         (used >= QUOTA_WARNING_PERCENT)
             .then(|| format!("{file} of {quota} ({used}%), including {free} of free pages"))
     });
+    let (advice, command) = match reclaim_keeping_history(facts) {
+        Some(command) => ("Release the free pages. The history fits.", command),
+        None => (
+            "Discard the history and release the free pages. If etcdctl space shows mostly live \
+             data, delete keys or raise --quota-backend-bytes.",
+            facts.etcdctl(RECLAIM),
+        ),
+    };
     Finding {
         name: "quota-nearly-used",
         severity: Severity::critical_if(highest >= QUOTA_CRITICAL_PERCENT),
         summary: format!("The database has used {highest}% of its quota."),
         evidence,
-        advice: "Discard the history and release the free pages. If etcdctl space shows mostly \
-                 live data, delete keys or raise --quota-backend-bytes.",
-        command: RECLAIM.to_owned(),
+        advice,
+        command,
+        last_resort: None,
     }
 }
 
@@ -89,5 +131,6 @@ pub fn no_compaction(facts: &Facts) -> Finding {
         evidence,
         advice: "Restart the members with auto-compaction. etcdctl space reclaim compacts once.",
         command: "etcd --auto-compaction-retention=1h ...".to_owned(),
+        last_resort: None,
     }
 }

@@ -1,66 +1,129 @@
 //! Queries the members for the facts that the rules need.
 
-use cli::failure::Failure;
 use client::EtcdError;
-use doctor::{Facts, Hash, Observation, Report, State, Unchecked};
-use futures_util::future::join_all;
-use proto::etcdserverpb::{self as pb, StatusResponse};
+use doctor::{Cause, Facts, Hash, NoCheck, Observation, Presented, State, View};
+use futures_util::future::{join, join_all};
+use proto::oxetcd::v1::ReportResponse;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::SystemTime;
 
-use crate::context::Context;
-use crate::members::{Link, Member, describe, describe_refusal, metrics, needs_root};
+use super::endpoints::{connection_flags, contact, is_in_environment, now_unix, presented};
+use crate::context::{Context, Dialer};
+use crate::members::{Link, Member, advertises, describe, describe_refusal, metrics, needs_root};
+
+/// The results of querying one member.
+struct Seen {
+    state: State,
+    report: Option<ReportResponse>,
+    /// Empty if there is a report, which lists the certificates.
+    presented: Vec<Presented>,
+}
 
 /// Queries all members at once. The hashes come last, because computing them loads the members.
 /// Also returns whether facts are missing because the caller lacks the root role.
-pub async fn facts(context: &Context, members: &[Member]) -> (Facts, bool) {
+pub async fn facts(
+    context: &Context,
+    dialer: &Dialer,
+    members: &[Member],
+    views: Vec<Result<View, (String, String)>>,
+) -> (Facts, bool) {
     let lacks_root = AtomicBool::new(false);
     let links = || members.iter().filter_map(|member| member.link.as_ref().ok());
-    let observed =
-        join_all(members.iter().map(|member| observe(context, member, &lacks_root))).await;
-    let auth_enabled = match observed.iter().find_map(|(_, auth_enabled)| *auth_enabled) {
-        Some(auth_enabled) => Ok(auth_enabled),
-        None => auth_status(links().find(|link| link.status.leader != 0)).await,
-    };
-    let states = members.iter().zip(observed);
-    let states = states.map(|(it, (state, _))| doctor::Member { info: it.info.clone(), state });
-    let facts = Facts {
-        members: states.collect(),
+    let seen = join_all(members.iter().map(|member| observe(context, member, &lacks_root))).await;
+    let voter = links().max_by_key(|link| (!link.status.is_learner, link.status.leader != 0));
+    let may_name_endpoint = !["endpoints", "discovery-srv"].into_iter().any(is_in_environment);
+    let mut facts = Facts {
         commit_index: links().map(|link| link.status.raft_index).max().unwrap_or(0),
-        auth_enabled,
+        auth_enabled: match seen.iter().find_map(|seen| seen.report.as_ref()) {
+            Some(report) => Ok(report.auth_enabled),
+            None => auth_status(links().find(|link| link.status.leader != 0)).await,
+        },
         hashes: hashes(members, &lacks_root).await,
+        endpoint: may_name_endpoint.then(|| {
+            voter.map_or_else(|| dialer.config.endpoints.join(","), |it| it.endpoint.clone())
+        }),
+        connection_flags: connection_flags(context, dialer),
+        ..Facts::new(Vec::new())
     };
+    for view in views {
+        match view {
+            Ok(view) => facts.views.push(view),
+            Err((url, _)) if members.iter().any(|member| advertises(&member.info, &url)) => {}
+            Err((url, why)) => {
+                facts.failed_endpoints.push(format!("{}: {why}", display::name(url)))
+            }
+        }
+    }
+    for (member, Seen { state, report, presented }) in members.iter().zip(seen) {
+        if let Ok(Link { endpoint, status, .. }) = &member.link
+            && !facts
+                .views
+                .iter()
+                .any(|it| it.endpoint == *endpoint || advertises(&member.info, &it.endpoint))
+        {
+            let (endpoint, status) = (endpoint.clone(), status.clone());
+            let members = report.map(|report| report.members).unwrap_or_default();
+            facts.views.push(View { endpoint, status, members, started: None });
+        }
+        facts.presented.extend(presented);
+        facts.members.push(doctor::Member { info: member.info.clone(), state });
+    }
     (facts, lacks_root.into_inner())
 }
 
-/// A member's state, and whether auth is enabled if the member reports that.
-async fn observe(
-    context: &Context,
-    member: &Member,
-    lacks_root: &AtomicBool,
-) -> (State, Option<bool>) {
-    let link = match &member.link {
+async fn observe(context: &Context, member: &Member, lacks_root: &AtomicBool) -> Seen {
+    let Link { client, endpoint, .. } = match &member.link {
         Ok(link) => link,
-        Err(reason) => return (State::Unreachable(reason.clone()), None),
+        Err(reason) => return unreachable(context, member, reason.clone()).await,
     };
-    let refusal = match link.client.report(&link.endpoint).await {
-        Ok(report) => {
-            let observation = Box::new(Observation::of_report(&report));
-            return (State::Observed(observation), Some(report.auth_enabled));
+    let refusal = match join(client.report(endpoint), client.self_check(endpoint)).await {
+        (Ok(report), check) => {
+            let check = check.map_err(|error| match error {
+                client::Error::Deadline => NoCheck::TimedOut,
+                _ if error.is_unimplemented() => {
+                    NoCheck::Failed("its release does not report this".to_owned())
+                }
+                _ => NoCheck::Failed(describe(&error)),
+            });
+            let state = State::Observed(Box::new(Observation::of_report(&report, check)));
+            return Seen { state, report: Some(report), presented: Vec::new() };
         }
-        Err(error) => error,
+        (Err(error), _) => error,
     };
     // The applied index must be newer than the commit index that it is compared with.
-    let status = match link.client.status(&link.endpoint).await {
+    let status = match client.status(endpoint).await {
         Ok(status) => status,
-        Err(error) => return (State::Unreachable(describe(&error)), None),
+        Err(error) => return unreachable(context, member, describe(&error)).await,
     };
     lacks_root.fetch_or(needs_root(&refusal), Ordering::Relaxed);
-    let reason = describe_refusal(&refusal);
-    let metrics = metrics(context, &link.endpoint).await;
-    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().cast_signed();
-    let observation = Observation::of_status(&member.info, status, metrics, reason, now);
-    (State::Observed(Box::new(observation)), None)
+    let (reason, metrics) = (describe_refusal(&refusal), metrics(context, endpoint).await);
+    let observation = Observation::of_status(&member.info, status, metrics, reason, now_unix());
+    let mut seen =
+        Seen { state: State::Observed(Box::new(observation)), report: None, presented: Vec::new() };
+    if refusal.is_unimplemented() {
+        let certificates = contact(context, endpoint).await.presented;
+        seen.presented.push(presented(member.label(), endpoint, certificates));
+    }
+    seen
+}
+
+/// Finds out why a member's client URLs fail.
+async fn unreachable(context: &Context, member: &Member, mut reason: String) -> Seen {
+    let urls = &member.info.client_urls;
+    let contacts = join_all(urls.iter().map(|url| contact(context, url))).await;
+    let (mut cause, mut all) = (Cause::Other, Vec::new());
+    for (url, contact) in urls.iter().zip(contacts) {
+        if contact.hangs {
+            cause = Cause::Hangs;
+            reason = format!("{} accepts connections, but hangs", display::name(url));
+        } else if contact.is_untrusted && context.globals.tls.is_some() {
+            cause = Cause::Untrusted;
+        }
+        all.push(presented(member.label(), url, contact.presented));
+    }
+    if all.iter().any(Presented::has_expired) {
+        cause = Cause::Untrusted;
+    }
+    Seen { state: State::Unreachable(cause, reason), report: None, presented: all }
 }
 
 async fn auth_status(link: Option<&Link>) -> Result<bool, String> {
@@ -71,15 +134,16 @@ async fn auth_status(link: Option<&Link>) -> Result<bool, String> {
     }
 }
 
-/// The voters' hashes at the newest revision that they all have. A learner refuses `HashKV`.
+/// The members' hashes at the newest revision that all voters have. A Go learner refuses `HashKV`.
 async fn hashes(members: &[Member], lacks_root: &AtomicBool) -> Result<Vec<Hash>, String> {
-    let voters = members.iter().filter(|member| !member.info.is_learner);
-    let voters: Vec<_> = voters.filter_map(|it| Some((it, it.link.as_ref().ok()?))).collect();
-    if voters.len() < 2 {
-        return Err("fewer than two voters responded".to_owned());
+    let linked: Vec<_> =
+        members.iter().filter_map(|it| Some((it, it.link.as_ref().ok()?))).collect();
+    if linked.len() < 2 {
+        return Err("fewer than two members responded".to_owned());
     }
-    let revision = voters.iter().map(|(_, link)| link.revision()).min().unwrap_or(0);
-    let queries = voters.iter().map(|(member, link)| async move {
+    let voters = linked.iter().filter(|(member, _)| !member.info.is_learner);
+    let revision = voters.map(|(_, link)| link.revision()).min().unwrap_or(0);
+    let queries = linked.iter().map(|(member, link)| async move {
         let response = link.client.hash_kv(&link.endpoint, revision).await;
         lacks_root.fetch_or(response.as_ref().is_err_and(needs_root), Ordering::Relaxed);
         let response = response.map_err(|error| match error {
@@ -88,37 +152,5 @@ async fn hashes(members: &[Member], lacks_root: &AtomicBool) -> Result<Vec<Hash>
         });
         Hash { member: member.label(), revision, response }
     });
-    let mut hashes = join_all(queries).await;
-    hashes.extend(members.iter().filter(|member| member.info.is_learner).map(|learner| {
-        let response = Err("a learner does not serve it".to_owned());
-        Hash { member: learner.label(), revision, response }
-    }));
-    Ok(hashes)
-}
-
-/// Logging in needs a leader, so with auth on only the metrics can show that there is none.
-///
-/// # Errors
-/// `failure`, unless the endpoints that respond all lack a leader.
-pub async fn report_without_login(context: &Context, failure: Failure) -> Result<Report, Failure> {
-    if context.globals.user.is_empty() {
-        return Err(failure);
-    }
-    let queries = context.globals.endpoints.iter().map(|endpoint| async move {
-        let leader = metrics(context, endpoint).await.ok()?.value("etcd_server_has_leader")?;
-        let status = StatusResponse { leader: leader as u64, ..StatusResponse::default() };
-        let info = pb::Member { name: endpoint.clone(), ..pb::Member::default() };
-        let observation =
-            Observation::of_status(&info, status, Err(String::new()), String::new(), 0);
-        Some(doctor::Member { info, state: State::Observed(Box::new(observation)) })
-    });
-    let members = join_all(queries).await.into_iter().flatten().collect();
-    let facts = Facts { members, commit_index: 0, auth_enabled: Ok(true), hashes: Ok(Vec::new()) };
-    let mut findings = doctor::examine(&facts).findings;
-    findings.retain(|finding| finding.name == "no-leader");
-    if findings.is_empty() {
-        return Err(failure);
-    }
-    let (what, reason) = ("everything else".to_owned(), "logging in needs a leader".to_owned());
-    Ok(Report { findings, unchecked: vec![Unchecked { what, reason }] })
+    Ok(join_all(queries).await)
 }

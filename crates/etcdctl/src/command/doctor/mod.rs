@@ -1,11 +1,15 @@
 //! `doctor`: gathers facts from every member, and prints the findings of the `doctor` crate.
 
+mod endpoints;
 mod gather;
+mod locked_out;
 
 use cli::failure::Failure;
 use cli::{Spec, write_out};
-use doctor::{Finding, Report, Severity, Unchecked};
+use doctor::{Finding, Remedy, Report, Severity, Unchecked};
+use futures_util::future::join;
 
+use super::top::wrap;
 use crate::context::Context;
 use crate::members;
 use crate::print::json::{Object, array, string};
@@ -25,8 +29,9 @@ pub fn spec() -> Spec {
         summary: "Examines the cluster and explains how to fix its problems",
         details: "\
 Examines every member of the cluster: leader, quorum, lag, disk and network latency, space, alarms,
-hashes, versions, certificates and open listeners. Each finding has its evidence and a fix. Checks
-that were not possible are listed. Each member reads its whole database to compute its hash.
+hashes, versions, flags, certificates and open listeners, and whether all --endpoints are one cluster.
+Each finding has its evidence and a fix. Checks that were not possible are listed.
+Each member reads its whole database to compute its hash.
 
 Exit codes:
   0   no finding
@@ -47,12 +52,15 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         return Err(Failure::arguments("doctor command accepts no arguments"));
     }
     let is_json = context.is_json()?;
-    let (report, members, lacks_root) = match members::discover(context).await {
+    let dialer = &context.dialer(context.globals.endpoints.clone())?;
+    let found = join(members::discover(context, dialer), endpoints::views(context, dialer));
+    let (members, views) = Box::pin(found).await;
+    let (report, members, lacks_root) = match members {
         Ok(members) => {
-            let (facts, lacks_root) = gather::facts(context, &members).await;
+            let (facts, lacks_root) = gather::facts(context, dialer, &members, views).await;
             (doctor::examine(&facts), members.len(), lacks_root)
         }
-        Err(failure) => (gather::report_without_login(context, failure).await?, 0, false),
+        Err(failure) => (Box::pin(locked_out::report(context, dialer, failure)).await?, 0, false),
     };
     let output =
         if is_json { json(&report, lacks_root) } else { text(&report, members, lacks_root) };
@@ -67,11 +75,17 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
 
 fn text(report: &Report, members: usize, lacks_root: bool) -> String {
     let mut lines = Vec::new();
-    for Finding { name, severity, summary, evidence, advice, command } in &report.findings {
+    for Finding { name, severity, summary, evidence, advice, command, last_resort } in
+        &report.findings
+    {
         lines.push(format!("{} {name}: {summary}", severity.name().to_uppercase()));
         lines.extend(evidence.iter().map(|line| format!("  - {line}")));
-        lines.extend(wrap(advice).iter().map(|line| format!("  {line}")));
-        lines.extend([format!("  $ {command}"), String::new()]);
+        let last_resort = last_resort.iter().map(|it| (&it.advice, &it.command));
+        for (advice, command) in [(advice, command)].into_iter().chain(last_resort) {
+            lines.extend(wrap(advice, ADVICE_WIDTH).iter().map(|line| format!("  {line}")));
+            lines.extend(command.lines().map(|line| format!("  $ {line}")));
+        }
+        lines.push(String::new());
     }
     if !report.unchecked.is_empty() {
         lines.push("Not checked:".to_owned());
@@ -90,23 +104,15 @@ fn text(report: &Report, members: usize, lacks_root: bool) -> String {
     lines.join("\n") + "\n"
 }
 
-fn wrap(text: &str) -> Vec<String> {
-    let mut lines: Vec<String> = Vec::new();
-    for word in text.split(' ') {
-        match lines.last_mut() {
-            Some(line) if line.len() + word.len() < ADVICE_WIDTH => line.extend([" ", word]),
-            _ => lines.push(word.to_owned()),
-        }
-    }
-    lines
-}
-
 fn json(report: &Report, lacks_root: bool) -> String {
+    let remedy =
+        |it: &Remedy| Object::new().text("advice", it.advice).text("command", &it.command).finish();
     let finding = |finding: &Finding| {
         let object = Object::new().text("name", finding.name);
         let object = object.text("severity", finding.severity.name());
         let object = object.text("summary", &finding.summary).texts("evidence", &finding.evidence);
-        object.text("advice", finding.advice).text("command", &finding.command).finish()
+        let object = object.text("advice", finding.advice).text("command", &finding.command);
+        object.maybe("last_resort", finding.last_resort.as_ref().map(remedy)).finish()
     };
     let unchecked =
         |it: &Unchecked| Object::new().text("what", &it.what).text("reason", &it.reason).finish();

@@ -40,9 +40,11 @@ pub fn spec() -> Spec {
         arguments: "[options]",
         summary: "Shows what fills the database, and reclaims space",
         details: "\
-Shows each member's database size against its quota, the bytes of live keys, history and free pages,
-and the largest prefixes. One member reads its whole database for this, a follower if possible. If
-all members run Go etcd, the live keys are downloaded instead, and the history is not measured.
+Shows each member's database size against its quota, its free disk space, the bytes of live keys,
+history and free pages, and the largest prefixes.
+
+One member reads its whole database for this, a follower if possible. If all members run Go etcd,
+the live keys are downloaded instead, and the history is not measured.
 There is no timeout for that unless --command-timeout is given.",
         flags: flags![DEPTH, LIMIT],
         commands: vec![reclaim::spec()],
@@ -69,8 +71,8 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let (depth, limit) = (bounded(DEPTH, DEPTH_MAX)?, bounded(LIMIT, LIMIT_MAX)?);
     let is_json = context.is_json()?;
     let dialer = context.dialer(context.globals.endpoints.clone())?;
-    let members = members::discover_with(context, &dialer).await?;
-    let usages = join_all(members.iter().map(|member| Usage::found(context, member))).await;
+    let members = members::discover(context, &dialer).await?;
+    let usages = join_all(members.iter().map(|member| Usage::with_disk(context, member))).await;
     if usages.iter().all(Result::is_err) {
         let reasons: Vec<String> = usages.into_iter().filter_map(Result::err).collect();
         let message = format!("no member responded: {}", reasons.join("; "));

@@ -1,12 +1,15 @@
 //! The output of `space`.
 
 use display::{count, human_size, size};
+use doctor::QUOTA_WARNING_PERCENT;
 use proto::oxetcd::v1::PrefixUsage;
 
 use super::Contents;
 use super::usage::Usage;
 use crate::members::Member;
 use crate::print::json::{Object, array, base64, string};
+
+const NOSPACE: &str = "alarm:NOSPACE";
 
 /// A member, and its usage or why it is unknown.
 type Row<'a> = (&'a Member, Result<Usage, String>);
@@ -29,7 +32,7 @@ fn head(names: &[&str]) -> Vec<Vec<String>> {
 
 /// The simple format.
 pub fn text(rows: &[Row<'_>], contents: &Result<Contents, String>) -> String {
-    let mut table = head(&["MEMBER", "SIZE", "FREE", "QUOTA", "USED"]);
+    let mut table = head(&["MEMBER", "SIZE", "FREE", "QUOTA", "USED", "DISK FREE"]);
     let mut gaps = Vec::new();
     for (member, usage) in rows {
         match usage {
@@ -39,6 +42,7 @@ pub fn text(rows: &[Row<'_>], contents: &Result<Contents, String>) -> String {
                 human_size(usage.free),
                 usage.quota_text(),
                 usage.percent().map_or_else(|| "-".to_owned(), |percent| format!("{percent}%")),
+                usage.disk_free.map_or_else(|| "unknown".to_owned(), size),
             ]),
             Err(reason) => gaps.push(format!("{}: {reason}", member.label())),
         }
@@ -58,17 +62,22 @@ pub fn text(rows: &[Row<'_>], contents: &Result<Contents, String>) -> String {
         let gaps = gaps.iter().map(|gap| format!("  - {gap}"));
         sections.push(["Not measured:".to_owned()].into_iter().chain(gaps).collect());
     }
-    if has_nospace(rows) {
-        let hint = "The NOSPACE alarm is active. To free space and disarm it, run: ";
-        sections.push(vec![format!("{hint}etcdctl space reclaim")]);
+    if has_alarm(rows, NOSPACE) {
+        let mut usages = rows.iter().filter_map(|(_, usage)| usage.as_ref().ok());
+        let fits = |it: &Usage| it.quota.is_some() && it.percent() < Some(QUOTA_WARNING_PERCENT);
+        let hint = match usages.all(fits) && !has_alarm(rows, "alarm:CORRUPT") {
+            true => "The databases have room. To disarm it, run: etcdctl alarm disarm",
+            false => "To free space and disarm it, run: etcdctl space reclaim",
+        };
+        sections.push(vec![format!("The NOSPACE alarm is active. {hint}")]);
     }
     sections.iter().map(|lines| lines.join("\n") + "\n").collect::<Vec<_>>().join("\n")
 }
 
 /// Whether any member reports the alarm. `Status` has it as text, and needs no leader.
-fn has_nospace(rows: &[Row<'_>]) -> bool {
+fn has_alarm(rows: &[Row<'_>], alarm: &str) -> bool {
     let links = rows.iter().filter_map(|(member, _)| member.link.as_ref().ok());
-    links.flat_map(|link| &link.status.errors).any(|error| error.contains("alarm:NOSPACE"))
+    links.flat_map(|link| &link.status.errors).any(|error| error.contains(alarm))
 }
 
 fn breakdown(Contents { member, space, why_no_history }: &Contents) -> Vec<String> {
@@ -109,7 +118,8 @@ pub fn member_object(member: &Member) -> Object {
 /// Adds the fields of a usage. `quota` is -1 for no limit, and absent if it is unknown.
 pub fn with_usage(object: Object, usage: &Usage) -> Object {
     let quota = usage.quota.map(|quota| quota.max(-1).to_string());
-    object.always("size", usage.file).always("free", usage.free).maybe("quota", quota)
+    let object = object.always("size", usage.file).always("free", usage.free).maybe("quota", quota);
+    object.maybe("disk_free", usage.disk_free.map(|bytes| bytes.to_string()))
 }
 
 /// The JSON format.
@@ -123,7 +133,10 @@ pub fn json(rows: &[Row<'_>], contents: &Result<Contents, String>) -> String {
         Err(reason) => Object::new().text("error", reason),
     };
     let object = Object::new().always("members", array(members));
-    object.always("nospace", has_nospace(rows)).always("contents", contents.finish()).finish()
+    object
+        .always("nospace", has_alarm(rows, NOSPACE))
+        .always("contents", contents.finish())
+        .finish()
         + "\n"
 }
 

@@ -1,6 +1,6 @@
 //! `space reclaim`: compacts, defragments one member at a time, and disarms NOSPACE.
 //!
-//! Invariants: at most one member defragments at a time, so the command stops at the first that
+//! Invariants: at most one voter defragments at a time, so the command stops at the first that
 //! fails; the alarm stays active while a reachable member is known to be full.
 
 use cli::failure::{ERROR, Failure};
@@ -8,7 +8,7 @@ use cli::{Flag, Spec, flags, write_out};
 use client::{Client, EtcdError};
 use display::{duration, human_size, size};
 use doctor::{QUOTA_CRITICAL_PERCENT, QUOTA_WARNING_PERCENT};
-use proto::etcdserverpb::AlarmType;
+use proto::etcdserverpb::{AlarmType, StatusResponse};
 use proto::oxetcd::v1::SpaceRequest;
 use std::time::Instant;
 
@@ -53,6 +53,8 @@ struct Reclaim<'a> {
     members: Vec<String>,
     /// The members that have been handled, with their usage afterwards.
     usages: Vec<(&'a Member, Usage)>,
+    /// The IDs of the learners that could not be defragmented.
+    skipped_learners: Vec<u64>,
     has_disarmed: bool,
 }
 
@@ -66,7 +68,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     }
     let is_json = context.is_json()?;
     let dialer = context.dialer(context.globals.endpoints.clone())?;
-    let members = members::discover_with(context, &dialer).await?;
+    let members = members::discover(context, &dialer).await?;
     let mut reclaim = Reclaim {
         context,
         dialer: &dialer,
@@ -75,6 +77,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         revision: None,
         members: Vec::new(),
         usages: Vec::new(),
+        skipped_learners: Vec::new(),
         has_disarmed: false,
     };
     let outcome = reclaim.all_steps(&members).await;
@@ -163,25 +166,30 @@ impl<'a> Reclaim<'a> {
         let before = Usage::found(self.context, member).await;
         let before = before.map_err(|reason| Failure::new(ERROR, reason))?;
         let object = member_object(member);
-        let (after, object) = if member.info.is_learner {
-            self.say(format!("Skipped {label}: a learner cannot be defragmented while it runs."))?;
-            (before, object.always("defragmented", false))
-        } else if self.is_dry {
+        let (after, object) = if self.is_dry {
             let free = human_size(before.free);
             self.say(format!("Would defragment {label}: {}, {free} free.", before.text()))?;
             (before, object.always("defragmented", false))
         } else {
             let start = Instant::now();
-            let client = self.client_of(link).await?;
-            let status = async {
-                self.context.timed_if_given(self.rewrite(&client, link)).await?;
-                link.client.status(&link.endpoint).await
-            };
-            let status = status.await.map_err(|it| failed(&format!("defragment {label}"), it))?;
-            let after = Usage::new(&status, before.quota);
-            let (took, from) = (duration(start.elapsed()), human_size(before.file));
-            self.say(format!("Defragmented {label} in {took}: {from} -> {}.", after.text()))?;
-            (after, object.always("defragmented", true).always("size_before", before.file))
+            match self.rewrite(link).await {
+                Ok(status) => {
+                    let after = Usage::new(&status, before.quota);
+                    let (took, from) = (duration(start.elapsed()), human_size(before.file));
+                    self.say(format!(
+                        "Defragmented {label} in {took}: {from} -> {}.",
+                        after.text()
+                    ))?;
+                    (after, object.always("defragmented", true).always("size_before", before.file))
+                }
+                // A Go learner rejects the requests, and one that is catching up times out.
+                Err(error) if member.info.is_learner => {
+                    self.say(format!("Skipped {label}: {}", describe(&error)))?;
+                    self.skipped_learners.push(member.info.id);
+                    (before, object.always("defragmented", false))
+                }
+                Err(error) => return Err(failed(&format!("defragment {label}"), error)),
+            }
         };
         self.members.push(with_usage(object, &after).finish());
         self.usages.push((member, after));
@@ -190,14 +198,19 @@ impl<'a> Reclaim<'a> {
 
     /// Waits until a member has deleted the compacted records, and defragments it. A physical
     /// compaction waits only for the member that receives it, so each gets the request again.
-    async fn rewrite(&self, client: &Client, link: &Link) -> Result<(), client::Error> {
-        if let Some(revision) = self.revision
-            && let Err(error) = client.compact_physical(revision).await
-            && error.known() != Some(EtcdError::Compacted)
-        {
-            return Err(error);
-        }
-        client.defragment(&link.endpoint).await.map(drop)
+    async fn rewrite(&self, link: &Link) -> Result<StatusResponse, client::Error> {
+        let client = self.dialer.only(&link.endpoint).client().await?;
+        let steps = async {
+            if let Some(revision) = self.revision
+                && let Err(error) = client.compact_physical(revision).await
+                && error.known() != Some(EtcdError::Compacted)
+            {
+                return Err(error);
+            }
+            client.defragment(&link.endpoint).await
+        };
+        self.context.timed_if_given(steps).await?;
+        link.client.status(&link.endpoint).await
     }
 
     /// Prints how much a run can free, if a member can measure it.
@@ -228,7 +241,8 @@ impl<'a> Reclaim<'a> {
         }
         let advice = "delete keys (etcdctl space shows the largest prefixes) and run this command \
                       again, or restart the members with a higher --quota-backend-bytes";
-        let message = match (member.info.is_learner, self.context.arguments.get(KEEP)) {
+        let is_skipped = self.skipped_learners.contains(&member.info.id);
+        let message = match (is_skipped, self.context.arguments.get(KEEP)) {
             (true, _) => format!(
                 "the learner {state}; stop it, run etcdutl defrag on its data directory, start it, \
                  and run this command again"

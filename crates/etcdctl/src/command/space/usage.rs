@@ -15,6 +15,8 @@ pub struct Usage {
     pub free: i64,
     /// Negative for no limit; `None` if the member reports it neither in `Status` nor in metrics.
     pub quota: Option<i64>,
+    /// The available bytes on the member's disk, if they were requested and reported.
+    pub disk_free: Option<u64>,
 }
 
 impl Usage {
@@ -31,10 +33,21 @@ impl Usage {
         Ok(Self::new(&link.status, quota))
     }
 
+    /// As [`found`](Self::found), with the free disk space.
+    ///
+    /// # Errors
+    /// Why the member cannot be reached.
+    pub async fn with_disk(context: &Context, member: &Member) -> Result<Self, String> {
+        let link = member.link.as_ref().map_err(String::clone)?;
+        let check = link.client.self_check(&link.endpoint).await.ok();
+        let disk_free = check.as_ref().and_then(doctor::disk_free);
+        Ok(Self { disk_free, ..Self::found(context, member).await? })
+    }
+
     /// The usage in a status, with the quota from elsewhere.
     pub fn new(status: &StatusResponse, quota: Option<i64>) -> Self {
         let free = status.db_size.saturating_sub(status.db_size_in_use).max(0);
-        Self { file: status.db_size, free, quota }
+        Self { file: status.db_size, free, quota, disk_free: None }
     }
 
     /// The used percentage of the quota, if there is one.

@@ -54,9 +54,8 @@ fn healthy_cluster_then_elections_and_members_down() {
 fn go_member_is_version_skew_and_its_gaps_are_listed() {
     let cluster = started(vec![go(), oxetcd(), oxetcd()], &[]);
     succeed(&cluster.endpoints()[0], "put a 1");
-    let gap =
-        r#"[{"reason":"Go etcd does not report this","what":"unadvertised listeners of m1"}]"#;
-    let gap: serde_json::Value = gap.parse().unwrap();
+    let what = "free disk space, flags and unadvertised listeners of m1";
+    let gap = serde_json::json!([{ "reason": "Go etcd does not report this", "what": what }]);
     let report = poll::until("no other check is missing", || {
         let (_, report) = diagnose(&cluster.endpoints()[0], "", &["version-skew"]);
         if report["unchecked"] == gap { Ok(report) } else { Err(report) }

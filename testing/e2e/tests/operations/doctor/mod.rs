@@ -1,7 +1,11 @@
 //! `etcdctl doctor`, `space` and `history`, run as a user would.
 
+mod certificates;
+mod dangers;
 mod findings;
 mod history;
+mod learners;
+mod outages;
 mod space;
 
 use super::{go, oxetcd};
@@ -66,6 +70,37 @@ fn diagnose(endpoint: &str, flags: &str, expected: &[&str]) -> (i32, Value) {
 
 /// A finding of a report, as JSON text.
 fn finding(report: &Value, name: &str) -> String {
+    named(report, name).to_string()
+}
+
+fn named<'a>(report: &'a Value, name: &str) -> &'a Value {
     let mut findings = report["findings"].as_array().unwrap().iter();
-    findings.find(|finding| finding["name"] == name).unwrap().to_string()
+    findings.find(|finding| finding["name"] == name).unwrap()
+}
+
+/// Waits until the page at `path` contains all `expected` texts.
+#[track_caller]
+fn page_with(endpoint: &str, path: &str, expected: &[&str]) -> String {
+    poll::until(&format!("{path} shows {expected:?}"), || {
+        let reply = harness::http_get_at(endpoint.parse().unwrap(), path);
+        let page = reply.map_err(|error| error.to_string())?.body;
+        if expected.iter().all(|text| page.contains(text)) {
+            return Ok(page);
+        }
+        std::thread::sleep(Duration::from_millis(250));
+        Err(page)
+    })
+}
+
+/// Runs the `etcdctl` commands of a remedy as they are printed, each until the cluster accepts it.
+#[track_caller]
+fn follow(remedy: &Value) {
+    for line in remedy["command"].as_str().unwrap().lines() {
+        assert!(line.contains(" --endpoints="), "{remedy}");
+        let words = line.strip_prefix("etcdctl ").unwrap();
+        poll::until(line, || {
+            let finished = tool("etcdctl", &format!("{words} {}", e2e::ETCDCTL_TIMEOUTS.join(" ")));
+            (finished.code == 0).then_some(()).ok_or_else(|| finished.err())
+        });
+    }
 }

@@ -1,0 +1,61 @@
+//! Finds out how far a connection to an endpoint gets, without a login or an RPC. This is internal
+//! to `etcdctl doctor`.
+
+use std::time::Duration;
+
+use proto::oxetcd::v1::Certificate;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use crate::connect::open;
+use crate::secure::Tls;
+use crate::target::Target;
+
+/// What an endpoint showed on one connection.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Contact {
+    /// It accepted the connection, and then sent nothing.
+    pub hangs: bool,
+    /// The client does not accept its certificate.
+    pub is_untrusted: bool,
+    /// The certificates that it presented. They are not verified.
+    pub presented: Vec<Certificate>,
+    /// The client's own certificates and CAs, if the endpoint presented a certificate.
+    pub own: Vec<Certificate>,
+}
+
+/// Connects to `endpoint`, over TLS if `tls` is given. `timeout` applies to the dial, and again to
+/// the response.
+pub async fn attempt(endpoint: &str, tls: Option<&Tls>, timeout: Duration) -> Contact {
+    let mut contact = Contact::default();
+    let Ok(target) = Target::parse(endpoint) else { return contact };
+    let dial = open(&target, if tls.is_some() { 443 } else { 80 });
+    let Ok(Ok(mut socket)) = tokio::time::timeout(timeout, dial).await else { return contact };
+    let exchange = async {
+        let Some(tls) = tls else {
+            let request = format!("GET /version HTTP/1.1\r\nHost: {}\r\n\r\n", target.authority());
+            // An error is a reaction too.
+            let _ = socket.write_all(request.as_bytes()).await;
+            let _ = socket.read(&mut [0; 1024]).await;
+            return;
+        };
+        let connector = tls.connector(tls::Protocol::Http1);
+        let (presented, is_untrusted) = connector.presented(target.host(), socket).await;
+        (contact.presented, contact.is_untrusted) = (certificates(presented), is_untrusted);
+        if !contact.presented.is_empty() {
+            contact.own = certificates(tls.context.expiries());
+        }
+    };
+    let hangs = tokio::time::timeout(timeout, exchange).await.is_err();
+    Contact { hangs, ..contact }
+}
+
+fn certificates(expiries: Vec<tls::Expiry>) -> Vec<Certificate> {
+    let certificate = |it: tls::Expiry| Certificate {
+        file: it.file,
+        subject: it.subject,
+        not_after_unix: it.not_after,
+        trusted_ca: it.is_trusted_ca,
+    };
+    expiries.into_iter().map(certificate).collect()
+}

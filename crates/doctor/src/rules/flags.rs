@@ -1,0 +1,64 @@
+//! Flags that endanger the data, or that do not have the effect that they suggest.
+
+use crate::{Facts, Finding, Severity};
+
+/// The length at which a flag's value is cut, in characters.
+const VALUE_CHARS_MAX: usize = 1000;
+
+pub fn force_new_cluster_set(facts: &Facts) -> Finding {
+    let (evidence, command) = facts.cases(|member, observation| {
+        let case = || ("runs with --force-new-cluster".to_owned(), member.etcd(""));
+        Vec::from_iter(observation.check.force_new_cluster.then(case))
+    });
+    Finding {
+        name: "force-new-cluster-set",
+        severity: Severity::critical_if(facts.members.len() > 1),
+        summary: "A restart with the same flags drops all other members, which splits the cluster."
+            .to_owned(),
+        evidence,
+        advice: "Remove force-new-cluster from the member's command line, environment or \
+                 configuration file. Only then restart it.",
+        command,
+        last_resort: None,
+    }
+}
+
+pub fn initial_cluster_ignored(facts: &Facts) -> Finding {
+    let evidence = facts.evidence(|observation| {
+        let listed = display::line(&observation.check.ignored_initial_cluster, VALUE_CHARS_MAX);
+        let actual: Vec<_> = facts.members.iter().map(|member| member.label()).collect();
+        (!listed.is_empty()).then(|| {
+            format!("--initial-cluster is {listed}; the members are {}", actual.join(", "))
+        })
+    });
+    Finding {
+        name: "initial-cluster-ignored",
+        severity: Severity::critical_if(facts.members.len() == 1),
+        summary: "The configured members never joined this cluster, and may be separate clusters."
+            .to_owned(),
+        evidence,
+        advice: "The flag has no effect once the data directory exists. Save a snapshot of each \
+                 server, choose the data to keep, and add the other servers to that cluster with \
+                 empty data directories. If the member list is right, correct the flag.",
+        command: facts.etcdctl("member list -w table"),
+        last_resort: None,
+    }
+}
+
+pub fn fsync_off(facts: &Facts) -> Finding {
+    let (evidence, command) = facts.cases(|member, observation| {
+        // The flag is meant for tests, whose members only their own machine can reach.
+        let is_shared = observation.listeners.iter().any(|listener| !listener.loopback);
+        let case = || ("runs with --unsafe-no-fsync".to_owned(), member.etcd(""));
+        Vec::from_iter((observation.check.unsafe_no_fsync && is_shared).then(case))
+    });
+    Finding {
+        name: "fsync-off",
+        severity: Severity::Warning,
+        summary: "A power failure loses acknowledged writes.".to_owned(),
+        evidence,
+        advice: "Restart the member without --unsafe-no-fsync.",
+        command,
+        last_resort: None,
+    }
+}

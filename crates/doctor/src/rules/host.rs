@@ -1,0 +1,89 @@
+//! The resources of a member's machine: disks and file descriptors.
+
+use display::{count, duration, name, size};
+use proto::oxetcd::v1::Volume;
+use std::time::Duration;
+
+use crate::{Facts, Finding, Observation, Severity, quote};
+
+/// Two WAL segments, in bytes. A member allocates a whole segment at a time.
+const DISK_CRITICAL: u64 = 128_000_000;
+/// In bytes. The database's disk also needs room for a copy of the database.
+const DISK_WARNING: u64 = 512_000_000;
+/// Clients give up after this time by default.
+const WAL_WRITE_MAX: Duration = Duration::from_secs(5);
+const OPEN_FILES_WARNING_PERCENT: u64 = 80;
+
+fn volumes(observation: &Observation) -> impl Iterator<Item = &Volume> {
+    observation.check.database_volume.iter().chain(&observation.check.wal_volume)
+}
+
+pub fn disk_nearly_full(facts: &Facts) -> Finding {
+    let mut least = u64::MAX;
+    let (evidence, command) = facts.cases(|member, observation| {
+        let copies = [observation.status.db_size_in_use.unsigned_abs(), 0];
+        let cases = volumes(observation).zip(copies).filter_map(|(volume, copy)| {
+            let needed = DISK_WARNING.max(DISK_CRITICAL + copy);
+            let free = volume.available_bytes.filter(|free| *free < needed)?;
+            least = least.min(free);
+            let (free, needed, directory) = (size(free), size(needed), &volume.directory);
+            let line = format!("{free} free for {}, which should have {needed}", name(directory));
+            Some((line, member.on_host(&format!("df -h {}", quote(directory)))))
+        });
+        cases.collect()
+    });
+    Finding {
+        name: "disk-nearly-full",
+        severity: Severity::critical_if(least < DISK_CRITICAL),
+        summary: "A disk is nearly full, and a member exits when a write fails.".to_owned(),
+        evidence,
+        advice: "Enlarge the volume, or delete other files on it, but none of the member's. \
+                 Defragment only afterwards: that needs room for a copy of the database.",
+        command,
+        last_resort: None,
+    }
+}
+
+pub fn disk_failing(facts: &Facts) -> Finding {
+    let (evidence, command) = facts.cases(|member, observation| {
+        let failed = volumes(observation).filter(|volume| !volume.error.is_empty());
+        let mut lines: Vec<_> =
+            failed.map(|it| format!("{}: {}", name(&it.directory), name(&it.error))).collect();
+        let write = Duration::from_millis(observation.check.wal_write_ms);
+        if write >= WAL_WRITE_MAX {
+            lines.push(format!("a write to the WAL has not finished after {}", duration(write)));
+        }
+        if observation.check_timed_out {
+            lines.push("responds, but the check of its files timed out".to_owned());
+        }
+        lines.into_iter().map(|line| (line, member.on_host("dmesg | tail -n 50"))).collect()
+    });
+    Finding {
+        name: "disk-failing",
+        severity: Severity::Critical,
+        summary: "A member's disk hangs, or its directory is gone.".to_owned(),
+        evidence,
+        advice: "Check the device and its mount. Save a snapshot before you restart the member, \
+                 because it may not start again.",
+        command,
+        last_resort: None,
+    }
+}
+
+pub fn open_files_nearly_used(facts: &Facts) -> Finding {
+    let evidence = facts.evidence(|Observation { check, .. }| {
+        let (open, max) = (check.open_files, check.open_files_max);
+        (open.saturating_mul(100).checked_div(max)? >= OPEN_FILES_WARNING_PERCENT)
+            .then(|| format!("{} of {} file descriptors are open", count(open), count(max)))
+    });
+    Finding {
+        name: "open-files-nearly-used",
+        severity: Severity::Warning,
+        summary: "A member will soon be unable to accept connections.".to_owned(),
+        evidence,
+        advice: "Find the clients that open many connections, or restart the member with a higher \
+                 limit (LimitNOFILE in systemd).",
+        command: facts.etcdctl("top --cluster --by=client"),
+        last_resort: None,
+    }
+}

@@ -1,0 +1,64 @@
+//! Shell commands for remedies. Names, URLs and paths are untrusted, so each is quoted.
+
+use crate::{Facts, Member, State};
+
+/// The longest path on Linux.
+const WORD_CHARS_MAX: usize = 4096;
+
+/// `text` as one printable word of a POSIX shell.
+#[must_use]
+pub fn quote(text: &str) -> String {
+    let text = display::line(text, WORD_CHARS_MAX);
+    let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_./:,=@+".contains(it);
+    if !text.is_empty() && text.chars().all(is_plain) {
+        return text;
+    }
+    format!("'{}'", text.replace('\'', r"'\''"))
+}
+
+/// The distinct commands, one on each line.
+pub(crate) fn lines(commands: impl IntoIterator<Item = String>) -> String {
+    let mut distinct = Vec::new();
+    for command in commands {
+        if !distinct.contains(&command) {
+            distinct.push(command);
+        }
+    }
+    distinct.join("\n")
+}
+
+impl Facts {
+    /// An `etcdctl` command that reaches this cluster.
+    pub(crate) fn etcdctl(&self, words: &str) -> String {
+        self.etcdctl_at(self.endpoint.as_deref(), words)
+    }
+
+    pub(crate) fn etcdctl_at(&self, endpoints: Option<&str>, words: &str) -> String {
+        let endpoints =
+            endpoints.map(|it| format!(" --endpoints={}", quote(it))).unwrap_or_default();
+        format!("etcdctl {words}{endpoints} {}", self.connection_flags).trim_end().to_owned()
+    }
+}
+
+impl Member {
+    /// The member's command line with `flags`.
+    pub(crate) fn etcd(&self, flags: &str) -> String {
+        let data_dir = match &self.state {
+            State::Observed(observation) => &*observation.check.data_dir,
+            _ => "",
+        };
+        let known = [("name", &*self.info.name), ("data-dir", data_dir)];
+        let known = known.iter().filter(|(_, value)| !value.is_empty());
+        let known: Vec<_> = known.map(|(flag, it)| format!(" --{flag}={}", quote(it))).collect();
+        format!("etcd{} {flags}", known.concat()).trim_end().to_owned() + " ..."
+    }
+
+    /// A command for the member's machine.
+    pub(crate) fn on_host(&self, command: &str) -> String {
+        format!("{command}  # on {}", quote(&self.label()))
+    }
+
+    pub(crate) fn peer_urls(&self) -> String {
+        quote(&self.info.peer_urls.join(","))
+    }
+}

@@ -1,0 +1,95 @@
+//! What can be found out when the problem itself hides the member list: a certificate has expired,
+//! or auth is on and there is no leader for a login.
+
+use cli::failure::Failure;
+use doctor::{Facts, Member, Metrics, Observation, Presented, Report, Severity, State, Unchecked};
+use futures_util::future::{join, join_all};
+use proto::etcdserverpb::{self as pb, StatusResponse};
+use std::collections::BTreeMap;
+
+use super::endpoints::{contact, now_unix, presented};
+use super::gather;
+use crate::context::{Context, Dialer};
+use crate::members::{self, metrics};
+
+/// Explains the `failure` to list the members.
+///
+/// # Errors
+/// `failure`, if neither cause applies.
+pub async fn report(
+    context: &Context,
+    dialer: &Dialer,
+    failure: Failure,
+) -> Result<Report, Failure> {
+    match join(expired(context), leaderless(context, dialer)).await {
+        (Some(expired), Some(mut report)) => {
+            report.findings.retain(|finding| finding.name != "certificate-expiring");
+            report.findings.splice(..0, expired.findings);
+            Ok(report)
+        }
+        (expired, leaderless) => expired.or(leaderless).ok_or(failure),
+    }
+}
+
+/// The critical finding `name`, without the findings that lack their facts.
+fn only(facts: &Facts, name: &str, reason: &str) -> Option<Report> {
+    let mut findings = doctor::examine(facts).findings.into_iter();
+    let finding = findings.find(|it| it.name == name && it.severity == Severity::Critical)?;
+    let rest = Unchecked { what: "everything else".to_owned(), reason: reason.to_owned() };
+    Some(Report { findings: vec![finding], unchecked: vec![rest] })
+}
+
+async fn expired(context: &Context) -> Option<Report> {
+    let endpoints = &context.globals.endpoints;
+    let contacts = join_all(endpoints.iter().map(|url| contact(context, url))).await;
+    let own = contacts.iter().map(|it| it.own.clone()).find(|own| !own.is_empty());
+    let servers = endpoints.iter().zip(contacts);
+    let servers = servers.map(|(url, it)| presented("the server".to_owned(), url, it.presented));
+    let all = servers.chain(own.map(|own| presented("etcdctl".to_owned(), "", own)));
+    let presented = all.filter(Presented::has_expired).collect();
+    let facts = Facts { presented, ..Facts::new(Vec::new()) };
+    only(&facts, "certificate-expiring", "no endpoint returned the member list")
+}
+
+async fn leaderless(context: &Context, dialer: &Dialer) -> Option<Report> {
+    let endpoints = &context.globals.endpoints;
+    let results = join_all(endpoints.iter().map(|url| metrics(context, url))).await;
+    let results = || endpoints.iter().zip(&results);
+    let up: Vec<_> = results().filter_map(|(url, it)| Some((url, it.as_ref().ok()?))).collect();
+    if up.is_empty() || up.iter().any(|(_, it)| it.value("etcd_server_has_leader") != Some(0.0)) {
+        return None;
+    }
+    // A client certificate may name a user, and Go 3.5 lists its members to any caller.
+    let mut guest = dialer.clone();
+    guest.config.user = None;
+    guest.config.endpoints = up.iter().map(|(url, _)| (*url).clone()).collect();
+    if let Ok(members) = members::discover(context, &guest).await {
+        let report = doctor::examine(&gather::facts(context, dialer, &members, Vec::new()).await.0);
+        return (report.worst() == Some(Severity::Critical)).then_some(report);
+    }
+    let mut members = BTreeMap::new();
+    for id in up.iter().flat_map(|(_, metrics)| metrics.known_peers()) {
+        let info = pb::Member { id, ..pb::Member::default() };
+        members.insert(id, Member { info, state: State::NotQueried });
+    }
+    members.extend(up.iter().map(|(_, it)| survivor(it)).map(|member| (member.info.id, member)));
+    let facts = Facts::new(members.into_values().collect());
+    let mut report = only(&facts, "no-leader", "logging in needs a leader")?;
+    report.findings[0].evidence.extend(results().map(|(url, result)| match result {
+        Ok(it) => format!("{} is member {:x}", display::name(url), it.member_id().unwrap_or(0)),
+        Err(error) => format!("{} does not respond: {error}", display::name(url)),
+    }));
+    Some(report)
+}
+
+/// A member without a leader, as its metrics describe it.
+fn survivor(metrics: &Metrics) -> Member {
+    let is_learner = metrics.value("etcd_server_is_learner") == Some(1.0);
+    let info =
+        pb::Member { id: metrics.member_id().unwrap_or(0), is_learner, ..Default::default() };
+    let raft_index = metrics.value("etcd_server_proposals_committed_total").unwrap_or(0.0) as u64;
+    let status = StatusResponse { raft_index, ..StatusResponse::default() };
+    let seen =
+        Observation::of_status(&info, status, Ok(metrics.clone()), String::new(), now_unix());
+    Member { info, state: State::Observed(Box::new(seen)) }
+}

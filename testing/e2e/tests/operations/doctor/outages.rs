@@ -1,0 +1,113 @@
+//! Members that hang or are lost, and the remedies for them, followed as they are printed.
+
+use e2e::clusters::{started, wait_for_leader};
+use e2e::http_client::HttpClient;
+use e2e::runtime;
+use harness::{Cluster, poll};
+
+use super::{diagnose, finding, follow, json, named, oxetcd, page_with, succeed};
+
+const FLAGS: [&str; 3] = ["--enable-ui", "--unsafe-no-fsync", "--bcrypt-cost=4"];
+
+/// Stops all members, and starts only m1 again.
+fn restart_without_quorum(cluster: &mut Cluster) {
+    cluster.member(0).terminate().unwrap();
+    (1..3).for_each(|position| cluster.member(position).kill().unwrap());
+    cluster.member(0).spawn().unwrap();
+}
+
+#[test]
+#[ignore = "full tier: waits for several timeouts"]
+fn frozen_member_is_said_to_hang_and_can_be_replaced() {
+    let mut cluster = started(vec![oxetcd(); 3], &FLAGS);
+    let leader = runtime().block_on(wait_for_leader(&cluster));
+    let (endpoint, frozen) = (&cluster.endpoints()[leader], cluster.member((leader + 1) % 3));
+    frozen.pause().unwrap();
+    let report = poll::until("doctor says that the member hangs", || {
+        let (_, report) = diagnose(endpoint, "--command-timeout=3s", &["member-down"]);
+        let hangs = named(&report, "member-down")["summary"] == "A member hangs.";
+        if hangs { Ok(report) } else { Err(report) }
+    });
+    let page = page_with(endpoint, "/ui/", &["A member hangs.", "Not responding"]);
+    assert!(!(page + &report.to_string()).contains("Start the member"), "{report}");
+
+    frozen.kill().unwrap();
+    page_with(endpoint, "/ui/", &["Start the member", &format!("--name={}", frozen.name())]);
+    follow(&named(&report, "member-down")["last_resort"]);
+    frozen.wipe().unwrap();
+    frozen.options.arguments.push("--initial-cluster-state=existing".to_owned());
+    frozen.start().unwrap();
+    diagnose(endpoint, "", &[]);
+}
+
+#[test]
+#[ignore = "full tier: waits for the leader to step down"]
+fn without_quorum_the_dead_are_named_and_the_remedy_works() {
+    let mut cluster = started(vec![oxetcd(); 3], &FLAGS);
+    let endpoint = &cluster.endpoints()[0];
+    succeed(endpoint, "put k kept");
+    (1..3).for_each(|position| cluster.member(position).kill().unwrap());
+    let (_, report) = diagnose(endpoint, "", &["no-leader", "member-down"]);
+    let start = format!("--name=m2 --initial-advertise-peer-urls={}", cluster.member(1).peer_url());
+    for text in [report.to_string(), page_with(endpoint, "/ui/", &["no-leader"])] {
+        assert!(!text.contains("member remove"), "{text}");
+        assert!(text.contains("voters down: m2, m3") && text.contains(&start), "{text}");
+    }
+    let command = named(&report, "no-leader")["last_resort"]["command"].as_str().unwrap();
+    let flags = command.split(' ').filter(|word| word.starts_with("--")).map(str::to_owned);
+    cluster.member(0).kill().unwrap();
+    cluster.member(0).options.arguments.extend(flags);
+    cluster.member(0).start().unwrap();
+    assert_eq!(succeed(endpoint, "get k"), "k\nkept\n");
+}
+
+#[test]
+fn survivor_that_restarts_without_quorum_is_examined() {
+    let mut cluster = started(vec![oxetcd(); 3], &FLAGS);
+    let endpoint = &cluster.endpoints()[0];
+    succeed(endpoint, "put k kept");
+    restart_without_quorum(&mut cluster);
+    let (code, report) = diagnose(&cluster.endpoints().join(","), "", &["no-leader"]);
+    assert!(code == 11 && finding(&report, "no-leader").contains("down: m2, m3"), "{report}");
+    page_with(endpoint, "/ui/", &["critical problem", "voters down: m2, m3"]);
+    for (path, text) in [
+        ("keys", "not ready"),
+        ("key?key=k", "not ready"),
+        ("activity", "<title>Activity"),
+        ("events", "<title>Events"),
+    ] {
+        page_with(endpoint, &format!("/ui/{path}"), &["This member has no leader", text]);
+    }
+    assert_eq!(json(endpoint, "space")["contents"]["keys"], 1);
+    poll::until("top lists the members", || {
+        let line = "top --cluster --command-timeout=1s";
+        let text = super::etcdctl_may_time_out(endpoint, line).out();
+        text.contains("watchers: 0").then_some(()).ok_or(text)
+    });
+}
+
+#[test]
+fn survivor_without_quorum_explains_why_a_login_fails() {
+    let mut cluster = started(vec![oxetcd(); 3], &FLAGS);
+    let endpoints = cluster.endpoints();
+    let status = json(&endpoints[1], "endpoint status");
+    let dead = format!("{:x}", status[0]["Status"]["header"]["member_id"].as_u64().unwrap());
+    for line in ["user add root:secret", "user grant-role root root", "auth enable"] {
+        succeed(&endpoints[0], line);
+    }
+    restart_without_quorum(&mut cluster);
+    let (code, report) = diagnose(&endpoints.join(","), "--user=root:secret", &["no-leader"]);
+    let text = finding(&report, "no-leader");
+    for part in [&*dead, "1 of 3", "--force-new-cluster", &format!("{} does not", endpoints[2])] {
+        assert!(code == 11 && text.contains(part) && !text.contains("secret"), "{report}");
+    }
+    assert_eq!(diagnose(&endpoints[0], "", &["no-leader"]).0, 11);
+
+    page_with(&endpoints[0], "/ui/login", &["This member has no leader", &dead]);
+    let browser = HttpClient::new(endpoints[0].parse().unwrap(), None);
+    let send = |method, path, body| runtime().block_on(browser.send(method, path, body)).unwrap();
+    assert!(send(http::Method::GET, "/ui/keys", "").status().is_redirection());
+    let refusal = send(http::Method::POST, "/ui/login", "name=root&password=secret");
+    let page = String::from_utf8_lossy(refusal.body());
+    assert!(refusal.status() == 503 && page.contains("has no leader"), "{page}");
+}
