@@ -86,7 +86,7 @@ impl<S: Service> Endpoints<S> {
         match endpoint {
             Endpoint::Version => self.version(),
             Endpoint::Variables => self.variables().await,
-            Endpoint::Metrics => self.metrics_page().await,
+            Endpoint::Metrics => self.metrics_page(request).await,
             Endpoint::Health => health::health(&*self.service, &self.metrics, &query).await,
             Endpoint::Checks(group, only) => {
                 health::checks(&*self.service, &self.metrics, group, only, &query).await
@@ -95,13 +95,13 @@ impl<S: Service> Endpoints<S> {
     }
 
     /// The response of `/metrics`.
-    pub async fn metrics_page(&self) -> Reply {
-        reply::metrics(self.scrapes.page(&self.registry).await)
+    pub async fn metrics_page(&self, request: &Parts) -> Reply {
+        reply::metrics(request, self.scrapes.page(&self.registry).await).await
     }
 
     /// The response of `/health` for a check that the caller ran; `failure` is its reason.
     pub fn health_page(&self, failure: Option<String>) -> Reply {
-        health::report(&self.metrics, failure)
+        health::report(&self.metrics, failure, false)
     }
 
     async fn variables(&self) -> Reply {

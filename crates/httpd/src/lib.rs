@@ -9,6 +9,7 @@
 
 mod connection;
 mod endpoints;
+mod gzip;
 pub mod head;
 mod health;
 pub mod limits;

@@ -1,9 +1,12 @@
 //! Responses with the headers and texts of Go's `net/http`.
 
 use bytes::Bytes;
-use http::header::{ALLOW, CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS};
+use http::header::{ALLOW, CONTENT_ENCODING, CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS};
+use http::request::Parts;
 use http::{Response, StatusCode};
 use http_body_util::Full;
+
+use crate::gzip;
 
 /// A response with a complete body.
 pub type Reply = Response<Full<Bytes>>;
@@ -26,10 +29,16 @@ pub(crate) fn text(body: String) -> Reply {
     reply
 }
 
-/// 200 with metrics in the Prometheus text format.
-pub fn metrics(body: Bytes) -> Reply {
+/// 200 with metrics in the Prometheus text format, compressed if the request accepts gzip.
+pub async fn metrics(request: &Parts, body: Bytes) -> Reply {
     let kind = "text/plain; version=0.0.4; charset=utf-8; escaping=underscores";
-    let mut reply = Response::new(Full::new(body));
+    let mut reply = Response::new(Full::new(body.clone()));
+    if gzip::is_accepted(&request.headers)
+        && let Some(compressed) = gzip::compress(body).await
+    {
+        *reply.body_mut() = Full::from(compressed);
+        reply.headers_mut().insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+    }
     reply.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
     reply
 }

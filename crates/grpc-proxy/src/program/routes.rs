@@ -92,9 +92,9 @@ impl Routes {
             "/health" | "/proxy/health" if request.method != Method::GET => reply::only_get(),
             "/health" => self.endpoints.health_page(self.check_read().await.err()),
             "/proxy/health" => self.endpoints.health_page(self.check_watch().await.err()),
-            "/proxy/metrics" => self.endpoints.metrics_page().await,
+            "/proxy/metrics" => self.endpoints.metrics_page(request).await,
             "/metrics" => match self.proxy.upstream.relay.metrics().await {
-                Ok(page) => reply::metrics(page),
+                Ok(page) => reply::metrics(request, page).await,
                 Err(error) => {
                     tracing::warn!(%error, "failed to fetch the metrics of a member");
                     reply::error(StatusCode::INTERNAL_SERVER_ERROR, "Internal server error")

@@ -56,17 +56,17 @@ impl Routes {
             return refusal.map(ResponseBody::Left);
         }
         if head.uri.path() == "/metrics" {
-            let mut response = respond(StatusCode::OK, self.registry.render());
+            let mut response = httpd::reply::metrics(&head, self.registry.render().into()).await;
             let kind = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
             response.headers_mut().insert(CONTENT_TYPE, kind);
-            return response;
+            return response.map(ResponseBody::Left);
         }
         if self.is_readonly && head.method != Method::GET {
-            return respond(StatusCode::NOT_IMPLEMENTED, String::new());
+            return respond(StatusCode::NOT_IMPLEMENTED);
         }
         let origin = self.access.allowed_origin(&head);
         let mut response = match head.method {
-            Method::OPTIONS => respond(StatusCode::OK, String::new()),
+            Method::OPTIONS => respond(StatusCode::OK),
             _ => self.proxy.call(head, body, client).await,
         };
         if let Some(origin) = origin {
@@ -76,8 +76,8 @@ impl Routes {
     }
 }
 
-fn respond(status: StatusCode, body: String) -> Response<ResponseBody> {
-    let mut response = Response::new(ResponseBody::Left(Full::from(body)));
+fn respond(status: StatusCode) -> Response<ResponseBody> {
+    let mut response = Response::new(ResponseBody::Left(Full::default()));
     *response.status_mut() = status;
     response
 }

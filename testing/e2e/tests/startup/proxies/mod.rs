@@ -1,6 +1,8 @@
 //! `etcd gateway` and the v2 proxy, as processes.
 
 mod gateway;
+mod hung;
+mod metrics;
 mod v2;
 
 use std::fs::File;
