@@ -102,7 +102,7 @@ async fn serve(gateway: Gateway, route: &'static Route, metadata: Metadata, upgr
     };
     tokio::select! {
         () = relay_and_close(socket, sender, responses.flatten_stream().boxed()) => {}
-        () = stopped => {}
+        () = stopped, if route.method.is_endless() => {}
     }
 }
 

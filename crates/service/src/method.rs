@@ -14,7 +14,7 @@ pub enum Kind {
 /// What an RPC requires of its caller.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Rule {
-    /// No requirement: the RPC is the login or a health check.
+    /// No requirement: the RPC is the login or a health check. A learner serves it too.
     Open,
     /// No token is required, but a token that is sent must be valid.
     Guest,
@@ -38,7 +38,7 @@ impl Rule {
     /// Whether a learner serves an RPC with this rule.
     #[must_use]
     pub const fn allows_learner(self) -> bool {
-        matches!(self, Self::LearnerToo | Self::LearnerRoot)
+        matches!(self, Self::Open | Self::LearnerToo | Self::LearnerRoot)
     }
 }
 
@@ -121,6 +121,13 @@ impl Method {
     #[inline]
     pub const fn kind(self) -> Kind {
         ROWS[self as usize].kind
+    }
+
+    /// Whether the RPC is a stream that never finishes by itself. A shutdown aborts these, and lets
+    /// all other calls finish.
+    #[must_use]
+    pub const fn is_endless(self) -> bool {
+        matches!(self, Self::Watch | Self::LeaseKeepAlive | Self::Observe | Self::HealthWatch)
     }
 
     /// What a member requires of the caller.

@@ -45,8 +45,8 @@ impl Reply {
         Self::Stream(ResponseStream { responses: Box::new(responses), aborted: Some(aborted) })
     }
 
-    /// The pieces of one message. Like any unary response, it is sent to its end.
-    pub(super) fn pieces(responses: impl Responses + 'static) -> Self {
+    /// The pieces of one message, or a stream that finishes by itself. It is sent to its end.
+    pub(super) fn finite(responses: impl Responses + 'static) -> Self {
         Self::Stream(ResponseStream { responses: Box::new(responses), aborted: None })
     }
 }

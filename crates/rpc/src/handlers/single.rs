@@ -57,7 +57,7 @@ impl Request {
                 }
                 RangeReply::Chunked(range) => {
                     stats.replied(&range);
-                    Ok(Reply::pieces(Pieces { range, has_begun: false, stats: Some(stats) }))
+                    Ok(Reply::finite(Pieces { range, has_begun: false, stats: Some(stats) }))
                 }
             }
         }))
@@ -84,7 +84,10 @@ impl Request {
                         scope.service().check_stream(&scope.caller)?;
                     }
                     let replies = request.call(scope.service(), &scope.caller).await?;
-                    Ok(Reply::stream(scope, replies))
+                    Ok(match method.is_endless() {
+                        true => Reply::stream(scope, replies),
+                        false => Reply::finite(replies),
+                    })
                 }))
             }
         }

@@ -2,6 +2,7 @@
 
 mod calls;
 mod connections;
+mod drain;
 mod pings;
 mod shutdown;
 mod tools;
