@@ -29,6 +29,8 @@ pub fn main(disk: Arc<dyn Disk>) -> ExitCode {
         println!("{reason}");
         return ExitCode::FAILURE;
     }
+    // First, because reading the configuration or opening a log can block.
+    let Some(signals) = run::prepare_process() else { return ExitCode::FAILURE };
     if let Some(code) = subcommand::dispatch(std::env::args_os().skip(1).collect()) {
         return code;
     }
@@ -59,7 +61,7 @@ pub fn main(disk: Arc<dyn Disk>) -> ExitCode {
             // Go looks for the setting anywhere in the variable.
             let http2_debug =
                 std::env::var("GODEBUG").is_ok_and(|all| all.contains("http2debug=2"));
-            run::run(*config, Environment { disk, command_line, http2_debug })
+            run::run(*config, Environment { disk, command_line, http2_debug }, signals)
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Runs a server until a signal or a fatal error, and chooses the exit code.
 
 use std::process::ExitCode;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use config::Config;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -9,9 +10,20 @@ use server::{Environment, Error, Handle, Server};
 use crate::notify;
 use crate::signals::{self, Signal, StopSignals};
 
+/// The exit code of a failure after a panic, on which the systemd unit restarts the member. Rust
+/// uses the same code for a panic of the main thread.
+const PANIC_EXIT_CODE: u8 = 101;
+
+static HAS_PANICKED: AtomicBool = AtomicBool::new(false);
+
 /// Runs the server until it exits.
-pub fn run(config: Config, environment: Environment) -> ExitCode {
-    match serve(config.clone(), environment) {
+pub fn run(config: Config, environment: Environment, signals: StopSignals) -> ExitCode {
+    let print_panic = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        HAS_PANICKED.store(true, Ordering::SeqCst);
+        print_panic(panic);
+    }));
+    match serve(config.clone(), environment, signals) {
         Ok(Some(signal)) => signal.exit(),
         // The member was removed from its cluster.
         Ok(None) => ExitCode::SUCCESS,
@@ -26,18 +38,24 @@ pub fn run(config: Config, environment: Environment) -> ExitCode {
                 Error::Fatal(_) | Error::Stopped => "the server has to stop",
             };
             tracing::error!("zap-level" = "fatal", %error, "{message}");
-            ExitCode::FAILURE
+            match HAS_PANICKED.load(Ordering::SeqCst) {
+                true => ExitCode::from(PANIC_EXIT_CODE),
+                false => ExitCode::FAILURE,
+            }
         }
     }
 }
 
 /// Returns the signal that stopped the server, if there was one.
-fn serve(config: Config, environment: Environment) -> Result<Option<Signal>, Error> {
+fn serve(
+    config: Config,
+    environment: Environment,
+    signals: StopSignals,
+) -> Result<Option<Signal>, Error> {
     if config.memory_mlock {
         crate::mlock::lock_memory();
     }
     let fatal = |action, error| Error::Fatal(format!("{action}: {error}"));
-    let signals = prepare_process().map_err(|error| fatal("catch signals", error))?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build();
     let runtime = runtime.map_err(|error| fatal("start the runtime", error))?;
     let server = Server::start_in(config, environment)?;
@@ -55,15 +73,13 @@ fn serve(config: Config, environment: Environment) -> Result<Option<Signal>, Err
 }
 
 /// Gives the process the signal handling and the descriptor limit of a Go program.
-///
-/// # Errors
-/// If the stop signals cannot be caught.
-pub fn prepare_process() -> std::io::Result<StopSignals> {
+/// Prints the cause and returns `None` if the stop signals cannot be caught.
+pub fn prepare_process() -> Option<StopSignals> {
     if let Err(error) = signals::ignore_harmless() {
-        tracing::warn!(%error, "failed to ignore harmless signals");
+        eprintln!("ignore harmless signals: {error}");
     }
     raise_descriptor_limit();
-    StopSignals::catch()
+    StopSignals::catch().inspect_err(|error| eprintln!("catch signals: {error}")).ok()
 }
 
 /// Reports readiness to the service manager, then waits until the server fails or stops.

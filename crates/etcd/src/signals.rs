@@ -85,18 +85,20 @@ pub struct StopSignals {
 impl StopSignals {
     /// Makes a stop signal terminate the process immediately until [`wait`](Self::wait) is called.
     /// That is the default for every process except PID 1 of a container, which would ignore the
-    /// signal.
+    /// signal. `SIGQUIT` terminates it at any time.
     ///
     /// # Errors
     /// If a signal handler cannot be installed.
     pub fn catch() -> std::io::Result<Self> {
         let mut early = Vec::new();
         if std::process::id() == 1 {
-            for signal in [Signal::Interrupt, Signal::Terminate] {
+            let exit_on = |number| {
                 let always = Arc::new(AtomicBool::new(true));
-                let register_exit = signal_hook::flag::register_conditional_shutdown;
-                early.push(register_exit(signal.number(), SIGNALED_EXIT_CODE, always)?);
-            }
+                signal_hook::flag::register_conditional_shutdown(number, SIGNALED_EXIT_CODE, always)
+            };
+            early =
+                vec![exit_on(Signal::Interrupt.number())?, exit_on(Signal::Terminate.number())?];
+            exit_on(signal_hook::consts::SIGQUIT)?;
         }
         Ok(Self { early })
     }

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use config::Logging;
 
-use crate::{logs, notify, run};
+use crate::{logs, notify};
 
 /// Runs the subcommand that the first argument names; `None` if it names none. `arguments` follow
 /// the program's name.
@@ -16,10 +16,6 @@ pub fn dispatch(arguments: Vec<OsString>) -> Option<ExitCode> {
         _ => return None,
     };
     // A stop signal terminates a subcommand at once, also as PID 1: it has no data to save.
-    if let Err(error) = run::prepare_process() {
-        eprintln!("catch signals: {error}");
-        return Some(ExitCode::FAILURE);
-    }
     Some(main(arguments))
 }
 

@@ -145,3 +145,67 @@ fn pid_1_can_be_stopped_during_startup() {
     assert_eq!(signal_during_startup(Signal::TERM), 2);
     assert_eq!(signal_during_startup(Signal::INT), 2);
 }
+
+/// The configuration file is a FIFO without a writer, so opening it blocks.
+#[test]
+#[ignore = "full tier: needs root"]
+fn pid_1_can_be_stopped_in_every_mode() {
+    let member = Member::started("modes", server_under_test(), &[]);
+    let (fifo, port) = (member.folder().join("fifo"), harness::Port::take().unwrap());
+    assert!(Command::new("mkfifo").arg(&fifo).status().unwrap().success());
+    let flags =
+        format!("--endpoints={} --listen-addr=127.0.0.1:{}", member.endpoint(), port.number());
+    let lines = [
+        format!("gateway start {flags}"),
+        format!("grpc-proxy start {flags}"),
+        format!("--config-file={}", fifo.display()),
+    ];
+    let mut ignored = Vec::new();
+    for line in &lines {
+        for signal in [Signal::TERM, Signal::INT, Signal::QUIT] {
+            let text = format!("exec {CONTAIN} {} {line} 2>log", server_under_test().display());
+            let mut command = Command::new("sh");
+            let mut parent =
+                command.args(["-c", &text]).current_dir(member.folder()).spawn().unwrap();
+            let children = format!("/proc/{0}/task/{0}/children", parent.id());
+            // A signal that arrives before the program's first instruction is lost, so repeat it.
+            let exited = harness::poll::within(DEADLINE, "PID 1 exits", || {
+                let child = std::fs::read_to_string(&children).unwrap_or_default();
+                if let Some(child) = child.trim().parse().ok().and_then(Pid::from_raw) {
+                    let _ = kill_process(child, signal);
+                }
+                parent.try_wait().unwrap()
+            });
+            let _ = parent.kill();
+            if parent.wait().unwrap().code() != Some(2) {
+                ignored.push((line, signal, exited.ok()));
+            }
+        }
+    }
+    assert!(ignored.is_empty(), "{ignored:#?}");
+}
+
+/// Makes the server panic at a fail point, and checks that the systemd unit would restart it.
+fn assert_restarted_after_panic_at(fail_point: &str) {
+    // The action `panic` only imitates Go's exit, but printing to a full device really panics.
+    let server = harness::oxetcd_with_fail_points().unwrap();
+    let mut member = Member::new("panic", server.clone(), &[]);
+    let text = format!("#!/bin/sh\nexec {} \"$@\" >/dev/full\n", server.display());
+    member.options.program = script(&member.folder().join("full"), &text);
+    member.options.variables.push(("GOFAIL_FAILPOINTS".to_owned(), format!("{fail_point}=print")));
+    let code = member.start_and_fail(DEADLINE);
+    let unit = std::fs::read_to_string(harness::workspace_folder().join("packaging/etcd.service"));
+    assert!(unit.unwrap().contains(&format!("\nRestartForceExitStatus={code}\n")), "code {code}");
+}
+
+#[test]
+#[ignore = "full tier: needs fail points"]
+fn systemd_restarts_a_member_whose_thread_panics() {
+    assert_restarted_after_panic_at("beforeApplyOneEntryNormal");
+}
+
+#[test]
+#[ignore = "full tier: needs fail points"]
+fn systemd_restarts_a_member_whose_background_task_panics() {
+    assert_restarted_after_panic_at("beforePublishing");
+}
