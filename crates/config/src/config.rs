@@ -60,10 +60,10 @@ declare_config! {
             "Skip most election ticks on boot"),
         /// Applied entries between raft snapshots.
         snapshot_count: u64 = flag(Member, "snapshot-count", "10000",
-            "Applied entries between raft snapshots"),
+            "Applied entries between raft snapshots (0 = 10000)"),
         /// Entries kept for slow followers after a snapshot.
         snapshot_catchup_entries: u64 = flag(Member, "snapshot-catchup-entries", "5000",
-            "Raft entries kept after compaction for slow followers"),
+            "Raft entries kept after compaction for slow followers (0 = 5000)"),
         /// The limit on the database's size.
         quota: Quota = flag(Member, "quota-backend-bytes", "0",
             "Database size quota in bytes (0 = 2GiB, negative = off)"),
@@ -75,7 +75,7 @@ declare_config! {
             "Maximum size of a client request in bytes"),
         /// The most concurrent streams on one client connection.
         max_concurrent_streams: u32 = flag(Member, "max-concurrent-streams", "4294967295",
-            "HTTP/2 streams allowed per client connection"),
+            "HTTP/2 streams allowed per client connection (0 = no limit)"),
         /// Locks the process's memory. The `etcd` program applies this; an embedded server does
         /// not.
         memory_mlock: bool = flag(Member, "memory-mlock", "false",

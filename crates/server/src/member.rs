@@ -139,6 +139,8 @@ fn options(config: &Config) -> Options {
     let files =
         |count: Option<u64>| count.map(|count| usize::try_from(count).unwrap_or(usize::MAX));
     let gate = |gate| config.feature_gates.is_on(gate);
+    let defaults = Options::default();
+    let unless_zero = |count, default| if count == 0 { default } else { count };
     Options {
         name: config.name.clone(),
         paths: Paths::new(&config.data_dir, config.wal_dir.as_deref()),
@@ -153,8 +155,8 @@ fn options(config: &Config) -> Options {
         tick: config.heartbeat,
         election_ticks: u32::try_from(config.election_ticks()).unwrap_or(u32::MAX),
         pre_vote: config.pre_vote,
-        snapshot_count: config.snapshot_count,
-        catchup_entries: config.snapshot_catchup_entries,
+        snapshot_count: unless_zero(config.snapshot_count, defaults.snapshot_count),
+        catchup_entries: unless_zero(config.snapshot_catchup_entries, defaults.catchup_entries),
         keep: Keep { wals: files(config.max_wals), snapshots: files(config.max_snapshots) },
         batch_interval: config.batching.commit_interval,
         batch_limit: usize::try_from(config.batching.commit_limit).unwrap_or(usize::MAX),
@@ -223,5 +225,11 @@ mod tests {
     fn default_options_match_default_flags() {
         let config = config::from_flags(Vec::<String>::new()).unwrap();
         assert_eq!(options(&config), Options::default());
+    }
+
+    #[test]
+    fn zero_selects_the_default_snapshot_intervals() {
+        let config = config::from_flags(["--snapshot-count=0", "--snapshot-catchup-entries=0"]);
+        assert_eq!(options(&config.unwrap()), Options::default());
     }
 }

@@ -8,12 +8,14 @@ use prost::Message;
 use proto::RequestKind;
 use proto::error::{Error as EtcdError, Status};
 use proto::etcdserverpb::{InternalRaftRequest, RequestHeader};
+use telemetry::OnAbandon;
 use types::{MemberId, Term};
 
 use super::RaftClient;
 use crate::pipeline::raft::RaftEvent;
 use crate::pipeline::{ApplyResult, ProposalOutcome, ReadWaiter};
 use crate::state::Leadership;
+use crate::sync::Waiter;
 
 /// Proposals are rejected while the applied index lags the commit index by more than this.
 const APPLY_GAP_MAX: u64 = 5000;
@@ -38,16 +40,21 @@ impl RaftClient {
         request.header =
             Some(RequestHeader { id, username: identity.user, auth_revision: identity.revision });
         let gap_max = apply_gap_max(&request, self.context.settings().gates.priority_request);
+        // The member must be able to start, however low `--max-request-bytes` is.
+        let is_limited =
+            request.cluster_member_attr_set.is_none() && request.cluster_version_set.is_none();
         // The request struct is large and mostly empty, so the future keeps only its encoding.
         let data = request.encode_to_vec();
         async move {
             self.check_gap(gap_max)?;
-            let result = self.propose_bytes(id, data).await;
-            self.context.metrics().requests.proposed(
-                kind,
-                self.context.now().since(start),
-                result.is_ok(),
-            );
+            let record = move |success| {
+                let took = self.context.now().since(start);
+                self.context.metrics().requests.proposed(kind, took, success);
+            };
+            let abandoned = OnAbandon::new(|| record(false));
+            let result = self.propose_bytes(id, data, is_limited).await;
+            abandoned.disarm();
+            record(result.is_ok());
             result
         }
     }
@@ -59,11 +66,16 @@ impl RaftClient {
     ) -> Result<ApplyResult, Status> {
         self.check_gap(APPLY_GAP_MAX)?;
         let id = self.context.next_id();
-        self.propose_bytes(id, request.encode(id)).await
+        self.propose_bytes(id, request.encode(id), true).await
     }
 
-    async fn propose_bytes(&self, id: u64, data: Vec<u8>) -> Result<ApplyResult, Status> {
-        if data.len() > self.context.settings().request_bytes_max {
+    async fn propose_bytes(
+        &self,
+        id: u64,
+        data: Vec<u8>,
+        is_limited: bool,
+    ) -> Result<ApplyResult, Status> {
+        if is_limited && data.len() > self.context.settings().request_bytes_max {
             return Err(EtcdError::RequestTooLarge.into());
         }
         let data = bytes::Bytes::from(data);
@@ -133,7 +145,9 @@ impl RaftClient {
                 }
             }
         };
+        let abandoned = OnAbandon::new(|| self.context.metrics().requests.gave_up());
         let result = self.context.timeout(self.context.settings().request_timeout, attempts).await;
+        abandoned.disarm();
         result.unwrap_or_else(|_| {
             self.context.metrics().requests.gave_up();
             // Go etcd returns the bare deadline error if raft never accepted the proposal.
@@ -153,14 +167,20 @@ impl RaftClient {
     }
 
     /// Proposes without waiting, and only while this member leads `term`: a deposed leader must not
-    /// revoke leases.
-    pub(crate) fn propose_as_leader(&self, term: Term, mut request: InternalRaftRequest) {
+    /// revoke leases. The waiter gets no result if raft drops the proposal.
+    pub(crate) fn propose_as_leader(
+        &self,
+        term: Term,
+        mut request: InternalRaftRequest,
+    ) -> Waiter<'_, ProposalOutcome> {
         let identity = self.root();
         let id = self.context.next_id();
         request.header =
             Some(RequestHeader { id, username: identity.user, auth_revision: identity.revision });
         let data = request.encode_to_vec().into();
+        let waiter = self.pending.proposals().register(id);
         self.queues.raft().push(RaftEvent::ProposeIfLeader { term, data });
+        waiter
     }
 }
 
